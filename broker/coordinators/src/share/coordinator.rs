@@ -7,6 +7,7 @@ use async_trait::async_trait;
 use broker_core::service::group::{GroupError, GroupName, GroupType, ListedGroup, ProtocolType};
 use broker_core::service::share::{ShareGroupDescription, ShareHeartbeat, ShareMembership};
 use manager_metadata::Metadata;
+use manager_metadata::configs::group_table::SHARE_AUTO_OFFSET_RESET;
 use manager_metadata::groups::{GroupChange, GroupRefused};
 use manager_metadata::usage::Usage;
 use raft_core::Time;
@@ -80,10 +81,22 @@ impl ShareCoordinator {
             admitted = admit()?;
         }
         let (exists, topics) = (admitted.0, admitted.1?);
+
+        let has_chosen = || {
+            let metadata = cluster.metadata();
+            metadata
+                .group_settings(name.as_str())
+                .is_some_and(|it| it.get(&SHARE_AUTO_OFFSET_RESET).is_some())
+        };
+        let subscribe = match request.prefers_earliest && !has_chosen() {
+            true => GroupChange::SubscribeFromEarliest,
+            false => GroupChange::Subscribe,
+        };
+
         if !exists {
-            self.change(cluster, name, GroupChange::Subscribe(topics), CHANGE_TIME).await?;
+            self.change(cluster, name, subscribe(topics), CHANGE_TIME).await?;
         } else if !topics.is_empty() {
-            match self.change(cluster, name, GroupChange::Subscribe(topics), SUBSCRIBE_TIME).await {
+            match self.change(cluster, name, subscribe(topics), SUBSCRIBE_TIME).await {
                 // The next heartbeat tries again.
                 Ok(()) | Err(GroupError::Unavailable) => {}
                 Err(refused) => return Err(refused),

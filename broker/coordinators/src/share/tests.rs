@@ -9,6 +9,7 @@ use broker_core::record::LeaderEpoch;
 use broker_core::service::group::{ClientInfo, GroupError, GroupName, GroupState, GroupType, MemberId};
 use broker_core::service::share::{ShareHeartbeat, ShareMembership};
 use manager_metadata::configs::{ConfigChange, ConfigResource};
+use manager_metadata::groups::StartAt;
 use manager_metadata::groups::{GroupChange, GroupRefused, OffsetReset};
 use manager_metadata::testing::{create, delete, registration, replicas, topic_id};
 use manager_metadata::{BrokerRegistration, Command, FeatureLevel, Metadata, PartitionId, Response};
@@ -138,6 +139,7 @@ impl Broker {
 
 fn full(member: &str, epoch: i32, topics: &[&str]) -> ShareHeartbeat {
     ShareHeartbeat {
+        prefers_earliest: false,
         group: GroupName::new("g"),
         member: MemberId::new(member),
         epoch,
@@ -170,6 +172,16 @@ async fn the_first_heartbeat_creates_the_group_and_gets_its_partitions() {
     assert_eq!(broker.beat("a", 1).await, Ok(ShareMembership { assignment: None, ..joined.clone() }));
     assert_eq!(broker.send(full("a", 1, &["later", "jobs"])).await, Ok(joined), "a full request");
     assert_eq!(broker.changes.load(SeqCst), 1);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_member_can_let_a_new_group_start_at_the_first_record() {
+    let broker = Broker::new();
+    for (group, prefers_earliest, at) in [("g", true, StartAt::Earliest), ("h", false, StartAt::Configured)] {
+        broker.send(ShareHeartbeat { prefers_earliest, ..join_of(group) }).await.unwrap();
+        let start = broker.metadata().share_group(group).unwrap().start(topic_id(1), PartitionId::new(0));
+        assert_eq!(start.map(|start| start.at), Some(at));
+    }
 }
 
 #[tokio::test(start_paused = true)]

@@ -19,10 +19,10 @@ pub const LEASE_EPOCH_TAG: i32 = 10_002;
 /// [`start_keeping`](crate::service::start_keeping), whatever the timestamp is.
 pub const KEEP_BYTES_TAG: i32 = 10_003;
 
-/// Beside [`LEASE_EPOCH_TAG`]: the delay of a release, as milliseconds in 4 bytes.
+/// Beside [`LEASE_EPOCH_TAG`]: the delay of a release or a postponement, as milliseconds in 4 bytes.
 pub const RELEASE_DELAY_TAG: i32 = 10_004;
 
-/// Beside [`LEASE_EPOCH_TAG`]: the reason of a rejection, as text.
+/// Beside [`LEASE_EPOCH_TAG`]: the reason of a rejection or a release, as text.
 pub const REJECT_REASON_TAG: i32 = 10_005;
 
 /// In a partition of ListOffsets: empty in the request, and the [`LinkState`](crate::link::LinkState) as JSON in the response,
@@ -31,3 +31,14 @@ pub const LINK_TAG: i32 = 10_006;
 
 /// In DescribeConfigs. If a request has it, the response has it with the broker's version.
 pub const VERSION_TAG: i32 = 10_007;
+
+/// In ShareGroupHeartbeat, empty: see [`prefers_earliest`](crate::service::share::ShareHeartbeat::prefers_earliest).
+pub const EARLIEST_TAG: i32 = 10_008;
+
+/// In a ShareFetch without a session, empty. The request serves several workers, and its sender has applied the group's
+/// `share.fetch.max.records` to each of them.
+pub const MERGED_LEASES_TAG: i32 = 10_009;
+
+/// In a ShareFetch of one partition without a session: an offset in 8 big-endian bytes. The response has the
+/// [`UnfinishedJobs`](crate::service::share::UnfinishedJobs) from that offset on, in JSON.
+pub const JOBS_TAG: i32 = 10_010;

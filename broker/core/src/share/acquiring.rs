@@ -68,7 +68,10 @@ impl ShareRuntime {
     ) -> Result<Acquired, PartitionError> {
         let schedule =
             self.host.delivery_delay().map(|delay| Schedule { delay, wall_ms: self.host.wall_ms() });
-        let offers = reads.into_iter().map(|(offsets, read)| Offer::new(offsets, read, schedule));
+        let is_compacted = self.host.is_compacted();
+        let offers = reads.into_iter().map(|(offsets, read)| {
+            Offer::new(offsets, read, schedule).map(|it| it.of_compacted(is_compacted))
+        });
         let offers = offers.collect::<Result<Vec<_>, _>>().map_err(|_| PartitionError::Storage)?;
         let mut all = Acquired::default();
         self.with(|leader, now| {

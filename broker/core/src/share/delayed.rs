@@ -80,6 +80,30 @@ impl Delayed {
         Some((start..end, failures))
     }
 
+    /// Each range with its delay, in no particular order.
+    pub(super) fn ranges(&self) -> impl Iterator<Item = (Range<Offset>, Delay)> {
+        self.by_time
+            .iter()
+            .map(|(&(due_ms, start), &(end, failures))| (start..end, Delay { failures, due_ms }))
+    }
+
+    /// Takes one record. Returns whether it was delayed.
+    pub(super) fn remove(&mut self, offset: Offset) -> bool {
+        let Some((offsets, delay)) = self.ranges().find(|(offsets, _)| offsets.contains(&offset)) else {
+            return false;
+        };
+        self.by_time.remove(&(delay.due_ms, offsets.start));
+        self.count -= count(&offsets);
+        self.offsets.remove(offsets.clone());
+
+        for rest in [offsets.start..offset, offset.plus(1)..offsets.end] {
+            if !rest.is_empty() {
+                self.insert(rest, delay);
+            }
+        }
+        true
+    }
+
     /// Takes the records before an offset.
     pub(super) fn take_before(&mut self, offset: Offset) -> Vec<Range<Offset>> {
         let before = self.offsets.iter().take_while(|it| it.start < offset);

@@ -6,15 +6,19 @@ use std::sync::Arc;
 use async_trait::async_trait;
 use manager_metadata::groups::{AutoOffsetReset, ShareStart, StartAt};
 
+use super::delayed::later;
 use super::policy::SharePolicy;
 use super::runtime::ShareRuntime;
 use super::settle::Subscription;
-use crate::record::{LeaderEpoch, Offset, now_ms};
+use crate::record::{Isolation, LeaderEpoch, Offset, now_ms};
 use crate::search::Search;
 use crate::service::PartitionError;
 use crate::service::share::{
-    Acknowledgements, AcquireLimit, Acquired, LockOwner, ShareError, SharePartition,
+    Acknowledgements, AcquireLimit, Acquired, LockOwner, ShareError, SharePartition, UnfinishedJobs,
 };
+
+/// The most ranges in one list of unfinished jobs.
+const RANGES_MAX: usize = 1_000;
 
 struct Handle {
     runtime: Arc<ShareRuntime>,
@@ -44,7 +48,8 @@ impl Handle {
         let view = self.runtime.serving()?;
         let end = view.end(self.policy.isolation);
         Ok(match (self.start, self.auto_offset_reset) {
-            (StartAt::Offset(offset), _) => Offset::new(offset),
+            // Records that were deleted before the reset are no dropped jobs.
+            (StartAt::Offset(offset), _) => Offset::new(offset).max(view.log_start),
             (StartAt::Earliest, _) | (_, AutoOffsetReset::Earliest) => view.log_start,
             (_, AutoOffsetReset::Latest) => end,
             (_, AutoOffsetReset::ByDuration(age)) => {
@@ -116,6 +121,39 @@ impl SharePartition for Handle {
             return Err(PartitionError::NotLeader { leader: None }.into());
         }
         let number = self.runtime.with(|leader, now| leader.acknowledge(now, self.of, acknowledgements))?;
+        Ok(self.runtime.commit_of(number).await?)
+    }
+
+    fn unfinished(&self, from: Offset) -> Result<UnfinishedJobs, ShareError> {
+        let view = self.runtime.serving()?;
+        let offsets = from.max(view.log_start)..view.end(self.policy.isolation);
+        let mut ranges = self
+            .runtime
+            .lock()
+            .queue(self.of)
+            .map(|queue| queue.unfinished(&offsets, RANGES_MAX + 1))
+            .unwrap_or_default();
+        let has_more = ranges.len() > RANGES_MAX;
+        ranges.truncate(RANGES_MAX);
+
+        let host = &self.runtime.host;
+        Ok(UnfinishedJobs {
+            ranges,
+            has_more,
+            delay_ms: host.delivery_delay().map(|delay| later(0, delay)),
+            wall_ms: host.wall_ms(),
+            reads_committed: self.policy.isolation == Isolation::ReadCommitted,
+        })
+    }
+
+    async fn cancel(&self, offset: Offset) -> Result<(), ShareError> {
+        self.begin().await?;
+        let view = self.runtime.serving()?;
+        if !(view.log_start..view.high_watermark).contains(&offset) {
+            return Err(ShareError::NotCancelled { offset, why: "the partition has no such record" });
+        }
+
+        let number = self.runtime.with(|leader, _| leader.cancel(self.of, offset))?;
         Ok(self.runtime.commit_of(number).await?)
     }
 }

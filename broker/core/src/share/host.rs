@@ -37,8 +37,10 @@ pub enum Work {
 pub enum Dropped {
     /// They were rejected or ran out of deliveries, and the group has no dead-letter topic.
     Archived,
-    /// The log has deleted them while they were delayed.
+    /// Retention or a trim has deleted them before they were finished.
     Expired,
+    /// Compaction has removed them before they were finished.
+    Compacted,
 }
 
 /// The log of one partition, and the ways to the managers and to dead-letter topics. Each call ends after a bounded time.
@@ -54,6 +56,11 @@ pub trait ShareHost: Send + Sync + 'static {
 
     /// The topic's `share.delivery.delay.ms` in this broker's metadata.
     fn delivery_delay(&self) -> Option<Duration>;
+
+    /// Whether the topic is compacted, by this broker's metadata.
+    fn is_compacted(&self) -> bool {
+        false
+    }
 
     /// Replicates a command. Returns whether it is known to be applied in its epoch.
     async fn settle(&self, settle: &Settle) -> bool;
@@ -78,4 +85,7 @@ pub trait ShareHost: Send + Sync + 'static {
 
     /// Takes note of records that a group has given up, for the operator.
     fn dropped(&self, _group: u64, _why: Dropped, _records: u64) {}
+
+    /// Takes note of records whose locks have expired, for the operator.
+    fn locks_expired(&self, _group: u64, _records: u64) {}
 }

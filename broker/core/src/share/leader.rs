@@ -15,7 +15,7 @@ use super::letter::Archiving;
 use super::offer::Offer;
 use super::policy::SharePolicy;
 use super::queue::Queue;
-use super::settle::{Cause, Change, Outcome, Settle, Subscription, Transition};
+use super::settle::{Change, Outcome, Settle, Subscription, Transition};
 use crate::record::{LeaderEpoch, Offset};
 use crate::service::PartitionView;
 use crate::service::share::{Acknowledgements, AcquireLimit, Acquired, LockOwner, ShareError};
@@ -41,6 +41,8 @@ pub struct ShareLeader {
     questions: u64,
     /// Whether the last question got no answer.
     is_in_doubt: bool,
+    /// How many locks of each group have expired since the host has last asked.
+    expired_locks: BTreeMap<u64, u64>,
 }
 
 /// Asks the managers for the current configs of groups. One question covers all decisions that were due when it began.
@@ -86,6 +88,7 @@ impl ShareLeader {
             undecided: VecDeque::new(),
             questions: 0,
             is_in_doubt: false,
+            expired_locks: BTreeMap::new(),
         }
     }
 
@@ -151,7 +154,9 @@ impl ShareLeader {
             self.asking.extend(question.groups);
             return self.decide(self.issued());
         };
-        policies.into_iter().for_each(|(group, policy)| self.configure(group, policy));
+        for (group, policy) in policies {
+            self.change(group, |queue| queue.configure(SharePolicy { local: queue.policy.local, ..policy }));
+        }
         self.decide(question.issued);
         // Their outcomes wait for the next question, because some may have failed after this one began.
         for group in question.groups {
@@ -187,9 +192,9 @@ impl ShareLeader {
         self.groups.values_mut().for_each(|group| group.queue.rest());
     }
 
-    /// Settles the available offsets before the start of the log.
+    /// Gives up the available records before the start of the log.
     pub fn start_at(&mut self, group: u64, log_start: Offset) {
-        self.change(group, |queue| queue.skip_to(log_start));
+        self.change(group, |queue| queue.start_at(log_start));
     }
 
     /// Locks records of an offer, which was read as [`wanted`](Self::wanted) said. The result has no batches. It is empty if
@@ -224,6 +229,21 @@ impl ShareLeader {
         let is_inherited = acks.leased_in.is_some_and(|epoch| epoch < self.epoch);
         self.change(of.group, |queue| queue.acknowledge(now, acks, is_inherited)).ok_or_else(lost)??;
         Ok(self.issued())
+    }
+
+    /// Finishes a record that waits for a worker or for its time. Returns the number to wait for. It needs feature level 11.
+    ///
+    /// # Errors
+    /// [`ShareError::NotCancelled`], [`ShareError::NotSubscribed`]. Nothing has changed then.
+    pub fn cancel(&mut self, of: Subscription, offset: Offset) -> Result<u64, ShareError> {
+        self.begun(of).ok_or(ShareError::NotSubscribed)?;
+        self.change(of.group, |queue| queue.cancel(offset)).ok_or(ShareError::NotSubscribed)??;
+        Ok(self.issued())
+    }
+
+    /// How many locks of each group have expired since the last call.
+    pub fn take_expired_locks(&mut self) -> BTreeMap<u64, u64> {
+        std::mem::take(&mut self.expired_locks)
     }
 
     /// Releases all locks of an owner.
@@ -336,11 +356,11 @@ impl ShareLeader {
             if let (Some(group), Transition::Records(_, outcome)) = (self.groups.get(&of.group), transition)
                 && let Outcome::Archiving(cause) = outcome.clone()
             {
-                *outcome = match cause {
-                    _ if !self.is_in_doubt => group.queue.policy.verdict(cause),
+                *outcome = match self.is_in_doubt {
+                    false => group.queue.policy.verdict(cause),
+                    true if cause.is_exhausted() => Outcome::Failed(cause.deliveries()),
                     // The host asks the managers again before it gives the letter up.
-                    Cause::Rejected(_) | Cause::Explained(..) => Outcome::Archiving(cause),
-                    Cause::Exhausted(count) => Outcome::Failed(count),
+                    true => Outcome::Archiving(cause),
                 };
             }
         }
@@ -362,6 +382,10 @@ impl ShareLeader {
             let Some(group) = self.groups.get_mut(number) else { return false };
             change(&mut group.queue);
             self.changes.extend(group.take_changes(*number));
+            if group.queue.expired_locks > 0 {
+                *self.expired_locks.entry(*number).or_default() +=
+                    std::mem::take(&mut group.queue.expired_locks);
+            }
             self.asking.extend(group.queue.has_exhausted().then_some(*number));
             group.queue.is_busy()
         });
@@ -379,7 +403,7 @@ impl ShareLeader {
         {
             let Transition::Records(_, Outcome::Archiving(cause)) = transition else { continue };
             let gets_letter = self.policy(of.group).is_some_and(|policy| policy.has_dead_letters);
-            if matches!(cause, Cause::Exhausted(_)) || !gets_letter {
+            if cause.is_exhausted() || !gets_letter {
                 self.undecided.push_back(position);
                 self.asking.insert(of.group);
             }

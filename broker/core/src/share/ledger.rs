@@ -40,6 +40,8 @@ pub enum RecordState {
     Settled,
     /// It can be acquired once its time has come. Coming due changes nothing here.
     Delayed(Delay),
+    /// It is never delivered again. Unlike a settled record, it may lie beyond the records that the group has read.
+    Cancelled,
 }
 
 impl RecordState {
@@ -48,11 +50,23 @@ impl RecordState {
         match self {
             Self::Available(failures) => 2 * u32::from(*failures),
             Self::Delayed(delay) => 2 * u32::from(delay.failures) + 1,
-            Self::Archiving(cause) => match cause {
-                Cause::Rejected(count) | Cause::Explained(count, _) => (2 << 16) + u32::from(*count),
-                Cause::Exhausted(count) => (3 << 16) + u32::from(*count),
-            },
-            Self::Settled => u32::MAX,
+            Self::Archiving(cause) if cause.is_exhausted() => (3 << 16) + u32::from(cause.deliveries()),
+            Self::Archiving(cause) => (2 << 16) + u32::from(cause.deliveries()),
+            Self::Settled | Self::Cancelled => u32::MAX,
+        }
+    }
+
+    fn is_final(&self) -> bool {
+        matches!(self, Self::Settled | Self::Cancelled)
+    }
+
+    /// Whether an outcome leaves this state as it is. A postponement keeps the rank, and moves only to a later time.
+    fn outranks(&self, state: &Self, outcome: &Outcome) -> bool {
+        match (self, outcome) {
+            (Self::Delayed(known), Outcome::Postponed(new)) if known.failures == new.failures => {
+                known.due_ms >= new.due_ms
+            }
+            _ => self.rank() >= state.rank(),
         }
     }
 }
@@ -89,7 +103,7 @@ impl Ledger {
     pub fn is_sound(&self) -> bool {
         self.groups.values().all(|group| {
             group.states.first_range_value().is_none_or(|(first, state)| {
-                first.start > group.start || first.start == group.start && *state != RecordState::Settled
+                first.start > group.start || first.start == group.start && !state.is_final()
             })
         })
     }
@@ -113,7 +127,8 @@ impl GroupLedger {
 
     /// The offset after the last record that was delivered, delayed or skipped.
     pub fn end(&self) -> Offset {
-        self.states.last_range_value().map_or(self.start, |(last, _)| last.end)
+        let read = self.states.iter().rfind(|(_, state)| **state != RecordState::Cancelled);
+        read.map_or(self.start, |(last, _)| last.end)
     }
 
     /// The state of one record.
@@ -148,7 +163,7 @@ impl GroupLedger {
                     progress.archiving += all;
                     progress.lag += all - kept;
                 }
-                RecordState::Settled => progress.lag -= kept,
+                RecordState::Settled | RecordState::Cancelled => progress.lag -= kept,
             }
         }
         progress
@@ -161,13 +176,16 @@ impl GroupLedger {
         }
         let state = match outcome {
             Outcome::Failed(count) => RecordState::Available(*count),
-            Outcome::Delayed(delay) => RecordState::Delayed(*delay),
+            Outcome::Delayed(delay) | Outcome::Postponed(delay) => RecordState::Delayed(*delay),
             Outcome::Archiving(cause) => RecordState::Archiving(cause.clone()),
-            Outcome::Settled | Outcome::Archived | Outcome::DeadLettered | Outcome::Expired => {
-                RecordState::Settled
-            }
+            Outcome::Settled
+            | Outcome::Archived
+            | Outcome::DeadLettered
+            | Outcome::Expired
+            | Outcome::Compacted => RecordState::Settled,
+            Outcome::Cancelled => RecordState::Cancelled,
         };
-        let further = self.states.overlapping(&offsets).filter(|(_, known)| known.rank() >= state.rank());
+        let further = self.states.overlapping(&offsets).filter(|(_, known)| known.outranks(&state, outcome));
         let further: Vec<_> =
             further.map(|(range, known)| (overlap(range, &offsets), known.clone())).collect();
         let moved = count(&offsets) - further.iter().map(|(range, _)| count(range)).sum::<u64>();
@@ -179,7 +197,7 @@ impl GroupLedger {
         if *outcome == Outcome::DeadLettered {
             self.dead_lettered = self.dead_lettered.saturating_add(moved);
         }
-        if let Some((first, RecordState::Settled)) = self.states.get_key_value(&self.start) {
+        while let Some((first, _)) = self.states.get_key_value(&self.start).filter(|(_, it)| it.is_final()) {
             let first = first.clone();
             self.start = first.end;
             self.states.remove(first);

@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use bytes::Bytes;
+use manager_metadata::TopicId;
 use tokio::sync::Semaphore;
 
 use super::settle::{Cause, Subscription};
@@ -36,6 +37,8 @@ pub struct DeadLetters<'a> {
     pub group: &'a str,
     /// The topic that the records are in.
     pub topic: &'a str,
+    /// The id of that topic. A redrive uses it to tell the topic from a later one of the same name.
+    pub topic_id: TopicId,
     /// Their partition.
     pub partition: u32,
     /// The largest batch that the dead-letter topic takes.
@@ -107,20 +110,20 @@ impl DeadLetters<'_> {
     }
 
     fn letter(&self, offset: Offset, cause: &Cause) -> NewRecord {
-        let (delivery_count, message) = match cause {
-            Cause::Rejected(count) | Cause::Explained(count, _) => (count, "Offset rejected by client."),
-            Cause::Exhausted(count) => (count, "Offset delivery count exceeded the threshold."),
+        let message = match cause.is_exhausted() {
+            true => "Offset delivery count exceeded the threshold.",
+            false => "Offset rejected by client.",
         };
         let headers = [
             ("topic", self.topic.to_owned()),
             ("partition", self.partition.to_string()),
             ("offset", offset.to_string()),
             ("group", self.group.to_owned()),
-            ("delivery.count", delivery_count.to_string()),
+            ("delivery.count", cause.deliveries().to_string()),
             ("message", message.to_owned()),
+            ("topic.id", self.topic_id.as_uuid().to_string()),
         ];
-        let reason =
-            if let Cause::Explained(_, reason) = cause { Some(("reason", reason.clone())) } else { None };
+        let reason = cause.reason().map(|reason| ("reason", reason.to_owned()));
         let headers = headers.into_iter().chain(reason).map(|(name, value)| header(name, value));
         NewRecord { headers: headers.collect(), ..NewRecord::default() }
     }

@@ -47,7 +47,7 @@ pub use leader::{Question, ShareLeader};
 pub use ledger::{GroupLedger, Ledger, RecordState};
 pub use letter::{Archiving, DeadLetters, LETTER_HEADERS};
 pub use offer::{Offer, Schedule};
-pub use policy::SharePolicy;
+pub use policy::{LocalPolicy, SharePolicy};
 pub use queue::ARCHIVING_RANGES_MAX;
 pub use runtime::ShareRuntime;
 pub use settle::{Cause, Change, Delay, Outcome, Settle, Subscription, Transition};

@@ -4,6 +4,7 @@ use std::ops::Range;
 use std::time::Duration;
 
 use bytes::Bytes;
+use rangemap::RangeSet;
 
 use super::delayed::later;
 use super::settle::Delay;
@@ -19,6 +20,10 @@ pub struct Offer {
     pub(super) offsets: Range<Offset>,
     /// The batches that the group sees, with the offsets of their records.
     pub(super) batches: Vec<(Batch, Vec<Run>)>,
+    /// The offsets of markers and of aborted records that the group does not see.
+    hidden: RangeSet<Offset>,
+    /// Whether the topic is compacted. Other topics have gaps only where a link or the bucket has left out such batches.
+    is_compacted: bool,
 }
 
 /// Consecutive records that are due, or that have the same time.
@@ -79,15 +84,29 @@ impl Offer {
     ) -> Result<Self, BatchError> {
         let mut visibility = Visibility::new(read.aborted.iter().map(|it| (it.first_offset, it.producer)));
         let mut batches = Vec::new();
+        let mut hidden = RangeSet::new();
         for batch in read.batches.into_iter().flat_map(Batches::new) {
             let batch = batch?;
             offsets.end = batch.end_offset();
             if visibility.shows(&batch) {
                 let records = runs(&batch, schedule);
                 batches.push((batch, records));
+            } else if batch.base_offset() < batch.end_offset() {
+                hidden.insert(batch.base_offset()..batch.end_offset());
             }
         }
-        Ok(Self { offsets, batches })
+        Ok(Self { offsets, batches, hidden, is_compacted: false })
+    }
+
+    /// Says whether the topic is compacted.
+    #[must_use]
+    pub fn of_compacted(self, is_compacted: bool) -> Self {
+        Self { is_compacted, ..self }
+    }
+
+    /// Of offsets without a record for the group, those whose records compaction has removed.
+    pub(super) fn compacted(&self, skipped: &Range<Offset>) -> Vec<Range<Offset>> {
+        if self.is_compacted { self.hidden.gaps(skipped).collect() } else { Vec::new() }
     }
 
     /// The batches to send for the acquired records. A member that gets one record of a thousand is not sent all of them.

@@ -1,10 +1,14 @@
 //! The configs of a share group, as its leaders use them.
 
+use std::hash::{Hash, Hasher};
 use std::time::Duration;
 
+use manager_metadata::configs::table::MAX_DELAY_MS;
 use manager_metadata::groups::GroupConfigs;
+use manager_metadata::{FeatureLevel, Metadata};
 use raft_core::LogIndex;
 use serde::{Deserialize, Serialize};
+use siphasher::sip::SipHasher13;
 
 use super::settle::{Cause, Outcome};
 use crate::record::Isolation;
@@ -32,19 +36,49 @@ pub struct SharePolicy {
     pub has_dead_letters: bool,
     /// The version of the metadata that it is from.
     pub as_of: LogIndex,
+    /// The part that brokers do not exchange.
+    #[serde(skip)]
+    pub local: LocalPolicy,
+}
+
+/// What a leader takes from its own metadata. An old value does no harm, so the managers never confirm it.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct LocalPolicy {
+    /// `share.retry.backoff.jitter.percent`
+    pub jitter_percent: u8,
+    /// Whether the cluster has feature level 11, so that every replica can read all outcomes.
+    pub has_all_outcomes: bool,
 }
 
 impl SharePolicy {
+    /// The policy of a group that has these configs in this metadata.
+    pub fn new(configs: &GroupConfigs, metadata: &Metadata) -> Self {
+        let mut policy = Self::from(configs);
+        policy.as_of = metadata.changed_at();
+        policy.local.has_all_outcomes = metadata.level() >= FeatureLevel::QUEUES;
+        policy
+    }
+
     /// How long a record waits after this many failed deliveries.
     pub(super) fn backoff(&self, failures: u16) -> Duration {
         let factor = 2u32.saturating_pow(failures.saturating_sub(1).into());
         self.retry_backoff.saturating_mul(factor).min(self.retry_backoff_max).max(self.retry_backoff)
     }
 
+    /// The backoff with its jitter, which `seed` chooses.
+    pub(super) fn spread(&self, backoff: Duration, seed: (i64, i64)) -> Duration {
+        let mut hasher = SipHasher13::new();
+        seed.hash(&mut hasher);
+        let most = backoff * u32::from(self.local.jitter_percent) / 100;
+        let jitter = most * (hasher.finish() % 1_024) as u32 / 1_023;
+
+        (backoff + jitter).min(Duration::from_millis(MAX_DELAY_MS.unsigned_abs().into()))
+    }
+
     /// What becomes of a record that was rejected or seemed to have run out of deliveries, if this policy is current.
     pub(super) fn verdict(&self, cause: Cause) -> Outcome {
-        match cause {
-            Cause::Exhausted(count) if count < self.delivery_count_limit => Outcome::Failed(count),
+        match cause.deliveries() {
+            count if cause.is_exhausted() && count < self.delivery_count_limit => Outcome::Failed(count),
             _ if self.has_dead_letters => Outcome::Archiving(cause),
             _ => Outcome::Archived,
         }
@@ -64,6 +98,7 @@ impl From<&GroupConfigs> for SharePolicy {
             isolation: Isolation::from_wire(configs.reads_committed.into()),
             has_dead_letters: configs.dead_letter_topic.is_some(),
             as_of: LogIndex::ZERO,
+            local: LocalPolicy { jitter_percent: configs.retry_jitter_percent, has_all_outcomes: false },
         }
     }
 }

@@ -160,12 +160,15 @@ impl ShareRuntime {
             // longer be trusted.
             assert!(!self.leader.is_poisoned(), "a share-partition has panicked while it handled a request");
             let (now, log_start) = (self.now(), self.view.borrow().log_start);
-            let (has_due, settle, pause) = {
+            let (has_due, expired_locks, settle, pause) = {
                 let mut leader = self.lock();
                 let has_due = leader.tick(now, log_start);
                 self.wake_for_question(&leader);
-                (has_due, leader.next_settle(), pause(&leader, now))
+                (has_due, leader.take_expired_locks(), leader.next_settle(), pause(&leader, now))
             };
+            for (group, records) in expired_locks {
+                self.host.locks_expired(group, records);
+            }
             if has_due {
                 self.has_records.notify_waiters();
             }
@@ -233,6 +236,7 @@ impl ShareRuntime {
                 Outcome::Archiving(_) => self.has_letters.notify_one(),
                 Outcome::Archived => self.host.dropped(of.group, Dropped::Archived, count(offsets)),
                 Outcome::Expired => self.host.dropped(of.group, Dropped::Expired, count(offsets)),
+                Outcome::Compacted => self.host.dropped(of.group, Dropped::Compacted, count(offsets)),
                 _ => {}
             }
         }

@@ -8,7 +8,8 @@ use crate::record::{LeaderEpoch, Offset};
 
 /// Changes of any share groups of a partition. Applying it twice changes nothing.
 ///
-/// Propose it only from feature level 9 on, and with a delay or a reason only from level 10 on.
+/// Propose it only from feature level 9 on, with a delay or the reason of a rejection only from level 10 on, and with the
+/// variants that say so only from level 11 on.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Settle {
     /// The leader that made it. It is ignored in an entry of another one, to which a node may have forwarded it.
@@ -61,8 +62,14 @@ pub enum Outcome {
     DeadLettered,
     /// It is available from some time on.
     Delayed(Delay),
-    /// The log has deleted it while it was delayed.
+    /// Retention or a trim has deleted it before it was finished. Below level 11, only delayed records get this outcome.
     Expired,
+    /// Its worker has delayed it, and that delivery does not count. Needs level 11.
+    Postponed(Delay),
+    /// An operator has cancelled it. Needs level 11.
+    Cancelled,
+    /// Compaction has removed it before it was finished. Needs level 11.
+    Compacted,
 }
 
 /// Until when a record waits.
@@ -83,4 +90,30 @@ pub enum Cause {
     Exhausted(u16),
     /// A member has rejected it, and has given this reason.
     Explained(u16, String),
+    /// It has reached the delivery count limit, and a member has given this reason for a failure. Needs level 11.
+    ExhaustedBy(u16, String),
+}
+
+impl Cause {
+    /// The number of the last delivery.
+    pub fn deliveries(&self) -> u16 {
+        let (Self::Rejected(count)
+        | Self::Exhausted(count)
+        | Self::Explained(count, _)
+        | Self::ExhaustedBy(count, _)) = self;
+        *count
+    }
+
+    /// Whether the record has run out of deliveries. Otherwise a member has rejected it.
+    pub fn is_exhausted(&self) -> bool {
+        matches!(self, Self::Exhausted(_) | Self::ExhaustedBy(..))
+    }
+
+    /// The reason that a member has given.
+    pub fn reason(&self) -> Option<&str> {
+        match self {
+            Self::Explained(_, reason) | Self::ExhaustedBy(_, reason) => Some(reason),
+            Self::Rejected(_) | Self::Exhausted(_) => None,
+        }
+    }
 }

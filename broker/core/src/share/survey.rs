@@ -25,6 +25,12 @@ impl ShareRuntime {
         {}
     }
 
+    /// Passes the markers and the aborted records that come next for a group, so that they do not count as waiting jobs. It can be
+    /// cancelled at any time.
+    pub async fn skip_hidden(self: &Arc<Self>, of: Subscription) {
+        let _ = self.acquire(of.group, LockOwner(0), NO_RECORDS).await;
+    }
+
     /// Adds the locks and the delays to the counts of the ledger.
     pub fn count(&self, of: Subscription, committed: ShareProgress) -> ShareProgress {
         let leader = self.lock();

@@ -1,4 +1,4 @@
-//! `POST /topics/T/acks`: accepts, releases, rejects and renews leased messages.
+//! `POST /topics/T/acks`: accepts, releases, postpones, rejects and renews leased messages, and may lease the next ones.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -8,11 +8,12 @@ use axum::Extension;
 use axum::extract::{Path, Request, State};
 use axum::http::{StatusCode, Uri};
 use axum::response::Response;
-use broker_core::service::share::{REASON_BYTES_MAX, Remarks};
+use broker_core::service::share::Remarks;
 use manager_metadata::FeatureLevel;
 use manager_metadata::configs::table::MAX_DELAY_MS;
 use serde::{Deserialize, Serialize};
 
+use super::lease::{self, Wanted};
 use super::receipt::Receipt;
 use super::sharing::Leases;
 use super::verdicts::{Outcome, Verdict, error_of};
@@ -29,6 +30,7 @@ const EXAMPLE: &str = r#"{"accept": ["RECEIPT"]}"#;
 struct Acks {
     accept: Vec<String>,
     release: Vec<String>,
+    postpone: Vec<String>,
     reject: Vec<String>,
     renew: Vec<String>,
     delay_ms: Option<u64>,
@@ -42,23 +44,26 @@ impl Acks {
                 "invalid delay_ms: use 0 to {MAX_DELAY_MS}, which is 7 days"
             )));
         }
-        if self.delay_ms.is_some() && self.release.is_empty() && !self.renew.is_empty() {
+        if self.delay_ms.is_some()
+            && self.release.is_empty()
+            && self.postpone.is_empty()
+            && !self.renew.is_empty()
+        {
             return Err(HttpError::invalid(
-                "delay_ms is for release: a renewed lock lasts for the group's lock_ms",
+                "delay_ms is for release and postpone: a renewed lock lasts for the group's lock_ms",
             ));
         }
-        // A worker that sends a whole stack trace must not fail to reject its job.
-        if let Some(reason) = &mut self.reason {
-            let end = (0..=REASON_BYTES_MAX).rfind(|at| reason.is_char_boundary(*at));
-            reason.truncate(end.unwrap_or(0));
+        if self.delay_ms.is_none() && !self.postpone.is_empty() {
+            return Err(HttpError::invalid("postpone needs delay_ms: how many milliseconds the jobs wait"));
         }
-        Ok(Remarks { delay: self.delay_ms.map(Duration::from_millis), reason: self.reason.take() })
+        Ok(Remarks::new(self.delay_ms.map(Duration::from_millis), self.reason.take()))
     }
 
     fn verdicts(self) -> Result<BTreeMap<Receipt, Verdict>, HttpError> {
         let lists = [
             (self.accept, Verdict::Accept),
             (self.release, Verdict::Release),
+            (self.postpone, Verdict::Postpone),
             (self.reject, Verdict::Reject),
             (self.renew, Verdict::Renew),
         ];
@@ -92,7 +97,13 @@ pub(crate) async fn acknowledge(
     uri: Uri,
     request: Request,
 ) -> Result<Response, HttpError> {
-    let query = Query::parse(&uri, &["consumer"])?;
+    let query = Query::parse(&uri, &["consumer", "lease", "wait_ms"])?;
+    let next = query.number("lease", 0..=MESSAGES_MAX)?;
+    let wait = lease::wait(&query)?;
+    if next.is_none() && query.text("wait_ms").is_some() {
+        return Err(HttpError::invalid("wait_ms needs lease: how many messages to lease next"));
+    }
+
     let mut acks: Acks = gateway.receive_json(&principal, request, EXAMPLE).await?;
     let (remarks, verdicts) = (acks.remarks()?, acks.verdicts()?);
     let consumer = consumer(query.text("consumer"))?;
@@ -108,6 +119,15 @@ pub(crate) async fn acknowledge(
     let (mut results, trouble) = gateway.settle(&topic, consumer, own, &remarks).await;
     results.extend(foreign.into_keys().map(|receipt| (receipt, Outcome::Lost)));
     let error = error_of(&results.values().copied().collect::<Vec<_>>(), trouble);
+
+    if let Some(most) = next.filter(|most| *most > 0 && error.is_none()) {
+        let wanted = Wanted { topic: &name, consumer, most, wait, results: Some(&results) };
+        // The acknowledgements have taken effect, which any other status would deny.
+        return Ok(lease::take(&gateway, &principal, wanted).await.unwrap_or_else(|error| {
+            let body = serde_json::json!({"results": results, "messages": [], "lease_error": error.message});
+            json(StatusCode::OK, &body)
+        }));
+    }
     let status = error.as_ref().map_or(StatusCode::OK, |error| error.status);
     Ok(json(status, &Results { results, error: error.map(|error| error.message) }))
 }

@@ -7,8 +7,10 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use broker_client::text;
+use broker_core::protocol::tags::MERGED_LEASES_TAG;
 use broker_core::service::TopicInfo;
 use broker_core::service::share::NO_SESSION;
+use bytes::Bytes;
 use kafka_protocol::messages::share_fetch_request::{FetchPartition, FetchTopic, ShareFetchRequest};
 use kafka_protocol::messages::share_fetch_response::ShareFetchResponse;
 use raft_core::NodeId;
@@ -105,7 +107,8 @@ impl Gateway {
                 .with_member_id(Some(text(&owner.simple().to_string())))
                 .with_max_bytes(bytes_left as i32)
                 .with_max_records(missing as i32)
-                .with_batch_size(missing as i32);
+                .with_batch_size(missing as i32)
+                .with_unknown_tagged_field(MERGED_LEASES_TAG, Bytes::new());
             let within = if first_locked.is_some() { DISPLAY_TIMEOUT } else { LEADER_TIMEOUT };
             let response = match self.share_fetch(queue, leader, &request, within).await {
                 Ok(response) => response,

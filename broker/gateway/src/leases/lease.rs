@@ -16,7 +16,7 @@ use tokio::time::{Instant, sleep, sleep_until, timeout, timeout_at};
 use super::acquired::{Acquired, Job};
 use super::acquiring::{Queue, Round};
 use super::sharing::Leases;
-use super::verdicts::Verdict;
+use super::verdicts::{Outcomes, Verdict};
 use crate::auth::Principal;
 use crate::consuming::{FETCH_BYTES, LONGEST_WAIT, MESSAGES_MAX};
 use crate::error::{HttpError, json};
@@ -35,9 +35,28 @@ const BETWEEN_ROUNDS: Duration = Duration::from_millis(10);
 
 #[derive(Serialize)]
 struct Leased<'a> {
+    #[serde(skip_serializing_if = "Option::is_none")]
+    results: Option<&'a Outcomes>,
     messages: &'a [Job],
     #[serde(skip_serializing_if = "Option::is_none")]
     lock_ms: Option<i32>,
+}
+
+/// What a worker asks for.
+#[derive(Clone, Copy)]
+pub(super) struct Wanted<'a> {
+    pub(super) topic: &'a str,
+    pub(super) consumer: &'a str,
+    pub(super) most: usize,
+    pub(super) wait: Duration,
+    /// The outcomes of the acknowledgements in the same request, for the response.
+    pub(super) results: Option<&'a Outcomes>,
+}
+
+/// How long a request may wait for its first message.
+pub(super) fn wait(query: &Query) -> Result<Duration, HttpError> {
+    let millis = query.number("wait_ms", 0..=LONGEST_WAIT.as_millis() as u64)?;
+    Ok(Duration::from_millis(millis.unwrap_or(0)))
 }
 
 pub(crate) async fn lease(
@@ -47,28 +66,45 @@ pub(crate) async fn lease(
     uri: Uri,
 ) -> Result<Response, HttpError> {
     let query = Query::parse(&uri, &["consumer", "max", "wait_ms"])?;
-    let consumer = consumer(query.text("consumer"))?;
-    let most = query.number("max", 1..=MESSAGES_MAX)?.unwrap_or(1);
-    let wait = query.number("wait_ms", 0..=LONGEST_WAIT.as_millis() as u64)?.unwrap_or(0);
-    let (client, deadline) = (principal.client(), Instant::now() + Duration::from_millis(wait));
+    let wanted = Wanted {
+        topic: &name,
+        consumer: consumer(query.text("consumer"))?,
+        most: query.number("max", 1..=MESSAGES_MAX)?.unwrap_or(1),
+        wait: wait(&query)?,
+        results: None,
+    };
+    take(&gateway, &principal, wanted).await
+}
+
+/// Waits for messages, and returns the response.
+pub(super) async fn take(
+    gateway: &Leases,
+    principal: &Principal,
+    wanted: Wanted<'_>,
+) -> Result<Response, HttpError> {
+    let Wanted { topic: name, consumer, results, .. } = wanted;
+    let group_limit = gateway.backend.max_fetch_records(consumer);
+    let most = group_limit.map_or(wanted.most, |limit| wanted.most.min(limit as usize));
+
+    let (client, deadline) = (principal.client(), Instant::now() + wanted.wait);
     let (mut retry_until, mut place) = (None, None);
     loop {
         // Whatever can make a request wait comes before its locks, and outside of the line.
-        let debt = gateway.count_read(&principal, 0);
+        let debt = gateway.count_read(principal, 0);
         if !debt.is_zero() || gateway.unsent.try_acquire(&client, FETCH_BYTES).is_none() {
             place = None;
             sleep(debt).await;
             drop(gateway.unsent.acquire(&client, FETCH_BYTES).await);
         }
         // The rules, the topic or the group may have changed during a wait.
-        gateway.check_reader(&principal, &name, consumer)?;
-        let topic = gateway.topic(&name).await?;
+        gateway.check_reader(principal, name, consumer)?;
+        let topic = gateway.topic(name).await?;
         gateway.check_registered(&topic, consumer).await?;
         let (queue, begun) = (Queue { topic: &topic, consumer }, Instant::now());
         let mut round = gateway.acquire_shared(&client, (&topic, consumer), most).await;
         if !round.acquired.jobs.is_empty() {
             drop(place);
-            return gateway.hand_out(&principal, (&topic, consumer), round).await;
+            return gateway.hand_out(principal, (&topic, consumer), round, results).await;
         }
         round.turn = None;
         let Acquired { unused, unreadable, .. } = round.acquired;
@@ -105,7 +141,7 @@ pub(crate) async fn lease(
         }
         gateway.watch(queue, deadline.min(Instant::now() + watch)).await;
     }
-    Ok(json(StatusCode::OK, &Leased { messages: &[], lock_ms: None }))
+    Ok(json(StatusCode::OK, &Leased { results, messages: &[], lock_ms: None }))
 }
 
 impl Leases {
@@ -115,9 +151,10 @@ impl Leases {
         principal: &Principal,
         (topic, consumer): (&Arc<TopicInfo>, &str),
         round: Round,
+        results: Option<&Outcomes>,
     ) -> Result<Response, HttpError> {
         let Round { acquired: Acquired { jobs, bytes, mut unused, .. }, lock_ms, turn, .. } = round;
-        let leased = Leased { messages: &jobs, lock_ms };
+        let leased = Leased { results, messages: &jobs, lock_ms };
         let length = response::length(&leased)?;
         let memory = match length {
             ..=SMALL_BYTES => Ok(None),

@@ -6,7 +6,7 @@
 use std::collections::BTreeMap;
 
 use axum::http::StatusCode;
-use broker_core::service::share::RETURN_TYPE;
+use broker_core::service::share::{POSTPONE_TYPE, RETURN_TYPE};
 use serde::Serialize;
 
 use super::receipt::{Holder, Receipt};
@@ -23,6 +23,7 @@ pub(super) enum Verdict {
     Renew = 4,
     /// The broker says this itself, of a message that it has locked and not handed out.
     Return = RETURN_TYPE,
+    Postpone = POSTPONE_TYPE,
 }
 
 /// What has become of an acknowledgement.
@@ -36,6 +37,9 @@ pub(super) enum Outcome {
     Refused,
     Unknown,
 }
+
+/// The outcome of each acknowledgement of a request.
+pub(super) type Outcomes = BTreeMap<Receipt, Outcome>;
 
 /// Acknowledgements that go to a leader together.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -94,7 +98,9 @@ impl Verdicts {
             }
             // The earlier attempt may itself have ended the lock. But an accept that took effect succeeds again.
             Ok(Answer::LockLost) => self.decide(&batch, |verdict| match verdict {
-                Verdict::Release | Verdict::Reject if batch.is_in_doubt => Outcome::Unknown,
+                Verdict::Release | Verdict::Reject | Verdict::Postpone if batch.is_in_doubt => {
+                    Outcome::Unknown
+                }
                 _ => Outcome::Lost,
             }),
             Err(Failed::Refused(error)) => {

@@ -8,7 +8,8 @@ use std::time::Duration;
 use broker_core::protocol::tags::LEASE_EPOCH_TAG;
 use broker_core::record::{LeaderEpoch, Offset};
 use broker_core::service::share::{
-    AcknowledgeType, Acknowledgements, LockOwner, NO_SESSION, Remarks, ShareError, SharePartition,
+    AcknowledgeType, Acknowledgements, CANCEL_TYPE, LockOwner, NO_SESSION, Remarks, ShareError,
+    SharePartition,
 };
 use broker_core::service::{BrokerAddress, PartitionError, TopicKey};
 use bytes::Bytes;
@@ -151,12 +152,24 @@ impl ShareConsumer {
 
     /// Applies the acknowledgements for one partition, and waits for their commit.
     pub(super) async fn acknowledge(&self, call: &Call<'_>, named: &Named<'_>) -> Result<(), Failure> {
+        if let [(first, last, &[CANCEL_TYPE])] = named.batches[..]
+            && first == last
+            && self.session.is_none()
+        {
+            check_queues(call)?;
+            return Ok(self.open(call, named.key)?.cancel(Offset::new(first)).await?);
+        }
+
         let ranges = ranges(&named.batches)?;
-        if !self.may_renew && ranges.iter().any(|(_, kind)| *kind == AcknowledgeType::Renew) {
+        let has = |wanted| ranges.iter().any(|(_, kind)| *kind == wanted);
+        if !self.may_renew && has(AcknowledgeType::Renew) {
             return Err(Failure::invalid("a renewal needs version 2 and IsRenewAck"));
         }
-        if self.session.is_some() && ranges.iter().any(|(_, kind)| *kind == AcknowledgeType::Return) {
+        if self.session.is_some() && (has(AcknowledgeType::Return) || has(AcknowledgeType::Postpone)) {
             return Err(Failure::invalid("unknown acknowledge type"));
+        }
+        if has(AcknowledgeType::Postpone) {
+            check_queues(call)?;
         }
         let remarks = if self.session.is_none() { named.remarks.clone() } else { Some(Remarks::default()) };
         let remarks = remarks.ok_or_else(|| Failure::invalid("invalid delay or reason"))?;
@@ -171,6 +184,16 @@ impl ShareConsumer {
         let leased_in = named.leased_in.filter(|_| self.session.is_none());
         Ok(partition.acknowledge(&Acknowledgements { owner: self.owner, leased_in, ranges, remarks }).await?)
     }
+}
+
+/// Fails while some replicas could not read a postponement or a cancellation.
+fn check_queues(call: &Call<'_>) -> Result<(), Failure> {
+    if call.backend().feature_level() >= FeatureLevel::QUEUES {
+        return Ok(());
+    }
+    Err(Failure::invalid(
+        "postponing and cancelling jobs need feature level 11: upgrade all managers and brokers",
+    ))
 }
 
 /// A partition that a request names.

@@ -89,6 +89,10 @@ impl SharePartitions for FakeBroker {
         lock(&self.metadata).group_configs(group).lock_duration
     }
 
+    fn max_fetch_records(&self, group: &str) -> Option<u64> {
+        lock(&self.metadata).group_configs(group).max_fetch_records
+    }
+
     fn release_locks(&self, owner: LockOwner) {
         lock(&self.share_runtimes)
             .values()

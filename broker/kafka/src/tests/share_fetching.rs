@@ -3,7 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use broker_core::protocol::tags::LEASE_EPOCH_TAG;
+use broker_core::protocol::tags::{LEASE_EPOCH_TAG, MERGED_LEASES_TAG};
 use broker_core::service::share::{NO_SESSION, RETURN_TYPE};
 use broker_core::service::{Catalog, Leadership};
 use broker_core::testing::sample::{Sample, batch};
@@ -15,6 +15,8 @@ use kafka_protocol::messages::share_fetch_request::{
     AcknowledgementBatch, FetchPartition, FetchTopic, ForgottenTopic,
 };
 use kafka_protocol::messages::{ShareAcknowledgeRequest, ShareFetchRequest, ShareFetchResponse};
+use manager_metadata::configs::ConfigChange;
+use manager_metadata::groups::GroupChange;
 use tokio::io::DuplexStream;
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
@@ -163,6 +165,24 @@ async fn version_1_acquires_whole_batches_and_waits_for_them() {
     assert_eq!((shown(&response), response.acquisition_lock_timeout_ms), ("p0 0-2#1".to_owned(), 30_000));
     assert_eq!(response.responses[0].partitions[0].records.as_ref(), queue.broker.lines(0).batches().first());
     assert_eq!((ann.fetch(1, &[]).await, begun.elapsed()), (String::new(), WAIT));
+}
+
+#[tokio::test(start_paused = true)]
+async fn the_limit_of_a_group_cuts_a_batch_for_any_client_except_the_gateway() {
+    let queue = Queue::new();
+    let limit = ConfigChange::set("share.fetch.max.records", "2");
+    queue.broker.change_group("workers", GroupChange::Configs(vec![limit])).unwrap();
+    queue.produce(0, 100);
+
+    let mut ann = queue.connect("ann", 0);
+    let request = ann.request(500, &[]).base.with_unknown_tagged_field(MERGED_LEASES_TAG, Default::default());
+    assert_eq!(shown(&ann.client.call(1, &request).await), "p0 0-1#1");
+
+    let mut gateway = queue.connect("gateway", NO_SESSION);
+    assert_eq!(gateway.fetch(5, &[]).await, "p0 2-3#1");
+    let request =
+        gateway.request(5, &[]).base.with_unknown_tagged_field(MERGED_LEASES_TAG, Default::default());
+    assert_eq!(shown(&gateway.client.call(1, &request).await), "p0 4-8#1");
 }
 
 /// KAFKA-19227.

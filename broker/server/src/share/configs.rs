@@ -60,7 +60,7 @@ pub(super) fn configs_in(metadata: &Metadata, number: u64) -> ShareConfigs {
     let group = metadata.share_group_by_number(number);
     let configs = group.map_or_else(GroupConfigs::default, |group| metadata.group_configs(&group.name));
     ShareConfigs {
-        policy: SharePolicy { as_of: metadata.changed_at(), ..SharePolicy::from(&configs) },
+        policy: SharePolicy::new(&configs, metadata),
         dead_letter_topic: configs.dead_letter_topic.map(|name| name.to_string()),
         copies_dead_letters: configs.copies_dead_letters,
     }

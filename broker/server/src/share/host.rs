@@ -13,6 +13,7 @@ use raft_core::GroupId;
 use raft_net::Outcome;
 
 use super::configs::configs_in;
+use super::setbacks::Setback;
 use crate::backend::ClusterBackend;
 use crate::overdue::describe_partition;
 
@@ -36,6 +37,11 @@ impl ShareHost for Host {
     fn delivery_delay(&self) -> Option<Duration> {
         let metadata = self.backend.upgrade()?.metadata();
         metadata.topic_configs(metadata.partition_of(self.group)?.0).delivery_delay()
+    }
+
+    fn is_compacted(&self) -> bool {
+        let Some(metadata) = self.backend.upgrade().map(|backend| backend.metadata()) else { return false };
+        metadata.partition_of(self.group).is_some_and(|(topic, _)| metadata.topic_configs(topic).compacts())
     }
 
     async fn settle(&self, settle: &Settle) -> bool {
@@ -73,6 +79,7 @@ impl ShareHost for Host {
         let letters = DeadLetters {
             group: &group.name,
             topic: source.name.as_str(),
+            topic_id: source.id,
             partition: partition.as_u32(),
             max_bytes: backend.batch_rules(TopicKey::Id(target.id)).max_bytes,
         };
@@ -102,8 +109,18 @@ impl ShareHost for Host {
     }
 
     fn dropped(&self, group: u64, why: Dropped, records: u64) {
+        self.note(group, Setback::Dropped(why), records);
+    }
+
+    fn locks_expired(&self, group: u64, records: u64) {
+        self.note(group, Setback::LockExpired, records);
+    }
+}
+
+impl Host {
+    fn note(&self, group: u64, setback: Setback, records: u64) {
         let Some(backend) = self.backend.upgrade() else { return };
-        backend.shares.setbacks.dropped(group, why, records, || {
+        backend.shares.setbacks.note(group, setback, records, || {
             let metadata = backend.metadata();
             let name = metadata.share_group_by_number(group).map_or("", |it| &it.name);
             let topic = metadata.partition_of(self.group).map_or("", |(topic, _)| topic.name.as_str());

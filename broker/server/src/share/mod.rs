@@ -1,11 +1,12 @@
 //! Share groups on one broker. The locks are in [`broker_core::share`], and the members in [`broker_coordinators::share`].
 //!
 //! - `partitions` takes ShareFetch and ShareAcknowledge to the runtime of a partition. `host` gives that runtime its log, the
-//!   managers (`configs`) and the dead-letter topics. `upkeep` looks after the runtimes while no member asks. `setbacks` tells
-//!   the operator of dropped records.
+//!   managers (`configs`) and the dead-letter topics. `upkeep` looks after the runtimes while no member asks. `deletions`
+//!   finds the jobs that retention takes, and `setbacks` tells the operator.
 //! - `groups` takes the requests for a group's coordinator. It asks the leaders for their `progress`, and runs the `expiry`.
 
 mod configs;
+mod deletions;
 mod expiry;
 mod groups;
 mod host;

@@ -88,7 +88,7 @@ impl ClusterBackend {
 }
 
 /// Does not begin the work after the deadline.
-async fn until<T>(deadline: Instant, work: impl Future<Output = T>) -> Option<T> {
+pub(super) async fn until<T>(deadline: Instant, work: impl Future<Output = T>) -> Option<T> {
     if Instant::now() < deadline { timeout_at(deadline, work).await.ok() } else { None }
 }
 
@@ -109,12 +109,16 @@ impl SharePartitions for ClusterBackend {
         self.note_share_use(group);
         let runtime = self.share_runtime(raft_group, &reader)?;
         let configs = metadata.group_configs(group);
-        let policy = SharePolicy { as_of: metadata.changed_at(), ..SharePolicy::from(&configs) };
+        let policy = SharePolicy::new(&configs, &metadata);
         Ok(runtime.open(number, start, policy, configs.auto_offset_reset))
     }
 
     fn lock_duration(&self, group: &str) -> Duration {
         self.metadata().group_configs(group).lock_duration
+    }
+
+    fn max_fetch_records(&self, group: &str) -> Option<u64> {
+        self.metadata().group_configs(group).max_fetch_records
     }
 
     fn release_locks(&self, owner: LockOwner) {

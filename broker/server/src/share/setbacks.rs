@@ -1,4 +1,5 @@
-//! Tells the operator of jobs that share groups have dropped, or that wait behind too many delayed ones.
+//! Tells the operator of jobs that share groups have dropped, that have outlasted their locks, that retention is about to delete,
+//! or that wait behind too many delayed ones.
 
 use std::collections::BTreeMap;
 use std::sync::{Mutex, MutexGuard, PoisonError};
@@ -21,13 +22,29 @@ const NAME_CHARS: usize = 100;
 #[derive(Default)]
 pub(crate) struct Setbacks(Mutex<State>);
 
+/// What has happened to records of a group.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) enum Setback {
+    Dropped(Dropped),
+    LockExpired,
+}
+
+/// Unfinished records that retention deletes soon.
+#[derive(Debug, PartialEq, Eq)]
+pub(super) struct Endangered {
+    pub(super) group: String,
+    pub(super) topic: String,
+    pub(super) records: u64,
+}
+
 #[derive(Default)]
 struct State {
     /// By the number of the group.
-    recent: BTreeMap<(u64, Dropped), Loss>,
-    /// Since the broker has started, by [`Dropped`].
-    totals: [u64; 2],
+    recent: BTreeMap<(u64, Setback), Loss>,
+    /// Since the broker has started.
+    totals: BTreeMap<Setback, u64>,
     held_back: Option<String>,
+    endangered: Vec<Endangered>,
 }
 
 struct Loss {
@@ -40,15 +57,24 @@ struct Loss {
     logged: (u64, Instant),
 }
 
-/// What has happened to dropped records, and what to do.
-fn advice(why: Dropped) -> &'static str {
+/// What has happened to the records, and what to do.
+fn advice(why: Setback) -> &'static str {
     match why {
-        Dropped::Archived => {
+        Setback::Dropped(Dropped::Archived) => {
             "they were rejected or ran out of deliveries, and the group has no dead-letter topic. Set its \
              errors.deadletterqueue.topic.name and share.retry.backoff.ms"
         }
-        Dropped::Expired => {
-            "they were deleted while they were delayed. Raise the topic's retention.ms or retention.bytes"
+        Setback::Dropped(Dropped::Expired) => {
+            "retention or a trim deleted them before a worker finished them. Run more workers, or raise the topic's \
+             retention.ms or retention.bytes"
+        }
+        Setback::Dropped(Dropped::Compacted) => {
+            "compaction removed them before a worker finished them. If every record is a job, set the topic's \
+             cleanup.policy to delete"
+        }
+        Setback::LockExpired => {
+            "their workers stopped, or took longer than the lock, so the jobs may run twice. Renew the locks, set the \
+             group's share.fetch.max.records, or raise its share.record.lock.duration.ms"
         }
     }
 }
@@ -58,24 +84,28 @@ fn quoted(group: &str) -> String {
 }
 
 impl Loss {
-    fn log(&mut self, why: Dropped) {
+    fn log(&mut self, why: Setback) {
         let (records, group, topic) = (self.records - self.logged.0, &self.group, &self.topic);
-        tracing::warn!(?group, %topic, records, why = advice(why), "drop records of a share group");
+        let what = match why {
+            Setback::Dropped(_) => "drop records of a share group",
+            Setback::LockExpired => "expire locks of a share group",
+        };
+        tracing::warn!(?group, %topic, records, why = advice(why), "{what}");
         self.logged = (self.records, Instant::now());
     }
 }
 
 impl Setbacks {
-    /// Counts dropped records. `names` gives the group and the topic.
-    pub(super) fn dropped(
+    /// Counts records. `names` gives the group and the topic.
+    pub(super) fn note(
         &self,
         number: u64,
-        why: Dropped,
+        why: Setback,
         records: u64,
         names: impl FnOnce() -> (String, String),
     ) {
         let ((group, topic), at, mut state) = (names(), Instant::now(), self.lock());
-        state.totals[why as usize] += records;
+        *state.totals.entry(why).or_default() += records;
         let loss = Loss { group, topic: String::new(), records: 0, at, logged: (0, at) };
         let loss = state.recent.entry((number, why)).or_insert(loss);
         (loss.topic, loss.records, loss.at) = (topic, loss.records + records, at);
@@ -103,34 +133,79 @@ impl Setbacks {
         });
     }
 
+    /// Ends the notices of deleted groups, once the log has all their records.
+    pub(super) fn forget_deleted(&self, exists: impl Fn(u64) -> bool) {
+        self.lock().recent.retain(|(number, _), loss| exists(*number) || loss.records > loss.logged.0);
+    }
+
+    /// Replaces the list of records that retention deletes soon.
+    pub(super) fn set_endangered(&self, endangered: Vec<Endangered>) {
+        self.lock().endangered = endangered;
+    }
+
     /// Each text continues "broker 1 ".
     pub(crate) fn notices(&self) -> Vec<String> {
         let state = self.lock();
-        let dropped = state.recent.iter().take(NAMED_GROUPS).map(|((_, why), loss)| {
+        let dropped = state.recent.iter().filter(|((_, why), _)| *why != Setback::LockExpired);
+        let dropped = dropped.map(|((_, why), loss)| {
             let (records, group, topic) = (count(loss.records, "record"), quoted(&loss.group), &loss.topic);
             format!(
                 "has dropped {records} of share group {group}, the last in topic '{topic}': {}",
                 advice(*why)
             )
         });
-        let others = state.recent.len().saturating_sub(NAMED_GROUPS);
-        let others = (others > 0)
-            .then(|| format!("has dropped records of {}: see its log", count(others, "more share group")));
-        dropped.chain(others).chain(state.held_back.clone()).collect()
+        let endangered = state.endangered.iter().map(|Endangered { group, topic, records }| {
+            format!(
+                "will soon delete {} of share group {}, because topic '{topic}' is near its retention. Run more workers, or \
+                 raise the topic's retention.ms or retention.bytes",
+                count(records, "unfinished job"),
+                quoted(group)
+            )
+        });
+
+        let dropped = first_of(dropped, |others| format!("has dropped records of {others}: see its log"));
+        let endangered =
+            first_of(endangered, |others| format!("will soon delete unfinished jobs of {others}"));
+        [dropped, endangered, state.held_back.iter().cloned().collect()].concat()
     }
 
     pub(crate) fn add_metrics(&self, page: &mut MetricsText) {
-        let [archived, expired] = self.lock().totals;
+        let state = self.lock();
+        let total = |why| state.totals.get(&why).copied().unwrap_or(0);
+        let reasons = [
+            ("archived", Dropped::Archived),
+            ("expired", Dropped::Expired),
+            ("compacted", Dropped::Compacted),
+        ];
+
         page.counters(
             ("flotilla_share_dropped_records_total", "reason"),
-            "Records that share groups have given up without a dead letter: archived, or expired by retention while they were delayed.",
-            [("archived", archived), ("expired", expired)],
+            "Unfinished records that share groups have given up without a dead letter: archived after a failure, expired by retention or a trim, or compacted.",
+            reasons.map(|(name, why)| (name, total(Setback::Dropped(why)))),
+        );
+        page.counter(
+            "flotilla_share_expired_locks_total",
+            "Records whose lock has expired before their worker acknowledged them, in the partitions that this broker leads.",
+            total(Setback::LockExpired),
+        );
+        page.gauge(
+            "flotilla_share_endangered_records",
+            "Unfinished records of share groups that have used up 80 % of their topic's retention, in the partitions that this broker leads.",
+            state.endangered.iter().map(|it| it.records).sum::<u64>(),
         );
     }
 
     fn lock(&self) -> MutexGuard<'_, State> {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
+}
+
+/// The first notices about groups, and one that counts the others.
+fn first_of(mut notices: impl Iterator<Item = String>, rest: impl FnOnce(String) -> String) -> Vec<String> {
+    let mut first: Vec<_> = notices.by_ref().take(NAMED_GROUPS).collect();
+    let others = notices.count();
+    first.extend((others > 0).then(|| rest(count(others, "more share group"))));
+    first
 }
 
 #[cfg(test)]
@@ -140,12 +215,28 @@ mod tests {
     use super::*;
 
     #[tokio::test(start_paused = true)]
+    async fn a_deleted_group_has_no_notice() {
+        let setbacks = Setbacks::default();
+        for number in [7, 8] {
+            setbacks.note(number, Setback::Dropped(Dropped::Archived), 1, || {
+                (number.to_string(), "jobs".to_owned())
+            });
+        }
+
+        setbacks.forget_deleted(|number| number == 8);
+        let [notice] = &setbacks.notices()[..] else { panic!("{:?}", setbacks.notices()) };
+        assert!(notice.contains("share group '8'"), "{notice}");
+    }
+
+    #[tokio::test(start_paused = true)]
     async fn dropped_records_are_a_notice_for_an_hour() {
         let setbacks = Setbacks::default();
         let names = || ("a\nb".to_owned(), "jobs".to_owned());
-        setbacks.dropped(7, Dropped::Archived, 2, names);
+        let archived = Setback::Dropped(Dropped::Archived);
+        setbacks.note(7, archived, 2, names);
+        setbacks.note(7, Setback::LockExpired, 9, names);
         advance(REMEMBERED / 2).await;
-        setbacks.dropped(7, Dropped::Archived, 3, names);
+        setbacks.note(7, archived, 3, names);
         advance(REMEMBERED / 2).await;
         setbacks.review(None);
         let [notice] = &setbacks.notices()[..] else { panic!("{:?}", setbacks.notices()) };
@@ -155,6 +246,7 @@ mod tests {
         );
         advance(REMEMBERED / 2).await;
         setbacks.review(None);
-        assert_eq!((setbacks.notices().len(), setbacks.lock().totals), (0, [5, 0]));
+        assert_eq!(setbacks.notices().len(), 0);
+        assert_eq!(setbacks.lock().totals, [(archived, 5), (Setback::LockExpired, 9)].into());
     }
 }

@@ -48,11 +48,13 @@ impl ClusterBackend {
                 }
             }
         };
-        tokio::join!(rounds, self.expire_share_groups());
+        tokio::join!(rounds, self.expire_share_groups(), self.watch_deletions());
     }
 
     async fn review_setbacks(&self) {
         let (metadata, deadline) = (self.metadata(), Instant::now() + READ_TIME);
+        self.shares.setbacks.forget_deleted(|number| metadata.share_group_by_number(number).is_some());
+
         let mut full = Vec::new();
         for (partition, runtime) in self.shares.runtimes().iter() {
             let groups = runtime.with(|leader, _| leader.at_delay_bound());

@@ -55,6 +55,9 @@ impl FeatureLevel {
     /// Adds the timelines of the bucket, the origins of copied topics, the problems of links, the undo window and the erasure deadline.
     pub const TIMELINES: Self = Self(11);
 
+    /// Adds the postponed and cancelled jobs of share groups, the reasons of releases, the limit of a fetch, and jitter.
+    pub const QUEUES: Self = Self::TIMELINES;
+
     /// The highest level that this program knows.
     pub const NEWEST: Self = Self::TIMELINES;
 

@@ -5,13 +5,14 @@ use std::hash::Hasher;
 use std::ops::Range;
 use std::time::Duration;
 
-use crate::protocol::tags::{REJECT_REASON_TAG, RELEASE_DELAY_TAG};
 use async_trait::async_trait;
 use bytes::Bytes;
 use manager_metadata::TopicId;
 use manager_metadata::configs::table::MAX_DELAY_MS;
 use siphasher::sip128::{Hasher128, SipHasher13};
 
+use super::jobs::UnfinishedJobs;
+use crate::protocol::tags::{REJECT_REASON_TAG, RELEASE_DELAY_TAG};
 use crate::record::{LeaderEpoch, Offset};
 use crate::service::PartitionError;
 
@@ -22,7 +23,13 @@ pub const NO_SESSION: i32 = i32::MIN;
 /// The number of [`AcknowledgeType::Return`], far from those that Kafka may add.
 pub const RETURN_TYPE: i8 = 100;
 
-/// The longest reason of a rejection, in bytes. It stays in the replicated state until its dead letter is written.
+/// The number of [`AcknowledgeType::Postpone`].
+pub const POSTPONE_TYPE: i8 = 101;
+
+/// The type with which a ShareAcknowledge asks for [`SharePartition::cancel`]. It needs no lock.
+pub const CANCEL_TYPE: i8 = 102;
+
+/// The longest reason of a failure, in bytes. It stays in the replicated state until its dead letter is written.
 pub const REASON_BYTES_MAX: usize = 512;
 
 /// Who holds an acquisition lock: a share session, or a lease.
@@ -58,16 +65,18 @@ pub enum AcknowledgeType {
     Renew,
     /// No worker has seen it, so this delivery does not count. Kafka has no such type: the HTTP API sends it with [`NO_SESSION`].
     Return,
+    /// Deliver it again after [`Remarks::delay`], and do not count this delivery. It needs [`NO_SESSION`] and feature level 11.
+    Postpone,
 }
 
 impl AcknowledgeType {
     /// Reads the number in a request.
     pub fn from_wire(number: i8) -> Option<Self> {
         let kafkas = [Self::Gap, Self::Accept, Self::Release, Self::Reject, Self::Renew];
-        if number == RETURN_TYPE {
-            Some(Self::Return)
-        } else {
-            kafkas.get(usize::try_from(number).ok()?).copied()
+        match number {
+            RETURN_TYPE => Some(Self::Return),
+            POSTPONE_TYPE => Some(Self::Postpone),
+            _ => kafkas.get(usize::try_from(number).ok()?).copied(),
         }
     }
 }
@@ -88,13 +97,22 @@ pub struct Acknowledgements {
 /// What a worker over HTTP can add to its acknowledgements. Kafka has no such fields. They need feature level 10.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
 pub struct Remarks {
-    /// How long a released record waits, in place of the group's backoff.
+    /// How long a released or postponed record waits, in place of the group's backoff.
     pub delay: Option<Duration>,
-    /// Why a record is rejected, for its dead letter.
+    /// Why a record is rejected or released, for its dead letter.
     pub reason: Option<String>,
 }
 
 impl Remarks {
+    /// Shortens the reason to what a leader accepts. A worker that sends a whole stack trace must not fail to end its job.
+    pub fn new(delay: Option<Duration>, mut reason: Option<String>) -> Self {
+        if let Some(reason) = &mut reason {
+            let end = (0..=REASON_BYTES_MAX).rfind(|at| reason.is_char_boundary(*at));
+            reason.truncate(end.unwrap_or(0));
+        }
+        Self { delay, reason }
+    }
+
     /// Reads the tagged fields of a partition. `None` if one is invalid.
     pub fn from_tags(tags: &BTreeMap<i32, Bytes>) -> Option<Self> {
         let mut remarks = Self::default();
@@ -173,6 +191,14 @@ pub enum ShareError {
     /// The group does not allow renewals.
     #[error("the group's share.renew.acknowledge.enable is false")]
     RenewDisabled,
+    /// The record does not wait for a worker or for its time.
+    #[error("cannot cancel offset {offset}: {why}")]
+    NotCancelled {
+        /// The offset of the record.
+        offset: Offset,
+        /// What it does instead.
+        why: &'static str,
+    },
 }
 
 /// One partition for one share group, on its leader.
@@ -195,6 +221,15 @@ pub trait SharePartition: Send + Sync + 'static {
 
     /// Ends or renews locks. Returns once the result is committed.
     async fn acknowledge(&self, acknowledgements: &Acknowledgements) -> Result<(), ShareError>;
+
+    /// Lists the first unfinished records from an offset on.
+    ///
+    /// # Errors
+    /// If this broker no longer leads the partition.
+    fn unfinished(&self, from: Offset) -> Result<UnfinishedJobs, ShareError>;
+
+    /// Finishes a record that waits for a worker or for its time. Returns once that is committed. It needs feature level 11.
+    async fn cancel(&self, offset: Offset) -> Result<(), ShareError>;
 }
 
 /// The share-partitions that this broker leads.
@@ -213,6 +248,9 @@ pub trait SharePartitions: Send + Sync + 'static {
 
     /// How long an acquisition lock of the group lasts.
     fn lock_duration(&self, group: &str) -> Duration;
+
+    /// The group's `share.fetch.max.records`, if it has a limit.
+    fn max_fetch_records(&self, group: &str) -> Option<u64>;
 
     /// Releases all locks of an owner. Does not wait for the commit.
     fn release_locks(&self, owner: LockOwner);

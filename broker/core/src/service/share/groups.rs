@@ -30,6 +30,8 @@ pub struct ShareHeartbeat {
     pub topics: Option<BTreeSet<String>>,
     /// The client behind it.
     pub client: ClientInfo,
+    /// Whether the group starts new topics at their first record, unless it has set `share.auto.offset.reset`.
+    pub prefers_earliest: bool,
 }
 
 impl ShareHeartbeat {

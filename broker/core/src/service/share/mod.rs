@@ -2,14 +2,17 @@
 
 mod delivery;
 mod groups;
+mod jobs;
 mod progress;
 
 pub use delivery::{
-    AcknowledgeType, Acknowledgements, AcquireLimit, Acquired, AcquiredRecords, LockOwner, NO_SESSION,
-    REASON_BYTES_MAX, RETURN_TYPE, Remarks, ShareError, SharePartition, SharePartitions,
+    AcknowledgeType, Acknowledgements, AcquireLimit, Acquired, AcquiredRecords, CANCEL_TYPE, LockOwner,
+    NO_SESSION, POSTPONE_TYPE, REASON_BYTES_MAX, RETURN_TYPE, Remarks, ShareError, SharePartition,
+    SharePartitions,
 };
 pub use groups::{
     REDRIVE_INFIX, ShareAssignment, ShareGroupDescription, ShareGroups, ShareHeartbeat,
     ShareMemberDescription, ShareMembership,
 };
+pub use jobs::{JobRange, JobState, UnfinishedJobs};
 pub use progress::ShareProgress;

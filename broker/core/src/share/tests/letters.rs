@@ -2,6 +2,9 @@
 
 use std::collections::BTreeMap;
 
+use manager_metadata::TopicId;
+use uuid::Uuid;
+
 use super::*;
 use crate::record::builder::{self, NewRecord, Sequence};
 use crate::record::{Batches, CheckedBatch, Content, contents};
@@ -74,7 +77,13 @@ fn letters_have_kafkas_headers_and_a_copy_if_that_fits() {
     let originals = BTreeMap::from([original(5, 10), original(6, 5_000), original(8, 1_900)]);
     let records = [5, 6, 7, 8].map(|at| (Offset::new(at), Cause::Exhausted(3))).to_vec();
     let mut archiving = Archiving { of: Subscription { group: 7, reset: 1 }, records };
-    let letters = DeadLetters { group: "workers", topic: "jobs", partition: 2, max_bytes: 2_500 };
+    let letters = DeadLetters {
+        group: "workers",
+        topic: "jobs",
+        topic_id: TopicId::new(Uuid::max()),
+        partition: 2,
+        max_bytes: 2_500,
+    };
     let bytes = letters.encode(&mut archiving, Some(originals));
     CheckedBatch::parse(bytes.clone(), 2_500).expect("the topic takes it");
     let batch = Batches::new(bytes).next().expect("one").expect("whole");
@@ -102,6 +111,7 @@ fn letters_have_kafkas_headers_and_a_copy_if_that_fits() {
             "__dlq.errors.group=workers",
             "__dlq.errors.delivery.count=3",
             "__dlq.errors.message=Offset delivery count exceeded the threshold.",
+            "__dlq.errors.topic.id=ffffffff-ffff-ffff-ffff-ffffffffffff",
         ]
     );
 }
@@ -119,7 +129,13 @@ fn a_letter_keeps_the_headers_of_its_job_if_they_fit_and_carries_the_reason() {
         let job = read(builder::encode(Sequence { producer: -1, epoch: -1, first: -1 }, &[job]));
         let records = vec![(Offset::ZERO, Cause::Explained(1, "no such file".to_owned()))];
         let mut archiving = Archiving { of: Subscription { group: 7, reset: 1 }, records };
-        let letters = DeadLetters { group: "workers", topic: "jobs", partition: 2, max_bytes: 1_000 };
+        let letters = DeadLetters {
+            group: "workers",
+            topic: "jobs",
+            topic_id: TopicId::new(Uuid::max()),
+            partition: 2,
+            max_bytes: 1_000,
+        };
         let letter = read(letters.encode(&mut archiving, Some([(Offset::ZERO, job)].into())));
         assert_eq!(letter.value, Some("job".into()));
         let text = String::from_utf8_lossy;

@@ -2,6 +2,7 @@
 
 mod confirming;
 mod delays;
+mod jobs;
 mod letters;
 mod locks;
 mod model;
@@ -35,6 +36,7 @@ const POLICY: SharePolicy = SharePolicy {
     isolation: Isolation::ReadUncommitted,
     has_dead_letters: false,
     as_of: LogIndex::ZERO,
+    local: LocalPolicy { jitter_percent: 0, has_all_outcomes: true },
 };
 
 fn offsets(range: Range<i64>) -> Range<Offset> {

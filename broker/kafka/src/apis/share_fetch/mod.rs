@@ -8,7 +8,10 @@ mod acquiring;
 use std::collections::BTreeMap;
 use std::time::Duration;
 
+use broker_core::protocol::tags::{JOBS_TAG, MERGED_LEASES_TAG};
+use broker_core::record::Offset;
 use broker_core::service::share::{AcquireLimit, Acquired};
+use bytes::Bytes;
 use kafka_protocol::messages::share_fetch_response::{
     AcquiredRecords, LeaderIdAndEpoch, NodeEndpoint, PartitionData, ShareFetchResponse,
     ShareFetchableTopicResponse,
@@ -117,9 +120,12 @@ async fn fetch(
         .configs
         .max_fetch_bytes()
         .min(quota.as_ref().map_or(usize::MAX, ClientQuota::fetch_limit));
+    let is_merged =
+        consumer.session.is_none() && request.unknown_tagged_fields.contains_key(&MERGED_LEASES_TAG);
+    let group_limit = if is_merged { None } else { call.backend().max_fetch_records(&consumer.group) };
     let limit = AcquireLimit {
-        records: u64::try_from(request.max_records).unwrap_or(0),
-        is_strict: *mode == RECORD_LIMIT || consumer.session.is_none(),
+        records: u64::try_from(request.max_records).unwrap_or(0).min(group_limit.unwrap_or(u64::MAX)),
+        is_strict: *mode == RECORD_LIMIT || consumer.session.is_none() || group_limit.is_some(),
         bytes: usize::try_from(request.max_bytes).unwrap_or(0).min(most).min(MAX_BYTES),
         is_first: true,
     };
@@ -130,10 +136,21 @@ async fn fetch(
     let slots = acquiring.slots;
     let bytes = slots.iter().map(|slot| count(call, slot)).sum();
     let throttled = quota.map_or(Duration::ZERO, |quota| quota.take(bytes));
-    let response = response(call, &consumer, slots, acknowledged)
+    let jobs = listed_jobs(request, &slots).filter(|_| consumer.session.is_none());
+    let mut response = response(call, &consumer, slots, acknowledged)
         .with_acquisition_lock_timeout_ms(lock_timeout_ms(call, &consumer))
         .with_throttle_time_ms(throttled.as_millis().try_into().unwrap_or(i32::MAX));
+    response.unknown_tagged_fields.extend(jobs.map(|jobs| (JOBS_TAG, jobs)));
     Ok((response, memory))
+}
+
+/// The unfinished jobs as JSON, if the request asks for them in its only partition.
+fn listed_jobs(request: &ShareFetchRequest, slots: &[Slot]) -> Option<Bytes> {
+    let from = request.unknown_tagged_fields.get(&JOBS_TAG)?;
+    let from = Offset::new(i64::from_be_bytes(from[..].try_into().ok()?));
+    let [Slot { partition: Ok(partition), .. }] = slots else { return None };
+
+    serde_json::to_vec(&partition.unfinished(from).ok()?).ok().map(Bytes::from)
 }
 
 fn named(request: &ShareFetchRequest) -> Vec<Named<'_>> {

@@ -1,4 +1,4 @@
-//! The table of group configs: all of Kafka 4.4, and our own for delays.
+//! The table of group configs: all of Kafka 4.4, and our own for job queues.
 //!
 //! A test generates `docs/reference/group-configs.md` from it.
 
@@ -17,12 +17,14 @@ pub const GROUP_CONFIGS: &[ConfigDef] = &[
     offload("share.assignor.offload.enable", "group.share.assignor.offload.enable", OWN_PACE),
     SHARE_AUTO_OFFSET_RESET,
     SHARE_DELIVERY_COUNT_LIMIT,
+    SHARE_FETCH_MAX_RECORDS,
     SHARE_HEARTBEAT_INTERVAL_MS,
     SHARE_ISOLATION_LEVEL,
     SHARE_MAX_DELAYED_RECORDS,
     SHARE_MAX_RECORD_LOCKS,
     SHARE_LOCK_DURATION_MS,
     SHARE_RENEW_ENABLE,
+    SHARE_RETRY_JITTER_PERCENT,
     SHARE_RETRY_BACKOFF_MAX_MS,
     SHARE_RETRY_BACKOFF_MS,
     SHARE_SESSION_TIMEOUT_MS,
@@ -100,6 +102,14 @@ pub const SHARE_DELIVERY_COUNT_LIMIT: ConfigDef = config(
     "How often a record is delivered at most.",
 );
 
+/// `share.fetch.max.records`
+pub const SHARE_FETCH_MAX_RECORDS: ConfigDef = config(
+    "share.fetch.max.records",
+    None,
+    int(0, 0, 10_000),
+    "Not in Kafka. The most records that one fetch or lease locks, also in the middle of a batch and whatever the client asks for. 0 sets no limit.",
+);
+
 /// `share.heartbeat.interval.ms`
 pub const SHARE_HEARTBEAT_INTERVAL_MS: ConfigDef = config(
     "share.heartbeat.interval.ms",
@@ -143,6 +153,14 @@ pub const SHARE_LOCK_DURATION_MS: ConfigDef = config(
 /// `share.renew.acknowledge.enable`
 pub const SHARE_RENEW_ENABLE: ConfigDef =
     config("share.renew.acknowledge.enable", None, Syntax::Enabled, "Whether members may renew their locks.");
+
+/// `share.retry.backoff.jitter.percent`
+pub const SHARE_RETRY_JITTER_PERCENT: ConfigDef = config(
+    "share.retry.backoff.jitter.percent",
+    None,
+    int(0, 0, 100),
+    "Not in Kafka. Each backoff is extended by a random time of up to this share, so that records which fail together do not return together.",
+);
 
 /// `share.retry.backoff.max.ms`
 pub const SHARE_RETRY_BACKOFF_MAX_MS: ConfigDef = config(

@@ -22,12 +22,16 @@ pub struct GroupConfigs {
     pub delivery_count_limit: u16,
     /// `share.partition.max.record.locks`
     pub max_record_locks: u32,
+    /// `share.fetch.max.records`, unless it is 0.
+    pub max_fetch_records: Option<u64>,
     /// `share.partition.max.delayed.records`
     pub max_delayed_records: u32,
     /// `share.retry.backoff.ms`
     pub retry_backoff: Duration,
     /// `share.retry.backoff.max.ms`
     pub retry_backoff_max: Duration,
+    /// `share.retry.backoff.jitter.percent`
+    pub retry_jitter_percent: u8,
     /// `share.renew.acknowledge.enable`
     pub is_renew_enabled: bool,
     /// Whether `share.isolation.level` is `read_committed`.
@@ -73,9 +77,11 @@ impl GroupConfigs {
             lock_duration: time(&names::SHARE_LOCK_DURATION_MS),
             delivery_count_limit: number(&names::SHARE_DELIVERY_COUNT_LIMIT) as u16,
             max_record_locks: number(&names::SHARE_MAX_RECORD_LOCKS) as u32,
+            max_fetch_records: Some(number(&names::SHARE_FETCH_MAX_RECORDS)).filter(|most| *most > 0),
             max_delayed_records: number(&names::SHARE_MAX_DELAYED_RECORDS) as u32,
             retry_backoff: time(&names::SHARE_RETRY_BACKOFF_MS),
             retry_backoff_max: time(&names::SHARE_RETRY_BACKOFF_MAX_MS),
+            retry_jitter_percent: number(&names::SHARE_RETRY_JITTER_PERCENT) as u8,
             is_renew_enabled: text(&names::SHARE_RENEW_ENABLE) != Some("false"),
             reads_committed: text(&names::SHARE_ISOLATION_LEVEL) == Some("read_committed"),
             auto_offset_reset: text(&names::SHARE_AUTO_OFFSET_RESET)

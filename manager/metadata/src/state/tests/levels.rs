@@ -76,8 +76,10 @@ fn a_config_that_delays_records_needs_level_10_and_its_deletion_does_not() {
         of_group(ConfigChange::set(backoff, "1")),
         of_topic(ConfigChange::delete(delay)),
         of_group(ConfigChange::delete(backoff)),
+        of_group(ConfigChange::set("share.fetch.max.records", "1")),
+        of_group(ConfigChange::set("share.retry.backoff.jitter.percent", "1")),
     ];
-    assert_eq!(commands.map(|command| command.level().as_u16()), [10, 10, 5, 9]);
+    assert_eq!(commands.map(|command| command.level().as_u16()), [10, 10, 5, 9, 11, 11]);
     let created = TopicSettings::default().altered(&[ConfigChange::set(delay, "0")]).unwrap();
     assert_eq!(created.level(), FeatureLevel::DELAYS);
 }

@@ -1,13 +1,15 @@
 //! The records of one share group on the leader: which are available, which are delayed, and who has locked the others.
 
+mod failures;
+mod jobs;
+
 use std::collections::VecDeque;
 use std::ops::Range;
-use std::time::Duration;
 
 use raft_core::Time;
 use rangemap::{RangeMap, RangeSet};
 
-use super::delayed::{Delayed, Moment, later};
+use super::delayed::{Delayed, Moment};
 use super::ledger::{GroupLedger, RecordState, count, overlap};
 use super::offer::{Offer, Run};
 use super::policy::SharePolicy;
@@ -51,6 +53,10 @@ pub(super) struct Queue {
     /// They have failed this often, which is the limit unless the managers know a higher one.
     exhausted: RangeMap<Offset, u16>,
     archiving: RangeMap<Offset, Cause>,
+    /// The last reason that a member has given for the failure of an unsettled record. It ends with the leader.
+    reasons: RangeMap<Offset, String>,
+    /// How many locks have expired since the leader has last asked.
+    pub(super) expired_locks: u64,
     /// From here on, the isolation level may decide what is delivered.
     pub(super) disputed_from: Offset,
     /// Who has accepted the newest records that this leader has settled. `None` if they are archived.
@@ -79,6 +85,8 @@ impl Queue {
             unseen: ledger.end(),
             exhausted: RangeMap::new(),
             archiving: RangeMap::new(),
+            reasons: RangeMap::new(),
+            expired_locks: 0,
             disputed_from: END,
             remembered: RangeMap::new(),
             remembered_order: VecDeque::new(),
@@ -95,7 +103,7 @@ impl Queue {
                 RecordState::Delayed(delay) => {
                     queue.delayed.insert(offsets.clone(), delay.inherited(wall_ms))
                 }
-                RecordState::Settled => {}
+                RecordState::Settled | RecordState::Cancelled => {}
             }
         }
         queue
@@ -154,11 +162,12 @@ impl Queue {
         if self.room_to_delay() == 0 { end.min(self.unseen) } else { end }
     }
 
-    /// Takes a policy, unless it has a newer one.
+    /// Takes a policy, unless it has a newer one. The local part always counts.
     pub(super) fn configure(&mut self, policy: SharePolicy) {
         if policy.as_of >= self.policy.as_of {
             self.policy = policy;
         }
+        self.policy.local = policy.local;
     }
 
     /// Whether records wait for the managers to confirm the delivery count limit.
@@ -171,7 +180,7 @@ impl Queue {
         self.disputed_from = END;
         for (offsets, failures) in std::mem::take(&mut self.exhausted) {
             self.held += count(&offsets);
-            self.unlock(offsets, Outcome::Archiving(Cause::Exhausted(failures)));
+            self.exhaust(offsets, failures);
         }
     }
 
@@ -179,14 +188,37 @@ impl Queue {
         self.locks.iter().map(|(offsets, _)| count(offsets)).sum()
     }
 
-    /// Settles the available offsets before `end`, which have no records.
-    pub(super) fn skip_to(&mut self, end: Offset) {
-        while let Some((first, _)) = self.available.first_range_value().filter(|(first, _)| first.start < end)
-        {
-            let skipped = first.start..first.end.min(end);
-            self.take(&skipped);
-            self.outcomes.push((skipped, Outcome::Settled));
+    /// Gives up the available records that the log has deleted.
+    pub(super) fn start_at(&mut self, log_start: Offset) {
+        let outcome = if self.policy.local.has_all_outcomes { Outcome::Expired } else { Outcome::Settled };
+        while let Some(deleted) = self.take_before(log_start) {
+            self.outcomes.push((deleted, outcome.clone()));
         }
+    }
+
+    /// Settles the available offsets before `end`, for which the offer has no records.
+    fn skip_to(&mut self, end: Offset, offer: &Offer) {
+        while let Some(skipped) = self.take_before(end) {
+            let removed =
+                if self.policy.local.has_all_outcomes { offer.compacted(&skipped) } else { Vec::new() };
+            let mut next = skipped.start;
+
+            for offsets in removed {
+                self.outcomes
+                    .extend((next < offsets.start).then_some((next..offsets.start, Outcome::Settled)));
+                next = offsets.end;
+                self.outcomes.push((offsets, Outcome::Compacted));
+            }
+            self.outcomes.extend((next < skipped.end).then_some((next..skipped.end, Outcome::Settled)));
+        }
+    }
+
+    /// Removes the first available offsets, if they are before `end`.
+    fn take_before(&mut self, end: Offset) -> Option<Range<Offset>> {
+        let (first, _) = self.available.first_range_value().filter(|(first, _)| first.start < end)?;
+        let taken = first.start..first.end.min(end);
+        self.take(&taken);
+        Some(taken)
     }
 
     /// Locks the first available records, and delays those among them that are not due. Taking no others first is what bounds the
@@ -209,7 +241,7 @@ impl Queue {
                 false => u64::MAX,
             };
             for Run { offsets: run, not_before_ms } in runs {
-                self.skip_to(run.start);
+                self.skip_to(run.start, offer);
                 while let Some((first, &failures)) = self.available.first_range_value()
                     && first.start < run.end
                 {
@@ -251,7 +283,7 @@ impl Queue {
                 }
             }
         }
-        self.skip_to(offer.offsets.end);
+        self.skip_to(offer.offsets.end, offer);
         acquired
     }
 
@@ -293,7 +325,11 @@ impl Queue {
                     self.remember(offsets.clone(), Some(*owner));
                     self.unlock(offsets, Outcome::Settled);
                 }
-                AcknowledgeType::Release => self.unlock(offsets, self.failure(now, lock, remarks.delay)),
+                AcknowledgeType::Release => {
+                    self.note_reason(&offsets, remarks.reason.as_deref());
+                    self.fail(now, offsets, lock, remarks.delay);
+                }
+                AcknowledgeType::Postpone => self.postpone(now, offsets, lock, remarks.delay),
                 AcknowledgeType::Return => self.unlock(offsets, Outcome::Failed(lock.delivery_count - 1)),
                 AcknowledgeType::Reject => {
                     let cause = match &remarks.reason {
@@ -313,7 +349,7 @@ impl Queue {
     /// Releases the locks that have expired, and ends the delays of records that are due or deleted. Returns whether any came due.
     pub(super) fn tick(&mut self, now: Moment, log_start: Offset) -> bool {
         if self.next_deadline.is_some_and(|deadline| deadline <= now.time) {
-            self.release_if(now, |lock| lock.deadline <= now.time);
+            self.expired_locks += self.release_if(now, |lock| lock.deadline <= now.time);
             self.next_deadline = self.locks.iter().map(|(_, lock)| lock.deadline).min();
         }
         let deleted = self.delayed.take_before(log_start);
@@ -353,15 +389,24 @@ impl Queue {
             }
             self.settling.remove(offsets.clone());
         }
+        if !matches!(outcome, Outcome::Failed(_) | Outcome::Delayed(_) | Outcome::Postponed(_))
+            && !self.reasons.is_empty()
+        {
+            self.reasons.remove(offsets.clone());
+        }
         match outcome {
             Outcome::Failed(failures) => self.failed(offsets, failures),
             Outcome::Archiving(cause) => self.archiving.insert(offsets, cause),
-            Outcome::Delayed(delay) => {
+            Outcome::Delayed(delay) | Outcome::Postponed(delay) => {
                 self.delaying -= count(&offsets);
                 self.delayed.insert(offsets, delay);
             }
             Outcome::Archived => self.remember(offsets, None),
-            Outcome::Settled | Outcome::DeadLettered | Outcome::Expired => {}
+            Outcome::Settled
+            | Outcome::DeadLettered
+            | Outcome::Expired
+            | Outcome::Cancelled
+            | Outcome::Compacted => {}
         }
     }
 
@@ -395,32 +440,11 @@ impl Queue {
     }
 
     fn propose(&mut self, offsets: Range<Offset>, outcome: Outcome) {
-        if matches!(outcome, Outcome::Delayed(_)) {
+        if matches!(outcome, Outcome::Delayed(_) | Outcome::Postponed(_)) {
             self.delaying += count(&offsets);
         }
         self.settling.insert(offsets.clone());
         self.outcomes.push((offsets, outcome));
-    }
-
-    fn release_if(&mut self, now: Moment, is_over: impl Fn(&Lock) -> bool) {
-        let over = self.locks.iter().filter(|(_, lock)| is_over(lock));
-        for (offsets, lock) in over.map(|(offsets, lock)| (offsets.clone(), *lock)).collect::<Vec<_>>() {
-            self.unlock(offsets, self.failure(now, lock, None));
-        }
-    }
-
-    /// What becomes of a record whose delivery has failed. A `delay` replaces the backoff.
-    fn failure(&self, now: Moment, Lock { delivery_count, .. }: Lock, delay: Option<Duration>) -> Outcome {
-        if delivery_count >= self.policy.delivery_count_limit {
-            return Outcome::Archiving(Cause::Exhausted(delivery_count));
-        }
-        match delay.unwrap_or_else(|| self.policy.backoff(delivery_count)) {
-            Duration::ZERO => Outcome::Failed(delivery_count),
-            // The clock has dropped the fraction of the present millisecond.
-            delay => {
-                Outcome::Delayed(Delay::until(later(now.wall_ms.saturating_add(1), delay), delivery_count))
-            }
-        }
     }
 
     fn remember(&mut self, offsets: Range<Offset>, accepted_by: Option<LockOwner>) {

@@ -1,0 +1,79 @@
+//! The unfinished records of a share-partition, as its leader lists them for an operator.
+
+use std::ops::Range;
+use std::str::FromStr;
+
+use serde::{Deserialize, Serialize};
+
+/// The first unfinished records from some offset on. Brokers send it as JSON.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default, rename_all = "kebab-case")]
+pub struct UnfinishedJobs {
+    /// Sorted. An offset in them may have no record.
+    pub ranges: Vec<JobRange>,
+    /// Whether further ranges follow.
+    pub has_more: bool,
+    /// The topic's `share.delivery.delay.ms`.
+    pub delay_ms: Option<i64>,
+    /// The leader's wall clock, in milliseconds since 1970.
+    pub wall_ms: i64,
+    /// Whether the group skips aborted records.
+    pub reads_committed: bool,
+}
+
+/// Consecutive records in the same state.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "kebab-case")]
+pub struct JobRange {
+    /// Their offsets.
+    pub offsets: Range<i64>,
+    /// Their state.
+    pub state: JobState,
+    /// How many deliveries count so far, including a running one.
+    pub attempts: u16,
+    /// When they are due, in milliseconds since 1970, if they wait for a time.
+    pub due_ms: Option<i64>,
+}
+
+/// What an unfinished job is waiting for.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "lowercase")]
+pub enum JobState {
+    /// The group has not read it yet. Its timestamp decides whether it is waiting or scheduled.
+    Unread,
+    /// It waits for a worker.
+    Waiting,
+    /// It waits for its time, and no delivery has failed.
+    Scheduled,
+    /// It waits for its time after a failure.
+    Retrying,
+    /// A worker holds its lock.
+    Running,
+    /// It gets no further delivery, and waits for the dead-letter topic.
+    Failing,
+}
+
+impl JobState {
+    /// The name in JSON and in tables.
+    pub fn as_str(self) -> &'static str {
+        match self {
+            Self::Unread => "unread",
+            Self::Waiting => "waiting",
+            Self::Scheduled => "scheduled",
+            Self::Retrying => "retrying",
+            Self::Running => "running",
+            Self::Failing => "failing",
+        }
+    }
+}
+
+impl FromStr for JobState {
+    type Err = &'static str;
+
+    /// Reads a state that users see, in any letter case.
+    fn from_str(text: &str) -> Result<Self, Self::Err> {
+        let shown = [Self::Waiting, Self::Scheduled, Self::Retrying, Self::Running, Self::Failing];
+        let found = shown.into_iter().find(|state| state.as_str().eq_ignore_ascii_case(text.trim()));
+        found.ok_or("use waiting, scheduled, retrying, running or failing")
+    }
+}

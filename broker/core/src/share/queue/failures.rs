@@ -1,0 +1,90 @@
+//! What becomes of a locked record that its worker has not finished: a retry, a postponement, or the end of its deliveries.
+
+use std::ops::Range;
+use std::time::Duration;
+
+use super::{Lock, Queue};
+use crate::record::Offset;
+use crate::share::delayed::{Moment, later};
+use crate::share::ledger::{count, overlap};
+use crate::share::settle::{Cause, Delay, Outcome};
+
+/// For how many ranges of records the leader remembers the reason of a failure.
+const REASONS_MAX: usize = 4_096;
+
+impl Queue {
+    /// Ends locks as failures. Returns the number of their records.
+    pub(super) fn release_if(&mut self, now: Moment, is_over: impl Fn(&Lock) -> bool) -> u64 {
+        let over = self.locks.iter().filter(|(_, lock)| is_over(lock));
+        let over: Vec<_> = over.map(|(offsets, lock)| (offsets.clone(), *lock)).collect();
+
+        let mut records = 0;
+        for (offsets, lock) in over {
+            records += count(&offsets);
+            self.fail(now, offsets, lock, None);
+        }
+        records
+    }
+
+    /// Remembers why a delivery has failed, in case the record runs out of deliveries.
+    pub(super) fn note_reason(&mut self, offsets: &Range<Offset>, reason: Option<&str>) {
+        let Some(reason) = reason.filter(|_| self.policy.local.has_all_outcomes) else { return };
+        while self.reasons.len() >= REASONS_MAX
+            && let Some((oldest, _)) = self.reasons.first_range_value()
+        {
+            self.reasons.remove(oldest.clone());
+        }
+        self.reasons.insert(offsets.clone(), reason.to_owned());
+    }
+
+    /// Ends a delivery that has failed. A `delay` replaces the backoff and its jitter.
+    pub(super) fn fail(&mut self, now: Moment, offsets: Range<Offset>, lock: Lock, delay: Option<Duration>) {
+        let failures = lock.delivery_count;
+        if failures >= self.policy.delivery_count_limit {
+            return self.exhaust(offsets, failures);
+        }
+
+        let wait = delay.unwrap_or_else(|| self.policy.backoff(failures));
+        if wait.is_zero() {
+            return self.unlock(offsets, Outcome::Failed(failures));
+        }
+        if delay.is_some() || self.policy.local.jitter_percent == 0 {
+            return self.unlock(offsets, Outcome::Delayed(after(now, wait, failures)));
+        }
+
+        for offset in (offsets.start.as_i64()..offsets.end.as_i64()).map(Offset::new) {
+            let wait = self.policy.spread(wait, (offset.as_i64(), now.wall_ms));
+            self.unlock(offset..offset.plus(1), Outcome::Delayed(after(now, wait, failures)));
+        }
+    }
+
+    /// Ends a delivery that does not count.
+    pub(super) fn postpone(
+        &mut self,
+        now: Moment,
+        offsets: Range<Offset>,
+        lock: Lock,
+        delay: Option<Duration>,
+    ) {
+        let delay = after(now, delay.unwrap_or_default(), lock.delivery_count - 1);
+        self.unlock(offsets, Outcome::Postponed(delay));
+    }
+
+    /// Proposes to archive records that have run out of deliveries, each with the last reason that it was given.
+    pub(super) fn exhaust(&mut self, offsets: Range<Offset>, failures: u16) {
+        let explained = self
+            .reasons
+            .overlapping(&offsets)
+            .map(|(known, reason)| (overlap(known, &offsets), Cause::ExhaustedBy(failures, reason.clone())));
+        let others = self.reasons.gaps(&offsets).map(|gap| (gap, Cause::Exhausted(failures)));
+
+        for (offsets, cause) in explained.chain(others).collect::<Vec<_>>() {
+            self.unlock(offsets, Outcome::Archiving(cause));
+        }
+    }
+}
+
+fn after(now: Moment, wait: Duration, failures: u16) -> Delay {
+    // The clock has dropped the fraction of the present millisecond.
+    Delay::until(later(now.wall_ms.saturating_add(1), wait), failures)
+}

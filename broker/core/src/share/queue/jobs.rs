@@ -1,0 +1,80 @@
+//! What an operator can do with single records: list the unfinished ones, and cancel one.
+
+use std::ops::Range;
+
+use super::{END, Queue};
+use crate::record::Offset;
+use crate::service::share::{JobRange, JobState, ShareError};
+use crate::share::ledger::overlap;
+use crate::share::settle::Outcome;
+
+/// Into how many ranges cancellations may split the records that the group has not read. Each range is replicated state.
+const UNREAD_RANGES_MAX: usize = 10_000;
+
+impl Queue {
+    /// The first `most` ranges of unfinished records among these offsets.
+    pub(in crate::share) fn unfinished(&self, wanted: &Range<Offset>, most: usize) -> Vec<JobRange> {
+        let mut all = Vec::new();
+        let mut add = |offsets: &Range<Offset>, state, attempts, due_ms| {
+            let offsets = overlap(offsets, wanted);
+            if !offsets.is_empty() {
+                let offsets = offsets.start.as_i64()..offsets.end.as_i64();
+                all.push(JobRange { offsets, state, attempts, due_ms });
+            }
+        };
+
+        for (offsets, failures) in self.available.iter() {
+            add(&(offsets.start..offsets.end.min(self.unseen)), JobState::Waiting, *failures, None);
+            add(&(offsets.start.max(self.unseen)..offsets.end), JobState::Unread, 0, None);
+        }
+        for (offsets, delay) in self.delayed.ranges() {
+            let state = if delay.failures == 0 { JobState::Scheduled } else { JobState::Retrying };
+            add(&offsets, state, delay.failures, Some(delay.due_ms));
+        }
+        for (offsets, lock) in self.locks.iter() {
+            add(offsets, JobState::Running, lock.delivery_count, None);
+        }
+        for (offsets, failures) in self.exhausted.iter() {
+            add(offsets, JobState::Failing, *failures, None);
+        }
+        for (offsets, cause) in self.archiving.iter() {
+            add(offsets, JobState::Failing, cause.deliveries(), None);
+        }
+
+        all.sort_unstable_by_key(|range| range.offsets.start);
+        all.truncate(most);
+        all
+    }
+
+    /// Finishes a record that waits for a worker or for its time.
+    pub(in crate::share) fn cancel(&mut self, offset: Offset) -> Result<(), ShareError> {
+        let offsets = offset..offset.plus(1);
+        let refusal = |why| Err(ShareError::NotCancelled { offset, why });
+
+        if self.locks.contains_key(&offset) {
+            return refusal("a worker is running the job");
+        }
+        if self.settling.contains(&offset) {
+            return refusal("the job is changing its state: try again");
+        }
+        if self.exhausted.contains_key(&offset) || self.archiving.contains_key(&offset) {
+            return refusal("the job has failed, and is on its way to the dead-letter topic");
+        }
+        if offset >= self.unseen
+            && self.available.overlapping(&(self.unseen..END)).count() >= UNREAD_RANGES_MAX
+        {
+            return refusal(
+                "too many jobs were cancelled that no worker has reached yet: run a worker first",
+            );
+        }
+
+        if self.available.contains_key(&offset) {
+            self.available.remove(offsets.clone());
+        } else if !self.delayed.remove(offset) {
+            return refusal("the job is finished or cancelled already");
+        }
+        self.remember(offsets.clone(), None);
+        self.outcomes.push((offsets, Outcome::Cancelled));
+        Ok(())
+    }
+}

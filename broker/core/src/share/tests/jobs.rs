@@ -1,0 +1,144 @@
+//! Postponed, cancelled and dropped jobs, jitter, and the reasons of releases.
+
+use std::collections::BTreeSet;
+
+use super::*;
+use crate::service::share::JobState;
+
+const SECOND: Duration = Duration::from_secs(1);
+const OLD_LEVEL: SharePolicy =
+    SharePolicy { local: LocalPolicy { jitter_percent: 0, has_all_outcomes: false }, ..POLICY };
+
+impl Bench {
+    fn cancel(&mut self, offset: i64) -> bool {
+        let is_done = self.leader.cancel(self.of, Offset::new(offset)).is_ok();
+        self.commit();
+        is_done
+    }
+
+    fn proposed(&self) -> Vec<(i64, i64, Outcome)> {
+        let changes = self.leader.next_settle().into_iter().flat_map(|settle| settle.changes);
+        let outcomes = changes.filter_map(|change| match change.transition {
+            Transition::Records(at, outcome) => Some((at.start.as_i64(), at.end.as_i64(), outcome)),
+            _ => None,
+        });
+        outcomes.collect()
+    }
+}
+
+#[test]
+fn a_postponement_uses_up_no_delivery_and_its_last_time_outlasts_the_leader() {
+    let mut bench = Bench::new(&[1], SharePolicy { delivery_count_limit: 2, ..POLICY });
+    bench.remarks.delay = Some(SECOND);
+    for _ in 0..5 {
+        assert_eq!(bench.acquire(ANN, 1), [(0, 0, 1)]);
+        bench.settle(ANN, 0..1, Postpone);
+        bench.elect();
+        bench.pass(SECOND);
+        assert_eq!(bench.acquire(BOB, 1), []);
+        bench.pass(SECOND / 10);
+    }
+    assert_eq!(bench.progress().retried, 0);
+}
+
+#[test]
+fn a_cancelled_job_is_never_delivered_and_the_jobs_before_it_keep_their_times() {
+    let mut bench = Bench::new(&[4], POLICY);
+    bench.topic_delay = Some(SECOND);
+    assert!(bench.cancel(2) && !bench.cancel(2));
+    bench.elect();
+    assert_eq!(bench.acquire(ANN, 9), []);
+    bench.commit();
+
+    assert!(bench.cancel(0));
+    assert_eq!((bench.start(), bench.progress().lag), (1, 2));
+    bench.pass(2 * SECOND);
+    assert_eq!(bench.acquire(ANN, 9), [(1, 1, 1), (3, 3, 1)]);
+
+    assert!(!bench.cancel(1), "it is running");
+    bench.settle(ANN, 1..2, Accept);
+    bench.settle(ANN, 3..4, Accept);
+    assert_eq!((bench.start(), bench.group().states().count()), (4, 0));
+}
+
+#[test]
+fn the_list_of_jobs_has_the_state_of_each_unfinished_one() {
+    let mut bench = Bench::new(&[6], SharePolicy { retry_backoff: SECOND, ..POLICY });
+    bench.acquire(ANN, 3);
+    bench.settle(ANN, 0..1, Release);
+    bench.settle(ANN, 1..2, Accept);
+    bench.cancel(4);
+
+    let ranges = bench.leader.queue(bench.of).unwrap().unfinished(&offsets(0..6), 9);
+    assert_eq!(
+        ranges.into_iter().map(|it| (it.offsets, it.state, it.attempts, it.due_ms)).collect::<Vec<_>>(),
+        [
+            (0..1, JobState::Retrying, 1, Some(1_100)),
+            (2..3, JobState::Running, 1, None),
+            (3..4, JobState::Unread, 0, None),
+            (5..6, JobState::Unread, 0, None),
+        ]
+    );
+}
+
+#[test]
+fn the_last_reason_of_a_release_reaches_the_dead_letter() {
+    let causes = |policy| {
+        let mut bench =
+            Bench::new(&[2], SharePolicy { has_dead_letters: true, delivery_count_limit: 2, ..policy });
+        bench.acquire(ANN, 2);
+        bench.settle(ANN, 0..1, Release);
+        bench.remarks.reason = Some("timeout".to_owned());
+        bench.settle(ANN, 1..2, Release);
+
+        bench.acquire(ANN, 2);
+        bench.pass(LOCK);
+        bench.commit();
+        assert_eq!(bench.leader.take_expired_locks(), [(7, 2)].into());
+        bench.elect();
+        bench.leader.archiving(9).remove(0).records.into_iter().map(|(_, cause)| cause).collect::<Vec<_>>()
+    };
+    assert_eq!(causes(POLICY), [Cause::Exhausted(2), Cause::ExhaustedBy(2, "timeout".to_owned())]);
+    assert_eq!(causes(OLD_LEVEL), [Cause::Exhausted(2), Cause::Exhausted(2)]);
+}
+
+#[test]
+fn jitter_spreads_the_retries_of_a_batch_and_survives_the_managers_answer() {
+    let local = LocalPolicy { jitter_percent: 50, ..POLICY.local };
+    let mut bench = Bench::new(&[500], SharePolicy { retry_backoff: 10 * SECOND, local, ..POLICY });
+    bench.confirmed = Some(SharePolicy { local: LocalPolicy::default(), ..bench.policy });
+    bench.leader.ask(7);
+    bench.commit();
+
+    bench.acquire(ANN, 500);
+    bench.settle(ANN, 0..500, Release);
+    let times = bench.group().states().map(|(_, state)| match state {
+        RecordState::Delayed(delay) => delay.due_ms,
+        state => panic!("{state:?}"),
+    });
+    let times: BTreeSet<_> = times.collect();
+    assert!(times.len() > 40 && times.iter().all(|due_ms| (10_000..=15_100).contains(due_ms)), "{times:?}");
+}
+
+#[test]
+fn waiting_jobs_that_the_log_deletes_are_reported_but_a_running_one_can_finish() {
+    for (policy, outcome) in [(POLICY, Outcome::Expired), (OLD_LEVEL, Outcome::Settled)] {
+        let mut bench = Bench::new(&[5], policy);
+        bench.acquire(ANN, 1);
+        bench.leader.start_at(7, Offset::new(4));
+        assert_eq!(bench.proposed(), [(1, 4, outcome)]);
+        bench.settle(ANN, 0..1, Accept);
+        assert_eq!(bench.start(), 4);
+    }
+}
+
+#[test]
+fn a_gap_is_a_dropped_job_only_in_a_compacted_topic() {
+    for (is_compacted, outcome) in [(true, Outcome::Compacted), (false, Outcome::Settled)] {
+        let log = CommittedRead { batches: vec![batch(0..1), batch(3..4)], aborted: Vec::new() };
+        let mut bench = Bench::with_log(log.clone(), 4, POLICY);
+        let offer = Offer::new(offsets(0..4), log, None).unwrap().of_compacted(is_compacted);
+        bench.leader.acquire(bench.now, 7, ANN, &offer, strictly(9));
+        assert_eq!(bench.proposed(), [(1, 3, outcome)]);
+    }
+}

@@ -1,0 +1,149 @@
+//! Finds the unfinished jobs that retention or a trim has deleted, or is about to delete, also while a group has no workers.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::Duration;
+
+use broker_core::partition::{PartitionReader, Retention};
+use broker_core::record::{Offset, now_ms};
+use broker_core::service::PartitionRead;
+use broker_core::share::{ShareRuntime, Subscription};
+use flotilla_ops::rounds;
+use manager_metadata::groups::StartAt;
+use manager_metadata::{Metadata, PartitionId, Topic};
+use tokio::time::Instant;
+
+use super::partitions::{policy, until};
+use super::progress::READ_TIME;
+use super::setbacks::Endangered;
+use crate::backend::ClusterBackend;
+
+const INTERVAL: Duration = Duration::from_secs(2);
+/// The status warns of jobs that have used up this share of their retention, in percent.
+const WARN_AT_PERCENT: u64 = 80;
+
+/// A partition that this broker leads, and that share groups read.
+struct Led<'a> {
+    topic: &'a Topic,
+    partition: PartitionId,
+    reader: PartitionReader,
+    runtime: Arc<ShareRuntime>,
+}
+
+impl ClusterBackend {
+    /// Runs until the node stops.
+    pub(super) async fn watch_deletions(&self) {
+        let mut ticks = rounds::every(INTERVAL);
+        // The partitions in which all groups have begun, with the version of the metadata and the epoch then.
+        let mut begun = BTreeMap::new();
+
+        loop {
+            ticks.tick().await;
+            let metadata = self.metadata();
+            let deadline = Instant::now() + READ_TIME;
+            let before = std::mem::take(&mut begun);
+            let mut endangered = BTreeMap::new();
+
+            for led in self.led_for_share_groups(&metadata) {
+                let key = (led.topic.id, led.partition);
+                let version = (metadata.changed_at(), led.runtime.epoch());
+                if before.get(&key) == Some(&version) || led.begin_reset_groups(&metadata) {
+                    begun.insert(key, version);
+                }
+
+                led.drop_deleted();
+                for (group, records) in led.endangered(&metadata, deadline).await {
+                    *endangered.entry((group, led.topic.name.as_str())).or_default() += records;
+                }
+            }
+
+            let named = endangered.into_iter().filter_map(|((group, topic), records)| {
+                let group = metadata.share_group_by_number(group)?.name.clone();
+                Some(Endangered { group, topic: topic.to_owned(), records })
+            });
+            self.shares.setbacks.set_endangered(named.collect());
+        }
+    }
+
+    fn led_for_share_groups<'a>(&self, metadata: &'a Metadata) -> Vec<Led<'a>> {
+        let mut all = Vec::new();
+        for topic in metadata.topics().filter(|topic| metadata.share_groups_of(topic.id).next().is_some()) {
+            for group in topic.partitions.iter().map(|partition| partition.group) {
+                if let Some(reader) = self.registry().get(group)
+                    && let Ok(runtime) = self.share_runtime(group, &reader)
+                    && let Some((_, partition)) = metadata.partition_of(group)
+                {
+                    all.push(Led { topic, partition, reader, runtime });
+                }
+            }
+        }
+        all
+    }
+}
+
+impl Led<'_> {
+    /// Commits the start of each group that was reset and has not fetched since. Otherwise its jobs could not be told from records
+    /// that were deleted before the reset. Returns whether all groups have begun.
+    fn begin_reset_groups(&self, metadata: &Metadata) -> bool {
+        let log_start = self.reader.watch().borrow().log_start;
+        let mut is_complete = true;
+
+        for group in metadata.share_groups_of(self.topic.id) {
+            let Some(start) = group.start(self.topic.id, self.partition) else { continue };
+            let offset = match start.at {
+                StartAt::Offset(offset) => Offset::new(offset).max(log_start),
+                StartAt::Earliest => log_start,
+                StartAt::Configured => continue,
+            };
+            let of = Subscription { group: group.number, reset: start.reset };
+
+            self.runtime.with(|leader, _| match leader.begun(of) {
+                Some(_) => {}
+                // The state of the earlier reset stays until its dead letters are written.
+                None if leader.archiving(1).iter().any(|letters| letters.of.group == of.group) => {
+                    is_complete = false
+                }
+                None => drop(leader.begin(of, offset, policy(metadata, of.group))),
+            });
+        }
+        is_complete
+    }
+
+    /// Has the leader give up the records before the start of the log, which reports them.
+    fn drop_deleted(&self) {
+        let log_start = self.reader.watch().borrow().log_start;
+        for of in self.groups_before(log_start) {
+            self.runtime.with(|leader, _| leader.start_at(of.group, log_start));
+        }
+    }
+
+    /// How many unfinished records of each group are near the end of their retention.
+    async fn endangered(&self, metadata: &Metadata, deadline: Instant) -> Vec<(u64, u64)> {
+        let configs = metadata.topic_configs(self.topic);
+        let shorter = |limit: u64| limit / 100 * WARN_AT_PERCENT;
+        let retention = Retention {
+            ms: configs.retention_ms().map(shorter),
+            bytes: configs.retention_bytes().map(shorter),
+        };
+        let horizon = self.reader.state().start_for(retention, now_ms());
+        let Some(horizon) = horizon.filter(|_| configs.expires()) else { return Vec::new() };
+
+        let mut found = Vec::new();
+        for of in self.groups_before(horizon) {
+            until(deadline, self.runtime.skip_hidden(of)).await;
+            let old = self.reader.watch().borrow().log_start..horizon;
+            let progress = self.reader.state().ledger(|ledger| Some(ledger.group(of.group)?.progress(old)));
+
+            let records = progress.map_or(0, |it| it.lag.saturating_sub(it.archiving));
+            found.extend((records > 0).then_some((of.group, records)));
+        }
+        found
+    }
+
+    /// The groups that have an unfinished record before this offset.
+    fn groups_before(&self, offset: Offset) -> Vec<Subscription> {
+        self.reader.state().ledger(|ledger| {
+            ledger.groups().filter(|(_, group)| group.start() < offset).map(|(of, _)| of).collect()
+        })
+    }
+}
