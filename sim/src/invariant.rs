@@ -150,6 +150,8 @@ invariants! {
     X32 = "a disk drops a record only if the bucket of all running brokers has it",
     /// Unless a broker reports that the bucket refuses to delete.
     X33 = "an object stays for the undo window, and a deleted record leaves the bucket in the end",
+    /// Only an offset that never had a record for the group is passed over in silence. A cancelled job is never delivered.
+    X34 = "each job ends as accepted, dead-lettered, cancelled, or reported as dropped",
 }
 
 impl fmt::Display for Invariant {

@@ -252,11 +252,19 @@ pub enum Mutant {
     M204,
     /// A late PUT overwrites the object of the next attempt.
     M205,
+    /// Jobs that retention has deleted count as finished.
+    M215,
+    /// Jobs that compaction has removed count as finished.
+    M216,
+    /// A cancellation ends with its leader.
+    M217,
+    /// A postponement uses up a delivery.
+    M218,
 }
 
 impl Mutant {
     /// All bugs.
-    pub const ALL: [Mutant; 116] = [
+    pub const ALL: [Mutant; 120] = [
         Self::M03,
         Self::M06,
         Self::M33,
@@ -373,6 +381,10 @@ impl Mutant {
         Self::M203,
         Self::M204,
         Self::M205,
+        Self::M215,
+        Self::M216,
+        Self::M217,
+        Self::M218,
     ];
 
     /// Whether the bug is one of moving partitions.
@@ -382,8 +394,8 @@ impl Mutant {
 
     /// Whether the bug is one of compaction. Without its producers, a compacted partition cannot recognise a retry at all.
     pub(crate) fn needs_cleaners(self) -> bool {
-        use Mutant::{M95, M111, M112, M113, M114, M115, M116, M117, M118};
-        matches!(self, M95 | M111 | M112 | M113 | M114 | M115 | M116 | M117 | M118)
+        use Mutant::{M95, M111, M112, M113, M114, M115, M116, M117, M118, M216};
+        matches!(self, M95 | M111 | M112 | M113 | M114 | M115 | M116 | M117 | M118 | M216)
     }
 
     /// Whether the bug shows when a log is dropped as early as its readers allow.
@@ -405,13 +417,14 @@ impl Mutant {
     /// Whether the bug is one of share groups.
     pub(crate) fn needs_shares(self) -> bool {
         (Self::M150 as u8..=Self::M159 as u8).contains(&(self as u8))
-            || matches!(self, Self::M176 | Self::M177)
+            || matches!(self, Self::M176 | Self::M177 | Self::M215 | Self::M216)
             || self.needs_delays()
     }
 
     /// Whether the bug is one of delayed records.
     pub(crate) fn needs_delays(self) -> bool {
         (Self::M182 as u8..=Self::M188 as u8).contains(&(self as u8))
+            || matches!(self, Self::M217 | Self::M218)
     }
 
     /// Whether the bug is one of links.

@@ -1,12 +1,15 @@
-//! The delays of a history with share groups: the configs, the wall clocks, and what workers add to their acknowledgements.
+//! The delays of a history with share groups: the configs, the wall clocks, cancellations, and what workers add to their
+//! acknowledgements.
 
 use std::time::Duration;
 
+use broker_core::record::Offset;
 use broker_core::service::share::Remarks;
-use broker_core::share::SharePolicy;
+use broker_core::share::{LocalPolicy, SharePolicy};
 
 use crate::full::app::shares::{REASON, SKEW_MS};
 use crate::full::mutant::Mutant;
+use crate::full::plan::Micros;
 use crate::rng::{Rng, Stream};
 
 const WEEK: Duration = Duration::from_secs(7 * 24 * 3_600);
@@ -45,6 +48,7 @@ impl Delays {
             max_delayed_records: self.rng.between(2, if self.far > 0 { 6 } else { 40 }) as u32,
             retry_backoff: Duration::from_millis(backoff_ms),
             retry_backoff_max: Duration::from_millis(self.rng.below(1_000)),
+            local: LocalPolicy { jitter_percent: if self.rng.chance(500) { 50 } else { 0 }, ..policy.local },
             ..policy
         }
     }
@@ -58,6 +62,22 @@ impl Delays {
             reason: rng.chance(500).then(|| REASON.to_owned()),
         };
         if self.is_on { remarks } else { Remarks::default() }
+    }
+
+    /// Whether a worker over HTTP postpones its jobs, and does not release them.
+    pub(super) fn postpones(&mut self) -> bool {
+        self.is_on && self.rng.chance(300)
+    }
+
+    /// The time until the operator cancels a job. `None` in a history without delays.
+    pub(super) fn until_cancellation(&mut self) -> Option<Micros> {
+        self.is_on.then(|| self.rng.below(300_000))
+    }
+
+    /// One of the groups, and an offset shortly before the end.
+    pub(super) fn job_to_cancel(&mut self, groups: u64, end: Offset) -> (u64, Offset) {
+        let offset = end.as_i64() - self.rng.below(60) as i64;
+        (self.rng.below(groups), Offset::new(offset.max(0)))
     }
 
     pub(super) fn skew_ms(&self, host: usize) -> i64 {

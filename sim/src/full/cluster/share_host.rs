@@ -55,6 +55,19 @@ fn is_delay(change: &Change) -> bool {
     matches!(change.transition, Transition::Records(_, Fate::Delayed(_)))
 }
 
+/// What mutants write to the log in place of a job's true end.
+fn misreport(mutant: Option<Mutant>, change: &mut Change) {
+    let Transition::Records(_, fate) = &mut change.transition else { return };
+    *fate = match (mutant, &*fate) {
+        (Some(Mutant::M215), Fate::Expired) | (Some(Mutant::M216), Fate::Compacted) => Fate::Settled,
+        (Some(Mutant::M217), Fate::Cancelled) => Fate::Failed(0),
+        (Some(Mutant::M218), Fate::Postponed(delay)) => {
+            Fate::Delayed(Delay { failures: delay.failures + 1, ..*delay })
+        }
+        _ => return,
+    };
+}
+
 #[async_trait]
 impl ShareHost for Leader {
     fn clock(&self) -> &dyn Clock {
@@ -68,6 +81,11 @@ impl ShareHost for Leader {
 
     fn delivery_delay(&self) -> Option<Duration> {
         self.topic_delay
+    }
+
+    /// Without compaction, a simulated partition has no gaps.
+    fn is_compacted(&self) -> bool {
+        true
     }
 
     async fn settle(&self, settle: &Settle) -> bool {
@@ -206,6 +224,7 @@ impl Cluster {
                 *fate = Fate::Settled;
             }
         }
+        settle.changes.iter_mut().for_each(|change| misreport(self.mutant, change));
         let is_release = |it: &Change| matches!(it.transition, Transition::Records(_, Fate::Failed(_)));
         if self.mutant == Some(Mutant::M154) && settle.changes.iter().all(is_release) {
             std::mem::replace(&mut respond, Box::new(|_, _| Ok(())))(self, true)?;

@@ -187,6 +187,27 @@ impl Cluster {
         })
     }
 
+    /// An operator cancels a job.
+    pub(super) fn cancel(&mut self, (host, group): (usize, u64), offset: Offset) -> Checked {
+        let Some(running) = self.share_runtime(host)? else { return Ok(()) };
+        let (partition, reset) = self.open_shared(host, group, &running);
+        let reset =
+            *running.resets.borrow_mut().entry(group).and_modify(|it| *it = reset.max(*it)).or_insert(reset);
+        self.shares.book.borrow_mut().to_cancel.insert((group, offset));
+
+        self.spawn(host, async move { partition.cancel(offset).await }, move |it, outcome| {
+            it.note(host, "cancel", it.shares.partition, 0, || {
+                format!("{offset} of group {group}: {outcome:?}")
+            });
+            // After a reset in between, it is not known under which of the two the leader has taken it.
+            if outcome.is_ok() && running.resets.borrow()[&group] == reset {
+                let job = (Subscription { group, reset }, offset);
+                it.shares.book.borrow_mut().cancelled.entry(job).or_insert(running.runtime.epoch());
+            }
+            Ok(())
+        })
+    }
+
     /// The connection of a worker has closed.
     pub(super) fn end_session(&mut self, host: usize, owner: LockOwner) -> Checked {
         if let Some(running) = self.share_runtime(host)? {

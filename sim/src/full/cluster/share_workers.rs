@@ -1,4 +1,4 @@
-//! The workers of share groups. Until the faults end, they release, reject and renew records, freeze, repeat themselves and crash.
+//! The workers of share groups. Until the faults end, they release, postpone, reject and renew records, freeze, repeat themselves and crash.
 
 use std::ops::Range;
 
@@ -109,7 +109,11 @@ impl Cluster {
         let longest = if self.has_mishap() { 3 * lock } else { WORK };
         let time = self.shares.rng.below(longest);
         self.after(Place::Client, time, move |it| {
-            let ranges = ranges(jobs.into_iter().map(|offset| (offset, it.verdict_on(offset))));
+            let postpones = worker.session.is_none() && it.shares.delays.postpones();
+            let ranges = ranges(jobs.into_iter().map(|offset| match it.verdict_on(offset) {
+                AcknowledgeType::Release if postpones => (offset, AcknowledgeType::Postpone),
+                verdict => (offset, verdict),
+            }));
             it.report(worker, Acknowledgements { ranges, ..held }, 3);
             Ok(())
         });

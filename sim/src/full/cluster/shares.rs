@@ -13,7 +13,7 @@ use std::rc::Rc;
 use std::time::Duration;
 
 use broker_core::record::{Isolation, Offset};
-use broker_core::share::{Settle, SharePolicy, Subscription};
+use broker_core::share::{LocalPolicy, Settle, SharePolicy, Subscription};
 use raft_core::{GroupId, LogIndex};
 
 use super::Cluster;
@@ -74,6 +74,7 @@ impl Shares {
                 },
                 has_dead_letters: rng.chance(600),
                 as_of: LogIndex::ZERO,
+                local: LocalPolicy { jitter_percent: 0, has_all_outcomes: true },
             })
             .map(|policy| delays.of_group(policy))
             .collect();
@@ -128,7 +129,25 @@ impl Cluster {
             (0..self.shares.starts.len()).for_each(|group| self.start_workers(group as u64));
             self.plan_reset();
             self.plan_config_change();
+            self.plan_cancellation();
         }
+    }
+
+    /// The operator cancels one of the last records, in whatever state it is.
+    fn plan_cancellation(&mut self) {
+        let Some(pause) = self.shares.delays.until_cancellation() else { return };
+        self.after(Place::Client, pause, |it| {
+            if it.healing.is_some() {
+                return Ok(());
+            }
+            let end = it.shared_offsets().end;
+            let (group, offset) = it.shares.delays.job_to_cancel(it.shares.starts.len() as u64, end);
+            let host = it.route(it.shares.group());
+
+            it.soon(it.place(host), move |it| it.cancel((host, group), offset));
+            it.plan_cancellation();
+            Ok(())
+        });
     }
 
     /// The operator gives a group a dead-letter topic, or another delivery.

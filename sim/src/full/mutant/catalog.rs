@@ -802,6 +802,34 @@ pub(crate) const FULL_TIER_MUTANTS: &[MutantInfo] = &[
         "the design of the bucket",
         "X29",
     ),
+    info(
+        215,
+        "deleted jobs count as finished",
+        "Retention deletes waiting jobs, and the group passes over them without a report.",
+        "KIP-932, on the log start offset",
+        "X34",
+    ),
+    info(
+        216,
+        "compacted jobs count as finished",
+        "Compaction removes a waiting job, and the group passes over it without a report.",
+        "KIP-932, on compacted topics",
+        "X34",
+    ),
+    info(
+        217,
+        "cancellation only in memory",
+        "A cancelled job is delivered by the next leader.",
+        "the design of job queues",
+        "X34",
+    ),
+    info(
+        218,
+        "postponement uses up a delivery",
+        "A job that is postponed often enough becomes a dead letter.",
+        "akira/exq#500",
+        "X19",
+    ),
 ];
 
 const fn info(

@@ -1,4 +1,4 @@
-//! What the workers of share groups may rely on (X17 to X20, X26 and X27).
+//! What the workers of share groups may rely on (X17 to X20, X26, X27 and X34).
 //!
 //! The book hears of each delivery and acknowledgement from the leader that made it. An entry of the log may move a record only as
 //! its last delivery has ended, or because the group cannot see the record.
@@ -20,7 +20,7 @@ use super::tally::Tally;
 use crate::full::app::compaction::{Ledger as Records, records_of};
 use crate::full::marks::Mark;
 use crate::full::plan::Micros;
-use crate::invariant::Invariant::{self, X17, X18, X19, X20, X26, X27};
+use crate::invariant::Invariant::{self, X17, X18, X19, X20, X26, X27, X34};
 
 /// The most by which the wall clocks of two leaders differ, in milliseconds.
 pub(crate) const SKEW_MS: i64 = 300;
@@ -53,6 +53,10 @@ pub(crate) struct Book {
     ended: BTreeMap<(Subscription, Offset), Delivery>,
     /// The lowest epoch in which an accept of each record was answered.
     accepted: BTreeMap<(Subscription, Offset), LeaderEpoch>,
+    /// The records that an operator has asked to cancel, by the number of the group.
+    pub(crate) to_cancel: BTreeSet<(u64, Offset)>,
+    /// The epoch in which a cancellation was answered.
+    pub(crate) cancelled: BTreeMap<(Subscription, Offset), LeaderEpoch>,
     /// The dead-letter topic.
     letters: BTreeSet<(Subscription, Offset, Cause)>,
     pub(crate) marks: Vec<Mark>,
@@ -80,6 +84,13 @@ impl Book {
             let what = || format!("makes delivery {count} of offset {offset} to {of:?} in epoch {epoch}");
             let accepted = self.accepted.get(&(of, offset)).copied();
             demand!(accepted.is_none_or(|it| it > epoch), X17, "{}, after an accept in {accepted:?}", what());
+            let cancelled = self.cancelled.get(&(of, offset));
+            demand!(
+                cancelled.is_none_or(|it| *it > epoch),
+                X34,
+                "{}, after a cancellation in {cancelled:?}",
+                what()
+            );
             self.hit_if(accepted.is_some(), Mark::DeposedLeaderDelivered);
             let deadline = now + policy.lock_duration.as_micros() as Micros;
             let (wait, may_seem_last) =
@@ -159,7 +170,9 @@ impl Book {
                     _ => {
                         (last.end, last.has_reason, last.policy) =
                             (Some(kind), acks.remarks.reason.is_some(), policy);
-                        last.wait = (acks.remarks.delay.unwrap_or(last.wait.0), wall_ms);
+                        let usual =
+                            if kind == AcknowledgeType::Postpone { Duration::ZERO } else { last.wait.0 };
+                        last.wait = (acks.remarks.delay.unwrap_or(usual), wall_ms);
                     }
                 },
                 last => {
@@ -169,7 +182,9 @@ impl Book {
                     // Only the earlier leader knew who has settled the record, unless this one has delivered it again and
                     // retention has then deleted it. X17 holds this one to its answer.
                     let has_failed = |it: Delivery| {
-                        !it.is_locked(now) && it.is_failure() && it.count < policy.delivery_count_limit
+                        let may_return = it.count < policy.delivery_count_limit
+                            || it.end == Some(AcknowledgeType::Postpone);
+                        !it.is_locked(now) && it.is_failure() && may_return
                     };
                     let is_inherited =
                         acks.leased_in.is_some_and(|leased| leased < epoch) && last.is_none_or(has_failed);
@@ -266,7 +281,7 @@ impl Book {
         let is_at_bound = far.len() >= self.policies[of.group as usize].max_delayed_records as usize;
         let end = if is_at_bound { tally.end() } else { kept.end };
         if let Some(offset) =
-            each(&(tally.start..end)).find(|at| tally.state(*at) != RecordState::Settled && !far.contains(at))
+            each(&(tally.start..end)).find(|at| !tally.is_finished(*at) && !far.contains(at))
         {
             return Err(format!("{of:?} has {:?} for offset {offset} of {kept:?}", tally.state(offset)));
         }
@@ -298,10 +313,27 @@ impl Book {
             demand!(is_right, X26, "delays offset {offset} of {of:?} until {due_ms}, and not {wanted:?}");
             return Ok(());
         }
-        if *outcome == Outcome::Expired {
-            let is_right = matches!(former, RecordState::Delayed(_)) && offset < records.offsets().start;
-            demand!(is_right, X19, "takes offset {offset} of {of:?} for expired, after {former:?}");
-            self.hit_if(true, Mark::DelayedRecordDeleted);
+        let reads_committed = self.policies[of.group as usize].isolation == Isolation::ReadCommitted;
+        if matches!(outcome, Outcome::Expired | Outcome::Compacted | Outcome::Cancelled) {
+            let is_right = match outcome {
+                Outcome::Expired => offset < records.offsets().start,
+                Outcome::Compacted => records.is_gone(offset, reads_committed),
+                _ => self.to_cancel.contains(&(of.group, offset)),
+            };
+            let was_waiting = matches!(former, RecordState::Available(_) | RecordState::Delayed(_));
+            demand!(
+                is_right && was_waiting,
+                X34,
+                "has {outcome:?} for offset {offset} of {of:?}, after {former:?}"
+            );
+
+            let mark = match (outcome, former) {
+                (Outcome::Expired, RecordState::Delayed(_)) => Mark::DelayedRecordDeleted,
+                (Outcome::Expired, _) => Mark::WaitingJobDeleted,
+                (Outcome::Compacted, _) => Mark::JobCompacted,
+                _ => Mark::JobCancelled,
+            };
+            self.hit_if(true, mark);
             return Ok(());
         }
         if let RecordState::Archiving(cause) = former {
@@ -313,15 +345,28 @@ impl Book {
             return Ok(());
         }
         // A record that has waited for the managers may be archived by a later leader.
-        let (policy, last) =
-            (self.policies[of.group as usize], self.deliveries.get(&key).copied().or(earlier));
+        let last = self.deliveries.get(&key).copied().or(earlier);
         let is_ended = last.is_some_and(|last| last.allows(outcome));
         self.ended.extend(last.map(|last| ((of, offset), last)));
-        let is_gone = records.is_gone(offset, policy.isolation == Isolation::ReadCommitted);
+        let is_gone = records.is_gone(offset, reads_committed);
         demand!(
             is_ended || is_gone && *outcome == Outcome::Settled,
             X19,
             "has {outcome:?} for offset {offset} of {of:?}, whose last delivery is {last:?}"
+        );
+        let was_job = records.original(offset, true).is_some();
+        demand!(
+            is_ended || !was_job,
+            X34,
+            "passes over the job at offset {offset} of {of:?} without a report"
+        );
+        let has_reason = self.deliveries.get(&key).is_some_and(|it| it.has_reason);
+        let lacks_reason =
+            has_reason && matches!(outcome, Outcome::Archiving(cause) if cause.reason().is_none());
+        demand!(
+            !lacks_reason,
+            X19,
+            "has {outcome:?} for offset {offset} of {of:?}, without the reason of {last:?}"
         );
         demand!(
             last.is_none_or(|last| last.waits(outcome)),
@@ -329,7 +374,14 @@ impl Book {
             "has {outcome:?} for offset {offset} of {of:?}, after {last:?}"
         );
         self.hit_if(is_ended && is_gone, Mark::LockedRecordDeleted);
-        self.hit_if(matches!(outcome, Outcome::Archiving(Cause::Exhausted(_))), Mark::DeliveriesExhausted);
+        self.hit_if(
+            matches!(outcome, Outcome::Archiving(cause) if cause.is_exhausted()),
+            Mark::DeliveriesExhausted,
+        );
+        self.hit_if(
+            matches!((former, outcome), (RecordState::Delayed(_), Outcome::Postponed(_))),
+            Mark::JobPostponedAgain,
+        );
         Ok(())
     }
 

@@ -7,7 +7,7 @@ use broker_core::share::{Cause, Delay, Outcome, SharePolicy};
 
 use crate::full::plan::Micros;
 
-/// The reason that workers give for some rejections.
+/// The reason that workers give for some rejections and releases.
 pub(crate) const REASON: &str = "no such customer";
 
 /// The last delivery of a record by one leader.
@@ -50,10 +50,17 @@ impl Delivery {
                 Cause::Explained(self.count, REASON.to_owned())
             }
             (Some(AcknowledgeType::Reject), _) => Cause::Rejected(self.count),
+            (Some(AcknowledgeType::Postpone), _) => {
+                return matches!(outcome, Outcome::Postponed(delay) if delay.failures + 1 == self.count);
+            }
             (_, Outcome::Failed(failures) | Outcome::Delayed(Delay { failures, .. })) => {
                 return *failures == self.count;
             }
             _ if self.count < self.policy.delivery_count_limit => return false,
+            // The reason may be that of an earlier delivery.
+            (_, Outcome::Archiving(Cause::ExhaustedBy(..))) => {
+                Cause::ExhaustedBy(self.count, REASON.to_owned())
+            }
             _ => Cause::Exhausted(self.count),
         };
         *outcome == Outcome::Archiving(cause)
@@ -65,7 +72,9 @@ impl Delivery {
         let (wait, since_ms) = self.wait;
         match outcome {
             Outcome::Failed(_) => wait.is_zero() || self.may_seem_last,
-            Outcome::Delayed(delay) => delay.due_ms >= since_ms + wait.as_millis() as i64,
+            Outcome::Delayed(delay) | Outcome::Postponed(delay) => {
+                delay.due_ms >= since_ms + wait.as_millis() as i64
+            }
             _ => true,
         }
     }

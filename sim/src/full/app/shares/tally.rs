@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use broker_core::record::Offset;
-use broker_core::share::{Cause, Delay, GroupLedger, Outcome, RecordState};
+use broker_core::share::{Delay, GroupLedger, Outcome, RecordState};
 
 use super::each;
 
@@ -22,9 +22,8 @@ fn stage(state: &RecordState) -> (u8, u16, bool) {
     match state {
         RecordState::Available(failures) => (0, *failures, false),
         RecordState::Delayed(delay) => (0, delay.failures, true),
-        RecordState::Archiving(Cause::Rejected(count) | Cause::Explained(count, _)) => (1, *count, false),
-        RecordState::Archiving(Cause::Exhausted(count)) => (2, *count, false),
-        RecordState::Settled => (3, 0, false),
+        RecordState::Archiving(cause) => (1 + u8::from(cause.is_exhausted()), cause.deliveries(), false),
+        RecordState::Settled | RecordState::Cancelled => (3, 0, false),
     }
 }
 
@@ -53,14 +52,21 @@ impl Tally {
         }
     }
 
-    /// The offset after the last record that the log has moved.
+    pub(super) fn is_finished(&self, offset: Offset) -> bool {
+        matches!(self.state(offset), RecordState::Settled | RecordState::Cancelled)
+    }
+
+    /// The offset after the last record that the log has moved, other than by cancelling it.
     pub(super) fn end(&self) -> Offset {
-        self.states.last_key_value().map_or(self.start, |(last, _)| last.plus(1))
+        self.states
+            .iter()
+            .rfind(|(_, state)| **state != RecordState::Cancelled)
+            .map_or(self.start, |(last, _)| last.plus(1))
     }
 
     /// How many records before the [end](Self::end) can be delivered, and have failed less often than `limit`.
     pub(super) fn begun(&self, limit: u16) -> u64 {
-        let past = self.states.values().filter(|state| stage(state) >= (0, limit, false));
+        let past = self.states.range(..self.end()).filter(|(_, state)| stage(state) >= (0, limit, false));
         self.end().since(self.start) - past.count() as u64
     }
 
@@ -74,17 +80,27 @@ impl Tally {
     pub(super) fn advance(&mut self, offset: Offset, outcome: &Outcome) -> Option<RecordState> {
         let state = match outcome {
             Outcome::Failed(count) => RecordState::Available(*count),
-            Outcome::Delayed(delay) => RecordState::Delayed(*delay),
+            Outcome::Delayed(delay) | Outcome::Postponed(delay) => RecordState::Delayed(*delay),
             Outcome::Archiving(cause) => RecordState::Archiving(cause.clone()),
-            Outcome::Settled | Outcome::Archived | Outcome::DeadLettered | Outcome::Expired => {
-                RecordState::Settled
-            }
+            Outcome::Settled
+            | Outcome::Archived
+            | Outcome::DeadLettered
+            | Outcome::Expired
+            | Outcome::Compacted => RecordState::Settled,
+            Outcome::Cancelled => RecordState::Cancelled,
         };
-        let former = Some(self.state(offset)).filter(|former| stage(former) < stage(&state))?;
+        let is_put_off = |former: &RecordState| match (former, outcome) {
+            (RecordState::Delayed(old), Outcome::Postponed(new)) => {
+                old.failures == new.failures && old.due_ms < new.due_ms
+            }
+            _ => false,
+        };
+        let former =
+            Some(self.state(offset)).filter(|former| stage(former) < stage(&state) || is_put_off(former))?;
         self.states.insert(offset, state);
         self.archived += u64::from(matches!(outcome, Outcome::Archived | Outcome::DeadLettered));
         self.dead_lettered += u64::from(*outcome == Outcome::DeadLettered);
-        while self.state(self.start) == RecordState::Settled {
+        while self.is_finished(self.start) {
             self.states.remove(&self.start);
             self.start = self.start.plus(1);
         }
