@@ -78,6 +78,9 @@ def acknowledgements(report: Report, admin: Admin, library: Library) -> None:
     queue.check(report, "accepts, releases and rejects, and counts deliveries", queue.deliveries(), expected)
     queue.check(report, "the broker confirms each acknowledgement", (queue.accepted(), ann.errors()), ([0, 1], ""))
 
+    def as_in_kafka(headers: list) -> dict:
+        return {name: value for name, value in headers if name != "__dlq.errors.topic.id"}
+
     def letter(job: str, offset: int, count: int, why: str) -> tuple:
         headers = {"topic": queue.topic, "partition": 0, "offset": offset, "group": queue.name}
         headers |= {"delivery.count": count, "message": why}
@@ -86,7 +89,7 @@ def acknowledgements(report: Report, admin: Admin, library: Library) -> None:
     queue.check(
         report,
         "a rejected and an exhausted record become dead letters that say why",
-        [(found.key, found.value, dict(found.headers)) for found in compacted.read(admin.bootstrap, letters)],
+        [(found.key, found.value, as_in_kafka(found.headers)) for found in compacted.read(admin.bootstrap, letters)],
         [
             letter("reject", 2, 1, "Offset rejected by client."),
             letter("release", 3, 3, "Offset delivery count exceeded the threshold."),

@@ -1,8 +1,6 @@
-"""The shell worker of docs/job-queue.md, while the leader of its partition is killed."""
+"""`flotilla queue work`, while the leader of its partition is killed."""
 
-import re
-
-import pages
+from stage import binary
 from until import until
 
 from .queue import WITHIN, Queue, same, soon, values
@@ -13,13 +11,10 @@ COMMAND = ["sh", "-c", 'read -r job; echo "$job" >> "$0"; [ "$job" != poison ]']
 
 
 def play(stage, report, cluster):
-    script = re.search(r"<<'END'\n(.*?)^END$", pages.read("docs/job-queue.md"), re.DOTALL | re.MULTILINE)[1]
-    same(report, "the documented worker has ten lines", len(script.splitlines()), 10)
-    (stage.dir / "worker.sh").write_text(script)
     done = stage.dir / "done.txt"
     done.touch()
     failed = Queue(cluster, "failed").create(**{"errors.deadletterqueue.group.enable": True})
-    queue = Queue(cluster, "jobs", "workers").create()
+    queue = Queue(cluster, "jobs", "jobs").create()
     queue.register(lock_ms=60_000, dead_letter_topic=failed.topic)
     queue.add(["accepted", "held"])
     accepted, held = queue.lease(2)
@@ -28,10 +23,9 @@ def play(stage, report, cluster):
     queue.add([*jobs[: JOBS // 2], "poison"])
 
     leader = cluster.wait_led(queue.topic, 1)[0]
-    ports = [port for broker, port in cluster.queue_port.items() if broker != leader]
-    for number, port in enumerate(ports * 2):
-        env = {"QUEUE": f"http://127.0.0.1:{port}/topics/jobs"}
-        stage.process(f"worker-{number}", ["sh", stage.dir / "worker.sh", *COMMAND, done], env=env).start()
+    work = [binary("flotilla"), "queue", "work", "jobs", "--bootstrap", cluster.bootstrap, "--", *COMMAND, done]
+    for number in range(4):
+        stage.process(f"worker-{number}", work).start()
 
     def worked():
         return done.read_text().splitlines()

@@ -3,7 +3,7 @@
 from cluster import Cluster
 from job_queue import delays, leases, operators, redrive, rights, workers
 
-TITLE = "the job queue over HTTP with the documented shell worker, and all types of groups for operators"
+TITLE = "the job queue over HTTP with `flotilla queue work`, and all types of groups for operators"
 SECONDS = 400
 
 

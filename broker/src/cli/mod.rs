@@ -27,9 +27,11 @@ mod link;
 mod principal;
 mod printer;
 mod produce;
+mod queue;
 mod quota;
 mod replication;
 mod restore;
+mod schedule;
 pub mod serve;
 mod start;
 #[cfg(test)]
@@ -50,8 +52,8 @@ use flotilla_ops::task::ServerRuntime;
 
 pub use args::{
     AclCommand, BackupCommand, BackupLocation, BenchArgs, Bootstrap, BrokerCli, BrokerOptions, BucketArgs,
-    ClusterArgs, Command, ConsumeArgs, DevArgs, DevCommand, DevNodeArgs, GroupCommand, LinkArgs, LinkCommand,
-    LogCommand, ProduceArgs, QueueCommand, QuotaCommand, RedriveArgs, ResetArgs, RestoreArgs, RightArgs,
+    ClusterArgs, Command, ConsumeArgs, CreateQueueArgs, JobQueueCommand, WorkArgs, DevArgs, DevCommand, DevNodeArgs, GroupCommand, LinkArgs, LinkCommand,
+    LogCommand, ProduceArgs, QueueCommand, QuotaCommand, RedriveArgs, RedriveOptions, ResetArgs, RestoreArgs, RightArgs,
     SaslMechanism, SchemaArgs, ServeArgs, SourceArgs, TokenArgs, TopicCommand, TopicPatterns,
     TransactionCommand, TrimArgs, UserCommand, VerifyArgs, WhoseArgs,
 };
@@ -84,6 +86,7 @@ impl QueueCommand {
             // `consume` locks the output itself, on another thread.
             Self::Topic(command) => topic::run(command, &mut std::io::stdout()),
             Self::Group(command) => group::run(command, &mut out()),
+            Self::Queue(command) => queue::run(*command),
             Self::Transaction(command) => transaction::run(command, &mut out()),
             Self::Link(command) => on_runtime(link::run(*command)),
             Self::Restore(args) => on_runtime(restore::run(*args)),

@@ -13,6 +13,7 @@ mod checks;
 mod dev;
 mod groups;
 mod links;
+mod queues;
 mod quotas;
 mod records;
 mod schemas;
@@ -31,8 +32,9 @@ pub use bucket::BucketArgs;
 pub use checks::{BenchArgs, VerifyArgs};
 pub(crate) use dev::DEFAULT_HTTP;
 pub use dev::{ClusterArgs, DevArgs, DevCommand, DevNodeArgs};
-pub use groups::{GroupCommand, RedriveArgs, ResetArgs};
+pub use groups::{GroupCommand, RedriveArgs, RedriveOptions, ResetArgs};
 pub use links::{LinkArgs, LinkCommand, SaslMechanism, SourceArgs, TopicPatterns};
+pub use queues::{CreateQueueArgs, JobQueueCommand, WorkArgs};
 pub use quotas::{QuotaCommand, WhoseArgs};
 pub use records::{ConsumeArgs, ProduceArgs};
 pub use schemas::SchemaArgs;
@@ -85,6 +87,9 @@ pub enum QueueCommand {
     /// List, describe, configure, reset and delete consumer groups and share groups, through any broker.
     #[command(subcommand)]
     Group(GroupCommand),
+    /// Create job queues, send jobs, and run a command for each job, through any broker.
+    #[command(subcommand)]
+    Queue(Box<JobQueueCommand>),
     /// List, describe and abort transactions, through any broker.
     #[command(subcommand)]
     Transaction(TransactionCommand),

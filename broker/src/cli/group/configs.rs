@@ -8,6 +8,8 @@ use broker_client::{Error, ErrorKind};
 use flotilla_ops::confirm::say_in_words;
 use flotilla_ops::table::{Table, printable};
 use kafka_protocol::ResponseError;
+use manager_metadata::TopicName;
+use manager_metadata::configs::group_table::dead_letter_topic;
 use serde_json::json;
 
 use crate::cli::args::Bootstrap;
@@ -43,7 +45,14 @@ pub(super) fn alter(
 ) -> Result<(), Failure> {
     let chosen = config.iter().map(|(name, value)| (name.as_str(), Some(value.clone())));
     let changes: Vec<_> = chosen.chain(reset.iter().map(|name| (name.as_str(), None))).collect();
-    client(at).alter_group_configs(name, &changes).wait().map_err(|error| refusal("alter", name, error))?;
+    let client = client(at);
+    let targets = config.iter().filter_map(|(config, value)| dead_letter_topic(config, value));
+    for topic in targets.filter(|topic| TopicName::new(*topic).is_ok()) {
+        let checked = client.check_dead_letter_topic(name, topic).wait();
+        checked.map_err(|why| Failure::new(format!("cannot alter the configs of group '{name}': {why}")))?;
+    }
+
+    client.alter_group_configs(name, &changes).wait().map_err(|error| refusal("alter", name, error))?;
     say_in_words(config);
     if at.json {
         let chosen: BTreeMap<_, _> = config.iter().cloned().collect();

@@ -1,0 +1,212 @@
+//! Creates a queue, completes one, or changes the settings of its group.
+
+use std::collections::BTreeMap;
+
+use broker_core::protocol::ConfigResource;
+use broker_core::service::group::GroupType;
+use kafka_protocol::ResponseError;
+use manager_metadata::TopicName;
+use serde::Deserialize;
+
+use super::{Queue, QueueError, dead_letter_topic, number, value};
+use crate::admin::{ConfigEntry, Detail, NewTopic};
+use crate::client::Client;
+use crate::cluster::IfAbsent;
+use crate::error::Error;
+use crate::groups::configs::is_default;
+use crate::offsets::OffsetSpec;
+
+const DAY_MS: u64 = 24 * 3_600_000;
+const RETENTION_MS: u64 = 14 * DAY_MS;
+/// How far ahead a job can be scheduled. Such a job keeps all later records on the disks until its own retention ends.
+const SCHEDULE_AHEAD_MS: u64 = 30 * DAY_MS;
+
+/// A queue to create. The field names are those in JSON. A setting that is `None` keeps its value, or gets the default for queues.
+#[derive(Clone, Debug, Default, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct NewQueue {
+    /// The name of its topic and of its group.
+    pub name: String,
+    /// The default is 1, so that all workers share every backlog.
+    pub partitions: Option<u16>,
+    /// The number of copies of each partition.
+    pub replicas: Option<u8>,
+    /// How long jobs and dead letters are kept.
+    pub retention_ms: Option<u64>,
+    /// How long a worker holds a job unless it renews the lock.
+    pub lock_ms: Option<u64>,
+    /// How often a job runs at most.
+    pub attempts: Option<u64>,
+    /// The wait after the first failure.
+    pub backoff_ms: Option<u64>,
+    /// Where the doubling of that wait stops.
+    pub max_backoff_ms: Option<u64>,
+    /// How many jobs one fetch locks at most.
+    pub max_fetch: Option<u64>,
+}
+
+impl NewQueue {
+    /// The group configs to set: those that were chosen, and the defaults for those that the group has not set.
+    fn group_configs(&self, present: &[ConfigEntry]) -> Vec<(&'static str, String)> {
+        let dead_letters = dead_letter_topic(&self.name);
+        let all = [
+            ("share.record.lock.duration.ms", self.lock_ms, None),
+            ("share.delivery.count.limit", self.attempts, None),
+            ("share.retry.backoff.ms", self.backoff_ms, Some("5000")),
+            ("share.retry.backoff.max.ms", self.max_backoff_ms, None),
+            ("share.retry.backoff.jitter.percent", None, Some("50")),
+            ("share.fetch.max.records", self.max_fetch, Some("1")),
+            ("share.auto.offset.reset", None, Some("earliest")),
+            ("share.isolation.level", None, Some("read_committed")),
+            ("errors.deadletterqueue.topic.name", None, Some(dead_letters.as_str())),
+            ("errors.deadletterqueue.copy.record.enable", None, Some("true")),
+        ];
+
+        let is_set = |name| present.iter().any(|it| it.name.as_str() == name && !is_default(it));
+        let wanted = all.into_iter().filter_map(|(name, chosen, default)| match chosen {
+            Some(chosen) => Some((name, chosen.to_string())),
+            None => Some((name, default.filter(|_| !is_set(name))?.to_owned())),
+        });
+        wanted.collect()
+    }
+
+    /// Sets every config with which a default of the cluster could delete jobs early.
+    fn topic(&self, name: String, partitions: u16, more: &[(&str, String)]) -> NewTopic {
+        let common = [
+            ("cleanup.policy", "delete".to_owned()),
+            ("retention.bytes", "-1".to_owned()),
+            ("retention.ms", self.retention_ms.unwrap_or(RETENTION_MS).to_string()),
+        ];
+        let configs = common.iter().chain(more).map(|(name, value)| ((*name).to_owned(), value.clone()));
+        NewTopic {
+            name,
+            partitions: Some(partitions.into()),
+            replicas: self.replicas.map(Into::into),
+            configs: configs.collect(),
+        }
+    }
+
+    fn job_topic(&self) -> NewTopic {
+        let configs = [
+            ("share.delivery.delay.ms", "0".to_owned()),
+            ("message.timestamp.type", "CreateTime".to_owned()),
+            ("message.timestamp.after.max.ms", SCHEDULE_AHEAD_MS.to_string()),
+        ];
+        self.topic(self.name.clone(), self.partitions.unwrap_or(1), &configs)
+    }
+
+    fn letter_topic(&self) -> NewTopic {
+        self.topic(
+            dead_letter_topic(&self.name),
+            1,
+            &[("errors.deadletterqueue.group.enable", "true".to_owned())],
+        )
+    }
+}
+
+impl Client {
+    /// Creates whatever a queue lacks, and reads the result back. Also returns whether its topic is new.
+    ///
+    /// # Errors
+    /// Invalid settings and names that are taken are refused before anything is created.
+    pub async fn create_queue(&self, wanted: &NewQueue) -> Result<(Queue, bool), QueueError> {
+        let name = wanted.name.as_str();
+        let letters = dead_letter_topic(name);
+        for topic in [name, &letters] {
+            TopicName::new(topic)
+                .map_err(|why| QueueError::Invalid(format!("invalid name {topic:.300?}: {why}")))?;
+        }
+
+        let group = self.describe_group(name).await?;
+        if group.is_some_and(|group| group.group_type != GroupType::Share) {
+            return Err(QueueError::Conflict(format!(
+                "'{name}' is the name of a consumer group: choose another name"
+            )));
+        }
+        let present = self.group_configs(name).await?;
+        let configs = wanted.group_configs(&present);
+        let changes: Vec<_> = configs.iter().map(|(name, value)| (*name, Some(value.as_str()))).collect();
+        self.validate_configs(ConfigResource::Group, name, &changes).await?;
+
+        // A group that has a dead-letter topic keeps it.
+        let target = match value(&present, "errors.deadletterqueue.topic.name") {
+            "" => letters.as_str(),
+            chosen => chosen,
+        };
+        let has_letters = self.exists(target).await?;
+        if has_letters || target != letters {
+            self.check_dead_letter_topic(name, target).await?;
+        }
+
+        let is_new = !self.exists(name).await? && self.create_if_absent(wanted.job_topic()).await?;
+        if !is_new {
+            self.check_existing(wanted).await?;
+        }
+        if !has_letters {
+            self.create_if_absent(wanted.letter_topic()).await?;
+        }
+        self.alter_configs(ConfigResource::Group, name, &changes).await?;
+        self.subscribe_from_start(name).await?;
+
+        Ok((self.describe_queue(name).await?, is_new))
+    }
+
+    /// Whether a topic exists. Unlike [`Client::topic`], it does not wait for one that may be new.
+    pub(super) async fn exists(&self, topic: &str) -> Result<bool, Error> {
+        let found = self.metadata(Some(&[topic])).await?.topics.pop();
+        Ok(found.is_some_and(|it| it.error_code != ResponseError::UnknownTopicOrPartition.code()))
+    }
+
+    /// Returns false if another client was faster.
+    async fn create_if_absent(&self, topic: NewTopic) -> Result<bool, Error> {
+        match self.create_topic(topic).await {
+            Err(error) if error.code() == Some(ResponseError::TopicAlreadyExists) => Ok(false),
+            created => created.map(|_| true),
+        }
+    }
+
+    /// Refuses a topic that was not made for a queue, or that differs from what was asked for.
+    async fn check_existing(&self, wanted: &NewQueue) -> Result<(), QueueError> {
+        let name = &wanted.name;
+        self.topic(name, IfAbsent::Fail).await?;
+        let configs = self.configs(ConfigResource::Topic, name, Detail::Values).await?;
+        if number(&configs, "share.delivery.delay.ms").is_none()
+            || value(&configs, "cleanup.policy") != "delete"
+        {
+            return Err(QueueError::Conflict(format!(
+                "topic '{name}' exists, and is not a queue. Choose another name. To make each of its records a job, first run \
+                 `flotilla topic alter {name} -c share.delivery.delay.ms=0 -c cleanup.policy=delete`"
+            )));
+        }
+
+        let partitions = self.metadata(Some(&[name])).await?.topics.pop().unwrap_or_default().partitions;
+        let replicas = partitions.first().map(|partition| partition.replica_nodes.len() as u64);
+        let settings = [
+            ("number of partitions", wanted.partitions.map(u64::from), Some(partitions.len() as u64)),
+            ("number of replicas", wanted.replicas.map(u64::from), replicas),
+            ("retention", wanted.retention_ms, number(&configs, "retention.ms")),
+        ];
+        match settings.iter().find(|(_, wanted, found)| wanted.is_some() && wanted != found) {
+            Some((what, ..)) => Err(QueueError::Conflict(format!(
+                "queue '{name}' exists with another {what}. Change that with `flotilla topic alter {name}`"
+            ))),
+            None => Ok(()),
+        }
+    }
+
+    /// Fixes where the group starts, so that it misses no job that arrives before its first worker.
+    async fn subscribe_from_start(&self, name: &str) -> Result<(), Error> {
+        let starts = self.topic(name, IfAbsent::Fail).await?.offsets(OffsetSpec::Start).await?;
+        if self.share_group_reads(name, name).await? {
+            return Ok(());
+        }
+
+        let starts: BTreeMap<_, _> =
+            starts.into_iter().map(|(number, start)| ((name.to_owned(), number), start)).collect();
+        match self.set_offsets(name, GroupType::Share, &starts).await {
+            // Workers were waiting for the topic. They subscribe by themselves, from the earliest record.
+            Err(error) if error.code() == Some(ResponseError::NonEmptyGroup) => Ok(()),
+            set => set,
+        }
+    }
+}

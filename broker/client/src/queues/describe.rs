@@ -1,0 +1,119 @@
+//! Finds queues, and reads their settings and their numbers of jobs.
+
+use std::time::Duration;
+
+use broker_core::protocol::ConfigResource;
+use broker_core::service::group::GroupType;
+use broker_core::service::share::ShareProgress;
+use serde::Serialize;
+use tokio::time::Instant;
+
+use super::{QueueError, number, value};
+use crate::admin::Detail;
+use crate::client::Client;
+use crate::error::Error;
+use crate::groups::share::total;
+use crate::groups::{GroupOffsets, GroupView};
+
+/// How long the coordinators may take to list their groups.
+const LIST_WITHIN: Duration = Duration::from_secs(10);
+
+/// A queue as it is now.
+#[derive(Clone, Debug)]
+pub struct Queue {
+    /// Its name and its settings.
+    pub settings: QueueSettings,
+    /// Its jobs. `None` if a partition's leader has not answered.
+    pub progress: Option<ShareProgress>,
+    /// The members of its group. Workers over HTTP are no members.
+    pub workers: usize,
+}
+
+/// The field names are those in JSON, and mean the same as in [`NewQueue`](super::NewQueue).
+#[derive(Clone, Debug, Serialize)]
+#[allow(missing_docs, reason = "NewQueue describes the fields")]
+pub struct QueueSettings {
+    pub name: String,
+    pub partitions: usize,
+    /// `None` if jobs are kept forever.
+    pub retention_ms: Option<u64>,
+    pub lock_ms: u64,
+    pub attempts: u64,
+    pub backoff_ms: u64,
+    pub max_backoff_ms: u64,
+    /// 0 if there is no limit.
+    pub max_fetch: u64,
+    pub dead_letter_topic: Option<String>,
+}
+
+impl Client {
+    /// The names of all queues that the user may describe, sorted.
+    ///
+    /// # Errors
+    /// Also if a coordinator does not list its groups, because a queue could be missing then.
+    pub async fn list_queues(&self) -> Result<Vec<String>, QueueError> {
+        self.metadata(None).await?;
+        let has_topic = |name: &str| self.leaders(name).is_some();
+        let list = self.list_groups(has_topic, usize::MAX, Instant::now() + LIST_WITHIN).await?;
+        if let Some(gap) = list.gaps.first() {
+            return Err(QueueError::Unknown(format!("the list of queues is incomplete: {gap}")));
+        }
+
+        let queues = list.groups.into_iter().filter(|group| {
+            group.group_type == GroupType::Share
+                && group.offsets.as_ref().is_none_or(|it| it.reads(&group.name))
+        });
+        Ok(queues.map(|group| group.name).collect())
+    }
+
+    /// Describes a queue.
+    ///
+    /// # Errors
+    /// [`QueueError::Absent`], or if the user may not describe the group, the topic or their configs.
+    pub async fn describe_queue(&self, name: &str) -> Result<Queue, QueueError> {
+        let view = self.queue_group(name).await?;
+        let group = self.group_configs(name).await?;
+        let topic = self.configs(ConfigResource::Topic, name, Detail::Values).await?;
+        let setting = |name| number(&group, name).unwrap_or(0);
+        let letters = value(&group, "errors.deadletterqueue.topic.name");
+
+        let settings = QueueSettings {
+            name: name.to_owned(),
+            partitions: self.partitions_of(name).len(),
+            retention_ms: number(&topic, "retention.ms"),
+            lock_ms: setting("share.record.lock.duration.ms"),
+            attempts: setting("share.delivery.count.limit"),
+            backoff_ms: setting("share.retry.backoff.ms"),
+            max_backoff_ms: setting("share.retry.backoff.max.ms"),
+            max_fetch: setting("share.fetch.max.records"),
+            dead_letter_topic: (!letters.is_empty()).then(|| letters.to_owned()),
+        };
+
+        let progress = match self.group_offsets(name, GroupType::Share).await? {
+            GroupOffsets::Shared(all) => {
+                let own = all.into_iter().filter(|((topic, _), _)| topic == name);
+                own.map(|(_, progress)| progress).collect::<Option<Vec<_>>>().map(total)
+            }
+            GroupOffsets::Committed(_) => None,
+        };
+        Ok(Queue { settings, progress, workers: view.members.len() })
+    }
+
+    /// The group of a queue. It needs only the rights of a worker.
+    ///
+    /// # Errors
+    /// [`QueueError::Absent`] unless a share group and a topic have this name.
+    pub async fn queue_group(&self, name: &str) -> Result<GroupView, QueueError> {
+        let absent = || QueueError::Absent(name.chars().take(300).collect());
+        if manager_metadata::TopicName::new(name).is_err() || !self.exists(name).await? {
+            return Err(absent());
+        }
+        self.describe_group(name).await?.filter(|it| it.group_type == GroupType::Share).ok_or_else(absent)
+    }
+
+    /// Whether a share group of this name has a start in the topic.
+    pub(super) async fn share_group_reads(&self, group: &str, topic: &str) -> Result<bool, Error> {
+        let is_shared = self.describe_group(group).await?.is_some_and(|it| it.group_type == GroupType::Share);
+        Ok(is_shared && self.group_offsets(group, GroupType::Share).await?.reads(topic))
+    }
+}

@@ -1,0 +1,167 @@
+//! Acknowledges locked records, independently of the consumer that has acquired them.
+
+use std::ops::RangeInclusive;
+use std::time::Duration;
+
+use broker_core::protocol::tags::LEASE_EPOCH_TAG;
+use broker_core::record::Content;
+use broker_core::service::share::{NO_SESSION, POSTPONE_TYPE, RETURN_TYPE, Remarks};
+use bytes::Bytes;
+use kafka_protocol::ResponseError;
+use kafka_protocol::messages::ShareAcknowledgeRequest;
+use kafka_protocol::messages::share_acknowledge_request::{
+    AcknowledgePartition, AcknowledgeTopic, AcknowledgementBatch,
+};
+use kafka_protocol::protocol::StrBytes;
+use uuid::Uuid;
+
+use super::is_answered;
+use crate::error::Error;
+use crate::topic::Topic;
+
+/// What a worker says about a job.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Verdict {
+    /// It is done.
+    Accept,
+    /// It has failed for this reason, and may run again.
+    Release(String),
+    /// It has failed for this reason, and must not run again.
+    Reject(String),
+    /// It should run again after this time, and this attempt does not count.
+    Postpone(Duration),
+    /// It is still running.
+    Renew,
+    /// It has not run, so this attempt does not count.
+    Return,
+}
+
+impl Verdict {
+    pub(super) fn to_wire(&self) -> (i8, Remarks) {
+        let because = |reason: &String| Remarks::new(None, Some(reason.clone()));
+        match self {
+            Self::Accept => (1, Remarks::default()),
+            Self::Release(reason) => (2, because(reason)),
+            Self::Reject(reason) => (3, because(reason)),
+            Self::Renew => (4, Remarks::default()),
+            Self::Return => (RETURN_TYPE, Remarks::default()),
+            Self::Postpone(delay) => (POSTPONE_TYPE, Remarks::new(Some(*delay), None)),
+        }
+    }
+}
+
+/// The owner of locks in one topic.
+#[derive(Clone)]
+pub(crate) struct Holder {
+    pub(crate) topic: Topic,
+    pub(crate) topic_id: Uuid,
+    pub(crate) group: StrBytes,
+    pub(crate) member: StrBytes,
+}
+
+/// The end of an acknowledgement.
+pub(crate) struct Answer {
+    pub(crate) outcome: Result<(), Error>,
+    /// Whether an attempt may have taken effect without an answer.
+    pub(crate) is_in_doubt: bool,
+}
+
+/// One locked record.
+pub struct LockedJob {
+    pub(super) holder: Holder,
+    pub(super) leader_epoch: i32,
+    /// Its partition.
+    pub partition: i32,
+    /// The record.
+    pub record: Content,
+    /// The number of this delivery, from 1.
+    pub attempt: i16,
+    /// How long the lock lasts unless it is renewed.
+    pub lock: Duration,
+}
+
+impl LockedJob {
+    /// Ends or renews the lock. Returns once that is committed.
+    ///
+    /// # Errors
+    /// `INVALID_RECORD_STATE` if the lock is lost, or any error after which the client gives up.
+    pub async fn acknowledge(&self, verdict: &Verdict) -> Result<(), Error> {
+        let (kind, remarks) = verdict.to_wire();
+        let offset = self.record.offset.as_i64();
+        let mut request = self.holder.request(self.partition, &[offset..=offset], kind, &remarks);
+
+        let epoch = Bytes::copy_from_slice(&self.leader_epoch.to_be_bytes());
+        request.topics[0].partitions[0].unknown_tagged_fields.insert(LEASE_EPOCH_TAG, epoch);
+        self.holder.repeat(self.partition, request).await.outcome
+    }
+}
+
+impl Holder {
+    pub(super) fn request(
+        &self,
+        partition: i32,
+        offsets: &[RangeInclusive<i64>],
+        kind: i8,
+        remarks: &Remarks,
+    ) -> ShareAcknowledgeRequest {
+        let batches = offsets.iter().map(|offsets| {
+            AcknowledgementBatch::default()
+                .with_first_offset(*offsets.start())
+                .with_last_offset(*offsets.end())
+                .with_acknowledge_types(vec![kind])
+        });
+        let partition = AcknowledgePartition::default()
+            .with_partition_index(partition)
+            .with_acknowledgement_batches(batches.collect())
+            .with_unknown_tagged_fields(remarks.tags().collect());
+
+        ShareAcknowledgeRequest::default()
+            .with_group_id(Some(self.group.clone().into()))
+            .with_member_id(Some(self.member.clone()))
+            .with_share_session_epoch(NO_SESSION)
+            .with_topics(vec![
+                AcknowledgeTopic::default().with_topic_id(self.topic_id).with_partitions(vec![partition]),
+            ])
+    }
+
+    /// Sends acknowledgements of one type to the leader, until it answers or the client gives up.
+    pub(crate) async fn send(
+        &self,
+        partition: i32,
+        offsets: &[RangeInclusive<i64>],
+        kind: i8,
+        remarks: &Remarks,
+    ) -> Answer {
+        self.repeat(partition, self.request(partition, offsets, kind, remarks)).await
+    }
+
+    async fn repeat(&self, partition: i32, request: ShareAcknowledgeRequest) -> Answer {
+        let mut topic = self.topic.clone();
+        let mut failing = None;
+        let mut is_in_doubt = false;
+
+        loop {
+            if let Some(leader) = topic.by_leader([(partition, ())]).into_keys().next() {
+                let response = topic.exchange(&[(leader, request.clone())]).await.pop();
+                let error = response.as_ref().map(|response| {
+                    match response.responses.iter().flat_map(|it| &it.partitions).next() {
+                        Some(answer) => (answer.error_code, answer.error_message.as_deref()),
+                        None => (response.error_code, response.error_message.as_deref()),
+                    }
+                });
+
+                match error.map_or(Ok(false), |(code, message)| is_answered(code, message)) {
+                    Ok(true) => return Answer { outcome: Ok(()), is_in_doubt },
+                    Err(error) => return Answer { outcome: Err(error), is_in_doubt },
+                    Ok(false) => {
+                        is_in_doubt |=
+                            error.is_none_or(|(code, _)| code == ResponseError::RequestTimedOut.code())
+                    }
+                }
+            }
+            if let Err(error) = topic.find_leader(&mut failing, partition, true).await {
+                return Answer { outcome: Err(error), is_in_doubt };
+            }
+        }
+    }
+}

@@ -1,0 +1,167 @@
+//! The commands about job queues.
+
+use std::ffi::OsString;
+use std::time::Duration;
+
+use broker_client::queues::JobId;
+use broker_core::service::share::JobState;
+use clap::{Args, Subcommand, value_parser};
+use flotilla_ops::input::units::{self, UnitError};
+use manager_metadata::configs::table::MAX_DELAY_MS;
+
+use super::groups::RedriveOptions;
+use super::{Bootstrap, ProduceArgs};
+
+/// The commands of `flotilla queue`.
+#[derive(Debug, Subcommand)]
+pub enum JobQueueCommand {
+    /// Create a queue: the topic NAME, the share group NAME and the dead-letter topic NAME.dead. For an existing queue, change
+    /// the settings that you name.
+    Create(CreateQueueArgs),
+    /// Send jobs to a queue: each argument or each line of standard input is a job.
+    #[command(
+        mut_arg("topic", |arg| arg.value_name("NAME").help("The queue's name")),
+        mut_arg("records", |arg| arg.value_name("JOB").help("The jobs. Without any, each line of standard input is a job"))
+    )]
+    Send(ProduceArgs),
+    /// Run a command for each job, with the job on its standard input. Exit status 0 finishes the job, and any other status
+    /// fails the attempt. After SIGTERM or Ctrl-C, the running jobs finish first.
+    Work(WorkArgs),
+    /// List the queues, with their numbers of jobs.
+    List {
+        /// The broker to connect to.
+        #[command(flatten)]
+        at: Bootstrap,
+    },
+    /// Show the settings of a queue, and how many jobs are waiting, delayed, running and failed.
+    Describe {
+        /// The queue's name.
+        name: String,
+        /// The broker to connect to.
+        #[command(flatten)]
+        at: Bootstrap,
+    },
+    /// List the unfinished jobs of a queue, with their ids and their times.
+    Jobs {
+        /// The queue's name.
+        name: String,
+        /// List only the jobs in this state: waiting, scheduled, retrying, running or failing.
+        #[arg(long)]
+        state: Option<JobState>,
+        /// List at most this many jobs.
+        #[arg(long, short = 'n', value_name = "N", default_value_t = 100, value_parser = value_parser!(u32).range(1..=100_000))]
+        max: u32,
+        /// The broker to connect to.
+        #[command(flatten)]
+        at: Bootstrap,
+    },
+    /// Cancel a job that is waiting, scheduled or retrying, so that it never runs.
+    Cancel {
+        /// The queue's name.
+        name: String,
+        /// The job's id from `queue jobs`, such as 0:17.
+        job: JobId,
+        /// The broker to connect to.
+        #[command(flatten)]
+        at: Bootstrap,
+    },
+    /// Send the failed jobs of a queue again. Each redrive continues where the last one has stopped.
+    Redrive {
+        /// The queue's name.
+        name: String,
+        /// Which jobs to send where.
+        #[command(flatten)]
+        options: RedriveOptions,
+        /// The broker to connect to.
+        #[command(flatten)]
+        at: Bootstrap,
+    },
+    /// Delete a queue with all its jobs and dead letters. Stop its workers first. Asks for confirmation in a terminal.
+    Delete {
+        /// The queue's name.
+        name: String,
+        /// Delete without confirmation.
+        #[arg(long)]
+        yes: bool,
+        /// The broker to connect to.
+        #[command(flatten)]
+        at: Bootstrap,
+    },
+}
+
+/// The flags of `flotilla queue create`.
+#[derive(Debug, Args)]
+pub struct CreateQueueArgs {
+    /// The queue's name.
+    pub name: String,
+    /// How often a job runs before it becomes a dead letter, from 2 to 25. Default: 5.
+    #[arg(long, value_name = "N")]
+    pub attempts: Option<u64>,
+    /// How long a job waits after its first failure. The wait doubles with each further failure. Default: 5s.
+    #[arg(long, value_name = "DURATION", value_parser = millis)]
+    pub backoff: Option<u64>,
+    /// Where the doubling of the backoff stops. Default: 15m.
+    #[arg(long, value_name = "DURATION", value_parser = millis)]
+    pub max_backoff: Option<u64>,
+    /// How long a worker holds a job unless it renews the lock. Default: 30s.
+    #[arg(long, value_name = "DURATION", value_parser = millis)]
+    pub lock: Option<u64>,
+    /// How many jobs a worker locks with one fetch, or 0 for as many as it asks for. Default: 1.
+    #[arg(long, value_name = "N")]
+    pub max_fetch: Option<u64>,
+    /// How long jobs and dead letters are kept. Default: 14d.
+    #[arg(long, value_name = "DURATION", value_parser = millis)]
+    pub retention: Option<u64>,
+    /// The number of partitions. Default: 1.
+    #[arg(long, short, value_name = "N", value_parser = value_parser!(u16).range(1..))]
+    pub partitions: Option<u16>,
+    /// The number of copies of each partition. Default: that of the cluster.
+    #[arg(long, short, value_name = "N", value_parser = value_parser!(u8).range(1..))]
+    pub replicas: Option<u8>,
+    /// The broker to connect to.
+    #[command(flatten)]
+    pub at: Bootstrap,
+}
+
+/// The flags of `flotilla queue work`.
+#[derive(Clone, Debug, Args)]
+pub struct WorkArgs {
+    /// The queue's name.
+    pub name: String,
+    /// The program and its arguments, after `--`. Its environment has JOB_QUEUE, JOB_ID, JOB_ATTEMPT and JOB_KEY.
+    #[arg(last = true, required = true, value_name = "COMMAND")]
+    pub command: Vec<OsString>,
+    /// How many jobs run at the same time.
+    #[arg(long, short, value_name = "N", default_value_t = 1, value_parser = value_parser!(u16).range(1..=256))]
+    pub concurrency: u16,
+    /// End after this many attempts.
+    #[arg(long, short = 'n', value_name = "N", value_parser = value_parser!(u64).range(1..))]
+    pub count: Option<u64>,
+    /// Kill a command that runs for longer, which fails the attempt. Default: no limit.
+    #[arg(long, value_name = "DURATION", value_parser = units::seconds)]
+    pub timeout: Option<Duration>,
+    /// This exit status makes the job a dead letter at once, without further attempts.
+    #[arg(long, value_name = "STATUS", value_parser = value_parser!(i32).range(1..=255))]
+    pub reject_status: Option<i32>,
+    /// This exit status postpones the job without using up an attempt.
+    #[arg(long, value_name = "STATUS", value_parser = value_parser!(i32).range(1..=255))]
+    pub postpone_status: Option<i32>,
+    /// How long a postponed job waits, up to 7d.
+    #[arg(long, value_name = "DURATION", default_value = "1m", requires = "postpone_status", value_parser = postponement)]
+    pub postpone_for: Duration,
+    /// The broker to connect to.
+    #[command(flatten)]
+    pub at: Bootstrap,
+}
+
+/// A duration with a unit, or 0.
+fn millis(text: &str) -> Result<u64, UnitError> {
+    let bare = (text.trim() == "0").then_some(Duration::from_secs(1));
+    units::duration(text, bare).map(|duration| duration.as_millis() as u64)
+}
+
+fn postponement(text: &str) -> Result<Duration, String> {
+    let delay = units::seconds(text).map_err(|why| why.to_string())?;
+    let is_allowed = delay.as_millis() <= u128::from(MAX_DELAY_MS.unsigned_abs());
+    is_allowed.then_some(delay).ok_or_else(|| "a job can be postponed by at most 7 days".to_owned())
+}
