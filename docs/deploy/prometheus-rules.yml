@@ -203,6 +203,20 @@ groups:
         annotations:
           summary: "{{ $value | humanize }} records of {{ $labels.topic }} wait for the share group {{ $labels.group }}, and their number keeps growing. Start or add workers, or delete the group if it is unused."
 
+      - alert: FlotillaJobWaitingLong
+        expr: max by (job, group, topic) (flotilla_share_group_oldest_waiting_seconds) > 900
+        for: 5m
+        labels: { severity: warning }
+        annotations:
+          summary: "A job of {{ $labels.topic }} has waited {{ $value | humanizeDuration }} for a worker of the share group {{ $labels.group }}. Start or add workers."
+
+      - alert: FlotillaJobsFailed
+        expr: max by (job, group, topic) (flotilla_share_group_awaiting_redrive_records) > 0
+        for: 5m
+        labels: { severity: warning }
+        annotations:
+          summary: "{{ $value | humanize }} failed jobs of {{ $labels.topic }} await a redrive in the share group {{ $labels.group }}. `flotilla group redrive NAME --dry-run` lists them with their reasons."
+
       - alert: FlotillaDeadLettersStuck
         expr: max by (job, group, topic) (flotilla_share_group_archiving_records) > 0
         for: 5m
@@ -215,6 +229,19 @@ groups:
         labels: { severity: warning }
         annotations:
           summary: "Share groups on {{ $labels.instance }} have given up about {{ $value | humanize }} records without a dead letter ({{ $labels.reason }}). `flotilla cluster status` names the groups."
+
+      - alert: FlotillaJobsNearRetention
+        expr: flotilla_share_endangered_records > 0
+        for: 1m
+        labels: { severity: warning }
+        annotations:
+          summary: "Retention will soon delete {{ $value | humanize }} unfinished jobs on {{ $labels.instance }}. `flotilla cluster status` names the groups."
+
+      - alert: FlotillaJobLocksExpired
+        expr: increase(flotilla_share_expired_locks_total[15m]) > 0
+        labels: { severity: warning }
+        annotations:
+          summary: "The locks of about {{ $value | humanize }} jobs have expired on {{ $labels.instance }}, so those jobs may have run twice. The broker's log names the groups."
 
       - alert: FlotillaBackupBehind
         expr: flotilla_backup_age_seconds > 1800

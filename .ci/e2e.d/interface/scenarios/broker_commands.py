@@ -30,6 +30,9 @@ def play(observer: Observer, cluster: Cluster) -> None:
     broker("consume", "lines", "--from-beginning", "--count", 2, filled=".all_headers[]")
     flotilla("topic produce", "lines", "text")
     flotilla("topic consume", "lines", "--offset", 0, "--count", 2, filled=".all_headers[]")
+    request("POST /topics", b'{"name": "delayed", "configs": {"share.delivery.delay.ms": 0}}', status=201)
+    broker("produce", "delayed", "job", "--delay", "1m", case="scheduled")
+    request("DELETE /topics/{topic}", topic="delayed")
     broker("verify", "--seconds", 1)
     broker("bench", "--seconds", 1, "--partitions", 1, "--records-of", 10)
 

@@ -41,8 +41,42 @@ def play(observer: Observer, cluster: Cluster) -> None:
     redrive(case="no dead-letter topic", status=409)
     request("POST /topics", b'{"name": "failed", "configs": {"errors.deadletterqueue.group.enable": true}}', status=201)
     group("alter", "workers", "--config", "errors.deadletterqueue.topic.name=failed")
+    named = ("group=workers", "topic=jobs", "partition=0", "offset=0", "delivery.count=1", "reason=r", "message=m")
+    headers = "&".join(f"header=__dlq.errors.{header}" for header in named)
+    for _ in range(2):
+        request(f"POST /topics/{{topic}}/messages?partition=0&key=k&{headers}", b"text", topic="failed", status=201)
+    letters = "GET /topics/{topic}/dead-letters?consumer=workers&max=1&partition=0&offset=0"
+    request(letters, filled=".dead_letters[] .next.")
+    group("redrive", "workers", "--dry-run", case="dry run", filled=".topics[].dead-letters[]")
+    request("POST /topics/{topic}/redrive?consumer=workers&partition=0&offset=1&include_uncertain=true", case="single")
     redrive()
+    request("DELETE /groups/{group}", group="workers.redrive.jobs", case="redrive position")
     group("redrive", "workers", filled=".topics[]")
     group("reset-offsets", "spare", "--share", "--topic", "jobs", "--to", "earliest", filled=".partitions[]")
     group("delete-offsets", "spare", "--topic", "jobs", "--yes")
     group("delete", "spare", "--yes")
+    _play_queue(observer, cluster)
+
+
+def _play_queue(observer: Observer, cluster: Cluster) -> None:
+    def queue(name: str, *arguments: object, **expected: Any) -> None:
+        observer.command(f"broker queue {name}", "--json", "--bootstrap", cluster.kafka(1), *arguments, **expected)
+
+    request = partial(observer.request, Server("broker", cluster.queue_port[1]), topic="mail")
+    request("POST /queues", b'{"name": "mail"}', status=201)
+    queue("create", "mail", filled=".settings.")
+    queue("send", "mail", "a", "b", "c", "d", "e")
+    queue("jobs", "mail", filled=".jobs[]")
+    request("GET /topics/{topic}/jobs?consumer=mail&state=waiting&max=1", filled=".jobs[]")
+    queue("cancel", "mail", "0:0")
+    request("POST /topics/{topic}/cancel?consumer=mail&partition=0&offset=1")
+    queue("work", "mail", "--count", 1, "--", "true")
+
+    leased = json.loads(request("POST /topics/{topic}/leases?consumer=mail", filled=".messages[]"))
+    postponed = json.dumps({"postpone": [leased["messages"][0]["receipt"]], "delay_ms": 1000}).encode()
+    request("POST /topics/{topic}/acks?consumer=mail&lease=1&wait_ms=1000", postponed, case="lease", filled=".messages[]")
+
+    queue("describe", "mail")
+    queue("list", filled=".queues[]")
+    queue("redrive", "mail", filled=".topics[]")
+    queue("delete", "mail", "--yes")

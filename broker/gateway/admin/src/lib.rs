@@ -2,7 +2,8 @@
 //! own. They are a crate of their own so that `--release` need not optimise them.
 //!
 //! - `topics`, `topic`, `groups`, `group`, `group_configs`, `cluster`, `transactions`, `access`: list, describe and change.
-//! - `consumers`, `shared`: register a consumer. `redrive`: sends its dead letters again.
+//! - `consumers`, `shared`: register a consumer. `dead_letters`: counts and lists its failed jobs. `redrive`: sends them again.
+//! - `queues`: creates a queue, and lists and cancels jobs.
 //! - `monitor`, `metrics`, `uncommitted`: the series and the notice that name a topic or a group.
 #![forbid(unsafe_code)]
 
@@ -10,11 +11,13 @@ mod access;
 mod admin;
 mod cluster;
 mod consumers;
+mod dead_letters;
 mod group;
 mod group_configs;
 mod groups;
 mod metrics;
 mod monitor;
+mod queues;
 mod redrive;
 mod shared;
 mod topic;
@@ -36,7 +39,11 @@ pub fn routes(gateway: Arc<Gateway>) -> Router {
     Router::new()
         .route("/topics", get(topics::list).post(topics::create))
         .route("/topics/{topic}", get(topic::describe).patch(topic::alter).delete(topics::delete))
+        .route("/topics/{topic}/dead-letters", get(dead_letters::list))
         .route("/topics/{topic}/redrive", post(redrive::redrive))
+        .route("/topics/{topic}/jobs", get(queues::jobs))
+        .route("/topics/{topic}/cancel", post(queues::cancel))
+        .route("/queues", post(queues::create))
         .route("/consumers", post(consumers::register))
         .route("/groups", get(groups::list))
         .route("/groups/{group}", get(group::describe).patch(group_configs::alter).delete(group::delete))

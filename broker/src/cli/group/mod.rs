@@ -1,10 +1,12 @@
 //! `flotilla group`: shows and changes consumer groups and share groups, through the same requests as any Kafka client.
 
+mod awaiting;
 mod configs;
 mod delete;
 mod describe;
+mod failed_jobs;
 mod list;
-mod redrive;
+pub(super) mod redrive;
 mod refusal;
 mod reset;
 

@@ -68,6 +68,12 @@ impl ConfigChange {
         self.operation != ConfigOperation::Delete && configs.iter().any(|config| config.name == self.name)
     }
 
+    /// Whether it sets a group config that nodes of feature level 10 do not know.
+    pub(in crate::state) fn needs_queues(&self) -> bool {
+        let configs = [group_table::SHARE_FETCH_MAX_RECORDS, group_table::SHARE_RETRY_JITTER_PERCENT];
+        self.operation != ConfigOperation::Delete && configs.iter().any(|config| config.name == self.name)
+    }
+
     /// Whether it needs feature level 11. Older nodes ignore the deletion of a topic config that they do not know.
     pub fn needs_timelines(&self) -> bool {
         came_with_timelines(&self.name) && (self.operation != ConfigOperation::Delete || self.is_of_cluster())
