@@ -145,7 +145,11 @@ def _secured(plain: str, report: Report) -> None:
             secured("acl", "allow", "writer", operation, "--topic", "orders")
         login = ("--certs", str(certs), "--user", "writer", "--password-file", str(secret))
         running = Link(stage, plain, cluster.bootstrap, "--topics", "orders", *login).start("writer")
-        until("a link that may not delete is refused", lambda: "destination cluster has failed" in running.log_since(), WITHIN)
+        until(
+            "a link that may not delete is refused",
+            lambda: "destination cluster has failed" in running.log_since(),
+            WITHIN,
+        )
         report.check("a step needs the right to delete", secured("consume", "orders", "--from-beginning") == "")
         secured("acl", "allow", "writer", "delete", "--topic", "orders")
         until("with it, records arrive", lambda: secured("consume", "orders", "--from-beginning"), WITHIN, every=0.5)

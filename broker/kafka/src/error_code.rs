@@ -95,7 +95,9 @@ pub(crate) fn of_share(error: &ShareError) -> ResponseError {
         ShareError::Partition(error) => of_partition(error),
         // Clients refresh their metadata, and try again.
         ShareError::NotSubscribed => ResponseError::UnknownTopicOrPartition,
-        ShareError::LockLost(_) | ShareError::RenewDisabled | ShareError::NotCancelled { .. } => ResponseError::InvalidRecordState,
+        ShareError::LockLost(_) | ShareError::RenewDisabled | ShareError::NotCancelled { .. } => {
+            ResponseError::InvalidRecordState
+        }
     }
 }
 

@@ -52,10 +52,11 @@ use flotilla_ops::task::ServerRuntime;
 
 pub use args::{
     AclCommand, BackupCommand, BackupLocation, BenchArgs, Bootstrap, BrokerCli, BrokerOptions, BucketArgs,
-    ClusterArgs, Command, ConsumeArgs, CreateQueueArgs, JobQueueCommand, WorkArgs, DevArgs, DevCommand, DevNodeArgs, GroupCommand, LinkArgs, LinkCommand,
-    LogCommand, ProduceArgs, QueueCommand, QuotaCommand, RedriveArgs, RedriveOptions, ResetArgs, RestoreArgs, RightArgs,
-    SaslMechanism, SchemaArgs, ServeArgs, SourceArgs, TokenArgs, TopicCommand, TopicPatterns,
-    TransactionCommand, TrimArgs, UserCommand, VerifyArgs, WhoseArgs,
+    ClusterArgs, Command, ConsumeArgs, CreateQueueArgs, DevArgs, DevCommand, DevNodeArgs, GroupCommand,
+    JobQueueCommand, LinkArgs, LinkCommand, LogCommand, ProduceArgs, QueueCommand, QuotaCommand, RedriveArgs,
+    RedriveOptions, ResetArgs, RestoreArgs, RightArgs, SaslMechanism, SchemaArgs, ServeArgs, SourceArgs,
+    TokenArgs, TopicCommand, TopicPatterns, TransactionCommand, TrimArgs, UserCommand, VerifyArgs, WhoseArgs,
+    WorkArgs,
 };
 pub use failure::Failure;
 pub use flotilla_ops::password::{Password, PasswordError};

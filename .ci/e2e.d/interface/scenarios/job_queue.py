@@ -74,7 +74,9 @@ def _play_queue(observer: Observer, cluster: Cluster) -> None:
 
     leased = json.loads(request("POST /topics/{topic}/leases?consumer=mail", filled=".messages[]"))
     postponed = json.dumps({"postpone": [leased["messages"][0]["receipt"]], "delay_ms": 1000}).encode()
-    request("POST /topics/{topic}/acks?consumer=mail&lease=1&wait_ms=1000", postponed, case="lease", filled=".messages[]")
+    request(
+        "POST /topics/{topic}/acks?consumer=mail&lease=1&wait_ms=1000", postponed, case="lease", filled=".messages[]"
+    )
 
     queue("describe", "mail")
     queue("list", filled=".queues[]")

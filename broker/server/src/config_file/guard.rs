@@ -94,7 +94,7 @@ impl<'a> Guard<'a> {
         let me = managers.handle().id();
         let values = with_deleting_configs(&ConfigValues::new(), wanted);
         let change = describe(&metadata.cluster_configs().file_of(me), &values);
-        // Nobody must confirm the values of an earlier reload while these are counted.
+        // An operator must not confirm the values of an earlier reload while these are counted.
         unconfirmed.send_if_modified(|shown| shown.take_if(|shown| shown.values != values).is_some());
 
         let _ = is_serving.clone().wait_for(|is_serving| *is_serving).await;
