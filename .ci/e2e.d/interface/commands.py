@@ -8,7 +8,11 @@ from . import programs
 from .recording import Name
 
 HIDDEN_COMMANDS = {"flotilla dev": ["node"], "broker dev": ["node"]}
-HIDDEN_FLAGS = {"atm": ["--id"], "atm bench": ["--member", "--founders", "--dir"]}
+HIDDEN_FLAGS = {
+    "atm": ["--id"],
+    "atm bench": ["--member", "--founders", "--dir"],
+    "flotilla cluster status": ["--no-local-token"],
+}
 
 
 @dataclass(frozen=True)

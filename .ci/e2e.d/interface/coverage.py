@@ -8,6 +8,8 @@ WITHOUT_JSON = {
     "atm",
     *(f"atm {name}" for name in ("audit", "bench", "completions", "demo", "log", "log recover", "man")),
 }
+# The first prints its JSON to standard error. The second needs a reloaded config file, which the point `settings` has.
+WITHOUT_JSON |= {"flotilla queue work", "flotilla cluster config confirm"}
 
 
 def gaps(names: set[Name]) -> list[str]:
