@@ -586,10 +586,9 @@ fn batches_are_committed_in_the_order_in_which_they_were_started() {
     let cluster = Cluster::start();
     assert_eq!(create_topic(&cluster.kafka(1), "lines", 1, 3), 0);
     let producer = Producer::new(&cluster.kafka(1));
-    let leads = until("a leader that is ready", || {
-        let leads = leader(&cluster.kafka(1), "lines", 0);
-        fetch(&cluster.kafka(leads), "lines", 0, 0).ok().map(|_| leads)
-    });
+    // Any other leader hands the partition over to the first replica.
+    let leads = led_topic(&cluster.kafka(1), "lines").partitions[0].replica_nodes[0].0;
+    until("the preferred leader is ready", || fetch(&cluster.kafka(leads), "lines", 0, 0).ok());
     cluster.on_broker(leads, async |broker| {
         let mut pending = Vec::new();
         for number in 0..2_000 {

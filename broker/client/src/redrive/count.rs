@@ -178,7 +178,7 @@ async fn count(
     let mut failure = None;
     for (partition, bounds) in bounds.into_iter().filter(|(_, bounds)| bounds.end > 0) {
         let pending = Cursor::within(bounds, committed.get(&partition)).pending(&(0..bounds.end));
-        let index = letters.client.redrives.index(letters, partition);
+        let index = letters.client.redrives.index(letters.name(), letters.id(), partition);
         index.update(|index| index.forget_before(bounds.start));
 
         if index.with(|index| index.first_unknown(&pending)).is_some() {

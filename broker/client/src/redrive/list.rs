@@ -109,7 +109,7 @@ impl Mailbox {
         let mut has_read = false;
 
         for (&partition, slot) in self.slots.range(from.partition..) {
-            let index = self.letters.client.redrives.index(&self.letters, partition);
+            let index = self.letters.client.redrives.index(self.letters.name(), self.letters.id(), partition);
             let mut offset = if partition == from.partition { from.offset } else { 0 };
             loop {
                 let pending = slot.cursor.pending(&(offset..slot.bounds.end));

@@ -11,7 +11,6 @@ use tokio::time::Instant;
 use uuid::Uuid;
 
 use super::index::PartitionIndex;
-use crate::topic::Topic;
 
 /// Once all indexes take this much memory, only small ones grow.
 const ALL_BYTES_MAX: usize = 16 << 20;
@@ -38,8 +37,8 @@ fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
 }
 
 impl Shared {
-    pub(super) fn index(&self, letters: &Topic, partition: i32) -> Arc<SharedIndex> {
-        let place = (letters.name().to_owned(), letters.id(), partition);
+    pub(super) fn index(&self, topic: &str, id: Uuid, partition: i32) -> Arc<SharedIndex> {
+        let place = (topic.to_owned(), id, partition);
         let new = || (Arc::new(SharedIndex::new(self.all_bytes.clone())), Instant::now());
 
         let mut indexes = lock(&self.indexes);

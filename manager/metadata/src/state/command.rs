@@ -430,3 +430,32 @@ pub(crate) fn from_bytes<'a, T: Deserialize<'a>>(bytes: &'a [u8]) -> Option<T> {
         _ => None,
     }
 }
+
+impl From<ConfigEdit> for Command {
+    fn from(edit: ConfigEdit) -> Self {
+        match edit {
+            ConfigEdit::Resource(resource, changes) => Self::AlterConfigs { resource, changes },
+            ConfigEdit::Group(name, changes) => {
+                Self::ChangeGroup { name, change: GroupChange::Configs(changes) }
+            }
+            ConfigEdit::File(broker, values) => Self::ReportConfigFile { broker, values },
+        }
+    }
+}
+
+impl Command {
+    /// The change of configs that this command makes, if it is such a command.
+    pub fn config_edit(&self) -> Option<ConfigEdit> {
+        match self {
+            Self::AlterConfigs { resource, changes } => {
+                Some(ConfigEdit::Resource(*resource, changes.clone()))
+            }
+            Self::ChangeGroup { name, change: GroupChange::Configs(changes) } => {
+                Some(ConfigEdit::Group(name.clone(), changes.clone()))
+            }
+            Self::ReportConfigFile { broker, values } => Some(ConfigEdit::File(*broker, values.clone())),
+            Self::Authored { edit, .. } => Some(edit.clone()),
+            _ => None,
+        }
+    }
+}

@@ -146,9 +146,9 @@ fn a_letter_keeps_the_headers_of_its_job_if_they_fit_and_carries_the_reason() {
     };
     let (small, large) = (letter(1), letter(900));
     assert_eq!(
-        [&small[0], &small[1], &small[7]],
+        [&small[0], &small[1], &small[8]],
         ["trace=x", "__dlq.errors.topic=jobs", "__dlq.errors.reason=no such file"]
     );
-    assert_eq!(large[..7], small[1..]);
-    assert!(large[7].starts_with("__dlq.errors.copy.omitted=The headers have"), "{large:?}");
+    assert_eq!(large[..8], small[1..]);
+    assert!(large[8].starts_with("__dlq.errors.copy.omitted=The headers have"), "{large:?}");
 }

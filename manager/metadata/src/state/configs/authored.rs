@@ -7,8 +7,7 @@ use serde::{Deserialize, Serialize};
 
 use super::{ConfigChange, ConfigResource, ConfigValues};
 use crate::state::access::UserName;
-use crate::state::groups::GroupChange;
-use crate::state::{BrokerId, Command};
+use crate::state::BrokerId;
 
 /// Who changes a config.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -36,42 +35,13 @@ impl fmt::Display for Author {
     }
 }
 
-/// The commands that can have an [`Author`]. A nested [`Command`] would let a damaged entry recurse without a limit.
+/// The commands that can have an [`Author`]. A nested `Command` would let a damaged entry recurse without a limit.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum ConfigEdit {
-    /// [`Command::AlterConfigs`]
+    /// `Command::AlterConfigs`
     Resource(ConfigResource, Vec<ConfigChange>),
-    /// [`Command::ChangeGroup`] with [`GroupChange::Configs`].
+    /// `Command::ChangeGroup` with `GroupChange::Configs`.
     Group(String, Vec<ConfigChange>),
-    /// [`Command::ReportConfigFile`]
+    /// `Command::ReportConfigFile`
     File(BrokerId, ConfigValues),
-}
-
-impl From<ConfigEdit> for Command {
-    fn from(edit: ConfigEdit) -> Self {
-        match edit {
-            ConfigEdit::Resource(resource, changes) => Self::AlterConfigs { resource, changes },
-            ConfigEdit::Group(name, changes) => {
-                Self::ChangeGroup { name, change: GroupChange::Configs(changes) }
-            }
-            ConfigEdit::File(broker, values) => Self::ReportConfigFile { broker, values },
-        }
-    }
-}
-
-impl Command {
-    /// The change of configs that this command makes, if it is such a command.
-    pub fn config_edit(&self) -> Option<ConfigEdit> {
-        match self {
-            Self::AlterConfigs { resource, changes } => {
-                Some(ConfigEdit::Resource(*resource, changes.clone()))
-            }
-            Self::ChangeGroup { name, change: GroupChange::Configs(changes) } => {
-                Some(ConfigEdit::Group(name.clone(), changes.clone()))
-            }
-            Self::ReportConfigFile { broker, values } => Some(ConfigEdit::File(*broker, values.clone())),
-            Self::Authored { edit, .. } => Some(edit.clone()),
-            _ => None,
-        }
-    }
 }
