@@ -10,6 +10,16 @@ fn sim(arguments: &[&str]) -> (Option<i32>, String) {
     (run.status.code(), String::from_utf8_lossy(&run.stdout).into_owned())
 }
 
+/// Each search begins at a seed that has found its mutant, and so usually ends at once.
+#[track_caller]
+fn assert_found(base: u64, mutants: &[(&str, u64, &str)]) {
+    for (mutant, first, invariant) in mutants {
+        let seeds = format!("{}..{}", base + first, base + first + 100);
+        let (code, out) = sim(&["swarm", "--seeds", &seeds, "--mutant", mutant]);
+        assert!(code == Some(1) && out.contains(invariant), "{mutant}: {out}");
+    }
+}
+
 #[test]
 fn a_swarm_without_a_bug_breaks_no_invariant() {
     let (code, out) = sim(&["swarm", "--seeds", "0..12"]);
@@ -38,10 +48,7 @@ fn a_vote_before_its_fsync_and_an_acknowledgement_before_its_fsync_are_found() {
 
 #[test]
 fn wrong_snapshots_are_found() {
-    for (mutant, invariant) in [("m91", "L11"), ("m92", "L11"), ("m93", "L11"), ("m97", "R5")] {
-        let (code, out) = sim(&["swarm", "--seeds", "0..25", "--mutant", mutant]);
-        assert!(code == Some(1) && out.contains(invariant), "{out}");
-    }
+    assert_found(0, &[("m91", 1, "L11"), ("m92", 1, "L11"), ("m93", 1, "L11"), ("m97", 1, "R5")]);
 }
 
 #[test]
@@ -52,29 +59,26 @@ fn a_mistake_of_managers_that_move_partitions_is_found() {
 
 #[test]
 fn mistakes_of_applications_are_found() {
-    for (mutant, invariant) in [
-        ("m35", "X7"),
-        ("m36", "X8"),
-        ("m38", "X8"),
-        ("m39", "X8"),
-        ("m94", "X5"),
-        ("m95", "R5"),
-        ("m96", "X6"),
-        ("m98", "X6"),
-        ("m109", "R5"),
-        ("m110", "S1"),
-    ] {
-        let (code, out) = sim(&["swarm", "--seeds", "0..100", "--mutant", mutant]);
-        assert!(code == Some(1) && out.contains(invariant), "{out}");
-    }
+    assert_found(
+        0,
+        &[
+            ("m35", 1, "X7"),
+            ("m36", 3, "X8"),
+            ("m38", 3, "X8"),
+            ("m39", 3, "X8"),
+            ("m94", 0, "X5"),
+            ("m95", 1, "R5"),
+            ("m96", 7, "X6"),
+            ("m98", 3, "X6"),
+            ("m109", 0, "R5"),
+            ("m110", 4, "S1"),
+        ],
+    );
 }
 
 #[test]
 fn mistakes_of_the_cleaner_are_found() {
-    for (mutant, invariant) in [("m111", "X10"), ("m116", "X11"), ("m118", "R5")] {
-        let (code, out) = sim(&["swarm", "--seeds", "0..100", "--mutant", mutant]);
-        assert!(code == Some(1) && out.contains(invariant), "{out}");
-    }
+    assert_found(0, &[("m111", 1, "X10"), ("m116", 1, "X11"), ("m118", 1, "R5")]);
 }
 
 /// The first seed from which on all have transactions.
@@ -91,35 +95,31 @@ fn a_history_with_transactions_breaks_no_invariant_and_repeats() {
 
 #[test]
 fn mistakes_in_transactions_are_found() {
-    let seeds = format!("{TRANSACTIONS}..{}", TRANSACTIONS + 25);
-    for (mutant, invariant) in
-        [("m122", "X12"), ("m132", "X13"), ("m139", "X14"), ("m125", "X15"), ("m140", "X10")]
-    {
-        let (code, out) = sim(&["swarm", "--seeds", &seeds, "--mutant", mutant]);
-        assert!(code == Some(1) && out.contains(invariant), "{out}");
-    }
+    assert_found(
+        TRANSACTIONS,
+        &[("m122", 1, "X12"), ("m132", 0, "X13"), ("m139", 0, "X14"), ("m125", 3, "X15"), ("m140", 0, "X10")],
+    );
 }
 
 #[test]
 fn groups_of_the_consumer_protocol_break_no_invariant_unless_they_have_a_mistake() {
-    let seeds = |count: u64| format!("848000000000..{}", 848_000_000_000 + count);
-    let (code, out) = sim(&["swarm", "--seeds", &seeds(5)]);
+    let (code, out) = sim(&["swarm", "--seeds", "848000000000..848000000005"]);
     assert_eq!(code, Some(0), "{out}");
-    for (mutant, invariant) in [("m144", "X16"), ("m145", "X16"), ("m146", "X9"), ("m171", "X21")] {
-        let (code, out) = sim(&["swarm", "--seeds", &seeds(50), "--mutant", mutant]);
-        assert!(code == Some(1) && out.contains(invariant), "{out}");
-    }
+    assert_found(
+        848_000_000_000,
+        &[("m144", 6, "X16"), ("m145", 1, "X16"), ("m146", 7, "X9"), ("m171", 0, "X21")],
+    );
 }
 
 #[test]
 fn share_groups_break_no_invariant_unless_they_have_a_mistake() {
-    let seeds = |count: u64| format!("932000000000..{}", 932_000_000_000 + count);
-    let (code, out) = sim(&["swarm", "--seeds", &seeds(4)]);
+    let (code, out) = sim(&["swarm", "--seeds", "932000000000..932000000004"]);
     assert_eq!(code, Some(0), "{out}");
-    for (mutant, invariant) in [("m150", "X17"), ("m156", "X18"), ("m155", "X19"), ("m151", "X20")] {
-        let (code, out) = sim(&["swarm", "--seeds", &seeds(50), "--mutant", mutant]);
-        assert!(code == Some(1) && out.contains(invariant), "{out}");
-    }
+    assert_found(
+        932_000_000_000,
+        &[("m150", 0, "X17"), ("m156", 0, "X18"), ("m155", 0, "X19"), ("m151", 0, "X20")],
+    );
+    assert_found(0, &[("m215", 3, "X34")]);
 }
 
 #[test]
