@@ -369,6 +369,12 @@ paths:
                           type: [object, 'null']
                           additionalProperties: {type: integer}
                           description: The records of a share group by their state, as in the broker's document
+                        awaiting_redrive:
+                          type: [integer, 'null']
+                          description: The dead letters that await a redrive. Null if unknown, or for a consumer group
+                        redrive_position:
+                          type: boolean
+                          description: Whether the group only records the position of a redrive, and so has no lag
                   complete: {type: boolean, description: False if some groups may be missing}
         '401': {$ref: '#/components/responses/Unauthenticated'}
         '403': {$ref: '#/components/responses/Forbidden'}
