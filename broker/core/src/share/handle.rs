@@ -153,7 +153,18 @@ impl SharePartition for Handle {
             return Err(ShareError::NotCancelled { offset, why: "the partition has no such record" });
         }
 
-        let number = self.runtime.with(|leader, _| leader.cancel(self.of, offset))?;
+        // A fetch or a scrape may just have found that the job is scheduled.
+        let (first, pending) = self.runtime.with(|leader, _| {
+            let is_changing = leader.queue(self.of).is_some_and(|queue| queue.is_changing(offset));
+            (leader.cancel(self.of, offset), is_changing.then(|| leader.issued()))
+        });
+        let number = match pending {
+            Some(pending) => {
+                self.runtime.commit_of(pending).await.map_err(|_| PartitionError::NotReady)?;
+                self.runtime.with(|leader, _| leader.cancel(self.of, offset))?
+            }
+            None => first?,
+        };
         Ok(self.runtime.commit_of(number).await?)
     }
 }

@@ -339,7 +339,7 @@ impl ShareLeader {
         self.committed
     }
 
-    fn issued(&self) -> u64 {
+    pub(super) fn issued(&self) -> u64 {
         self.committed + self.changes.len() as u64
     }
 

@@ -27,6 +27,13 @@ impl Queue {
             add(&(offsets.start..offsets.end.min(self.unseen)), JobState::Waiting, *failures, None);
             add(&(offsets.start.max(self.unseen)..offsets.end), JobState::Unread, 0, None);
         }
+        for offsets in self.scheduling.iter() {
+            add(offsets, JobState::Unread, 0, None);
+        }
+        // A job runs until the end of its lock is committed.
+        for offsets in self.settling.iter().flat_map(|offsets| self.scheduling.gaps(offsets)) {
+            add(&offsets, JobState::Running, 1, None);
+        }
         for (offsets, delay) in self.delayed.ranges() {
             let state = if delay.failures == 0 { JobState::Scheduled } else { JobState::Retrying };
             add(&offsets, state, delay.failures, Some(delay.due_ms));
@@ -46,6 +53,11 @@ impl Queue {
         all
     }
 
+    /// Whether a change of the record is not committed yet.
+    pub(in crate::share) fn is_changing(&self, offset: Offset) -> bool {
+        self.settling.contains(&offset)
+    }
+
     /// Finishes a record that waits for a worker or for its time.
     pub(in crate::share) fn cancel(&mut self, offset: Offset) -> Result<(), ShareError> {
         let offsets = offset..offset.plus(1);
@@ -54,7 +66,7 @@ impl Queue {
         if self.locks.contains_key(&offset) {
             return refusal("a worker is running the job");
         }
-        if self.settling.contains(&offset) {
+        if self.is_changing(offset) {
             return refusal("the job is changing its state: try again");
         }
         if self.exhausted.contains_key(&offset) || self.archiving.contains_key(&offset) {

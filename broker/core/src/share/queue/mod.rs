@@ -45,6 +45,8 @@ pub(super) struct Queue {
     locks: RangeMap<Offset, Lock>,
     /// Their locks have ended, or their timestamps delay them, and the outcome is not committed yet.
     settling: RangeSet<Offset>,
+    /// Those of `settling` that their timestamps delay.
+    scheduling: RangeSet<Offset>,
     pub(super) delayed: Delayed,
     /// How many of `settling` will be delayed.
     delaying: u64,
@@ -80,6 +82,7 @@ impl Queue {
             available: [(ledger.start()..END, 0)].into_iter().filter(|(all, _)| !all.is_empty()).collect(),
             locks: RangeMap::new(),
             settling: RangeSet::new(),
+            scheduling: RangeSet::new(),
             delayed: Delayed::default(),
             delaying: 0,
             unseen: ledger.end(),
@@ -384,7 +387,9 @@ impl Queue {
     /// Takes note that one of its outcomes is committed.
     pub(super) fn committed(&mut self, offsets: Range<Offset>, outcome: Outcome) {
         if self.settling.contains(&offsets.start) {
-            if !matches!(outcome, Outcome::Delayed(Delay { failures: 0, .. })) {
+            if matches!(outcome, Outcome::Delayed(Delay { failures: 0, .. })) {
+                self.scheduling.remove(offsets.clone());
+            } else {
                 self.held -= count(&offsets);
             }
             self.settling.remove(offsets.clone());
@@ -426,6 +431,7 @@ impl Queue {
     /// Delays the first available records, which were never delivered.
     fn schedule(&mut self, offsets: Range<Offset>, delay: Delay) {
         self.take(&offsets);
+        self.scheduling.insert(offsets.clone());
         self.propose(offsets, Outcome::Delayed(delay));
     }
 

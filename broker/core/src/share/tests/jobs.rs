@@ -82,6 +82,21 @@ fn the_list_of_jobs_has_the_state_of_each_unfinished_one() {
 }
 
 #[test]
+fn a_job_is_listed_while_its_delay_is_not_committed() {
+    let mut bench = Bench::new(&[2], POLICY);
+    bench.topic_delay = Some(SECOND);
+    let states = |bench: &Bench| {
+        let ranges = bench.leader.queue(bench.of).unwrap().unfinished(&offsets(0..2), 9);
+        ranges.iter().flat_map(|range| range.offsets.clone().map(|_| range.state)).collect::<Vec<_>>()
+    };
+
+    bench.acquire(ANN, 1);
+    assert_eq!(states(&bench), [JobState::Unread; 2]);
+    bench.commit();
+    assert_eq!(states(&bench), [JobState::Scheduled; 2]);
+}
+
+#[test]
 fn the_last_reason_of_a_release_reaches_the_dead_letter() {
     let causes = |policy| {
         let mut bench =
