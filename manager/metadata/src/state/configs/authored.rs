@@ -6,8 +6,8 @@ use std::net::IpAddr;
 use serde::{Deserialize, Serialize};
 
 use super::{ConfigChange, ConfigResource, ConfigValues};
-use crate::state::access::UserName;
 use crate::state::BrokerId;
+use crate::state::access::UserName;
 
 /// Who changes a config.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
