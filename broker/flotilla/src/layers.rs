@@ -395,7 +395,7 @@ pub(crate) mod tests {
                 "num.network.threads = 3",
                 "line 1: unknown key: 'num.network.threads' is a key of Apache Kafka, and",
             ),
-            ("\nlog.dirs=/tmp/kafka-logs", "'log.dirs' is a key of Apache Kafka. The nearest one is 'data'"),
+            ("\nlog.dirs=kafka-logs", "'log.dirs' is a key of Apache Kafka. The nearest one is 'data'"),
             ("\nnum.partitions = 0", "line 2: invalid value '0' for num.partitions: use 1 to 10000"),
             ("num.partitions = 2\nNUM_PARTITIONS = 3", "line 2: 'num-partitions' is also set in"),
             ("plain-kafka = true", "other settings need certs"),
