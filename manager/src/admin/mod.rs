@@ -23,7 +23,7 @@ pub mod token;
 use std::time::Duration;
 
 use axum::Router;
-use axum::extract::{DefaultBodyLimit, Request, State};
+use axum::extract::{DefaultBodyLimit, RawQuery, Request, State};
 use axum::http::StatusCode;
 use axum::http::header::CONTENT_TYPE;
 use axum::middleware::{Next, from_fn, from_fn_with_state};
@@ -35,7 +35,7 @@ use manager_metadata::ManagerClient;
 use self::current::Currency;
 use crate::events::History;
 use crate::status::view::ViewSource;
-use crate::status::{Status, reports};
+use crate::status::{Status, reports, settling};
 
 /// The time for a manager to decide. The answer must be on its way before the connection is closed.
 const TIMEOUT: Duration = Duration::from_secs(4);
@@ -114,7 +114,12 @@ pub(crate) async fn refuse_foreign(request: Request, next: Next) -> Response {
 
 async fn status(
     State((view, handle, currency)): State<(ViewSource, raft_net::NodeHandle, Currency)>,
+    RawQuery(query): RawQuery,
 ) -> Response {
+    if query.is_some_and(|query| query.split('&').any(|pair| pair == "settled=true")) {
+        settling::wait(&view, handle.changes()).await;
+    }
+
     let is_current = currency.follows_a_leader() && currency.is_current().await;
     let mut view = view();
     // A leader counts once this manager has its metadata. Before that, a cluster would look empty and healthy.

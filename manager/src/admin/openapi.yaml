@@ -128,6 +128,11 @@ paths:
       operationId: getStatus
       summary: Lists the cluster's problems, and says which brokers may stop (`flotilla cluster status`)
       x-access: reader
+      parameters:
+        - name: settled
+          in: query
+          schema: {type: boolean, default: false}
+          description: Waits up to 2 seconds while a partition whose brokers are all connected lacks its leader or a replica
       responses:
         '200':
           description: OK

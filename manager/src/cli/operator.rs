@@ -21,6 +21,9 @@ use crate::status::{PartitionStatus, Partitions, Status};
 /// How often `drain` looks, and the pause before `events` asks again.
 const INTERVAL: Duration = Duration::from_secs(1);
 
+/// The status after the elections that are in progress. A manager of an earlier version ignores the parameter.
+const STATUS: &str = "/v1/status?settled=true";
+
 fn get<T: DeserializeOwned>(managers: &Managers, page: &str) -> anyhow::Result<T> {
     let answer = managers.ask(&format!("GET {page}"))?;
     serde_json::from_str(&answer).context("the manager runs another version: use the program of that version")
@@ -29,7 +32,7 @@ fn get<T: DeserializeOwned>(managers: &Managers, page: &str) -> anyhow::Result<T
 /// The status, as the first manager tells it that knows a leader, and that manager. Another one may be cut off, and take all
 /// brokers for dead. If none knows a leader, the first one that answers.
 fn read(managers: &Managers) -> anyhow::Result<(Status, Managers)> {
-    let mut answers = managers.each().map(|manager| Ok((get::<Status>(&manager, "/v1/status")?, manager)));
+    let mut answers = managers.each().map(|manager| Ok((get::<Status>(&manager, STATUS)?, manager)));
     let mut first = answers.next().context("name a manager: --http HOST:PORT")?;
     while !matches!(&first, Ok((Status { leader: Some(_), .. }, _))) {
         match answers.next() {

@@ -13,6 +13,7 @@ pub mod preview;
 mod problems;
 pub mod reassignments;
 pub(crate) mod reports;
+pub(crate) mod settling;
 mod text;
 pub mod view;
 

@@ -13,7 +13,7 @@ use super::reassignments::ReassignmentReport;
 use super::*;
 
 /// Three brokers and two partitions, which broker 1 leads. All nodes are there.
-fn cluster_view() -> ClusterView {
+pub(super) fn cluster_view() -> ClusterView {
     let mut view = super::view::tests::cluster_view();
     view.metadata =
         apply_all(&[register(1), register(2), register(3), create("lines", 7, &[&[1, 2, 3][..]; 2])]).into();
