@@ -54,6 +54,7 @@ pub(super) fn delete(name: &str, yes: bool, at: &Bootstrap, out: &mut impl Write
     let client = connect(at)?;
     let refused = |error| failure("delete", name, error);
     let topics = client.plan_queue_deletion(name).wait().map_err(refused)?;
+    let listed = if topics.is_empty() { String::new() } else { format!(" (topics: {})", topics.join(", ")) };
 
     if !yes && std::io::stdin().is_terminal() {
         let jobs = client
@@ -67,7 +68,7 @@ pub(super) fn delete(name: &str, yes: bool, at: &Bootstrap, out: &mut impl Write
             number.map_or_else(|| format!("all {noun}s"), |number| count(number, noun))
         });
 
-        if !confirmed(&format!("queue {name} with {jobs} and {letters}"))? {
+        if !confirmed(&format!("queue {name}{listed} with {jobs} and {letters}"))? {
             return Err(Failure::new("nothing was deleted"));
         }
     }
@@ -78,6 +79,5 @@ pub(super) fn delete(name: &str, yes: bool, at: &Bootstrap, out: &mut impl Write
     if at.json {
         return Ok(writeln!(out, "{}", json!({"queue": name, "deleted": true, "topics": topics}))?);
     }
-    let topics = if topics.is_empty() { String::new() } else { format!(" (topics: {})", topics.join(", ")) };
-    Ok(writeln!(out, "deleted queue {name}{topics}")?)
+    Ok(writeln!(out, "deleted queue {name}{listed}")?)
 }

@@ -31,8 +31,8 @@ impl Queue {
             add(offsets, JobState::Unread, 0, None);
         }
         // A job runs until the end of its lock is committed.
-        for offsets in self.settling.iter().flat_map(|offsets| self.scheduling.gaps(offsets)) {
-            add(&offsets, JobState::Running, 1, None);
+        for (offsets, deliveries) in self.settling.iter().filter(|(_, deliveries)| **deliveries > 0) {
+            add(offsets, JobState::Running, *deliveries, None);
         }
         for (offsets, delay) in self.delayed.ranges() {
             let state = if delay.failures == 0 { JobState::Scheduled } else { JobState::Retrying };
@@ -55,7 +55,7 @@ impl Queue {
 
     /// Whether a change of the record is not committed yet.
     pub(in crate::share) fn is_changing(&self, offset: Offset) -> bool {
-        self.settling.contains(&offset)
+        self.settling.contains_key(&offset)
     }
 
     /// Finishes a record that waits for a worker or for its time.

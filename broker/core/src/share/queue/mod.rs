@@ -43,8 +43,9 @@ pub(super) struct Queue {
     /// With the number of failed deliveries. It includes all future records.
     available: RangeMap<Offset, u16>,
     locks: RangeMap<Offset, Lock>,
-    /// Their locks have ended, or their timestamps delay them, and the outcome is not committed yet.
-    settling: RangeSet<Offset>,
+    /// Their locks have ended, or their timestamps delay them, and the outcome is not committed yet. The value is the
+    /// delivery count of the lock, or 0 without a lock.
+    settling: RangeMap<Offset, u16>,
     /// Those of `settling` that their timestamps delay.
     scheduling: RangeSet<Offset>,
     pub(super) delayed: Delayed,
@@ -81,7 +82,7 @@ impl Queue {
             policy,
             available: [(ledger.start()..END, 0)].into_iter().filter(|(all, _)| !all.is_empty()).collect(),
             locks: RangeMap::new(),
-            settling: RangeSet::new(),
+            settling: RangeMap::new(),
             scheduling: RangeSet::new(),
             delayed: Delayed::default(),
             delaying: 0,
@@ -386,7 +387,7 @@ impl Queue {
 
     /// Takes note that one of its outcomes is committed.
     pub(super) fn committed(&mut self, offsets: Range<Offset>, outcome: Outcome) {
-        if self.settling.contains(&offsets.start) {
+        if self.settling.contains_key(&offsets.start) {
             if matches!(outcome, Outcome::Delayed(Delay { failures: 0, .. })) {
                 self.scheduling.remove(offsets.clone());
             } else {
@@ -432,7 +433,7 @@ impl Queue {
     fn schedule(&mut self, offsets: Range<Offset>, delay: Delay) {
         self.take(&offsets);
         self.scheduling.insert(offsets.clone());
-        self.propose(offsets, Outcome::Delayed(delay));
+        self.propose(offsets, 0, Outcome::Delayed(delay));
     }
 
     fn lock(&mut self, offsets: Range<Offset>, lock: Lock) {
@@ -441,15 +442,16 @@ impl Queue {
     }
 
     fn unlock(&mut self, offsets: Range<Offset>, outcome: Outcome) {
+        let deliveries = self.locks.get(&offsets.start).map_or(0, |lock| lock.delivery_count);
         self.locks.remove(offsets.clone());
-        self.propose(offsets, outcome);
+        self.propose(offsets, deliveries, outcome);
     }
 
-    fn propose(&mut self, offsets: Range<Offset>, outcome: Outcome) {
+    fn propose(&mut self, offsets: Range<Offset>, deliveries: u16, outcome: Outcome) {
         if matches!(outcome, Outcome::Delayed(_) | Outcome::Postponed(_)) {
             self.delaying += count(&offsets);
         }
-        self.settling.insert(offsets.clone());
+        self.settling.insert(offsets.clone(), deliveries);
         self.outcomes.push((offsets, outcome));
     }
 

@@ -97,6 +97,19 @@ fn a_job_is_listed_while_its_delay_is_not_committed() {
 }
 
 #[test]
+fn a_job_keeps_its_attempts_while_its_release_is_not_committed() {
+    let mut bench = Bench::new(&[1], POLICY);
+    bench.acquire(ANN, 1);
+    bench.settle(ANN, 0..1, Release);
+    bench.acquire(ANN, 1);
+
+    bench.acknowledge(ANN, 0..1, Release).unwrap();
+
+    let ranges = bench.leader.queue(bench.of).unwrap().unfinished(&offsets(0..1), 9);
+    assert_eq!((ranges[0].state, ranges[0].attempts), (JobState::Running, 2));
+}
+
+#[test]
 fn the_last_reason_of_a_release_reaches_the_dead_letter() {
     let causes = |policy| {
         let mut bench =
