@@ -5,6 +5,7 @@ from collections.abc import Iterator
 from dataclasses import dataclass
 from http.client import HTTPConnection, HTTPResponse
 
+from . import openapi
 from .recording import Name
 
 
@@ -44,11 +45,16 @@ def discover(server: Server, paths: set[str]) -> Iterator[Name]:
             subject = f"{server.program} {method} {path}"
             yield Name("routes", subject, "exists")
             if lists_parameters(server.program, method):
-                yield from (Name("routes", subject, f"?{name}") for name in _parameters(server, method, target))
+                yield from (Name("routes", subject, f"?{name}") for name in _parameters(server, method, target, subject))
 
 
-def _parameters(server: Server, method: str, target: str) -> set[str]:
-    """The error for an unknown parameter ends with a list of the known ones."""
+def _parameters(server: Server, method: str, target: str, subject: str) -> set[str]:
+    """The error for an unknown parameter lists the known ones. A page that ignores those refuses an invalid value."""
     _, error = server.request(method, f"{target}?unknown=1")
     listed = re.search(r"unknown parameter.*? ((?:\w+, )*\w+)\W*$", error)
-    return set(listed[1].split(", ")) - {"none"} if listed else set()
+    if listed:
+        return set(listed[1].split(", ")) - {"none"}
+
+    described = openapi.operations().get(subject)
+    names = described.query if described and method == "GET" else []
+    return {name for name in names if f"invalid {name}" in server.request(method, f"{target}?{name}=%3F")[1]}

@@ -23,13 +23,13 @@ pub mod token;
 use std::time::Duration;
 
 use axum::Router;
-use axum::extract::{DefaultBodyLimit, RawQuery, Request, State};
-use axum::http::StatusCode;
+use axum::extract::{DefaultBodyLimit, Request, State};
 use axum::http::header::CONTENT_TYPE;
+use axum::http::{StatusCode, Uri};
 use axum::middleware::{Next, from_fn, from_fn_with_state};
 use axum::response::{IntoResponse, Response};
 use axum::routing::{delete, get, post, put};
-use flotilla_ops::http::guard;
+use flotilla_ops::http::{guard, query};
 use manager_metadata::ManagerClient;
 
 use self::current::Currency;
@@ -114,10 +114,13 @@ pub(crate) async fn refuse_foreign(request: Request, next: Next) -> Response {
 
 async fn status(
     State((view, handle, currency)): State<(ViewSource, raft_net::NodeHandle, Currency)>,
-    RawQuery(query): RawQuery,
+    uri: Uri,
 ) -> Response {
-    if query.is_some_and(|query| query.split('&').any(|pair| pair == "settled=true")) {
-        settling::wait(&view, handle.changes()).await;
+    // Other parameters are ignored, because monitoring tools add their own.
+    match query::pairs(&uri).find(|(name, _)| *name == "settled") {
+        Some((_, "true")) => settling::wait(&view, handle.changes()).await,
+        Some((_, "false")) | None => {}
+        Some(_) => return (StatusCode::BAD_REQUEST, "invalid settled: use true or false\n").into_response(),
     }
 
     let is_current = currency.follows_a_leader() && currency.is_current().await;

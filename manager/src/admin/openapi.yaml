@@ -170,6 +170,7 @@ paths:
                     type: array
                     items: {$ref: '#/components/schemas/Partition'}
                     description: Up to 1000 that lack a leader or in-sync replicas
+        '400': {$ref: '#/components/responses/Invalid'}
         '401': {$ref: '#/components/responses/Unauthenticated'}
         '403': {$ref: '#/components/responses/Forbidden'}
   /v1/brokers:

@@ -129,6 +129,7 @@ class Scenario:
         self.cluster.brokers[3].kill()
         self.request("GET /cluster", filled=".restore.away.")
         self.request("GET /v1/status", filled=".partitions[]")
+        self.request("GET /v1/status?settled=true", filled=".partitions[]")
         self.command("status", "--json", case="unhealthy", status=1, filled=".partitions[]")
         self.command("partitions", "--problems", "--json", case="problems", status=1, filled=".[]")
 
