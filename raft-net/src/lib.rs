@@ -100,6 +100,7 @@ mod address_book;
 mod applied;
 mod backup;
 mod codec;
+mod control;
 mod disk_machine;
 mod formation;
 mod founders;

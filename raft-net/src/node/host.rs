@@ -8,6 +8,7 @@ use bytes::Bytes;
 use raft_core::{BootId, GroupId, NodeId, ReplicaId, Term, Time};
 use raft_wal::{Batch, Entry};
 
+use crate::control::ControlMessage;
 use crate::frame::{Frame, FrameBody};
 use crate::metrics::counters::Counters;
 use crate::node::mutant::Mutant;
@@ -21,6 +22,7 @@ use crate::node::storage::lanes::StateWorks;
 use crate::node::storage::log_reads::LogReads;
 use crate::node::storage::space_state::{Pace, Rooms};
 use crate::outcome::Outcome;
+use crate::request::Origin;
 
 /// The most groups, on this node or elsewhere, whose leader a node remembers.
 const MAX_LEADERS: usize = 1 << 20;
@@ -28,6 +30,8 @@ const MAX_LEADERS: usize = 1 << 20;
 /// The node, as its groups see it.
 pub(crate) struct Host {
     pub(crate) id: NodeId,
+    /// See [`Origin::boot`].
+    boot: u64,
     /// Writes for the next round of the log.
     pub(crate) batch: Batch,
     /// Bytes of the entries in `batch`.
@@ -75,12 +79,14 @@ pub(crate) struct Host {
 impl Host {
     pub(crate) fn new(
         id: NodeId,
+        boot: u64,
         batch: Batch,
         retry_interval: Duration,
         election_timeout: Duration,
     ) -> Self {
         Self {
             id,
+            boot,
             batch,
             batch_bytes: 0,
             owed: Vec::new(),
@@ -121,6 +127,12 @@ impl Host {
         let frame = Frame { group, from: self.id, to, content };
         peer.sent(&frame);
         self.outputs.push_back(Output::Send(frame));
+    }
+
+    /// Sends a control message once, if the peer is connected.
+    pub(crate) fn send_control(&mut self, to: NodeId, message: ControlMessage) {
+        let (group, content) = message.encode(Origin { node: self.id, boot: self.boot }, to);
+        self.send(group, to, content);
     }
 
     /// Adds an entry to the next round of the log.

@@ -180,7 +180,13 @@ impl Node {
         recovered.iter().for_each(open::report_damage);
         Self {
             me: ReplicaId::new(options.id, wal.identity().disk),
-            host: Host::new(options.id, wal.batch(), limits::RETRY_INTERVAL, options.raft.election_timeout),
+            host: Host::new(
+                options.id,
+                options.boot,
+                wal.batch(),
+                limits::RETRY_INTERVAL,
+                options.raft.election_timeout,
+            ),
             wal,
             recovered: recovered.into_iter().map(|state| (state.group, state)).collect(),
             groups: BTreeMap::new(),

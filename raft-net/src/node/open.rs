@@ -4,6 +4,7 @@ use bytes::Bytes;
 use raft_core::{Configuration, GroupId, LogIndex, Membership, NodeId, Raft, ReplicaId, Restored, Time};
 use raft_wal::{GroupState, LogReader, SubmitError, Wal};
 
+use crate::control;
 use crate::machine::checkpoint::Owner;
 use crate::machine::{LogMachine, catch_panic};
 use crate::node::Node;
@@ -56,6 +57,9 @@ pub enum OpenGroupError {
         /// The cause.
         why: String,
     },
+    /// Nodes use this id for messages of their own. Each reserved id has incarnation 0, which is meant for the root group only.
+    #[error("the group id {0} is reserved for messages between nodes: use an incarnation above 0")]
+    ReservedId(GroupId),
     /// The log did not create the group.
     #[error("cannot create the group's log: {0}")]
     Log(#[from] SubmitError),
@@ -86,6 +90,7 @@ impl Node {
             return Err(OpenGroupError::AlreadyOpen(id));
         }
         self.write_batch(now); // It may hold the removal of an earlier group with this id.
+        self.check_group_id(id)?;
         let created = match self.recovered.get(&id) {
             Some(state) => (state.genesis.clone(), state.note.clone()),
             None => (spec.genesis.clone().unwrap_or_else(Configuration::none), spec.note.clone()),
@@ -130,6 +135,14 @@ impl Node {
         self.host.unpublished.insert(id);
         self.ready.insert(id);
         Ok(reader)
+    }
+
+    /// Refuses a reserved id, unless an earlier version has created a log with that id. Stored data must stay readable.
+    pub(crate) fn check_group_id(&self, group: GroupId) -> Result<(), OpenGroupError> {
+        if control::is_reserved(group) && !self.wal.contains(group) {
+            return Err(OpenGroupError::ReservedId(group));
+        }
+        Ok(())
     }
 
     /// Whether a group is open, or is being closed and keeps its log.

@@ -1,27 +1,29 @@
 //! Frames of other nodes, on their way to the group that they name.
 
 use bytes::Bytes;
-use raft_core::{GroupId, Message, NodeId, ReplicaId, Term, Time};
+use raft_core::{GroupId, Message, NodeId, ReplicaId, Time};
 use raft_wal::{DiskRoom, Entry};
 
+use crate::control::ControlMessage;
 use crate::frame::{Frame, FrameBody};
 use crate::node::Node;
-use crate::node::peer::commits::COMMITS;
-use crate::node::peer::note::{NOTES, Note};
-use crate::node::peer::versions::VERSIONS;
+use crate::node::peer::note::Note;
 use crate::node::request::offered::Offered;
-use crate::node::storage::full_disks::ROOM;
 use crate::older_copy::OlderCopy;
 use crate::outcome::Outcome;
 
 impl Node {
     /// A frame has arrived from the node that it names as its sender.
     pub fn receive(&mut self, now: Time, frame: Frame) {
+        let control = ControlMessage::decode(&frame);
         let Frame { group: id, from, to, content } = frame;
         let Some(replica) = self.host.peers.get(&from).map(|peer| peer.replica) else { return };
         // A stopping node waits until its disk is idle, and entries of live leaders would keep the disk busy.
         if to != self.me.node || self.is_stopping {
             return;
+        }
+        if let Some(message) = control {
+            return self.on_control(now, from, message);
         }
         match content {
             FrameBody::Ping { marks, remembered, has_room } => {
@@ -59,23 +61,6 @@ impl Node {
                     self.ready.insert(id);
                 }
             }
-            FrameBody::Submit { request, .. } if id == VERSIONS => self.on_version_request(from, request),
-            FrameBody::SubmitReply { request, taken } if id == VERSIONS => {
-                self.on_version_reply(from, request, taken)
-            }
-            FrameBody::Submit { request, .. } if id == COMMITS => self.on_commits_request(from, request),
-            FrameBody::SubmitReply { .. } if id == COMMITS => {}
-            FrameBody::SubmitReply { request, .. } if id == ROOM => {
-                self.host.heard_reserve(from, request.sequence)
-            }
-            FrameBody::Submit { request, command } if id == NOTES => {
-                self.on_note(now, from, GroupId::from_u64(request.sequence), &command);
-            }
-            FrameBody::SubmitReply { request, .. } if id == NOTES => {
-                if let term @ 1.. = request.answered_below {
-                    self.on_types(now, GroupId::from_u64(request.sequence), Term::new(term), None);
-                }
-            }
             FrameBody::Submit { request, command } => {
                 self.on_submit(now, from, id, Offered::new(request, command, None));
             }
@@ -98,6 +83,33 @@ impl Node {
                 }
             }
             FrameBody::Raft { message, entries } => self.on_message(now, replica, id, message, entries),
+        }
+    }
+
+    /// Sends a control message of the runtime once, if the peer is connected.
+    pub(crate) fn send_control(&mut self, to: NodeId, message: ControlMessage) {
+        self.host.send_control(to, message);
+    }
+
+    fn on_control(&mut self, now: Time, from: NodeId, message: ControlMessage) {
+        match message {
+            ControlMessage::VersionRequest { group } => self.send_version(from, group, from),
+            ControlMessage::VersionReply { group, version, .. } => {
+                self.on_version_reply(from, group, version)
+            }
+            ControlMessage::CommitsRequest { group } => self.on_commits_request(from, group),
+            ControlMessage::Reserve { lendable_bytes } => self.host.heard_reserve(from, lendable_bytes),
+            ControlMessage::Note { group, note, .. } => self.on_note(now, from, group, &note),
+            ControlMessage::NoteRefused { group, join_term } => {
+                if let Some(term) = join_term {
+                    self.on_types(now, group, term, None);
+                }
+            }
+            // The runtime handles these. Their senders expect no reply from the node.
+            ControlMessage::Report { .. }
+            | ControlMessage::AddressBook { .. }
+            | ControlMessage::CallRequest { .. }
+            | ControlMessage::CallResponse { .. } => {}
         }
     }
 

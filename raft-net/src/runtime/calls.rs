@@ -1,22 +1,15 @@
 //! Calls: a request from one node's program to another's, over the connection that they have already.
 //!
-//! A call is neither replicated nor retried. It travels as a submit frame for [`CALLS`], an id that no group has. Its
-//! command is a byte for the direction, the call's number in 8 bytes, and the program's bytes.
+//! A call is neither replicated nor retried. It travels as a [control message](crate::control) in each direction.
 
 use std::collections::{BTreeSet, HashMap};
 use std::hash::{BuildHasher, RandomState};
 use std::sync::{Mutex, MutexGuard, PoisonError};
 
 use bytes::Bytes;
-use raft_core::{GroupId, NodeId};
+use raft_core::NodeId;
 use tokio::sync::{mpsc, oneshot};
 
-use crate::frame::{Frame, FrameBody};
-
-/// Only the root group has incarnation 0.
-pub(super) const CALLS: GroupId = GroupId::new(u32::MAX - 3, 0);
-pub(super) const REQUEST: u8 = 0;
-pub(super) const RESPONSE: u8 = 1;
 pub(super) const MAX_BYTES: usize = 128 << 10;
 /// How many calls wait for the program. Further ones are dropped.
 const QUEUED_MAX: usize = 1024;
@@ -77,25 +70,24 @@ impl Default for Calls {
 }
 
 impl Calls {
-    /// Delivers a frame that belongs to a call, and returns any other.
-    pub(crate) fn filter(&self, frame: Frame) -> Option<Frame> {
-        let (FrameBody::Submit { command, .. }, CALLS) = (&frame.content, frame.group) else {
-            return Some(frame);
-        };
-        let (direction, rest) = command.split_first()?;
-        let (number, content) = rest.split_first_chunk().filter(|(_, content)| content.len() <= MAX_BYTES)?;
-        // The copy releases the connection's read buffer.
-        let (from, number, content) =
-            (frame.from, u64::from_le_bytes(*number), Bytes::copy_from_slice(content));
-        let mut state = self.lock();
-        match *direction {
-            REQUEST => {
-                drop(state.incoming.as_ref()?.try_send(IncomingCall { from, number, request: content }))
-            }
-            RESPONSE => drop(state.waiting.remove(&(from, number))?.send(content)),
-            _ => {}
+    /// Passes the request of another node to the program.
+    pub(crate) fn on_request(&self, from: NodeId, number: u64, content: &[u8]) {
+        if content.len() <= MAX_BYTES
+            && let Some(incoming) = &self.lock().incoming
+        {
+            // The copy releases the connection's read buffer.
+            let _ =
+                incoming.try_send(IncomingCall { from, number, request: Bytes::copy_from_slice(content) });
         }
-        None
+    }
+
+    /// Passes a response to the caller that waits for it.
+    pub(crate) fn on_response(&self, from: NodeId, number: u64, content: &[u8]) {
+        if content.len() <= MAX_BYTES
+            && let Some(caller) = self.lock().waiting.remove(&(from, number))
+        {
+            let _ = caller.send(Bytes::copy_from_slice(content));
+        }
     }
 
     /// The calls from now on.
@@ -146,14 +138,6 @@ impl Drop for Waiting<'_> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::request::{Origin, RequestId};
-
-    fn frame(from: u64, command: Vec<u8>) -> Frame {
-        let from = NodeId::new(from);
-        let request = RequestId { origin: Origin { node: from, boot: 0 }, sequence: 0, answered_below: 0 };
-        let content = FrameBody::Submit { request, command: command.into() };
-        Frame { group: GroupId::new(4_294_967_292, 0), from, to: NodeId::new(9), content }
-    }
 
     #[test]
     fn only_the_called_node_can_answer_and_only_while_it_is_connected() {
@@ -161,12 +145,11 @@ mod tests {
         assert!(calls.begin(one).is_none());
         calls.connected(one);
         let (waiting, mut response) = calls.begin(one).unwrap();
-        let answer = [&[1][..], &waiting.number.to_le_bytes(), b"yes"].concat();
-        for wrong in [frame(2, answer.clone()), frame(1, answer[..8].to_vec()), frame(1, Vec::new())] {
-            assert!(calls.filter(wrong).is_none());
-        }
+        calls.on_response(NodeId::new(2), waiting.number, b"another node");
+        calls.on_response(one, waiting.number.wrapping_add(1), b"another call");
+        calls.on_response(one, waiting.number, &vec![0; MAX_BYTES + 1]);
         assert_eq!(response.try_recv(), Err(oneshot::error::TryRecvError::Empty));
-        calls.filter(frame(1, answer));
+        calls.on_response(one, waiting.number, b"yes");
         assert_eq!(response.try_recv().unwrap(), "yes");
 
         let (_waiting, mut response) = calls.begin(one).unwrap();

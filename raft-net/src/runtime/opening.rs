@@ -42,6 +42,7 @@ pub(super) fn check_adopted(node: &Node, group: GroupId, adopts: bool) -> Result
 
 impl Beginning {
     fn genesis(self, node: &mut Node, group: GroupId) -> Result<Option<Configuration>, OpenGroupError> {
+        node.check_group_id(group)?;
         let is_on_disk = node.recovered(group).is_some();
         if node.is_open(group) || group == GroupId::ROOT && !is_on_disk {
             return Err(OpenGroupError::AlreadyOpen(group));

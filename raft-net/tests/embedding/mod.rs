@@ -5,6 +5,7 @@ mod first_state;
 mod following;
 mod isolation;
 mod leading;
+mod reserved_ids;
 mod upgrades;
 
 use std::io::{self, Read};

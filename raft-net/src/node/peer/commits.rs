@@ -3,19 +3,16 @@
 //! It asks only while it holds an entry that it does not know to be committed, so a sleeping group sleeps on. The leader's
 //! promise runs out by itself, and a new leader is asked again.
 //!
-//! The request is a submit frame for [`COMMITS`], an id that no group has. Its `sequence` names the group. A node that does
-//! not know it replies that it does not lead, which is ignored.
+//! The request is a [`ControlMessage::CommitsRequest`]. A node that does not know it replies that it does not lead, which is
+//! ignored.
 
-use bytes::Bytes;
 use raft_core::{GroupId, NodeId, Time};
 
-use crate::frame::FrameBody;
+use crate::control::ControlMessage;
 use crate::node::Node;
 use crate::node::group::Group;
 use crate::node::host::Host;
-use crate::request::{Origin, RequestId};
 
-pub(in crate::node) const COMMITS: GroupId = GroupId::new(u32::MAX - 4, 0);
 /// For how many entries one request counts.
 const ENTRIES: u64 = 1_024;
 
@@ -29,16 +26,14 @@ impl Group {
         }
         let occasion = (state.term, last.as_u64() / (ENTRIES / 4), now.as_micros() / 1_000_000);
         if std::mem::replace(asked, occasion) != occasion {
-            let origin = Origin { node: host.id, boot: 0 };
-            let request = RequestId { origin, sequence: self.id.as_u64(), answered_below: 0 };
-            host.send(COMMITS, leader, FrameBody::Submit { request, command: Bytes::new() });
+            host.send_control(leader, ControlMessage::CommitsRequest { group: self.id });
         }
     }
 }
 
 impl Node {
-    pub(in crate::node) fn on_commits_request(&mut self, from: NodeId, request: RequestId) {
-        if let Some(group) = self.groups.get_mut(&GroupId::from_u64(request.sequence)) {
+    pub(in crate::node) fn on_commits_request(&mut self, from: NodeId, group: GroupId) {
+        if let Some(group) = self.groups.get_mut(&group) {
             group.core.tell_commits(from, ENTRIES);
             self.ready.insert(group.id);
         }

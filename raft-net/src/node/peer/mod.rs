@@ -16,7 +16,7 @@
 mod behind;
 pub(super) mod campaign_queue;
 mod campaigns;
-pub(super) mod commits;
+mod commits;
 pub(super) mod delays;
 mod joining;
 mod liveness;

@@ -1,18 +1,16 @@
 //! Notes: messages about a group that nodes of earlier versions do not know.
 //!
-//! A note travels as a submit frame for [`NOTES`], an id that no group has. Its `sequence` names the group, and its command is the
-//! note in postcard. A node that does not know notes replies that it does not lead. One that does not know a variant drops it.
+//! A note travels in postcard, as a [`ControlMessage::Note`]. A node that does not know notes replies that it does not lead. One
+//! that does not know a variant drops it. So add each new message between nodes as the last variant.
 
 use bytes::Bytes;
 use raft_core::{GroupId, NodeId, Term};
 use serde::{Deserialize, Serialize};
 
-use crate::frame::FrameBody;
+use crate::control::ControlMessage;
 use crate::node::host::Host;
 use crate::node::peer::standing_state::Standing;
-use crate::request::{Origin, RequestId};
-
-pub(in crate::node) const NOTES: GroupId = GroupId::new(u32::MAX - 7, 0);
+use crate::request::RequestId;
 
 #[derive(Debug, Serialize, Deserialize)]
 pub(in crate::node) enum Note<'a> {
@@ -35,10 +33,8 @@ pub(in crate::node) enum Note<'a> {
 impl Host {
     pub(in crate::node) fn send_note(&mut self, group: GroupId, to: NodeId, note: &Note<'_>) {
         // The reply of an earlier version repeats this, and so tells which question it could not answer.
-        let answered_below = if let Note::Join { term, .. } = note { term.as_u64() } else { 0 };
-        let origin = Origin { node: self.id, boot: 0 };
-        let request = RequestId { origin, sequence: group.as_u64(), answered_below };
-        let command = Bytes::from(postcard::to_allocvec(note).expect("these types encode"));
-        self.send(NOTES, to, FrameBody::Submit { request, command });
+        let join_term = if let Note::Join { term, .. } = note { Some(*term) } else { None };
+        let note = Bytes::from(postcard::to_allocvec(note).expect("these types encode"));
+        self.send_control(to, ControlMessage::Note { group, join_term, note });
     }
 }

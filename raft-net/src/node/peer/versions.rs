@@ -4,25 +4,20 @@
 //! Otherwise the first upgraded node would fence all others, and could not go back. It needs the word of a majority, and of every
 //! replica that lives and works. A replica that is down does not hold it up: if it returns with the old program, it is fenced.
 //!
-//! The question is a submit frame for [`VERSIONS`], an id that no group has. Its `sequence` names the group. The reply
-//! repeats that, with the replica's version as `answered_below`. A node that does not know the question replies that it does
-//! not lead, which counts as version 0.
+//! The question is a [`ControlMessage::VersionRequest`]. A node that does not know the question counts as reading version 0.
 
 use std::collections::BTreeSet;
 
-use bytes::Bytes;
 use raft_core::{GroupId, Liveness, NodeId, Time};
 use raft_wal::{Entry, EntryKind};
 
-use crate::frame::{FrameBody, Taken};
+use crate::control::ControlMessage;
+use crate::frame::Taken;
 use crate::node::group::{Group, Versions};
 use crate::node::host::Host;
 use crate::node::{Node, limits};
-use crate::request::{Origin, RequestId, open_command};
+use crate::request::open_command;
 use crate::versions::Stored;
-
-/// Only the root group has incarnation 0.
-pub(in crate::node) const VERSIONS: GroupId = GroupId::new(u32::MAX - 1, 0);
 
 /// Whether the replicas read a version.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -93,19 +88,11 @@ impl Group {
         if now >= self.versions.ask_at {
             self.versions.ask_at = now.after(limits::RETRY_INTERVAL);
             for node in others {
-                host.send(
-                    VERSIONS,
-                    node,
-                    FrameBody::Submit { request: question(host, self.id), command: Bytes::new() },
-                );
+                host.send_control(node, ControlMessage::VersionRequest { group: self.id });
             }
         }
         verdict.unwrap_or(Consent::Pending)
     }
-}
-
-fn question(host: &Host, group: GroupId) -> RequestId {
-    RequestId { origin: Origin { node: host.id, boot: 0 }, sequence: group.as_u64(), answered_below: 0 }
 }
 
 impl Node {
@@ -119,25 +106,23 @@ impl Node {
             group.others().chain(group.core.soft_state().leader).map(|node| (node, group.id))
         });
         for (node, group) in told.collect::<BTreeSet<_>>() {
-            self.on_version_request(node, question(&self.host, group));
+            self.send_version(node, group, self.host.id);
         }
     }
 
-    pub(in crate::node) fn on_version_request(&mut self, from: NodeId, mut request: RequestId) {
+    /// Tells a node which version the replica here reads. `requester` is this node if the other one has not asked.
+    pub(in crate::node) fn send_version(&mut self, to: NodeId, group: GroupId, requester: NodeId) {
         let version = self
             .groups
-            .get(&GroupId::from_u64(request.sequence))
+            .get(&group)
             .map(|group| group.applier.version().min(self.host.write_version.max(group.versions.admitted)));
-        request.answered_below = version.unwrap_or(0).into();
-        let taken = if version.is_some() { Taken::Appended } else { Taken::Overloaded };
-        self.host.send(VERSIONS, from, FrameBody::SubmitReply { request, taken });
+        self.host.send_control(to, ControlMessage::VersionReply { group, requester, version });
     }
 
-    pub(in crate::node) fn on_version_reply(&mut self, from: NodeId, request: RequestId, taken: Taken) {
-        let group = self.groups.get_mut(&GroupId::from_u64(request.sequence));
+    pub(in crate::node) fn on_version_reply(&mut self, from: NodeId, group: GroupId, version: Option<u32>) {
+        let group = self.groups.get_mut(&group);
         if let (Some(group), Liveness::Live(life)) = (group, self.host.liveness(from)) {
-            let version = u32::try_from(request.answered_below).unwrap_or(0);
-            group.versions.said.insert(from, (life, (taken != Taken::Overloaded).then_some(version)));
+            group.versions.said.insert(from, (life, version));
             self.ready.insert(group.id);
         }
     }

@@ -196,13 +196,6 @@ impl Node {
         }
     }
 
-    /// Sends a submit frame once, if the peer is connected. No request waits for a reply.
-    pub(crate) fn send_untracked(&mut self, id: GroupId, to: NodeId, command: Bytes) {
-        let origin = crate::request::Origin { node: self.me.node, boot: self.options.boot };
-        let request = RequestId { origin, sequence: 0, answered_below: 0 };
-        self.host.send(id, to, FrameBody::Submit { request, command });
-    }
-
     /// Another node forwards a command.
     pub(in crate::node) fn on_submit(&mut self, now: Time, from: NodeId, id: GroupId, offered: Offered) {
         let (request, limit) = (offered.request, self.options.limits.command_bytes);

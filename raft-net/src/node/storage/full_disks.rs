@@ -4,18 +4,15 @@
 //! them could never commit, and nothing would make room. So each ping says whether the sender has room.
 //!
 //! A batch that [makes room](crate::LogMachine::makes_room) may use a part of the reserve, and the same rule holds for it. So a
-//! node without room also says how much it can lend, in a submit reply for [`ROOM`], an id that no group has. A node that does
-//! not know that frame ignores it, and one that does not send it lends nothing.
+//! node without room also says how much it can lend, in a [`ControlMessage::Reserve`]. A node that does not know that message
+//! ignores it, and one that does not send it lends nothing.
 
 use raft_core::{GroupId, Liveness, Membership, NodeId, ReplicaId};
 use raft_wal::{DiskRoom, Entry, EntryKind, Space};
 
-use crate::frame::{FrameBody, Taken};
+use crate::control::ControlMessage;
 use crate::node::Node;
 use crate::node::host::Host;
-use crate::request::{Origin, RequestId};
-
-pub(in crate::node) const ROOM: GroupId = GroupId::new(u32::MAX - 6, 0);
 
 impl Node {
     /// Keeps free space from the records of clients. See [`NodeHandle::set_aside`](crate::NodeHandle::set_aside).
@@ -56,10 +53,8 @@ impl Node {
 
     /// Tells a node how many bytes this one can lend. It follows each ping that reports no room.
     pub(in crate::node) fn offer_reserve(&mut self, to: NodeId) {
-        let sequence = self.space_left().map_or(0, |space| space.lendable());
-        let request =
-            RequestId { origin: Origin { node: self.host.id, boot: 0 }, sequence, answered_below: 0 };
-        self.host.send(ROOM, to, FrameBody::SubmitReply { request, taken: Taken::Overloaded });
+        let lendable_bytes = self.space_left().map_or(0, |space| space.lendable());
+        self.host.send_control(to, ControlMessage::Reserve { lendable_bytes });
     }
 }
 

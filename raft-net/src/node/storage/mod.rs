@@ -12,7 +12,7 @@
 
 mod completions;
 pub(super) mod disk;
-pub(super) mod full_disks;
+mod full_disks;
 mod hole_repair;
 pub(super) mod lanes;
 pub(super) mod load;

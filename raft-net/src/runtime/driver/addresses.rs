@@ -1,7 +1,7 @@
 //! Keeps the [address book](crate::address_book): stores it, sends it, and calls the nodes in it.
 //!
 //! A node sends only what it has stored. So a peer whose book has this node's entry confirms that it will survive a restart.
-//! A book travels as a submit frame for [`ADDRESSES`], an id that no group has. A node without a book refuses that harmlessly.
+//! A book travels as a [`ControlMessage::AddressBook`], which a node without a book ignores.
 
 use std::collections::BTreeMap;
 use std::io;
@@ -9,19 +9,17 @@ use std::net::{IpAddr, SocketAddr};
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-use raft_core::{GroupId, NodeId, Time};
+use raft_core::{NodeId, Time};
 use raft_wal::Fs;
 use tokio::sync::oneshot;
 
 use super::Driver;
 use crate::address::HostPort;
 use crate::address_book::{AddressBook, Entries, Entry};
-use crate::frame::{Frame, FrameBody};
+use crate::control::ControlMessage;
 use crate::outcome::Refusal;
 use crate::side_file;
 
-/// Only the root group has incarnation 0.
-const ADDRESSES: GroupId = GroupId::new(u32::MAX - 2, 0);
 const FILE: &str = "addresses.json";
 /// How often the book is sent again, in case a frame was dropped.
 const RESEND_INTERVAL: Duration = Duration::from_secs(5);
@@ -146,23 +144,19 @@ impl Driver {
 
     pub(super) fn send_addresses(&mut self, to: NodeId) {
         if let Some(Ok(book)) = self.addresses.as_ref().map(|it| postcard::to_allocvec(&it.stored.entries)) {
-            self.node.send_untracked(ADDRESSES, to, book.into());
+            self.node.send_control(to, ControlMessage::AddressBook { entries: book.into() });
         }
     }
 
-    /// Takes a frame that is a book, and returns any other.
-    pub(super) fn take_addresses(&mut self, frame: Frame) -> Option<Frame> {
+    /// Merges the book of a peer into this node's.
+    pub(super) fn on_addresses(&mut self, from: NodeId, entries: &[u8]) {
         let me = self.node.replica().node;
-        let (ADDRESSES, FrameBody::Submit { command, .. }, Some(addresses)) =
-            (frame.group, &frame.content, &mut self.addresses)
-        else {
-            return Some(frame);
-        };
-        let theirs: Entries = postcard::from_bytes(command).ok()?;
-        addresses.confirmed.extend(theirs.get(&me).map(|entry| (frame.from, entry.clone())));
+        let Some(addresses) = &mut self.addresses else { return };
+        let Ok(theirs) = postcard::from_bytes::<Entries>(entries) else { return };
+
+        addresses.confirmed.extend(theirs.get(&me).map(|entry| (from, entry.clone())));
         addresses.is_changed |= addresses.book.merge(theirs);
         self.answer_advertisers();
-        None
     }
 
     /// A connection that this node has opened has this local IP address.

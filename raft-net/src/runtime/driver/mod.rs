@@ -17,6 +17,7 @@ use tokio::task::{AbortHandle, JoinError, JoinSet};
 
 use crate::address::HostPort;
 use crate::address_book::AddressBook;
+use crate::control::ControlMessage;
 use crate::formation::{Formation, Trouble};
 use crate::frame::{Frame, FrameBody};
 use crate::machine::LogMachine;
@@ -304,13 +305,21 @@ impl Driver {
     }
 
     fn on_frame(&mut self, serial: u64, frame: Frame) {
-        if self.connections.is_present(frame.from, serial)
-            && !self.cuts.loses_incoming(&frame)
-            && let Some(frame) = self.shared.reports.filter(frame)
-            && let Some(frame) = self.shared.calls.filter(frame)
-            && let Some(frame) = self.take_addresses(frame)
-        {
-            self.node.receive(self.now(), frame);
+        let from = frame.from;
+        if !self.connections.is_present(from, serial) || self.cuts.loses_incoming(&frame) {
+            return;
+        }
+
+        match ControlMessage::decode(&frame) {
+            Some(ControlMessage::Report { content }) => self.shared.reports.keep(from, &content),
+            Some(ControlMessage::AddressBook { entries }) => self.on_addresses(from, &entries),
+            Some(ControlMessage::CallRequest { number, content }) => {
+                self.shared.calls.on_request(from, number, &content)
+            }
+            Some(ControlMessage::CallResponse { number, content }) => {
+                self.shared.calls.on_response(from, number, &content)
+            }
+            _ => self.node.receive(self.now(), frame),
         }
     }
 

@@ -7,9 +7,10 @@ use raft_core::NodeId;
 use tokio::sync::{mpsc, oneshot};
 
 use crate::address::HostPort;
+use crate::control::ControlMessage;
 use crate::node::Node;
 use crate::outcome::{Refusal, RequestError, UnknownReason};
-use crate::runtime::calls::{CALLS, CallError, IncomingCall, MAX_BYTES, REQUEST, RESPONSE};
+use crate::runtime::calls::{CallError, IncomingCall, MAX_BYTES};
 use crate::runtime::cuts::Cut;
 use crate::runtime::handle::NodeHandle;
 use crate::runtime::inbox::Request;
@@ -78,7 +79,8 @@ impl NodeHandle {
         }
         let (waiting, response) = self.calls.begin(to).ok_or(CallError::NotConnected)?;
         let calling = async {
-            self.send_call(to, REQUEST, waiting.number, &request).await?;
+            self.send_control(to, ControlMessage::CallRequest { number: waiting.number, content: request })
+                .await?;
             response.await.ok()
         };
         tokio::time::timeout(timeout, calling).await.ok().flatten().ok_or(CallError::NoResponse)
@@ -92,13 +94,13 @@ impl NodeHandle {
 
     /// Answers a call. Delivery is not confirmed.
     pub async fn respond(&self, call: IncomingCall, response: Bytes) {
-        self.send_call(call.from, RESPONSE, call.number, &response).await;
+        self.send_control(call.from, ControlMessage::CallResponse { number: call.number, content: response })
+            .await;
     }
 
     /// `None` if the node has stopped.
-    async fn send_call(&self, to: NodeId, direction: u8, number: u64, content: &[u8]) -> Option<()> {
-        let command = Bytes::from([&[direction][..], &number.to_le_bytes(), content].concat());
-        let send = Box::new(move |node: &mut Node, _| node.send_untracked(CALLS, to, command));
+    async fn send_control(&self, to: NodeId, message: ControlMessage) -> Option<()> {
+        let send = Box::new(move |node: &mut Node, _| node.send_control(to, message));
         self.inbox.send(Request::Look(send)).await.ok()
     }
 }

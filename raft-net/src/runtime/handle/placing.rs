@@ -6,12 +6,12 @@ use std::time::{Duration, Instant};
 use bytes::Bytes;
 use raft_core::{DiskId, GroupId, NodeId, ReplicaId};
 
+use crate::control::ControlMessage;
 use crate::node::Node;
 use crate::older_copy::LOST;
 use crate::progress::Progress;
 use crate::runtime::handle::NodeHandle;
 use crate::runtime::inbox::Request;
-use crate::runtime::reports::REPORTS;
 
 /// # Placing replicas
 ///
@@ -85,7 +85,8 @@ impl NodeHandle {
     pub async fn report_to_founders(&self, report: Bytes) {
         let founders = self.founders.clone();
         let send = move |node: &mut crate::node::Node, _| {
-            founders.iter().for_each(|to| node.send_untracked(REPORTS, *to, report.clone()));
+            let report = ControlMessage::Report { content: report };
+            founders.iter().for_each(|to| node.send_control(*to, report.clone()));
         };
         self.look(send).await;
     }
