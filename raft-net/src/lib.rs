@@ -90,6 +90,7 @@
 //! | host many groups on each node | [`NodeHandle::host_group`], [`NodeHandle::remote`], the example `shards` |
 //! | use the log itself as data, as a queue does | [`LogMachine`], [`NodeHandle::propose`], [`NodeHandle::open_log`] |
 //! | run nodes on a network that others use | [`Trust`], [`Authority`] |
+//! | connect nodes through Unix sockets, a mesh, a tunnel or QUIC | [`NodeBuilder::transport`], the example `unix_sockets` |
 //! | add, replace or move a node | [`NodeConfig::learner`], [`NodeHandle::add_voter`], [`NodeHandle::advertise`] |
 //! | choose who leads, or add a member without a vote | [`NodeHandle::set_priority`], [`NodeHandle::add_observer`] |
 //! | drive a node without this runtime | [`sans_io`], without promises |
@@ -152,9 +153,10 @@ pub use progress::Progress;
 pub use raft_wal::{DiskRoom, Space, open_files};
 pub use recover::{Recovery, RecoveryTerms, recover_log, recover_log_in, recover_log_with};
 pub use runtime::{
-    CallError, ClusterRole, Cut, DiskFailure, DiskGroup, DiskHooks, FoundLog, Group, Heard, IncomingCall,
-    Leadership, NodeBuilder, NodeConfig, NodeHandle, Proposal, ProposeOptions, Remote, ResolveError,
-    Resolver, StartError, start, start_log_machine, start_on_disk, start_with,
+    CallError, ClusterRole, Connection, Connector, Cut, DiskFailure, DiskGroup, DiskHooks, FoundLog, Group,
+    Heard, IncomingCall, IncomingConnection, Leadership, Listener, NodeBuilder, NodeConfig, NodeHandle,
+    Proposal, ProposeOptions, Remote, ResolveError, Resolver, StartError, TransportError, start,
+    start_log_machine, start_on_disk, start_with,
 };
 pub use schema::SchemaError;
 pub use state_machine::StateMachine;

@@ -40,6 +40,7 @@ mod sleep;
 mod slow_machines;
 mod snapshots;
 mod throttle;
+mod transport;
 mod trimming;
 mod typed;
 mod versions;

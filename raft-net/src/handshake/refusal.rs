@@ -50,7 +50,7 @@ pub enum RefusalCode {
     Busy,
     /// 9: [`RefusalReason::OlderCopy`]
     OlderCopy,
-    /// 10: [`RefusalReason::OtherCertificate`]
+    /// 10: [`RefusalReason::OtherCertificate`] or [`RefusalReason::OtherIdentity`]
     OtherCertificate,
     /// A number that a later version has added.
     Other(u8),
@@ -180,6 +180,16 @@ pub enum RefusalReason {
         /// The most connections that this node accepts.
         limit: usize,
     },
+    /// The application's listener has authenticated the peer as another node.
+    #[error(
+        "the caller claims to be node {node}, but is authenticated as node {authenticated}: give each node its own credentials"
+    )]
+    OtherIdentity {
+        /// The id that the peer gave.
+        node: NodeId,
+        /// The id that the listener gave.
+        authenticated: NodeId,
+    },
 }
 
 impl RefusalReason {
@@ -194,7 +204,7 @@ impl RefusalReason {
             Self::NotFormed { .. } => RefusalCode::NotFormed,
             Self::OtherFounders { .. } => RefusalCode::OtherFounders,
             Self::OlderCopy { .. } => RefusalCode::OlderCopy,
-            Self::OtherCertificate { .. } => RefusalCode::OtherCertificate,
+            Self::OtherCertificate { .. } | Self::OtherIdentity { .. } => RefusalCode::OtherCertificate,
             Self::Busy { .. } => RefusalCode::Busy,
         }
     }

@@ -130,6 +130,7 @@ fn every_reason_fits_into_a_refusal() {
         RefusalReason::OtherFounders { node },
         RefusalReason::OlderCopy { node, marks: u64::MAX - 1, remembered: u64::MAX },
         RefusalReason::Busy { limit: usize::MAX },
+        RefusalReason::OtherIdentity { node, authenticated: node },
     ] {
         let refusal = HandshakeRefusal::new(&reason);
         assert!(refusal.text.len() <= MAX_TEXT_BYTES, "{}", refusal.text);

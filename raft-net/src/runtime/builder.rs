@@ -6,14 +6,16 @@ use crate::address::HostPort;
 use crate::disk_machine::DiskMachine;
 use crate::machine::LogMachine;
 use crate::node::Limits;
-use crate::runtime::config::{NodeConfig, StartError};
+use crate::runtime::config::{ClusterRole, NodeConfig, StartError};
 use crate::runtime::disk::DiskHooks;
 use crate::runtime::disk_group::DiskGroup;
 use crate::runtime::group::Group;
 use crate::runtime::handle::NodeHandle;
 use crate::runtime::member::Member;
 use crate::runtime::opening::{Unopened, adopt};
+use crate::runtime::transport::{Connector, Listener, Transport, TransportError};
 use crate::state_machine::StateMachine;
+use crate::tls::certificates::Trust;
 
 /// Starts a node. The functions [`start`](crate::start) and its like are short forms of this.
 ///
@@ -35,6 +37,8 @@ use crate::state_machine::StateMachine;
 pub struct NodeBuilder {
     pub(super) config: NodeConfig,
     pub(super) disk: DiskHooks,
+    /// `None` for TCP.
+    pub(super) transport: Option<Transport>,
     pub(super) limits: Limits,
     pub(super) advertised: Option<HostPort>,
     pub(super) has_address_book: bool,
@@ -56,6 +60,7 @@ impl NodeBuilder {
         Self {
             config,
             disk: DiskHooks::default(),
+            transport: None,
             limits: Limits::default(),
             advertised: None,
             has_address_book: true,
@@ -94,10 +99,97 @@ impl NodeBuilder {
         self
     }
 
+    /// Connects the nodes through your own network stack, such as Unix sockets, a service mesh, an SSH tunnel or QUIC. The node then
+    /// opens no TCP port, resolves no host name, and ignores [`NodeConfig::listen`]. The example `unix_sockets` is a whole program.
+    ///
+    /// # Who authenticates the peer
+    ///
+    /// You must choose that with [`NodeConfig::trust`]:
+    ///
+    /// | trust | meaning |
+    /// |---|---|
+    /// | [`Trust::Transport`] | Your connector and listener keep strangers out, and encrypt if necessary. |
+    /// | [`Trust::Certificates`] | The nodes run TLS inside your streams, and prove their ids with certificates. |
+    /// | [`Trust::Network`] | Peers are not authenticated, and the node logs a warning. |
+    /// | [`Trust::Machine`], the default | The node does not start, because it cannot check where your streams lead. |
+    ///
+    /// In each case, the other end of a [`Connection::authenticated`](crate::Connection::authenticated) can use only the id that
+    /// you give.
+    ///
+    /// # Addresses
+    ///
+    /// Addresses keep the form `HOST:PORT`, but only your connector interprets them. If your network has no ports, use any port
+    /// above 0. A learner needs an [`advertised_address`](Self::advertised_address), unless its [address book](Self::address_book)
+    /// is off.
+    ///
+    /// # Where your code runs
+    ///
+    /// The node polls the connector, the listener and their streams on its own thread, which has a tokio runtime. Blocking there
+    /// stalls all groups, and a panic can end the node. Tasks that you spawn there end with the node. A socket that you have created
+    /// in another runtime needs that runtime to keep running.
+    ///
+    /// When [`NodeHandle::stop`] returns, the node has dropped all streams, the connector and the listener. However, clones of this
+    /// builder share the connector and the listener and keep them alive, so that a clone can start the node again.
+    ///
+    /// # Example
+    ///
+    /// This connector and listener use Unix sockets in a directory that only the nodes can access.
+    ///
+    /// ```
+    /// use std::io;
+    /// use std::path::{Path, PathBuf};
+    ///
+    /// use raft_core::NodeId;
+    /// use raft_net::{Connection, Connector, HostPort, IncomingConnection, Listener, NodeBuilder, NodeConfig, Trust};
+    /// use tokio::net::{UnixListener, UnixStream};
+    ///
+    /// struct Directory(PathBuf);
+    ///
+    /// impl Connector for Directory {
+    ///     async fn connect(&self, peer: NodeId, _: &HostPort) -> io::Result<Connection> {
+    ///         let stream = UnixStream::connect(self.0.join(peer.to_string())).await?;
+    ///         Ok(Connection::anonymous(stream))
+    ///     }
+    /// }
+    ///
+    /// struct Socket(UnixListener);
+    ///
+    /// impl Listener for Socket {
+    ///     async fn accept(&mut self) -> io::Result<Option<IncomingConnection>> {
+    ///         let (stream, _) = self.0.accept().await?;
+    ///         Ok(Some(IncomingConnection::ready(Connection::anonymous(stream))))
+    ///     }
+    /// }
+    ///
+    /// fn builder(config: NodeConfig, sockets: &Path) -> io::Result<NodeBuilder> {
+    ///     let listener = Socket(UnixListener::bind(sockets.join(config.id.to_string()))?);
+    ///     let config = NodeConfig { trust: Trust::Transport, ..config };
+    ///     Ok(NodeBuilder::new(config).transport(Directory(sockets.to_owned()), listener))
+    /// }
+    /// ```
+    pub fn transport(mut self, connector: impl Connector, listener: impl Listener) -> Self {
+        self.transport = Some(Transport::new(connector, listener));
+        self
+    }
+
+    /// Refuses options that are unsafe or meaningless with the transport, or without one.
+    pub(super) fn check_transport(&self) -> Result<(), TransportError> {
+        let needs_address = self.config.role == ClusterRole::Learner && self.has_address_book;
+        match (&self.transport, &self.config.trust) {
+            (None, Trust::Transport) => Err(TransportError::Missing),
+            (Some(_), Trust::Machine) => Err(TransportError::Untrusted),
+            (Some(_), _) if needs_address && self.advertised.is_none() => {
+                Err(TransportError::NoAddress(self.config.id))
+            }
+            _ => Ok(()),
+        }
+    }
+
     /// The address at which other nodes reach this one, for example through a NAT.
     ///
     /// By default a founder advertises its address in [`NodeConfig::founders`], and any other node the one that it listens on.
-    /// If it listens on all interfaces, that is the IP address of its first connection.
+    /// If it listens on all interfaces, that is the IP address of its first connection. With a
+    /// [transport](Self::transport), only a founder has a default.
     pub fn advertised_address(mut self, address: HostPort) -> Self {
         self.advertised = Some(address);
         self

@@ -8,6 +8,7 @@ use raft_core::NodeId;
 use crate::address::HostPort;
 use crate::founders::Founders;
 use crate::node::OpenGroupError;
+use crate::runtime::transport::TransportError;
 use crate::schema::SchemaError;
 use crate::tls::certificates::Trust;
 
@@ -29,7 +30,8 @@ pub enum ClusterRole {
 pub struct NodeConfig {
     /// The node's id, unique in the cluster.
     pub id: NodeId,
-    /// Where it listens for other nodes. Port 0 takes any free port.
+    /// Where it listens for other nodes. Port 0 takes any free port. A node with its own
+    /// [transport](crate::NodeBuilder::transport) ignores this.
     pub listen: SocketAddr,
     /// Its data directory, which is created if it does not exist.
     pub dir: PathBuf,
@@ -93,7 +95,7 @@ impl NodeConfig {
         if is_listed != (self.role == ClusterRole::Founder) {
             return Err(StartError::ClusterRole { id: self.id, role: self.role });
         }
-        if !self.trust.allows(self.listen) {
+        if !matches!(self.trust, Trust::Transport) && !self.trust.allows(self.listen) {
             return Err(StartError::Exposed { address: self.listen });
         }
         Ok(())
@@ -180,6 +182,9 @@ pub enum StartError {
     /// The types of the state machine cannot read what the root group has stored.
     #[error(transparent)]
     Schema(#[from] SchemaError),
+    /// The node's options do not fit its [transport](crate::NodeBuilder::transport).
+    #[error(transparent)]
+    Transport(#[from] TransportError),
 }
 
 fn wrong_role(id: NodeId, role: ClusterRole) -> String {

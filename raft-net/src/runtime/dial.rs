@@ -144,7 +144,10 @@ impl Caller {
                 seen = Instant::now();
             } else {
                 let began = Instant::now();
-                if let Some((stream, hello)) = self.call(Purpose::Connect).await {
+                // A connector can take seconds, in which the peer may be cut off.
+                if let Some((stream, hello)) = self.call(Purpose::Connect).await
+                    && !self.shared.is_cut(self.peer)
+                {
                     self.converse(stream, hello).await;
                     seen = Instant::now();
                 }
@@ -157,11 +160,18 @@ impl Caller {
     }
 
     async fn converse(&mut self, stream: Stream, hello: Hello) {
-        let (Ok(local), Ok(address)) = (stream.tcp().local_addr(), stream.tcp().peer_addr()) else { return };
         let shared = self.shared.clone();
-        let _ = shared.events.send(Event::LocalIp(local.ip().to_canonical())).await;
+        let address = match (stream.tcp_addresses(), self.targets.first()) {
+            (Ok(Some((local, remote))), _) => {
+                let _ = shared.events.send(Event::LocalIp(local.ip().to_canonical())).await;
+                remote.to_string()
+            }
+            (Ok(None), Some((resolver, _))) => resolver.address().to_string(),
+            _ => return,
+        };
+
         tokio::select! {
-            () = link::run(stream, hello.replica, address, &shared) => {}
+            () = link::run(stream, hello.replica, &address, &shared) => {}
             () = self.right_disk_answers(hello.replica.disk) => {}
         }
     }

@@ -26,6 +26,8 @@ pub(crate) enum Event {
     SeenBy { node: NodeId, remembered: u64 },
     /// A connection that this node has opened has this local IP address.
     LocalIp(IpAddr),
+    /// The application's listener accepts no further connections.
+    ListenerClosed,
     /// A connection is open. Precedes its frames.
     Up {
         /// Numbers the connections of this process. A later one has a greater number.

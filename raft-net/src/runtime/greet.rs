@@ -1,4 +1,4 @@
-//! The handshake over a socket, from both ends. [`crate::handshake`] has the rules.
+//! The handshake over a stream, from both ends. [`crate::handshake`] has the rules.
 //!
 //! It reads exactly the bytes of the handshake, because the first frame follows at once. It ends after a bounded time,
 //! whatever the other end does.
@@ -12,6 +12,7 @@ use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
 use tokio::time::timeout;
 
+use crate::address::HostPort;
 use crate::codec::encode;
 use crate::frame::{Frame, FrameBody};
 use crate::handshake::{
@@ -19,10 +20,12 @@ use crate::handshake::{
     RefusalReason,
 };
 use crate::metrics::counters::count;
+use crate::runtime::acceptor::{Accepted, Source};
 use crate::runtime::event::Event;
 use crate::runtime::resolver::{ResolveError, Resolver};
 use crate::runtime::shared::Shared;
 use crate::runtime::stream::{Stream, StreamError};
+use crate::runtime::transport::{CustomStream, ErasedConnector};
 
 /// How long a caller may take for its handshake.
 const ANSWERING: Duration = Duration::from_secs(10);
@@ -40,6 +43,13 @@ pub(crate) enum CallError {
     Resolve(#[from] ResolveError),
     #[error("no answer within {CALLING:?} from {0}")]
     TimedOut(SocketAddr),
+    /// An error of the application's connector, or of its handshake with a caller.
+    #[error("{0}")]
+    Transport(io::Error),
+    #[error("no connection and answer within {0:?}, which is the connector's timeout")]
+    ConnectorTimedOut(Duration),
+    #[error("the connector has authenticated node {found} instead of node {expected}: check the addresses")]
+    OtherIdentity { expected: NodeId, found: NodeId },
     #[error("{0}")]
     Greeting(#[from] GreetingError),
     #[error("the other node refuses: {}", .0.text)]
@@ -55,7 +65,11 @@ impl CallError {
     pub(crate) fn is_usual(&self) -> bool {
         match self {
             Self::Io(_) | Self::TimedOut(_) | Self::Resolve(ResolveError::Failed(..)) => true,
-            Self::Resolve(ResolveError::Slow(_)) => false,
+            Self::ConnectorTimedOut(_) => true,
+            Self::Transport(error) => {
+                !matches!(error.kind(), io::ErrorKind::PermissionDenied | io::ErrorKind::InvalidData)
+            }
+            Self::Resolve(ResolveError::Slow(_)) | Self::OtherIdentity { .. } => false,
             Self::Refused(refusal) => refusal.code == RefusalCode::NotFormed,
             Self::Reason(reason) => reason.code() == RefusalCode::NotFormed,
             Self::Stream(_) | Self::Greeting(_) | Self::OtherNode { .. } => false,
@@ -80,6 +94,10 @@ pub(crate) async fn call(
     expected: NodeId,
     purpose: Purpose,
 ) -> Result<(Stream, Hello), CallError> {
+    if let Some(connector) = &shared.connector {
+        return call_through(shared, &**connector, resolver.address(), expected, purpose).await;
+    }
+
     let mut errors = Vec::new();
     for address in resolver.resolve().await? {
         match call_at(shared, address, expected, purpose).await {
@@ -104,13 +122,55 @@ async fn call_at(
     let calling = async {
         let tcp = TcpStream::connect(address).await?;
         tcp.set_nodelay(true)?;
-        let mut stream = Stream::calling(tcp, expected, shared.certificates.as_deref()).await?;
-        write(&mut stream, &Greeting::Hello(shared.hello(purpose))).await?;
-        let greeting = read(&mut stream).await?;
-        Ok::<_, CallError>((stream, greeting))
+        let stream = Stream::calling(tcp, expected, shared.certificates.as_deref()).await?;
+        introduce(shared, stream, purpose).await
     };
-    let (mut stream, greeting) =
-        timeout(CALLING, calling).await.map_err(|_| CallError::TimedOut(address))??;
+    let (stream, greeting) = timeout(CALLING, calling).await.map_err(|_| CallError::TimedOut(address))??;
+    check_answer(shared, stream, greeting, expected).await
+}
+
+/// Calls a node through the application's connector.
+async fn call_through(
+    shared: &Shared,
+    connector: &dyn ErasedConnector,
+    address: &HostPort,
+    expected: NodeId,
+    purpose: Purpose,
+) -> Result<(Stream, Hello), CallError> {
+    let calling = async {
+        let connection = connector.connect_boxed(expected, address).await.map_err(CallError::Transport)?;
+        // Before any greeting: a refusal from the wrong node could make this node take its disk for an older copy.
+        if let Some(found) = connection.authenticated_peer().filter(|found| *found != expected) {
+            return Err(CallError::OtherIdentity { expected, found });
+        }
+
+        let stream = CustomStream::calling(connection, expected, shared.certificates.as_deref()).await;
+        introduce(shared, Stream::Custom(stream.map_err(StreamError::from)?), purpose).await
+    };
+    let limit = connector.time_limit();
+    let (stream, greeting) =
+        timeout(limit, calling).await.map_err(|_| CallError::ConnectorTimedOut(limit))??;
+    check_answer(shared, stream, greeting, expected).await
+}
+
+/// Sends this node's hello, and reads the answer.
+async fn introduce(
+    shared: &Shared,
+    mut stream: Stream,
+    purpose: Purpose,
+) -> Result<(Stream, Greeting), CallError> {
+    write(&mut stream, &Greeting::Hello(shared.hello(purpose))).await?;
+    let greeting = read(&mut stream).await?;
+    Ok((stream, greeting))
+}
+
+/// Decides whether this node talks to the node that has answered its call.
+async fn check_answer(
+    shared: &Shared,
+    stream: Stream,
+    greeting: Greeting,
+    expected: NodeId,
+) -> Result<(Stream, Hello), CallError> {
     let hello = match greeting {
         Greeting::Hello(hello) => hello,
         Greeting::Refusal(refusal) => {
@@ -124,7 +184,7 @@ async fn call_at(
     let found = hello.replica.node;
     if let Err(reason) = shared.admit(&hello) {
         if let RefusalReason::OlderCopy { remembered, .. } = reason {
-            tell_older_copy(shared, &mut stream, found, remembered).await;
+            let _ = timeout(CALLING, tell_older_copy(shared, stream, found, remembered)).await;
         }
         return Err(CallError::Reason(reason));
     }
@@ -136,7 +196,7 @@ async fn call_at(
 
 /// Tells a called node that its directory is an older copy. It has admitted this node already and expects frames, so a
 /// ping tells it.
-async fn tell_older_copy(shared: &Shared, stream: &mut Stream, to: NodeId, remembered: u64) {
+async fn tell_older_copy(shared: &Shared, mut stream: Stream, to: NodeId, remembered: u64) {
     let marks = shared.hello(Purpose::Connect).marks;
     let content = FrameBody::Ping { marks, remembered, has_room: true };
     let frame = Frame { group: GroupId::ROOT, from: shared.id(), to, content };
@@ -144,15 +204,12 @@ async fn tell_older_copy(shared: &Shared, stream: &mut Stream, to: NodeId, remem
         let _ = stream.write_all(&piece).await;
     }
     let _ = stream.shutdown().await;
+    stream.close().await;
 }
 
 /// Answers a caller. `None` if the handshake failed, which is then logged and counted.
-pub(crate) async fn answer(
-    shared: &Shared,
-    stream: TcpStream,
-    from: SocketAddr,
-) -> Option<(Stream, Admitted)> {
-    let result = match timeout(ANSWERING, try_answer(shared, stream, from)).await {
+pub(super) async fn answer(shared: &Shared, accepted: Accepted, from: Source) -> Option<(Stream, Admitted)> {
+    let result = match timeout(ANSWERING, try_answer(shared, accepted, from)).await {
         Ok(result) => result,
         Err(_) => {
             count(&shared.counters.timeouts);
@@ -180,17 +237,25 @@ pub(crate) async fn answer(
 
 async fn try_answer(
     shared: &Shared,
-    tcp: TcpStream,
-    from: SocketAddr,
+    accepted: Accepted,
+    from: Source,
 ) -> Result<Option<(Stream, Admitted)>, CallError> {
-    let mut stream = Stream::called(tcp, shared.certificates.as_deref()).await?;
+    let certificates = shared.certificates.as_deref();
+    let mut stream = match accepted {
+        Accepted::Tcp(tcp) => Stream::called(tcp, certificates).await?,
+        Accepted::Custom(incoming) => {
+            let connection = incoming.open().await.map_err(CallError::Transport)?;
+            Stream::Custom(CustomStream::called(connection, certificates).await.map_err(StreamError::from)?)
+        }
+    };
+
     let theirs = match read(&mut stream).await {
         Ok(Greeting::Hello(hello)) => hello,
         // A caller has nothing to refuse yet.
         Ok(Greeting::Refusal(_)) => return Err(GreetingError::Field { field: "kind" }.into()),
         Err(CallError::Greeting(GreetingError::Version { found })) => {
             let reason = RefusalReason::OtherVersion { theirs: found };
-            refuse(&mut stream, &reason).await;
+            refuse(stream, &reason).await;
             return Err(GreetingError::Version { found }.into());
         }
         Err(error) => return Err(error),
@@ -199,25 +264,22 @@ async fn try_answer(
         return Err(io::Error::from(io::ErrorKind::ConnectionReset).into());
     }
     let node = theirs.replica.node;
-    let admitted = match stream.may_be(node) {
-        true => shared.admit(&theirs),
-        false => Err(RefusalReason::OtherCertificate { node }),
-    };
-    match admitted {
+    match stream.check_caller(node).and_then(|()| shared.admit(&theirs)) {
         Ok(admitted) => {
             write(&mut stream, &Greeting::Hello(shared.hello(theirs.purpose))).await?;
             Ok(Some((stream, admitted)))
         }
         Err(reason) => {
             shared.note_refusal(node, from, &reason);
-            refuse(&mut stream, &reason).await;
+            refuse(stream, &reason).await;
             Ok(None)
         }
     }
 }
 
-async fn refuse(stream: &mut Stream, reason: &RefusalReason) {
-    let _ = write(stream, &Greeting::Refusal(HandshakeRefusal::new(reason))).await;
+async fn refuse(mut stream: Stream, reason: &RefusalReason) {
+    let _ = write(&mut stream, &Greeting::Refusal(HandshakeRefusal::new(reason))).await;
+    stream.close().await;
 }
 
 async fn write(stream: &mut Stream, greeting: &Greeting) -> io::Result<()> {

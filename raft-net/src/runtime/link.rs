@@ -4,14 +4,13 @@
 //! once. Whatever a peer sends or fails to send, only its own connection closes.
 
 use std::io::{self, IoSlice};
-use std::net::SocketAddr;
 use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
 use raft_core::{NodeId, ReplicaId};
-use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
+use tokio::io::{AsyncRead, AsyncReadExt, AsyncWriteExt};
 use tokio::runtime::Handle;
 use tokio::sync::mpsc::{self, error::TrySendError};
 use tokio::time::{Instant, sleep_until, timeout};
@@ -21,7 +20,7 @@ use crate::codec::{DecodeError, Decoder};
 use crate::frame::Frame;
 use crate::metrics::counters::count;
 use crate::runtime::event::Event;
-use crate::runtime::outbox::{Queue, Socket, outbox};
+use crate::runtime::outbox::{Queue, Socket, Writers, outbox};
 use crate::runtime::shared::Shared;
 use crate::runtime::stream::Stream;
 
@@ -68,22 +67,35 @@ impl Drop for DownOnDrop {
     }
 }
 
-/// Runs a connection after its handshake, until it closes.
-pub(crate) async fn run(stream: Stream, peer: ReplicaId, address: SocketAddr, shared: &Arc<Shared>) {
+/// Runs a connection after its handshake, until it closes. `address` describes the other end in the log.
+pub(crate) async fn run(stream: Stream, peer: ReplicaId, address: &str, shared: &Arc<Shared>) {
     match stream {
-        Stream::Plain(tcp) => exchange(tcp.into_split(), peer, address, shared).await,
-        Stream::Encrypted(stream) => exchange(tokio::io::split(stream), peer, address, shared).await,
+        Stream::Plain(tcp) => {
+            let (read, write) = tcp.into_split();
+            exchange(read, Box::pin(write), Writers::TurnsAndTask, peer, address, shared).await;
+        }
+        Stream::Encrypted(stream) => {
+            let (read, write) = tokio::io::split(stream);
+            exchange(read, Box::pin(write), Writers::TurnsAndTask, peer, address, shared).await;
+        }
+        Stream::Custom(stream) => {
+            let (read, write) = stream.split();
+            exchange(read, write, Writers::TaskOnly, peer, address, shared).await;
+        }
     }
 }
 
-async fn exchange<R, W>((read, write): (R, W), peer: ReplicaId, address: SocketAddr, shared: &Arc<Shared>)
-where
-    R: AsyncRead + Unpin,
-    W: AsyncWrite + Send + 'static,
-{
+async fn exchange(
+    read: impl AsyncRead + Unpin,
+    write: Socket,
+    writers: Writers,
+    peer: ReplicaId,
+    address: &str,
+    shared: &Arc<Shared>,
+) {
     let serial = shared.next_serial();
     let node = peer.node;
-    let (outbox, queue) = outbox(Box::pin(write), shared.wake.clone(), shared.counters.clone());
+    let (outbox, queue) = outbox(write, writers, shared.wake.clone(), shared.counters.clone());
     if shared.events.send(Event::Up { serial, peer, outbox }).await.is_err() {
         return;
     }

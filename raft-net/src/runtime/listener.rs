@@ -2,21 +2,22 @@
 //!
 //! At most [`MAX_CONNECTIONS`] are open at a time, and at most an eighth of the files that the process may open. One
 //! address has at most [`STRANGERS`] without a complete handshake, so that it cannot keep the other nodes out.
-//! Further callers are refused at once.
+//! Further callers are refused at once. Only the first limit applies to callers whose address the application does not tell.
 
-use std::net::SocketAddr;
+use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
 
 use raft_core::NodeId;
 use raft_wal::open_files;
-use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::Semaphore;
 use tokio::task::JoinSet;
 
 use crate::handshake::{Admitted, Greeting, HandshakeRefusal, Purpose, RefusalReason};
 use crate::node::SILENCE;
 use crate::places::{Place, Places};
+use crate::runtime::acceptor::{Accepted, Acceptor, Source};
+use crate::runtime::event::Event;
 use crate::runtime::greet;
 use crate::runtime::link;
 use crate::runtime::shared::Shared;
@@ -29,65 +30,84 @@ const STRANGERS: usize = 64;
 /// The pause after the system could not accept a connection, for example because no file descriptor was free.
 const PAUSE: Duration = Duration::from_millis(100);
 
-/// Accepts connections until it is aborted, which closes them all.
-pub(crate) async fn listen(listener: TcpListener, shared: Arc<Shared>) {
+/// Accepts connections until it is aborted or the application's listener is closed. Either closes all accepted connections.
+pub(super) async fn listen(mut acceptor: Acceptor, shared: Arc<Shared>) {
     let share = usize::try_from(open_files::limit() / 8).unwrap_or(usize::MAX);
     let places = Arc::new(Semaphore::new(share.clamp(1, MAX_CONNECTIONS)));
     let strangers = Arc::new(Places::new(MAX_CONNECTIONS, STRANGERS));
     let mut open = JoinSet::new();
     loop {
-        let accepted = tokio::select! {
-            accepted = listener.accept() => accepted,
-            Some(_) = open.join_next() => continue,
+        let mut accepting = pin!(acceptor.accept());
+        let accepted = loop {
+            tokio::select! {
+                accepted = &mut accepting => break accepted,
+                Some(_) = open.join_next() => {}
+            }
         };
-        let (stream, from) = match accepted {
-            Ok(accepted) => accepted,
+        let (accepted, from) = match accepted {
+            Ok(Some(accepted)) => accepted,
+            Ok(None) => return drop(shared.events.send(Event::ListenerClosed).await),
             Err(error) => {
                 tracing::warn!(%error, "cannot accept a connection");
                 tokio::time::sleep(PAUSE).await;
                 continue;
             }
         };
-        match places.clone().try_acquire_owned().ok().zip(strangers.take(from.ip().to_canonical())) {
+
+        let stranger = match from.ip() {
+            Some(ip) => strangers.take(ip.to_canonical()).map(Some),
+            None => Some(None),
+        };
+        match places.clone().try_acquire_owned().ok().zip(stranger) {
             Some((place, stranger)) => {
                 let shared = shared.clone();
                 let serving = async move {
-                    serve(&shared, stream, from, stranger).await;
+                    serve(&shared, accepted, from, stranger).await;
                     drop(place);
                 };
                 open.spawn(serving);
             }
-            None => refuse(&shared, &stream, from),
+            None => refuse(&shared, &accepted, from),
         }
     }
 }
 
-async fn serve(shared: &Arc<Shared>, stream: TcpStream, from: SocketAddr, stranger: Place) {
-    if let Err(error) = stream.set_nodelay(true) {
+async fn serve(shared: &Arc<Shared>, accepted: Accepted, from: Source, stranger: Option<Place>) {
+    if let Accepted::Tcp(tcp) = &accepted
+        && let Err(error) = tcp.set_nodelay(true)
+    {
         tracing::debug!(%from, %error, "cannot set TCP_NODELAY");
     }
-    // A caller that forms the cluster has its answer. This node counts a founder as heard only when it calls it itself.
-    let answered = greet::answer(shared, stream, from).await;
+
+    let answered = greet::answer(shared, accepted, from).await;
     drop(stranger);
-    let Some((stream, Admitted { peer, purpose: Purpose::Connect })) = answered else { return };
-    if !shared.is_live(peer.node) || is_meant(&stream).await {
-        link::run(stream, peer, from, shared).await;
+    let Some((mut stream, Admitted { peer, purpose })) = answered else { return };
+    if purpose == Purpose::Form {
+        // A caller that forms the cluster has its answer. This node counts a founder as heard only when it calls it itself.
+        return stream.close().await;
+    }
+
+    if !shared.is_live(peer.node) || is_meant(&mut stream).await {
+        link::run(stream, peer, &from.to_string(), shared).await;
     }
 }
 
 /// Whether the caller goes on after the handshake. One that wanted another node hangs up, and must not replace the connection
 /// that it has to this one. With certificates, it has done so before the handshake.
-async fn is_meant(stream: &Stream) -> bool {
-    let Stream::Plain(tcp) = stream else { return true };
-    matches!(tokio::time::timeout(SILENCE, tcp.peek(&mut [0])).await, Ok(Ok(1..)))
+async fn is_meant(stream: &mut Stream) -> bool {
+    match stream {
+        Stream::Plain(tcp) => matches!(tokio::time::timeout(SILENCE, tcp.peek(&mut [0])).await, Ok(Ok(1..))),
+        Stream::Encrypted(_) => true,
+        Stream::Custom(stream) => tokio::time::timeout(SILENCE, stream.has_more()).await == Ok(true),
+    }
 }
 
 /// Refuses a caller without waiting for its handshake.
-fn refuse(shared: &Shared, stream: &TcpStream, from: SocketAddr) {
+fn refuse(shared: &Shared, accepted: &Accepted, from: Source) {
     let reason = RefusalReason::Busy { limit: MAX_CONNECTIONS };
     // Its id is unknown. All such callers count as one node, which is logged once in a while.
     shared.note_refusal(NodeId::new(u64::MAX), from, &reason);
-    if shared.certificates.is_none() {
-        let _ = stream.try_write(&Greeting::Refusal(HandshakeRefusal::new(&reason)).encode());
+    if let (Accepted::Tcp(tcp), None) = (accepted, &shared.certificates) {
+        let _ = tcp.try_write(&Greeting::Refusal(HandshakeRefusal::new(&reason)).encode());
     }
 }

@@ -14,9 +14,12 @@
 //! Every queue between them is bounded. If the queue to the driver is full, senders wait. If the queue to a peer is
 //! full, frames are dropped, and Raft sends them again.
 //!
+//! Connections use TCP, unless the application has its own [`transport`].
+//!
 //! A panic of the driver, the listener, a dialer or the disk thread ends the node: see [`NodeHandle::ended`]. A panic while
 //! serving an accepted connection closes only that connection.
 
+mod acceptor;
 mod backlog;
 mod builder;
 mod callers;
@@ -49,6 +52,7 @@ mod reports;
 mod resolver;
 mod shared;
 mod stream;
+mod transport;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
@@ -58,7 +62,6 @@ use std::time::Duration;
 use bytes::Bytes;
 use raft_core::{Configuration, GroupId, LogIndex, NodeId, ReplicaId};
 use raft_wal::{GroupState, Wal};
-use tokio::net::TcpListener;
 use tokio::sync::{mpsc, oneshot};
 use tokio_util::sync::CancellationToken;
 use uuid::Uuid;
@@ -76,6 +79,7 @@ pub use leadership::Leadership;
 pub use proposal::{Proposal, ProposeOptions};
 pub use remote::Remote;
 pub use resolver::{ResolveError, Resolver};
+pub use transport::{Connection, Connector, IncomingConnection, Listener, TransportError};
 
 use crate::disk_machine::DiskMachine;
 use crate::formation::{self, Formation};
@@ -88,10 +92,12 @@ use crate::schema::{Found, Schema};
 use crate::state_machine::StateMachine;
 use crate::tls::certificates::Trust;
 
+use acceptor::{Acceptor, NO_PORT};
 use driver::{Addresses, Driver, Inputs};
 use inbox::Inbox;
 use published::Published;
 use shared::Shared;
+use transport::Transport;
 
 /// The most events of connections that wait for the driver.
 const EVENTS: usize = 4096;
@@ -180,7 +186,8 @@ async fn spawn(
             Ok((handle, recovered, running)) => {
                 let _ = started.send(Ok((handle, recovered)));
                 runtime.block_on(running);
-                // Dropping the runtime may wait for a name lookup.
+                // This drops all tasks, and the application's streams with them. Dropping the runtime would wait for a name lookup.
+                runtime.shutdown_background();
                 ended.cancel();
             }
             Err(error) => drop(started.send(Err(error))),
@@ -206,13 +213,15 @@ async fn set_up(
     schema: Option<Schema>,
     ended: CancellationToken,
 ) -> Result<(NodeHandle, LogIndex, impl Future<Output = ()>), StartError> {
+    builder.check_transport()?;
+    let transport = builder.transport;
     let NodeBuilder { config, disk, limits, advertised, has_address_book, may_join_late, adopts, .. } =
         builder;
     config.validate()?;
+    let listener = transport.as_ref().map(Transport::claim_listener).transpose()?;
     let (mut wal, recovered) = open_log(&config, &disk).await?;
-    let bind_error = |why| StartError::Bind { address: config.listen, why };
-    let listener = TcpListener::bind(config.listen).await.map_err(bind_error)?;
-    let address = listener.local_addr().map_err(bind_error)?;
+    let listen = if transport.is_some() { NO_PORT } else { config.listen };
+    let (acceptor, address) = Acceptor::open(listener, listen).await?;
 
     let mine = ReplicaId::new(config.id, wal.identity().disk);
     if let Some(owner) = other_owner(&recovered, mine) {
@@ -249,10 +258,9 @@ async fn set_up(
     };
     let last_recovered = schema.map(check).transpose()?.unwrap_or_default();
     let named = advertised.or_else(|| config.founders.address(config.id).cloned());
-    let addresses =
-        has_address_book.then(|| Addresses::load(&*fs, &config.dir, (config.listen, address), named));
+    let addresses = has_address_book.then(|| Addresses::load(&*fs, &config.dir, (listen, address), named));
     let counters = node.counters();
-    let shared = Arc::new(Shared::new(
+    let shared = Shared::new(
         config.role,
         me,
         policy,
@@ -260,7 +268,8 @@ async fn set_up(
         (events, inputs.inline.clone()),
         config.trust.certificates().cloned(),
         queue_bytes,
-    ));
+    );
+    let shared = Arc::new(shared.with_connector(transport.as_ref().map(Transport::connector)));
     if has_address_book {
         shared.set_addresses(BTreeMap::new());
     }
@@ -274,7 +283,10 @@ async fn set_up(
     for (node, address) in config.founders.iter() {
         driver.call(node, Some(address.clone()));
     }
-    tracing::info!(%address, disk = %mine.disk, "listening for peers");
+    match transport {
+        Some(_) => tracing::info!(disk = %mine.disk, "listening for peers on the application's listener"),
+        None => tracing::info!(%address, disk = %mine.disk, "listening for peers"),
+    }
     if let Trust::Network = config.trust {
         tracing::warn!("anyone who reaches this port can join the cluster and change everything");
     }
@@ -282,7 +294,7 @@ async fn set_up(
         driver.spawn(certificates.keep_current());
     }
     let (foreign, reports, calls) = (shared.foreign.clone(), shared.reports.clone(), shared.calls.clone());
-    driver.spawn(listener::listen(listener, shared.clone()));
+    driver.spawn(listener::listen(acceptor, shared.clone()));
     let handle = NodeHandle {
         replica: mine,
         address,

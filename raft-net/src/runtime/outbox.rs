@@ -39,6 +39,16 @@ const COLLECTED_BYTES: usize = 64 << 10;
 /// The write half of a connection.
 pub(crate) type Socket = Pin<Box<dyn AsyncWrite + Send>>;
 
+/// Who may write to a socket.
+#[derive(Clone, Copy)]
+pub(crate) enum Writers {
+    /// A turn writes its small frames itself.
+    TurnsAndTask,
+    /// A turn leaves its collected frames to the writer. This is for streams of the application: a turn runs on any thread, maybe
+    /// outside the runtime, holds the driver's lock, and has no waker.
+    TaskOnly,
+}
+
 #[derive(Default)]
 struct State {
     /// `None` while the writer has it, and once the writer has ended.
@@ -70,6 +80,7 @@ pub(crate) struct Outbox {
     channel: Arc<Channel>,
     /// The encoded frames of this turn. Only while the queue is empty.
     collected: Vec<u8>,
+    writers: Writers,
 }
 
 /// The writer's end.
@@ -87,10 +98,15 @@ pub(crate) struct Taken {
 }
 
 /// A new queue. `wake` wakes the node's task: see [`Outbox::room`].
-pub(crate) fn outbox(socket: Socket, wake: Arc<Notify>, counters: Arc<Counters>) -> (Outbox, Queue) {
+pub(crate) fn outbox(
+    socket: Socket,
+    writers: Writers,
+    wake: Arc<Notify>,
+    counters: Arc<Counters>,
+) -> (Outbox, Queue) {
     let state = Mutex::new(State { socket: Some(socket), ..State::default() });
     let channel = Arc::new(Channel { state, work: Notify::new(), counters });
-    (Outbox { channel: channel.clone(), collected: Vec::new() }, Queue { channel, wake })
+    (Outbox { channel: channel.clone(), collected: Vec::new(), writers }, Queue { channel, wake })
 }
 
 impl State {
@@ -165,10 +181,11 @@ impl Outbox {
         let mut state = self.channel.state();
         if let Some(socket) = &mut state.socket {
             let context = &mut Context::from_waker(Waker::noop());
-            let written = match socket.as_mut().poll_write(context, &self.collected) {
-                Poll::Ready(Ok(written)) => written,
-                _ => 0,
+            let polled = match self.writers {
+                Writers::TurnsAndTask => socket.as_mut().poll_write(context, &self.collected),
+                Writers::TaskOnly => Poll::Pending,
             };
+            let written = if let Poll::Ready(Ok(written)) = polled { written } else { 0 };
             let rest = &self.collected[written..];
             // An encrypted connection may still hold the last bytes.
             if !rest.is_empty() || !matches!(socket.as_mut().poll_flush(context), Poll::Ready(Ok(()))) {
@@ -278,7 +295,7 @@ mod tests {
     /// A connection whose socket takes `room` bytes.
     fn connection(room: usize) -> (Outbox, Queue, DuplexStream) {
         let (ours, theirs) = tokio::io::duplex(room);
-        let (outbox, queue) = outbox(Box::pin(ours), Arc::default(), Arc::default());
+        let (outbox, queue) = outbox(Box::pin(ours), Writers::TurnsAndTask, Arc::default(), Arc::default());
         (outbox, queue, theirs)
     }
 

@@ -4,7 +4,7 @@
 //! is held over an `await`.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::net::{IpAddr, SocketAddr};
+use std::net::IpAddr;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, PoisonError, RwLock};
 use std::time::{Duration, Instant};
@@ -19,10 +19,12 @@ use crate::metrics::counters::{Counters, count};
 use crate::metrics::load::Queue;
 use crate::node::SILENCE;
 use crate::runtime::ClusterRole;
+use crate::runtime::acceptor::Source;
 use crate::runtime::calls::Calls;
 use crate::runtime::event::{Event, InlineTurns};
 use crate::runtime::foreign::Foreign;
 use crate::runtime::reports::Reports;
+use crate::runtime::transport::ErasedConnector;
 use crate::tls::certificates::Certificates;
 
 /// The same refusal of the same node is logged once in this time, so that strangers cannot flood the log.
@@ -35,6 +37,8 @@ const REFUSALS: usize = 256;
 pub(crate) struct Shared {
     pub(crate) role: ClusterRole,
     pub(crate) certificates: Option<Arc<Certificates>>,
+    /// `None` for TCP.
+    pub(crate) connector: Option<Arc<dyn ErasedConnector>>,
     pub(crate) counters: Arc<Counters>,
     pub(crate) foreign: Arc<Foreign>,
     pub(crate) reports: Arc<Reports>,
@@ -54,7 +58,7 @@ pub(crate) struct Shared {
     standing: RwLock<Standing>,
     refused: Recent<(NodeId, RefusalCode)>,
     /// The addresses with a bad handshake, and which of their lines the log has.
-    strangers: Recent<(IpAddr, u8)>,
+    strangers: Recent<(Option<IpAddr>, u8)>,
     /// The durable marks of this disk.
     marks: AtomicU64,
     /// See [`Shared::tolerated_silence`].
@@ -103,6 +107,7 @@ impl Shared {
             span: tracing::Span::current(),
             role,
             certificates,
+            connector: None,
             counters,
             foreign: Arc::default(),
             reports: Arc::default(),
@@ -119,6 +124,11 @@ impl Shared {
             strangers: Mutex::default(),
             marks: AtomicU64::new(marks),
         }
+    }
+
+    /// Lets the node call its peers through the application's connector, if there is one.
+    pub(crate) fn with_connector(self, connector: Option<Arc<dyn ErasedConnector>>) -> Self {
+        Self { connector, ..self }
     }
 
     fn read<T>(&self, look: impl FnOnce(&Standing) -> T) -> T {
@@ -263,7 +273,7 @@ impl Shared {
     }
 
     /// Counts a refusal, and logs it unless the same one was logged a moment ago.
-    pub(crate) fn note_refusal(&self, node: NodeId, from: SocketAddr, reason: &RefusalReason) {
+    pub(crate) fn note_refusal(&self, node: NodeId, from: Source, reason: &RefusalReason) {
         count(&self.counters.refusals);
         if reason.code() == RefusalCode::WrongCluster {
             self.foreign.note(node, Instant::now());
@@ -280,7 +290,7 @@ impl Shared {
     }
 
     /// Whether a bad handshake from this address gets another line in the log.
-    pub(crate) fn may_log_stranger(&self, from: SocketAddr) -> bool {
+    pub(crate) fn may_log_stranger(&self, from: Source) -> bool {
         (0..STRANGERS_LINES).any(|line| is_new(&self.strangers, (from.ip(), line)))
     }
 }

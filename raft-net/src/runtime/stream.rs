@@ -1,6 +1,7 @@
 //! A connection to another node, encrypted or not.
 
 use std::io;
+use std::net::SocketAddr;
 use std::pin::Pin;
 use std::task::{Context, Poll};
 
@@ -10,6 +11,8 @@ use tokio::net::TcpStream;
 use tokio_rustls::rustls;
 use tokio_rustls::{TlsAcceptor, TlsConnector, TlsStream};
 
+use crate::handshake::RefusalReason;
+use crate::runtime::transport::CustomStream;
 use crate::tls::certificates::{self, Certificates};
 
 /// A connection to another node.
@@ -18,6 +21,8 @@ pub(crate) enum Stream {
     Plain(TcpStream),
     /// Both ends have shown a certificate of the same authority.
     Encrypted(Box<TlsStream<TcpStream>>),
+    /// From the application's connector or listener.
+    Custom(CustomStream),
 }
 
 /// The two ends found no common secret.
@@ -65,21 +70,34 @@ impl Stream {
         Ok(Self::Encrypted(Box::new(stream.into())))
     }
 
-    /// Whether the other end may be this node, by its certificate.
-    pub(crate) fn may_be(&self, node: NodeId) -> bool {
+    /// Refuses a caller that claims the id `node`, and is known to be another node.
+    pub(crate) fn check_caller(&self, node: NodeId) -> Result<(), RefusalReason> {
         match self {
-            Self::Plain(_) => true,
+            Self::Plain(_) => Ok(()),
             Self::Encrypted(stream) => {
                 let shown = stream.get_ref().1.peer_certificates();
-                shown.and_then(<[_]>::first).is_some_and(|first| certificates::is_of(first, node))
+                let is_own =
+                    shown.and_then(<[_]>::first).is_some_and(|first| certificates::is_of(first, node));
+                if is_own { Ok(()) } else { Err(RefusalReason::OtherCertificate { node }) }
             }
+            Self::Custom(stream) => stream.check_caller(node),
         }
     }
 
-    pub(crate) fn tcp(&self) -> &TcpStream {
-        match self {
+    /// The local and the remote address. `None` for a stream of the application.
+    pub(crate) fn tcp_addresses(&self) -> io::Result<Option<(SocketAddr, SocketAddr)>> {
+        let tcp = match self {
             Self::Plain(tcp) => tcp,
             Self::Encrypted(stream) => stream.get_ref().0,
+            Self::Custom(_) => return Ok(None),
+        };
+        Ok(Some((tcp.local_addr()?, tcp.peer_addr()?)))
+    }
+
+    /// Closes the connection so that the other end still gets what was written. For TCP, the system sees to that.
+    pub(crate) async fn close(self) {
+        if let Self::Custom(stream) = self {
+            stream.close().await;
         }
     }
 }
@@ -93,6 +111,7 @@ impl AsyncRead for Stream {
         match self.get_mut() {
             Self::Plain(tcp) => Pin::new(tcp).poll_read(context, buffer),
             Self::Encrypted(stream) => Pin::new(stream).poll_read(context, buffer),
+            Self::Custom(stream) => stream.io().poll_read(context, buffer),
         }
     }
 }
@@ -102,6 +121,7 @@ impl AsyncWrite for Stream {
         match self.get_mut() {
             Self::Plain(tcp) => Pin::new(tcp).poll_write(context, bytes),
             Self::Encrypted(stream) => Pin::new(stream).poll_write(context, bytes),
+            Self::Custom(stream) => stream.io().poll_write(context, bytes),
         }
     }
 
@@ -109,6 +129,7 @@ impl AsyncWrite for Stream {
         match self.get_mut() {
             Self::Plain(tcp) => Pin::new(tcp).poll_flush(context),
             Self::Encrypted(stream) => Pin::new(stream).poll_flush(context),
+            Self::Custom(stream) => stream.io().poll_flush(context),
         }
     }
 
@@ -116,6 +137,7 @@ impl AsyncWrite for Stream {
         match self.get_mut() {
             Self::Plain(tcp) => Pin::new(tcp).poll_shutdown(context),
             Self::Encrypted(stream) => Pin::new(stream).poll_shutdown(context),
+            Self::Custom(stream) => stream.io().poll_shutdown(context),
         }
     }
 }

@@ -79,6 +79,9 @@ pub enum Trust {
     Certificates(Arc<Certificates>),
     /// Any process that reaches the port. Only for a network without strangers.
     Network,
+    /// Any process to which your own [transport](crate::NodeBuilder::transport) gives a stream. Your connector and listener
+    /// authenticate the peers. A node without a transport does not start with this.
+    Transport,
 }
 
 impl Trust {
@@ -86,13 +89,17 @@ impl Trust {
     pub fn certificates(&self) -> Option<&Arc<Certificates>> {
         match self {
             Self::Certificates(certificates) => Some(certificates),
-            Self::Machine | Self::Network => None,
+            Self::Machine | Self::Network | Self::Transport => None,
         }
     }
 
     /// Whether a node may listen on this address.
     pub fn allows(&self, listen: SocketAddr) -> bool {
-        !matches!(self, Self::Machine) || listen.ip().to_canonical().is_loopback()
+        match self {
+            Self::Machine => listen.ip().to_canonical().is_loopback(),
+            Self::Certificates(_) | Self::Network => true,
+            Self::Transport => false,
+        }
     }
 }
 

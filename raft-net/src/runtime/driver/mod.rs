@@ -298,6 +298,10 @@ impl Driver {
             Event::Heard(hello) => self.heard(&hello),
             Event::SeenBy { node, remembered } => self.node.seen_by(node, remembered),
             Event::LocalIp(ip) => self.on_local_ip(ip),
+            Event::ListenerClosed => {
+                tracing::error!("the node stops, because its listener is closed");
+                self.stop(None);
+            }
             Event::Up { serial, peer, outbox } => self.connected(serial, peer, outbox),
             Event::Down { serial, node } => self.disconnected(serial, node),
             Event::Frame { serial, frame, share: _share } => self.on_frame(serial, frame),

@@ -39,7 +39,8 @@ impl NodeHandle {
         self.replica
     }
 
-    /// Where the node listens for other nodes.
+    /// Where the node listens for other nodes. A node with its own [transport](crate::NodeBuilder::transport) has no port, and returns
+    /// `0.0.0.0:0`.
     pub fn address(&self) -> SocketAddr {
         self.address
     }
