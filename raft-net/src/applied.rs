@@ -5,7 +5,7 @@ use std::marker::PhantomData;
 use std::pin::Pin;
 use std::task::{Context, Poll};
 
-use raft_core::LogId;
+use raft_core::{LogId, LogIndex};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 
@@ -44,6 +44,8 @@ pub enum Applied<C, A> {
 pub struct AppliedStream<C, A> {
     subscription: Subscription,
     commands: Codec<C>,
+    /// The changes up to this entry are left out.
+    skipped: LogIndex,
     answers: PhantomData<fn() -> A>,
 }
 
@@ -55,7 +57,13 @@ impl<C, A> std::fmt::Debug for AppliedStream<C, A> {
 
 impl<C: Serialize + DeserializeOwned, A: DeserializeOwned> AppliedStream<C, A> {
     pub(crate) fn new(subscription: Subscription, commands: Codec<C>) -> Self {
-        Self { subscription, commands, answers: PhantomData }
+        Self { subscription, commands, skipped: LogIndex::ZERO, answers: PhantomData }
+    }
+
+    /// Leaves out the changes up to the entry at `index`, inclusive. Pass the index of
+    /// [`read_with_index`](crate::Group::read_with_index), and the stream continues exactly after the state that you have read.
+    pub fn skip_through(&mut self, index: LogIndex) {
+        self.skipped = index;
     }
 
     /// The next change, for programs that do not use the trait [`Stream`](futures_core::Stream). Cancel safe.
@@ -81,6 +89,12 @@ impl<C: Serialize + DeserializeOwned, A: DeserializeOwned> futures_core::Stream 
     type Item = Applied<C, A>;
 
     fn poll_next(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<Option<Self::Item>> {
-        self.subscription.poll(context).map(|event| event.map(|event| self.decode(event)))
+        loop {
+            match std::task::ready!(self.subscription.poll(context)) {
+                Some(Event::Command { at, .. } | Event::Restored { at })
+                    if at.index > LogIndex::ZERO && at.index <= self.skipped => {}
+                event => return Poll::Ready(event.map(|event| self.decode(event))),
+            }
+        }
     }
 }

@@ -1,6 +1,8 @@
 //! State machines that keep their state on disk, for example in a database.
 
 use std::io::{self, Read};
+use std::panic::{AssertUnwindSafe, catch_unwind};
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Weak};
 
 use bytes::Bytes;
@@ -13,7 +15,8 @@ use crate::machine::checkpoint::Checkpoint;
 use crate::machine::feed::{Event, Feed, Publisher};
 use crate::machine::worker::{Run, Worker};
 use crate::machine::{Body, CannotApply, LogMachine, WriteState};
-use crate::schema::Types;
+use crate::opening::{Inspect, StoredTypes, Unopened};
+use crate::schema::{FirstState, Schema, Type, Types};
 use crate::state_machine::apply_command;
 use crate::versions::{Codec, Downgraded, Stored};
 
@@ -33,7 +36,7 @@ use crate::versions::{Codec, Downgraded, Stored};
 /// to another directory.
 ///
 /// The founders of a group must begin with equal states, and so must one that loses its state within the first snapshot interval.
-/// To begin with existing data, let one node [adopt](crate::NodeBuilder::adopt_state) it, and add the others.
+/// The node checks that only for a machine with [canonical snapshots](Self::HAS_CANONICAL_SNAPSHOTS). To begin with existing data, let one node [adopt](crate::NodeBuilder::adopt_state) it, and add the others.
 ///
 /// # Snapshots
 ///
@@ -53,6 +56,10 @@ pub trait DiskMachine: Send + Sized + 'static {
 
     /// See [`StateMachine::VERSION`](crate::StateMachine::VERSION).
     const VERSION: u32 = 0;
+
+    /// Whether [`snapshot`](Self::snapshot) writes the same bytes for equal states, as a sorted list of rows does. A copy of a
+    /// database file usually does not. With `true`, the founders of a group compare their first states.
+    const HAS_CANONICAL_SNAPSHOTS: bool = false;
 
     /// The checkpoint that was stored last. `None` for a state that has applied nothing.
     ///
@@ -146,6 +153,39 @@ pub(crate) fn commands<M: DiskMachine>() -> Codec<M::Command> {
 
 pub(crate) fn types<M: DiskMachine>() -> Types {
     Types::new::<M::Command>(M::VERSION, |command| commands::<M>().decode(command).is_ok())
+        .with_answer::<M::Answer>()
+}
+
+/// What a node needs to open a group with this machine, and the readers of the machine. See [`Worker::is_adopted`].
+pub(crate) fn prepare<M: DiskMachine>(machine: M, is_adopted: bool) -> (Unopened, DiskReader<M>) {
+    let (machine, reader) = OnDisk::new(machine, is_adopted);
+    let schema = Schema { command: Type::of(commands::<M>()), state: None };
+    let stored = StoredTypes { schema, state: Box::new(reader.machine.clone()) };
+
+    (Unopened { machine: Box::new(machine), stored, feed: reader.feed.clone() }, reader)
+}
+
+/// A machine that fails here fails again when it loads, which fences the replica with the cause.
+impl<M: DiskMachine> Inspect for Weak<Turns<M>> {
+    fn first_state(&self) -> Option<FirstState> {
+        let turns = self.upgrade().filter(|_| M::HAS_CANONICAL_SNAPSHOTS)?;
+        let mut machine = turns.try_lock().ok()?;
+        let machine = machine.as_mut()?;
+
+        let digest = || match machine.checkpoint()? {
+            None => FirstState::on_disk(M::VERSION, machine.snapshot()?).map(Some),
+            Some(_) => Ok(None),
+        };
+        catch_unwind(AssertUnwindSafe(digest)).ok()?.ok()?
+    }
+
+    fn checkpoint(&self) -> Option<Checkpoint> {
+        let turns = self.upgrade()?;
+        let mut machine = turns.try_lock().ok()?;
+        let machine = machine.as_mut()?;
+
+        catch_unwind(AssertUnwindSafe(|| machine.checkpoint())).ok()?.ok()?
+    }
 }
 
 /// A machine that readers and transactions take turns at, in the order of their arrival. `None` once its group is closed.
@@ -155,21 +195,24 @@ pub(crate) type Turns<M> = Mutex<Option<M>>;
 pub(crate) struct DiskReader<M> {
     pub(crate) machine: Weak<Turns<M>>,
     pub(crate) feed: Feed,
+    pub(crate) last: Arc<AtomicU64>,
 }
 
 /// Applies the entries of a log to a [`DiskMachine`].
 pub(crate) struct OnDisk<M> {
     machine: Arc<Turns<M>>,
     publisher: Arc<Publisher>,
+    /// The index of the last entry that the machine has applied. It changes while the machine is locked.
+    last: Arc<AtomicU64>,
     is_adopted: bool,
 }
 
 impl<M: DiskMachine> OnDisk<M> {
-    /// See [`Worker::is_adopted`].
-    pub(crate) fn new(machine: M, is_adopted: bool) -> (Self, DiskReader<M>) {
+    fn new(machine: M, is_adopted: bool) -> (Self, DiskReader<M>) {
         let (machine, (publisher, feed)) = (Arc::new(Mutex::new(Some(machine))), Publisher::new());
-        let reader = DiskReader { machine: Arc::downgrade(&machine), feed };
-        (Self { machine, publisher, is_adopted }, reader)
+        let last = Arc::<AtomicU64>::default();
+        let reader = DiskReader { machine: Arc::downgrade(&machine), feed, last: last.clone() };
+        (Self { machine, publisher, last, is_adopted }, reader)
     }
 
     /// Blocks only if there is a reader. A simulator has none, and may run inside an async test.
@@ -185,7 +228,7 @@ impl<M: DiskMachine> OnDisk<M> {
 impl<M: DiskMachine> LogMachine for OnDisk<M> {
     fn worker(&mut self) -> Option<Box<dyn Worker>> {
         let (machine, publisher) = (self.machine.clone(), self.publisher.clone());
-        Some(Box::new(Self { machine, publisher, is_adopted: self.is_adopted }))
+        Some(Box::new(Self { machine, publisher, last: self.last.clone(), is_adopted: self.is_adopted }))
     }
 
     fn knows(&self, command: &[u8]) -> bool {
@@ -204,8 +247,12 @@ impl<M: DiskMachine> LogMachine for OnDisk<M> {
 impl<M: DiskMachine> Worker for OnDisk<M> {
     fn apply(&mut self, run: &mut Run<'_>) -> Result<(), CannotApply> {
         let mut events = None;
-        let batch = Batch { run, events: &mut events, machine: std::marker::PhantomData };
-        self.with(|machine| machine.apply(batch)).map_err(|error| CannotApply(error.to_string()))?;
+        let applied = self.with(|machine| {
+            machine.apply(Batch { run, events: &mut events, machine: std::marker::PhantomData })?;
+            self.last.store(run.last().index.as_u64(), Ordering::Relaxed);
+            io::Result::Ok(())
+        });
+        applied.map_err(|error| CannotApply(error.to_string()))?;
         let skipped = || CannotApply("DiskMachine::apply returned Ok, but has not applied its batch".into());
         self.publisher.publish(events.ok_or_else(skipped)?);
         Ok(())
@@ -217,8 +264,11 @@ impl<M: DiskMachine> Worker for OnDisk<M> {
 
     fn restore(&mut self, checkpoint: Checkpoint, state: &mut dyn Read) -> Result<(), CannotApply> {
         let at = checkpoint.last().unwrap_or_default();
-        self.with(|machine| machine.restore(checkpoint, state))
-            .map_err(|error| CannotApply(error.to_string()))?;
+        let restored = self.with(|machine| {
+            self.last.store(at.index.as_u64(), Ordering::Relaxed);
+            machine.restore(checkpoint, state)
+        });
+        restored.map_err(|error| CannotApply(error.to_string()))?;
         self.publisher.publish([Event::Restored { at }]);
         Ok(())
     }
@@ -245,7 +295,12 @@ impl<M: DiskMachine> Worker for OnDisk<M> {
     }
 
     fn checkpoint(&mut self) -> io::Result<Option<Checkpoint>> {
-        self.with(M::checkpoint)
+        self.with(|machine| {
+            let checkpoint = machine.checkpoint()?;
+            let last = checkpoint.as_ref().and_then(Checkpoint::last).unwrap_or_default();
+            self.last.store(last.index.as_u64(), Ordering::Relaxed);
+            Ok(checkpoint)
+        })
     }
 
     fn sync(&mut self) -> io::Result<()> {

@@ -92,7 +92,7 @@
 //! | run nodes on a network that others use | [`Trust`], [`Authority`] |
 //! | connect nodes through Unix sockets, a mesh, a tunnel or QUIC | [`NodeBuilder::transport`], the example `unix_sockets` |
 //! | add, replace or move a node | [`NodeConfig::learner`], [`NodeHandle::add_voter`], [`NodeHandle::advertise`] |
-//! | choose who leads, or add a member without a vote | [`NodeHandle::set_priority`], [`NodeHandle::add_observer`] |
+//! | choose who leads, or add a member without a vote | [`NodeHandle::set_priority`], [`NodeHandle::add_observer`], [`NodeHandle::observers`] |
 //! | drive a node without this runtime | [`sans_io`], without promises |
 #![forbid(unsafe_code)]
 
@@ -113,6 +113,7 @@ mod metrics;
 mod node;
 mod offline;
 mod older_copy;
+mod opening;
 mod outcome;
 mod places;
 mod progress;

@@ -154,6 +154,22 @@ pub enum Refusal {
     /// The node was started without an [address book](crate::NodeBuilder::address_book).
     #[error("this node has no address book: use add_peer on the other nodes")]
     NoAddressBook,
+    /// The types of a [remote](crate::NodeHandle::remote) caller do not fit those of the leader. Holds the difference.
+    #[error(
+        "the command was not sent, because {0}. Undo the change of the type, or submit on a node with the leader's types"
+    )]
+    OtherTypes(String),
+    /// After the change of the members, all voters would have [priority](crate::NodeHandle::set_priority) 0.
+    #[error(
+        "the members stay as they are: all remaining voters have priority 0, so raise the priority of one first"
+    )]
+    NoVoterMayLead,
+    /// The replica that is to become an observer is fenced.
+    #[error("the replica on node {0} has stopped, so it cannot observe: its health says why")]
+    ObserverFenced(NodeId),
+    /// A node cannot stop following the root group.
+    #[error("node {0} follows the root group as long as it runs: stop the node")]
+    FollowsRoot(NodeId),
 }
 
 /// Why the outcome of a request is unknown.

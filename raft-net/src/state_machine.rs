@@ -14,7 +14,8 @@ use crate::machine::checkpoint::Checkpoint;
 use crate::machine::feed::{Event, Feed, Publisher};
 use crate::machine::worker::{Run, Worker};
 use crate::machine::{Body, CannotApply, LogMachine, WriteState};
-use crate::schema::Types;
+use crate::opening::{Inspect, StoredTypes, Unopened};
+use crate::schema::{FirstState, Schema, Type, Types};
 use crate::versions::{Codec, Downgraded, Stored, UNREADABLE, encode_answer};
 
 /// After a reader has waited this long for a gap between two commands, the machine leaves it one of [`READER_GAP`].
@@ -122,6 +123,13 @@ const READER_GAP: Duration = Duration::from_millis(1);
 /// until then every node can go back. To decide that moment yourself, use
 /// [`NodeBuilder::write_version`](crate::NodeBuilder::write_version). An old node that gets a new command or snapshot is fenced
 /// until it is upgraded.
+///
+/// The replicas take their snapshots at different entries. [`upgrade_state`](Self::upgrade_state) must therefore return the state
+/// that the new program reaches by applying the old commands. If `apply` counts payments in a new field and `upgrade_state` sets that
+/// field to 0, the replicas end with different counts. Let such a field count only from a new command on.
+///
+/// A [remote](crate::NodeHandle::remote) caller reads the answer of the leader, which may run the other version. That works as long
+/// as the answer type changes only in the ways that need no new version. Otherwise the command is refused before it is sent.
 pub trait StateMachine: Clone + Serialize + DeserializeOwned + Send + Sync + 'static {
     /// A change of the state.
     type Command: Serialize + DeserializeOwned + Send;
@@ -132,7 +140,8 @@ pub trait StateMachine: Clone + Serialize + DeserializeOwned + Send + Sync + 'st
     /// The [version](#versions) of the command and state types. Each command and snapshot is stored with it.
     const VERSION: u32 = 0;
 
-    /// Applies a committed command. `at` is its place in the log: unique, and rising.
+    /// Applies a committed command. `at` is its place in the log: unique and rising within this group. A group that adopts a backup
+    /// or half of a shard has a new log, which begins with entry 1 again. For ids that must stay unique then, keep a counter in the state.
     ///
     /// It runs on another thread than the node, so a slow command delays only this group. Tasks that it spawns run on a
     /// further thread, which they share with those of the node's other machines.
@@ -179,7 +188,22 @@ pub(crate) fn states<M: StateMachine>() -> Codec<M> {
 
 pub(crate) fn types<M: StateMachine>() -> Types {
     let reads = |command: &[u8]| commands::<M>().decode(command).is_ok();
-    Types::new::<M::Command>(M::VERSION, reads).with_state::<M>()
+    Types::new::<M::Command>(M::VERSION, reads).with_state::<M>().with_answer::<M::Answer>()
+}
+
+/// What a node needs to open a group with this state, and the readers of the state.
+pub(crate) fn prepare<M: StateMachine>(state: M) -> (Unopened, Local<M>) {
+    let (machine, local) = Typed::new(state);
+    let schema = Schema { command: Type::of(commands::<M>()), state: Some(Type::of(states::<M>())) };
+    let stored = StoredTypes { schema, state: Box::new(local.clone()) };
+
+    (Unopened { machine: Box::new(machine), stored, feed: local.feed().clone() }, local)
+}
+
+impl<M: StateMachine> Inspect for Local<M> {
+    fn first_state(&self) -> Option<FirstState> {
+        FirstState::in_memory(M::VERSION, &*self.read()?)
+    }
 }
 
 /// Encodes a state, and makes sure that it can be read. The node drops the log before a snapshot, so the next start would be too

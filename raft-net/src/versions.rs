@@ -47,6 +47,11 @@ impl<'a> Stored<'a> {
         self.bytes
     }
 
+    /// The same value, marked with another version.
+    pub(crate) fn with_version(&self, version: u32) -> Bytes {
+        [&MAGIC[..], &version.to_le_bytes(), self.bytes].concat().into()
+    }
+
     pub(crate) fn open(bytes: &'a [u8]) -> Self {
         match bytes.strip_prefix(MAGIC).and_then(<[u8]>::split_first_chunk) {
             Some((version, bytes)) => Self { version: u32::from_le_bytes(*version), bytes },
@@ -111,7 +116,7 @@ pub(crate) fn encode_answer<A: Serialize>(version: u32, answer: &A) -> Bytes {
     })
 }
 
-/// Decodes an answer. Those of other versions are not converted, because none is kept for longer than a request takes.
+/// Decodes an answer. One of another version is unreadable, unless the node has [relabelled](crate::schema::Relabel) it.
 pub(crate) fn decode_answer<A: DeserializeOwned>(version: u32, bytes: &[u8]) -> Result<A, UnknownReason> {
     let unfit = |why: &str| UnknownReason::AnswerType(format!("`{}`: {why}", type_name::<A>()));
     match Stored::open(bytes) {

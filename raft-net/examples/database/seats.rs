@@ -23,6 +23,8 @@ impl DiskMachine for Seats {
     type Command = Command;
     /// Whether the guest has the seat now.
     type Answer = bool;
+    /// A snapshot lists the seats in order.
+    const HAS_CANONICAL_SNAPSHOTS: bool = true;
 
     fn apply(&mut self, batch: Batch<'_, '_, Self>) -> io::Result<()> {
         let transaction = self.begin()?;

@@ -27,7 +27,8 @@ impl Checkpoint {
     }
 
     pub(crate) fn new(owner: Owner, last: LogId, dedup: &Dedup) -> Self {
-        let mut bytes = postcard::to_extend(&(owner, last, dedup), vec![FORMAT]).expect("these types encode");
+        let position = postcard::to_extend(&(owner, last), vec![FORMAT]).expect("these types encode");
+        let mut bytes = dedup.encode(position);
         bytes.extend(crc32fast::hash(&bytes).to_le_bytes());
         Self(bytes)
     }
@@ -43,6 +44,12 @@ impl Checkpoint {
         Some(last)
     }
 
+    /// Whether it belongs to another replica than `owner`, or to none.
+    pub(crate) fn is_foreign(&self, owner: Owner) -> bool {
+        let found = self.0.get(1..).and_then(|fields| postcard::from_bytes::<Owner>(fields).ok());
+        found.is_some_and(|found| found != owner)
+    }
+
     /// The content, or why `owner` cannot continue from it.
     pub(crate) fn open(&self, owner: Owner) -> Result<(LogId, Dedup), String> {
         let damaged = || "its checkpoint is damaged, or is not what the node gave it".to_owned();
@@ -54,7 +61,9 @@ impl Checkpoint {
         if *format != FORMAT {
             return Err(format!("its checkpoint has format {format}, from a newer version of raft-net"));
         }
-        let (found, last, dedup): (Owner, _, _) = postcard::from_bytes(fields).map_err(|_| damaged())?;
+        let ((found, last), rest): ((Owner, _), _) =
+            postcard::take_from_bytes(fields).map_err(|_| damaged())?;
+        let dedup = Dedup::decode(rest).map_err(|_| damaged())?;
         if found.group != owner.group {
             Err(format!("it belongs to group {}", found.group))
         } else if found.disk != owner.disk {

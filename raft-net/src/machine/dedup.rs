@@ -18,6 +18,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::machine::Body;
 use crate::request::{Origin, RequestId, open_command};
+use crate::versions::Stored;
 
 /// The most origins remembered. An origin is one run of one node. Beyond this number the origin that was idle for
 /// longest is forgotten. By then no retry of its commands can be in flight.
@@ -29,6 +30,10 @@ const EARLIER_RUNS: usize = 2;
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 pub(crate) struct Dedup {
     origins: BTreeMap<Origin, Answers>,
+    /// The highest version of the applied commands. A machine on disk stores it, because its snapshots carry no version. It
+    /// follows the other fields only if it is not 0, and earlier versions ignore it there.
+    #[serde(skip)]
+    pub(crate) version: u32,
 }
 
 #[derive(Clone, Debug, Serialize, Deserialize)]
@@ -63,7 +68,29 @@ pub(crate) fn body_of(entry: &Entry) -> Option<(Body, Option<RequestId>)> {
     }
 }
 
+/// The [version](crate::StateMachine::VERSION) of the command in an entry. 0 for any other entry.
+pub(crate) fn version_of(entry: &Entry) -> u32 {
+    let command = (entry.kind == EntryKind::Command).then(|| open_command(&entry.payload)).flatten();
+    command.map_or(0, |(_, command)| Stored::open(&command).version())
+}
+
 impl Dedup {
+    /// Appends the table to `bytes`.
+    pub(crate) fn encode(&self, bytes: Vec<u8>) -> Vec<u8> {
+        let encoded = match self.version {
+            0 => postcard::to_extend(self, bytes),
+            version => postcard::to_extend(&(self, version), bytes),
+        };
+        encoded.expect("these types encode")
+    }
+
+    pub(crate) fn decode(bytes: &[u8]) -> Result<Self, postcard::Error> {
+        let (dedup, rest): (Self, _) = postcard::take_from_bytes(bytes)?;
+        let version = if rest.is_empty() { 0 } else { postcard::from_bytes(rest)? };
+
+        Ok(Self { version, ..dedup })
+    }
+
     /// Applies an entry with `apply`. A command that was applied before is not applied again, but gets the same response.
     pub(crate) fn apply<E>(
         &mut self,

@@ -11,7 +11,7 @@ use raft_core::LogId;
 use raft_wal::Entry;
 
 use crate::machine::checkpoint::{Checkpoint, Owner};
-use crate::machine::dedup::{Applied, Dedup};
+use crate::machine::dedup::{Applied, Dedup, version_of};
 use crate::machine::{Body, CannotApply, WriteState, catch_panic};
 use crate::schema::Types;
 
@@ -90,6 +90,8 @@ pub struct Run<'a> {
     cursor: &'a mut Cursor,
     applied: &'a mut Vec<Applied>,
     is_over: &'a mut dyn FnMut() -> bool,
+    /// The version of a machine on disk, whose checkpoint records which version is in use. 0 for any other machine.
+    version: u32,
 }
 
 impl Run<'_> {
@@ -102,6 +104,9 @@ impl Run<'_> {
         let Cursor { queue, dedup, last, .. } = &mut *self.cursor;
         while let Some(entry) = queue.front() {
             self.applied.push(dedup.apply(entry, &mut apply)?);
+            if dedup.version < self.version {
+                dedup.version = dedup.version.max(version_of(entry));
+            }
             *last = entry.id;
             queue.pop_front();
             if (self.is_over)() {
@@ -109,6 +114,11 @@ impl Run<'_> {
             }
         }
         Ok(())
+    }
+
+    /// The last entry that was applied so far.
+    pub(crate) fn last(&self) -> LogId {
+        self.cursor.last
     }
 
     /// The checkpoint after the entries that were applied so far.
@@ -169,7 +179,8 @@ impl Runner {
         let Some(first) = self.cursor.queue.front().map(|entry| entry.id) else {
             return Ran { applied, failure: None };
         };
-        let mut run = Run { cursor: &mut self.cursor, applied: &mut applied, is_over };
+        let version = if self.is_on_disk() { self.worker.version() } else { 0 };
+        let mut run = Run { cursor: &mut self.cursor, applied: &mut applied, is_over, version };
         let result = catch_panic(|| self.worker.apply(&mut run));
         if self.cursor.queue.is_empty() {
             self.cursor.queue = VecDeque::new(); // An idle group keeps no buffer.

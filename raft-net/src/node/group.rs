@@ -16,6 +16,7 @@ use raft_wal::{Entry, EntryKind, Payload, ReadError, Wal};
 use crate::frame::FrameBody;
 use crate::metrics::counters::count;
 use crate::node::applier::Applier;
+use crate::node::founding::GivenState;
 use crate::node::host::Host;
 use crate::node::output::Ticket;
 use crate::node::peer::standing_state::Standings;
@@ -105,6 +106,7 @@ pub(crate) struct Group {
     pub(crate) failure: Option<String>,
     /// The first voters and the note, which the log was created with.
     pub(crate) created: (Configuration, Bytes),
+    pub(crate) given: GivenState,
     /// The term, part of the log and second in which this replica last asked for prompt commits.
     /// `None` if the group always has them.
     pub(crate) asked_for_commits: Option<(Term, u64, u64)>,
@@ -155,6 +157,7 @@ impl Group {
             remote: BTreeSet::new(),
             failure: None,
             created,
+            given: GivenState::default(),
             asked_for_commits: None,
             stretch: 1,
             is_told_of_removal: false,
@@ -305,6 +308,7 @@ impl Group {
         self.contest = Contest::default();
         self.remote.clear();
         self.standings.newcomers.clear();
+        self.standings.freshness.leader_changed();
         self.expire_standings(host, now);
         tracing::info!(group = %self.id, %role, %term, leader = leader.map(tracing::field::display), "role changed");
         for change in host.requests.leader_changed(now, self.id, leader.map(|leader| (leader, term))) {

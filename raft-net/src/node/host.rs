@@ -16,6 +16,7 @@ use crate::node::output::{Output, Ticket};
 use crate::node::peer::delays::Delays;
 use crate::node::peer::neighbours::Neighbours;
 use crate::node::peer::throttles::Throttles;
+use crate::node::request::remote_types::LeaderTypes;
 use crate::node::request::requests::Requests;
 use crate::node::storage::disk::Owed;
 use crate::node::storage::lanes::StateWorks;
@@ -56,6 +57,7 @@ pub(crate) struct Host {
     pub(crate) throttles: Throttles,
     /// The leader of each group, with the highest term heard of.
     pub(crate) leaders: BTreeMap<GroupId, (Term, NodeId)>,
+    pub(crate) leader_types: LeaderTypes,
     /// The members that are behind, as that leader says. Groups without any are not listed.
     pub(crate) behind: BTreeMap<GroupId, Vec<NodeId>>,
     /// The nodes that should hold each group, and may not be members yet.
@@ -104,6 +106,7 @@ impl Host {
             states: StateWorks::default(),
             throttles: Throttles::default(),
             leaders: BTreeMap::new(),
+            leader_types: LeaderTypes::default(),
             behind: BTreeMap::new(),
             expected: BTreeMap::new(),
             unpublished: BTreeSet::new(),
@@ -147,8 +150,10 @@ impl Host {
 
     /// Ends a request, unless it has ended already.
     pub(crate) fn end(&mut self, ticket: Ticket, outcome: Outcome) {
-        if self.requests.take(ticket).is_some() {
-            self.answer(ticket, outcome);
+        match (self.requests.take(ticket), outcome) {
+            (Some(pending), Outcome::Done(response)) => self.answer(ticket, pending.done(response)),
+            (Some(_), outcome) => self.answer(ticket, outcome),
+            (None, _) => {}
         }
     }
 
@@ -158,7 +163,7 @@ impl Host {
             if is_leader {
                 self.counters.commit_times.record(now.since(pending.began()));
             }
-            self.answer(ticket, Outcome::Done(response));
+            self.answer(ticket, pending.done(response));
         }
     }
 
@@ -203,6 +208,7 @@ impl Host {
         self.leaders.retain(|group, (_, node)| {
             if *node == leader {
                 self.behind.remove(group);
+                self.leader_types.forget(*group);
                 self.unpublished.insert(*group);
             }
             *node != leader
@@ -213,6 +219,7 @@ impl Host {
     pub(crate) fn leader_withdrew(&mut self, group: GroupId, term: Term, leader: NodeId) {
         if self.leaders.get(&group).is_some_and(|(known, node)| *node == leader && *known <= term) {
             self.leaders.remove(&group);
+            self.leader_types.forget(group);
             self.behind.remove(&group);
             self.unpublished.insert(group);
         }

@@ -3,6 +3,7 @@
 //! | file | what it does |
 //! |---|---|
 //! | `open.rs`, `close.rs` | the beginning and the end of a group here |
+//! | `founding.rs` | the state that a typed group begins with |
 //! | `receive.rs` | inputs from other nodes |
 //! | `turn.rs` | serves the groups, hands out outputs |
 //! | `group.rs`, `applier.rs`, `apply.rs`, `replicate.rs` | one group: its core, its state machine, its followers |
@@ -27,6 +28,7 @@ use crate::request::ENVELOPE_BYTES;
 mod applier;
 mod apply;
 mod close;
+mod founding;
 mod group;
 mod host;
 mod limits;
@@ -41,14 +43,19 @@ mod status;
 mod storage;
 mod turn;
 
+pub(crate) use founding::{ADOPTED, GivenState};
 pub use limits::Limits;
 pub(crate) use limits::{DISK_STALL, SILENCE};
 #[cfg(feature = "testing")]
 pub use mutant::Mutant;
+#[cfg(not(feature = "testing"))]
+pub(crate) use mutant::Mutant;
 pub use open::{GroupSpec, OpenGroupError};
 pub use output::{Output, Ticket};
+pub(crate) use peer::inquiry::{Inquiry, Part, Report};
 pub use peer::progress::Question;
 pub use peer::throttles::Throttle;
+pub(crate) use request::remote_types::Caller;
 pub use status::{GroupStatus, Health, NodeStatus};
 pub(crate) use storage::load::read_state;
 pub use storage::log_reads::{LogRead, LogReadDone};
@@ -166,6 +173,11 @@ pub struct Node {
     offer_to_room_at: Time,
     older_copy: Option<OlderCopy>,
     questions: peer::progress::Questions,
+    inquiries: peer::inquiry::Inquiries,
+    /// What is known about the machines of the groups that are about to open.
+    given: BTreeMap<GroupId, GivenState>,
+    /// When the root group first opened, which is when this run of the node began to connect to its cluster.
+    joined_at: Option<Time>,
 }
 
 impl Node {
@@ -216,6 +228,9 @@ impl Node {
             offer_to_room_at: Time::ZERO,
             older_copy: None,
             questions: peer::progress::Questions::default(),
+            inquiries: peer::inquiry::Inquiries::new(options.boot),
+            given: BTreeMap::new(),
+            joined_at: None,
             options,
         }
     }
@@ -264,6 +279,22 @@ impl Node {
         self.host.mutant = mutant;
     }
 
+    pub(crate) fn has(&self, mutant: Mutant) -> bool {
+        self.host.has(mutant)
+    }
+
+    /// Lets a node without a root group behave as one that has just joined its cluster.
+    #[cfg(feature = "testing")]
+    pub(crate) fn join_without_root(&mut self, now: Time) {
+        self.joined_at = Some(now);
+    }
+
+    /// The voter to which a leader has begun to hand over for its higher priority, since the last call.
+    #[cfg(feature = "testing")]
+    pub(crate) fn take_preferred(&mut self, group: GroupId) -> Option<NodeId> {
+        self.groups.get_mut(&group)?.standings.preferred.take()
+    }
+
     /// The newest version that a group may write.
     #[cfg(feature = "testing")]
     pub(crate) fn admitted_version(&self, group: GroupId) -> u32 {
@@ -277,8 +308,12 @@ impl Node {
     /// How a replica here is. See [`NodeHandle::health`](crate::NodeHandle::health).
     pub fn health(&self, now: Time, group: GroupId) -> Option<Health> {
         let group = self.groups.get(&group)?;
+        let freshness = group.freshness(&self.host, now);
+
         Some(Health {
-            is_loaded: group.is_loaded(),
+            is_loaded: group.is_loaded(&freshness),
+            staleness: freshness.staleness(now),
+            write_version: group.versions.admitted,
             applied: group.applier.applied(),
             last_contact: group.contact(&self.host, now).map(|at| now.since(at)),
             fenced: group

@@ -15,4 +15,14 @@ pub enum Mutant {
     DropsUnappliedEntries,
     /// An upgraded replica writes snapshots of the new version before the others read it.
     SnapshotsWithoutConsent,
+    /// A state is adopted although the disk has a log that began in another way.
+    AdoptsIntoAnyLog,
+    /// A node founds a group without asking whether another node has it.
+    FoundsWithoutSurvey,
+    /// A remote command is sent without comparing the types.
+    RemoteWithoutTypes,
+    /// A replica claims its priority although it has a backlog to apply.
+    PrefersLagging,
+    /// A node that has handed over keeps its priorities.
+    KeepsPriorities,
 }

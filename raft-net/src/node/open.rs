@@ -49,6 +49,39 @@ pub enum OpenGroupError {
     /// The group was to begin with existing data, and the process ended before that was stored.
     #[error("group {0} has not stored the state that it was to begin with: give it that state again")]
     NotAdopted(GroupId),
+    /// The group was to begin with existing data, but it has a log on this disk, which does not continue from that data.
+    #[error(
+        "group {0} has a log on this disk already, so it cannot adopt another state. To go on with the log, open the group without \
+         adopting. To go back to a backup, adopt it as a group with a new id, or in a new data directory"
+    )]
+    HasLog(GroupId),
+    /// The group was to be founded here, but another node has a group with this id.
+    #[error(
+        "group {group} exists already, on node {node}: join it with host_group, or found a group with a new id"
+    )]
+    ExistsElsewhere {
+        /// The group.
+        group: GroupId,
+        /// A node that has a replica, or leads the group.
+        node: NodeId,
+    },
+    /// The group was to be founded here, but this node has a new disk, and cannot ask all founders whether the group exists.
+    #[error(
+        "group {group} may exist already: this node has a new disk, and founder {node} is not connected. Start that node, and \
+         repeat the call"
+    )]
+    NotConfirmed {
+        /// The group.
+        group: GroupId,
+        /// A founder that has not answered.
+        node: NodeId,
+    },
+    /// The given state is not the one that the group began with, and the group has no snapshot that would replace it.
+    #[error(
+        "group {0} began with another first state, and its log would lead to wrong results with this one. Pass the former state. \
+         Once the group has a snapshot (take_snapshot), the first state may change"
+    )]
+    OtherFirstState(GroupId),
     /// The state that the group was to begin with could not be stored.
     #[error("group {group} cannot store its first state: {why}")]
     Adoption {
@@ -83,6 +116,7 @@ impl Node {
     /// See [`OpenGroupError`]. Nothing has changed then.
     pub fn open_group(&mut self, now: Time, spec: GroupSpec) -> Result<LogReader, OpenGroupError> {
         let id = spec.group;
+        let given = self.given.remove(&id).unwrap_or_default();
         if self.is_stopping {
             return Err(OpenGroupError::Stopping);
         }
@@ -124,6 +158,8 @@ impl Node {
             Applier::new(spec.machine, Owner { disk: self.me.disk, group: id }, newest_state.is_some());
         let mut group = Group::new((id, self.opened), core, applier, is_in_doubt, newest_state, created);
         group.standings.priority = self.host.priorities.get(&id).copied().unwrap_or(DEFAULT_PRIORITY);
+        group.given = given;
+        self.joined_at = self.joined_at.or((id == GroupId::ROOT).then_some(now));
         self.has_workers |= group.applier.has_worker();
         group.asked_for_commits = (!prompt_commits).then(Default::default);
         group.former = self.recovered.get(&id).map_or(Vec::new(), |state| former_members(state, &self.wal));

@@ -7,6 +7,7 @@ use raft_wal::{DiskRoom, Entry};
 use crate::control::ControlMessage;
 use crate::frame::{Frame, FrameBody};
 use crate::node::Node;
+use crate::node::peer::freshness::Told;
 use crate::node::peer::note::Note;
 use crate::node::request::offered::Offered;
 use crate::older_copy::OlderCopy;
@@ -126,7 +127,18 @@ impl Node {
             }
             (Note::Standing(_) | Note::Join { .. }, None) => {}
             (Note::Observe, _) => self.observe(id, self.me.node),
-            (Note::Types { term, described }, _) => self.on_types(now, id, term, Some(described)),
+            (Note::StopObserving, _) => self.stop_observing(id, self.me.node),
+            (Note::Types { term, described }, _) => {
+                if self.host.leader_types.heard(id, (term, from), described) {
+                    self.host.requests.retry_now(now);
+                }
+                self.on_types(now, id, term, Some(described));
+            }
+            (Note::Inquiry { inquiry, is_founding }, _) => {
+                self.on_inquiry(now, from, id, inquiry, is_founding)
+            }
+            (Note::Report { inquiry, report }, _) => self.on_report(from, inquiry, report),
+            (Note::NoVoterMayLead { request }, _) => self.on_no_voter_may_lead(from, id, request),
             (Note::Command { request, term, command }, _) => {
                 self.on_submit(now, from, id, Offered::new(request, bytes.slice_ref(command), Some(term)));
             }
@@ -170,11 +182,20 @@ impl Node {
         group.answer_outsider(&mut self.host, from, &message);
         let knew_leader = group.core.soft_state().leader == Some(from.node);
         let is_reply = matches!(message, Message::AppendReply(_) | Message::SleepReply(_));
+        let told = Told::by(&message);
+        if group.core.is_asleep() {
+            // It knows from pings that its state was current until now.
+            group.standings.freshness = group.freshness(&self.host, now);
+        }
+        group.check_for_twin(&mut self.host, now, from, &message);
         group.core.receive(now, from, message);
         if group.core.soft_state().leader == Some(if is_reply { self.me.node } else { from.node }) {
             group.standings.contact = Some(now);
         }
         if !knew_leader {
+            if group.core.soft_state().leader == Some(from.node) {
+                group.standings.freshness.leader_changed();
+            }
             // Before the reply, with which it could be chosen as a successor.
             group.update_standing(&mut self.host, now, false);
         }
@@ -183,6 +204,9 @@ impl Node {
             group.say_unfit(&mut self.host, from.node, room == DiskRoom::Enough);
         }
         group.drain(&mut self.host, now, entries);
+        if let Some(told) = told.filter(|_| group.core.soft_state().leader == Some(from.node)) {
+            group.heard_from_leader(told);
+        }
         self.ready.insert(id);
     }
 

@@ -68,7 +68,15 @@ impl Default for GroupStatus {
 pub struct Health {
     /// Whether the machine has the state that this replica had before it was opened, or a later one. A replica that joins has none
     /// until its first snapshot. One that restarts needs a leader to learn which of its entries are committed.
+    ///
+    /// It is also `false` while a replica that has returned catches up with its leader, or waits for a snapshot.
     pub is_loaded: bool,
+    /// How old a local read may be: how long ago this replica had applied everything that its leader had committed. `None` if it has
+    /// never been that far since it was opened.
+    pub staleness: Option<Duration>,
+    /// The newest [version](crate::StateMachine::VERSION) that the group writes, as far as this replica knows. A node that reads only
+    /// earlier versions cannot return to the group.
+    pub write_version: u32,
     /// The last applied entry, inclusive.
     pub applied: LogIndex,
     /// How long ago this replica has heard from its leader, or as a leader from a follower. `None` if never since it was opened.

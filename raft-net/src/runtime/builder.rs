@@ -6,13 +6,14 @@ use crate::address::HostPort;
 use crate::disk_machine::DiskMachine;
 use crate::machine::LogMachine;
 use crate::node::Limits;
+use crate::opening::Unopened;
 use crate::runtime::config::{ClusterRole, NodeConfig, StartError};
 use crate::runtime::disk::DiskHooks;
 use crate::runtime::disk_group::DiskGroup;
 use crate::runtime::group::Group;
 use crate::runtime::handle::NodeHandle;
 use crate::runtime::member::Member;
-use crate::runtime::opening::{Unopened, adopt};
+use crate::runtime::opening::adopt;
 use crate::runtime::transport::{Connector, Listener, Transport, TransportError};
 use crate::state_machine::StateMachine;
 use crate::tls::certificates::Trust;
@@ -216,8 +217,9 @@ impl NodeBuilder {
     /// [backup](crate::read_backup). The node must be the only founder. Others join it as [learners](NodeConfig::learner), and get
     /// the data from it.
     ///
-    /// The start returns when the state is on disk, as the first snapshot. Later starts find it there, with or without this option.
-    /// After a crash before that, the node starts only with this option.
+    /// The start returns when the state is on disk, as the first snapshot. Later starts find it there, with or without this option,
+    /// and ignore the state that they are given: [`Group::has_adopted`] tells. After a crash before that, the node starts only with this
+    /// option. A data directory that began without this option refuses it ([`OpenGroupError::HasLog`](crate::OpenGroupError::HasLog)).
     pub fn adopt_state(mut self) -> Self {
         self.adopts = true;
         self
@@ -263,14 +265,15 @@ impl NodeBuilder {
         Ok((member.node.clone(), finish(member)))
     }
 
-    async fn start_typed(self, Unopened { machine, schema, feed }: Unopened) -> Result<Member, StartError> {
-        let adopts = self.adopts;
-        let (node, recovered) = super::spawn(self, machine, Some(schema)).await?;
-        if adopts && let Err(error) = adopt(&node, GroupId::ROOT).await {
+    async fn start_typed(self, Unopened { machine, stored, feed }: Unopened) -> Result<Member, StartError> {
+        let (node, checked) = super::spawn(self, machine, Some(stored)).await?;
+        if checked.adopts
+            && let Err(error) = adopt(&node, GroupId::ROOT).await
+        {
             node.stop().await;
             return Err(error.into());
         }
-        Ok(Member::new(node, GroupId::ROOT, None, recovered, feed))
+        Ok(Member::new(node, GroupId::ROOT, None, checked, feed))
     }
 
     /// See [`start_log_machine`](crate::start_log_machine).

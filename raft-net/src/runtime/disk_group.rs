@@ -1,6 +1,7 @@
 //! A typed handle to a group whose state is on disk.
 
-use std::io::{self, BufWriter, Write};
+use std::io::{self, Write};
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Weak};
 use std::time::{Duration, Instant};
 
@@ -10,15 +11,14 @@ use tokio::sync::{OwnedMutexGuard, watch};
 use tokio_util::task::AbortOnDropHandle;
 
 use crate::applied::AppliedStream;
-use crate::backup::BackupError;
-use crate::disk_machine::{DiskMachine, DiskReader, OnDisk, Turns, commands};
+use crate::backup::{BackupError, write_disk_backup};
+use crate::disk_machine::{DiskMachine, DiskReader, Turns, commands, prepare};
 use crate::node::{GroupStatus, Health};
+use crate::opening::Unopened;
 use crate::outcome::{Consistency, Refusal, RequestError};
 use crate::runtime::handle::NodeHandle;
 use crate::runtime::leadership::Leadership;
 use crate::runtime::member::{Member, blocking};
-use crate::runtime::opening::Unopened;
-use crate::schema::{Schema, Type};
 
 /// Like a [`Group`](crate::Group), for a [`DiskMachine`]. Cheap to clone, and usable from any task.
 ///
@@ -26,11 +26,12 @@ use crate::schema::{Schema, Type};
 pub struct DiskGroup<M> {
     member: Member,
     machine: Weak<Turns<M>>,
+    last: Arc<AtomicU64>,
 }
 
 impl<M> Clone for DiskGroup<M> {
     fn clone(&self) -> Self {
-        Self { member: self.member.clone(), machine: self.machine.clone() }
+        Self { member: self.member.clone(), machine: self.machine.clone(), last: self.last.clone() }
     }
 }
 
@@ -43,9 +44,8 @@ impl<M> std::fmt::Debug for DiskGroup<M> {
 impl<M: DiskMachine> DiskGroup<M> {
     /// What the node needs to open the group, and what makes the handle afterwards.
     pub(super) fn prepare(machine: M, adopts: bool) -> (Unopened, impl FnOnce(Member) -> Self + Send) {
-        let (on_disk, DiskReader { machine, feed }) = OnDisk::new(machine, adopts);
-        let schema = Schema { command: Type::of(commands::<M>()), state: None };
-        (Unopened { machine: Box::new(on_disk), schema, feed }, move |member| Self { member, machine })
+        let (unopened, DiskReader { machine, last, .. }) = prepare(machine, adopts);
+        (unopened, move |member| Self { member, machine, last })
     }
 
     /// The same group with another timeout for each request. At first it is 10 seconds.
@@ -80,6 +80,18 @@ impl<M: DiskMachine> DiskGroup<M> {
         read: impl FnOnce(&M) -> T + Send + 'static,
     ) -> Result<T, RequestError> {
         self.read_with(Consistency::Linearizable, |machine| read(machine)).await
+    }
+
+    /// See [`Group::read_with_index`](crate::Group::read_with_index).
+    ///
+    /// # Errors
+    /// As in [`read`](Self::read).
+    pub async fn read_with_index<T: Send + 'static>(
+        &self,
+        read: impl FnOnce(&M) -> T + Send + 'static,
+    ) -> Result<(T, LogIndex), RequestError> {
+        let last = self.last.clone();
+        self.read(move |machine| (read(machine), LogIndex::new(last.load(Ordering::Relaxed)))).await
     }
 
     /// Like [`read`](Self::read), but asks no other member. The state may be old.
@@ -127,16 +139,15 @@ impl<M: DiskMachine> DiskGroup<M> {
         }
     }
 
-    /// Writes what [`DiskMachine::snapshot`] streams, with every command that was done before this call. Returns the last entry
-    /// in it. The group goes on meanwhile. [`restore_backup`](crate::restore_backup) reads it. Syncing a file is left to you.
+    /// Writes a backup with every command that was done before this call: what [`DiskMachine::snapshot`] streams, with checksums.
+    /// Returns the last entry in it. The group goes on meanwhile. [`restore_backup`](crate::restore_backup) reads it. Syncing a file is left to you.
     ///
     /// # Errors
     /// See [`BackupError`].
     pub async fn export(&self, to: impl Write + Send + 'static) -> Result<LogId, BackupError> {
         let capture = |machine: &mut M| io::Result::Ok((machine.checkpoint()?, machine.snapshot()?));
         let (checkpoint, write) = self.read_with(Consistency::Linearizable, capture).await??;
-        let mut to = BufWriter::new(to);
-        blocking(move || write(&mut to).and_then(|()| to.flush())).await??;
+        blocking(move || write_disk_backup(write, to)).await??;
         Ok(checkpoint.and_then(|checkpoint| checkpoint.last()).unwrap_or_default())
     }
 
@@ -168,6 +179,11 @@ impl<M: DiskMachine> DiskGroup<M> {
     pub async fn leadership(&self) -> Option<Leadership> {
         self.member.check_open().ok()?;
         self.member.node.leadership(self.member.id).await
+    }
+
+    /// See [`Group::has_adopted`](crate::Group::has_adopted).
+    pub fn has_adopted(&self) -> bool {
+        self.member.has_adopted
     }
 
     /// The group's id.

@@ -11,13 +11,15 @@ use crate::applied::AppliedStream;
 use crate::backup::{BackupError, write_backup};
 use crate::logged::{LoggedEntry, read_last};
 use crate::node::{GroupStatus, Health};
+use crate::opening::Unopened;
 use crate::outcome::{Consistency, Refusal, RequestError};
 use crate::runtime::handle::NodeHandle;
 use crate::runtime::leadership::Leadership;
 use crate::runtime::member::{Member, blocking};
-use crate::runtime::opening::Unopened;
-use crate::schema::{Schema, Type};
-use crate::state_machine::{Local, StateMachine, Typed, commands, states};
+use crate::state_machine::{Local, StateMachine, commands, prepare};
+
+/// How often [`Group::export`] looks whether the other replicas have said which version they read.
+const VERSION_POLL: Duration = Duration::from_millis(5);
 
 /// The member of a group on this node, with its state. Cheap to clone, and usable from any task.
 ///
@@ -53,9 +55,7 @@ impl<M> std::fmt::Debug for Group<M> {
 impl<M: StateMachine> Group<M> {
     /// What the node needs to open the group, and what makes the handle afterwards.
     pub(super) fn prepare(state: M) -> (Unopened, impl FnOnce(Member) -> Self + Send) {
-        let (machine, local) = Typed::new(state);
-        let schema = Schema { command: Type::of(commands::<M>()), state: Some(Type::of(states::<M>())) };
-        let unopened = Unopened { machine: Box::new(machine), schema, feed: local.feed().clone() };
+        let (unopened, local) = prepare(state);
         (unopened, move |member| Self { member, local })
     }
 
@@ -101,6 +101,18 @@ impl<M: StateMachine> Group<M> {
         let rest = self.member.timeout.saturating_sub(began.elapsed());
         let read = Box::pin(tokio::time::timeout(rest, self.local.read_async(read)));
         Ok(read.await.map_err(|_| Refusal::Behind(self.id()))?.ok_or(Refusal::Fenced(self.id()))?)
+    }
+
+    /// Like [`read`](Self::read), and also returns the index of the last change in the state that was read. See
+    /// [`applied`](Self::applied) for its use.
+    ///
+    /// # Errors
+    /// As in [`read`](Self::read).
+    pub async fn read_with_index<T>(
+        &self,
+        read: impl FnOnce(&M) -> T,
+    ) -> Result<(T, LogIndex), RequestError> {
+        self.read(|state| (read(state), self.local.last().index)).await
     }
 
     /// Waits until this member has applied every command that was done before this call.
@@ -172,8 +184,11 @@ impl<M: StateMachine> Group<M> {
         self.member.feed.changes()
     }
 
-    /// The commands that this member applies from now on, with their answers, whichever node has submitted them. Take it before
-    /// you read the state. After a restart, the member applies the commands since its last snapshot again.
+    /// The commands that this member applies from now on, with their answers, whichever node has submitted them. After a
+    /// restart, the member applies the commands since its last snapshot again.
+    ///
+    /// To fill a cache, take the stream first, then call [`read_with_index`](Self::read_with_index), and pass the index to
+    /// [`AppliedStream::skip_through`]. Otherwise the stream may begin with commands that the read has included.
     ///
     /// The group never waits for the stream. One that is too slow [says so](crate::Applied::Lagged).
     pub fn applied(&self) -> AppliedStream<M::Command, M::Answer> {
@@ -197,16 +212,44 @@ impl<M: StateMachine> Group<M> {
     /// Writes a backup with every command that was done before this call, and returns the last command or snapshot in it. The
     /// group waits only for a clone of the state. [`read_backup`](crate::read_backup) reads it. Syncing a file is left to you.
     ///
+    /// While the group does not write the [version](StateMachine#versions) of this program yet, the backup holds what
+    /// [`downgrade_state`](StateMachine::downgrade_state) returns, so that the old program reads it. If that is `None`, the backup has
+    /// the new version, and the node logs a warning.
+    ///
     /// # Errors
     /// See [`BackupError`].
     pub async fn export(&self, to: impl Write + Send + 'static) -> Result<LogId, BackupError> {
         self.read_barrier().await?;
-        let (local, fenced) = (self.local.clone(), RequestError::from(Refusal::Fenced(self.id())));
-        blocking(move || {
-            let (state, last) = local.read().map(|state| (state.clone(), local.last())).ok_or(fenced)?;
-            Ok(write_backup(state, to).map(|()| last)?)
-        })
-        .await?
+        let local = self.local.clone();
+        let captured = blocking(move || local.read().map(|state| (state.clone(), local.last()))).await?;
+        let (state, last) = captured.ok_or(RequestError::from(Refusal::Fenced(self.id())))?;
+
+        // After the clone, because a command of the new version may have been applied just before it.
+        let is_held_back = M::VERSION > 0 && !self.may_write_own_version().await?;
+        blocking(move || write_backup(state, is_held_back, to)).await??;
+        Ok(last)
+    }
+
+    async fn may_write_own_version(&self) -> Result<bool, RequestError> {
+        let group = self.id();
+        let began = std::time::Instant::now();
+
+        while began.elapsed() < self.member.timeout {
+            self.member.check_open()?;
+            let answer = self.node().look(move |node, now| node.may_write_own_version(now, group)).await;
+            if let Some(may_write) = answer.ok_or(Refusal::Stopping)? {
+                return Ok(may_write);
+            }
+
+            tokio::time::sleep(VERSION_POLL).await;
+        }
+        Err(Refusal::NoMajority.into())
+    }
+
+    /// Whether the call that returned this handle has adopted the state that it was given. `false` if the group had adopted a state
+    /// earlier and goes on with its log, and for all calls that adopt nothing.
+    pub fn has_adopted(&self) -> bool {
+        self.member.has_adopted
     }
 
     /// The group's id.

@@ -10,6 +10,7 @@ use serde::de::DeserializeOwned;
 
 use crate::machine::feed::Feed;
 use crate::node::Health;
+use crate::opening::Checked;
 use crate::outcome::{Consistency, Refusal, RequestError};
 use crate::runtime::handle::NodeHandle;
 use crate::runtime::remote::{Remote, TIMEOUT};
@@ -25,6 +26,8 @@ pub(super) struct Member {
     pub(super) feed: Feed,
     /// The last entry that was in the log when the group was opened.
     pub(super) recovered: LogIndex,
+    /// Whether the group has adopted the state that it was opened with.
+    pub(super) has_adopted: bool,
 }
 
 impl Member {
@@ -32,10 +35,18 @@ impl Member {
         node: NodeHandle,
         id: GroupId,
         log: Option<LogReader>,
-        recovered: LogIndex,
+        checked: Checked,
         feed: Feed,
     ) -> Self {
-        Self { node, id, timeout: TIMEOUT, log, feed, recovered }
+        Self {
+            node,
+            id,
+            timeout: TIMEOUT,
+            log,
+            feed,
+            recovered: checked.recovered,
+            has_adopted: checked.adopts,
+        }
     }
 
     /// Refuses a group that was closed or removed: its state no longer follows the log.
@@ -50,7 +61,8 @@ impl Member {
         mut group: Remote<C, A>,
         command: &C,
     ) -> impl Future<Output = Result<A, RequestError>> + Send + use<C, A> {
-        (group.timeout, group.is_local) = (self.timeout, true);
+        group.timeout = self.timeout;
+        group.caller = None;
         let (id, log, feed) = (self.id, self.log.clone(), self.feed.clone());
         let submitted = group.submit_once(command);
         async move {

@@ -59,8 +59,7 @@ use std::io;
 use std::sync::Arc;
 use std::time::Duration;
 
-use bytes::Bytes;
-use raft_core::{Configuration, GroupId, LogIndex, NodeId, ReplicaId};
+use raft_core::{Configuration, GroupId, NodeId, ReplicaId};
 use raft_wal::{GroupState, Wal};
 use tokio::sync::{mpsc, oneshot};
 use tokio_util::sync::CancellationToken;
@@ -85,10 +84,10 @@ use crate::disk_machine::DiskMachine;
 use crate::formation::{self, Formation};
 use crate::handshake::{Hello, Policy, Purpose, founders_digest};
 use crate::machine::LogMachine;
-use crate::node::{Node, NodeOptions};
+use crate::node::{Node, NodeOptions, OpenGroupError};
 use crate::older_copy;
+use crate::opening::{Checked, Plan, StoredTypes};
 use crate::recover::{is_alone_since_recovery, other_owner};
-use crate::schema::{Found, Schema};
 use crate::state_machine::StateMachine;
 use crate::tls::certificates::Trust;
 
@@ -104,8 +103,9 @@ const EVENTS: usize = 4096;
 
 /// Starts a node, with `state` as the first state of the root group. Returns the node, and that group.
 ///
-/// Pass the same `state` on every founder and at every start: it is the state before the first command, and the node neither
-/// stores nor compares it. A node that joins later gets its state from the leader. To begin with existing data, use
+/// Pass the same `state` on every founder and at every start: it is the state before the first command, and the log does not hold
+/// it. The node compares a digest: a founder whose state differs from the leader's is fenced, and a start with another state is refused
+/// until the group has a snapshot. A node that joins later gets its state from the leader. To begin with existing data, use
 /// [`NodeBuilder::adopt_state`].
 ///
 /// Returns as soon as the log is recovered. The node goes on to form or join its cluster. Requests to the root group wait
@@ -164,12 +164,12 @@ pub async fn start_log_machine(
 /// trickle of work keeps all threads of the busiest moment, each with its share of the heap.
 const THREAD_KEEP_ALIVE: Duration = Duration::from_millis(500);
 
-/// Starts the thread of a node. Returns its handle, and for a typed root group the last entry that its log has.
+/// Starts the thread of a node. Returns its handle, and for a typed root group what the check of its machine has found.
 async fn spawn(
     builder: NodeBuilder,
     root: Box<dyn LogMachine>,
-    schema: Option<Schema>,
-) -> Result<(NodeHandle, LogIndex), StartError> {
+    stored: Option<StoredTypes>,
+) -> Result<(NodeHandle, Checked), StartError> {
     let (started, result) = oneshot::channel();
     let run = move || {
         let ended = CancellationToken::new();
@@ -182,9 +182,9 @@ async fn spawn(
         };
         // One span for all tasks of this thread. To enter it for each poll would cost more than most polls.
         let _span = tracing::info_span!(parent: None, "node", id = %builder.config.id).entered();
-        match runtime.block_on(set_up(builder, root, schema, ended.clone())) {
-            Ok((handle, recovered, running)) => {
-                let _ = started.send(Ok((handle, recovered)));
+        match runtime.block_on(set_up(builder, root, stored, ended.clone())) {
+            Ok((handle, checked, running)) => {
+                let _ = started.send(Ok((handle, checked)));
                 runtime.block_on(running);
                 // This drops all tasks, and the application's streams with them. Dropping the runtime would wait for a name lookup.
                 runtime.shutdown_background();
@@ -210,9 +210,9 @@ async fn spawn(
 async fn set_up(
     builder: NodeBuilder,
     root: Box<dyn LogMachine>,
-    schema: Option<Schema>,
+    stored: Option<StoredTypes>,
     ended: CancellationToken,
-) -> Result<(NodeHandle, LogIndex, impl Future<Output = ()>), StartError> {
+) -> Result<(NodeHandle, Checked, impl Future<Output = ()>), StartError> {
     builder.check_transport()?;
     let transport = builder.transport;
     let NodeBuilder { config, disk, limits, advertised, has_address_book, may_join_late, adopts, .. } =
@@ -250,13 +250,14 @@ async fn set_up(
     let mut node = Node::new(options, wal, recovered);
     node.set_write_version(builder.write_version);
     builder.priority.into_iter().for_each(|priority| node.set_priority(GroupId::ROOT, priority));
-    opening::check_adopted(&node, GroupId::ROOT, adopts)?;
-    let root = (root, if adopts { opening::ADOPTED } else { Bytes::from_static(b"root") });
+    let plan = Plan::new(&mut node, GroupId::ROOT, adopts, config.role == ClusterRole::Founder)?;
     let fs = disk.fs.clone();
-    let check = |schema: Schema| {
-        schema.check(&*fs, &config.dir, GroupId::ROOT, Found::of(&mut node, GroupId::ROOT).as_ref())
+    let checked = match stored.map(|stored| plan.check(&*fs, &stored)).transpose() {
+        Err(OpenGroupError::Schema(error)) => return Err(error.into()),
+        checked => checked?.unwrap_or_default(),
     };
-    let last_recovered = schema.map(check).transpose()?.unwrap_or_default();
+    node.expect_state(GroupId::ROOT, checked.given);
+    let root = (root, plan.note());
     let named = advertised.or_else(|| config.founders.address(config.id).cloned());
     let addresses = has_address_book.then(|| Addresses::load(&*fs, &config.dir, (listen, address), named));
     let counters = node.counters();
@@ -316,7 +317,7 @@ async fn set_up(
         removed,
         ended,
     };
-    Ok((handle, last_recovered, driver.run()))
+    Ok((handle, checked, driver.run()))
 }
 
 async fn open_log(config: &NodeConfig, disk: &DiskHooks) -> Result<(Wal, Vec<GroupState>), StartError> {

@@ -7,6 +7,7 @@ use raft_core::GroupId;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 
+use crate::node::Caller;
 use crate::outcome::{Outcome, Refusal, RequestError};
 use crate::runtime::handle::NodeHandle;
 use crate::versions::{Codec, Downgraded, decode_answer};
@@ -19,8 +20,8 @@ pub struct Remote<C, A> {
     pub(super) node: NodeHandle,
     pub(super) id: GroupId,
     pub(super) timeout: Duration,
-    /// Whether the answer comes from the replica on this node.
-    pub(super) is_local: bool,
+    /// `None` if the command goes through the replica on this node, which also gives the answer.
+    pub(super) caller: Option<Caller>,
     commands: Codec<C>,
     downgrade: fn(C) -> Option<Downgraded>,
     answers: PhantomData<fn() -> A>,
@@ -42,10 +43,11 @@ impl<C: Serialize + DeserializeOwned, A: DeserializeOwned> Remote<C, A> {
     pub(super) fn new(
         node: NodeHandle,
         id: GroupId,
+        caller: Caller,
         commands: Codec<C>,
         downgrade: fn(C) -> Option<Downgraded>,
     ) -> Self {
-        Self { node, id, timeout: TIMEOUT, is_local: false, commands, downgrade, answers: PhantomData }
+        Self { node, id, timeout: TIMEOUT, caller: Some(caller), commands, downgrade, answers: PhantomData }
     }
 
     /// The same group with another timeout for each command. At first it is 10 seconds.
@@ -56,6 +58,9 @@ impl<C: Serialize + DeserializeOwned, A: DeserializeOwned> Remote<C, A> {
 
     /// Like [`Group::submit`](crate::Group::submit): the command is applied once, also if the leader changes meanwhile. The answer
     /// comes from the leader, and may have up to 15 MiB.
+    ///
+    /// Before its first command to each leader, the node compares the types. If the leader would misread the command, or this program
+    /// the answer, the command is refused with [`Refusal::OtherTypes`].
     ///
     /// # Errors
     /// See [`RequestError`]. A group that no connected node leads looks like one without a majority.
@@ -68,16 +73,16 @@ impl<C: Serialize + DeserializeOwned, A: DeserializeOwned> Remote<C, A> {
         self,
         command: &C,
     ) -> impl Future<Output = Result<A, RequestError>> + Send + use<C, A> {
-        let Self { node, id, timeout, is_local, commands, downgrade, .. } = self;
+        let Self { node, id, timeout, caller, commands, downgrade, .. } = self;
         let encoded = commands.encode_checked(command);
         async move {
             let (encoded, began) = (encoded.map_err(Refusal::NotEncodable)?, Instant::now());
             let again = (commands.version > 0).then(|| encoded.clone());
-            let mut outcome = node.submit_to(id, encoded, timeout, !is_local).await;
+            let mut outcome = node.submit_to(id, encoded, timeout, caller).await;
             let again = again.filter(|_| matches!(outcome, Outcome::Refused(Refusal::UnknownCommand)));
             if let Some(Downgraded(older)) = again.and_then(|bytes| downgrade(commands.decode(&bytes).ok()?))
             {
-                outcome = node.submit_to(id, older, timeout.saturating_sub(began.elapsed()), !is_local).await;
+                outcome = node.submit_to(id, older, timeout.saturating_sub(began.elapsed()), caller).await;
             }
             Ok(decode_answer(commands.version, &outcome.into_result()?)?)
         }

@@ -8,8 +8,11 @@
 //! | `trace.rs` | finds the shape of a type through its `Deserialize` |
 //! | `shape.rs` | decides whether one shape reads another |
 //! | `types.rs` | compares the types of two nodes |
+//! | `first_state.rs`, `digest.rs` | identify the state that a founder was given |
 
+mod digest;
 mod error;
+mod first_state;
 mod shape;
 mod trace;
 mod types;
@@ -22,7 +25,11 @@ use raft_wal::{EntryKind, Fs, LogReader, StoredState};
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 
+#[cfg(feature = "testing")]
+pub(crate) use digest::digest;
 pub use error::SchemaError;
+pub(crate) use first_state::FirstState;
+pub(crate) use types::Relabel;
 pub use types::Types;
 
 use crate::node::{Node, read_state};
@@ -55,6 +62,25 @@ pub(crate) struct Type {
 struct Record {
     commands: Vec<Recorded>,
     states: Vec<Recorded>,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    first_state: Option<FirstState>,
+}
+
+/// The schema file of a group, as it was before the group opens.
+pub(crate) struct SchemaFile {
+    group: GroupId,
+    path: PathBuf,
+    record: Option<Record>,
+}
+
+impl SchemaFile {
+    pub(crate) fn first_state(&self) -> Option<FirstState> {
+        self.record.as_ref()?.first_state
+    }
+}
+
+fn file_error(path: &Path, why: &std::io::Error) -> SchemaError {
+    SchemaError::File { path: path.to_owned(), why: why.to_string() }
 }
 
 #[derive(Clone, PartialEq, Serialize, Deserialize)]
@@ -78,6 +104,14 @@ impl Found {
         Some(Self { log: wal.reader(group)?, runs, newest_state })
     }
 
+    pub(crate) fn last_index(&self) -> LogIndex {
+        self.runs.last_index()
+    }
+
+    pub(crate) fn has_commands(&self) -> bool {
+        self.commands().next().is_some()
+    }
+
     /// The commands in the log, up to any damage. That is for the node to repair.
     fn commands(&self) -> impl Iterator<Item = bytes::Bytes> {
         let mut next = self.runs.before().index.next();
@@ -98,37 +132,46 @@ pub(crate) fn path(dir: &Path, group: GroupId) -> PathBuf {
 }
 
 impl Schema {
-    /// Makes sure that the types read what the group has stored, and records them. Returns the last entry of its log. Blocks
-    /// on the disk.
-    pub(crate) fn check(
-        &self,
+    /// Reads the schema file of a group. Blocks on the disk.
+    pub(crate) fn read(
         fs: &dyn Fs,
         dir: &Path,
         group: GroupId,
         found: Option<&Found>,
-    ) -> Result<LogIndex, SchemaError> {
+    ) -> Result<SchemaFile, SchemaError> {
         let path = path(dir, group);
-        let file_error = |why: std::io::Error| SchemaError::File { path: path.clone(), why: why.to_string() };
         // The file of a group that was removed does not count.
-        let before = found.map_or(Ok(None), |_| side_file::read::<Record>(fs, &path)).map_err(file_error)?;
-        let mut record = before.clone().unwrap_or_default();
+        let record =
+            found.map_or(Ok(None), |_| side_file::read(fs, &path)).map_err(|why| file_error(&path, &why))?;
+
+        Ok(SchemaFile { group, path, record })
+    }
+
+    /// Makes sure that the types read what the group has stored, and records them with the first state. Blocks on the disk.
+    pub(crate) fn check(
+        &self,
+        fs: &dyn Fs,
+        SchemaFile { group, path, record: before }: SchemaFile,
+        first_state: Option<FirstState>,
+        found: Option<&Found>,
+    ) -> Result<(), SchemaError> {
+        let mut record = Record { first_state, ..before.clone().unwrap_or_default() };
+
         match self.update(&mut record, group, found) {
             // The directory is from before schema files. The replica is fenced when it meets the data, and the record is left
             // to a program that reads it.
-            Err(SchemaError::Unreadable { .. }) if before.is_none() => {}
-            Err(error) => return Err(error),
-            Ok(()) if before.as_ref() == Some(&record) => {}
-            Ok(()) => side_file::replace(fs, &path, &record).map_err(file_error)?,
+            Err(SchemaError::Unreadable { .. }) if before.is_none() => Ok(()),
+            Err(error) => Err(error),
+            Ok(()) if before.as_ref() == Some(&record) => Ok(()),
+            Ok(()) => side_file::replace(fs, &path, &record).map_err(|why| file_error(&path, &why)),
         }
-        Ok(found.map_or(LogIndex::ZERO, |found| found.runs.last_index()))
     }
 
     fn update(&self, record: &mut Record, group: GroupId, found: Option<&Found>) -> Result<(), SchemaError> {
         let unreadable =
             |kind, why: Undecodable| SchemaError::Unreadable { group, kind, why: why.to_string() };
         let newest_state = found.and_then(|found| found.newest_state.as_ref());
-        let has_commands =
-            || newest_state.is_some() || found.is_some_and(|found| found.commands().next().is_some());
+        let has_commands = || newest_state.is_some() || found.is_some_and(Found::has_commands);
         if self.command.record(&mut record.commands, group, has_commands)? == Fit::Some {
             let mut commands = found.into_iter().flat_map(Found::commands);
             commands

@@ -1,10 +1,13 @@
 //! Compares the types of two nodes. One with an empty directory has no schema file to compare its own with.
 
+use bytes::Bytes;
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 
+use super::first_state::FirstState;
 use super::shape::Shape;
 use super::trace::trace;
+use crate::versions::Stored;
 
 /// The types of a typed machine, for [`Worker::types`](crate::sans_io::Worker::types).
 #[derive(Clone, Copy, Debug)]
@@ -12,6 +15,7 @@ pub struct Types {
     version: u32,
     command: fn() -> Shape,
     state: Option<fn() -> Shape>,
+    answer: Option<fn() -> Shape>,
     /// Whether the program reads a command. For one of an older version, that runs its upgrade function.
     pub(crate) reads: fn(&[u8]) -> bool,
 }
@@ -24,14 +28,86 @@ struct Described {
     state: Option<Shape>,
 }
 
+/// What a leader adds to [`Described`]. Earlier versions send nothing there, and ignore it.
+#[derive(Default, Serialize, Deserialize)]
+struct Additions {
+    answer: Option<Shape>,
+    first_state: Option<FirstState>,
+}
+
+impl Additions {
+    fn of(described: &[u8]) -> Self {
+        postcard::from_bytes::<(Described, Self)>(described)
+            .map(|(_, additions)| additions)
+            .unwrap_or_default()
+    }
+}
+
+/// Lets a caller read the answers of a leader with another version, whose answer type it reads all the same.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) struct Relabel {
+    leader: u32,
+    caller: u32,
+}
+
+impl Relabel {
+    pub(crate) fn apply(self, answer: Bytes) -> Bytes {
+        let stored = Stored::open(&answer);
+        if stored.version() == self.leader { stored.with_version(self.caller) } else { answer }
+    }
+}
+
 impl Types {
     /// For the command type `C`. `reads` says whether the program can decode a command.
     pub fn new<C: DeserializeOwned>(version: u32, reads: fn(&[u8]) -> bool) -> Self {
-        Self { version, command: trace::<C>, state: None, reads }
+        Self { version, command: trace::<C>, state: None, answer: None, reads }
     }
 
     pub(crate) fn with_state<S: DeserializeOwned>(self) -> Self {
         Self { state: Some(trace::<S>), ..self }
+    }
+
+    pub(crate) fn with_answer<A: DeserializeOwned>(self) -> Self {
+        Self { answer: Some(trace::<A>), ..self }
+    }
+
+    /// What a leader tells a replica that joins it, or a remote caller.
+    pub(crate) fn describe_as_leader(&self, first_state: Option<FirstState>) -> Vec<u8> {
+        let additions = Additions { answer: self.answer.map(|trace| trace()), first_state };
+        postcard::to_extend(&additions, self.describe()).expect("these types encode")
+    }
+
+    /// The first state of the leader that has described its types.
+    pub(crate) fn first_state_of(described: &[u8]) -> Option<FirstState> {
+        Additions::of(described).first_state
+    }
+
+    /// Makes sure that a leader does not misread the commands of this program, and that this program reads its answers. Commands
+    /// of another version are converted or refused when they come.
+    ///
+    /// A program that calls its own node with the types of another version is no rolling upgrade, so its command is sent even if the
+    /// answer will be unreadable.
+    pub(crate) fn check_as_caller(
+        &self,
+        described: &[u8],
+        is_own_node: bool,
+    ) -> Result<Option<Relabel>, String> {
+        // A machine without types describes nothing.
+        let Ok(leader) = postcard::from_bytes::<Described>(described) else { return Ok(None) };
+        let is_same_version = leader.version == self.version;
+        if is_same_version {
+            let fit = leader.command.reads(&(self.command)());
+            fit.map_err(|how| format!("the leader would misread the command type: {how}"))?;
+        }
+
+        let Some((own, theirs)) = self.answer.zip(Additions::of(described).answer) else { return Ok(None) };
+        match own().reads(&theirs) {
+            Ok(_) => {
+                Ok((!is_same_version).then_some(Relabel { leader: leader.version, caller: self.version }))
+            }
+            Err(_) if is_own_node && !is_same_version => Ok(None),
+            Err(how) => Err(format!("this program would misread the answer type: {how}")),
+        }
     }
 
     pub(crate) fn describe(&self) -> Vec<u8> {

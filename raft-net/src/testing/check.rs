@@ -5,15 +5,15 @@
 use std::collections::BTreeMap;
 use std::fmt::Debug;
 
-use super::history::{History, Request};
+use super::history::{Era, Recorded, Request};
 use super::replay::{Replay, differ};
 use super::violation::Violation;
 use crate::machine::dedup::body_of;
 use crate::outcome::Outcome;
 use crate::versions::Stored;
 
-impl<V: PartialEq + Debug> History<V> {
-    pub(super) fn check(&self, replay: &Replay<V>) -> Result<(), Violation> {
+impl<V: PartialEq + Debug> Era<V> {
+    pub(super) fn check(&self, replay: &Replay<V>, calls: &[Recorded<V>]) -> Result<(), Violation> {
         for ((applied, host, _), state) in &self.states {
             let index = applied.as_u64();
             if let Some(difference) =
@@ -22,10 +22,10 @@ impl<V: PartialEq + Debug> History<V> {
                 return Err(Violation::Diverged { node: *host as u64 + 1, index, difference });
             }
         }
-        self.check_clients(replay)
+        self.check_clients(replay, calls)
     }
 
-    fn check_clients(&self, replay: &Replay<V>) -> Result<(), Violation> {
+    fn check_clients(&self, replay: &Replay<V>, calls: &[Recorded<V>]) -> Result<(), Violation> {
         let mut places = BTreeMap::new();
         for (index, entry) in (1..).zip(&self.log) {
             if let Some((_, Some(request))) = body_of(entry) {
@@ -33,13 +33,13 @@ impl<V: PartialEq + Debug> History<V> {
             }
         }
         // The last entry whose effect a client has seen, now and when each call began.
-        let (mut seen, mut floors) = (0, vec![0; self.calls.len()]);
+        let (mut seen, mut floors) = (0, vec![0; calls.len()]);
         for (number, committed) in self.events.iter().copied() {
             let Some(committed) = committed else {
                 floors[number] = seen;
                 continue;
             };
-            let (call, floor) = (&self.calls[number], floors[number]);
+            let (call, floor) = (&calls[number], floors[number]);
             let wrong = |seen: String| Violation::NotLinearizable { node: call.host as u64 + 1, seen };
             let place =
                 if let Request::Command(Some(id)) = call.request { places.get(&id).copied() } else { None };

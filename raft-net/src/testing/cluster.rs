@@ -4,18 +4,20 @@ use std::fmt::Debug;
 use std::marker::PhantomData;
 use std::time::Duration;
 
-use raft_core::{GroupId, NodeId, Time};
+use bytes::Bytes;
+use raft_core::{GroupId, NodeId};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 
-use super::history::{Called, Operation, Recorded, Request};
+use super::conversions::{check_commands, check_states};
+use super::history::{Called, Era, Operation, Recorded, Request};
 use super::program::Program;
-use super::replay::Replay;
+use super::replay::{Machine, Replay, Start, differ};
 use super::step::Step;
 use super::violation::Violation;
 use super::world::World;
 use crate::disk_machine::{self, DiskMachine};
-use crate::node::{Health, Mutant};
+use crate::node::{Caller, Health, Mutant};
 use crate::outcome::{Consistency, Refusal, RequestError};
 use crate::simulation::Micros;
 use crate::state_machine::{self, StateMachine};
@@ -32,10 +34,14 @@ pub struct Cluster<C, A, V> {
     world: World<V>,
     invariants: Vec<Invariant<V>>,
     commands: Codec<C>,
+    foreign: Option<Foreign<C>>,
     answers: PhantomData<fn() -> A>,
 }
 
 type Invariant<V> = Box<dyn Fn(&V) -> bool>;
+
+/// The types of a client, and how it encodes a command of the test.
+type Foreign<C> = (Caller, Box<dyn Fn(C) -> Option<Bytes>>);
 
 /// A command that was submitted. See [`Cluster::outcome`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -79,7 +85,8 @@ impl<C: Serialize + DeserializeOwned, A: Serialize + DeserializeOwned, V: Partia
 
     fn of(seed: u64, nodes: u64, program: Program<V>, commands: Codec<C>) -> Self {
         let world = World::new(seed, nodes, program);
-        let mut cluster = Self { world, invariants: Vec::new(), commands, answers: PhantomData };
+        let mut cluster =
+            Self { world, invariants: Vec::new(), commands, foreign: None, answers: PhantomData };
         cluster.settle();
         cluster
     }
@@ -97,6 +104,13 @@ impl<C: Serialize + DeserializeOwned, A: Serialize + DeserializeOwned, V: Partia
     /// node has no readable answer. Once the group writes the new version, [`check`](Self::check) upgrades the remaining nodes.
     pub fn upgrades_run(&mut self, program: Program<V>) {
         self.world.upgraded = Some(program);
+    }
+
+    /// The machine type with which [`Step::SubmitForeign`] submits, for example that of a service which is deployed separately.
+    /// `convert` returns the command that has the same meaning there. The group must apply that meaning, or refuse the command.
+    pub fn foreign_clients_run<M: StateMachine>(&mut self, convert: impl Fn(C) -> M::Command + 'static) {
+        let encode = move |command| state_machine::commands::<M>().encode_checked(&convert(command)).ok();
+        self.foreign = Some((Caller::of::<M>(state_machine::types::<M>), Box::new(encode)));
     }
 
     /// Adds a rule that [`check`](Self::check) tests on the first state, and on the one after each entry of the log.
@@ -120,14 +134,16 @@ impl<C: Serialize + DeserializeOwned, A: Serialize + DeserializeOwned, V: Partia
     /// Takes a step.
     pub fn step(&mut self, step: Step<C>) {
         let (now, hosts) = (self.world.now, 0..self.world.hosts.len());
+        let group = self.world.group();
         match step {
             Step::Run(millis) => self.world.run(millis.saturating_mul(1_000)),
             Step::Submit(node, command) => drop(self.submit(node, command)),
-            Step::Read(node) => self.world.read(self.host(node), Consistency::Linearizable),
-            Step::ReadLocal(node) => self.world.read(self.host(node), Consistency::Local),
-            Step::Snapshot(node) => {
-                self.world.input(self.host(node), |node, _| node.take_snapshot(GroupId::ROOT))
+            Step::Read(node) => {
+                self.world.check_staleness(self.host(node));
+                self.world.read(self.host(node), Consistency::Linearizable);
             }
+            Step::ReadLocal(node) => self.world.read(self.host(node), Consistency::Local),
+            Step::Snapshot(node) => self.world.input(self.host(node), |node, _| node.take_snapshot(group)),
             Step::TransferLeadership(node) => self.world.transfer_leadership(NodeId::new(node)),
             Step::Crash(node) => self.world.kill(self.host(node), false),
             Step::PowerCut(node) => self.world.kill(self.host(node), true),
@@ -143,10 +159,7 @@ impl<C: Serialize + DeserializeOwned, A: Serialize + DeserializeOwned, V: Partia
                     self.world.network.cut(now, other, host);
                 }
             }
-            Step::Heal => {
-                self.world.network.mend_all(now);
-                hosts.for_each(|host| self.world.boot(host));
-            }
+            Step::Heal => self.world.heal(),
             Step::AddVoter(node) => self.world.add_voter(self.host(node)),
             Step::RemoveVoter(node) => self.world.remove_voter(self.host(node)),
             Step::LoseDisk(node) | Step::LoseState(node) if !self.world.may_lose(self.host(node)) => {}
@@ -159,13 +172,61 @@ impl<C: Serialize + DeserializeOwned, A: Serialize + DeserializeOwned, V: Partia
             Step::Upgrade(node) => self.world.deploy(self.host(node), true),
             Step::Downgrade(_) if self.world.is_upgrade_final => {}
             Step::Downgrade(node) => self.world.deploy(self.host(node), false),
+            Step::HoldVersion(node) => {
+                let host = self.host(node);
+                self.world.hosts[host].holds_version = true;
+            }
+            Step::FinishUpgrade(node) => self.world.finish_upgrade(self.host(node)),
+            Step::SlowApply(node, millis) => {
+                let host = self.host(node);
+                self.world.hosts[host].slow_apply = Some(millis.saturating_mul(1_000));
+            }
+            Step::SubmitRemote(node, command) => {
+                self.world.submit(self.host(node), self.commands.encode_checked(&command), true);
+            }
+            Step::SubmitForeign(node, command) => self.submit_foreign(self.host(node), command),
+            Step::Priority(node, priority) => self.world.set_priority(self.host(node), priority),
+            Step::HandOver(node) => self.world.hand_over(self.host(node)),
+            Step::AddObserver(node) => self.world.set_observer(self.host(node), true),
+            Step::RemoveObserver(node) => self.world.set_observer(self.host(node), false),
+            Step::RemoveReplica(node) => self.world.remove_replica(self.host(node)),
+            Step::NewGroup => self.world.found_group(),
+            Step::Backup(node) => self.back_up(self.host(node)),
+            Step::Restore(node) => self.world.restore(self.host(node)),
+            Step::RestoreInPlace(node) => self.world.restore_in_place(self.host(node)),
+            Step::FoundAgain(node) => self.world.found_again(self.host(node)),
+        }
+    }
+
+    fn submit_foreign(&mut self, host: usize, command: C) {
+        let Some((caller, encode)) = &self.foreign else { return };
+        let is_upgrading = self.world.hosts.iter().any(|host| host.is_upgraded);
+
+        if let Some((meant, sent)) = self.commands.encode_checked(&command).ok().zip(encode(command))
+            && !is_upgrading
+        {
+            self.world.submit_foreign(host, *caller, meant, sent);
+        }
+    }
+
+    /// Takes a backup, and makes sure that it restores the state.
+    fn back_up(&mut self, host: usize) {
+        if !self.world.back_up(host) {
+            return;
+        }
+
+        let world = &self.world;
+        let restored = world.backup.as_ref().and_then(|backup| world.restored(world.program(host), backup));
+        let restored = restored.and_then(|replica| Machine::new(replica).view().ok());
+        if let Some(difference) = differ(&restored, &world.hosts[host].replica.view()) {
+            self.world.broken_promise(host, format!("has written a backup that restores {difference}"));
         }
     }
 
     /// Submits a command at a node. It ends within five simulated seconds, which only [`Step::Run`] and
     /// [`check`](Self::check) let pass.
     pub fn submit(&mut self, node: u64, command: C) -> Call {
-        Call(self.world.submit(self.host(node), self.commands.encode_checked(&command)))
+        Call(self.world.submit(self.host(node), self.commands.encode_checked(&command), false))
     }
 
     /// What [`Group::submit`](crate::Group::submit) would have returned. `None` while the command is pending.
@@ -188,7 +249,7 @@ impl<C: Serialize + DeserializeOwned, A: Serialize + DeserializeOwned, V: Partia
                 ),
                 Request::Read => Called::Read(call.outcome.clone().map(|outcome| {
                     outcome.into_result()?;
-                    Ok(call.view.clone().ok_or(Refusal::Fenced(GroupId::ROOT))?)
+                    Ok(call.view.clone().ok_or(Refusal::Fenced(self.world.group()))?)
                 })),
             };
             let (began, ended) = (Duration::from_micros(call.began), call.ended.map(Duration::from_micros));
@@ -204,12 +265,12 @@ impl<C: Serialize + DeserializeOwned, A: Serialize + DeserializeOwned, V: Partia
 
     /// The [health](crate::NodeHandle::health) of the replica on a node. `None` while the node is down.
     pub fn health(&self, node: u64) -> Option<Health> {
-        self.world.node(self.host(node))?.health(Time::from_micros(self.world.now), GroupId::ROOT)
+        self.world.health(self.host(node))
     }
 
     /// The nodes that have a vote, as the leader sees it. Empty if none serves.
     pub fn voters(&self) -> Vec<u64> {
-        let core = self.world.leader().and_then(|leader| self.world.node(leader)?.core(GroupId::ROOT));
+        let core = self.world.leader().and_then(|leader| self.world.node(leader)?.core(self.world.group()));
         let votes = |node: &u64| {
             core.is_some_and(|it| it.membership().is_voter(self.world.hosts[self.host(*node)].id))
         };
@@ -238,17 +299,49 @@ impl<C: Serialize + DeserializeOwned, A: Serialize + DeserializeOwned, V: Partia
     pub fn check(&mut self) -> Result<V, Violation> {
         self.step(Step::Heal);
         let is_settled = self.settle();
-        let replay =
-            Replay::of(&self.world.history.log, self.world.upgraded.as_ref().unwrap_or(&self.world.first))?;
+        if is_settled {
+            self.world.check_versions();
+        }
+
+        self.world.history.eras.iter().try_for_each(|era| self.check_era(era))?;
+        self.world.violation.clone().map_or(Ok(()), Err)?;
+        self.fenced().map_or(Ok(()), Err)?;
+        self.state(1).filter(|_| is_settled).ok_or(Violation::Stalled)
+    }
+
+    fn check_era(&self, era: &Era<V>) -> Result<(), Violation> {
+        let world = &self.world;
+        let newest = world.upgraded.as_ref().unwrap_or(&world.first);
+        let Some(start) = self.start_of(era, newest) else {
+            return Err(Violation::WrongUpgrade {
+                index: 0,
+                difference: "the new program cannot read a backup".to_owned(),
+            });
+        };
+
+        let replay = Replay::of(&era.log, &start)?;
         for (index, state) in (0..).zip(&replay.states) {
             if let Some(broken) = self.invariants.iter().position(|holds| !holds(state)) {
                 return Err(Violation::Invariant { number: broken + 1, index, state: format!("{state:?}") });
             }
         }
-        self.world.history.check(&replay)?;
-        self.world.violation.clone().map_or(Ok(()), Err)?;
-        self.fenced().map_or(Ok(()), Err)?;
-        self.state(1).filter(|_| is_settled).ok_or(Violation::Stalled)
+        era.check(&replay, &world.history.calls)?;
+        check_commands(&era.log, &start, &world.history.meant())?;
+
+        let has_old_states = newest.version > world.first.version && !newest.is_on_disk;
+        let old = self.start_of(era, &world.first).filter(|_| has_old_states);
+        old.map_or(Ok(()), |old| check_states(&era.log, &old, &start))
+    }
+
+    /// How a program begins the log of an era. `None` if it cannot read the backup that the group has adopted.
+    fn start_of<'a>(&'a self, era: &'a Era<V>, program: &'a Program<V>) -> Option<Start<'a, V>> {
+        let replica = move || match &era.backup {
+            Some(backup) => self.world.restored(program, backup),
+            None => Some((program.new_replica)(None)),
+        };
+
+        replica()?;
+        Some(Start { program, replica: Box::new(move || replica().expect("it has read this backup before")) })
     }
 
     /// Returns whether the cluster has become quiet.
@@ -265,13 +358,21 @@ impl<C: Serialize + DeserializeOwned, A: Serialize + DeserializeOwned, V: Partia
     }
 
     /// Does what an operator must: finishes an upgrade that has no way back or leaves no voter to write old snapshots, lets a node
-    /// without its state join anew, and replaces lost disks.
+    /// without its state join anew, replaces lost disks, lets all nodes follow the group, and allows each to lead.
     fn repair(&mut self) {
+        let group = self.world.group();
         let lacks_snapshot = self.leader().and_then(|it| self.health(it)?.snapshot_failure).is_some();
         let must_upgrade = self.world.is_upgrade_final || lacks_snapshot && self.world.are_voters_upgraded();
         for host in 0..self.world.hosts.len() {
             if must_upgrade {
+                self.world.finish_upgrade(host);
                 self.world.deploy(host, true);
+            }
+            if self.world.hosts[host].priority == 0 {
+                self.world.set_priority(host, 1);
+            }
+            if group != GroupId::ROOT && self.world.node(host).is_some_and(|node| !node.is_observer(group)) {
+                self.world.set_observer(host, true);
             }
             if self.world.hosts[host].has_lost_state
                 && self.health(host as u64 + 1).is_some_and(|it| it.fenced.is_some())
@@ -287,7 +388,7 @@ impl<C: Serialize + DeserializeOwned, A: Serialize + DeserializeOwned, V: Partia
 
     fn fenced(&self) -> Option<Violation> {
         (0..self.world.hosts.len()).find_map(|host| {
-            let fault = self.world.node(host)?.core(GroupId::ROOT)?.fault()?;
+            let fault = self.world.node(host)?.core(self.world.group())?.fault()?;
             Some(Violation::Fenced { node: host as u64 + 1, fault })
         })
     }

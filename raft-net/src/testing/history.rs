@@ -4,9 +4,12 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use bytes::Bytes;
-use raft_core::LogIndex;
+use raft_core::{Configuration, GroupId, LogIndex};
 use raft_wal::Entry;
 
+use super::conversions::Meant;
+use super::program::Backup;
+use crate::node::Caller;
 use crate::outcome::{Outcome, RequestError};
 use crate::request::Origin;
 use crate::simulation::Micros;
@@ -50,6 +53,10 @@ pub(super) struct Recorded<V> {
     /// The command as the test has given it, and what the node submits if the group does not take its own version yet.
     pub(super) command: Option<Bytes>,
     pub(super) downgraded: Option<Bytes>,
+    /// The types of the client, if it submits with `remote`.
+    pub(super) caller: Option<Caller>,
+    /// Whether those are no types of the cluster's programs.
+    pub(super) is_foreign: bool,
     pub(super) outcome: Option<Outcome>,
     /// The state that a read has returned.
     pub(super) view: Option<V>,
@@ -57,33 +64,90 @@ pub(super) struct Recorded<V> {
 
 /// What has happened in a cluster.
 pub(super) struct History<V> {
-    /// The committed entries, from the first.
-    pub(super) log: Vec<Entry>,
+    /// One for each group that the cluster has run. The last is the present one.
+    pub(super) eras: Vec<Era<V>>,
     pub(super) calls: Vec<Recorded<V>>,
+}
+
+/// What has happened in one group.
+pub(super) struct Era<V> {
+    pub(super) group: GroupId,
+    pub(super) first_voters: Configuration,
+    /// The backup that the group has adopted.
+    pub(super) backup: Option<Backup>,
+    /// The committed entries, from the first, and when each was committed.
+    pub(super) log: Vec<Entry>,
+    pub(super) committed_at: Vec<Micros>,
     /// The calls in the order of time: each when it began, and again with the length of the log when it ended.
     pub(super) events: Vec<(usize, Option<usize>)>,
     /// The states of the replicas, by applied index, host and life.
     pub(super) states: BTreeMap<(LogIndex, usize, u64), Option<V>>,
 }
 
-impl<V> Default for History<V> {
-    fn default() -> Self {
-        Self { log: Vec::new(), calls: Vec::new(), events: Vec::new(), states: BTreeMap::new() }
+impl<V> Era<V> {
+    pub(super) fn new(group: GroupId, first_voters: Configuration) -> Self {
+        Self {
+            group,
+            first_voters,
+            backup: None,
+            log: Vec::new(),
+            committed_at: Vec::new(),
+            events: Vec::new(),
+            states: BTreeMap::new(),
+        }
+    }
+
+    /// The last entry that was committed before this time.
+    pub(super) fn committed_before(&self, time: Micros) -> LogIndex {
+        LogIndex::new(self.committed_at.partition_point(|at| *at < time) as u64)
     }
 }
 
 impl<V> History<V> {
+    pub(super) fn new(first_voters: Configuration) -> Self {
+        Self { eras: vec![Era::new(GroupId::ROOT, first_voters)], calls: Vec::new() }
+    }
+
+    pub(super) fn era(&self) -> &Era<V> {
+        self.eras.last().expect("a history begins with the root group")
+    }
+
+    pub(super) fn era_mut(&mut self) -> &mut Era<V> {
+        self.eras.last_mut().expect("a history begins with the root group")
+    }
+
     pub(super) fn begin(&mut self, now: Micros, host: usize, request: Request) -> usize {
-        self.events.push((self.calls.len(), None));
-        let (ended, command, downgraded, outcome, view) = Default::default();
-        self.calls.push(Recorded { host, began: now, ended, request, command, downgraded, outcome, view });
-        self.calls.len() - 1
+        let call = self.calls.len();
+        self.era_mut().events.push((call, None));
+        self.calls.push(Recorded {
+            host,
+            began: now,
+            ended: None,
+            request,
+            command: None,
+            downgraded: None,
+            caller: None,
+            is_foreign: false,
+            outcome: None,
+            view: None,
+        });
+        call
     }
 
     pub(super) fn end(&mut self, now: Micros, call: usize, outcome: Outcome, view: Option<V>) {
-        self.events.push((call, Some(self.log.len())));
+        let era = self.era_mut();
+        era.events.push((call, Some(era.log.len())));
         let call = &mut self.calls[call];
         (call.ended, call.outcome, call.view) = (Some(now), Some(outcome), view);
+    }
+
+    /// What the clients with other types have meant.
+    pub(super) fn meant(&self) -> Meant {
+        let meant = |call: &Recorded<V>| match call.request {
+            Request::Command(id) if call.is_foreign => id.zip(call.command.clone()),
+            _ => None,
+        };
+        self.calls.iter().filter_map(meant).collect()
     }
 
     /// Ends the pending calls of a host.
@@ -105,6 +169,6 @@ impl<V> History<V> {
         applied: LogIndex,
         view: impl FnOnce() -> Option<V>,
     ) {
-        self.states.entry((applied, host, life)).or_insert_with(view);
+        self.era_mut().states.entry((applied, host, life)).or_insert_with(view);
     }
 }

@@ -4,13 +4,12 @@ use std::collections::BTreeMap;
 use std::path::Path;
 use std::sync::Arc;
 
-use bytes::Bytes;
-use raft_core::{Configuration, DiskId, GroupId, Membership, NodeId, ReplicaId, Time};
+use raft_core::{DiskId, Membership, NodeId, ReplicaId, Term, Time};
 use raft_wal::memory_disk::{MemoryDisk, Survival};
 use raft_wal::{Fs, Wal};
 
 use super::program::Replica;
-use crate::node::{GroupSpec, Limits, Mutant, Node, NodeOptions, Output};
+use crate::node::{Limits, Node, NodeOptions, Output};
 use crate::request::Origin;
 use crate::simulation::{Micros, Rng, interrupt_round};
 
@@ -23,8 +22,8 @@ pub(super) struct Host<V> {
     pub(super) process: Option<Process>,
     /// How many processes have run here.
     pub(super) life: u64,
-    disk: MemoryDisk,
-    /// Whether it has lost its first disk.
+    pub(super) disk: MemoryDisk,
+    /// Whether it joins the group, because it is no founder or has lost its replica.
     pub(super) is_newcomer: bool,
     pub(super) is_upgraded: bool,
     /// Whether it has lost its state, and has not loaded one since.
@@ -33,8 +32,14 @@ pub(super) struct Host<V> {
     pub(super) has_applied: bool,
     /// The latest membership that it has had in its log.
     pub(super) membership: Membership,
-    /// How long its next load takes.
+    /// Whether its log lacks entries that it may have acknowledged.
+    pub(super) is_in_doubt: bool,
+    /// How long its next load takes, and its next run of entries.
     pub(super) slow_load: Option<Micros>,
+    pub(super) slow_apply: Option<Micros>,
+    /// What its program sets at each start.
+    pub(super) priority: u8,
+    pub(super) holds_version: bool,
 }
 
 pub(super) struct Process {
@@ -44,11 +49,20 @@ pub(super) struct Process {
     pub(super) work: BTreeMap<u64, Output>,
     /// Since when it leads while it loads, although another voter could take over.
     pub(super) blocks_since: Option<Micros>,
+    pub(super) began: Micros,
+    /// Whether it adopts a backup that is not in a snapshot yet.
+    pub(super) is_adopting: bool,
+    /// The highest term of the group when it handed over, unless it has set a priority since.
+    pub(super) handed_over_in: Option<Term>,
 }
 
 impl Process {
     pub(super) fn is_loading(&self) -> bool {
         self.work.values().any(|work| matches!(work, Output::State(work) if work.is_load()))
+    }
+
+    pub(super) fn is_applying(&self) -> bool {
+        self.work.values().any(|work| matches!(work, Output::State(work) if work.is_apply()))
     }
 }
 
@@ -70,19 +84,25 @@ impl<V> Host<V> {
             has_lost_state: false,
             has_applied: false,
             membership: Membership::none(),
+            is_in_doubt: false,
             slow_load: None,
+            slow_apply: None,
+            priority: 1,
+            holds_version: false,
         }
     }
 
-    /// Starts a process, with sizes that are so small that a short test fills them.
-    pub(super) fn boot(
-        &mut self,
-        now: Time,
-        voters: &Configuration,
-        snapshot_interval: u64,
-        mutant: Option<Mutant>,
-        rng: &mut Rng,
-    ) {
+    /// The cluster moves on to another group.
+    pub(super) fn forget_group(&mut self, is_newcomer: bool) {
+        self.is_newcomer = is_newcomer;
+        self.has_lost_state = false;
+        self.has_applied = false;
+        self.membership = Membership::none();
+        self.is_in_doubt = false;
+    }
+
+    /// Starts a process without groups, with sizes that are so small that a short test fills them.
+    pub(super) fn start(&mut self, now: Micros, snapshot_interval: u64, rng: &mut Rng) -> &mut Node {
         self.life += 1;
         let options = raft_wal::Options {
             segment_bytes: 4096,
@@ -97,13 +117,16 @@ impl<V> Host<V> {
         let (raft, limits) =
             (raft_core::Options::default(), Limits { snapshot_interval, ..Limits::default() });
         let options = NodeOptions { id: origin.node, boot: origin.boot, seed: rng.any(), raft, limits };
-        let mut node = Node::new(options, wal, recovered);
-        node.put_back(mutant);
-        let genesis = Some(if self.is_newcomer { Configuration::none() } else { voters.clone() });
-        let machine = self.replica.boot();
-        let spec = GroupSpec { group: GroupId::ROOT, genesis, note: Bytes::new(), machine };
-        node.open_group(now, spec).expect("the first voters never change");
-        self.process = Some(Process { node, origin, work: BTreeMap::new(), blocks_since: None });
+        let process = Process {
+            node: Node::new(options, wal, recovered),
+            origin,
+            work: BTreeMap::new(),
+            blocks_since: None,
+            began: now,
+            is_adopting: false,
+            handed_over_in: None,
+        };
+        &mut self.process.insert(process).node
     }
 
     /// Does a piece of work, and reports it to the node.

@@ -28,17 +28,21 @@
 //! });
 //! ```
 //!
-//! [`deployment_steps`] also changes the members, loses disks, slows loads down and upgrades nodes. [`Cluster::invariant`] checks
-//! your own rule after each entry, and [`Cluster::history`] returns what the clients have seen.
+//! [`deployment_steps`] also changes the members, loses disks, slows loads down and upgrades nodes. [`all_steps`] adds backups,
+//! other groups, remote commands, priorities and observers. [`Cluster::invariant`] checks your own rule after each entry, and [`Cluster::history`] returns what the clients have seen.
 //!
-//! The cluster has one group. It does not simulate damaged disks, or the files of a [`DiskMachine`](crate::DiskMachine).
+//! The cluster runs one group at a time: at first the root group, and another one after [`Step::NewGroup`] or [`Step::Restore`].
+//! It does not simulate damaged disks, or the files of a [`DiskMachine`](crate::DiskMachine).
 
 mod check;
 mod cluster;
+mod conversions;
+mod groups;
 mod history;
 mod host;
 mod operator;
 mod program;
+mod promises;
 mod replay;
 mod step;
 mod violation;
@@ -48,7 +52,7 @@ pub use cluster::{Call, Cluster};
 pub use history::{Called, Operation};
 pub use program::Program;
 pub use proptest;
-pub use step::{Step, changes, deployment_steps, faults, steps};
+pub use step::{Step, all_steps, changes, deployment_steps, faults, operations, steps};
 pub use violation::Violation;
 
 #[doc(hidden)]

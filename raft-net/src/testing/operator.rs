@@ -4,12 +4,16 @@
 
 use raft_core::{Learner, Membership, MembershipChange, ReplicaId};
 
-use super::host::Host;
-use super::world::{GROUP, TIMEOUT, World};
+use super::host::{Host, replica_id};
+use super::world::{TIMEOUT, World};
+use crate::simulation::Micros;
+
+/// How long after its end a call may still reach a leader.
+const STRAGGLING: Micros = 1_000_000;
 
 impl<V> World<V> {
     fn membership(&self) -> Option<&Membership> {
-        Some(self.node(self.leader()?)?.core(GROUP)?.membership())
+        Some(self.node(self.leader()?)?.core(self.group())?.membership())
     }
 
     /// Whether a voter still has its disk and its state.
@@ -30,7 +34,8 @@ impl<V> World<V> {
     }
 
     fn change(&mut self, change: MembershipChange) {
-        self.ask_leader(|node, now, ticket| node.change_membership(now, ticket, GROUP, change, TIMEOUT));
+        let group = self.group();
+        self.ask_leader(|node, now, ticket| node.change_membership(now, ticket, group, change, TIMEOUT));
     }
 
     /// Whether the group still counts on an earlier disk of a node. Its present one gets no entries until it replaces that.
@@ -63,13 +68,13 @@ impl<V> World<V> {
     /// Whether the group survives the loss of a replica. No change of its members may be under way, on any disk.
     pub(super) fn may_lose(&self, host: usize) -> bool {
         let leader = self.leader().and_then(|leader| self.node(leader));
-        let is_committed = leader.is_some_and(|leader| leader.settled_voters(GROUP).is_some());
+        let is_committed = leader.is_some_and(|leader| leader.settled_voters(self.group()).is_some());
         self.membership().is_some_and(|membership| {
             let agrees =
                 |host: &Host<V>| host.membership == *membership || host.membership == Membership::none();
             is_committed
                 && membership.learners().is_empty()
-                && self.hosts.iter().all(agrees)
+                && self.hosts.iter().all(|host| agrees(host) && !host.is_in_doubt)
                 && self.can_spare(membership, self.hosts[host].id, true)
         })
     }
@@ -78,16 +83,60 @@ impl<V> World<V> {
         self.kill(host, false);
         self.hosts[host].is_newcomer = true;
         let replica = (self.program(host).new_replica)(None);
-        let Host { life, is_upgraded, slow_load, .. } = self.hosts[host];
-        let mut empty = Host::new(host as u64 + 1, life, replica);
-        (empty.is_upgraded, empty.slow_load) = (is_upgraded, slow_load);
-        self.hosts[host] = empty;
+        let Host { life, is_upgraded, slow_load, slow_apply, priority, holds_version, .. } = self.hosts[host];
+        // The id of a disk comes from the life, and the lost disk may not have had a process yet.
+        let node = host as u64 + 1;
+        let life = life + u64::from(replica_id(node, life) == self.hosts[host].id);
+        let empty = Host::new(node, life, replica);
+        self.hosts[host] = Host { is_upgraded, slow_load, slow_apply, priority, holds_version, ..empty };
     }
 
     pub(super) fn lose_state(&mut self, host: usize) {
         self.kill(host, false);
         self.hosts[host].replica = (self.program(host).new_replica)(None);
         self.hosts[host].has_lost_state = self.hosts[host].has_applied;
+    }
+
+    pub(super) fn set_priority(&mut self, host: usize, priority: u8) {
+        let group = self.group();
+        self.hosts[host].priority = priority;
+        self.hosts[host].process.iter_mut().for_each(|process| process.handed_over_in = None);
+
+        self.input(host, |node, _| node.set_priority(group, priority));
+    }
+
+    /// Does what [`NodeHandle::hand_over`](crate::NodeHandle::hand_over) does.
+    pub(super) fn hand_over(&mut self, host: usize) {
+        let group = self.group();
+        let term = |host| Some(self.node(host)?.core(group)?.hard_state().term);
+        let highest = (0..self.hosts.len()).filter_map(term).max();
+        self.hosts[host].process.iter_mut().for_each(|process| process.handed_over_in = highest);
+
+        let ticket = self.untracked();
+        self.input(host, |node, now| {
+            node.suspend_priorities();
+            node.transfer_leadership(now, ticket, group, None, TIMEOUT);
+        });
+    }
+
+    pub(super) fn finish_upgrade(&mut self, host: usize) {
+        if std::mem::take(&mut self.hosts[host].holds_version) {
+            self.input(host, |node, _| node.set_write_version(u32::MAX));
+        }
+    }
+
+    /// Lets the leader ask a node that is no member to follow the group, or to stop that.
+    pub(super) fn set_observer(&mut self, host: usize, observes: bool) {
+        let group = self.group();
+        let replica = self.hosts[host].id;
+        if self.membership().is_none_or(|membership| membership.is_member(replica)) {
+            return;
+        }
+
+        self.ask_leader(|node, _, _| match observes {
+            true => node.observe(group, replica.node),
+            false => node.stop_observing(group, replica.node),
+        });
     }
 
     /// Restarts a node with the upgraded program, or with the one before that.
@@ -98,10 +147,14 @@ impl<V> World<V> {
         };
         self.kill(host, false);
         self.hosts[host].is_upgraded = is_upgraded;
-        let left = self.hosts[host].replica.leave().map(|left| match &upgraded.conversions {
-            Some((up, down)) => (if is_upgraded { up } else { down })(left),
-            None => left,
-        });
+        // A leader of another version cannot compare the types of a foreign client.
+        self.history
+            .calls
+            .iter_mut()
+            .for_each(|call| call.is_foreign &= call.ended.is_some_and(|at| at + STRAGGLING < self.now));
+
+        let left = self.hosts[host].replica.leave();
+        let left = if is_upgraded { upgraded.upgrade(left) } else { upgraded.downgrade(left) };
         self.hosts[host].replica = (self.program(host).new_replica)(left);
         self.boot(host);
     }

@@ -8,11 +8,13 @@ use bytes::Bytes;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 
-use crate::disk_machine::{self, DiskMachine, OnDisk, Turns};
-use crate::machine::LogMachine;
+use crate::backup::{BackupError, read_backup, restore_backup, write_backup, write_disk_backup};
+use crate::disk_machine::{self, DiskMachine, Turns};
+use crate::node::Caller;
+use crate::opening::Unopened;
 use crate::outcome::UnknownReason;
-use crate::schema::Types;
-use crate::state_machine::{self, Local, StateMachine, Typed};
+use crate::schema::{Types, digest};
+use crate::state_machine::{self, Local, StateMachine};
 use crate::versions::{Codec, Downgraded, decode_answer};
 
 /// A machine on disk that a dead process has left.
@@ -27,11 +29,19 @@ pub struct Program<V> {
     pub(super) name: &'static str,
     pub(super) version: u32,
     pub(super) types: Types,
+    pub(super) caller: Caller,
     pub(super) is_on_disk: bool,
     pub(super) translate: fn(&[u8]) -> Option<Translated>,
     pub(super) check_answer: fn(u32, &[u8]) -> Result<(), UnknownReason>,
     /// From the machine of the first program to that of this one, and back.
     pub(super) conversions: Option<(Convert, Convert)>,
+}
+
+/// A backup, with the version of the program that wrote it.
+#[derive(Clone)]
+pub(super) struct Backup {
+    pub(super) bytes: Bytes,
+    pub(super) version: u32,
 }
 
 /// A command of the test, as a program submits it.
@@ -65,11 +75,12 @@ impl<V: 'static> Program<V> {
         let (first, view): (Rc<dyn Fn() -> M>, View<M, V>) = (Rc::new(first), Rc::new(view));
         Self {
             new_replica: Rc::new(move |_| {
-                Box::new(InMemory { first: first.clone(), view: view.clone(), local: None })
+                Box::new(InMemory { first: first.clone(), view: view.clone(), restored: None, local: None })
             }),
             name: type_name::<M>(),
             version: M::VERSION,
             types: state_machine::types::<M>(),
+            caller: Caller::of::<M>(state_machine::types::<M>),
             is_on_disk: false,
             translate: |command| translate(state_machine::commands::<M>(), M::downgrade_command, command),
             check_answer: |version, answer| decode_answer::<M::Answer>(version, answer).map(drop),
@@ -92,6 +103,7 @@ impl<V: 'static> Program<V> {
             name: type_name::<M>(),
             version: M::VERSION,
             types: disk_machine::types::<M>(),
+            caller: Caller::of::<M>(disk_machine::types::<M>),
             is_on_disk: true,
             translate: |command| translate(disk_machine::commands::<M>(), M::downgrade_command, command),
             check_answer: |version, answer| decode_answer::<M::Answer>(version, answer).map(drop),
@@ -112,6 +124,24 @@ impl<V: 'static> Program<V> {
     }
 }
 
+impl<V> Program<V> {
+    /// Converts the machine that the first program has left to one of this program.
+    pub(super) fn upgrade(&self, left: Option<Left>) -> Option<Left> {
+        match &self.conversions {
+            Some((up, _)) => left.map(&**up),
+            None => left,
+        }
+    }
+
+    /// The other way round.
+    pub(super) fn downgrade(&self, left: Option<Left>) -> Option<Left> {
+        match &self.conversions {
+            Some((_, down)) => left.map(&**down),
+            None => left,
+        }
+    }
+}
+
 fn take<M: 'static>(left: Left) -> M {
     *left
         .downcast()
@@ -129,7 +159,23 @@ fn translate<C: Serialize + DeserializeOwned>(
 
 pub(super) trait Replica<V> {
     /// The machine for the next process. The last process must be gone.
-    fn boot(&mut self) -> Box<dyn LogMachine>;
+    fn boot(&mut self, adopts: bool) -> Unopened;
+
+    /// Writes a backup of the present state. `None` if the machine fails.
+    fn export(&self, is_held_back: bool) -> Option<Vec<u8>>;
+
+    /// Lets a replica that was never booted begin with a backup.
+    fn restore(&mut self, backup: &[u8]) -> Result<(), BackupError>;
+
+    /// A digest of the whole state, if that is in memory.
+    fn digest(&self) -> Option<u64> {
+        None
+    }
+
+    /// That state, for a message.
+    fn show(&self) -> String {
+        String::new()
+    }
 
     /// What the test compares of the state. `None` before the first boot, and after a panic.
     fn view(&self) -> Option<V>;
@@ -145,14 +191,38 @@ type View<M, V> = Rc<dyn Fn(&M) -> V>;
 struct InMemory<M, V> {
     first: Rc<dyn Fn() -> M>,
     view: View<M, V>,
+    /// The backup that takes the place of the first state.
+    restored: Option<Vec<u8>>,
     local: Option<Local<M>>,
 }
 
 impl<M: StateMachine, V> Replica<V> for InMemory<M, V> {
-    fn boot(&mut self) -> Box<dyn LogMachine> {
-        let (machine, local) = Typed::new((self.first)());
+    fn boot(&mut self, _: bool) -> Unopened {
+        let restored = self.restored.as_deref().and_then(|backup| read_backup(backup).ok());
+        let (unopened, local) = state_machine::prepare(restored.unwrap_or_else(&*self.first));
         self.local = Some(local);
-        Box::new(machine)
+        unopened
+    }
+
+    fn export(&self, is_held_back: bool) -> Option<Vec<u8>> {
+        let state = self.local.as_ref()?.read()?.clone();
+        let mut backup = Vec::new();
+        write_backup(state, is_held_back, &mut backup).ok().map(|()| backup)
+    }
+
+    fn restore(&mut self, backup: &[u8]) -> Result<(), BackupError> {
+        read_backup::<M>(backup)?;
+        self.restored = Some(backup.to_vec());
+        Ok(())
+    }
+
+    fn digest(&self) -> Option<u64> {
+        digest(&*self.local.as_ref()?.read()?)
+    }
+
+    fn show(&self) -> String {
+        let json = self.local.as_ref().and_then(|local| serde_json::to_string(&*local.read()?).ok());
+        json.unwrap_or_else(|| "a state that differs outside the view".to_owned())
     }
 
     fn view(&self) -> Option<V> {
@@ -170,11 +240,24 @@ struct Durable<M, V> {
 }
 
 impl<M: DiskMachine, V> Replica<V> for Durable<M, V> {
-    fn boot(&mut self) -> Box<dyn LogMachine> {
+    fn boot(&mut self, adopts: bool) -> Unopened {
         let left = self.leave().map(take);
-        let (machine, reader) = OnDisk::new((self.open)(left), false);
+        let (unopened, reader) = disk_machine::prepare((self.open)(left), adopts);
         self.machine = reader.machine.upgrade();
-        Box::new(machine)
+        unopened
+    }
+
+    fn export(&self, _: bool) -> Option<Vec<u8>> {
+        let write = self.machine.as_ref()?.try_lock().ok()?.as_ref()?.snapshot().ok()?;
+        let mut backup = Vec::new();
+        write_disk_backup(write, &mut backup).ok().map(|()| backup)
+    }
+
+    fn restore(&mut self, backup: &[u8]) -> Result<(), BackupError> {
+        let mut machine = (self.open)(None);
+        restore_backup(&mut machine, backup)?;
+        self.machine = Some(Arc::new(Turns::new(Some(machine))));
+        Ok(())
     }
 
     fn view(&self) -> Option<V> {

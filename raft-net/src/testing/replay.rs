@@ -16,6 +16,7 @@ use crate::machine::checkpoint::Owner;
 use crate::machine::dedup::{Dedup, body_of};
 use crate::machine::worker::Runner;
 use crate::machine::{Body, CannotApply, WriteState, catch_panic};
+use crate::request::RequestId;
 use crate::versions::Stored;
 
 /// The machines and kinds of commands that have passed a replay in a later second, in this process.
@@ -27,6 +28,18 @@ pub(super) fn differ<T: PartialEq + Debug>(found: &T, expected: &T) -> Option<St
     (found != expected).then(|| format!("{found:?} in place of {expected:?}"))
 }
 
+/// A program, and the state before the first entry of a log.
+pub(super) struct Start<'a, V> {
+    pub(super) program: &'a Program<V>,
+    pub(super) replica: Box<dyn Fn() -> Box<dyn Replica<V>> + 'a>,
+}
+
+impl<V> Start<'_, V> {
+    pub(super) fn machine(&self) -> Machine<V> {
+        Machine::new((self.replica)())
+    }
+}
+
 /// The log, applied by a machine that meets no fault.
 pub(super) struct Replay<V> {
     /// The first state, and the one after each entry.
@@ -36,8 +49,9 @@ pub(super) struct Replay<V> {
 
 impl<V: PartialEq + Debug> Replay<V> {
     /// Applies the log twice, and takes two snapshots before each entry. One is written at once, the other after the entry.
-    pub(super) fn of(log: &[Entry], program: &Program<V>) -> Result<Self, Violation> {
-        let [mut main, mut twin, mut early, mut late] = [(); 4].map(|()| Machine::new(program));
+    pub(super) fn of(log: &[Entry], start: &Start<'_, V>) -> Result<Self, Violation> {
+        let program = start.program;
+        let [mut main, mut twin, mut early, mut late] = [(); 4].map(|()| start.machine());
         let mut replay = Self { states: Vec::new(), answers: Vec::new() };
         for index in 0.. {
             let failed = |why: CannotApply| Violation::ApplyFailed { index: index + 1, why: why.0 };
@@ -55,7 +69,7 @@ impl<V: PartialEq + Debug> Replay<V> {
             let Some(entry) = log.get(index as usize) else { break };
             let (index, pending) = (index + 1, main.snapshot());
             let request = body_of(entry).and_then(|(_, request)| request);
-            let is_new = request.is_some_and(|request| main.runner.dedup().answer(request).is_none());
+            let is_new = request.is_some_and(|request| !main.has_applied(request));
             let answer = main.apply(entry).map_err(failed)?;
             if let Some(difference) = differ(&twin.apply(entry).map_err(failed)?, &answer) {
                 return Err(Violation::NotDeterministic {
@@ -72,12 +86,13 @@ impl<V: PartialEq + Debug> Replay<V> {
             }
             replay.answers.push(answer);
         }
-        replay.repeat_later(log, program)?;
+        replay.repeat_later(log, start)?;
         Ok(replay)
     }
 
     /// Applies the log again in the next second of the real clock, if it has a kind of command that has not passed that yet.
-    fn repeat_later(&self, log: &[Entry], program: &Program<V>) -> Result<(), Violation> {
+    fn repeat_later(&self, log: &[Entry], start: &Start<'_, V>) -> Result<(), Violation> {
+        let program = start.program;
         let has_variants = program.types.has_variants();
         let variant =
             |command: Bytes| Stored::open(&command).bytes().first().copied().filter(|_| has_variants);
@@ -92,7 +107,7 @@ impl<V: PartialEq + Debug> Replay<V> {
         }
         let now = SystemTime::UNIX_EPOCH.elapsed().unwrap_or_default();
         std::thread::sleep(Duration::from_secs(now.as_secs() + 1) - now);
-        let mut later = Machine::new(program);
+        let mut later = start.machine();
         for (index, entry) in (1..).zip(log) {
             let failed = |why: CannotApply| Violation::ApplyFailed { index, why: why.0 };
             let (answer, state) = (later.apply(entry).map_err(failed)?, later.view().map_err(failed)?);
@@ -116,37 +131,40 @@ fn command_of(entry: &Entry) -> Option<Bytes> {
 }
 
 /// A replica without a node.
-struct Machine<V> {
-    replica: Box<dyn Replica<V>>,
+pub(super) struct Machine<V> {
+    pub(super) replica: Box<dyn Replica<V>>,
     runner: Runner,
 }
 
 impl<V> Machine<V> {
-    fn new(program: &Program<V>) -> Self {
-        let mut replica = (program.new_replica)(None);
-        let worker = replica.boot().worker().expect("typed machines have workers");
+    pub(super) fn new(mut replica: Box<dyn Replica<V>>) -> Self {
+        let worker = replica.boot(false).machine.worker().expect("typed machines have workers");
         Self {
             replica,
             runner: Runner::new(worker, Owner { disk: replica_id(0, 0).disk, group: GroupId::ROOT }),
         }
     }
 
-    fn view(&self) -> Result<V, CannotApply> {
+    pub(super) fn has_applied(&self, request: RequestId) -> bool {
+        self.runner.dedup().answer(request).is_some()
+    }
+
+    pub(super) fn view(&self) -> Result<V, CannotApply> {
         self.replica.view().ok_or_else(|| CannotApply("the state machine panicked".into()))
     }
 
-    fn apply(&mut self, entry: &Entry) -> Result<Bytes, CannotApply> {
+    pub(super) fn apply(&mut self, entry: &Entry) -> Result<Bytes, CannotApply> {
         self.runner.push(vec![entry.clone()]);
         let mut ran = self.runner.apply(&mut || false);
         ran.failure.map_or_else(|| Ok(ran.applied.remove(0).response), |(_, why)| Err(why))
     }
 
-    fn snapshot(&mut self) -> Result<WriteState, CannotApply> {
+    pub(super) fn snapshot(&mut self) -> Result<WriteState, CannotApply> {
         Ok(self.runner.snapshot(false)?.1)
     }
 
     /// Writes a snapshot, restores it here, and returns the state.
-    fn restore(&mut self, write: WriteState) -> Result<V, CannotApply> {
+    pub(super) fn restore(&mut self, write: WriteState) -> Result<V, CannotApply> {
         let mut bytes = Vec::new();
         catch_panic(|| write(&mut bytes).map_err(|error| CannotApply(error.to_string())))?;
         self.runner.restore(RESTORED, Dedup::default(), &mut bytes.as_slice())?;

@@ -5,7 +5,8 @@ use std::fmt::Debug;
 use proptest::collection::{SizeRange, vec};
 use proptest::prelude::*;
 
-/// One thing that happens to a [`Cluster`](super::Cluster). Nodes count from 1. Only [`Step::Run`] takes time.
+/// One thing that happens to a [`Cluster`](super::Cluster). Nodes count from 1. Only [`Step::Run`] takes time, and the steps
+/// in which a node founds or removes a group.
 ///
 /// A step that makes no sense, such as the restart of a node that runs, does nothing. So every list of steps is valid.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -52,6 +53,39 @@ pub enum Step<C> {
     Upgrade(u64),
     /// The node restarts with the first program. Does nothing once the group has begun to write the new version.
     Downgrade(u64),
+    /// From its next start on, the node keeps the group at the first program's version, as with
+    /// [`write_version`](crate::NodeBuilder::write_version).
+    HoldVersion(u64),
+    /// The node ends that, as with [`finish_upgrade`](crate::NodeHandle::finish_upgrade).
+    FinishUpgrade(u64),
+    /// The next time that this node applies entries, that takes so many milliseconds.
+    SlowApply(u64, u64),
+    /// A client of this node submits a command with [`remote`](crate::NodeHandle::remote).
+    SubmitRemote(u64, C),
+    /// The same, but the client has [other types](super::Cluster::foreign_clients_run). Does nothing while a node is upgraded.
+    SubmitForeign(u64, C),
+    /// The node sets this [priority](crate::NodeHandle::set_priority), now and at each start.
+    Priority(u64, u8),
+    /// The node calls [`hand_over`](crate::NodeHandle::hand_over), and keeps running.
+    HandOver(u64),
+    /// The leader asks this node to [observe](crate::NodeHandle::add_observer) the group, if it is no member.
+    AddObserver(u64),
+    /// The leader asks this node to [stop](crate::NodeHandle::remove_observer) observing.
+    RemoveObserver(u64),
+    /// The node removes its replica, and hosts the group again. Does nothing in the root group, and unless the other voters can
+    /// replace the replica.
+    RemoveReplica(u64),
+    /// All nodes restart with a new group, which is not the root group. They found it together, with their first states.
+    NewGroup,
+    /// The node writes a backup, if it has loaded its state.
+    Backup(u64),
+    /// All nodes restart with a new group, in which this node adopts the last backup. The others join it without a vote.
+    Restore(u64),
+    /// A mistake: the node restarts, and tries to adopt the last backup although it has a log of the group.
+    RestoreInPlace(u64),
+    /// A mistake: the network heals, the node loses its disk, and then it tries to found the group again. Does nothing in the root
+    /// group, and unless the other voters can replace the node.
+    FoundAgain(u64),
 }
 
 /// Draws `len` steps for a cluster of `nodes`: commands, reads, the passing of time, and [`faults`].
@@ -113,4 +147,47 @@ pub fn changes<C: Clone + Debug + 'static>(nodes: u64) -> impl Strategy<Value = 
         2 => node().prop_map(Step::Upgrade),
         1 => node().prop_map(Step::Downgrade),
     ]
+}
+
+/// Like [`deployment_steps`], and also with [`operations`] and remote commands: everything that the kit simulates.
+pub fn all_steps<C: Clone + Debug + 'static>(
+    nodes: u64,
+    commands: impl Strategy<Value = C> + 'static,
+    len: impl Into<SizeRange>,
+) -> impl Strategy<Value = Vec<Step<C>>> {
+    let commands = commands.boxed();
+    let remote = (1..=nodes, commands.clone(), any::<bool>()).prop_map(|(node, command, is_foreign)| {
+        if is_foreign { Step::SubmitForeign(node, command) } else { Step::SubmitRemote(node, command) }
+    });
+    // Most changes need a group that has had time to settle.
+    let pause = (500..3_000_u64).prop_map(Step::Run);
+
+    vec(
+        prop_oneof![12 => step(nodes, commands), 3 => changes(nodes), 5 => operations(nodes), 2 => remote, 2 => pause],
+        len,
+    )
+}
+
+/// Draws a backup, a restore, a new group, a change of priorities or observers, a held version, or an operator's mistake.
+pub fn operations<C: Clone + Debug + 'static>(nodes: u64) -> impl Strategy<Value = Step<C>> {
+    let node = || 1..=nodes;
+    let groups = prop_oneof![
+        1 => Just(Step::NewGroup),
+        3 => node().prop_map(Step::Backup),
+        1 => node().prop_map(Step::Restore),
+        2 => node().prop_map(Step::RestoreInPlace),
+        1 => node().prop_map(Step::FoundAgain),
+        2 => node().prop_map(Step::RemoveReplica),
+    ];
+    let roles = prop_oneof![
+        4 => (node(), 0..4_u8).prop_map(|(node, priority)| Step::Priority(node, priority)),
+        2 => node().prop_map(Step::HandOver),
+        2 => (node(), 0..10_000_u64).prop_map(|(node, millis)| Step::SlowApply(node, millis)),
+        1 => node().prop_map(Step::AddObserver),
+        1 => node().prop_map(Step::RemoveObserver),
+        1 => node().prop_map(Step::HoldVersion),
+        1 => node().prop_map(Step::FinishUpgrade),
+    ];
+
+    prop_oneof![groups, roles]
 }

@@ -102,6 +102,40 @@ pub enum Violation {
         /// What it does.
         role: &'static str,
     },
+    /// A command has another effect after [`downgrade_command`](crate::StateMachine::downgrade_command) and
+    /// [`upgrade_command`](crate::StateMachine::upgrade_command).
+    #[error("downgrade_command changes the effect of entry {index}: {difference}")]
+    WrongDowngrade {
+        /// The entry.
+        index: u64,
+        /// Both states.
+        difference: String,
+    },
+    /// [`upgrade_state`](crate::StateMachine::upgrade_state) returns another state than the new program reaches by applying the log.
+    /// Replicas then differ by where each had its snapshot. Look for a new field that old commands change, and for a new first state.
+    #[error("a state that is upgraded after entry {index} differs from a replay of the log: {difference}")]
+    WrongUpgrade {
+        /// The last entry of the old state.
+        index: u64,
+        /// Both states.
+        difference: String,
+    },
+    /// The group has taken a command of a [client with other types](super::Cluster::foreign_clients_run) for another command.
+    #[error("entry {index} is not the command that its client has meant: {difference}")]
+    Misread {
+        /// The entry.
+        index: u64,
+        /// Both states.
+        difference: String,
+    },
+    /// A node does what the documentation rules out. This is a bug of the library.
+    #[error("node {node} {what}")]
+    BrokenPromise {
+        /// The node.
+        node: u64,
+        /// What it does.
+        what: String,
+    },
     /// The node itself has panicked. This is a bug of the library.
     #[error("node {node} has ended: {why}")]
     NodeEnded {

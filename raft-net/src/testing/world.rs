@@ -4,24 +4,21 @@ use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::time::Duration;
 
 use bytes::Bytes;
-use raft_core::{Configuration, GroupId, LogIndex, NodeId, Raft, ReplicaId, Time};
+use raft_core::{Configuration, GroupId, LogIndex, NodeId, Raft, Time};
 
 use super::history::{History, Request};
 use super::host::{Host, Process, replica_id};
-use super::program::Program;
+use super::program::{Backup, Program};
 use super::violation::Violation;
 use crate::machine::panic_message;
-use crate::node::{Mutant, Node, Output, Ticket};
+use crate::node::{Caller, Health, Mutant, Node, Output, Ticket};
 use crate::outcome::{Consistency, Outcome, Refusal, UnknownReason};
 use crate::simulation::network::{self, Network, NetworkPlan};
 use crate::simulation::{Agenda, Micros, Rng};
 
-pub(super) const GROUP: GroupId = GroupId::ROOT;
 pub(super) const TIMEOUT: Duration = Duration::from_secs(5);
 /// Numbers the requests whose answers no client waits for.
 const UNTRACKED: u64 = 1 << 32;
-/// For how long a replica may lead while it loads, although another one could. It takes the word of the others for some seconds.
-const HAND_OVER_WITHIN: Micros = 6_000_000;
 
 enum Event {
     Network(network::Event),
@@ -41,8 +38,9 @@ pub(super) struct World<V> {
     pub(super) is_upgrade_final: bool,
     pub(super) violation: Option<Violation>,
     pub(super) mutant: Option<Mutant>,
+    /// The last backup.
+    pub(super) backup: Option<Backup>,
     agenda: Agenda<Event>,
-    voters: Configuration,
     snapshot_interval: u64,
     /// The last number of a piece of work, or of an untracked request.
     serial: u64,
@@ -56,9 +54,8 @@ impl<V> World<V> {
         let plan = NetworkPlan { latency: 100, spread: 500, has_tail: true, window: None, stragglers: 100 };
         let mut rng = Rng::new(seed, 0_u64);
         let mut world = Self {
-            voters: voters.expect("a cluster has 1 to 7 nodes"),
             hosts: (1..=nodes).map(|node| Host::new(node, 0, (first.new_replica)(None))).collect(),
-            history: History::default(),
+            history: History::new(voters.expect("a cluster has 1 to 7 nodes")),
             network: Network::new(nodes as usize, plan, Rng::new(seed, 1_u64)),
             now: 0,
             first,
@@ -67,6 +64,7 @@ impl<V> World<V> {
             is_upgrade_final: false,
             violation: None,
             mutant: None,
+            backup: None,
             agenda: Agenda::new(Rng::new(seed, 2_u64)),
             snapshot_interval: [200, 600, 1 << 20][rng.below(3) as usize],
             serial: 0,
@@ -76,7 +74,16 @@ impl<V> World<V> {
         world
     }
 
-    fn clock(&self) -> Time {
+    /// The group that the cluster runs now.
+    pub(super) fn group(&self) -> GroupId {
+        self.history.era().group
+    }
+
+    pub(super) fn health(&self, host: usize) -> Option<Health> {
+        self.node(host)?.health(self.clock(), self.group())
+    }
+
+    pub(super) fn clock(&self) -> Time {
         Time::from_micros(self.now)
     }
 
@@ -87,7 +94,7 @@ impl<V> World<V> {
     /// The host that leads in the highest term, and has committed an entry in it.
     pub(super) fn leader(&self) -> Option<usize> {
         let term = |host: &usize| {
-            Some(self.node(*host)?.core(GROUP).filter(|core| core.is_serving())?.hard_state().term)
+            Some(self.node(*host)?.core(self.group()).filter(|core| core.is_serving())?.hard_state().term)
         };
         (0..self.hosts.len()).filter(|host| term(host).is_some()).max_by_key(term)
     }
@@ -96,21 +103,32 @@ impl<V> World<V> {
     pub(super) fn is_settled(&self) -> bool {
         let last = self
             .leader()
-            .and_then(|leader| self.node(leader)?.core(GROUP))
+            .and_then(|leader| self.node(leader)?.core(self.group()))
             .map(|core| core.log().last_index());
-        let applied = |host| self.node(host).and_then(|node| node.applied(GROUP));
+        let applied = |host| self.node(host).and_then(|node| node.applied(self.group()));
         last.is_some()
             && (0..self.hosts.len()).all(|host| applied(host) == last)
             && self.history.is_complete()
     }
 
-    pub(super) fn boot(&mut self, host: usize) {
-        if self.hosts[host].process.is_none() {
-            let now = self.clock();
-            self.hosts[host].boot(now, &self.voters, self.snapshot_interval, self.mutant, &mut self.rng);
-            self.network.booted(self.now, host, self.hosts[host].life);
-            self.input(host, |_, _| {});
+    /// Starts the process of a node. It has no group yet.
+    pub(super) fn start_process(&mut self, host: usize) {
+        let clock = self.clock();
+        let holds_version = self.hosts[host].holds_version;
+        let node = self.hosts[host].start(self.now, self.snapshot_interval, &mut self.rng);
+        node.put_back(self.mutant);
+        node.join_without_root(clock);
+        if holds_version {
+            node.set_write_version(self.first.version);
         }
+
+        self.network.booted(self.now, host, self.hosts[host].life);
+    }
+
+    /// Mends the network, and starts all nodes that are down.
+    pub(super) fn heal(&mut self) {
+        self.network.mend_all(self.now);
+        (0..self.hosts.len()).for_each(|host| self.boot(host));
     }
 
     pub(super) fn kill(&mut self, host: usize, is_power_cut: bool) {
@@ -126,8 +144,9 @@ impl<V> World<V> {
         upgraded.or(self.newcomer.as_ref().filter(|_| is_newcomer)).unwrap_or(&self.first)
     }
 
-    pub(super) fn submit(&mut self, host: usize, command: Result<Bytes, String>) -> usize {
+    pub(super) fn submit(&mut self, host: usize, command: Result<Bytes, String>, is_remote: bool) -> usize {
         let call = self.history.begin(self.now, host, Request::Command(None));
+        self.history.calls[call].caller = is_remote.then_some(self.program(host).caller);
         self.history.calls[call].command = command.clone().ok();
         let unknown = || "the node's program cannot read it".to_owned();
         let refusal =
@@ -144,11 +163,28 @@ impl<V> World<V> {
         call
     }
 
+    /// Submits the bytes with which a client with other types expresses the command `meant`.
+    pub(super) fn submit_foreign(&mut self, host: usize, caller: Caller, meant: Bytes, sent: Bytes) {
+        if self.node(host).is_some() {
+            let number = self.history.begin(self.now, host, Request::Command(None));
+            let call = &mut self.history.calls[number];
+            call.command = Some(meant);
+            call.caller = Some(caller);
+            call.is_foreign = true;
+
+            self.send_command(number, sent);
+        }
+    }
+
     fn send_command(&mut self, call: usize, command: Bytes) {
         let (host, now) = (self.history.calls[call].host, self.clock());
+        let group = self.group();
         let Some(Process { node, origin, .. }) = &mut self.hosts[host].process else { return };
         let before = node.last_sequence();
-        node.submit(now, Ticket(call as u64), GROUP, command, TIMEOUT);
+        match self.history.calls[call].caller {
+            None => node.submit(now, Ticket(call as u64), group, command, TIMEOUT),
+            caller => node.submit_as(now, Ticket(call as u64), group, (command, caller), TIMEOUT),
+        }
         let sequence = Some(node.last_sequence()).filter(|sequence| *sequence > before);
         self.history.calls[call].request = Request::Command(sequence.map(|sequence| (*origin, sequence)));
         self.input(host, |_, _| {});
@@ -157,18 +193,32 @@ impl<V> World<V> {
     pub(super) fn read(&mut self, host: usize, consistency: Consistency) {
         if self.node(host).is_some() {
             let ticket = Ticket(self.history.begin(self.now, host, Request::Read) as u64);
-            self.input(host, |node, now| node.query(now, ticket, GROUP, Bytes::new(), consistency, TIMEOUT));
+            let group = self.group();
+            self.input(host, |node, now| node.query(now, ticket, group, Bytes::new(), consistency, TIMEOUT));
         }
     }
 
     pub(super) fn transfer_leadership(&mut self, to: NodeId) {
-        self.ask_leader(|node, now, ticket| node.transfer_leadership(now, ticket, GROUP, Some(to), TIMEOUT));
+        let group = self.group();
+        self.ask_leader(|node, now, ticket| node.transfer_leadership(now, ticket, group, Some(to), TIMEOUT));
+    }
+
+    /// The ticket for a request whose answer no client awaits.
+    pub(super) fn untracked(&mut self) -> Ticket {
+        self.serial += 1;
+        Ticket(UNTRACKED + self.serial)
+    }
+
+    /// Gives an input to a node that runs, and returns its result.
+    pub(super) fn ask<T>(&mut self, host: usize, input: impl FnOnce(&mut Node, Time) -> T) -> Option<T> {
+        let mut result = None;
+        self.input(host, |node, now| result = Some(input(node, now)));
+        result
     }
 
     /// Makes a request whose answer no client awaits.
     pub(super) fn ask_leader(&mut self, request: impl FnOnce(&mut Node, Time, Ticket)) {
-        self.serial += 1;
-        let ticket = Ticket(UNTRACKED + self.serial);
+        let ticket = self.untracked();
         if let Some(leader) = self.leader() {
             self.input(leader, |node, now| request(node, now, ticket));
         }
@@ -256,62 +306,40 @@ impl<V> World<V> {
         }
     }
 
-    /// Notes what a node has become, and whether the group relies on a replica that has not loaded its state.
-    fn watch(&mut self, host: usize) {
-        let Some(node) = self.node(host) else { return };
-        let Some(core) = node.core(GROUP) else { return };
-        let host_of = |voter: &ReplicaId| self.hosts.iter().find(|host| host.id == *voter);
-        let voters = || core.membership().voters().voters().iter().filter_map(host_of);
-        let promoted =
-            voters().find(|voter| voter.is_newcomer && !voter.has_applied).map(|voter| voter.id.node);
-        let could_lead = |voter: &Host<V>| {
-            let is_loaded =
-                !voter.has_lost_state && voter.process.as_ref().is_some_and(|it| !it.is_loading());
-            let is_heard =
-                core.heard(voter.id.node).is_some_and(|at| self.clock().since(at) < Duration::from_secs(1));
-            is_loaded && is_heard && core.matched(voter.id.node) == Some(core.log().last_index())
-        };
-        let is_loading = self.hosts[host].process.as_ref().is_some_and(Process::is_loading);
-        let blocks = is_loading && core.is_serving() && voters().any(could_lead);
-        let (membership, is_final) =
-            (core.membership().clone(), node.admitted_version(GROUP) > self.first.version);
-        self.is_upgrade_final |= is_final;
-        let Host { process: Some(process), membership: known, id, .. } = &mut self.hosts[host] else {
-            return;
-        };
-        *known = membership;
-        process.blocks_since = blocks.then(|| process.blocks_since.unwrap_or(self.now));
-        let leads = process.blocks_since.is_some_and(|since| self.now - since > HAND_OVER_WITHIN);
-        let found =
-            promoted.map(|node| (node, "has got a vote")).or(leads.then_some((id.node, "goes on leading")));
-        if let Some((node, role)) = found {
-            self.violation.get_or_insert(Violation::NotLoaded { node: node.as_u64(), role });
-        }
-    }
-
     /// Returns the calls that go on with a command of the older version.
     fn take_turn(&mut self, host: usize, input: impl FnOnce(&mut Node, Time)) -> Vec<(usize, Bytes)> {
         let (now, mut downgraded) = (self.clock(), Vec::new());
-        let Host { process, replica, life, is_newcomer, has_applied, has_lost_state, slow_load, .. } =
-            &mut self.hosts[host];
-        let Some(Process { node, work, .. }) = process else { return downgraded };
+        let group = self.group();
+        let Host {
+            process,
+            replica,
+            life,
+            is_newcomer,
+            has_applied,
+            has_lost_state,
+            slow_load,
+            slow_apply,
+            ..
+        } = &mut self.hosts[host];
+        let Some(Process { node, work, is_adopting, .. }) = process else { return downgraded };
         input(node, now);
+        *is_adopting = *is_adopting && node.continue_adoption(now, group) != Ok(true);
         // Before the pump, which may lend the worker again.
         if let Some(applied) =
-            node.applied(GROUP).filter(|applied| !*is_newcomer || *applied > LogIndex::ZERO)
+            node.applied(group).filter(|applied| !*is_newcomer || *applied > LogIndex::ZERO)
         {
             *has_applied |= applied > LogIndex::ZERO;
             *has_lost_state &= applied == LogIndex::ZERO;
             self.history.saw(host, *life, applied, || replica.view());
         }
         node.pump(now);
-        let known = LogIndex::new(self.history.log.len() as u64);
-        if let Some(new) = node.core(GROUP).and_then(|core: &Raft| core.log().slice(known, core.commit()))
+        let era = self.history.era_mut();
+        let known = LogIndex::new(era.log.len() as u64);
+        if let Some(new) = node.core(group).and_then(|core: &Raft| core.log().slice(known, core.commit()))
             && !new.is_empty()
         {
-            self.history
-                .log
-                .extend(node.wal_mut().read(GROUP, &new, u64::MAX).expect("the log has its entries"));
+            era.log.extend(node.wal_mut().read(group, &new, u64::MAX).expect("the log has its entries"));
+            era.committed_at.resize(era.log.len(), self.now);
         }
         while let Some(output) = node.poll_output() {
             match output {
@@ -329,8 +357,11 @@ impl<V> World<V> {
                 }
                 output => {
                     self.serial += 1;
-                    let delay =
-                        slow_load.take_if(|_| matches!(&output, Output::State(work) if work.is_load()));
+                    let delay = match &output {
+                        Output::State(work) if work.is_load() => slow_load.take(),
+                        Output::State(work) if work.is_apply() => slow_apply.take(),
+                        _ => None,
+                    };
                     work.insert(self.serial, output);
                     let at = (self.now + self.rng.tailed(100, 1_000)).saturating_add(delay.unwrap_or(0));
                     self.agenda.schedule(at, Event::Work { host, number: self.serial });

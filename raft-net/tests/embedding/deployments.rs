@@ -12,17 +12,17 @@ use super::isolation::{Answering, Flattened};
 use super::upgrades::Signed;
 use super::*;
 
-type Deployment = testing::Cluster<u64, u64, u64>;
+pub(super) type Deployment = testing::Cluster<u64, u64, u64>;
 
 /// The founders begin with data that newcomers lack.
-fn in_memory<const DOWNGRADES: bool>(seed: u64, nodes: u64) -> Deployment {
+pub(super) fn in_memory<const DOWNGRADES: bool>(seed: u64, nodes: u64) -> Deployment {
     let mut cluster = Deployment::with_view(seed, nodes, || Sum(1_000), |sum| sum.0);
     cluster.newcomers_run(Program::in_memory(Sum::default, |sum| sum.0));
     cluster.upgrades_run(Program::in_memory(|| Signed::<DOWNGRADES>(1_000), |sum| sum.0 as u64));
     cluster
 }
 
-fn on_disk(seed: u64, nodes: u64) -> Deployment {
+pub(super) fn on_disk(seed: u64, nodes: u64) -> Deployment {
     let mut cluster =
         Deployment::on_disk(seed, nodes, |left| left.unwrap_or_else(|| Db::with_sum(1_000)), Db::sum);
     cluster.newcomers_run(Program::on_disk(Option::unwrap_or_default, Db::sum));

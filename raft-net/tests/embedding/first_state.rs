@@ -85,10 +85,10 @@ async fn of_many_calls_that_open_a_group_at_once_one_succeeds() {
 macro_rules! ledger {
     ($name:ident, $command:ident { $($variant:ident),* }) => {
         #[derive(Clone, Debug, Serialize, Deserialize)]
-        enum $command { $($variant(u32)),* }
+        pub(super) enum $command { $($variant(u32)),* }
 
         #[derive(Clone, Default, Serialize, Deserialize)]
-        struct $name(Vec<String>);
+        pub(super) struct $name(pub(super) Vec<String>);
 
         impl StateMachine for $name {
             type Command = $command;

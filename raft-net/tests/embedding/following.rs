@@ -126,3 +126,48 @@ async fn the_log_of_a_typed_group_can_be_discarded() {
     assert_eq!(again.submit(1).await, Ok(8));
     again.node().stop().await;
 }
+
+#[tokio::test]
+async fn a_replica_that_waits_for_a_snapshot_is_not_loaded() {
+    let cluster = Cluster::new(3);
+    let (dbs, groups) = three_dbs(&cluster, 256).await;
+    groups[2].submit(1).await.unwrap();
+    let last = groups[2].status().unwrap().last;
+    groups[2].node().stop().await;
+    while groups[0].status().unwrap().start <= last.next() {
+        groups[0].submit(1).await.unwrap();
+    }
+
+    dbs[0].streaming.set_closed(true);
+    let returned = on_disk(&cluster, 3, &dbs[2]).await;
+    returned.read_local(Db::sum).await.unwrap();
+    until("follows", returned.node(), |node| node.status(ROOT).unwrap().leader.is_some()).await;
+    let health = returned.health().await.unwrap();
+    assert_eq!((health.is_loaded, health.staleness), (false, None));
+
+    dbs[0].streaming.set_closed(false);
+    returned.read_barrier().await.unwrap();
+    let health = returned.health().await.unwrap();
+    assert!(health.is_loaded && health.staleness.is_some(), "{health:?}");
+    stop([groups[0].node(), groups[1].node(), returned.node()]).await;
+}
+
+#[tokio::test]
+async fn a_stream_continues_exactly_after_a_read() {
+    let cluster = Cluster::new(1);
+    let root = in_memory(&cluster, 1, Sum(0)).await;
+    let shard = root.node().open_group_from_disk(SHARD, Db::default()).await.unwrap();
+    let streams = [root.applied(), shard.applied()];
+    tokio::try_join!(root.submit(1), shard.submit(1)).unwrap();
+
+    let read =
+        [root.read_with_index(|sum| sum.0).await.unwrap(), shard.read_with_index(Db::sum).await.unwrap()];
+    tokio::try_join!(root.submit(2), shard.submit(2)).unwrap();
+
+    for (mut stream, (sum, index)) in streams.into_iter().zip(read) {
+        stream.skip_through(index);
+        assert_eq!(sum, 1);
+        assert!(matches!(stream.recv().await, Some(Applied::Command { command: 2, .. })));
+    }
+    root.node().stop().await;
+}

@@ -151,3 +151,32 @@ async fn a_refusal_names_its_cause_if_there_is_a_majority() {
     submit(DEADLINE).await.into_result().unwrap();
     stop([&one, two.node()]).await;
 }
+
+#[tokio::test]
+async fn a_preferred_node_leads_only_after_its_backlog_and_not_after_it_has_handed_over() {
+    let cluster = Cluster::new(3);
+    let (dbs, groups) = three_dbs(&cluster, 1 << 20).await;
+    groups[2].submit(1).await.unwrap();
+    groups[2].node().stop().await;
+    for _ in 0..20 {
+        groups[0].submit(1).await.unwrap();
+    }
+
+    dbs[2].applying.set_closed(true);
+    let (back, returned) = builder(&cluster, 3).priority(9).start_on_disk(dbs[2].clone()).await.unwrap();
+    let commit = groups[0].status().unwrap().commit;
+    until("has the entries", &back, |node| node.status(ROOT).is_some_and(|it| it.commit >= commit)).await;
+    assert!(tokio::time::timeout(BRIEFLY, returned.leadership()).await.is_err());
+    assert_eq!(groups[1].node().remote_on_disk::<Db>(ROOT).submit(1).await, Ok(22));
+    assert_eq!(back.counts().elections, 0);
+
+    dbs[2].applying.set_closed(false);
+    returned.leadership().await.unwrap();
+    assert_eq!(back.hand_over(DEADLINE).await, 0);
+    returned.submit(1).await.unwrap();
+    assert!(tokio::time::timeout(BRIEFLY, returned.leadership()).await.is_err());
+
+    back.set_priority(ROOT, 9).await;
+    returned.leadership().await.unwrap();
+    stop([groups[0].node(), groups[1].node(), &back]).await;
+}

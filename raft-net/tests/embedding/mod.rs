@@ -3,8 +3,12 @@
 mod deployments;
 mod first_state;
 mod following;
+mod founding;
 mod isolation;
 mod leading;
+mod observers;
+mod operations;
+mod remote;
 mod reserved_ids;
 mod upgrades;
 
@@ -45,6 +49,7 @@ struct Storage {
     checkpoint: Option<Checkpoint>,
     fails_to_apply: bool,
     fails_to_snapshot: bool,
+    fails_to_restore: bool,
     snapshots: usize,
 }
 
@@ -105,10 +110,50 @@ impl DiskMachine for Db {
 
     fn restore(&mut self, checkpoint: Checkpoint, state: &mut dyn Read) -> io::Result<()> {
         self.restoring.pass();
+        if self.with(|storage| storage.fails_to_restore) {
+            return Err(io::Error::other("no room for the copy"));
+        }
         let mut sum = [0; 8];
         state.read_exact(&mut sum)?;
         self.with(|storage| (storage.sum, storage.checkpoint) = (u64::from_le_bytes(sum), Some(checkpoint)));
         Ok(())
+    }
+}
+
+/// A [`Db`] with canonical snapshots, in a program of this version.
+struct Wrapped<const VERSION: u32>(Db);
+
+impl<const VERSION: u32> DiskMachine for Wrapped<VERSION> {
+    type Command = u64;
+    type Answer = u64;
+    const VERSION: u32 = VERSION;
+    const HAS_CANONICAL_SNAPSHOTS: bool = true;
+
+    fn checkpoint(&mut self) -> io::Result<Option<Checkpoint>> {
+        self.0.checkpoint()
+    }
+
+    fn apply(&mut self, batch: Batch<'_, '_, Self>) -> io::Result<()> {
+        let mut sum = Sum(self.0.sum());
+        let checkpoint = batch.apply(|at, number| Ok(sum.apply(at, number)))?;
+        self.0.restore(checkpoint, &mut &sum.0.to_le_bytes()[..])
+    }
+
+    fn snapshot(&self) -> io::Result<WriteState> {
+        self.0.snapshot()
+    }
+
+    fn restore(&mut self, checkpoint: Checkpoint, state: &mut dyn Read) -> io::Result<()> {
+        self.0.restore(checkpoint, state)
+    }
+
+    fn upgrade_command(old: raft_net::Stored<'_>) -> Option<u64> {
+        old.decode()
+    }
+
+    /// Only even numbers, so that a test sees which version the group writes.
+    fn downgrade_command(number: u64) -> Option<raft_net::Downgraded> {
+        raft_net::Downgraded::new(0, &number).filter(|_| number.is_multiple_of(2))
     }
 }
 

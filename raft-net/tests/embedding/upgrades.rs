@@ -91,3 +91,50 @@ async fn all_nodes_can_go_back_until_the_operator_finishes_the_upgrade() {
     assert_eq!(new[2].submit(-32).await, Ok(-1));
     stop(new.iter().map(Group::node)).await;
 }
+
+#[tokio::test]
+async fn a_group_on_disk_remembers_that_its_upgrade_is_finished() {
+    let cluster = Cluster::new(1);
+    let start = async |node, db: &Db| {
+        let started = builder(&cluster, node).write_version(0).start_on_disk(Wrapped::<1>(db.clone()));
+        started.await.unwrap().1.with_timeout(DEADLINE)
+    };
+    let db = Db::default();
+    let held = start(1, &db).await;
+    assert_eq!(held.submit(1).await, Err(raft_net::Refusal::UnknownCommand.into()));
+    assert_eq!(held.health().await.unwrap().write_version, 0);
+    held.node().finish_upgrade().await;
+    held.submit(1).await.unwrap();
+    held.node().stop().await;
+
+    let again = start(1, &db).await;
+    again.read_barrier().await.unwrap();
+    let from_snapshot = start(2, &Db::default()).await;
+    from_snapshot.read_barrier().await.unwrap();
+
+    assert_eq!(from_snapshot.health().await.unwrap().write_version, 1);
+    assert_eq!(again.submit(1).await, Ok(2));
+    stop([again.node(), from_snapshot.node()]).await;
+}
+
+#[tokio::test]
+async fn the_old_program_reads_a_backup_until_the_upgrade_is_finished() {
+    let cluster = Cluster::new(1);
+    let (node, group) = builder(&cluster, 1).write_version(0).start(Signed::<true>(0)).await.unwrap();
+    let export = async || {
+        let tape = super::founding::Tape::default();
+        group.export(tape.clone()).await.unwrap();
+        tape.bytes()
+    };
+    group.submit(5).await.unwrap();
+
+    let held = export().await;
+    node.finish_upgrade().await;
+    group.submit(-6).await.unwrap();
+    let finished = export().await;
+
+    assert_eq!(raft_net::read_backup::<Sum>(&held[..]).unwrap(), Sum(5));
+    assert_eq!(raft_net::read_backup::<Signed<true>>(&held[..]).unwrap(), Signed(5));
+    assert_eq!(raft_net::read_backup::<Signed<true>>(&finished[..]).unwrap(), Signed(-1));
+    node.stop().await;
+}

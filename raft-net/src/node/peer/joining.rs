@@ -4,7 +4,9 @@
 //! it lacks it, and the leader begins with a snapshot. The leader also describes its types. A replica that would misread them is
 //! fenced with an empty log, so it is never promoted or elected.
 //!
-//! A leader of an earlier version can do neither. The replica then replays the log, as it did with that version.
+//! A founder compares its first state with the leader's in the same way, and is fenced if they differ.
+//!
+//! A leader of an earlier version can do none of this. The replica then replays the log, as it did with that version.
 
 use raft_core::{GroupId, LogIndex, Message, NodeId, ReplicaId, Term, Time};
 use raft_wal::Entry;
@@ -15,12 +17,18 @@ use crate::node::host::Host;
 use crate::node::mutant::Mutant;
 use crate::node::peer::note::Note;
 use crate::node::peer::standing_state::Joined;
+use crate::schema::{FirstState, Types};
 
 /// A message of a leader, with its sender and its entries.
 type Received = (ReplicaId, Message, Vec<Entry>);
 
 impl Group {
-    fn has_first_state(&self, host: &Host) -> bool {
+    /// What this replica tells others about its types. Empty for a machine without types.
+    pub(in crate::node) fn describe_types(&self) -> Vec<u8> {
+        self.applier.types().map(|types| types.describe_as_leader(self.given.first_state)).unwrap_or_default()
+    }
+
+    pub(in crate::node) fn has_first_state(&self, host: &Host) -> bool {
         !self.core.membership().voters().voters().is_empty() || host.has(Mutant::JoinsWithoutState)
     }
 
@@ -54,7 +62,7 @@ impl Group {
         None
     }
 
-    /// A replica with an empty log asks the leader of `term`.
+    /// A replica with an empty log, or a remote caller, asks the leader of `term`.
     pub(in crate::node) fn on_join(
         &mut self,
         host: &mut Host,
@@ -63,10 +71,8 @@ impl Group {
         has_first_state: bool,
     ) {
         if self.is_leader() && self.core.hard_state().term == term {
-            self.standings.newcomers.remove(&from);
             self.standings.newcomers.extend((!has_first_state).then_some(from));
-            let described = self.applier.types().map(|types| types.describe()).unwrap_or_default();
-            host.send_note(self.id, from, &Note::Types { term, described: &described });
+            host.send_note(self.id, from, &Note::Types { term, described: &self.describe_types() });
         }
     }
 }
@@ -84,6 +90,15 @@ impl Node {
             return group.machine_failed(&mut self.host, now, why);
         }
         let is_newcomer = !group.has_first_state(&self.host);
+        let leaders_state = described.and_then(Types::first_state_of);
+        if !is_newcomer && FirstState::are_equal(group.given.first_state, leaders_state) == Some(false) {
+            let why = format!(
+                "this founder was given another first state than the leader, node {}. Give all founders the same state, or let one \
+                 node adopt the state and the others join it",
+                held.0.node
+            );
+            return group.machine_failed(&mut self.host, now, why);
+        }
         if is_newcomer && described.is_none() {
             tracing::warn!(
                 group = %id,

@@ -9,23 +9,30 @@
 //! | `progress.rs`, `behind.rs` | asking the other members how far they are; telling all nodes who is behind |
 //! | `commits.rs` | asking the leader to tell commits at once |
 //! | `versions.rs` | which versions of commands and states the other replicas read |
-//! | `standing.rs`, `standing_state.rs` | which replicas may lead, and which follow without a vote |
+//! | `standing.rs`, `standing_state.rs` | which replicas may lead |
+//! | `freshness.rs` | how old the state of a replica is |
+//! | `observing.rs` | which replicas follow without a vote |
+//! | `inquiry.rs`, `survey.rs` | asking all nodes what they have of a group, for example before founding it |
 //! | `joining.rs` | what a typed replica with an empty log asks its leader |
-//! | `note.rs` | the frames of these two, and of commands from nodes without a replica |
+//! | `note.rs` | the messages of all these, and of commands from nodes without a replica |
 
 mod behind;
 pub(super) mod campaign_queue;
 mod campaigns;
 mod commits;
 pub(super) mod delays;
+pub(super) mod freshness;
+pub(super) mod inquiry;
 mod joining;
 mod liveness;
 pub(super) mod neighbours;
 pub(super) mod note;
+mod observing;
 pub(super) mod progress;
 mod removed;
 mod standing;
 pub(super) mod standing_state;
 mod stretch;
+mod survey;
 pub(super) mod throttles;
 pub(super) mod versions;

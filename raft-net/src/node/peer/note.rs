@@ -9,6 +9,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::control::ControlMessage;
 use crate::node::host::Host;
+use crate::node::peer::inquiry::{Inquiry, Report};
 use crate::node::peer::standing_state::Standing;
 use crate::request::RequestId;
 
@@ -18,7 +19,7 @@ pub(in crate::node) enum Note<'a> {
     Standing(Standing),
     /// To a replica: follow the group without a vote.
     Observe,
-    /// To the leader of `term`, from a replica with an empty log: see [`super::joining`].
+    /// To the leader of `term`, from a replica with an empty log or a remote caller: see [`super::joining`].
     Join { term: Term, has_first_state: bool },
     /// The answer to that.
     Types { term: Term, described: &'a [u8] },
@@ -28,6 +29,14 @@ pub(in crate::node) enum Note<'a> {
     Answer { request: RequestId, response: &'a [u8] },
     /// The leader takes no command of more than `limit` bytes.
     TooLarge { request: RequestId, limit: u64 },
+    /// To any node: see [`super::inquiry`]. `is_founding` says that the sender is about to found the group.
+    Inquiry { inquiry: Inquiry, is_founding: bool },
+    /// The answer to that.
+    Report { inquiry: Inquiry, report: Report },
+    /// To an observer: follow the group no more.
+    StopObserving,
+    /// The leader refuses a change of the members, because none of the new voters may lead.
+    NoVoterMayLead { request: u64 },
 }
 
 impl Host {

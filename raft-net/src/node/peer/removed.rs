@@ -17,6 +17,7 @@ use crate::frame::FrameBody;
 use crate::node::Node;
 use crate::node::group::Group;
 use crate::node::host::Host;
+use crate::node::peer::observing::Observing;
 
 #[cfg(doc)]
 use crate::node::GroupStatus;
@@ -56,7 +57,7 @@ impl Group {
     }
 
     /// Whether the group has removed this replica, by its own log or because another member said so. An observer goes on
-    /// following it.
+    /// following it, until it is told to stop.
     pub(crate) fn is_removed(&self) -> bool {
         let (core, me) = (&self.core, self.core.me());
         let commit = core.commit();
@@ -67,7 +68,8 @@ impl Group {
             is_member(start) || later.iter().any(|(_, membership)| membership.is_member(me))
         };
         let is_out = || !is_member(commit) && !core.membership().is_member(me) && was_member();
-        !self.standings.is_observer && (self.is_told_of_removal || is_out())
+        let observing = self.standings.observing;
+        observing == Observing::Stopped || !observing.is_wanted() && (self.is_told_of_removal || is_out())
     }
 }
 

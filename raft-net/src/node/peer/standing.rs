@@ -1,4 +1,4 @@
-//! Which replicas may lead, and which follow without a vote.
+//! Which replicas may lead, and what else a leader cannot see in their logs.
 //!
 //! A replica that loads its state, or has priority 0, does not campaign. It tells its leader, which then chooses another
 //! successor. It still votes, so its log could keep all others from winning. Then it campaigns after all, and hands over.
@@ -8,11 +8,12 @@
 
 use std::time::Duration;
 
-use raft_core::{AppendOutcome, GroupId, Liveness, LogIndex, Message, NodeId, Time};
+use raft_core::{AppendOutcome, GroupId, Liveness, LogIndex, Message, NodeId, ReplicaId, Time};
 
 use crate::node::group::Group;
 use crate::node::host::Host;
 use crate::node::mutant::Mutant;
+use crate::node::peer::freshness::Freshness;
 use crate::node::peer::note::Note;
 use crate::node::peer::standing_state::{DEFAULT_PRIORITY, Standing};
 use crate::node::{Node, limits};
@@ -25,27 +26,39 @@ const OUTVOTED_MAX: u8 = 2;
 const YIELD_INTERVAL: Duration = Duration::from_secs(3);
 
 impl Group {
-    /// Whether the machine still lacks its state, or committed entries that were in the log when the group was opened.
+    /// Whether the machine still lacks its state, or entries that were committed before this replica returned.
     pub(in crate::node) fn is_loading(&self) -> bool {
         !self.applier.is_ready() || self.applier.applied() < self.standings.recovered.min(self.core.commit())
     }
 
-    /// Whether this replica asks for entries although it is no member. All nodes get those of the root group without asking.
-    fn observes(&self) -> bool {
-        let wants = self.standings.is_observer || self.applier.types().is_some();
-        // One that was a member before it lost its log passes that membership while it catches up.
-        let is_member = || {
-            let is_current = !self.core.is_in_doubt() && self.core.commit() >= self.standings.joined_at;
-            (is_current || !self.created.0.voters().is_empty())
-                && self.core.membership().is_member(self.core.me())
+    /// The priority that this replica tells its leader. A leader hands over at once for a higher one, so the replica claims that
+    /// only while it could serve.
+    fn claimed_priority(&self, host: &Host, now: Time) -> u8 {
+        let priority = self.standings.priority;
+        let is_lagging =
+            || !self.standings.freshness.is_nearly_current(now) && !host.has(Mutant::PrefersLagging);
+
+        if priority > DEFAULT_PRIORITY && is_lagging() { DEFAULT_PRIORITY } else { priority }
+    }
+
+    /// Whether one of these voters is willing to lead.
+    pub(in crate::node) fn has_possible_leader(&self, voters: &[ReplicaId]) -> bool {
+        let priority = |voter: &ReplicaId| match *voter == self.core.me() {
+            true => self.standings.priority,
+            false => self.standings.of(voter.node).priority,
         };
-        wants && self.id != GroupId::ROOT && !is_member() && !self.is_removed()
+        voters == [self.core.me()] || voters.iter().any(|voter| priority(voter) > 0)
     }
 
     /// Lets the core campaign or not, and tells the leader what is new. `repeats` tells it also what is not.
     pub(in crate::node) fn update_standing(&mut self, host: &mut Host, now: Time, repeats: bool) {
-        let is_loading = self.is_loading() && !host.has(Mutant::LeadsWhileLoading);
-        let own = Standing { priority: self.standings.priority, is_loading, observes: self.observes() };
+        self.standings.freshness = self.freshness(host, now);
+        self.update_observing();
+
+        let hides_backlog = host.has(Mutant::PrefersLagging) && self.applier.is_ready();
+        let is_loading = self.is_loading() && !host.has(Mutant::LeadsWhileLoading) && !hides_backlog;
+        let own =
+            Standing { priority: self.claimed_priority(host, now), is_loading, observes: self.observes() };
         let is_alone = || !is_loading && self.core.membership().voters().voters() == [self.core.me()];
         let may_lead = own.rank() > 0 || self.standings.outvoted >= OUTVOTED_MAX || is_alone();
         self.core.allow_campaigns(now, may_lead);
@@ -84,6 +97,13 @@ impl Group {
             }
             self.watch_members(host, now);
         }
+        // A member that asks for entries has lost its log. In an idle group, nothing else would show that.
+        if standing.observes
+            && (!before.observes || self.core.is_asleep())
+            && self.others().any(|node| node == from)
+        {
+            self.core.peer_unreachable(now, from);
+        }
         self.core.set_peer_priority(now, from, standing.rank());
         if standing.is_loading && self.others().any(|node| node == from) && !self.behind.contains(&from) {
             self.behind.push(from);
@@ -113,6 +133,7 @@ impl Group {
         let Some((_, successor)) = best.filter(|(rank, _)| *rank > own) else { return false };
         self.standings.yield_at = now.after(YIELD_INTERVAL);
         let has_begun = self.core.transfer_leadership(now, Some(successor)).is_ok();
+        self.standings.preferred = Some(successor).filter(|_| has_begun && own > 0);
         self.drain(host, now, Vec::new());
         has_begun
     }
@@ -157,10 +178,13 @@ impl Group {
     }
 
     /// See [`Health::is_loaded`](crate::Health::is_loaded).
-    pub(in crate::node) fn is_loaded(&self) -> bool {
+    pub(in crate::node) fn is_loaded(&self, freshness: &Freshness) -> bool {
         let may_lack_entries =
             self.applier.applied() < self.standings.recovered && self.standings.contact.is_none();
-        self.applier.applied() > LogIndex::ZERO && !self.is_loading() && !may_lack_entries
+        self.applier.applied() > LogIndex::ZERO
+            && !self.is_loading()
+            && !may_lack_entries
+            && !freshness.is_catching_up()
     }
 }
 
@@ -175,14 +199,15 @@ impl Node {
         }
     }
 
-    /// Lets the replica on a node, perhaps this one, follow its group without a vote. Delivery is not confirmed.
-    pub fn observe(&mut self, group: GroupId, node: NodeId) {
-        if node != self.me.node {
-            self.host.send_note(group, node, &Note::Observe);
-        } else if let Some(open) = self.groups.get_mut(&group) {
-            open.standings.is_observer = true;
-            self.host.unpublished.insert(group);
-            self.ready.insert(group);
+    /// Lowers all priorities of this node to the default, so that no leader hands over to it again.
+    pub fn suspend_priorities(&mut self) {
+        if self.host.has(Mutant::KeepsPriorities) {
+            return;
+        }
+
+        let raised = self.host.priorities.iter().filter(|(_, priority)| **priority > DEFAULT_PRIORITY);
+        for group in raised.map(|(group, _)| *group).collect::<Vec<_>>() {
+            self.set_priority(group, DEFAULT_PRIORITY);
         }
     }
 

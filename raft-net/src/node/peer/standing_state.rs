@@ -6,6 +6,9 @@ use raft_core::{BootId, LogIndex, Message, NodeId, ReplicaId, Term, Time};
 use raft_wal::Entry;
 use serde::{Deserialize, Serialize};
 
+use crate::node::peer::freshness::Freshness;
+use crate::node::peer::observing::Observing;
+
 /// The priority of a replica that was given none.
 pub(crate) const DEFAULT_PRIORITY: u8 = 1;
 
@@ -13,7 +16,7 @@ pub(crate) const DEFAULT_PRIORITY: u8 = 1;
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Standing {
     pub(crate) priority: u8,
-    /// It loads its state, or applies the log that it was opened with.
+    /// It loads its state, or applies what was committed before it returned.
     pub(crate) is_loading: bool,
     /// It is no member, and wants the entries.
     pub(crate) observes: bool,
@@ -32,10 +35,12 @@ impl Standing {
 #[derive(Debug)]
 pub(crate) struct Standings {
     pub(crate) priority: u8,
-    /// The last entry that was in the log when the group was opened.
+    /// The last entry that was in the log when the group was opened, or that its leader had committed until it caught up.
     pub(super) recovered: LogIndex,
-    /// Whether the application has made this replica an observer.
-    pub(crate) is_observer: bool,
+    pub(super) observing: Observing,
+    pub(in crate::node) freshness: Freshness,
+    /// On a leader, the voter to which it has last handed over for its higher priority. The test kit checks that choice.
+    pub(in crate::node) preferred: Option<NodeId>,
     /// What a leader was told last, in which term and on which connection. `None` if that was the usual.
     pub(super) told: Option<(NodeId, Term, BootId, Standing)>,
     /// On a leader, what the others have said, and when. Only what is unusual.
@@ -68,7 +73,9 @@ impl Standings {
         Self {
             priority: DEFAULT_PRIORITY,
             recovered,
-            is_observer: false,
+            observing: Observing::default(),
+            freshness: Freshness::default(),
+            preferred: None,
             told: None,
             others: BTreeMap::new(),
             outvoted: 0,

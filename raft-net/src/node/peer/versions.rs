@@ -9,14 +9,14 @@
 use std::collections::BTreeSet;
 
 use raft_core::{GroupId, Liveness, NodeId, Time};
-use raft_wal::{Entry, EntryKind};
+use raft_wal::Entry;
 
 use crate::control::ControlMessage;
 use crate::frame::Taken;
+use crate::machine::dedup::version_of;
 use crate::node::group::{Group, Versions};
 use crate::node::host::Host;
 use crate::node::{Node, limits};
-use crate::request::open_command;
 use crate::versions::Stored;
 
 /// Whether the replicas read a version.
@@ -50,10 +50,7 @@ impl Group {
     /// The machine gets committed entries. Their versions are in use.
     pub(in crate::node) fn note_versions(&mut self, entries: &[Entry]) {
         if self.applier.version() > self.versions.admitted {
-            let commands = entries.iter().filter(|entry| entry.kind == EntryKind::Command);
-            let versions =
-                commands.filter_map(|entry| Some(Stored::open(&open_command(&entry.payload)?.1).version()));
-            self.versions.admitted = versions.fold(self.versions.admitted, u32::max);
+            self.versions.admitted = entries.iter().map(version_of).fold(self.versions.admitted, u32::max);
         }
     }
 
@@ -101,13 +98,26 @@ impl Node {
     pub fn set_write_version(&mut self, at_most: u32) {
         self.host.write_version = at_most;
         // The others would go by the last answer once more.
-        let versioned = self.groups.values().filter(|group| group.applier.version() > 0);
-        let told = versioned.flat_map(|group| {
-            group.others().chain(group.core.soft_state().leader).map(|node| (node, group.id))
-        });
-        for (node, group) in told.collect::<BTreeSet<_>>() {
+        for (group, node) in self.version_listeners() {
             self.send_version(node, group, self.host.id);
         }
+    }
+
+    /// The other replicas that may have asked which version this node reads.
+    pub(crate) fn version_listeners(&self) -> BTreeSet<(GroupId, NodeId)> {
+        let versioned = self.groups.values().filter(|group| group.applier.version() > 0);
+        let told = versioned.flat_map(|group| {
+            group.others().chain(group.core.soft_state().leader).map(|node| (group.id, node))
+        });
+        told.filter(|(_, node)| *node != self.me.node).collect()
+    }
+
+    /// Whether a replica here may write its state in the version of this program. `None` until the others have answered.
+    pub(crate) fn may_write_own_version(&mut self, now: Time, group: GroupId) -> Option<bool> {
+        let group = self.groups.get_mut(&group)?;
+        let consent = group.consent(&mut self.host, now, group.applier.version());
+
+        (consent != Consent::Pending).then_some(consent == Consent::Given)
     }
 
     /// Tells a node which version the replica here reads. `requester` is this node if the other one has not asked.

@@ -4,10 +4,13 @@
 
 use std::time::Duration;
 
-use raft_core::{ChangeError, GroupId, LogId, MembershipChange, NodeId, SoftState, Time, TransferError};
+use raft_core::{
+    ChangeError, GroupId, Learner, LogId, MembershipChange, NodeId, SoftState, Time, TransferError,
+};
 
 use crate::frame::{ChangeAnswer, FrameBody};
 use crate::node::output::Ticket;
+use crate::node::peer::note::Note;
 use crate::node::request::requests::{Change, Kind, Pending, Stage};
 use crate::node::{ADMITTED, ENDS_WITH_GROUP, Node};
 use crate::outcome::{Outcome, Refusal};
@@ -38,12 +41,40 @@ impl Node {
         let Some(leader) = leader else { return };
         let pending = self.host.requests.change_mut(ticket).expect("the change is pending");
         let (request, change) = (pending.request, pending.change.clone());
-        if leader == self.me.node {
+        if leader == self.me.node && self.leaves_no_leader(id, &change) {
+            self.host.end(ticket, Outcome::Refused(Refusal::NoVoterMayLead));
+        } else if leader == self.me.node {
             let answer = self.begin_membership(now, id, change);
             self.change_answered(now, ticket, id, answer);
         } else if self.host.peers.contains_key(&leader) {
-            pending.stage = Stage::Sent(leader, term);
+            self.host.requests.change_mut(ticket).expect("the change is pending").stage =
+                Stage::Sent(leader, term);
             self.forward(now, id, leader, FrameBody::Change { request, change });
+        }
+    }
+
+    /// Whether this node leads a group, and all voters would have priority 0 after a change. The change could never finish,
+    /// because this leader would find no successor.
+    fn leaves_no_leader(&self, id: GroupId, change: &MembershipChange) -> bool {
+        let Some(group) = self.groups.get(&id).filter(|group| group.is_leader()) else { return false };
+        let mut voters = group.core.membership().voters().voters().to_vec();
+
+        match change {
+            MembershipChange::Voters(new) => voters = new.voters().to_vec(),
+            MembershipChange::RemoveVoter(old) => voters.retain(|voter| voter != old),
+            MembershipChange::AddLearner(Learner { replica, replaces: Some(old) }) => {
+                voters.retain(|voter| voter != old);
+                voters.push(*replica);
+            }
+            _ => return false,
+        }
+        !voters.is_empty() && !group.has_possible_leader(&voters)
+    }
+
+    /// The leader has refused a change of this node for that reason.
+    pub(in crate::node) fn on_no_voter_may_lead(&mut self, from: NodeId, id: GroupId, request: u64) {
+        if let Some(ticket) = self.host.requests.ticket_of_change(id, request, from) {
+            self.host.end(ticket, Outcome::Refused(Refusal::NoVoterMayLead));
         }
     }
 
@@ -75,7 +106,13 @@ impl Node {
         request: u64,
         change: MembershipChange,
     ) {
-        let answer = self.begin_membership(now, id, change);
+        let answer = if self.leaves_no_leader(id, &change) {
+            // A node of an earlier version drops the note, and could not decode a new kind of `ChangeError`.
+            self.host.send_note(id, from, &Note::NoVoterMayLead { request });
+            ChangeAnswer::Refused(ChangeError::NoMajority { silent: self.me.node })
+        } else {
+            self.begin_membership(now, id, change)
+        };
         self.wake(now, id);
         self.host.send(id, from, FrameBody::ChangeReply { request, answer });
     }

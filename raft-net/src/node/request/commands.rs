@@ -15,6 +15,7 @@ use crate::node::host::Host;
 use crate::node::output::Ticket;
 use crate::node::peer::note::Note;
 use crate::node::request::offered::Offered;
+use crate::node::request::remote_types::Caller;
 use crate::node::request::requests::{Command, Holder, Kind, Pending};
 use crate::node::storage::state_work::{self, Task};
 use crate::node::{ENDS_WITH_GROUP, Node, limits};
@@ -31,7 +32,7 @@ impl Node {
     /// Replicates a command. See [`NodeHandle::submit`](crate::NodeHandle::submit).
     pub fn submit(&mut self, now: Time, ticket: Ticket, group: GroupId, command: Bytes, timeout: Duration) {
         match self.admit_write(group, command.len()).and_then(|()| self.check_follows(group)) {
-            Ok(()) => self.begin_command(now, ticket, group, (command, false), timeout),
+            Ok(()) => self.begin_command(now, ticket, group, (command, false, None), timeout),
             Err(refusal) => self.host.answer(ticket, Outcome::Refused(refusal)),
         }
     }
@@ -45,9 +46,21 @@ impl Node {
         command: Bytes,
         timeout: Duration,
     ) {
+        self.submit_as(now, ticket, group, (command, None), timeout);
+    }
+
+    /// Like [`Node::submit_remote`]. With a caller, the command is sent only to a leader whose types fit the caller's.
+    pub(crate) fn submit_as(
+        &mut self,
+        now: Time,
+        ticket: Ticket,
+        group: GroupId,
+        (command, caller): (Bytes, Option<Caller>),
+        timeout: Duration,
+    ) {
         // With the note around it, it must still fit into a frame.
         match self.admit_remote(group, command.len() + 2 * request::ENVELOPE_BYTES) {
-            Ok(()) => self.begin_command(now, ticket, group, (command, true), timeout),
+            Ok(()) => self.begin_command(now, ticket, group, (command, true, caller), timeout),
             Err(refusal) => self.host.answer(ticket, Outcome::Refused(refusal)),
         }
     }
@@ -57,7 +70,7 @@ impl Node {
         now: Time,
         ticket: Ticket,
         group: GroupId,
-        (command, is_remote): (Bytes, bool),
+        (command, is_remote, caller): (Bytes, bool, Option<Caller>),
         timeout: Duration,
     ) {
         let limit = self.options.limits.pending_requests;
@@ -71,7 +84,9 @@ impl Node {
         let origin = Origin { node: self.me.node, boot: self.options.boot };
         let answered_below = self.host.requests.answered_below(group, sequence);
         let request = RequestId { origin, sequence, answered_below };
-        let kind = Kind::Command(Command::new(request, command, is_remote));
+        let mut command = Command::new(request, command, is_remote);
+        command.caller = caller;
+        let kind = Kind::Command(command);
         self.host.requests.add(ticket, Pending { group, deadline: now.after(timeout), timeout, kind });
         self.forward_command(now, ticket, group);
     }
@@ -81,6 +96,7 @@ impl Node {
         self.host.requests.retry_later(now);
         let pending = self.host.requests.command_mut(ticket).expect("the command is pending");
         let (request, command, is_remote) = (pending.request, pending.command.clone(), pending.is_remote);
+        let caller = pending.caller;
         let leader = if is_remote {
             self.host.leaders.get(&id).copied()
         } else {
@@ -89,6 +105,15 @@ impl Node {
             leader.map(|leader| (term, leader))
         };
         let Some((term, leader)) = leader.filter(|(_, leader)| self.peer(*leader).is_some()) else { return };
+        let relabel = match caller.map(|caller| self.compare_with_leader(now, id, (term, leader), caller)) {
+            None => None,
+            Some(None) => return,
+            Some(Some(Ok(relabel))) => relabel,
+            Some(Some(Err(difference))) => {
+                return self.refuse_command(ticket, Refusal::OtherTypes(difference));
+            }
+        };
+        self.host.requests.command_mut(ticket).into_iter().for_each(|pending| pending.relabel = relabel);
         if leader == self.me.node {
             match self.append_command(now, id, Offered::new(request, command, is_remote.then_some(term))) {
                 Taken::Appended => {}
@@ -160,7 +185,7 @@ impl Node {
             || offered.remote.is_some()
             || group.applier.is_last_run(request.origin)
             || group.core.matched(node) > Some(LogIndex::ZERO);
-        if !has_room || !group.applier.is_ready() || !is_newest_run {
+        if !has_room || !group.applier.is_ready() || !is_newest_run || group.is_adopting() {
             return Taken::Overloaded;
         }
         let is_older = || Stored::open(&offered.command).version() < group.applier.version();

@@ -5,6 +5,7 @@
 //! | `commands.rs`, `batches.rs`, `queries.rs`, `changes.rs` | the four kinds of requests |
 //! | `admission.rs`, `requests.rs`, `waiting.rs` | which requests are taken, and what each waits for |
 //! | `offered.rs`, `unapplied.rs` | a command at the leader, and why one that arrives twice is appended once |
+//! | `remote_types.rs` | whether a leader reads the commands of a node without a replica |
 
 mod admission;
 mod batches;
@@ -12,6 +13,7 @@ mod changes;
 mod commands;
 pub(super) mod offered;
 mod queries;
+pub(super) mod remote_types;
 pub(super) mod requests;
 pub(super) mod unapplied;
 pub(super) mod waiting;

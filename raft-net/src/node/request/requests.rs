@@ -9,8 +9,10 @@ use bytes::Bytes;
 use raft_core::{GroupId, LogIndex, MembershipChange, NodeId, ReadId, Term, Time};
 
 use crate::node::output::Ticket;
+use crate::node::request::remote_types::Caller;
 use crate::outcome::{Outcome, Refusal, UnknownReason};
 use crate::request::RequestId;
+use crate::schema::Relabel;
 
 /// Why a request that an index names must be there.
 const INDEXED: &str = "the indexes name pending requests only";
@@ -69,6 +71,10 @@ pub(crate) struct Command {
     pub(crate) holder: Option<Holder>,
     /// Whether it goes to the leader without the help of a replica here.
     pub(crate) is_remote: bool,
+    /// The types of a remote caller, if it has any.
+    pub(crate) caller: Option<Caller>,
+    /// What the answer of the leader needs, if that runs another version.
+    pub(crate) relabel: Option<Relabel>,
     /// Whether an earlier leader had the command and never told its outcome.
     is_open: bool,
     /// How often in a row this leader refused the command because it was overloaded.
@@ -93,6 +99,8 @@ impl Command {
             request,
             command,
             is_remote,
+            caller: None,
+            relabel: None,
             holder: None,
             is_open: false,
             refusals: 0,
@@ -428,6 +436,14 @@ impl Pending {
     /// When the node took the request.
     pub(crate) fn began(&self) -> Time {
         Time::from_micros(self.deadline.as_micros().saturating_sub(self.timeout.as_micros() as u64))
+    }
+
+    /// The outcome of a request that has got this response.
+    pub(crate) fn done(&self, response: Bytes) -> Outcome {
+        match &self.kind {
+            Kind::Command(Command { relabel: Some(relabel), .. }) => Outcome::Done(relabel.apply(response)),
+            _ => Outcome::Done(response),
+        }
     }
 
     /// The outcome of a request whose time has run out. `refusal` is why, if nothing has happened.

@@ -27,21 +27,22 @@ pub(crate) struct Loaded {
     pub(crate) last: Result<LogId, String>,
     /// The length of that state's content in bytes.
     pub(crate) bytes: u64,
-    /// The [version](crate::StateMachine::VERSION) that wrote the state of a typed machine in memory.
+    /// The [version](crate::StateMachine::VERSION) that is in use, as far as the state of a typed machine shows it.
     pub(crate) version: u32,
     /// The newer states, which are damaged.
     pub(crate) damaged: Vec<LogId>,
 }
 
-/// Gives the machine the newest state that is intact. It can do without one if the log has all entries that it lacks.
+/// Gives the machine the newest state that is intact. It can do without one if it has the first state, and the log has all
+/// entries.
 pub(super) fn load(
     mut machine: Loadable,
     states: &[StoredState],
     log_start: LogId,
     may_replay: bool,
+    mut has_first_state: bool,
 ) -> Loaded {
     let (mut why, mut damaged) = (format!("there is no state: {REJOIN}"), Vec::new());
-    let mut has_first_state = true;
     if let Some(runner) = machine.runner.as_mut().filter(|runner| runner.is_on_disk()) {
         let unusable = |why| format!("cannot use the state on disk: {why}. Remove it, and {REJOIN}");
         match runner.resume(states.is_empty()) {
@@ -54,11 +55,12 @@ pub(super) fn load(
                 why = unusable(format!("it ends with entry {last}, and the log starts after entry {start}"));
             }
             last => {
+                let version = runner.dedup().version;
                 return Loaded {
                     machine,
                     last: last.map_err(|why| unusable(why.0)),
                     bytes: 0,
-                    version: 0,
+                    version,
                     damaged,
                 };
             }
@@ -102,7 +104,11 @@ fn restore(into: &mut Loadable, state: &StoredState) -> Result<u32, CannotApply>
         let mut header = Vec::new();
         reader.by_ref().take(HEADER_BYTES as u64).read_to_end(&mut header).map_err(unreadable)?;
         runner.restore(state.last(), dedup, &mut header.as_slice().chain(reader))?;
-        return Ok(if runner.is_on_disk() { 0 } else { Stored::open(&header).version() });
+        return Ok(if runner.is_on_disk() {
+            runner.dedup().version
+        } else {
+            Stored::open(&header).version()
+        });
     }
     into.dedup = dedup;
     catch_panic(|| into.machine.restore(&mut reader)).map(|()| 0)
@@ -123,5 +129,5 @@ fn open(state: &StoredState) -> io::Result<(Dedup, StateReader)> {
     reader.read_exact(&mut len)?;
     let mut bytes = Vec::new();
     reader.by_ref().take(u64::from_le_bytes(len)).read_to_end(&mut bytes)?;
-    Ok((postcard::from_bytes(&bytes).map_err(io::Error::other)?, reader))
+    Ok((Dedup::decode(&bytes).map_err(io::Error::other)?, reader))
 }

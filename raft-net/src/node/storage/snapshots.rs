@@ -143,8 +143,9 @@ impl Group {
             let log_start = self.core.log().before();
             let kind = if self.applier.has_worker() { Kind::Work } else { Kind::Load };
             let may_replay = host.has(Mutant::DropsUnappliedEntries);
-            host.states
-                .request(self.state_purpose(kind), Task::Load { machine, states, log_start, may_replay });
+            let has_first_state = !self.given.is_other;
+            let task = Task::Load { machine, states, log_start, may_replay, has_first_state };
+            host.states.request(self.state_purpose(kind), task);
         }
     }
 

@@ -109,6 +109,8 @@ pub(crate) enum Task {
         log_start: LogId,
         /// Whether an empty machine on disk may replay a log that has markers. Only a mutant does.
         may_replay: bool,
+        /// Whether the machine was given the state before the first entry.
+        has_first_state: bool,
     },
     /// Finds out which commands a typed machine reads.
     Check(Types, Vec<Offered>),
@@ -188,6 +190,12 @@ impl StateWork {
         matches!(self.task, Task::Load { .. })
     }
 
+    /// Whether it applies entries.
+    #[cfg(feature = "testing")]
+    pub(crate) fn is_apply(&self) -> bool {
+        matches!(self.task, Task::Apply(_))
+    }
+
     /// Does the work. Blocks on the disk.
     ///
     /// # Errors
@@ -221,8 +229,8 @@ impl StateWork {
             Task::Take { file, content: Some((dedup, write)) } => {
                 take(file.writer, &dedup, write, file.most)?
             }
-            Task::Load { machine, states, log_start, may_replay } => {
-                Finished::Loaded(load(machine, &states, log_start, may_replay))
+            Task::Load { machine, states, log_start, may_replay, has_first_state } => {
+                Finished::Loaded(load(machine, &states, log_start, may_replay, has_first_state))
             }
             Task::Check(types, mut commands) => {
                 for offered in &mut commands {
@@ -263,7 +271,7 @@ impl StateWork {
 
 /// Writes the state of the machine. A machine that fails to do so has no new state; only the disk may end the process.
 fn take(mut writer: StateWriter, dedup: &Dedup, write: WriteState, most: u64) -> io::Result<Finished> {
-    let dedup = postcard::to_allocvec(dedup).map_err(io::Error::other)?;
+    let dedup = dedup.encode(Vec::new());
     writer.write_all(&(dedup.len() as u64).to_le_bytes())?;
     writer.write_all(&dedup)?;
     let mut content = Content { writer: &mut writer, bytes: dedup.len() as u64, most, failure: None };

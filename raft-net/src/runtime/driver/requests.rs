@@ -4,9 +4,9 @@ use raft_core::{GroupId, Time};
 use tokio::sync::oneshot;
 
 use super::Driver;
-use crate::node::{Node, OpenGroupError, Ticket};
+use crate::node::{OpenGroupError, Ticket};
 use crate::outcome::{Outcome, Refusal};
-use crate::runtime::inbox::{Answer, Guard, Request, SHARES};
+use crate::runtime::inbox::{Answer, Guard, Request, SHARES, Write};
 
 impl Driver {
     /// Passes a request to the node. While the disk is behind, commands and batches wait in the backlog.
@@ -57,10 +57,12 @@ impl Driver {
                     self.node.remove_group(now, group, ticket);
                 }
             }
-            Request::Submit(write) => {
-                if let Some(ticket) = self.admit(write.group, write.answer, None) {
-                    let submit = if write.is_remote { Node::submit_remote } else { Node::submit };
-                    submit(&mut self.node, now, ticket, write.group, write.payload, write.timeout);
+            Request::Submit(Write { group, payload, caller, timeout, answer, _shares, .. }) => {
+                if let Some(ticket) = self.admit(group, answer, None) {
+                    match caller {
+                        Some(_) => self.node.submit_as(now, ticket, group, (payload, caller), timeout),
+                        None => self.node.submit(now, ticket, group, payload, timeout),
+                    }
                 }
             }
             Request::Propose(write) => {

@@ -7,12 +7,13 @@ use raft_wal::DiskRequest;
 use tokio::sync::oneshot;
 
 use crate::disk_machine::DiskMachine;
-use crate::node::OpenGroupError;
+use crate::node::{Caller, OpenGroupError};
+use crate::opening::Beginning;
 use crate::runtime::disk_group::DiskGroup;
 use crate::runtime::group::Group;
 use crate::runtime::handle::{FoundLog, NodeHandle};
 use crate::runtime::inbox::Request;
-use crate::runtime::opening::{Beginning, open};
+use crate::runtime::opening::open;
 use crate::runtime::remote::Remote;
 use crate::schema;
 use crate::state_machine::StateMachine;
@@ -44,10 +45,15 @@ impl NodeHandle {
 
     /// Founds a group that begins with existing data, such as a [backup](crate::read_backup) or half of a shard. This node is its
     /// only voter, and others [join](Self::host_group) it. Returns when `state` is on disk, as the group's first snapshot. From then
-    /// on, any way to open the group finds it there, and so does this one.
+    /// on, any way to open the group finds it there. So does this one, which then ignores `state`: [`Group::has_adopted`] tells.
+    ///
+    /// The node first asks the connected nodes whether they have a group with this id. It cannot ask a node that is down, so record
+    /// in the root group which groups are founded. A founder that has lost its disk calls [`host_group`](Self::host_group).
     ///
     /// # Errors
-    /// See [`OpenGroupError`]. After an error or a crash, repeat this call: the other ways refuse the group until it has succeeded.
+    /// [`OpenGroupError::ExistsElsewhere`] if another node has the group, and [`OpenGroupError::HasLog`] if this node has a replica
+    /// that began in another way. After [`OpenGroupError::Adoption`] or a crash, repeat this call: the other ways refuse the group until
+    /// it has succeeded.
     pub async fn open_group_from<M: StateMachine>(
         &self,
         group: GroupId,
@@ -81,7 +87,8 @@ impl NodeHandle {
 
     /// A way to submit commands to a group that has its replicas on other nodes, or on this one. The node finds its leader.
     pub fn remote<M: StateMachine>(&self, group: GroupId) -> Remote<M::Command, M::Answer> {
-        Remote::new(self.clone(), group, crate::state_machine::commands::<M>(), M::downgrade_command)
+        let caller = Caller::of::<M>(crate::state_machine::types::<M>);
+        Remote::new(self.clone(), group, caller, crate::state_machine::commands::<M>(), M::downgrade_command)
     }
 
     /// Like [`NodeHandle::host_group`], for a state on disk.
@@ -129,7 +136,8 @@ impl NodeHandle {
 
     /// Like [`NodeHandle::remote`], for a group whose state is on disk.
     pub fn remote_on_disk<M: DiskMachine>(&self, group: GroupId) -> Remote<M::Command, M::Answer> {
-        Remote::new(self.clone(), group, crate::disk_machine::commands::<M>(), M::downgrade_command)
+        let caller = Caller::of::<M>(crate::disk_machine::types::<M>);
+        Remote::new(self.clone(), group, caller, crate::disk_machine::commands::<M>(), M::downgrade_command)
     }
 
     /// Closes a group on this node and keeps its log, as a restart of the node would. Returns when its machine has been dropped.

@@ -13,6 +13,8 @@ use crate::runtime::leadership::Leadership;
 
 /// How many groups [`NodeHandle::hand_over`] hands over at the same time.
 const TRANSFERS_AT_ONCE: usize = 64;
+/// How long [`NodeHandle::finish_upgrade`] waits for a connected node, which may not have opened a group.
+const TOLD_WITHIN: Duration = Duration::from_secs(2);
 
 /// # Leaders and upgrades
 impl NodeHandle {
@@ -54,7 +56,7 @@ impl NodeHandle {
     /// Chooses how much this node wants to lead a group, which need not be open yet. The default is 1. The node forgets the choice
     /// when it stops. For the root group, see also [`NodeBuilder::priority`](crate::NodeBuilder::priority).
     ///
-    /// A leader hands over to a voter with a higher priority as soon as that has caught up. With 0, this replica votes but does not
+    /// A leader hands over to a voter with a higher priority as soon as that has applied nearly all committed entries. With 0, this replica votes but does not
     /// lead, so a group whose other voters are all away or have 0 has no leader. There are two exceptions: it is the only voter, or
     /// no other voter can win because its log is the longest. Then it leads until it can hand over.
     pub async fn set_priority(&self, group: GroupId, priority: u8) {
@@ -82,6 +84,9 @@ impl NodeHandle {
     /// Hands leadership of all groups that this node leads to other voters. Call it before [`stop`](Self::stop), so that the
     /// groups need not notice that their leader is gone. Takes at most `timeout`, and returns how many groups this node still
     /// leads, for example because no other voter answers.
+    ///
+    /// It lowers each [priority](Self::set_priority) of this node to at most 1, so that the groups do not hand back. If the node keeps
+    /// running, set its priorities again.
     pub async fn hand_over(&self, timeout: Duration) -> usize {
         let led = |status: &NodeStatus| -> Vec<GroupId> {
             let led = status.groups.iter().filter(|(_, group)| group.leader == Some(self.id()));
@@ -89,6 +94,8 @@ impl NodeHandle {
         };
         let groups = self.read_status(led);
         let handing_over = async {
+            self.look(|node, _| node.suspend_priorities()).await;
+
             let mut transfers = JoinSet::new();
             for group in groups {
                 if transfers.len() >= TRANSFERS_AT_ONCE {
@@ -105,7 +112,14 @@ impl NodeHandle {
 
     /// Ends what [`NodeBuilder::write_version`](crate::NodeBuilder::write_version) has begun. Once all nodes that run have had this
     /// call, their groups write the new version, and no node can go back. Remove that option before the next start.
+    /// [`Health::write_version`](crate::Health::write_version) shows when a group has begun.
     pub async fn finish_upgrade(&self) {
-        self.look(|node, _| node.set_write_version(u32::MAX)).await;
+        let told = self.look(|node, _| {
+            node.set_write_version(u32::MAX);
+            node.version_listeners()
+        });
+
+        // A node handles its frames in order. Once it has answered, it no longer refuses commands for the sake of this node.
+        self.ask_replicas(told.await.into_iter().flatten().collect(), TOLD_WITHIN).await;
     }
 }

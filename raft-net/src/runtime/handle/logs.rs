@@ -7,7 +7,7 @@ use raft_core::GroupId;
 use raft_wal::LogReader;
 use tokio::sync::oneshot;
 
-use crate::node::{GroupSpec, Node, OpenGroupError};
+use crate::node::{Caller, GroupSpec, Node, OpenGroupError};
 use crate::outcome::{Consistency, Outcome, Refusal, UnknownReason};
 use crate::runtime::handle::NodeHandle;
 use crate::runtime::inbox::{Request, Write};
@@ -38,7 +38,7 @@ impl NodeHandle {
     /// While the cluster forms, a command for the root group waits. If the cluster does not form within `timeout`,
     /// [`Refusal::Forming`] names the founders that are missing.
     pub async fn submit(&self, group: GroupId, command: Bytes, timeout: Duration) -> Outcome {
-        self.submit_to(group, command, timeout, false).await
+        self.submit_to(group, command, timeout, None).await
     }
 
     pub(in crate::runtime) async fn submit_to(
@@ -46,7 +46,7 @@ impl NodeHandle {
         group: GroupId,
         command: Bytes,
         timeout: Duration,
-        is_remote: bool,
+        caller: Option<Caller>,
     ) -> Outcome {
         let timeout = match self.wait_until_formed(group, timeout).await {
             Ok(rest) => rest,
@@ -60,7 +60,7 @@ impl NodeHandle {
                 timeout,
                 answer,
                 guard: None,
-                is_remote,
+                caller,
                 _shares: shares,
             })
         };
@@ -111,7 +111,7 @@ impl NodeHandle {
             timeout,
             answer,
             guard: options.guard,
-            is_remote: false,
+            caller: None,
             _shares: shares,
         };
         let queued = if is_inline { self.inline.propose(write) } else { Some(write) };

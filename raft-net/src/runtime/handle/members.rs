@@ -11,9 +11,6 @@ use crate::outcome::{Consistency, Outcome, Refusal, RequestError, UnknownReason}
 use crate::runtime::handle::NodeHandle;
 use crate::runtime::inbox::Request;
 
-/// How often [`NodeHandle::add_observer`] asks the node how far it is.
-const OBSERVER_POLL: Duration = Duration::from_millis(50);
-
 /// # Members
 impl NodeHandle {
     /// Makes a node a voter of a group, in place of the voter `replaces` if there is one. Returns when it votes,
@@ -78,10 +75,11 @@ impl NodeHandle {
     ///
     /// The removed node keeps its log until [`remove_group`](Self::remove_group). It refuses commands and reads of the
     /// group ([`Refusal::Removed`]), unless that is the root group, which it follows as long as it runs. After a restart,
-    /// it may refuse them for want of a majority instead.
+    /// it may refuse them for want of a majority instead. An observer has no vote to remove: see
+    /// [`remove_observer`](Self::remove_observer).
     ///
     /// # Errors
-    /// As in [`add_voter`](Self::add_voter).
+    /// As in [`add_voter`](Self::add_voter). [`Refusal::NoVoterMayLead`] if all other voters have priority 0.
     pub async fn remove_voter(
         &self,
         group: GroupId,
@@ -102,45 +100,6 @@ impl NodeHandle {
                 .into_result()?;
         }
         self.wait_for_voters(group, left(), |voters| voters.voter_on(node).is_none()).await
-    }
-
-    /// Lets a node follow a group without a vote. Returns when it has all entries that were committed before this call. It then
-    /// takes commands and reads like any member, and no commit waits for it. [`add_voter`](Self::add_voter) can promote it later.
-    ///
-    /// Any member takes the call. The node must have opened the group with an empty [`GroupSpec::genesis`](crate::GroupSpec::genesis),
-    /// or be a voter that was removed. Observers are not in the log: each asks every leader for its entries, until the group is closed
-    /// or removed on its node. A typed replica that was never a member does so by itself. For any other, repeat this call after its
-    /// node has restarted.
-    ///
-    /// # Errors
-    /// *Refused* if the node is not connected, or has a vote. *Unknown* if it has not caught up in time. It may still do so.
-    pub async fn add_observer(
-        &self,
-        group: GroupId,
-        node: NodeId,
-        timeout: Duration,
-    ) -> Result<(), RequestError> {
-        let began = Instant::now();
-        let left = || timeout.saturating_sub(began.elapsed());
-        let connected = tokio::time::timeout(timeout, self.replica_on(node)).await;
-        let replica = connected.ok().flatten().ok_or(Refusal::NotConnected(node))?;
-        if node == self.id() && self.status(group).is_some_and(|status| status.removed) {
-            // It cannot ask the leader for the members until it follows again.
-            self.look(move |me, _| me.observe(group, node)).await;
-        }
-        if self.current_membership(group, left()).await?.is_member(replica) {
-            return Err(Refusal::IsVoter(node).into());
-        }
-        let commit = self.status(group).ok_or(Refusal::NoSuchGroup(group))?.commit;
-        while !left().is_zero() {
-            self.look(move |me, _| me.observe(group, node)).await.ok_or(UnknownReason::Stopped)?;
-            let answers = self.ask_replicas(vec![(group, node)], OBSERVER_POLL).await;
-            if answers.values().any(|progress| progress.commit >= commit) {
-                return Ok(());
-            }
-            tokio::time::sleep(OBSERVER_POLL.min(left())).await;
-        }
-        Err(UnknownReason::TimedOut(timeout).into())
     }
 
     /// The latest membership in the log of a group on this node, committed or not.
@@ -186,7 +145,7 @@ impl NodeHandle {
     }
 
     /// The membership in the log of this node, after every change that was done before this call.
-    async fn current_membership(
+    pub(super) async fn current_membership(
         &self,
         group: GroupId,
         timeout: Duration,
@@ -219,7 +178,7 @@ impl NodeHandle {
     }
 
     /// A node with its disk, as soon as it is connected. `None` if this node stops first.
-    async fn replica_on(&self, node: NodeId) -> Option<ReplicaId> {
+    pub(super) async fn replica_on(&self, node: NodeId) -> Option<ReplicaId> {
         let mut changes = self.changes();
         loop {
             if let Some(replica) = self.look(move |me, _| me.peer(node)).await? {

@@ -5,6 +5,8 @@ mod groups;
 
 mod members;
 
+mod observers;
+
 mod leaders;
 
 pub(super) mod watching;
@@ -52,7 +54,7 @@ pub struct FoundLog {
 
 /// A handle to a running node. Clones are cheap and can be used from any task.
 ///
-/// A program with typed machines needs the first five blocks of methods: [groups](#groups), [members](#members),
+/// A program with typed machines needs the first six blocks of methods: [groups](#groups), [members](#members), [observers](#observers),
 /// [leaders and upgrades](#leaders-and-upgrades), [status](#status) and [nodes](#nodes). The others are for [tests](#faults-for-tests),
 /// for programs [whose data is the log](#logs-as-data), and for those that [place replicas](#placing-replicas) themselves.
 ///

@@ -56,8 +56,8 @@ impl NodeHandle {
         self.read_status(|status| status.groups.get(&group).copied())
     }
 
-    /// Whether the replica on this node is loaded, when it has last heard from its group, and why it is fenced. A local read is
-    /// about as old as that contact. `None` if the group is not open here, or the node has stopped.
+    /// Whether the replica on this node is loaded, how old its state is, and why it is fenced.
+    /// `None` if the group is not open here, or the node has stopped.
     pub async fn health(&self, group: GroupId) -> Option<Health> {
         self.look(move |node, now| node.health(now, group)).await?
     }

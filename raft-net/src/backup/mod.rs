@@ -1,8 +1,11 @@
 //! Backups of typed groups. `docs/formats/state.md` describes the bytes.
 
-use std::io::{self, Read, Write};
+mod chunks;
+
+use std::io::{self, BufWriter, Read, Write};
 
 use crate::disk_machine::DiskMachine;
+use crate::machine::WriteState;
 use crate::machine::checkpoint::Checkpoint;
 use crate::outcome::RequestError;
 use crate::state_machine::{StateMachine, encode_state, states, types};
@@ -20,17 +23,41 @@ pub enum BackupError {
     /// The machine, the writer or the reader has failed. What was written is no backup.
     #[error("cannot copy the state: {0}")]
     Io(#[from] io::Error),
-    /// The bytes are not what [`Group::export`](crate::Group::export) has written.
-    #[error("this is no backup of a state in memory, or it is incomplete or damaged")]
+    /// The bytes are not what [`Group::export`](crate::Group::export) or [`DiskGroup::export`](crate::DiskGroup::export) has written.
+    #[error("the backup is incomplete or damaged, or it is no backup of this kind of state machine")]
     Damaged,
     /// The state type of this program is not the one that wrote the backup.
     #[error("this program cannot read the backup: {0}")]
     OtherType(String),
 }
 
-/// Writes a state, then its types, their length, a checksum of all that, and [`MAGIC`].
-pub(crate) fn write_backup<M: StateMachine>(state: M, mut to: impl Write) -> io::Result<()> {
-    let (state, described) = (encode_state(state, false)?, types::<M>().describe());
+impl From<chunks::Failure> for BackupError {
+    fn from(failure: chunks::Failure) -> Self {
+        match failure {
+            chunks::Failure::Damaged => Self::Damaged,
+            chunks::Failure::Io(error) => Self::Io(error),
+        }
+    }
+}
+
+/// Writes a state, then its types, their length, a checksum of all that, and [`MAGIC`]. With `is_held_back`, the state has the
+/// previous version if the machine can write that, and the types of that version are unknown.
+pub(crate) fn write_backup<M: StateMachine>(
+    state: M,
+    is_held_back: bool,
+    mut to: impl Write,
+) -> io::Result<()> {
+    let is_downgraded = is_held_back && state.downgrade_state().is_some();
+    if is_held_back && !is_downgraded {
+        tracing::warn!(
+            version = M::VERSION,
+            "downgrade_state returns None, so the old program cannot read this backup"
+        );
+    }
+
+    let state = encode_state(state, is_downgraded)?;
+    let described = if is_downgraded { Vec::new() } else { types::<M>().describe() };
+
     let mut crc = crc32fast::Hasher::new();
     for part in [&state[..], &described, &(described.len() as u32).to_le_bytes()] {
         crc.update(part);
@@ -62,12 +89,29 @@ fn split(backup: &[u8]) -> Option<(&[u8], &[u8])> {
     content.split_at_checked(content.len().checked_sub(u32::from_le_bytes(*len) as usize)?)
 }
 
+/// Writes the backup of a state on disk.
+pub(crate) fn write_disk_backup(write: WriteState, to: impl Write) -> io::Result<()> {
+    let mut chunks = chunks::Writer::new(BufWriter::new(to))?;
+    write(&mut chunks)?;
+    chunks.finish()
+}
+
 /// Replaces the state of a machine that no node has by what [`DiskGroup::export`](crate::DiskGroup::export) has written. Only a
 /// new group that [adopts](crate::NodeBuilder::adopt_state) it takes the machine afterwards. Blocks on the disk.
 ///
+/// The machine reads only bytes whose checksum is right, and gets an error at the first damage. Restore into a new database, so
+/// that a damaged backup does not replace a part of your data. A backup of an earlier version has no checksums, and is passed on as
+/// it is.
+///
 /// # Errors
-/// Those of the machine's [`restore`](DiskMachine::restore) and [`sync`](DiskMachine::sync).
-pub fn restore_backup<M: DiskMachine>(machine: &mut M, mut from: impl Read) -> Result<(), BackupError> {
-    machine.restore(Checkpoint::of_no_replica(), &mut from)?;
+/// [`BackupError::Damaged`], also for an empty file. The errors of the machine's [`restore`](DiskMachine::restore) and
+/// [`sync`](DiskMachine::sync).
+pub fn restore_backup<M: DiskMachine>(machine: &mut M, from: impl Read) -> Result<(), BackupError> {
+    let mut state = chunks::Reader::new(from)?;
+    let restored = machine.restore(Checkpoint::of_no_replica(), &mut state);
+
+    // Damage is the cause of whatever the machine reports.
+    state.finish()?;
+    restored?;
     Ok(machine.sync()?)
 }

@@ -1,0 +1,192 @@
+//! The test kit draws backups, new groups, remote commands, priorities, observers and held versions together with all faults.
+//! It finds the library's faults in these when they are put back, and wrong conversions between versions.
+
+use proptest::prelude::*;
+use proptest::strategy::ValueTree;
+use proptest::test_runner::TestRunner;
+use raft_net::testing::{self, Mutant, Program, Step, Violation, all_steps};
+use raft_net::{Downgraded, Stored};
+
+use super::deployments::{Deployment, in_memory, on_disk};
+use super::*;
+
+/// A client whose numbers are signed, so that postcard doubles them.
+#[derive(Clone, Serialize, Deserialize)]
+struct Foreign;
+
+impl StateMachine for Foreign {
+    type Command = i64;
+    type Answer = u64;
+
+    fn apply(&mut self, _: LogId, _: i64) -> u64 {
+        0
+    }
+}
+
+fn upgraded_on_disk(seed: u64, nodes: u64) -> Deployment {
+    let mut cluster = on_disk(seed, nodes);
+    let open = |left: Option<Wrapped<1>>| left.unwrap_or_else(|| Wrapped(Db::with_sum(1_000)));
+
+    cluster.upgrades_run(Program::on_disk(open, |db| db.0.sum()).converting(Wrapped::<1>, |db| db.0));
+    cluster
+}
+
+fn run(
+    new: fn(u64, u64) -> Deployment,
+    seed: u64,
+    nodes: u64,
+    steps: &[Step<u64>],
+    mutant: Option<Mutant>,
+) -> Result<u64, Violation> {
+    let mut cluster = new(seed, nodes);
+    mutant.into_iter().for_each(|mutant| cluster.put_back(mutant));
+    cluster.foreign_clients_run::<Foreign>(|number| number as i64);
+    cluster.invariant(|sum| *sum >= 1_000);
+
+    cluster.run(steps.to_vec());
+    cluster.check()
+}
+
+proptest! {
+    #![proptest_config(ProptestConfig::with_cases(std::env::var("OPERATIONS").map_or(40, |cases| cases.parse().unwrap())))]
+
+    #[test]
+    fn sound_programs_pass_all_steps(seed: u64, kind in 0..4_usize, (nodes, steps) in (1..=5_u64).prop_flat_map(|n| (Just(n), all_steps(n, 0..9_u64, 0..120)))) {
+        run([in_memory::<false>, in_memory::<true>, on_disk, upgraded_on_disk][kind], seed, nodes, &steps, None)?;
+    }
+}
+
+/// Looks for random steps after which the kit reports a violation that contains `expected`. With a mutant, the same steps must pass
+/// without it.
+fn find(new: fn(u64, u64) -> Deployment, mutant: Option<Mutant>, expected: &str) {
+    let mut runner = TestRunner::default();
+    let cases = (any::<u64>(), all_steps(3, 1..9_u64, 60..120));
+
+    for _ in 0..1_000 {
+        let (seed, steps) = cases.new_tree(&mut runner).unwrap().current();
+        let Err(violation) = run(new, seed, 3, &steps, mutant) else { continue };
+
+        if mutant.is_some() {
+            assert_eq!(run(new, seed, 3, &steps, None).err(), None, "seed {seed}, {steps:?}");
+        }
+        if violation.to_string().contains(expected) {
+            return;
+        }
+    }
+    panic!("nothing was found that says `{expected}`");
+}
+
+#[test]
+fn a_backup_that_is_adopted_on_top_of_a_log_is_found() {
+    find(on_disk, Some(Mutant::AdoptsIntoAnyLog), "has diverged");
+}
+
+#[test]
+fn a_second_group_under_a_live_id_is_found() {
+    find(in_memory::<true>, Some(Mutant::FoundsWithoutSurvey), "founds a second group");
+}
+
+#[test]
+fn a_remote_command_that_is_misread_is_found() {
+    find(on_disk, Some(Mutant::RemoteWithoutTypes), "not the command that its client has meant");
+}
+
+#[test]
+fn a_preferred_replica_that_cannot_serve_is_found() {
+    find(on_disk, Some(Mutant::PrefersLagging), "but has applied only");
+}
+
+#[test]
+fn a_preferred_node_that_leads_again_after_handing_over_is_found() {
+    find(on_disk, Some(Mutant::KeepsPriorities), "although it has handed over");
+}
+
+/// [`Sum`] in version 1, with one of two mistakes.
+#[derive(Clone, Serialize, Deserialize)]
+struct Till<const COUNTS: bool> {
+    sum: u64,
+    payments: u64,
+}
+
+impl<const COUNTS: bool> StateMachine for Till<COUNTS> {
+    type Command = u64;
+    type Answer = u64;
+    const VERSION: u32 = 1;
+
+    fn apply(&mut self, _: LogId, cents: u64) -> u64 {
+        self.payments += u64::from(COUNTS);
+        self.sum += cents;
+        self.sum
+    }
+
+    fn upgrade_command(old: Stored<'_>) -> Option<u64> {
+        old.decode()
+    }
+
+    fn upgrade_state(old: Stored<'_>) -> Option<Self> {
+        Some(Self { sum: old.decode()?, payments: 0 })
+    }
+
+    fn downgrade_command(cents: u64) -> Option<Downgraded> {
+        Downgraded::new(0, &if COUNTS { cents } else { 100 * cents })
+    }
+}
+
+fn till<const COUNTS: bool>(seed: u64, nodes: u64) -> Deployment {
+    let mut cluster = Deployment::with_view(seed, nodes, || Sum(1_000), |sum| sum.0);
+    cluster.upgrades_run(Program::in_memory(|| Till::<COUNTS> { sum: 1_000, payments: 0 }, |till| till.sum));
+    cluster
+}
+
+#[test]
+fn a_downgrade_that_changes_a_command_is_found() {
+    find(till::<false>, None, "downgrade_command changes the effect");
+}
+
+#[test]
+fn a_new_field_that_depends_on_the_time_of_the_upgrade_is_found() {
+    find(till::<true>, None, r#""payments":0} in place of"#);
+}
+
+#[test]
+fn a_cluster_goes_on_from_a_backup() {
+    use Step::*;
+    let steps =
+        [Submit(1, 1), Run(500), Backup(2), Submit(1, 2), Run(500), Restore(3), Run(500), SubmitRemote(1, 4)];
+
+    for new in [in_memory::<true>, on_disk] {
+        assert_eq!(run(new, 1, 3, &steps, None), Ok(1_005));
+    }
+}
+
+#[test]
+fn a_voter_that_removes_its_replica_in_an_idle_group_gets_the_state_again() {
+    let mut cluster = in_memory::<true>(1, 3);
+    cluster.run([Step::NewGroup, Step::Run(500), Step::Submit(1, 1), Step::Run(5_000)]);
+    let follower = cluster.leader().unwrap() % 3 + 1;
+
+    cluster.step(Step::RemoveReplica(follower));
+    assert_eq!(cluster.state(follower), Some(0));
+    cluster.step(Step::Run(1_000));
+
+    assert_eq!(cluster.state(follower), Some(1_001));
+}
+
+#[test]
+fn health_shows_the_age_of_a_state() {
+    let mut cluster = testing::Cluster::new(1, 3, Sum::default);
+    let follower = cluster.leader().unwrap() % 3 + 1;
+    let age = |cluster: &testing::Cluster<u64, u64, Sum>| {
+        cluster.health(follower).unwrap().staleness.unwrap().as_secs()
+    };
+
+    cluster.step(Step::Run(10_000));
+    assert_eq!(age(&cluster), 0, "the group sleeps");
+
+    cluster.run([Step::SlowApply(follower, 4_000), Step::Submit(1, 1), Step::Run(3_500)]);
+    assert_eq!(age(&cluster), 3);
+    assert!(cluster.health(follower).unwrap().last_contact.unwrap() < Duration::from_secs(1));
+
+    cluster.step(Step::Run(1_000));
+    assert_eq!(age(&cluster), 0);
+}
