@@ -1,5 +1,19 @@
 //! Raft as a state machine without I/O.
 //!
+//! # Where to start
+//!
+//! | you want | use | you write |
+//! |---|---|---|
+//! | Raft on your own storage and network | [`durable::DurableReplica`]: **start here** | code that stores records and carries packets |
+//! | to try Raft in one process, without restarts | [`Replica`], as in the example `three_replicas` | code that carries envelopes |
+//! | a log or a state larger than memory, or thousands of groups | [`Raft`] | a host with [eleven duties](#what-the-host-must-do) |
+//! | a finished node, with a log on disk and TCP | the crate `raft-net` | a state machine |
+//!
+//! The module `conformance`, behind the feature of that name, tests a host of [`durable::DurableReplica`] or of [`Raft`]
+//! from one `#[test]`. The rest of this page describes [`Raft`], on which both replicas are built.
+//!
+//! # The core
+//!
 //! [`Raft`] is one replica of one group. Your program, the *host*, passes in messages, the time, requests and reports
 //! of finished writes. After each input it takes [`Effect`]s: write this, send that, these entries are committed. The
 //! crate has no thread, file, socket or clock.
@@ -7,11 +21,6 @@
 //! It does not see payloads either. It knows the log as [`TermRuns`], the term of each entry, and the host moves the
 //! bytes. So an idle replica takes about 500 bytes, and a payload can go from a socket to the log and to other nodes
 //! without a copy.
-//!
-//! To try Raft before you write a host, use [`Replica`]: the same core with a log in memory, for any type of command.
-//! The example `three_replicas` runs a group of three in about fifty lines. `replace_a_replica` shows a snapshot, a
-//! change of the membership and a transfer of leadership. The source of [`Replica`] is a small host to start from. For a
-//! finished one, with a log on disk and TCP, use the crate `raft-net`.
 //!
 //! # Example: a group of one
 //!
@@ -112,19 +121,28 @@
 //!
 //! # Features
 //!
-//! - `serde`: `Serialize` and `Deserialize` for ids, messages, memberships and hard state. Deserialized values are
-//!   checked.
+//! - `serde`: `Serialize` and `Deserialize` for ids, messages, memberships, hard state, entries, and the records and
+//!   packets of [`durable`]. Deserialized values are checked.
+//! - `conformance`: the test suite for hosts. The suite needs `std`, so enable the feature in `[dev-dependencies]`.
 //!
-//! The crate is `no_std` with `alloc`. It has no unsafe code, and without `serde` no dependency.
+//! The crate is `no_std` with `alloc`, and builds for targets such as `thumbv7em-none-eabi` and
+//! `wasm32-unknown-unknown`. It has no unsafe code, and without `serde` no dependency.
 #![no_std]
 #![forbid(unsafe_code)]
 
 extern crate alloc;
+#[cfg(feature = "conformance")]
+extern crate std;
+
+#[cfg(feature = "conformance")]
+pub mod conformance;
+pub mod durable;
 
 mod doubt;
 mod durability;
 mod effect;
 mod election_timer;
+mod entry;
 mod health;
 mod id;
 mod leader_sleep;
@@ -146,6 +164,7 @@ pub use effect::{
     Content, Effect, Fault, HardState, LogChange, Persist, PersistToken, ReadFailure, ReadId, RoleKind,
     SoftState,
 };
+pub use entry::{Entry, Payload};
 pub use health::{Liveness, StorageHealth};
 pub use id::{BootId, DiskId, GroupId, GroupIdError, LogId, LogIndex, NodeId, ReplicaId, Term, Time};
 pub use membership::{
@@ -165,5 +184,5 @@ pub use raft::transfer::TransferError;
 pub use raft::{Raft, Restored};
 #[allow(deprecated)]
 pub use renamed::Law;
-pub use replica::{Entry, Envelope, Event, Payload, Replica};
+pub use replica::{Envelope, Event, Replica};
 pub use runs::{RunsError, TermRun, TermRuns};

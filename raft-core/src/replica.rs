@@ -4,13 +4,15 @@
 //! the time.
 //!
 //! Everything is lost when the process ends. So a replica that starts again must use a new [`crate::DiskId`] and join
-//! as a learner. Groups of these replicas never sleep, because nothing reports on their nodes.
+//! as a learner. Groups of these replicas never sleep, because nothing reports on their nodes. For a replica
+//! that restarts, see [`crate::durable`].
 
 use alloc::collections::VecDeque;
 use alloc::sync::Arc;
 use alloc::vec::Vec;
 
-use crate::effect::{Content, Effect, Fault, LogChange, Persist, ReadFailure, ReadId, SoftState};
+use crate::effect::{Effect, Fault, Persist, ReadFailure, ReadId, SoftState};
+use crate::entry::{Entries, Entry, Payload, with_memberships};
 use crate::id::{LogId, LogIndex, NodeId, ReplicaId, Time};
 use crate::membership::{Membership, MembershipChange};
 use crate::message::{Message, Snapshot};
@@ -21,26 +23,6 @@ use crate::raft::reconfigure::ChangeError;
 use crate::raft::snapshot::OfferError;
 use crate::raft::transfer::TransferError;
 use crate::raft::{Raft, Restored};
-
-/// The payload of an entry.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Payload<C> {
-    /// Nothing. Each leader begins its term with such an entry.
-    Noop,
-    /// A command of the application.
-    Command(C),
-    /// A new membership.
-    Membership(Membership),
-}
-
-/// One entry of a [`Replica`]'s log.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Entry<C> {
-    /// The term and index.
-    pub id: LogId,
-    /// The payload.
-    pub payload: Payload<C>,
-}
 
 /// A message to another replica, together with the entries that it names.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -101,8 +83,7 @@ pub enum Event<C> {
 #[derive(Clone, Debug)]
 pub struct Replica<C> {
     raft: Raft,
-    /// The entries of `raft.log()`, in order.
-    entries: VecDeque<Entry<C>>,
+    entries: Entries<C>,
     applied: LogIndex,
     /// Confirmed reads that wait for their index to be applied.
     reads: Vec<(LogIndex, ReadId)>,
@@ -120,8 +101,8 @@ impl<C: Clone> Replica<C> {
         now: Time,
     ) -> Self {
         let raft = Raft::new(me, membership, options, Restored::default(), seed, now);
-        let (entries, events) = (VecDeque::new(), VecDeque::new());
-        Self { raft, entries, applied: LogIndex::ZERO, reads: Vec::new(), events }
+        let entries = Entries::new(Vec::new());
+        Self { raft, entries, applied: LogIndex::ZERO, reads: Vec::new(), events: VecDeque::new() }
     }
 
     /// The core, for its state.
@@ -136,17 +117,8 @@ impl<C: Clone> Replica<C> {
 
     /// Handles a message. Drops it if the entries in the envelope are not those that the message names.
     pub fn receive(&mut self, now: Time, envelope: Envelope<C>) {
-        let Envelope { from, mut message, entries, .. } = envelope;
-        if let Message::Append(append) = &mut message {
-            let before = append.entries.before().index;
-            let is_told_of = |(entry, nth): (&Entry<C>, u64)| {
-                entry.id.index == before.plus(nth) && append.entries.contains(entry.id)
-            };
-            if append.entries.len() != entries.len() as u64 || !entries.iter().zip(1..).all(is_told_of) {
-                return;
-            }
-            append.memberships = memberships_of(&entries);
-        }
+        let Envelope { from, message, entries, .. } = envelope;
+        let Some(message) = with_memberships(message, &entries) else { return };
         self.raft.receive(now, from, message);
         self.absorb(now, entries);
     }
@@ -252,10 +224,7 @@ impl<C: Clone> Replica<C> {
     /// that includes them.
     pub fn compact(&mut self, to: LogIndex) {
         self.raft.compacted(to.min(self.applied));
-        let before = self.raft.log().before().index;
-        while self.entries.front().is_some_and(|entry| entry.id.index <= before) {
-            self.entries.pop_front();
-        }
+        self.entries.compact(self.raft.log().before().index);
     }
 
     /// Reports that the state of the snapshot from [`Event::InstallSnapshot`] is in place. Any other snapshot has no
@@ -279,9 +248,7 @@ impl<C: Clone> Replica<C> {
             return Some(event);
         }
         while self.applied < self.raft.commit() {
-            let before = self.raft.log().before().index;
-            let at = self.applied.since(before) as usize;
-            let Entry { id, payload } = self.entries.get(at)?.clone();
+            let Entry { id, payload } = self.entries.after(self.applied).next()?.clone();
             self.applied = id.index;
             if let Payload::Command(command) = payload {
                 return Some(Event::Apply { id, command });
@@ -296,8 +263,8 @@ impl<C: Clone> Replica<C> {
 
     fn poll_append(&mut self, to: NodeId) -> Option<Envelope<C>> {
         let append = self.raft.poll_append(to, |range, _| Some((range.last_index(), range.len())))?;
-        let after = append.entries.before().index.since(self.raft.log().before().index) as usize;
-        let entries = self.entries.iter().skip(after).take(append.entries.len() as usize).cloned().collect();
+        let following = self.entries.after(append.entries.before().index);
+        let entries = following.take(append.entries.len() as usize).cloned().collect();
         Some(Envelope { from: self.raft.me(), to, message: Message::Append(append), entries })
     }
 
@@ -308,7 +275,7 @@ impl<C: Clone> Replica<C> {
         while let Some(effect) = self.raft.poll_effect() {
             let event = match effect {
                 Effect::Persist(Persist { token, log, .. }) => {
-                    self.store(log, &mut given);
+                    self.entries.store(log, &mut given);
                     self.raft.persisted(now, token);
                     continue;
                 }
@@ -333,41 +300,8 @@ impl<C: Clone> Replica<C> {
             };
             self.events.push_back(event);
         }
-        debug_assert_eq!(self.entries.len() as u64, self.raft.log().len());
+        debug_assert_eq!(self.entries.len(), self.raft.log().len());
     }
-
-    fn store(&mut self, log: LogChange, given: &mut impl Iterator<Item = Entry<C>>) {
-        match log {
-            LogChange::Unchanged => {}
-            LogChange::Append { cut, entries, content } => {
-                if let Some(after) = cut {
-                    while self.entries.back().is_some_and(|entry| entry.id.index > after) {
-                        self.entries.pop_back();
-                    }
-                }
-                let id = entries.last_id();
-                match content {
-                    Content::Noop => self.entries.push_back(Entry { id, payload: Payload::Noop }),
-                    Content::Membership(membership) => {
-                        self.entries.push_back(Entry { id, payload: Payload::Membership(membership) });
-                    }
-                    Content::Payloads => {
-                        let is_new = |entry: &Entry<C>| entry.id.index > entries.before().index;
-                        self.entries.extend(given.filter(is_new).take(entries.len() as usize));
-                    }
-                }
-            }
-            LogChange::Restart { .. } => self.entries.clear(),
-        }
-    }
-}
-
-fn memberships_of<C>(entries: &[Entry<C>]) -> Vec<(LogIndex, Membership)> {
-    let of = |entry: &Entry<C>| match &entry.payload {
-        Payload::Membership(membership) => Some((entry.id.index, membership.clone())),
-        _ => None,
-    };
-    entries.iter().filter_map(of).collect()
 }
 
 #[cfg(test)]

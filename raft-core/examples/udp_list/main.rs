@@ -1,0 +1,118 @@
+//! A replicated list of numbers on a durable replica: one file, one UDP socket and three threads for each node.
+//!
+//! ```sh
+//! cargo build -p raft-core --example udp_list
+//! list=target/debug/examples/udp_list
+//! founders=$(for n in 1 2 3; do echo "$($list format target/list/$n $n)@127.0.0.1:700$n"; done)
+//! for n in 1 2 3; do $list serve target/list/$n $n $founders & done
+//! $list append 42 127.0.0.1:700{1,2,3}
+//! $list show 127.0.0.1:700{1,2,3}
+//! ```
+//!
+//! The nodes trust every datagram, so run them only on loopback or in a network that you trust.
+
+pub(crate) mod client;
+mod host;
+pub(crate) mod journal;
+mod list;
+mod wire;
+
+use std::collections::BTreeMap;
+use std::error::Error;
+use std::hash::{BuildHasher, RandomState};
+use std::net::{SocketAddr, UdpSocket};
+use std::path::Path;
+use std::process::ExitCode;
+use std::time::Duration;
+
+use raft_core::durable::{DurableReplica, Record, Settings};
+use raft_core::{Configuration, DiskId, NodeId, ReplicaId, Time};
+
+use self::client::Client;
+use self::journal::Journal;
+use self::list::List;
+
+const USAGE: &str = "usage: udp_list format DIRECTORY NODE
+       udp_list serve DIRECTORY NODE NODE:DISK@ADDRESS...
+       udp_list append NUMBER ADDRESS...
+       udp_list show ADDRESS...";
+
+pub(crate) fn main() -> ExitCode {
+    let arguments: Vec<String> = std::env::args().skip(1).collect();
+    let arguments: Vec<&str> = arguments.iter().map(String::as_str).collect();
+    match run(&arguments) {
+        Ok(()) => ExitCode::SUCCESS,
+        Err(error) => {
+            eprintln!("{error}");
+            ExitCode::FAILURE
+        }
+    }
+}
+
+fn run(arguments: &[&str]) -> Result<(), Box<dyn Error>> {
+    match arguments {
+        ["format", directory, node] => format(Path::new(directory), NodeId::new(node.parse()?))?,
+        ["serve", directory, node, founders @ ..] => {
+            serve(Path::new(directory), NodeId::new(node.parse()?), founders)?
+        }
+        ["append", number, nodes @ ..] => match connect(nodes)?.append(number.parse()?)? {
+            Some(position) => println!("appended at position {position}"),
+            None => return Err("the number may or may not be appended; check with `show`".into()),
+        },
+        ["show", nodes @ ..] => println!("{:?}", connect(nodes)?.list()?),
+        _ => return Err(USAGE.into()),
+    }
+    Ok(())
+}
+
+/// Creates the node's journal, and prints the node's identity as `NODE:DISK`.
+fn format(directory: &Path, node: NodeId) -> Result<(), Box<dyn Error>> {
+    let record = Record::format(node, u128::from(random()) << 64 | u128::from(random()));
+    Journal::create(directory, &record)?;
+    println!("{node}:{}", record.replica().disk);
+    Ok(())
+}
+
+fn serve(directory: &Path, node: NodeId, founders: &[&str]) -> Result<(), Box<dyn Error>> {
+    let founders = founders.iter().map(|text| parse_founder(text)).collect::<Result<Vec<_>, _>>()?;
+    let addresses: BTreeMap<_, _> = founders.iter().map(|(id, address)| (id.node, *address)).collect();
+    let founders = Configuration::new(founders.iter().map(|(id, _)| *id))?;
+
+    let mut settings = Settings::default();
+    settings.options.election_timeout = Duration::from_millis(150);
+    settings.options.heartbeat_interval = Duration::from_millis(30);
+    // A packet must fit into a datagram.
+    settings.options.max_append_bytes = 1024;
+    // These limits are low, so that a short run takes and sends snapshots.
+    settings.snapshot_interval = 20;
+    settings.max_retained_entries = 10;
+
+    // The port serves as a lock: a second process of this node fails here, before it touches the journal.
+    let socket =
+        UdpSocket::bind(addresses.get(&node).ok_or(format!("no address is given for node {node}"))?)?;
+    let (journal, records) = Journal::open(directory)?;
+    let replica = DurableReplica::open(records, List::default(), &founders, settings, random(), Time::ZERO)?;
+    if replica.raft().me().node != node {
+        return Err(format!("{} belongs to node {}", directory.display(), replica.raft().me().node).into());
+    }
+    Ok(host::run(replica, journal, socket, &addresses)?)
+}
+
+fn parse_founder(text: &str) -> Result<(ReplicaId, SocketAddr), Box<dyn Error>> {
+    let malformed = || format!("{text} is not of the form NODE:DISK@ADDRESS");
+    let (id, address) = text.split_once('@').ok_or_else(malformed)?;
+    let (node, disk) = id.split_once(':').ok_or_else(malformed)?;
+
+    let id = ReplicaId::new(NodeId::new(node.parse()?), DiskId::new(u128::from_str_radix(disk, 16)?));
+    Ok((id, address.parse()?))
+}
+
+fn connect(nodes: &[&str]) -> Result<Client, Box<dyn Error>> {
+    let nodes = nodes.iter().map(|address| address.parse()).collect::<Result<_, _>>()?;
+    Ok(Client::new(nodes)?)
+}
+
+/// The standard library seeds its hash keys from the operating system.
+fn random() -> u64 {
+    RandomState::new().hash_one(())
+}

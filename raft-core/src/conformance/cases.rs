@@ -1,0 +1,88 @@
+//! The scripted cases. Each case leads a host to the one moment at which a known mistake shows.
+//!
+//! Simple cases come first, so that a mistake is reported under its own rule and not by a later consequence.
+
+use super::step::Step::{self, *};
+
+#[rustfmt::skip]
+pub(super) const ALL: &[(&str, &[Step])] = &[
+    ("restart after a vote", &[
+        Campaign(1),
+        Restart(2),
+    ]),
+    ("restart after commands", &[
+        Campaign(1), Propose(1, 3), Run(0),
+        Restart(1), Restart(2), Restart(3),
+    ]),
+    ("crash before entries are synced", &[
+        Campaign(1),
+        Stall(2), Propose(1, 1), Run(0),
+        Restart(2),
+    ]),
+    ("crash before a vote is synced", &[
+        Campaign(1),
+        Stall(3), Isolate(1), Campaign(2),
+        Restart(3),
+    ]),
+    ("restart after a cut", &[
+        Campaign(1),
+        // The new log of node 1 is shorter than its old log.
+        Isolate(1), Propose(1, 3), Run(0),
+        Campaign(2),
+        Heal, Run(300),
+        Restart(1),
+    ]),
+    ("proposals of a deposed leader", &[
+        Campaign(1),
+        // Node 1 appends entries 2 to 4, and node 2 commits other entries at these indexes.
+        Isolate(1), Propose(1, 3), Run(0),
+        Campaign(2), Propose(2, 3), Run(0),
+        Heal, Run(300),
+    ]),
+    ("an append that overlaps the log", &[
+        Campaign(1),
+        // A heartbeat overtakes entry 2, so node 3 refuses the heartbeat.
+        Hold(3), Propose(1, 1), Run(0), Overtake(3),
+        // Entry 3 is lost. The leader sends entries 2 and 3 again, and they arrive after the first copy of entry 2.
+        Propose(1, 1), Lose(3), Run(0),
+        Heal, Run(300),
+    ]),
+    ("a read on a follower that lags", &[
+        Campaign(1),
+        Hold(3), Propose(1, 1), Run(0),
+        // The confirmation of the read overtakes the entry.
+        Read(3), Run(0), Overtake(3),
+        Heal, Run(0),
+    ]),
+    ("a read on a deposed leader", &[
+        Campaign(1),
+        Isolate(1), Campaign(2), Propose(2, 1), Run(0),
+        Read(1), Run(0),
+    ]),
+    ("a snapshot that is older than the leader's state", &[
+        Campaign(1),
+        // After five seconds, the leader no longer keeps entries for node 3.
+        Crash(3), Propose(1, 40), Run(6000), Snapshot(1), Run(0),
+        Propose(1, 2), Run(0),
+        Restart(3), Run(1000),
+        Restart(3),
+    ]),
+    ("a newer snapshot and a repeated packet during a transfer", &[
+        Campaign(1),
+        Crash(3), Propose(1, 40), Run(6000), Snapshot(1), Run(0),
+        // Node 3 receives a heartbeat, the offer of the snapshot, and then the next packet twice.
+        Restart(3), Hold(3), Run(100), Deliver(3), Run(0), Deliver(3), Run(0), Repeat(3), Run(0),
+        Propose(1, 2), Run(0), Snapshot(1), Run(0),
+        Heal, Run(1000),
+    ]),
+    ("restart after a change of the membership", &[
+        Campaign(1), Remove(3), Run(500),
+        Restart(2), Run(500),
+        Snapshot(2), Run(0), Restart(2),
+    ]),
+    ("a wiped disk", &[
+        Campaign(1), Propose(1, 3), Run(0), Snapshot(1), Run(0),
+        Wipe(3), Add(3), Run(1000),
+        Restart(3),
+    ]),
+];

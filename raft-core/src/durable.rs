@@ -1,0 +1,115 @@
+//! A replica that survives restarts, for programs that bring their own storage and network.
+//!
+//! A [`DurableReplica`] owns the log and your [`StateMachine`]. The replica applies commands, answers proposals and
+//! reads, takes snapshots, and sends snapshots to peers that have fallen behind. Like [`Raft`](crate::Raft), the replica
+//! does no I/O. Your program, the *host*, has four duties:
+//!
+//! 1. **Store each [`Record`]** after the earlier records, and fsync before [`Write::store`] returns. If a write fails,
+//!    end the process.
+//! 2. **Pass the stored records to [`DurableReplica::open`]**, oldest first.
+//! 3. **Carry each [`Packet`]** to the node [`Packet::to`]. Packets may be lost, delayed, repeated and reordered, but not
+//!    altered or forged.
+//! 4. **Call [`DurableReplica::tick`]** at [`DurableReplica::next_deadline`].
+//!
+//! With the feature `serde`, records and packets implement `Serialize` and `Deserialize`.
+//!
+//! # Example: a counter that survives a restart
+//!
+//! ```
+//! use raft_core::durable::{DurableReplica, Output, Record, RestoreError, Settings, StateMachine};
+//! use raft_core::{Configuration, LogId, NodeId, Time};
+//!
+//! struct Counter(u64);
+//!
+//! impl StateMachine for Counter {
+//!     type Command = u64;
+//!     type Response = u64;
+//!
+//!     fn apply(&mut self, _: LogId, amount: &u64) -> u64 {
+//!         self.0 += amount;
+//!         self.0
+//!     }
+//!
+//!     fn snapshot(&self) -> Vec<u8> {
+//!         self.0.to_le_bytes().into()
+//!     }
+//!
+//!     fn restore(&mut self, snapshot: &[u8]) -> Result<(), RestoreError> {
+//!         self.0 = u64::from_le_bytes(snapshot.try_into()?);
+//!         Ok(())
+//!     }
+//!
+//!     fn command_bytes(_: &u64) -> usize {
+//!         8
+//!     }
+//! }
+//!
+//! // The host. Its disk is a `Vec`, and a group of one needs no network.
+//! fn drain(replica: &mut DurableReplica<Counter>, disk: &mut Vec<Record<u64>>) -> Vec<u64> {
+//!     let mut totals = Vec::new();
+//!     while let Some(output) = replica.poll() {
+//!         match output {
+//!             Output::Write(write) => {
+//!                 let Ok(receipt) = write.store(|record| {
+//!                     disk.push(record);
+//!                     Ok::<(), core::convert::Infallible>(())
+//!                 });
+//!                 replica.stored(Time::ZERO, receipt);
+//!                 replica.tick(Time::ZERO);
+//!             }
+//!             Output::Proposal { outcome, .. } => totals.extend(outcome.done()),
+//!             _ => {}
+//!         }
+//!     }
+//!     totals
+//! }
+//!
+//! // Use real random numbers for the disk and for each start.
+//! let mut disk = vec![Record::format(NodeId::new(1), 0x5eed)];
+//! let founders = Configuration::new([disk[0].replica()])?;
+//!
+//! for (seed, total) in [(1, 5), (2, 10)] {
+//!     let records = disk.clone();
+//!     let mut replica =
+//!         DurableReplica::open(records, Counter(0), &founders, Settings::default(), seed, Time::ZERO)?;
+//!     drain(&mut replica, &mut disk);
+//!
+//!     replica.propose(Time::ZERO, 5, 0);
+//!     assert_eq!(drain(&mut replica, &mut disk), [total]);
+//! }
+//! # Ok::<(), Box<dyn std::error::Error>>(())
+//! ```
+//!
+//! The example `udp_list` is a complete program with a file, UDP and threads.
+//!
+//! # Limits
+//!
+//! - The state, its latest snapshot and the log since that snapshot are in memory. A snapshot is written as one record,
+//!   and later writes wait for that record.
+//! - A follower refuses proposals and reports the leader. The follower does not forward them.
+//! - A client that repeats a command after [`Outcome::Unknown`] may get the command applied twice. Give such commands
+//!   an id, and let the state machine skip an id that it has seen.
+//! - If a stored record is damaged, the replica cannot repair it. Format the storage again, and replace the old voter
+//!   with [`DurableReplica::change_membership`].
+//! - Groups of these replicas never sleep.
+
+mod download;
+mod machine;
+mod output;
+mod packet;
+mod record;
+mod recovery;
+mod replica;
+mod requests;
+mod settings;
+mod snapshots;
+mod writer;
+
+pub use machine::{RestoreError, StateMachine};
+pub use output::{Outcome, Output, Refusal};
+pub use packet::Packet;
+pub use record::Record;
+pub use recovery::OpenError;
+pub use replica::DurableReplica;
+pub use settings::Settings;
+pub use writer::{Receipt, Write};

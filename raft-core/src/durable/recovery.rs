@@ -1,0 +1,147 @@
+//! Rebuilds a replica's durable state from its records, and checks that no record is missing between them.
+
+use alloc::vec::Vec;
+use core::fmt;
+
+use super::machine::RestoreError;
+use super::record::{Image, Record, Start};
+use crate::entry::{Entry, memberships_of};
+use crate::id::{LogIndex, ReplicaId, Term};
+use crate::options::OptionsError;
+use crate::raft::Restored;
+use crate::runs::TermRuns;
+
+/// Why a replica did not open.
+#[derive(Debug)]
+#[non_exhaustive]
+pub enum OpenError {
+    /// There are no records. A new storage begins with [`Record::format`].
+    Unformatted,
+    /// The record before this record is missing, and no later checkpoint replaces it.
+    Gap {
+        /// The number of the first record after the gap.
+        sequence: u64,
+    },
+    /// A record is repeated, or comes after a record with a higher number.
+    Disorder {
+        /// The number of the misplaced record.
+        sequence: u64,
+    },
+    /// The storage contains the records of two replicas.
+    Mixed {
+        /// The replica that wrote the first record.
+        first: ReplicaId,
+        /// The other replica.
+        other: ReplicaId,
+    },
+    /// The entries of a record do not continue the log.
+    Damaged {
+        /// The number of the record.
+        sequence: u64,
+    },
+    /// The state machine could not read the stored snapshot.
+    Restore(RestoreError),
+    /// The settings are not valid.
+    Settings(OptionsError),
+}
+
+impl fmt::Display for OpenError {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::Unformatted => {
+                f.write_str("the storage contains no records; format it, which gives the node a new identity")
+            }
+            Self::Gap { sequence } => write!(f, "the record before record {sequence} is missing"),
+            Self::Disorder { sequence } => {
+                write!(f, "record {sequence} is repeated or out of order; pass the records oldest first")
+            }
+            Self::Mixed { first, other } => {
+                write!(f, "the storage contains records of both replica {first} and replica {other}")
+            }
+            Self::Damaged { sequence } => {
+                write!(f, "the entries of record {sequence} do not continue the log")
+            }
+            Self::Restore(why) => write!(f, "the state machine cannot read the stored snapshot: {why}"),
+            Self::Settings(why) => write!(f, "the settings are not valid: {why}"),
+        }
+    }
+}
+
+impl core::error::Error for OpenError {}
+
+/// What the records contain in the end.
+pub(super) struct Recovered<C> {
+    pub(super) replica: ReplicaId,
+    /// The number of the last record.
+    pub(super) sequence: u64,
+    pub(super) image: Image,
+    pub(super) entries: Vec<Entry<C>>,
+    pub(super) restored: Restored,
+}
+
+pub(super) fn recover<C>(records: impl IntoIterator<Item = Record<C>>) -> Result<Recovered<C>, OpenError> {
+    let mut previous: Option<(ReplicaId, u64)> = None;
+    // A gap is an error only if no checkpoint follows: a crash may interrupt the deletion of obsolete records.
+    let mut recovered = Err(OpenError::Unformatted);
+
+    for Record { replica, sequence, hard_state, committed, start, entries, .. } in records {
+        match previous.replace((replica, sequence)) {
+            Some((first, _)) if first != replica => return Err(OpenError::Mixed { first, other: replica }),
+            Some((_, last)) if last >= sequence => return Err(OpenError::Disorder { sequence }),
+            _ => {}
+        }
+
+        let (mut state, after) = match (start, recovered) {
+            (Start::Checkpoint(image), _) => {
+                let after = image.snapshot.last.index;
+                (Recovered::new(replica, image), after)
+            }
+            (Start::After(after), Ok::<Recovered<C>, _>(state)) if state.sequence + 1 == sequence => {
+                (state, after)
+            }
+            (Start::After(_), Err(gap @ OpenError::Gap { .. })) => {
+                recovered = Err(gap);
+                continue;
+            }
+            (Start::After(_), _) => {
+                recovered = Err(OpenError::Gap { sequence });
+                continue;
+            }
+        };
+
+        state.append(after, entries).ok_or(OpenError::Damaged { sequence })?;
+        state.sequence = sequence;
+        state.restored.hard_state = hard_state;
+        state.restored.committed = committed;
+        recovered = Ok(state);
+    }
+
+    let mut state = recovered?;
+    state.restored.memberships = memberships_of(&state.entries);
+    Ok(state)
+}
+
+impl<C> Recovered<C> {
+    fn new(replica: ReplicaId, image: Image) -> Self {
+        let restored = Restored { log: TermRuns::empty(image.snapshot.last), ..Restored::default() };
+        Self { replica, sequence: 0, image, entries: Vec::new(), restored }
+    }
+
+    /// Replaces the entries after `after`. Returns `None` if the result would not be a log.
+    fn append(&mut self, after: LogIndex, entries: Vec<Entry<C>>) -> Option<()> {
+        let log = &mut self.restored.log;
+        log.term_at(after)?;
+        log.truncate(after);
+        self.entries.truncate(log.len() as usize);
+
+        for Entry { id, .. } in &entries {
+            let last = log.last_id();
+            if id.index != last.index.next() || id.term < last.term || id.term == Term::ZERO {
+                return None;
+            }
+            log.append(id.term, 1);
+        }
+        self.entries.extend(entries);
+        (log.last_index() <= LogIndex::LAST).then_some(())
+    }
+}

@@ -1,0 +1,475 @@
+//! The durable replica: connects the core to the log, the state machine, the snapshots and the waiting requests.
+
+use alloc::collections::VecDeque;
+use alloc::vec::Vec;
+use core::fmt;
+
+use super::download::Download;
+use super::machine::{RestoreError, StateMachine};
+use super::output::{Output, Refusal};
+use super::packet::{Body, Chunk, Packet, Position};
+use super::record::{Image, Record};
+use super::recovery::{OpenError, Recovered, recover};
+use super::requests::{Proposal, Proposals, Reads};
+use super::settings::Settings;
+use super::snapshots::Snapshots;
+use super::writer::{Receipt, Writer};
+use crate::effect::{Effect, Fault, ReadId};
+use crate::entry::{Entries, Entry, Payload, with_memberships};
+use crate::id::{LogId, LogIndex, NodeId, Time};
+use crate::membership::{Configuration, MembershipChange};
+use crate::message::{Message, Snapshot};
+use crate::raft::Raft;
+use crate::raft::lead::Proposed;
+use crate::raft::reads::ReadError;
+use crate::raft::transfer::TransferError;
+use crate::runs::TermRuns;
+
+/// What an entry adds to a packet besides its payload, approximately.
+const ENTRY_BYTES: u64 = 24;
+
+/// What each member adds to the payload of a membership, approximately.
+const MEMBER_BYTES: u64 = 64;
+
+/// One replica of one group, with its log and its state machine. The [module](super) lists the host's duties.
+///
+/// After each input, or after several inputs, call [`DurableReplica::poll`] until it returns `None`. Inputs that are not
+/// separated by a poll share their writes and packets.
+///
+/// `R` is a value that the host passes with each request and gets back with the answer, such as the client's address or
+/// a channel. Each request is answered exactly once, unless the process ends first.
+pub struct DurableReplica<M: StateMachine, R = u64> {
+    raft: Raft,
+    settings: Settings,
+    /// The latest time that the host has passed in.
+    now: Time,
+    entries: Entries<M::Command>,
+    machine: M,
+    applied: LogIndex,
+    writer: Writer,
+    snapshots: Snapshots,
+    download: Option<Download>,
+    /// The cause that the next [`Output::Fenced`] reports.
+    restore_error: Option<RestoreError>,
+    proposals: Proposals<R>,
+    reads: Reads<R>,
+    outputs: VecDeque<Output<'static, M, R>>,
+}
+
+impl<M: StateMachine, R> DurableReplica<M, R> {
+    /// Opens a replica from all records in its storage, oldest first. A new storage contains only [`Record::format`].
+    ///
+    /// - `machine` is the state before the first command, and must be equal on all replicas.
+    /// - `founders` are the first voters of the group, and must be equal on all founders. A founder stores the list at its
+    ///   first start. A replica that is not in the list waits until a leader adds it, so you can pass the same list on
+    ///   every node and at every start.
+    /// - `seed` must be a fresh random number at each start.
+    ///
+    /// The first output is a write. The replica ignores packets and timeouts until that write is stored.
+    ///
+    /// # Errors
+    /// See [`OpenError`].
+    pub fn open(
+        records: impl IntoIterator<Item = Record<M::Command>>,
+        mut machine: M,
+        founders: &Configuration,
+        settings: Settings,
+        seed: u64,
+        now: Time,
+    ) -> Result<Self, OpenError> {
+        settings.validate().map_err(OpenError::Settings)?;
+        let Recovered { replica, sequence, mut image, entries, restored } = recover(records)?;
+        let mut writer = Writer::new(seed, sequence, restored.log.last_index());
+
+        let applied = image.snapshot.last.index;
+        if applied > LogIndex::ZERO {
+            machine.restore(&image.state).map_err(OpenError::Restore)?;
+        } else if !has_voters(&image.snapshot) && founders.is_voter(replica) {
+            image.snapshot.membership = founders.clone().into();
+            writer.request_checkpoint();
+        }
+
+        let membership = image.snapshot.membership.clone();
+        Ok(Self {
+            raft: Raft::new(replica, membership, settings.options.clone(), restored, seed, now),
+            settings,
+            now,
+            entries: Entries::new(entries),
+            machine,
+            applied,
+            writer,
+            snapshots: Snapshots::new(image),
+            download: None,
+            restore_error: None,
+            proposals: Proposals::new(),
+            reads: Reads::new(),
+            outputs: VecDeque::new(),
+        })
+    }
+
+    /// Proposes a command. [`Output::Proposal`] follows, also if this replica does not lead.
+    pub fn propose(&mut self, now: Time, command: M::Command, request: R) {
+        self.advance(now);
+        let proposed = self.raft.propose(1).map_err(Refusal::Propose);
+        let id = self.track(proposed, Proposal::Command(request));
+        self.absorb(id.map(|id| Entry { id, payload: Payload::Command(command) }));
+    }
+
+    /// Begins a linearizable read, on the leader or on any other member. [`Output::Read`] follows.
+    pub fn read(&mut self, now: Time, request: R) {
+        let now = self.advance(now);
+        // The core limits only the reads that are not confirmed yet.
+        let is_full = self.reads.len() >= self.settings.options.max_pending_reads;
+        let id = self.reads.insert(now.after(self.settings.request_timeout), request);
+
+        let begun = if is_full { Err(ReadError::Full) } else { self.raft.read(now, id) };
+        if let Err(why) = begun {
+            self.refuse_read(id, Refusal::Read(why));
+        }
+        self.absorb(None);
+    }
+
+    /// Proposes a change of the membership. [`Output::Change`] follows when the first entry of the change is decided.
+    ///
+    /// The leader takes the remaining steps by itself, for example the promotion of a learner. See
+    /// [`Raft::propose_membership`].
+    pub fn change_membership(&mut self, now: Time, change: MembershipChange, request: R) {
+        let now = self.advance(now);
+        let proposed = self.raft.propose_membership(now, change).map_err(Refusal::Change);
+        self.track(proposed, Proposal::Change(request));
+        self.absorb(None);
+    }
+
+    /// See [`Raft::transfer_leadership`].
+    ///
+    /// # Errors
+    /// See [`TransferError`].
+    pub fn transfer_leadership(&mut self, now: Time, to: Option<NodeId>) -> Result<NodeId, TransferError> {
+        let now = self.advance(now);
+        let chosen = self.raft.transfer_leadership(now, to);
+        self.absorb(None);
+        chosen
+    }
+
+    /// Handles a packet of another replica. Drops a packet that is malformed or addressed to another node.
+    pub fn receive(&mut self, now: Time, packet: Packet<M::Command>) {
+        let now = self.advance(now);
+        let Packet { from, to, body } = packet;
+        if to != self.raft.me().node || !self.writer.has_synced() {
+            return;
+        }
+
+        match body {
+            Body::Raft { message, entries } => {
+                let Some(message) = with_memberships(message, &entries) else { return };
+                self.raft.receive(now, from, message);
+                self.absorb(entries);
+            }
+            Body::Fetch(position) => self.on_fetch(from.node, position),
+            Body::Chunk(chunk) => self.on_chunk(from.node, chunk),
+        }
+    }
+
+    /// Reports that a write is durable. A receipt from before a restart has no effect.
+    pub fn stored(&mut self, now: Time, receipt: Receipt) {
+        let now = self.advance(now);
+        if let Some(token) = self.writer.stored(receipt) {
+            self.raft.persisted(now, token);
+            self.absorb(None);
+        }
+    }
+
+    /// Reports that the connection to a node was lost. The report is optional, and makes a failover faster. See
+    /// [`Raft::peer_unreachable`].
+    pub fn peer_unreachable(&mut self, now: Time, node: NodeId) {
+        let now = self.advance(now);
+        self.raft.peer_unreachable(now, node);
+        self.absorb(None);
+    }
+
+    /// Tells the time. Call this when [`DurableReplica::next_deadline`] has come; an earlier or later call is harmless.
+    pub fn tick(&mut self, now: Time) {
+        let now = self.advance(now);
+        if self.writer.has_synced() {
+            self.raft.tick(now);
+            self.absorb(None);
+            self.expire_requests(now);
+        }
+    }
+
+    /// When to call [`DurableReplica::tick`] next. `None` while the replica waits for no timeout.
+    pub fn next_deadline(&self) -> Option<Time> {
+        let deadlines = [
+            self.raft.next_deadline(),
+            self.download.as_ref().map(Download::deadline),
+            self.proposals.deadline(),
+            self.reads.deadline(),
+        ];
+        deadlines.into_iter().flatten().min().filter(|_| self.writer.has_synced())
+    }
+
+    /// Applies committed commands, and returns the next output. `None` until the next input.
+    pub fn poll(&mut self) -> Option<Output<'_, M, R>> {
+        // Writes and appends go first, so that the disk and the peers work while this replica applies commands.
+        if let Some(write) = self.writer.poll(&self.raft, &self.entries, self.snapshots.latest()) {
+            return Some(Output::Write(write));
+        }
+        if self.outputs.is_empty() {
+            self.replicate();
+        }
+        while self.outputs.is_empty() && self.apply_next() {}
+        if let Some(output) = self.outputs.pop_front() {
+            return Some(output);
+        }
+        if let Some(request) = self.reads.take_ready(self.applied) {
+            return Some(Output::Read { request, state: Ok(&self.machine) });
+        }
+
+        if self.applied.since(self.snapshots.latest().snapshot.last.index) >= self.settings.snapshot_interval
+        {
+            self.take_snapshot();
+        }
+        self.writer.poll(&self.raft, &self.entries, self.snapshots.latest()).map(Output::Write)
+    }
+
+    /// Takes a snapshot without waiting for [`Settings::snapshot_interval`], and shortens the log. The next write is then
+    /// a checkpoint.
+    ///
+    /// Does nothing if no entry was applied since the last snapshot, or if the replica does not know the voters yet.
+    pub fn take_snapshot(&mut self) {
+        let is_newer = self.applied > self.snapshots.latest().snapshot.last.index;
+        let Some(snapshot) = self.describe_state().filter(|snapshot| is_newer && has_voters(snapshot)) else {
+            return;
+        };
+        self.snapshots.replace(Image { snapshot, state: self.machine.snapshot() });
+        self.writer.request_checkpoint();
+
+        // The storage keeps the old entries until the checkpoint is durable, so memory can drop them now.
+        let oldest = LogIndex::new(self.applied.as_u64().saturating_sub(self.settings.max_retained_entries));
+        self.raft.compacted(self.raft.compaction_limit(self.now).clamp(oldest, self.applied));
+        self.entries.compact(self.raft.log().before().index);
+    }
+
+    /// The core, for its role, its leader and its membership.
+    pub fn raft(&self) -> &Raft {
+        &self.raft
+    }
+
+    /// The last applied entry, inclusive.
+    pub fn applied(&self) -> LogIndex {
+        self.applied
+    }
+
+    /// The local state, which may lack acknowledged commands, even on a leader. To answer a client, use
+    /// [`DurableReplica::read`].
+    pub fn stale_state(&self) -> &M {
+        &self.machine
+    }
+
+    /// Returns the present time, which never goes back.
+    fn advance(&mut self, now: Time) -> Time {
+        self.now = self.now.max(now);
+        self.now
+    }
+
+    /// Lets a proposal wait for its entry, or refuses the proposal. Returns the entry's id.
+    fn track(&mut self, proposed: Result<Proposed, Refusal>, proposal: Proposal<R>) -> Option<LogId> {
+        match proposed {
+            Ok(Proposed { term, last, .. }) => {
+                let id = LogId::new(term, last);
+                self.proposals.insert(id, self.now.after(self.settings.request_timeout), proposal);
+                Some(id)
+            }
+            Err(why) => {
+                self.outputs.push_back(proposal.refused(why));
+                None
+            }
+        }
+    }
+
+    fn refuse_read(&mut self, id: ReadId, why: Refusal) {
+        if let Some(request) = self.reads.take(id) {
+            self.outputs.push_back(Output::Read { request, state: Err(why) });
+        }
+    }
+
+    fn expire_requests(&mut self, until: Time) {
+        while let Some(proposal) = self.proposals.take_expired(until) {
+            self.outputs.push_back(proposal.unknown());
+        }
+        while let Some(id) = self.reads.first_expired(until) {
+            self.raft.cancel_read(id);
+            self.refuse_read(id, Refusal::NotConfirmed);
+        }
+    }
+
+    fn send(&mut self, to: NodeId, body: Body<M::Command>) {
+        self.outputs.push_back(Output::Send(Packet { from: self.raft.me(), to, body }));
+    }
+
+    /// Carries out the core's effects. `given` are the entries of the packet or proposal that the core has just received.
+    fn absorb(&mut self, given: impl IntoIterator<Item = Entry<M::Command>>) {
+        let mut given = given.into_iter();
+        while let Some(effect) = self.raft.poll_effect() {
+            match effect {
+                Effect::Persist(persist) => {
+                    self.writer.persist(&persist);
+                    self.entries.store(persist.log, &mut given);
+                }
+                Effect::Send { to, message } => self.send(to, Body::Raft { message, entries: Vec::new() }),
+                Effect::ReadReady { read, index } => self.reads.confirm(read, index),
+                Effect::ReadFailed { read, .. } => self.refuse_read(read, Refusal::NotConfirmed),
+                Effect::NeedSnapshot { peer, .. } => self.snapshots.offer(&mut self.raft, peer),
+                Effect::InstallSnapshot { from, snapshot } => {
+                    let term = self.raft.hard_state().term;
+                    self.download = Some(Download::new(self.now, from, term, snapshot));
+                }
+                Effect::RoleChanged(state) => self.outputs.push_back(Output::RoleChanged(state)),
+                Effect::MembershipCommitted { index } => {
+                    self.outputs.push_back(Output::MembershipCommitted(index));
+                }
+                Effect::TransferAborted { to } => self.outputs.push_back(Output::TransferAborted(to)),
+                Effect::Fenced { fault } => {
+                    self.download = None;
+                    self.expire_requests(Time::from_micros(u64::MAX));
+                    self.outputs.push_back(Output::Fenced { fault, cause: self.restore_error.take() });
+                }
+                Effect::Commit { .. }
+                | Effect::Truncated { .. }
+                | Effect::MembershipActive { .. }
+                | Effect::Withdraw { .. } => {}
+            }
+        }
+        debug_assert_eq!(self.entries.len(), self.raft.log().len());
+
+        self.snapshots.release(&self.raft);
+        self.continue_download();
+    }
+
+    /// Builds the next append for each peer.
+    fn replicate(&mut self) {
+        let peers: Vec<NodeId> = self.raft.peers().collect();
+        for peer in peers {
+            let mut entries = Vec::new();
+            let append = self.raft.poll_append(peer, |range, max_bytes| {
+                let bytes = copy_entries::<M>(&self.entries, range, max_bytes, &mut entries);
+                Some((entries.last()?.id.index, bytes))
+            });
+            if let Some(append) = append {
+                self.send(peer, Body::Raft { message: Message::Append(append), entries });
+            }
+        }
+        self.absorb(None);
+    }
+
+    /// Applies the next committed entry and answers the proposals that the entry decides. Returns whether there was one.
+    fn apply_next(&mut self) -> bool {
+        let is_due = self.applied < self.raft.commit() && self.raft.fault().is_none();
+        let Some(Entry { id, payload }) = self.entries.after(self.applied).next().filter(|_| is_due) else {
+            return false;
+        };
+
+        let response = match payload {
+            Payload::Command(command) => Some(self.machine.apply(*id, command)),
+            Payload::Noop | Payload::Membership(_) => None,
+        };
+        self.applied = id.index;
+
+        while let Some(proposal) = self.proposals.take_superseded(*id) {
+            self.outputs.push_back(proposal.refused(Refusal::Superseded));
+        }
+        if let Some(proposal) = self.proposals.take(*id) {
+            self.outputs.push_back(proposal.done(response));
+        }
+        true
+    }
+
+    /// Describes a snapshot of the present state. `None` on a fenced replica, whose state may be half restored.
+    fn describe_state(&self) -> Option<Snapshot> {
+        let last = LogId::new(self.raft.log().term_at(self.applied)?, self.applied);
+        let membership = self.raft.membership_at(self.applied)?.clone();
+        self.raft.fault().is_none().then_some(Snapshot { last, membership })
+    }
+
+    fn on_fetch(&mut self, peer: NodeId, position: Position) {
+        if position.term == self.raft.hard_state().term
+            && let Some(chunk) = self.snapshots.chunk(peer, position, self.settings.options.max_append_bytes)
+        {
+            self.send(peer, Body::Chunk(chunk));
+        }
+    }
+
+    fn on_chunk(&mut self, from: NodeId, chunk: Chunk) {
+        if let Some(download) = self.download.take_if(|download| download.accept(self.now, from, chunk)) {
+            self.install(download.into_image());
+        }
+        self.absorb(None);
+    }
+
+    fn continue_download(&mut self) {
+        let Some(download) = &mut self.download else { return };
+        if download.has_failed(self.now, self.raft.hard_state().term, &self.settings.options) {
+            self.raft.snapshot_failed(download.position().last);
+            self.download = None;
+        } else if let Some((leader, position)) = download.poll_request(self.now, &self.settings.options) {
+            self.send(leader, Body::Fetch(position));
+        }
+    }
+
+    fn install(&mut self, image: Image) {
+        let last = image.snapshot.last;
+        if last.index <= self.raft.commit() {
+            return self.raft.snapshot_failed(last);
+        }
+        if let Err(why) = self.machine.restore(&image.state) {
+            self.restore_error = Some(why);
+            return self.raft.fence(Fault::ApplyFailed);
+        }
+        self.applied = last.index;
+        self.outputs.extend(self.proposals.take_through(last.index).into_iter().map(Proposal::unknown));
+
+        // The snapshot is not durable yet. The core acknowledges the snapshot only after the write that restarts the log,
+        // and that write is the checkpoint which contains the snapshot.
+        self.snapshots.replace(image);
+        self.raft.snapshot_installed(last);
+    }
+}
+
+impl<M: StateMachine, R> fmt::Debug for DurableReplica<M, R> {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("DurableReplica")
+            .field("raft", &self.raft)
+            .field("applied", &self.applied)
+            .field("writer", &self.writer)
+            .finish_non_exhaustive()
+    }
+}
+
+fn has_voters(snapshot: &Snapshot) -> bool {
+    !snapshot.membership.voters().voters().is_empty()
+}
+
+/// Copies the first entries of `range` that fit into `max_bytes`, and at least one entry. Returns their size.
+fn copy_entries<M: StateMachine>(
+    log: &Entries<M::Command>,
+    range: &TermRuns,
+    max_bytes: u64,
+    copies: &mut Vec<Entry<M::Command>>,
+) -> u64 {
+    let mut total: u64 = 0;
+    for entry in log.after(range.before().index).take(range.len() as usize) {
+        let payload_bytes = match &entry.payload {
+            Payload::Noop => 0,
+            Payload::Command(command) => M::command_bytes(command) as u64,
+            Payload::Membership(membership) => MEMBER_BYTES * membership.replicas().count() as u64,
+        };
+        let with_entry = total.saturating_add(ENTRY_BYTES).saturating_add(payload_bytes);
+        if with_entry > max_bytes && !copies.is_empty() {
+            break;
+        }
+
+        total = with_entry;
+        copies.push(entry.clone());
+    }
+    total
+}

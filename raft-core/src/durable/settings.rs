@@ -1,0 +1,48 @@
+//! The settings of a durable replica.
+
+use core::time::Duration;
+
+use crate::options::{Options, OptionsError};
+
+/// Timeouts and limits of a [`DurableReplica`](super::DurableReplica). Begin with the default, and change single fields.
+#[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct Settings {
+    /// The options of the core. [`Options::max_append_bytes`] also limits the part of a snapshot in one packet.
+    pub options: Options,
+    /// The replica takes a snapshot when it has applied this many entries since the last snapshot. At least 1. Default
+    /// 10,000.
+    pub snapshot_interval: u64,
+    /// The most entries before the latest snapshot that a leader keeps in memory for slow peers. A peer that lags further
+    /// receives a snapshot. Default 100,000.
+    pub max_retained_entries: u64,
+    /// After this time, a proposal that is still undecided ends as unknown, and a read is refused. Above zero. Default
+    /// 10 s.
+    pub request_timeout: Duration,
+}
+
+impl Default for Settings {
+    fn default() -> Self {
+        Self {
+            options: Options::default(),
+            snapshot_interval: 10_000,
+            max_retained_entries: 100_000,
+            request_timeout: Duration::from_secs(10),
+        }
+    }
+}
+
+impl From<Options> for Settings {
+    fn from(options: Options) -> Self {
+        Self { options, ..Self::default() }
+    }
+}
+
+impl Settings {
+    pub(super) fn validate(&self) -> Result<(), OptionsError> {
+        if self.snapshot_interval == 0 || self.request_timeout.is_zero() {
+            return Err(OptionsError::ZeroLimit);
+        }
+        self.options.validate()
+    }
+}
