@@ -2,11 +2,14 @@
 
 mod cluster;
 mod host;
+mod hosts;
 mod script;
 
 mod chaos;
+mod conformance;
 mod contract;
 mod doubt;
+mod durable;
 mod figure2;
 mod membership;
 mod properties;
