@@ -93,12 +93,19 @@ one_core() { # COMMAND...: runs it on the first core that this process may use
     taskset -c "${cores%%[-,]*}" "$@"
 }
 
+# raft-core must build for WebAssembly. Without features or optimisation, that takes a few seconds.
+core_for_wasm() {
+    cargo build --locked -p raft-core --lib --target wasm32-unknown-unknown --config profile.dev.package.raft-core.opt-level=0
+}
+
 # raft-core must build alone: without std, with each feature, and with the oldest compiler that it supports.
 core_alone() {
     local oldest
     oldest=$(sed -n 's/^rust-version = "\(.*\)"/\1.0/p' raft-core/Cargo.toml)
     cargo check --locked -p raft-core --lib --target thumbv7em-none-eabi &&
         cargo check --locked -p raft-core --lib --target thumbv7em-none-eabi --features serde &&
+        cargo check --locked -p raft-core --lib --target wasm32-unknown-unknown --all-features &&
+        CARGO_TARGET_DIR="$target/oldest" cargo "+$oldest" check --locked -p raft-core --lib --features conformance &&
         CARGO_TARGET_DIR="$target/oldest" cargo "+$oldest" check --locked -p raft-core --lib &&
         CARGO_TARGET_DIR="$target/oldest" cargo "+$oldest" check --locked -p raft-core --lib --features serde
 }
@@ -107,7 +114,7 @@ core_alone() {
 examples() {
     local name
     cargo build --locked --workspace --examples || return
-    for name in three_replicas replace_a_replica kv seats database; do
+    for name in three_replicas replace_a_replica checked_host kv seats database; do
         "$target/debug/examples/$name" || return
     done
     timeout 600 python3 .ci/examples.d/kills.py "$target/debug/examples"

@@ -37,6 +37,7 @@ GUIDES = (
     "docs/operate/standby.md",
     "docs/operate/backup.md",
     "docs/embedding.md",
+    "docs/embedding-core.md",
     "docs/atm.md",
     "docs/testing.md",
 )
