@@ -2,8 +2,9 @@
 //!
 //! Files that leave are returned, so that the caller can close them without its lock.
 
-use std::collections::{BTreeMap, HashMap};
+use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::fs::File;
+use std::ops::Bound::{Included, Unbounded};
 use std::path::Path;
 use std::sync::{Arc, Mutex};
 
@@ -30,6 +31,8 @@ pub(crate) struct FileCache {
     capacity: usize,
     files: HashMap<Arc<Path>, OpenFile>,
     by_last_use: BTreeMap<u64, Arc<Path>>,
+    /// The same paths, sorted, so that the files of one directory are found without looking at all others.
+    paths: BTreeSet<Arc<Path>>,
     /// Counts the uses of all files.
     uses: u64,
     has_closed_unsynced: bool,
@@ -47,9 +50,15 @@ struct OpenFile {
 impl FileCache {
     /// A cache for `capacity` files, and at least one.
     pub(crate) fn new(capacity: usize) -> Self {
-        let (files, by_last_use) = Default::default();
-        let capacity = capacity.max(1);
-        Self { capacity, files, by_last_use, uses: 0, has_closed_unsynced: false, evicted_unsynced: None }
+        Self {
+            capacity: capacity.max(1),
+            files: HashMap::new(),
+            by_last_use: BTreeMap::new(),
+            paths: BTreeSet::new(),
+            uses: 0,
+            has_closed_unsynced: false,
+            evicted_unsynced: None,
+        }
     }
 
     pub(crate) fn get(&mut self, path: &Path) -> Option<Arc<Descriptors>> {
@@ -70,6 +79,7 @@ impl FileCache {
         let path: Arc<Path> = path.into();
         self.uses += 1;
         self.by_last_use.insert(self.uses, path.clone());
+        self.paths.insert(path.clone());
         self.files.insert(path, OpenFile { file, last_use: self.uses, is_unsynced: false });
         left
     }
@@ -78,6 +88,7 @@ impl FileCache {
     pub(crate) fn evict(&mut self) -> Option<Arc<Descriptors>> {
         let (_, path) = self.by_last_use.pop_first()?;
         let oldest = self.files.remove(&path).expect("both maps have each file");
+        self.paths.remove(&path);
         if oldest.is_unsynced {
             self.note_evicted_unsynced(&oldest.file);
         }
@@ -88,12 +99,14 @@ impl FileCache {
     pub(crate) fn remove(&mut self, path: &Path) -> Option<Arc<Descriptors>> {
         let found = self.files.remove(path)?;
         self.by_last_use.remove(&found.last_use);
+        self.paths.remove(path);
         Some(found.file)
     }
 
     /// Like [`FileCache::remove`], for the path and all paths below it.
     pub(crate) fn remove_all(&mut self, top: &Path) -> Vec<Arc<Descriptors>> {
-        let paths: Vec<_> = self.files.keys().filter(|path| path.starts_with(top)).cloned().collect();
+        let from_top = self.paths.range::<Path, _>((Included(top), Unbounded));
+        let paths: Vec<_> = from_top.take_while(|path| path.starts_with(top)).cloned().collect();
         paths.iter().filter_map(|path| self.remove(path)).collect()
     }
 
@@ -154,6 +167,7 @@ mod tests {
 
     fn oldest_first(cache: &FileCache) -> Vec<&str> {
         assert_eq!(cache.files.len(), cache.by_last_use.len());
+        assert_eq!(cache.files.len(), cache.paths.len());
         cache.by_last_use.values().map(|path| path.to_str().unwrap()).collect()
     }
 

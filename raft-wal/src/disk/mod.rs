@@ -14,6 +14,7 @@ mod platform;
 pub(crate) mod real_fs;
 mod side_by_side;
 pub(crate) mod space;
+mod striped_cache;
 
 use crate::error::OpenError;
 use fs::{DiskRequest, Fs};

@@ -1,6 +1,6 @@
 //! A real disk, through system calls.
 //!
-//! A cached file must be the one that its path names now. So files are opened, created and renamed under the lock of the
+//! A cached file must be the one that its path names now. So files are opened, created and renamed under the lock of their
 //! cache. All that can take long runs outside it: reads, writes, syncs, removals and the closing of files.
 //!
 //! When the process has no free descriptor, the disk is not at fault. We close a cached file and try again. If there is
@@ -29,14 +29,15 @@ use crate::disk::open_files;
 use crate::disk::platform;
 use crate::disk::side_by_side;
 use crate::disk::space::Space;
+use crate::disk::striped_cache::StripedCache;
 
-/// The largest number of cached files.
-const DESCRIPTORS: usize = 512;
+/// The largest number of cached files, unless the program chooses one.
+const DESCRIPTORS: usize = 16_384;
 /// The pause before the next try when there is no free descriptor.
 const DESCRIPTOR_RETRY: Duration = Duration::from_millis(20);
 /// From more files and directories than this on, one syncfs(2) replaces their syncs. It hands the disk everything at once,
 /// so the journal then waits for tens of milliseconds.
-const SYNCS: usize = 256;
+pub(crate) const SYNCS: usize = 256;
 /// The kernel takes at most 1024 pieces in one vectored write (IOV_MAX).
 const PIECES: usize = 1024;
 /// How long a log is written through the page cache after a reader has needed that.
@@ -48,7 +49,7 @@ const FOLLOWED_MAX: usize = 4096;
 /// Executes requests with system calls. Several logs can share one behind an `Arc`.
 #[derive(Debug)]
 pub struct RealFs {
-    cache: Mutex<FileCache>,
+    cache: StripedCache,
     /// The log directories in which syncfs(2) is reliable, open since they were locked.
     dirs: Mutex<HashMap<PathBuf, Arc<File>>>,
     /// The first failed sync of an evicted file. Locked during these syncs, so that no other sync overtakes one.
@@ -65,7 +66,7 @@ impl Default for RealFs {
 }
 
 impl RealFs {
-    /// Caches at most 512 open files, and at most an eighth of what the process may open.
+    /// Caches an eighth of the files that the process may open, and at most 16,384.
     pub fn new() -> Self {
         let share = usize::try_from(open_files::limit() / 8).unwrap_or(usize::MAX);
         Self::with_descriptors(share.min(DESCRIPTORS))
@@ -74,13 +75,9 @@ impl RealFs {
     /// Caches at most `capacity` open files, and at least one. A file that another thread is using may stay open beyond
     /// that until its call ends. A file that is written with direct I/O takes two descriptors.
     pub fn with_descriptors(capacity: usize) -> Self {
-        let cache = Mutex::new(FileCache::new(capacity));
+        let cache = StripedCache::new(capacity);
         let (dirs, eviction_failure, direct, followed) = Default::default();
         Self { cache, dirs, eviction_failure, direct, followed }
-    }
-
-    fn cache(&self) -> MutexGuard<'_, FileCache> {
-        self.cache.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     fn dirs(&self) -> MutexGuard<'_, HashMap<PathBuf, Arc<File>>> {
@@ -92,7 +89,7 @@ impl RealFs {
         loop {
             match call() {
                 Err(error) if open_files::are_used_up(&error) => {
-                    if self.cache().evict().is_none() {
+                    if self.cache.each().find_map(|mut cache| cache.evict()).is_none() {
                         std::thread::sleep(DESCRIPTOR_RETRY);
                     }
                     let _ = self.sync_evicted();
@@ -107,7 +104,7 @@ impl RealFs {
     }
 
     fn cached_or_opened(&self, path: &Path) -> io::Result<Arc<Descriptors>> {
-        let mut cache = self.cache();
+        let mut cache = self.cache.of(path);
         if let Some(found) = cache.get(path) {
             return Ok(found);
         }
@@ -134,7 +131,7 @@ impl RealFs {
     fn sync_data(&self, path: &Path) -> io::Result<()> {
         let file = self.file(path)?;
         // A write during the sync counts as unsynced.
-        self.cache().set_synced(path);
+        self.cache.of(path).set_synced(path);
         retried(|| file.cached.sync_data())?;
         self.sync_evicted()
     }
@@ -149,7 +146,8 @@ impl RealFs {
             let open = self.dirs();
             let is_all = open.contains_key(log_dir) && files.len() + dirs.len() > SYNCS;
             // Several logs can share this cache, so the closed file may belong to another one.
-            let is_anywhere = self.cache().take_closed_unsynced();
+            let is_anywhere =
+                self.cache.each().fold(false, |any, mut cache| any | cache.take_closed_unsynced());
             let is_held = |dir: &Path| is_anywhere || (is_all && dir == log_dir);
             let held = open.iter().filter(|(dir, _)| is_held(dir)).map(|(_, held)| held.clone());
             (is_all, held.collect::<Vec<_>>())
@@ -164,11 +162,11 @@ impl RealFs {
     /// Syncs and closes the files that the cache has evicted with unsynced writes. The caller must not hold the lock of
     /// the cache. A failure is returned by this call and by all later ones, so a reader may ignore it.
     fn sync_evicted(&self) -> io::Result<()> {
-        if !self.cache().syncs_before_closing() {
+        if !self.cache.each().take(1).any(|cache| cache.syncs_before_closing()) {
             return Ok(());
         }
         let mut failure = self.eviction_failure.lock().unwrap_or_else(PoisonError::into_inner);
-        let evicted = self.cache().take_evicted_unsynced();
+        let evicted: Vec<_> = self.cache.each().flat_map(|mut cache| cache.take_evicted_unsynced()).collect();
         for file in evicted {
             if let Err(error) = retried(|| file.cached.sync_data()) {
                 failure.get_or_insert(error);
@@ -199,7 +197,7 @@ impl RealFs {
         }
         write_cached(&file.cached, offset, rest)?;
         drop(writing);
-        self.cache().set_unsynced(path, &file);
+        self.cache.of(path).set_unsynced(path, &file);
         Ok(())
     }
 
@@ -295,7 +293,7 @@ impl Fs for RealFs {
         match request {
             DiskRequest::CreateDir { path } => or_exists(fs::create_dir(path)),
             DiskRequest::Create { path } => self.with_descriptor(|| {
-                let cache = self.cache();
+                let cache = self.cache.of(path);
                 let file = OpenOptions::new().read(true).write(true).create_new(true).open(path)?;
                 if layout::is_overwritten(path) {
                     platform::overwrite_in_place(&file);
@@ -313,21 +311,24 @@ impl Fs for RealFs {
             DiskRequest::SyncDir { path } => self.sync_dir(path),
             DiskRequest::SyncAll { path, files, dirs } => self.sync_all(path, files, dirs),
             DiskRequest::Rename { from, to } => {
-                let mut cache = self.cache();
-                let _stale = [cache.remove_all(from), cache.remove_all(to)];
+                let mut caches: Vec<_> = self.cache.each().collect();
+                let _stale: Vec<_> = caches
+                    .iter_mut()
+                    .flat_map(|cache| [cache.remove_all(from), cache.remove_all(to)])
+                    .collect();
                 let renamed = fs::rename(from, to);
-                drop(cache);
+                drop(caches);
                 renamed
             }
             // The cache comes second, because a reader can open the file until it has no name.
             DiskRequest::RemoveFile { path } => {
                 let removed = fs::remove_file(path);
-                let _stale = self.cache().remove(path);
+                let _stale = self.cache.of(path).remove(path);
                 or_absent(removed)
             }
             DiskRequest::RemoveDir { path } => {
                 let removed = self.with_descriptor(|| fs::remove_dir_all(path));
-                let _stale = self.cache().remove_all(path);
+                let _stale: Vec<_> = self.cache.each().map(|mut cache| cache.remove_all(path)).collect();
                 or_absent(removed)
             }
         }
@@ -341,7 +342,7 @@ impl Fs for RealFs {
 
     fn start_writeback(&self, path: &Path, offset: u64) {
         // Linux sends the dirty pages to the disk, and keeps them cached because they are still on their way.
-        let cached = self.cache().get(path);
+        let cached = self.cache.of(path).get(path);
         if let Some(file) = cached {
             uncache(&file.cached, offset);
         }
@@ -375,7 +376,7 @@ impl Fs for RealFs {
 
         self.note_reader(path);
         // To open a file can wait for the disk, and so can the thread that holds the lock.
-        let file = self.cache.try_lock().ok()?.get(path)?;
+        let file = self.cache.try_of(path)?.get(path)?;
         let read =
             preadv2(&file.cached, &mut [io::IoSliceMut::new(into)], offset, ReadWriteFlags::NOWAIT).ok()?;
         // The read ends early at the end of the file, but also at the first page that is not cached.
@@ -407,7 +408,7 @@ impl Fs for RealFs {
             self.dirs().insert(dir.to_path_buf(), held);
         } else {
             self.dirs().remove(dir);
-            self.cache().sync_before_closing();
+            self.cache.each().for_each(|mut cache| cache.sync_before_closing());
         }
         Ok(Box::new(file))
     }
@@ -499,7 +500,7 @@ mod tests {
     #[test]
     fn a_new_file_under_an_old_path_is_not_read_through_the_old_descriptor() {
         let dir = tempfile::tempdir().unwrap();
-        let fs = RealFs::new();
+        let fs = RealFs::with_descriptors(4096); // With all stripes.
         let group: Arc<Path> = dir.path().join("group").into();
         let gone: Arc<Path> = dir.path().join("gone").into();
         let path: Arc<Path> = group.join("file").into();
@@ -550,7 +551,7 @@ mod tests {
             write(&fs, path, 0, vec![Bytes::from(path.to_string_lossy().into_owned())]);
             fs.read_at(&paths[0], 0, 1).unwrap();
         }
-        assert!(fs.cache().get(&paths[0]).is_some(), "the file that is used most stays open");
+        assert!(fs.cache.of(&paths[0]).get(&paths[0]).is_some(), "the file that is used most stays open");
         assert_eq!(fs.list(dir.path()).unwrap().len(), 20);
         for path in &paths {
             assert_eq!(fs.read_at(path, 0, 1000).unwrap(), path.to_string_lossy().as_bytes());
@@ -562,7 +563,7 @@ mod tests {
     fn without_syncfs_a_failed_sync_of_an_evicted_file_fails_all_later_syncs() {
         let dir = tempfile::tempdir().unwrap();
         let fs = RealFs::with_descriptors(1);
-        fs.cache().sync_before_closing();
+        fs.cache.each().for_each(|mut cache| cache.sync_before_closing());
         // This device takes writes, and refuses to sync them.
         write(&fs, &Path::new("/dev/null").into(), 0, vec![Bytes::from_static(b"x")]);
         let path: Arc<Path> = dir.path().join("file").into();
