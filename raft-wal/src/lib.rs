@@ -92,6 +92,7 @@ pub use error::{
 pub use identity::{ClusterId, Identity, IdentityError};
 pub use inspect::dump::{CrcState, Dump, DumpedEntry, dump, dump_states};
 pub use inspect::verify::{DamagedFile, Progress, Verification, verify};
+pub use journal::growth::{JournalGrowth, JournalSize};
 pub use migrate::{Convert, MigrateError, Migration, migrate};
 pub use options::Options;
 pub use payload::Payload;

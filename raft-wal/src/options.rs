@@ -10,6 +10,7 @@ const GIB: u64 = 1024 * MIB;
 pub(crate) const SEGMENT_BYTES_MIN: u64 = 4096;
 pub(crate) const SEGMENT_BYTES_MAX: u64 = GIB;
 pub(crate) const JOURNAL_BYTES_MIN: u64 = 32 * 1024;
+pub(crate) const JOURNAL_BYTES_MAX: u64 = GIB;
 
 /// Options of a [`crate::Wal`]. They may change from one opening to the next.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -18,11 +19,13 @@ pub struct Options {
     /// entry that is larger gets its own segment.
     pub segment_bytes: u64,
     /// Memory for the newest entries of all groups together, in bytes. Default 64 MiB; may be 0. Entries that are not in
-    /// their segments yet always stay in memory: those of pending rounds, and at most what the two journal files hold.
+    /// their segments yet always stay in memory: those of pending rounds, and at most twice `journal_bytes`. If the cache is
+    /// smaller than `journal_bytes`, entries are written to their segments sooner, in smaller pieces.
     pub tail_cache_bytes: u64,
     /// The size of each of the two journal files of a new directory, in bytes. Default 16 MiB, at least 32 KiB, at most 1
     /// GiB. On a small file system, it is a sixteenth of that. Below the default, the ballast shrinks with it: that file lets
     /// a directory open on a full disk, and then has room for 1,024 logs for each MiB of this size, but at least 2,048.
+    /// The files can grow later: see [`crate::Wal::set_journal_growth`].
     pub journal_bytes: u64,
     /// A group that writes more than this in one flush is synced by itself. The journal makes all others durable, with one
     /// fdatasync. If several groups write up to eight times as much while the disk keeps up, it takes these too.
@@ -60,7 +63,7 @@ impl Options {
     pub fn validate(&self) -> Result<(), OptionsError> {
         let bounds = [
             ("segment_bytes", self.segment_bytes, SEGMENT_BYTES_MIN, SEGMENT_BYTES_MAX),
-            ("journal_bytes", self.journal_bytes, JOURNAL_BYTES_MIN, GIB),
+            ("journal_bytes", self.journal_bytes, JOURNAL_BYTES_MIN, JOURNAL_BYTES_MAX),
             ("max_entry_bytes", self.max_entry_bytes, 1, GIB),
         ];
         for (field, value, min, max) in bounds {

@@ -4,9 +4,11 @@ mod support;
 
 mod crash_points;
 mod damage;
+mod folds;
 mod formats;
 mod full_disk;
 mod fuzz;
+mod growth;
 mod journal;
 mod log;
 mod memory;

@@ -36,7 +36,8 @@ pub enum DiskRequest {
         /// The bytes, in pieces, for one vectored write. Payloads are shared, not copied.
         data: Vec<Bytes>,
     },
-    /// Reserves room for an empty file, without writing to it. May do nothing where the file system cannot.
+    /// Reserves room for a file without writing to it, as fallocate(2) does: a shorter file is extended with zeros, and no
+    /// existing byte changes, even during a write. May do nothing where the file system cannot.
     Allocate {
         /// The file.
         path: Arc<Path>,

@@ -5,6 +5,7 @@
 //! DIR/identity                            disk and cluster
 //! DIR/checkpoint                          term, vote and more of every group
 //! DIR/journal/0, DIR/journal/1            changes since the checkpoint
+//! DIR/journal/first-length                the length of both files before they grew
 //! DIR/last-round                          how far the journal was durable
 //! DIR/ballast                             to be removed when the disk is full
 //! DIR/groups/<group, 16 hex>.<life>/<segment number, 20 digits>.seg
@@ -35,6 +36,10 @@ pub(crate) fn path(dir: &Path, name: &str) -> Arc<Path> {
 
 pub(crate) fn journal_path(dir: &Path, file: usize) -> Arc<Path> {
     path(&dir.join(JOURNAL), &file.to_string())
+}
+
+pub(crate) fn first_len_path(dir: &Path) -> Arc<Path> {
+    path(&dir.join(JOURNAL), "first-length")
 }
 
 /// Whether the log writes to the same bytes of this file again and again, and counts on that to need no free space.

@@ -16,6 +16,7 @@ use std::path::{Component, Path, PathBuf};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use crate::disk::fs::{DiskRequest, Fs};
+use crate::disk::layout;
 use crate::disk::space::Space;
 
 /// The unit that a power cut keeps or loses as a whole, in bytes.
@@ -416,6 +417,12 @@ impl State {
             DiskRequest::Write { path, offset, data } => {
                 let pieces: Vec<&[u8]> = data.iter().map(|piece| &piece[..]).collect();
                 self.write(path, *offset, &pieces)
+            }
+            // The ballast stays empty, because nothing reads its many megabytes.
+            DiskRequest::Allocate { path, bytes } if layout::is_overwritten(path) => {
+                let file = self.file_mut(path)?;
+                file.bytes.resize(file.bytes.len().max(*bytes as usize), 0);
+                Ok(())
             }
             DiskRequest::Allocate { path, .. } | DiskRequest::Uncache { path } => self.file(path).map(|_| ()),
             DiskRequest::SyncData { path } => {

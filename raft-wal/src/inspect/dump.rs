@@ -20,7 +20,7 @@ use crate::error::{InspectError, JournalError, Unusable};
 use crate::identity::Identity;
 use crate::journal::group_meta::GroupMeta;
 use crate::journal::group_table::GroupTable;
-use crate::journal::{Folded, Redone};
+use crate::journal::{Folded, Redone, growth};
 use crate::options::{JOURNAL_BYTES_MIN, Options};
 use crate::segment::frame::{FRAME_HEADER_LEN, FrameHeader, SEGMENT_HEADER_LEN, Seed};
 use crate::segment::index::SegmentFile;
@@ -257,16 +257,21 @@ pub(crate) fn read_table<'a>(
         let path = layout::journal_path(dir, file).to_path_buf();
         return Err(InspectError::Journal { path, reason: JournalError::Damaged });
     }
-    Ok((table, Redone::new(fs, dir, data)))
+    let redone = Redone::new(fs, dir, &table, data).map_err(refuse)?;
+    Ok((table, redone))
 }
 
 /// A file of the journal that has lost its end. The options of the owner are not known here, and a large round makes a file
-/// grow. So the other file proves it only if it has the default length.
+/// grow. So the other file proves it only if it has the default length, or if the journal has recorded its first length.
 fn cut_short(fs: &dyn Fs, dir: &Path) -> Option<usize> {
     let len = |file| fs.len(&layout::journal_path(dir, file)).ok();
     let lens = [len(0)?, len(1)?];
     let default = journal_bytes(fs, dir, &Options::default()).ok();
-    let least = default.filter(|default| lens.contains(default)).unwrap_or(JOURNAL_BYTES_MIN);
+    let least = match growth::first_len(fs, dir).ok()? {
+        Some(first_len) => default.map(|default| default.min(first_len).min(lens[0].max(lens[1]))),
+        None => default.filter(|default| lens.contains(default)),
+    };
+    let least = least.unwrap_or(0).max(JOURNAL_BYTES_MIN);
     lens.iter().position(|len| *len < least)
 }
 

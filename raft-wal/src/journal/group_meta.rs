@@ -82,6 +82,21 @@ pub(crate) enum Change {
 }
 
 impl Change {
+    /// The group whose metadata changes. `None` for a fact about the disk or its peers.
+    pub(crate) fn group(&self) -> Option<GroupId> {
+        match self {
+            Self::GroupMeta(group, ..)
+            | Self::HardState(group, ..)
+            | Self::Log(group, ..)
+            | Self::Doubt(group, ..)
+            | Self::State(group, ..)
+            | Self::Start(group, ..)
+            | Self::Restart(group, ..)
+            | Self::Mended(group, ..) => Some(*group),
+            Self::Peer(..) | Self::Lock(_) | Self::Boot(_) => None,
+        }
+    }
+
     pub(crate) fn encode(&self, out: &mut Vec<u8>) {
         // Most changes fit, so the vector grows once and not byte by byte.
         out.reserve(128);

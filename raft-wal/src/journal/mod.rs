@@ -1,16 +1,16 @@
 //! The journal and the checkpoint: what a disk knows about its groups, outside their logs.
 //!
 //! The *checkpoint* holds the metadata of all groups as of a round. The *journal* holds the changes since then, in
-//! rounds, and the newest bytes of many segments ([`redo`]). It has two files of fixed size, which are overwritten in
-//! turn. When one is full, the other one takes over, and a [`Maintenance`](crate::Maintenance) makes a new checkpoint
-//! from the old one and the rounds of the full file. Only then may that file be overwritten.
+//! rounds, and the newest bytes of many segments ([`redo`]). It has two files, which are overwritten in turn and
+//! can grow ([`growth`]). When one is full, the other one takes over, and a [`Maintenance`](crate::Maintenance) makes a new
+//! checkpoint from the old one and the rounds of the full file. Only then may that file be overwritten.
 //!
 //! A checkpoint holds exactly what an opening would find, because it is made from the encoded changes of durable rounds, and
 //! never from the state of the groups in memory.
 //! `docs/formats/journal.md` describes the bytes.
 
 use std::path::Path;
-use std::sync::Arc;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use bytes::Bytes;
 use raft_core::DiskId;
@@ -19,36 +19,77 @@ use crate::disk::execute;
 use crate::disk::fs::{DiskRequest, Fs};
 use crate::disk::layout;
 use crate::error::{JournalError, OpenError};
-use crate::journal::group_meta::Change;
 use crate::journal::group_table::GroupTable;
 
+mod digest;
 mod fold;
 pub(crate) mod group_meta;
 pub(crate) mod group_table;
+pub(crate) mod growth;
 mod last_round;
 pub(crate) mod peers;
 mod redo;
 mod round;
+mod round_data;
+mod round_file;
 
 pub(crate) use fold::Folded;
 pub(crate) use redo::{Redone, redo};
+pub(crate) use round_data::DataRounds;
 
+use digest::Digest;
 use last_round::LastRound;
 use round::{Head, Home};
 
 /// The size of the writes that fill a new file with zeros, in bytes.
 const ZEROS: usize = 1024 * 1024;
+/// A file below this size is always filled to its end, because its fold is too short to delay anything.
+const SPREAD_FROM: u64 = 1024 * 1024;
 
 /// The rounds in a file of the journal, without their data. They are kept, so that a checkpoint need not read the file.
 #[derive(Debug)]
 pub(crate) struct Rounds {
-    pub(crate) file: usize,
-    /// The changes of all, encoded.
+    file: usize,
+    /// The changes of the older rounds. Only a maintenance changes the digest.
+    digest: Arc<Mutex<Digest>>,
+    /// The changes of the newer rounds, encoded.
     changes: Vec<u8>,
     /// The number of the round before them.
     after: u64,
     /// The last one, or the one before them if there is none.
     last: Head,
+}
+
+impl Rounds {
+    fn new(file: usize, after: u64, last: Head) -> Self {
+        Self { file, digest: Arc::default(), changes: Vec::new(), after, last }
+    }
+
+    /// The rounds so far, for a maintenance. The result takes over the changes that are not in the digest.
+    fn hand_over(&mut self) -> Self {
+        Self { digest: self.digest.clone(), changes: std::mem::take(&mut self.changes), ..*self }
+    }
+
+    fn digest(&self) -> MutexGuard<'_, Digest> {
+        self.digest.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// Merges the newer changes into the digest.
+    pub(crate) fn merge(&self, dir: &Path) -> Result<(), OpenError> {
+        self.digest().add(&self.changes).map_err(|_| damaged_checkpoint(dir))
+    }
+
+    /// Adds the rounds of a full file to the checkpoint. Their data must be durable in the segments.
+    pub(crate) fn add_to_checkpoint(&self, fs: &dyn Fs, dir: &Path) -> Result<(), OpenError> {
+        let Folded { mut table, number, .. } = Folded::read(fs, dir, Some(self.last.disk), &[], 0)?;
+        if number != self.after {
+            return Err(damaged_checkpoint(dir));
+        }
+
+        self.merge(dir)?;
+        std::mem::take(&mut *self.digest()).apply_to(&mut table).map_err(|_| damaged_checkpoint(dir))?;
+        write_checkpoint(fs, dir, &Head { is_clean: false, ..self.last }, &table)
+    }
 }
 
 /// The writer of the journal. Only one round is in flight at a time.
@@ -57,12 +98,16 @@ pub(crate) struct Journal {
     disk: DiskId,
     paths: [Arc<Path>; 2],
     sizes: [u64; 2],
+    /// The size of a file that has not grown. The limits on a round and on memory follow this size.
+    base_bytes: usize,
     last_round: LastRound,
     /// The file that is being written, and the place of the next round in it.
     rounds: Rounds,
     offset: u64,
-    /// Those in the other file, until the checkpoint has them.
-    full: Option<Arc<Rounds>>,
+    /// The offset at which that file counts as full, once the other file is free.
+    end: u64,
+    /// The rounds in the other file, until the checkpoint has them.
+    full: Option<Rounds>,
     /// The last round written, and its marks.
     number: u64,
     marks: u64,
@@ -96,7 +141,7 @@ impl Journal {
     }
 
     /// Writes `table` as the checkpoint, durably, and begins the journal anew. `next` and `marks` are those of the
-    /// [`Folded`] table; for a new disk 1 and 0.
+    /// [`Folded`] table; for a new disk 1 and 0. `new_file_bytes` is the size that the options give to a new file.
     pub(crate) fn begin(
         fs: &dyn Fs,
         dir: &Path,
@@ -104,6 +149,7 @@ impl Journal {
         table: &GroupTable,
         next: u64,
         marks: u64,
+        new_file_bytes: u64,
     ) -> Result<Self, OpenError> {
         let marks = marks + 1;
         let head = Head { disk, number: next, marks, is_clean: false };
@@ -122,9 +168,11 @@ impl Journal {
             disk,
             paths,
             sizes,
+            base_bytes: new_file_bytes.min(sizes[0]).min(sizes[1]) as usize,
             last_round,
-            rounds: Rounds { file: 0, changes: Vec::new(), after: next, last: head },
+            rounds: Rounds::new(0, next, head),
             offset: 0,
+            end: first_end(disk, next, sizes[0]),
             full: None,
             number: next,
             marks,
@@ -143,9 +191,14 @@ impl Journal {
         self.marks = self.marks.max(to);
     }
 
+    /// The size of a file that has not grown, in bytes.
+    pub(crate) fn base_bytes(&self) -> usize {
+        self.base_bytes
+    }
+
     /// The longest list of changes for one round that always finds room, in bytes.
     pub(crate) fn max_changes(&self) -> usize {
-        self.sizes[0].min(self.sizes[1]) as usize / 8
+        self.base_bytes / 8
     }
 
     /// The most data for segments that always finds room besides these changes, in bytes.
@@ -183,10 +236,11 @@ impl Journal {
         }
         let head = Head { disk: self.disk, number: self.number, marks: self.marks, is_clean };
         let len = round::len(changes.len(), data.iter().map(Bytes::len).sum()) as u64;
-        if self.offset + len > self.sizes[self.file()] && self.full.is_none() {
-            let next =
-                Rounds { file: 1 - self.file(), changes: Vec::new(), after: self.number - 1, last: head };
-            (self.full, self.offset) = (Some(Arc::new(std::mem::replace(&mut self.rounds, next))), 0);
+        if self.offset > 0 && self.offset + len > self.end && self.full.is_none() {
+            let next = Rounds::new(1 - self.file(), self.number - 1, head);
+            self.full = Some(std::mem::replace(&mut self.rounds, next));
+            self.offset = 0;
+            self.end = self.sizes[self.file()];
         }
         self.rounds.changes.extend_from_slice(&changes);
         self.rounds.last = head;
@@ -224,34 +278,68 @@ impl Journal {
         self.rounds.file
     }
 
-    /// The rounds that must go into the checkpoint, so that their file can be overwritten. All of them are durable.
-    pub(crate) fn full_file(&self) -> Option<&Arc<Rounds>> {
-        self.full.as_ref()
+    /// The size of the shorter file, in bytes.
+    pub(crate) fn file_bytes(&self) -> u64 {
+        self.sizes[0].min(self.sizes[1])
+    }
+
+    /// The files now have at least these lengths.
+    pub(crate) fn grown(&mut self, lens: [u64; 2]) {
+        let file = self.file();
+        if lens[file] > self.sizes[file] {
+            self.end = first_end(self.disk, self.number, lens[file]).max(self.end);
+        }
+        self.sizes = [0, 1].map(|file| self.sizes[file].max(lens[file]));
+    }
+
+    /// The bytes in the file that is being written, and the number at which that file counts as full.
+    pub(crate) fn fill(&self) -> (u64, u64) {
+        (self.offset, self.end)
+    }
+
+    /// The file that must be folded before it can be overwritten. All its rounds are durable.
+    pub(crate) fn full_file(&self) -> Option<usize> {
+        self.full.as_ref().map(|full| full.file)
+    }
+
+    /// The rounds of [`Journal::full_file`], for [`Rounds::add_to_checkpoint`]. Call this once for each full file.
+    pub(crate) fn take_full_rounds(&mut self) -> Option<Rounds> {
+        self.full.as_mut().map(Rounds::hand_over)
     }
 
     /// The checkpoint has the rounds of [`Journal::full_file`].
     pub(crate) fn freed(&mut self) {
         self.full = None;
     }
+
+    /// The rounds in the file that is being written, if their changes take enough memory for a [`Rounds::merge`].
+    pub(crate) fn take_rounds_to_merge(&mut self) -> Option<Rounds> {
+        let is_grown = self.sizes[self.file()] > self.base_bytes as u64;
+        (is_grown && self.rounds.changes.len() >= self.base_bytes / 32).then(|| self.rounds.hand_over())
+    }
+
+    /// A maintenance has merged these rounds. If too many changes could not be merged, their file ends early.
+    pub(crate) fn merged(&mut self, rounds: &Rounds) {
+        if rounds.file == self.file() && rounds.digest().unmerged_bytes() > self.base_bytes / 2 {
+            self.end = self.end.min(self.offset);
+        }
+    }
 }
 
-/// Adds the rounds of a full file to the checkpoint. Before that, it makes their data durable in the segments, which must
-/// have it.
-pub(crate) fn fold_file(fs: &dyn Fs, dir: &Path, rounds: &Rounds) -> Result<(), OpenError> {
-    let Folded { mut table, number, .. } = Folded::read(fs, dir, Some(rounds.last.disk), &[], 0)?;
-    let damaged = || OpenError::Journal { path: dir.join(layout::CHECKPOINT), reason: JournalError::Damaged };
-    if number != rounds.after {
-        return Err(damaged());
+/// Where a file ends when it is filled for the first time: in its second half, at an offset that differs between disks.
+/// The replicas of a group write the same bytes. With equal ends they would all fold at the same moment, and no majority
+/// would be fast.
+fn first_end(disk: DiskId, round: u64, size: u64) -> u64 {
+    if size < SPREAD_FROM {
+        return size;
     }
-    let (mut rest, mut places) = (&rounds.changes[..], Vec::new());
-    while !rest.is_empty() {
-        let change = Change::decode(&mut rest).ok_or_else(damaged)?;
-        places.extend(redo::places_of(&change));
-        table.apply(change).map_err(|_| damaged())?;
-    }
-    places.retain(|place| table.names(place.group, place.life, place.segment));
-    redo::settle(fs, dir, &places)?;
-    write_checkpoint(fs, dir, &Head { is_clean: false, ..rounds.last }, &table)
+
+    let drawn = crc32fast::hash(&(disk.as_u128() ^ u128::from(round) << 64).to_le_bytes());
+    size - u64::from(drawn) % (size / 2)
+}
+
+fn damaged_checkpoint(dir: &Path) -> OpenError {
+    OpenError::Journal { path: dir.join(layout::CHECKPOINT), reason: JournalError::Damaged }
 }
 
 /// Replaces the checkpoint. Durable on return.

@@ -4,137 +4,94 @@
 //! journal is overwritten, a maintenance writes its data to the segments, and syncs them. After a crash, an opening does
 //! the same.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::io;
 use std::path::Path;
 use std::sync::Arc;
 
 use bytes::Bytes;
-use raft_core::GroupId;
 
 use crate::disk::execute;
 use crate::disk::fs::{DiskRequest, Fs};
 use crate::disk::layout;
-use crate::error::OpenError;
-use crate::journal::group_meta::{Change, Redo};
+use crate::error::{JournalError, OpenError, Unusable};
+use crate::journal::group_table::GroupTable;
+use crate::journal::round_data::{DataRounds, Run, SegmentId};
 use crate::segment::frame::{SEGMENT_HEADER_LEN, SegmentHeader};
-use crate::segment::scan;
 
-/// Bytes of a segment.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) struct SegmentData {
-    pub(crate) group: GroupId,
-    pub(crate) life: u32,
-    pub(crate) segment: u64,
-    pub(crate) offset: u64,
-    pub(crate) bytes: Bytes,
-}
-
-impl SegmentData {
-    /// The directory of the group, and the segment in it.
-    fn paths(&self, groups: &Path) -> (Arc<Path>, Arc<Path>) {
-        let dir = layout::group_dir(groups, self.group, self.life);
-        let path = layout::segment_path(&dir, self.segment);
-        (dir, path)
-    }
-}
-
-/// The data of a round.
-#[derive(Default)]
-pub(super) struct RoundData {
-    pub(super) intact: Vec<SegmentData>,
-    /// Whether a part is neither here nor in its segment.
-    pub(super) is_incomplete: bool,
-}
-
-/// The parts that the data of a round has, without their bytes.
-fn parts_of(changes: &[Change]) -> impl Iterator<Item = (SegmentData, Redo)> {
-    let logs = changes.iter().filter_map(|change| match change {
-        Change::Log(group, life, _, redo) => Some((*group, *life, redo)),
-        _ => None,
-    });
-    logs.flat_map(|(group, life, redo)| {
-        redo.iter().map(move |redo| {
-            let Redo { segment, offset, .. } = *redo;
-            (SegmentData { group, life, segment, offset, bytes: Bytes::new() }, *redo)
-        })
-    })
-}
-
-/// The places of the data of a change, without its bytes.
-pub(super) fn places_of(change: &Change) -> impl Iterator<Item = SegmentData> {
-    parts_of(std::slice::from_ref(change)).map(|(part, _)| part)
-}
-
-/// Splits the data of a round. A damaged part is taken from its segment, which has it unless the power was cut.
-pub(super) fn data_of(fs: &dyn Fs, dir: &Path, changes: &[Change], mut data: Bytes) -> io::Result<RoundData> {
-    let groups = dir.join(layout::GROUPS);
-    let mut found = RoundData::default();
-    let max = data.len() as u64;
-    for (mut part, Redo { offset, len, crc, .. }) in parts_of(changes) {
-        part.bytes = data.split_to(data.len().min(usize::try_from(len).unwrap_or(usize::MAX)));
-        let is_intact = |bytes: &[u8]| bytes.len() as u64 == len && crc32fast::hash(bytes) == crc;
-        if !is_intact(&part.bytes) {
-            // A length that is longer than all data was never written.
-            match fs.read_at(&part.paths(&groups).1, offset, len.min(max) as usize) {
-                Ok(bytes) => part.bytes = bytes.into(),
-                Err(error) if error.kind() == io::ErrorKind::NotFound => {}
-                Err(error) => drop(scan::damage_of(error)?),
-            }
-        }
-        if is_intact(&part.bytes) {
-            found.intact.push(part);
-        } else {
-            found.is_incomplete = true;
-        }
-    }
-    Ok(found)
-}
-
-/// Writes data to its segments again, and makes it durable.
+/// Writes the data of these rounds to the segments that `table` lists, and makes the data durable.
 ///
 /// It creates a segment that a power cut has undone. Any other segment that ends before its data is damaged, and stays as
 /// it is.
-pub(crate) fn redo(fs: &dyn Fs, dir: &Path, data: Vec<SegmentData>) -> Result<(), OpenError> {
-    if data.is_empty() {
-        return Ok(());
-    }
+pub(crate) fn redo(
+    fs: &dyn Fs,
+    dir: &Path,
+    table: &GroupTable,
+    mut rounds: DataRounds,
+) -> Result<(), OpenError> {
     let groups = layout::path(dir, layout::GROUPS);
+    // The length of each segment; `None` while the file is missing.
     let mut lens = BTreeMap::new();
-    for part in &data {
-        let (group_dir, path) = part.paths(&groups);
-        let len = match lens.get(&path) {
-            Some(len) => *len,
-            None if is_other_segment(fs, &path, part) => {
-                execute(fs, DiskRequest::RemoveFile { path: path.clone() })?;
-                execute(fs, DiskRequest::Create { path: path.clone() })?;
-                0
-            }
-            None => match fs.len(&path) {
-                Err(error) if error.kind() == io::ErrorKind::NotFound && part.offset == 0 => {
-                    execute(fs, DiskRequest::CreateDir { path: group_dir })?;
-                    execute(fs, DiskRequest::Create { path: path.clone() })?;
-                    0
+    let mut dirs = BTreeSet::new();
+    while let Some(batch) = rounds.next_batch(fs, dir, table)? {
+        for (segment, runs) in batch {
+            let path = segment.path(&groups);
+            let len = lens.entry(segment).or_insert(None);
+            for run in runs {
+                if run.offset == 0 {
+                    dirs.insert(segment.dir(&groups));
                 }
-                Err(error) if error.kind() == io::ErrorKind::NotFound => continue,
-                len => len.map_err(OpenError::io("measure", &path))?,
-            },
-        };
-        if part.offset <= len {
-            let (offset, data) = (part.offset, vec![part.bytes.clone()]);
-            execute(fs, DiskRequest::Write { path: path.clone(), offset, data })?;
-            lens.insert(path, len.max(offset + part.bytes.len() as u64));
+                if len.is_none() {
+                    *len = prepare(fs, &groups, segment, &run)?;
+                }
+                if let Some(len) = len.as_mut().filter(|len| run.offset <= **len) {
+                    *len = run.end.max(*len);
+                    execute(
+                        fs,
+                        DiskRequest::Write { path: path.clone(), offset: run.offset, data: run.pieces },
+                    )?;
+                }
+            }
         }
     }
-    settle(fs, dir, &data)
+    if lens.is_empty() {
+        return Ok(());
+    }
+
+    let files = lens.keys().map(|segment| segment.path(&groups)).collect();
+    let parent = (!dirs.is_empty()).then_some(groups);
+    execute(
+        fs,
+        DiskRequest::SyncAll { path: dir.into(), files, dirs: parent.into_iter().chain(dirs).collect() },
+    )
+}
+
+/// Returns the length of a segment, after creating the file if `run` begins it. `None` if the file stays missing.
+fn prepare(fs: &dyn Fs, groups: &Path, segment: SegmentId, run: &Run) -> Result<Option<u64>, OpenError> {
+    let path = segment.path(groups);
+    if is_other_segment(fs, &path, run) {
+        execute(fs, DiskRequest::RemoveFile { path: path.clone() })?;
+        execute(fs, DiskRequest::Create { path })?;
+        return Ok(Some(0));
+    }
+
+    match fs.len(&path) {
+        Err(error) if error.kind() == io::ErrorKind::NotFound && run.offset == 0 => {
+            execute(fs, DiskRequest::CreateDir { path: segment.dir(groups) })?;
+            execute(fs, DiskRequest::Create { path })?;
+            Ok(Some(0))
+        }
+        Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(None),
+        len => len.map(Some).map_err(OpenError::io("measure", &path)),
+    }
 }
 
 /// Whether the file is not the segment that begins with this data. A power cut can bring back a deleted file, whose number a
 /// later segment got.
-fn is_other_segment(fs: &dyn Fs, path: &Path, part: &SegmentData) -> bool {
+fn is_other_segment(fs: &dyn Fs, path: &Path, run: &Run) -> bool {
     let header = |bytes: &[u8]| SegmentHeader::decode(bytes).ok();
-    let found = fs.read_at(path, 0, SEGMENT_HEADER_LEN).ok().and_then(|bytes| header(&bytes));
-    part.offset == 0 && found.is_some() && found != header(&part.bytes)
+    let found = || fs.read_at(path, 0, SEGMENT_HEADER_LEN).ok().and_then(|bytes| header(&bytes));
+    run.offset == 0 && found().is_some_and(|found| Some(found) != header(&run.pieces[0]))
 }
 
 /// The disk as the next opening will find it: with the data of the journal in its segments. For reading only.
@@ -144,13 +101,34 @@ pub(crate) struct Redone<'a> {
 }
 
 impl<'a> Redone<'a> {
-    pub(crate) fn new(fs: &'a dyn Fs, dir: &Path, data: Vec<SegmentData>) -> Self {
+    /// Keeps only the data that the segments lack, which is a small part of a grown journal unless the power was cut.
+    pub(crate) fn new(
+        fs: &'a dyn Fs,
+        dir: &Path,
+        table: &GroupTable,
+        mut rounds: DataRounds,
+    ) -> Result<Self, Unusable> {
         let groups = dir.join(layout::GROUPS);
-        let mut by_path: BTreeMap<_, Vec<_>> = BTreeMap::new();
-        for part in data {
-            by_path.entry(part.paths(&groups).1).or_default().push((part.offset, part.bytes));
+        let mut data: BTreeMap<_, Vec<_>> = BTreeMap::new();
+        loop {
+            let batch = match rounds.next_batch(fs, dir, table) {
+                Ok(Some(batch)) => batch,
+                Ok(None) => return Ok(Self { fs, data }),
+                // The owner runs, and overwrites a file only when the segments contain all data of that file.
+                Err(Unusable { reason: JournalError::Damaged, .. }) => continue,
+                Err(unusable) => return Err(unusable),
+            };
+
+            for (segment, runs) in batch {
+                let path = segment.path(&groups);
+                for run in runs {
+                    let bytes = run.pieces.concat();
+                    if !fs.read_at(&path, run.offset, bytes.len()).is_ok_and(|found| found == bytes) {
+                        data.entry(path.clone()).or_default().push((run.offset, bytes.into()));
+                    }
+                }
+            }
         }
-        Self { fs, data: by_path }
     }
 
     /// The length of a file on the disk, and the data that follows or replaces its bytes.
@@ -205,22 +183,4 @@ impl Fs for Redone<'_> {
     fn lock(&self, _dir: &Path) -> io::Result<Box<dyn Send + Sync>> {
         Err(io::ErrorKind::ReadOnlyFilesystem.into())
     }
-}
-
-/// Syncs the segments that this data belongs to, with their names.
-pub(super) fn settle(fs: &dyn Fs, dir: &Path, data: &[SegmentData]) -> Result<(), OpenError> {
-    let groups = layout::path(dir, layout::GROUPS);
-    let (mut segments, mut new) = (BTreeMap::new(), BTreeMap::new());
-    for part in data {
-        segments.insert((part.group, part.life, part.segment), part);
-        if part.offset == 0 {
-            new.insert((part.group, part.life), part);
-        }
-    }
-    let files = segments.values().map(|part| part.paths(&groups).1).collect();
-    let mut dirs: Vec<_> = new.values().map(|part| part.paths(&groups).0).collect();
-    if !dirs.is_empty() {
-        dirs.insert(0, groups);
-    }
-    execute(fs, DiskRequest::SyncAll { path: dir.into(), files, dirs })
 }

@@ -4,6 +4,8 @@
 //! first copy. Each block after the first one begins with zeros, so no data can be taken for a header.
 //! `docs/formats/journal.md` has a drawing.
 
+use std::ops::Range;
+
 use bytes::Bytes;
 use raft_core::DiskId;
 
@@ -156,9 +158,9 @@ pub(crate) fn encode(
 }
 
 impl Round {
-    /// Decodes the header at `offset` of a file. `None` if it is not intact.
-    fn decode(file: &[u8], home: Home, offset: usize) -> Option<Self> {
-        let header = file.get(offset..)?.get(..HEADER_LEN)?;
+    /// Decodes the header in `block`, which is at `offset` of its file. `None` if the header is not intact.
+    pub(super) fn decode(block: &[u8], home: Home, offset: usize) -> Option<Self> {
+        let header = block.get(..HEADER_LEN)?;
         if header[..4] != MAGIC || u32_at(header, 60) != home.crc(offset, &header[..60]) {
             return None;
         }
@@ -187,24 +189,38 @@ impl Round {
         })
     }
 
-    /// The changes. `None` if their CRC is wrong.
-    pub(crate) fn changes(&self, file: &[u8]) -> Option<Vec<u8>> {
-        let changes = content(file, self.copy, 0, self.changes_len)?;
+    /// The blocks of the file that contain the changes of this copy.
+    pub(super) fn changes_blocks(&self) -> Range<usize> {
+        self.copy..self.copy + copy_len(self.changes_len)
+    }
+
+    /// The blocks of the file that contain the data.
+    pub(super) fn data_blocks(&self) -> Range<usize> {
+        self.start..self.start + copy_len(self.changes_len + self.data_len)
+    }
+
+    /// Extracts the changes from [`Round::changes_blocks`]. `None` if their CRC is wrong.
+    pub(super) fn changes(&self, blocks: &[u8]) -> Option<Vec<u8>> {
+        let changes = content(blocks, 0, self.changes_len)?;
         (crc32fast::hash(&changes) == self.changes_crc).then_some(changes)
     }
 
-    /// The data for segments, intact or not. The changes have their CRCs.
-    pub(crate) fn data(&self, file: &[u8]) -> Bytes {
-        content(file, self.start, self.changes_len, self.data_len).unwrap_or_default().into()
+    /// Extracts the data for segments from [`Round::data_blocks`], intact or not. The changes contain the CRCs.
+    pub(super) fn data(&self, blocks: &[u8]) -> Bytes {
+        content(blocks, self.changes_len, self.data_len).unwrap_or_default().into()
+    }
+
+    pub(super) fn has_data(&self) -> bool {
+        self.data_len > 0
     }
 }
 
-/// The bytes after the header at `offset`, without those between the blocks. Skips the first ones. `None` if the file
-/// ends before them.
-fn content(file: &[u8], offset: usize, skip: usize, len: usize) -> Option<Vec<u8>> {
-    let mut at = offset + HEADER_LEN;
+/// The bytes after the header with which `blocks` begin, without the zeros between the blocks. Skips the first `skip`
+/// bytes. `None` if the blocks end too early.
+fn content(blocks: &[u8], skip: usize, len: usize) -> Option<Vec<u8>> {
+    let mut at = HEADER_LEN;
     let mut left = skip + len;
-    if file.len() < at.checked_add(left)? {
+    if blocks.len() < at.checked_add(left)? {
         return None;
     }
     let mut out = Vec::with_capacity(left);
@@ -212,28 +228,12 @@ fn content(file: &[u8], offset: usize, skip: usize, len: usize) -> Option<Vec<u8
         if at.is_multiple_of(BLOCK) {
             at += CONTINUED.len();
         }
-        let part = file.get(at..)?.get(..left.min(BLOCK - at % BLOCK))?;
+        let part = blocks.get(at..)?.get(..left.min(BLOCK - at % BLOCK))?;
         out.extend_from_slice(part);
         (at, left) = (at + part.len(), left - part.len());
     }
     out.drain(..skip);
     Some(out)
-}
-
-/// The round that begins at `offset`: its first copy, or the second one if the first is damaged.
-pub(crate) fn at(file: &[u8], home: Home, offset: usize) -> Option<Round> {
-    let mut copies = all(file, home, offset).filter(|round| round.start == offset);
-    let first = copies.next()?;
-    if first.changes(file).is_some() {
-        return Some(first);
-    }
-    let is_intact = |second: &Round| second.head == first.head && second.changes(file).is_some();
-    copies.find(is_intact).or(Some(first))
-}
-
-/// All intact headers from `offset` on, of first and second copies.
-pub(crate) fn all(file: &[u8], home: Home, offset: usize) -> impl Iterator<Item = Round> {
-    (offset..file.len()).step_by(BLOCK).filter_map(move |offset| Round::decode(file, home, offset))
 }
 
 #[cfg(test)]
@@ -252,6 +252,16 @@ mod tests {
         [vec![0; offset], round, vec![0; 2 * BLOCK]].concat()
     }
 
+    /// All intact headers, of first and second copies.
+    fn all(file: &[u8], home: Home) -> impl Iterator<Item = Round> {
+        file.chunks(BLOCK).enumerate().filter_map(move |(nth, block)| Round::decode(block, home, nth * BLOCK))
+    }
+
+    /// The first copy whose header and changes are intact, with the changes.
+    fn complete(file: &[u8], home: Home) -> Option<(Round, Vec<u8>)> {
+        all(file, home).find_map(|round| Some((round, round.changes(&file[round.changes_blocks()])?)))
+    }
+
     #[test]
     fn either_copy_of_a_round_is_enough() {
         for len in [0, 10, BLOCK - HEADER_LEN, BLOCK - HEADER_LEN + 1, BLOCK, 3 * BLOCK] {
@@ -266,11 +276,11 @@ mod tests {
                 {
                     let mut bytes = intact.clone();
                     damaged.into_iter().for_each(|at| bytes[2 * BLOCK + at] ^= 4);
-                    let round = at(&bytes, Home::Journal(1), 2 * BLOCK).unwrap();
+                    let (round, found) = complete(&bytes, Home::Journal(1)).unwrap();
                     assert_eq!((round.head, round.start, round.end), (HEAD, 2 * BLOCK, end));
-                    assert_eq!(round.changes(&bytes).unwrap(), changes, "{len} {damaged:?}");
+                    assert_eq!(found, changes, "{len} {damaged:?}");
                     if damaged != Some(HEADER_LEN + len / 2) {
-                        assert_eq!(round.data(&bytes), data);
+                        assert_eq!(round.data(&bytes[round.data_blocks()]), data);
                     }
                 }
             }
@@ -280,11 +290,10 @@ mod tests {
     #[test]
     fn a_round_counts_only_at_its_own_place() {
         let bytes = file(&numbers(7), &[], BLOCK);
-        assert!(at(&bytes, Home::Journal(1), BLOCK).is_some());
-        assert!(at(&bytes, Home::Journal(0), BLOCK).is_none());
-        assert!(at(&bytes, Home::Checkpoint, BLOCK).is_none());
-        assert!(at(&bytes[BLOCK..], Home::Journal(1), 0).is_none());
-        assert_eq!(all(&bytes, Home::Journal(1), 0).count(), 2);
+        assert_eq!(all(&bytes, Home::Journal(1)).count(), 2);
+        assert_eq!(all(&bytes, Home::Journal(0)).count(), 0);
+        assert_eq!(all(&bytes, Home::Checkpoint).count(), 0);
+        assert_eq!(all(&bytes[BLOCK..], Home::Journal(1)).count(), 0);
     }
 
     #[test]
@@ -292,10 +301,11 @@ mod tests {
         let mut bytes = file(&numbers(7), &[], 0);
         bytes[HEADER_LEN] ^= 1;
         bytes[BLOCK + HEADER_LEN] ^= 1;
-        assert_eq!(at(&bytes, Home::Journal(1), 0).unwrap().changes(&bytes), None);
+        assert_eq!(all(&bytes, Home::Journal(1)).count(), 2);
+        assert_eq!(complete(&bytes, Home::Journal(1)), None);
         bytes[20] ^= 1;
         bytes[BLOCK + 20] ^= 1;
-        assert!(at(&bytes, Home::Journal(1), 0).is_none());
+        assert_eq!(all(&bytes, Home::Journal(1)).count(), 0);
     }
 
     #[test]
@@ -306,6 +316,6 @@ mod tests {
         let before = BLOCK - HEADER_LEN;
         let data = [vec![0; before], forged(BLOCK), forged(3 * BLOCK)].concat();
         let bytes = file(&Bytes::new(), &[data.into()], 0);
-        assert!(all(&bytes, Home::Journal(1), 0).all(|round| round.start == 0));
+        assert!(all(&bytes, Home::Journal(1)).all(|round| round.start == 0));
     }
 }

@@ -1,21 +1,26 @@
 //! Writes to segments that are durable in the journal, and have not reached their segments.
 //!
-//! A small write goes only into the journal at first. The segment gets its bytes later, together with those of the next
-//! small writes: when their file of the journal is full, or before a large write to the same log. Until then, readers
-//! find these entries in memory.
+//! A small write goes only into the journal at first, and readers find its entries in memory. The segment gets the bytes
+//! later, together with those of the next small writes: in a *spill* when memory is short, in a fold, or before a large
+//! write to the same log. A spill is not synced, so the bytes stay durable only in the journal until their file is folded.
 
 use std::collections::{BTreeMap, HashSet};
+use std::ops::Bound::{Excluded, Unbounded};
 
 use super::flush::Life;
 use crate::disk::fs::DiskRequest;
 use crate::segment::writer::SegmentWrite;
 
-/// The delayed writes of all logs. There are never more bytes than the two files of the journal hold.
+/// The delayed writes of all logs.
 #[derive(Debug, Default)]
 pub(super) struct Delayed {
-    /// By file of the journal.
-    files: [BTreeMap<Life, LogWrites>; 2],
+    /// The writes that the running maintenance executes. They precede those in `waiting`.
+    taken: BTreeMap<Life, LogWrites>,
+    waiting: BTreeMap<Life, LogWrites>,
+    /// The bytes in `taken` and `waiting`.
     bytes: usize,
+    /// The log that was spilled last. The logs take turns, so that each spill of a log is as large as possible.
+    spilled_last: Option<Life>,
 }
 
 #[derive(Debug, Default)]
@@ -31,9 +36,9 @@ impl Delayed {
         self.bytes
     }
 
-    /// Adds writes that this file of the journal holds durably, through the record `last`.
-    pub(super) fn add(&mut self, file: usize, life: Life, writes: Vec<SegmentWrite>, last: u64) {
-        let log = self.files[file].entry(life).or_default();
+    /// Adds writes that the journal holds durably, through the record `last`.
+    pub(super) fn add(&mut self, life: Life, writes: Vec<SegmentWrite>, last: u64) {
+        let log = self.waiting.entry(life).or_default();
         log.last = last;
         for write in writes {
             self.bytes += write.len;
@@ -41,33 +46,53 @@ impl Delayed {
         }
     }
 
-    /// The delayed writes to a log, in order. `file` is the file of the journal that is being written.
-    pub(super) fn of_log(&self, life: Life, file: usize) -> Vec<SegmentWrite> {
+    /// The delayed writes to a log, in order, including those that a maintenance may not have finished.
+    pub(super) fn of_log(&self, life: Life) -> Vec<SegmentWrite> {
         let mut all = Vec::new();
-        for log in [1 - file, file].into_iter().filter_map(|file| self.files[file].get(&life)) {
+        for log in [&self.taken, &self.waiting].into_iter().filter_map(|logs| logs.get(&life)) {
             log.writes.iter().for_each(|write| SegmentWrite::append(&mut all, write.clone()));
         }
         all
     }
 
-    /// The writes that the segments need before this file of the journal can be overwritten.
-    pub(super) fn of_file(&self, file: usize) -> Vec<DiskRequest> {
-        self.files[file].values().flat_map(|log| log.writes.iter().cloned().map(DiskRequest::from)).collect()
+    /// Assigns the writes of a log to the next maintenance, and returns their size in bytes. No maintenance may run.
+    pub(super) fn take_log(&mut self, life: Life) -> usize {
+        let Some(log) = self.waiting.remove(&life) else { return 0 };
+        let bytes = len(&log.writes);
+        self.taken.insert(life, log);
+        bytes
+    }
+
+    /// Assigns the writes of further logs to the next maintenance, until at most `keep` bytes wait. No maintenance may run.
+    pub(super) fn take_all_but(&mut self, keep: usize) {
+        let mut waiting = self.bytes - self.taken.values().map(|log| len(&log.writes)).sum::<usize>();
+        while waiting > keep {
+            let later =
+                self.spilled_last.and_then(|last| self.waiting.range((Excluded(last), Unbounded)).next());
+            let Some((&life, _)) = later.or(self.waiting.first_key_value()) else { break };
+            waiting -= self.take_log(life);
+            self.spilled_last = Some(life);
+        }
+    }
+
+    /// The writes that were assigned to the maintenance, log by log.
+    pub(super) fn taken(&self) -> Vec<DiskRequest> {
+        self.taken.values().flat_map(|log| log.writes.iter().cloned().map(DiskRequest::from)).collect()
+    }
+
+    /// The maintenance has executed its writes. Returns the last of these records for each log.
+    pub(super) fn taken_written(&mut self) -> impl Iterator<Item = (Life, u64)> + use<> {
+        let written = std::mem::take(&mut self.taken);
+        self.bytes -= written.values().map(|log| len(&log.writes)).sum::<usize>();
+        written.into_iter().map(|(life, log)| (life, log.last))
     }
 
     /// The segments of a log have all its bytes.
     pub(super) fn log_written(&mut self, life: Life) {
-        for file in &mut self.files {
-            let written = file.remove(&life).unwrap_or_default();
+        for logs in [&mut self.taken, &mut self.waiting] {
+            let written = logs.remove(&life).unwrap_or_default();
             self.bytes -= len(&written.writes);
         }
-    }
-
-    /// The segments have all bytes of this file of the journal. Returns the last of these records for each log.
-    pub(super) fn file_written(&mut self, file: usize) -> impl Iterator<Item = (Life, u64)> + use<> {
-        let written = std::mem::take(&mut self.files[file]);
-        self.bytes -= written.values().map(|log| len(&log.writes)).sum::<usize>();
-        written.into_iter().map(|(life, log)| (life, log.last))
     }
 
     /// Drops the writes to files that are being removed.
@@ -78,7 +103,7 @@ impl Delayed {
         let removed: HashSet<_> = removals.iter().map(DiskRequest::path).collect();
         let is_kept =
             |write: &SegmentWrite| write.path.ancestors().take(2).all(|path| !removed.contains(path));
-        for log in self.files.iter_mut().flat_map(BTreeMap::values_mut) {
+        for log in self.taken.values_mut().chain(self.waiting.values_mut()) {
             self.bytes -= len(&log.writes);
             log.writes.retain(is_kept);
             self.bytes += len(&log.writes);

@@ -300,7 +300,7 @@ impl Wal {
 
     fn next_flush(&mut self, is_last: bool) -> Option<Flush> {
         let is_idle = self.pending.is_empty() && !self.is_mark_due;
-        if is_idle || self.in_flight.is_some() || !self.journal.has_room() {
+        if is_idle || self.in_flight.is_some() || !self.journal.has_room() || !self.has_memory_for_round() {
             return None;
         }
         let changes = if is_last { usize::MAX } else { self.journal.max_changes() };
@@ -359,7 +359,7 @@ impl Wal {
             } else {
                 // The segments may lack earlier bytes, and no write can leave a gap.
                 let mut writes = match group.part {
-                    Some(_) => self.delayed.of_log(life, self.journal.file()),
+                    Some(_) => self.delayed.of_log(life),
                     None => Vec::new(),
                 };
                 SegmentWrite::append_all(&mut writes, group.writes);
@@ -458,7 +458,8 @@ impl Wal {
                 self.delayed.log_written(life);
                 self.files_reach(life, last);
             } else {
-                self.delayed.add(self.journal.file(), life, delayed, last);
+                self.unsynced[self.journal.file()].add(life, &delayed);
+                self.delayed.add(life, delayed, last);
             }
             if let Some(part) = unmarked {
                 self.add_unmarked(life, part);

@@ -10,6 +10,7 @@ pub(crate) mod maintenance;
 mod open;
 mod scrub;
 mod submit;
+mod unsynced;
 
 pub(crate) use open::journal_bytes;
 
@@ -28,6 +29,7 @@ use crate::error::{ReadError, StateError};
 use crate::identity::{ClusterId, Identity, IdentityError};
 use crate::journal::Journal;
 use crate::journal::group_meta::Change;
+use crate::journal::growth::JournalGrowth;
 use crate::journal::peers::Peers;
 use crate::options::{Options, SEGMENT_BYTES_MAX, SEGMENT_BYTES_MIN};
 use crate::round::Round;
@@ -40,11 +42,11 @@ use crate::segment::tail::TailCache;
 use crate::segment::writer::{Group, Pin};
 use crate::state::{self, StateWriter, StoredState};
 use crate::state_id::StateId;
-use crate::wal::maintenance::Maintenance;
 
 use delayed::Delayed;
 use flush::{InFlight, Life, Pending, Pinned};
 use scrub::Scrub;
+use unsynced::Unsynced;
 
 /// The most segments of a log that [`Wal::roll_segment`] causes.
 const ROLLED_SEGMENTS_MAX: usize = 1024;
@@ -73,6 +75,9 @@ pub struct Wal {
     orphans: BTreeMap<GroupId, u32>,
     peers: Peers,
     journal: Journal,
+    journal_growth: JournalGrowth,
+    /// See [`JournalSize::wanted_bytes`](crate::JournalSize).
+    wanted_journal_bytes: u64,
     submitted: Round,
     durable: Round,
     /// The rounds that no flush has written completely, oldest first.
@@ -84,6 +89,8 @@ pub struct Wal {
     unwritten_bytes: usize,
     tail: TailCache,
     delayed: Delayed,
+    /// By file of the journal.
+    unsynced: [Unsynced; 2],
     /// The parts of logs that are durable, but not in the journal yet.
     unmarked: BTreeMap<Life, LogPart>,
     /// Groups with names of files that may exist only in the journal.
@@ -257,42 +264,6 @@ impl Wal {
     /// nearly full.
     pub fn journal_bytes(&self) -> (u64, u64) {
         self.journal.bytes()
-    }
-
-    /// Work for a thread that may block: see [`Maintenance`]. `None` if there is none, or if it is being done. Ask after
-    /// each completed flush.
-    pub fn maintenance(&mut self) -> Option<Maintenance> {
-        let free = self.pinned_removals.extract_if(.., |(pin, _)| Arc::strong_count(pin) == 1);
-        self.removals.extend(free.map(|(_, removal)| removal));
-        if self.is_in_maintenance {
-            return None;
-        }
-        let full_file = self.journal.full_file().cloned();
-        // A full file comes first, because writes may wait for it.
-        let scrub = if full_file.is_none() { self.take_piece() } else { None };
-        if full_file.is_none() && scrub.is_none() && self.removals.is_empty() {
-            return None;
-        }
-        self.is_in_maintenance = true;
-        let (dir, removals) = (self.dir.clone(), std::mem::take(&mut self.removals));
-        let writes = full_file.as_ref().map_or_else(Vec::new, |full| self.delayed.of_file(full.file));
-        Some(Maintenance { dir, full_file, writes, scrub, removals, _lock: self.lock.clone() })
-    }
-
-    /// The work from [`Wal::maintenance`] has succeeded.
-    pub fn maintained(&mut self, done: Maintenance) {
-        self.is_in_maintenance = false;
-        if let Some(piece) = &done.scrub {
-            self.piece_read(piece);
-        }
-        if let Some(full) = done.full_file {
-            for (life, last) in self.delayed.file_written(full.file) {
-                self.files_reach(life, last);
-            }
-            self.tail.retry();
-            self.tail.evict(self.durable);
-            self.journal.freed();
-        }
     }
 
     /// The segments of a log have all records up to `last`. The group may have been removed since.

@@ -16,7 +16,8 @@ use crate::disk::layout;
 use crate::error::{JournalError, OpenError, Unusable};
 use crate::identity::{Identity, IdentityError};
 use crate::journal::group_table::GroupTable;
-use crate::journal::{Folded, Journal, redo};
+use crate::journal::growth::{self, JournalGrowth};
+use crate::journal::{DataRounds, Folded, Journal, redo};
 use crate::options::{JOURNAL_BYTES_MIN, Options};
 use crate::recovery::{self, Files, GroupState, LastEnd, Reading};
 use crate::round::Round;
@@ -50,7 +51,7 @@ impl Wal {
         let is_unused = folded.as_ref().is_some_and(|folded| folded.is_unused);
         let (mut table, next, marks, is_clean, data) = match folded {
             Some(Folded { table, next, marks, is_clean, data, .. }) => (table, next, marks, is_clean, data),
-            None => (GroupTable::default(), 1, 0, false, Vec::new()),
+            None => (GroupTable::default(), 1, 0, false, DataRounds::default()),
         };
         refuse_copy(&*fs, dir, &options, &mut table)?;
         let end = match boot {
@@ -59,7 +60,7 @@ impl Wal {
             _ => LastEnd::Unknown,
         };
         table.boot = boot;
-        redo(&*fs, dir, data)?;
+        redo(&*fs, dir, &table, data)?;
 
         let mut readings = read_groups(&fs, &groups_dir, identity.disk, &table, end)?;
         let orphans = find_orphans(&fs, dir, &groups_dir, identity.disk, &names, &table)?;
@@ -76,7 +77,7 @@ impl Wal {
         if is_new {
             Journal::create(&*fs, dir, journal_file_bytes)?;
         }
-        let journal = Journal::begin(&*fs, dir, identity.disk, &table, next, marks)?;
+        let journal = Journal::begin(&*fs, dir, identity.disk, &table, next, marks, journal_file_bytes)?;
         if is_new {
             // The identity comes last, so a directory with an identity is always complete.
             let refuse = |error: io::Error| OpenError::Identity {
@@ -97,6 +98,8 @@ impl Wal {
             removed: removed.collect(),
             peers: table.peers,
             journal,
+            journal_growth: JournalGrowth::Never,
+            wanted_journal_bytes: 0,
             submitted: Round::ZERO,
             durable: Round::ZERO,
             pending: VecDeque::new(),
@@ -104,6 +107,7 @@ impl Wal {
             flush_bytes: super::flush::FLUSH_BYTES,
             unwritten_bytes: 0,
             delayed: Delayed::default(),
+            unsynced: Default::default(),
             unmarked: BTreeMap::new(),
             unsynced_names: BTreeSet::new(),
             peer_changes: Vec::new(),
@@ -279,7 +283,9 @@ fn check_journal_lengths(fs: &dyn Fs, dir: &Path, options: &Options) -> Result<(
         fs.len(&path).map_err(OpenError::io("measure", &path))
     };
     let lens = [len(0)?, len(1)?];
-    let least = lens[0].max(lens[1]).min(journal_bytes(fs, dir, options)?).max(JOURNAL_BYTES_MIN);
+    let first_len = growth::first_len(fs, dir).map_err(OpenError::io("read", layout::first_len_path(dir)))?;
+    let expected = journal_bytes(fs, dir, options)?.min(first_len.unwrap_or(u64::MAX));
+    let least = lens[0].max(lens[1]).min(expected).max(JOURNAL_BYTES_MIN);
     lens.iter().position(|len| *len < least).map_or(Ok(()), |file| Err(damaged_journal(dir, file)))
 }
 

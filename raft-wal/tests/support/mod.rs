@@ -2,6 +2,8 @@
 #![allow(dead_code, unreachable_pub)] // each test file uses its part of it
 
 pub mod edited;
+pub mod turns;
+pub mod watched;
 pub mod world;
 
 use std::io::Write;

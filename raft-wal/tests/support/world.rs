@@ -11,7 +11,8 @@ use raft_core::{
 use raft_wal::Lanes;
 use raft_wal::memory_disk::MemoryDisk;
 use raft_wal::{
-    DiskRequest, DumpedEntry, Entry, EntryKind, Fs, GroupState, Maintenance, Options, Round, Wal, dump,
+    DiskRequest, DumpedEntry, Entry, EntryKind, Fs, GroupState, JournalGrowth, Maintenance, Options, Round,
+    Wal, dump,
 };
 
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -66,6 +67,7 @@ pub struct World {
     pub rng: Rng,
     pub fs: MemoryDisk,
     pub options: Options,
+    growth: JournalGrowth,
     histories: BTreeMap<GroupId, History>,
     /// The requests of the flush in flight that were not executed yet, and the round to report after them.
     unexecuted: Option<(Round, VecDeque<DiskRequest>)>,
@@ -77,7 +79,15 @@ impl World {
     /// The same world with a copy of the disk.
     pub fn fork(&self) -> Self {
         let (rng, options, histories) = (self.rng.clone(), self.options.clone(), self.histories.clone());
-        Self { rng, fs: self.fs.fork(), options, histories, unexecuted: None, maintenance: None }
+        Self {
+            rng,
+            fs: self.fs.fork(),
+            options,
+            growth: self.growth,
+            histories,
+            unexecuted: None,
+            maintenance: None,
+        }
     }
 
     /// Whether everything that was submitted is durable.
@@ -89,13 +99,15 @@ impl World {
         let mut rng = Rng::new(seed);
         let options = Options { tail_cache_bytes: rng.below(3) * 3000, ..small() };
         let histories = (0..GROUPS).map(|number| (group(number), History::default())).collect();
-        Self { rng, fs: MemoryDisk::new(), options, histories, unexecuted: None, maintenance: None }
+        let growth = if seed % 2 == 1 { JournalGrowth::UpTo(64 << 10) } else { JournalGrowth::Never };
+        Self { rng, fs: MemoryDisk::new(), options, growth, histories, unexecuted: None, maintenance: None }
     }
 
     /// Opens the log, and checks that it has everything that must survive, and nothing else.
     pub fn open(&mut self) -> Wal {
         self.maintenance = None;
-        let (wal, states) = open(&self.fs, self.options.clone()).unwrap();
+        let (mut wal, states) = open(&self.fs, self.options.clone()).unwrap();
+        wal.set_journal_growth(self.growth);
         let states: BTreeMap<GroupId, GroupState> =
             states.into_iter().map(|state| (state.group, state)).collect();
         assert_eq!(wal.groups().collect::<Vec<_>>(), states.keys().copied().collect::<Vec<_>>());
