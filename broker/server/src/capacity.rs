@@ -11,8 +11,9 @@ use flotilla_ops::metrics::MetricsText;
 
 const KIB: usize = 1 << 10;
 const MIB: usize = 1 << 20;
-/// The descriptors of the log, of other nodes, and of short calls to other brokers. A low limit keeps 5/16 for them.
-const RESERVED_FILES: usize = 2_560;
+/// The descriptors of direct writes, of other nodes, and of short calls to other brokers. The log's cache of open segments
+/// takes an eighth of all descriptors besides. A low limit keeps 5/16 for both together.
+const RESERVED_FILES: usize = 2_048;
 /// From this share of the memory on, the status has a notice.
 const WARNING_PERCENT: u64 = 80;
 
@@ -31,7 +32,8 @@ impl Capacity {
 
     pub(crate) fn kafka(&self) -> Limits {
         let full = Limits::default();
-        let of_others = RESERVED_FILES.min(self.files * 5 / 16) + self.http_files() + self.watch_files();
+        let reserved = (RESERVED_FILES + self.files / 8).min(self.files * 5 / 16);
+        let of_others = reserved + self.http_files() + self.watch_files();
         Limits {
             connections: self.part(128 * KIB, self.files - of_others).max(1),
             // A batch of 15 MiB must fit, wherever its leader is.
@@ -195,8 +197,8 @@ mod tests {
         let connections =
             |mib, files| (capacity(mib, files).kafka().connections, capacity(mib, files).http().connections);
         assert_eq!(connections(8192, 1024), (470, 170));
-        assert_eq!(connections(8192, 20_000), (12_857, 3_333));
-        assert_eq!(connections(8192, 65_536), (47_958, 10_922));
+        assert_eq!(connections(8192, 20_000), (10_869, 3_333));
+        assert_eq!(connections(8192, 65_536), (40_278, 10_922));
         assert_eq!(connections(8192, u64::MAX), (65_536, 16_384));
         assert_eq!(connections(512, 65_536), (4_096, 1_024));
         assert_eq!(connections(8192, 0), (1, 16));

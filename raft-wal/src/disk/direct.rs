@@ -10,7 +10,7 @@ use std::ops::Range;
 use std::os::unix::fs::{FileExt, MetadataExt};
 use std::path::Path;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
-use std::sync::{Mutex, MutexGuard, OnceLock, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
 
 use memmap2::MmapMut;
 
@@ -22,6 +22,8 @@ const LARGE: u64 = 256 << 10;
 const BUFFER_BYTES: usize = 2 << 20;
 /// The most buffers, and so the most direct writes in flight.
 const BUFFERS: usize = 16;
+/// The most files that keep their second descriptor. Any other file opens one for each direct write.
+const KEPT_DESCRIPTORS: usize = 512;
 
 /// The part of a write to these bytes of a file that goes directly, if that pays: all but a partial block at the end.
 pub(super) fn part(bytes: Range<u64>, is_cache_wanted: impl FnOnce() -> bool) -> Option<Range<u64>> {
@@ -31,29 +33,36 @@ pub(super) fn part(bytes: Range<u64>, is_cache_wanted: impl FnOnce() -> bool) ->
     (!part.is_empty() && pays()).then_some(part)
 }
 
+/// A clone of [`DirectWriter::permits`], which counts a descriptor that is kept open.
+type Permit = Arc<()>;
+
 /// A second descriptor of an open file, with `O_DIRECT`. Opened by the first write.
 #[derive(Debug, Default)]
 pub(super) struct DirectFile {
-    file: OnceLock<File>,
+    file: OnceLock<(Arc<File>, Permit)>,
     /// Whether the file system has refused the flag, or a write.
     is_refused: AtomicBool,
 }
 
 impl DirectFile {
     /// `None` if the write must go through the page cache.
-    fn get(&self, path: &Path, cached: &File) -> Option<&File> {
+    fn get(&self, path: &Path, cached: &File, permits: &Permit) -> Option<Arc<File>> {
         if self.is_refused.load(Ordering::Relaxed) {
             return None;
         }
-        if self.file.get().is_none() {
-            let file = open(path).map_err(|error| self.note(&error)).ok()?;
-            // The path may name another file by now.
-            if file.metadata().ok()?.ino() != cached.metadata().ok()?.ino() {
-                return None;
-            }
-            let _ = self.file.set(file);
+        if let Some((file, _)) = self.file.get() {
+            return Some(file.clone());
         }
-        self.file.get()
+
+        let file = Arc::new(open(path).map_err(|error| self.note(&error)).ok()?);
+        // The path may name another file by now.
+        if file.metadata().ok()?.ino() != cached.metadata().ok()?.ino() {
+            return None;
+        }
+        if Arc::strong_count(permits) <= KEPT_DESCRIPTORS {
+            let _ = self.file.set((file.clone(), permits.clone()));
+        }
+        Some(file)
     }
 
     #[cfg(test)]
@@ -106,6 +115,7 @@ pub(super) struct DirectWriter {
     buffers: [Mutex<Option<Buffer>>; BUFFERS],
     /// Spreads the threads that wait over the buffers.
     waits: AtomicUsize,
+    permits: Permit,
 }
 
 impl DirectWriter {
@@ -117,7 +127,7 @@ impl DirectWriter {
         mut part: Range<u64>,
         data: &mut &mut [IoSlice<'_>],
     ) -> io::Result<u64> {
-        let Some(file) = direct.get(path, cached) else { return Ok(part.start) };
+        let Some(file) = direct.get(path, cached, &self.permits) else { return Ok(part.start) };
         let mut slot = self.buffer();
         let Some(buffer) = slot.as_mut() else { return Ok(part.start) };
         while !part.is_empty() {
@@ -191,6 +201,19 @@ mod tests {
         let (path, direct) = (Path::new("/dev/null"), DirectFile::default());
         assert_eq!(write(path, &File::open(path).unwrap(), &direct, 0..4096), (0, 4096));
         assert!(direct.is_refused.load(Ordering::Relaxed));
+    }
+
+    #[test]
+    fn a_descriptor_beyond_the_limit_is_closed_after_its_write() {
+        let file = tempfile::NamedTempFile::new().unwrap();
+        let permits = Permit::default();
+        let _others = vec![permits.clone(); KEPT_DESCRIPTORS - 1];
+        let [last, beyond] = [DirectFile::default(), DirectFile::default()];
+
+        // Some file systems refuse direct I/O.
+        let is_possible = last.get(file.path(), file.as_file(), &permits).is_some();
+        assert_eq!(beyond.get(file.path(), file.as_file(), &permits).is_some(), is_possible);
+        assert_eq!((last.file.get().is_some(), beyond.file.get().is_some()), (is_possible, false));
     }
 
     #[test]

@@ -73,7 +73,7 @@ impl RealFs {
     }
 
     /// Caches at most `capacity` open files, and at least one. A file that another thread is using may stay open beyond
-    /// that until its call ends. A file that is written with direct I/O takes two descriptors.
+    /// that until its call ends. Up to 512 files that are written with direct I/O take two descriptors.
     pub fn with_descriptors(capacity: usize) -> Self {
         let cache = StripedCache::new(capacity);
         let (dirs, eviction_failure, direct, followed) = Default::default();
