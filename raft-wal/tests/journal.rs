@@ -131,7 +131,7 @@ fn a_large_write_makes_the_small_ones_before_it_durable_with_their_names() {
 #[test]
 fn segments_get_small_writes_when_a_file_of_the_journal_is_full() {
     let (fs, _) = written(0);
-    let (mut wal, _) = open(&fs, Options { tail_cache_bytes: 0, ..small() }).unwrap();
+    let (mut wal, _) = open(&fs, Options { tail_cache_bytes: 1000, ..small() }).unwrap();
     let mut all = Vec::new();
     let maintenance = loop {
         all.push(command(1, all.len() as u64 + 1, vec![7; 100]));

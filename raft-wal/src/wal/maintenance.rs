@@ -13,6 +13,7 @@ use crate::disk::layout;
 use crate::error::OpenError;
 use crate::journal::Rounds;
 use crate::journal::growth::{self, Growth, JournalGrowth, JournalSize};
+use crate::options::JOURNAL_BYTES_MIN;
 use crate::wal::scrub::Piece;
 
 /// Work for a thread that may block, from [`crate::Wal::maintenance`]. It keeps the directory locked.
@@ -213,7 +214,9 @@ impl Wal {
     /// The bytes of delayed writes beyond which memory is short.
     fn spill_bytes(&self) -> usize {
         let base = self.journal.base_bytes();
-        usize::try_from(self.options.tail_cache_bytes).unwrap_or(usize::MAX).clamp(base / 64, base)
+        // Without a cache, spills must still be worth their calls. Only the smallest journal, that of tests, spills at once.
+        let least = base.saturating_sub(JOURNAL_BYTES_MIN as usize) / 64;
+        usize::try_from(self.options.tail_cache_bytes).unwrap_or(usize::MAX).clamp(least, base)
     }
 
     fn plan_fold_step(&mut self, file: usize, work: &mut Work) {

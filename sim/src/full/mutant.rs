@@ -260,11 +260,13 @@ pub enum Mutant {
     M217,
     /// A postponement uses up a delivery.
     M218,
+    /// A fold does not sync the segments that only an earlier spill has written.
+    M219,
 }
 
 impl Mutant {
     /// All bugs.
-    pub const ALL: [Mutant; 120] = [
+    pub const ALL: [Mutant; 121] = [
         Self::M03,
         Self::M06,
         Self::M33,
@@ -385,6 +387,7 @@ impl Mutant {
         Self::M216,
         Self::M217,
         Self::M218,
+        Self::M219,
     ];
 
     /// Whether the bug is one of moving partitions.

@@ -3,8 +3,10 @@
 //! Without a [`Mutant`], this is the simulated disk, plus what a real system knows of a machine and its files. Most mutants of
 //! the log and of snapshots are lies that are told here. Work on a state can stop before each request.
 
+use std::collections::BTreeSet;
 use std::io;
 use std::path::Path;
+use std::sync::{Arc, Mutex};
 
 use raft_wal::{Birth, DiskRequest, Fs};
 
@@ -20,13 +22,19 @@ pub(super) struct Files {
     /// How often the disk was copied file by file, which gives each file another identity.
     pub(super) copies: u64,
     pub(super) mutant: Option<Mutant>,
+    /// The files that were written through this value, for [`Mutant::M219`]. Each maintenance gets a new value.
+    pub(super) written: Mutex<BTreeSet<Arc<Path>>>,
 }
 
 impl Files {
     /// Whether a segment has these bytes already, durable or not.
     fn has(&self, path: &Path, offset: u64, bytes: &[u8]) -> bool {
-        path.extension().is_some_and(|extension| extension == "seg")
-            && self.disk.read_at(path, offset, bytes.len()).is_ok_and(|present| present == bytes)
+        is_segment(path) && self.disk.read_at(path, offset, bytes.len()).is_ok_and(|present| present == bytes)
+    }
+
+    /// Whether this is a segment that only earlier work has written.
+    fn is_spilled(&self, path: &Path) -> bool {
+        is_segment(path) && !self.written.lock().expect("no holder of the lock panics").contains(path)
     }
 }
 
@@ -35,6 +43,18 @@ impl Fs for Files {
         before_request()?;
         match (self.mutant, request) {
             (Some(Mutant::M90), DiskRequest::SyncAll { .. }) => return Ok(()),
+            (Some(Mutant::M219), DiskRequest::Write { path, .. }) => {
+                self.written.lock().expect("no holder of the lock panics").insert(path.clone());
+            }
+            (Some(Mutant::M219), DiskRequest::SyncData { path }) if self.is_spilled(path) => return Ok(()),
+            (Some(Mutant::M219), DiskRequest::SyncAll { path, files, dirs }) => {
+                let files = files.iter().filter(|file| !self.is_spilled(file)).cloned().collect();
+                return self.disk.execute(&DiskRequest::SyncAll {
+                    path: path.clone(),
+                    files,
+                    dirs: dirs.clone(),
+                });
+            }
             (Some(Mutant::M87), DiskRequest::Write { path, offset, data })
                 if self.has(path, *offset, &data.concat()) =>
             {
@@ -85,6 +105,10 @@ impl Fs for Files {
         let copies = if self.mutant == Some(Mutant::M89) { 0 } else { self.copies };
         Ok(Some(Birth { inode: copies, nanos: 0 }))
     }
+}
+
+fn is_segment(path: &Path) -> bool {
+    path.extension().is_some_and(|extension| extension == "seg")
 }
 
 fn is_state(path: &Path) -> bool {

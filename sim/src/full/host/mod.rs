@@ -9,7 +9,7 @@ mod states;
 
 use std::collections::{BTreeMap, VecDeque};
 use std::path::{Path, PathBuf};
-use std::sync::Arc;
+use std::sync::{Arc, Mutex};
 
 use raft_core::{DiskId, GroupId, NodeId, ReplicaId};
 use raft_net::sans_io::LogRead;
@@ -143,7 +143,7 @@ impl Host {
     }
 
     fn files(&self) -> Files {
-        Files { disk: self.disk.clone(), copies: self.copies, mutant: self.mutant }
+        Files { disk: self.disk.clone(), copies: self.copies, mutant: self.mutant, written: Mutex::default() }
     }
 
     /// Removes a group from the disk, if it is there, as a node does that is told to. The process dies after `done` disk

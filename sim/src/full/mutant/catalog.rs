@@ -830,6 +830,13 @@ pub(crate) const FULL_TIER_MUTANTS: &[MutantInfo] = &[
         "akira/exq#500",
         "X19",
     ),
+    info(
+        219,
+        "spill never synced",
+        "A fold syncs only the segments that it writes itself. The bytes of an earlier spill stay in the page cache, and the journal is overwritten.",
+        "KAFKA-10101, the recovery point that overtakes the flush",
+        "L8",
+    ),
 ];
 
 const fn info(
