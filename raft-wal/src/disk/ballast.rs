@@ -46,6 +46,7 @@ pub(crate) fn keep(fs: &dyn Fs, dir: &Path, journal_bytes: u64) -> Result<(), Op
 
 /// The room that an opening needs. It writes the entries that only the two files of the journal have into their segments.
 /// Each of these may need a further block, however few bytes it gets. A small disk cannot spare that for so many.
+/// The growth of the files does not count, because spills keep the unwritten entries within the first size.
 fn bytes(space: Space, journal_bytes: u64) -> u64 {
     let blocks = BLOCKS_BYTES.min(space.total.saturating_sub(SMALL_DISK) / 6);
     let most = (BYTES_PER_JOURNAL_BYTE * journal_bytes).max(LEAST_BOUND);

@@ -1,8 +1,8 @@
 //! The data that the journal holds for segments.
 //!
 //! A flush writes small parts of logs only into the journal. So one fdatasync serves all groups. Before a file of the
-//! journal is overwritten, a maintenance writes its data to the segments, and syncs them. After a crash, an opening does
-//! the same.
+//! journal is overwritten, maintenances write its data to the segments, and sync them. After a crash, an opening does
+//! the same, also for data that the segments seem to contain: a spill is not durable.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
