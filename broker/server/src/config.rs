@@ -73,6 +73,8 @@ pub struct BrokerConfig {
     pub raft: raft_core::Options,
     /// Sizes of the log.
     pub wal: raft_wal::Options,
+    /// How far the log's journal may grow when many partitions are busy.
+    pub journal_growth: raft_wal::JournalGrowth,
 }
 
 impl BrokerConfig {

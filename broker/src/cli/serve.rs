@@ -136,6 +136,9 @@ fn config(
         schemas: None,
         raft: raft_core::Options::default(),
         wal: raft_wal::Options { moved: args.moved, ..wal },
+        journal_growth: options
+            .journal_limit
+            .map_or(raft_wal::JournalGrowth::WithDisk, raft_wal::JournalGrowth::UpTo),
     }
 }
 

@@ -127,6 +127,7 @@ impl DevConfig {
             schemas: None,
             raft: raft_core::Options::default(),
             wal: raft_wal::Options { moved: true, ..raft_wal::Options::default() },
+            journal_growth: raft_wal::JournalGrowth::WithDisk,
         })
     }
 

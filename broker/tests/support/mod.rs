@@ -240,6 +240,7 @@ impl Cluster {
             allowed_hosts: Vec::new(),
             memory: flotilla_ops::memory::Memory::detect(),
             cleaner_rate: broker_server::DEFAULT_CLEANER_RATE,
+            journal_growth: raft_wal::JournalGrowth::WithDisk,
             backup: None,
             schemas: None,
             raft: raft_core::Options::default(),

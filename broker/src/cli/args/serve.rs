@@ -106,6 +106,10 @@ pub struct BrokerOptions {
     #[arg(long, value_name = "MIB", default_value = (DEFAULT_CLEANER_RATE >> 20).to_string(),
           value_parser = |text: &str| units::rate(text, 1 << 20))]
     pub cleaner_rate: u64,
+    /// How far each of the two journal files may grow when many partitions are busy, as in 1GiB. A larger journal needs fewer
+    /// disk requests, and makes a start slower. Default: a two-hundredth of the disk, at most 512 MiB.
+    #[arg(long, value_name = "SIZE", value_parser = journal_limit)]
+    pub journal_limit: Option<u64>,
     /// The longest transaction.timeout.ms that a producer may choose, in seconds or as in 15m.
     #[arg(long, value_name = "SECONDS", value_parser = units::seconds,
           default_value = transaction::Settings::default().timeout_max.as_secs().to_string())]
@@ -128,4 +132,11 @@ pub struct BrokerOptions {
     /// The least important lines to log. Default: what RUST_LOG says, or else info.
     #[arg(long, value_name = "LEVEL", ignore_case = true)]
     pub log_level: Option<LogLevel>,
+}
+
+fn journal_limit(text: &str) -> Result<u64, units::UnitError> {
+    match units::size(text, 1)? {
+        bytes if (16 << 20..=1 << 30).contains(&bytes) => Ok(bytes),
+        _ => Err(units::UnitError::Range("a size from 16MiB to 1GiB")),
+    }
 }
