@@ -3,9 +3,7 @@
 The first disk moves the calling thread into a mount namespace of its own. So create disks before you start servers.
 """
 
-import ctypes
 import fcntl
-import functools
 import os
 import signal
 import subprocess
@@ -14,35 +12,18 @@ import uuid
 from collections.abc import Collection
 from pathlib import Path
 
+import mounts
 from stage import Process, run
-from until import until
 
 DISK_BYTES = 768 << 20
-# From linux/fs.h and linux/sched.h.
-FIFREEZE, FITHAW, CLONE_NEWNS = 0xC0045877, 0xC0045878, 0x20000
-MKFS_FLAGS = {"ext4": ["-m", "0", "-E", "lazy_itable_init=0,lazy_journal_init=0"], "xfs": []}
+# From linux/fs.h.
+FIFREEZE, FITHAW = 0xC0045877, 0xC0045878
 WITH_BOOT_ID = 'mount --bind "$0" /proc/sys/kernel/random/boot_id && exec "$@"'
-_libc = ctypes.CDLL(None, use_errno=True)
-
-
-def _checked(result: int) -> None:
-    if result:
-        raise OSError(ctypes.get_errno(), os.strerror(ctypes.get_errno()))
-
-
-@functools.cache
-def _leave_namespace() -> int:
-    """From now on, mounts reach the namespaces of the servers, and no others. Returns the former namespace."""
-    former = os.open("/proc/self/ns/mnt", os.O_RDONLY)
-    _checked(_libc.unshare(CLONE_NEWNS))
-    for propagation in ("--make-rprivate", "--make-rshared"):
-        run(["mount", propagation, "/"], check=True)
-    return former
 
 
 class Disk:
     def __init__(self, path: Path, kind: str = "ext4") -> None:
-        self._outside = _leave_namespace()
+        mounts.leave_namespace()
         self.path, self.kind, self.image = path, kind, path.with_suffix(f".{kind}")
         self._device, self._boot_id = path.with_suffix(".device"), path.with_suffix(".boot-id")
         self._cache: subprocess.Popen[str] | None = None
@@ -58,33 +39,20 @@ class Disk:
     def format(self) -> None:
         self.unmount()
         self.image.unlink(missing_ok=True)
-        with open(self.image, "wb") as image:
-            image.truncate(DISK_BYTES)
-        run([f"mkfs.{self.kind}", "-q", *MKFS_FLAGS[self.kind], self.image], check=True)
+        mounts.make_image(self.image, DISK_BYTES, self.kind)
         self.mount()
 
     def mount(self) -> None:
         self._boot_id.write_text(f"{uuid.uuid4()}\n")
-        with open("/dev/fuse", "r+b", buffering=0) as fuse:
-            options = f"fd={fuse.fileno()},rootmode=100000,user_id=0,group_id=0,allow_other"
-            _checked(_libc.mount(b"write-cache", bytes(self._device), b"fuse", 0, options.encode()))
-            # As the last process of our namespace, the cache would unmount the file system, and wait for itself.
-            self._cache = subprocess.Popen(
-                [sys.executable, "-I", Path(__file__).with_name("write_cache.py"), self.image, str(fuse.fileno())],
-                stdin=subprocess.PIPE,
-                stdout=subprocess.PIPE,
-                text=True,
-                pass_fds=[fuse.fileno()],
-                start_new_session=True,
-                preexec_fn=lambda: _checked(_libc.setns(self._outside, CLONE_NEWNS)),
-            )
+        cache = [sys.executable, "-I", Path(__file__).with_name("write_cache.py"), self.image]
+        self._cache = mounts.serve_file(self._device, cache)
         run(["mount", "-t", self.kind, "-o", "loop", self._device, self.path], check=True)
 
     def unmount(self) -> None:
         if self._cache is None:
             return
         for path in (self.path, self._device):
-            until(f"{path} is unmounted", lambda path=path: run(["umount", path]).returncode == 0, 60)
+            mounts.unmount(path)
         self._cache.communicate(timeout=60)
         self._cache = None
 
