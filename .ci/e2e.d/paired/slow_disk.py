@@ -15,6 +15,7 @@ from . import floor, loads, side, traffic, turns
 
 # Partitions, and records in a batch.
 SHAPES = ((16, 512), (16, 256), (100, 64))
+SYNC_MS = 2
 
 
 class TwoInEach(loads.Produce):
@@ -57,11 +58,11 @@ class TwoInEach(loads.Produce):
         return done
 
 
-def environment(directory: Path) -> dict[str, str]:
+def environment(directory: Path, sync_ms: int = SYNC_MS) -> dict[str, str]:
     """The variables with which a process has the slow disk."""
     library = directory / "slow_disk.so"
     run(["cc", "-O2", "-shared", "-fPIC", "-o", library, Path(__file__).with_suffix(".c"), "-ldl"], check=True)
-    return {"LD_PRELOAD": str(library)}
+    return {"LD_PRELOAD": str(library), "SLOW_DISK_SYNC_MS": str(sync_ms)}
 
 
 def measure(seconds: float, rounds: int) -> str:
