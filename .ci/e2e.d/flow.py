@@ -5,6 +5,7 @@ and a connection for each leader, as client libraries do. They look at each answ
 """
 
 import socket
+import ssl
 import struct
 import threading
 import time
@@ -21,8 +22,9 @@ MAX_WAIT_MS, MIN_BYTES, MAX_BYTES, MAX_PARTITION_BYTES = 500, 1, 50 << 20, 1 << 
 class Topic:
     """A topic whose partitions all have leaders. `find_leaders` maps the address of each leader to its partitions."""
 
-    def __init__(self, name, find_leaders):
+    def __init__(self, name, find_leaders, tls=None):
         self.name = name
+        self.tls = tls
         self.find_leaders = find_leaders
         self.leaders = find_leaders()
 
@@ -72,8 +74,18 @@ def read(topic, seconds):
     return _run(_Reader, topic, seconds)
 
 
+def catch_up(topic: Topic, batch: Batch, seconds: float) -> Load:
+    """Like `read`, for a topic that contains only copies of `batch`. It reads the whole topic at least once.
+
+    It checks only the last batch of each partition in a response, so small batches do not slow the client down.
+    """
+    return _run(_EqualBatchReader, topic, seconds, batch)
+
+
 def _run(load, topic, seconds, *what):
     loads = [load(address, topic.name, partitions, *what) for address, partitions in topic.leaders.items()]
+    for load in loads if topic.tls else ():
+        load.encrypt(topic.tls)
     begin = time.monotonic()
     threads = [threading.Thread(target=load.run, args=(begin + seconds,), daemon=True) for load in loads]
     for thread in threads:
@@ -99,6 +111,11 @@ class _Connection:
         self.records = 0
         self.latencies = []
         self.error = None
+        self.receive_flags = socket.MSG_WAITALL
+
+    def encrypt(self, tls: ssl.SSLContext) -> None:
+        self.socket = tls.wrap_socket(self.socket, server_hostname=self.socket.getpeername()[0])
+        self.receive_flags = 0  # A TLS socket accepts no flags.
 
     def run(self, end):
         try:
@@ -116,7 +133,7 @@ class _Connection:
     def _exactly(self, count):
         view, got = memoryview(self.answer)[:count], 0
         while got < count:
-            more = self.socket.recv_into(view[got:], count - got, socket.MSG_WAITALL)
+            more = self.socket.recv_into(view[got:], count - got, self.receive_flags)
             if not more:
                 raise ConnectionError("closed by the broker in the middle of an answer")
             got += more
@@ -227,3 +244,42 @@ class _Reader(_Connection):
                 self.records += offset + last + 1 - max(wanted, offset)
                 wanted = offset + last + 1
         self.offsets[partition] = wanted
+
+
+class _EqualBatchReader(_Reader):
+    def __init__(self, address: str, topic: str, partitions: list[int], batch: Batch) -> None:
+        super().__init__(address, topic, partitions)
+        self.batch = batch
+        self.begun: set[int] = set()
+
+    def until(self, end: float) -> None:
+        while time.monotonic() < end or not self.records:
+            self.read_once()
+
+    def read_once(self) -> None:
+        self.offsets = dict.fromkeys(self.partitions, 0)
+        self.begun.clear()
+        deadline = time.monotonic() + WITHIN
+
+        while self.offsets:
+            if time.monotonic() > deadline:
+                raise TimeoutError(f"{len(self.offsets)} partitions of {self.topic} were not read within {WITHIN} s")
+            self.socket.sendall(self.request())
+            self.look(self.take())
+            # At the end of a partition, `look` sets its offset back to 0.
+            self.offsets = {number: at for number, at in self.offsets.items() if at or number not in self.begun}
+
+    def batches(self, partition: int, data: memoryview) -> None:
+        size = len(self.batch.bytes)
+        whole = len(data) // size
+        if not whole:
+            return
+
+        (last,) = struct.unpack_from(">q", data, (whole - 1) * size)
+        expected = self.offsets[partition] + (whole - 1) * self.batch.records
+        if last != expected:
+            raise ValueError(f"partition {partition} returned a batch at offset {last}, and not at {expected}")
+
+        self.begun.add(partition)
+        self.offsets[partition] += whole * self.batch.records
+        self.records += whole * self.batch.records

@@ -20,6 +20,13 @@ controller.listener.names=CONTROLLER
 listeners=PLAINTEXT://127.0.0.1:{port},CONTROLLER://127.0.0.1:{controller}
 log.dirs={data}
 """
+# Of two lines with the same key, Kafka uses the later one.
+TLS_SETTINGS = """
+listeners=PLAINTEXT://127.0.0.1:{port},SSL://127.0.0.1:{tls},CONTROLLER://127.0.0.1:{controller}
+listener.security.protocol.map=PLAINTEXT:PLAINTEXT,SSL:SSL,CONTROLLER:PLAINTEXT
+ssl.keystore.type=PEM
+ssl.keystore.location={keystore}
+"""
 
 
 def install(source="kafka"):
@@ -39,19 +46,23 @@ def install(source="kafka"):
 class KafkaNodes:
     """Formats the disks of three nodes and starts them. `settings` are further lines of their properties.
 
-    `source` is the directory whose pom.xml names the version.
+    `source` is the directory whose pom.xml names the version. With `keystore`, a PEM file with a key and its
+    certificate, clients can also connect with TLS, at `tls_bootstrap`.
     """
 
-    def __init__(self, stage, settings="", java_flags=(), source="kafka"):
+    def __init__(self, stage, settings="", java_flags=(), source="kafka", keystore=None):
         java = [*JAVA, *java_flags, "-cp", f"{install(source)}/*"]
         ports = {node: (stage.port(), stage.port()) for node in NODES}
         voters = ",".join(f"{node}@127.0.0.1:{controller}" for node, (_, controller) in ports.items())
+        tls_ports = {node: stage.port() for node in NODES if keystore}
+        self.tls_bootstrap = ",".join(f"127.0.0.1:{port}" for port in tls_ports.values())
         files = []
         for node, (port, controller) in ports.items():
             files.append(stage.dir / f"kafka-{node}.properties")
             data = stage.dir / f"kafka-{node}"
+            tls = TLS_SETTINGS.format(port=port, tls=tls_ports[node], controller=controller, keystore=keystore) if keystore else ""
             files[-1].write_text(
-                SETTINGS.format(node=node, voters=voters, port=port, controller=controller, data=data) + settings,
+                SETTINGS.format(node=node, voters=voters, port=port, controller=controller, data=data) + settings + tls,
                 encoding="ascii",
             )
         with ThreadPoolExecutor() as all_at_once:

@@ -65,12 +65,12 @@ def string(text):
     return struct.pack(">h", len(data)) + data
 
 
-def produce_request(topic, batches, correlation=0, timeout_ms=30_000):
+def produce_request(topic, batches, correlation=0, timeout_ms=30_000, acks=-1):
     """A request with one batch for each partition of a topic, with its length in front."""
     body = (
         struct.pack(">hhi", PRODUCE, PRODUCE_VERSION, correlation)
         + string("e2e")
-        + struct.pack(">hhii", -1, -1, timeout_ms, 1)
+        + struct.pack(">hhii", -1, acks, timeout_ms, 1)
         + string(topic)
         + struct.pack(">i", len(batches))
         + b"".join(struct.pack(">ii", partition, len(batch)) + batch for partition, batch in batches.items())

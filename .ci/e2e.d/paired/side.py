@@ -13,7 +13,7 @@ from cluster import NOT_YET, Cluster
 from confluent_kafka import KafkaException
 from confluent_kafka.admin import AdminClient, AlterConfigOpType, ConfigEntry, ConfigResource, NewTopic
 from kafka_nodes import NODES, KafkaNodes
-from stage import Process, Stage
+from stage import Process, Stage, binary, run
 from until import until
 
 REPLICAS = 3
@@ -43,6 +43,10 @@ class Servers:
                     name, _, fields = (thread / "stat").read_text().rpartition(")")
                     ticks += sum(map(int, fields.split()[11:13])) if "CompilerThre" in name else 0
         return ticks / os.sysconf("SC_CLK_TCK")
+
+    def read_bytes(self) -> int:
+        """What the processes have read from files, also from the page cache."""
+        return sum(map(read_bytes, self.stage.processes))
 
     def peak_memory_bytes(self) -> int:
         """The most resident memory that one of the processes has had."""
@@ -79,7 +83,7 @@ class Side(Servers):
                 found.setdefault(f"{broker.host}:{broker.port}", []).append(number)
             return found if sum(map(len, found.values())) == partitions else None
 
-        return flow.Topic(name, lambda: until(f"{name} has leaders", leaders, WITHIN, ignoring=RETRIABLE))
+        return flow.Topic(name, lambda: until(f"{name} has leaders", leaders, WITHIN, ignoring=RETRIABLE), self.tls)
 
     def delete_topic(self, topic: flow.Topic, written_bytes: float) -> None:
         """Deletes a topic, and waits until nearly all that was written to it has left the disk."""
@@ -115,7 +119,23 @@ def flotilla(
 
 
 def kafka(stage: Stage, settings: str = "", java_flags: Sequence[str] = ()) -> Side:
-    side = Side("Kafka", stage, KafkaNodes(stage, settings, java_flags).bootstrap)
+    return _kafka_side(stage, KafkaNodes(stage, settings, java_flags))
+
+
+def kafka_with_tls(stage: Stage) -> tuple[Side, Side]:
+    """One cluster, as clients see it without TLS and with TLS. Its brokers replicate without TLS."""
+    certs = stage.dir / "certs"
+    run([binary("manager"), "certs", "init", "--dir", certs], check=True)
+    run([binary("manager"), "certs", "node", 1, "--dir", certs], check=True)
+    keystore = certs / "keystore.pem"
+    keystore.write_text((certs / "node-1.key").read_text() + (certs / "node-1.pem").read_text())
+
+    nodes = KafkaNodes(stage, keystore=keystore)
+    return _kafka_side(stage, nodes), Side("Kafka", stage, nodes.tls_bootstrap, certs / "ca.pem")
+
+
+def _kafka_side(stage: Stage, nodes: KafkaNodes) -> Side:
+    side = Side("Kafka", stage, nodes.bootstrap)
     # By default the files of a deleted topic stay for a minute, and are written back during the other side's turn.
     delay = ConfigEntry("log.segment.delete.delay.ms", "200", incremental_operation=AlterConfigOpType.SET)
     for node in NODES:
@@ -133,6 +153,11 @@ def settle(sides: list[Side]) -> None:
         time.sleep(step)
         if sum(side.cpu_seconds() for side in sides) - before < IDLE_SHARE * step:
             return
+
+
+def read_bytes(process: Process) -> int:
+    counters = dict(line.split(": ") for line in Path(f"/proc/{process.pid}/io").read_text().splitlines())
+    return int(counters["rchar"])
 
 
 def _cpu_seconds(process: Process) -> float:
