@@ -16,6 +16,7 @@ import time
 
 sys.dont_write_bytecode = True
 
+import bench_at_scale  # noqa: E402
 import bench_bucket  # noqa: E402
 import bench_compaction  # noqa: E402
 import bench_links  # noqa: E402
@@ -43,10 +44,10 @@ EACH = 16
 
 def main():
     words = argparse.ArgumentParser(
-        prog=".ci/bench", description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter
+        prog=".ci/bench", description=__doc__, epilog=bench_at_scale.HELP, formatter_class=argparse.RawDescriptionHelpFormatter
     )
     words.add_argument("--no-build", action="store_true", help="use the programs that are already built")
-    words.add_argument("--seconds", type=float, help="of each load (default: 10; with --kafka, --floor, --transactions or --queue 4; with --sustained 60; with --against 0.25)")
+    words.add_argument("--seconds", type=float, help="of each load (default: 10; with --kafka, --floor, --transactions or --queue 4; with --sustained 60; with --against 0.25; with --at-scale 2)")
     words.add_argument("--partitions", type=int, default=6, help="of the topic for throughput (default: 6)")
     words.add_argument("--failovers", type=int, default=5, help="how often a leader is killed (default: 5)")
     words.add_argument(
@@ -78,7 +79,7 @@ def main():
         "--bucket", type=int, metavar="N", help="only measure backups and tiered storage, producers in N rounds; needs micromamba and 20 GB"
     )
     words.add_argument(
-        "--scale", type=float, default=1, metavar="F", help="with --compaction: a factor for the records and keys; with --queue: for the backlogs; with --links: for the first copy; with --bucket: for the gigabytes (default: 1)"
+        "--scale", type=float, default=1, metavar="F", help="with --compaction: a factor for the records and keys; with --queue: for the backlogs; with --links: for the first copy; with --bucket: for the gigabytes; with --at-scale: for the partitions, the data and the volumes (default: 1)"
     )
     words.add_argument(
         "--transactions", type=int, metavar="N", help="only measure transactions beside Apache Kafka, in N rounds; needs Java and Maven"
@@ -87,15 +88,17 @@ def main():
         "--queue", type=int, metavar="N", help="only measure share groups beside Apache Kafka and RabbitMQ, in N rounds; needs Go, Java and Maven"
     )
     words.add_argument(
-        "--parts", nargs="+", choices=bench_queue.PARTS, default=bench_queue.PARTS, help="with --queue: what to measure (default: all)"
+        "--parts", nargs="+", metavar="PART", help=f"what to measure (default: all); with --queue: {', '.join(bench_queue.PARTS)}; with --at-scale: see below"
     )
+    words.add_argument("--at-scale", type=int, metavar="N", help="only measure the loads of a large deployment, in N rounds; see below")
+    words.add_argument("--baseline", metavar="DIR", help="with --at-scale: also measure the program flotilla in DIR")
     words.add_argument("--slow-disk", type=int, metavar="N", help="only compare a disk with the latency of a network volume with the local one, in N rounds")
     words.add_argument("--distance", type=int, metavar="N", help="only compare nodes that are 2 ms apart with nodes that are not, in N rounds")
     words.add_argument("--schemas", type=int, metavar="N", help="only compare a filter over Avro and Protobuf with one over JSON, in N rounds")
     words.add_argument("--http", type=int, metavar="N", help="only compare producing over HTTP with the Kafka port, in N rounds")
     words.add_argument("--tls", type=int, metavar="N", help="only measure what encryption costs, in N rounds")
     words.add_argument(
-        "--warm", type=float, default=60, metavar="S", help="with --kafka, --sustained, --transactions or --queue: the longest warm-up of Kafka under one load (default: 60)"
+        "--warm", type=float, default=60, metavar="S", help="with --kafka, --sustained, --transactions, --queue or --at-scale: the longest warm-up of Kafka under one load (default: 60)"
     )
     words.add_argument(
         "--against", nargs=2, metavar=("DIR", "ROUNDS"), help="only compare the CPU per record and the rate with those of the programs in DIR"
@@ -105,8 +108,14 @@ def main():
         words.error(f"--against needs at least {against.MIN_ROUNDS} rounds")
     if given.against and not all(shutil.which(name, path=given.against[0]) for name in ("broker", "manager")):
         words.error(f"{given.against[0]} lacks the program broker or manager")
+    if given.baseline and not (given.at_scale and shutil.which("flotilla", path=given.baseline)):
+        words.error("--baseline needs --at-scale, and a directory with the program flotilla")
+    known_parts = bench_at_scale.PARTS if given.at_scale else bench_queue.PARTS
+    given.parts = given.parts or list(known_parts)
+    if unknown := [part for part in given.parts if part not in known_parts]:
+        words.error(f"there is no part {unknown[0]}; choose from {', '.join(known_parts)}")
     given.seconds = given.seconds or (
-        4 if given.kafka or given.floor or given.transactions or given.queue else 60 if given.sustained else 0.25 if given.against else 10
+        4 if given.kafka or given.floor or given.transactions or given.queue else 60 if given.sustained else 0.25 if given.against else 2 if given.at_scale else 10
     )
     signal.signal(signal.SIGTERM, lambda *_: sys.exit("stopped by SIGTERM"))
 
@@ -124,6 +133,9 @@ def main():
         say(machine)
         return print(bench_links.measure(given.links, given.scale))
     say(f"{machine}; loads of {given.seconds:g} s")
+    if given.at_scale:
+        options = bench_at_scale.Options(given.at_scale, given.seconds, given.warm, given.scale, given.baseline)
+        sys.exit(0 if bench_at_scale.measure(options, given.parts) else 1)
     if given.etcd:
         return print(beside_etcd.measure(round(given.seconds), given.etcd))
     if given.queue:

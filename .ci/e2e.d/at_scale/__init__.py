@@ -1,0 +1,1 @@
+"""The parts of `.ci/bench --at-scale`, and what they share."""

@@ -1,0 +1,131 @@
+"""The parts in which consumers catch up. One broker stores all partitions of their topics."""
+
+import os
+import time
+from collections.abc import Iterator
+from concurrent.futures import ThreadPoolExecutor
+from contextlib import contextmanager
+
+import flow
+from paired import loads
+from paired.side import Side
+
+from .clusters import KAFKA, Clusters
+from .comparison import Comparison, Figures
+from .sweep import Shape, Sweeping
+
+PARTITIONS = 16
+CPU = "ms of CPU per MB"
+# Twice what a broker keeps in memory by default.
+EVICTING_BYTES = 128 << 20
+
+
+class CatchingUp(Sweeping):
+    """Each of `groups` consumers reads the whole topic, again and again."""
+
+    def __init__(self, side: Side, batch: flow.Batch, stored_bytes: int, groups: int = 1) -> None:
+        super().__init__(side, PARTITIONS, batch, Shape(PARTITIONS, in_flight=32), on_one_broker=True)
+        self.name = f"consume, {PARTITIONS} partitions"
+        self._stored_bytes = stored_bytes
+        self._groups = groups
+
+    def store(self) -> None:
+        self.send_laps(max(1, self._stored_bytes // (PARTITIONS * len(self.batch.bytes))))
+
+    def figures(self, seconds: float) -> Figures:
+        read_before = self.side.read_bytes()
+        cpu_before = self.side.cpu_seconds()
+
+        done = self._run(seconds)
+
+        consumed = done.records / self.batch.records * len(self.batch.bytes)
+        return {
+            CPU: (self.side.cpu_seconds() - cpu_before) * 1e3 / (consumed / 1e6),
+            "MB/s": consumed / 1e6 / done.seconds,
+            "MB read from files per GB": (self.side.read_bytes() - read_before) / consumed * 1e3,
+        }
+
+    def _run(self, seconds: float) -> flow.Load:
+        begin = time.monotonic()
+        with ThreadPoolExecutor(self._groups) as threads:
+            groups = [threads.submit(flow.catch_up, self.topic, self.batch, seconds) for _ in range(self._groups)]
+        return flow.Load(sum(group.result().records for group in groups), time.monotonic() - begin, [])
+
+
+def small_batches(clusters: Clusters, comparison: Comparison) -> None:
+    """reading batches of one record from the page cache, against batches of 64 KiB"""
+    stored_bytes = clusters.options.scaled(64_000_000)
+    large = "64 KiB"
+    batches = {
+        large: loads.batch(64),
+        "one record of 1 KiB": loads.batch(1),
+        "one record of 100 bytes": flow.Batch(os.urandom(100), 1),
+    }
+
+    def run(first: CatchingUp) -> Figures:
+        seconds = clusters.options.seconds / 2
+        measured = {name: load.figures(seconds) for name, load in by_side[first.side.name].items()}
+
+        figures = {f"{name}: {what}": value for name, found in measured.items() for what, value in found.items()}
+        for name, found in measured.items():
+            if name != large:
+                figures[f"{name}: CPU against {large}"] = found[CPU] / measured[large][CPU]
+        return figures
+
+    with clusters.both() as ours:
+        by_side = {
+            one.name: {name: CatchingUp(one, batch, stored_bytes) for name, batch in batches.items()}
+            for one in [*ours, clusters.kafka()]
+        }
+        each = [load for of_side in by_side.values() for load in of_side.values()]
+        with _stored(each):
+            _evict(ours)
+            clusters.warm_up(each, comparison.notes)
+            comparison.take_turns("consume", [of_side[large] for of_side in by_side.values()], run)
+
+
+def lagging_groups(clusters: Clusters, comparison: Comparison) -> None:
+    """five groups that lag by 1 GB, with `memory` of 16 GiB"""
+    lag = clusters.options.scaled(1_000_000_000)
+    comparison.notes.append(
+        "In each round, five consumers read the same records once, at the same time. Reads from files include those"
+        " from the page cache, Kafka's sendfile, and up to 2 MiB/s with which each of our nodes checks its old entries."
+    )
+
+    with clusters.both({"FLOTILLA_MEMORY": "16GiB"}) as ours:
+        each = [CatchingUp(one, loads.batch(64), lag, groups=5) for one in [*ours, clusters.kafka()]]
+        with _stored(each):
+            # Our brokers get no warm-up, so that their first round reads records that no consumer has read before.
+            clusters.warm_up(each[-1:], comparison.notes)
+            comparison.take_turns(f"five groups, {lag / 1e6:,.0f} MB behind", each, lambda load: load.figures(0))
+
+
+def with_tls(clusters: Clusters, comparison: Comparison) -> None:
+    """consuming from the page cache with TLS"""
+    stored_bytes = clusters.options.scaled(200_000_000)
+
+    with clusters.both(is_encrypted=True) as ours:
+        each = [CatchingUp(one, loads.batch(64), stored_bytes) for one in [*ours, clusters.kafka(is_encrypted=True)]]
+        with _stored(each):
+            _evict(ours)
+            clusters.warm_up(each, comparison.notes)
+            comparison.take_turns("TLS, 64 KiB", each, lambda load: load.figures(clusters.options.seconds))
+
+
+@contextmanager
+def _stored(each: list[CatchingUp]) -> Iterator[None]:
+    """Fills the topics. Afterwards it deletes those of Kafka, which continues to run."""
+    try:
+        for load in each:
+            load.store()
+        yield
+    finally:
+        for load in each:
+            if load.side.name == KAFKA and load.topic:
+                load.side.delete_topic(load.topic, 0)
+
+
+def _evict(sides: list[Side]) -> None:
+    """Pushes all earlier records out of the brokers' own memory."""
+    for one in sides:
+        CatchingUp(one, loads.batch(64), EVICTING_BYTES).store()
