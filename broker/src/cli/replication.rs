@@ -17,8 +17,14 @@ use super::connect::{TIMEOUT, Wait, check_topic_name, client};
 use super::failure::Failure;
 use super::topic::refusal;
 
-/// The live brokers with their racks.
-type Racks<'a> = BTreeMap<BrokerId, Option<&'a str>>;
+/// The live brokers with their locations.
+type Locations<'a> = BTreeMap<BrokerId, Location<'a>>;
+
+/// Where a broker runs.
+struct Location<'a> {
+    rack: Option<&'a str>,
+    host: &'a str,
+}
 
 pub(super) fn set_factor(
     name: &str,
@@ -32,16 +38,19 @@ pub(super) fn set_factor(
     let check =
         |code, message| refusal(&format!("cannot alter topic '{name}'"), code, message).map_or(Ok(()), Err);
     known.topics.iter().try_for_each(|topic| check(topic.error_code, None))?;
-    let racks: Racks<'_> =
-        known.brokers.iter().map(|broker| (broker.node_id, broker.rack.as_deref())).collect();
-    if racks.len() < factor {
-        let (replicas, live) = (count(factor, "replica"), racks.len());
+    let locations: Locations<'_> = known
+        .brokers
+        .iter()
+        .map(|broker| (broker.node_id, Location { rack: broker.rack.as_deref(), host: broker.host.as_str() }))
+        .collect();
+    if locations.len() < factor {
+        let (replicas, live) = (count(factor, "replica"), locations.len());
         return Err(Failure::new(format!(
             "{replicas} need as many live brokers, and the cluster has {live}"
         )));
     }
     let partitions: Vec<_> = known.topics.iter().flat_map(|topic| topic.partitions.clone()).collect();
-    let changed = plan(&partitions, factor, &racks).into_iter().map(|(partition, replicas)| {
+    let changed = plan(&partitions, factor, &locations).into_iter().map(|(partition, replicas)| {
         ReassignablePartition::default().with_partition_index(partition).with_replicas(Some(replicas))
     });
     let topic = ReassignableTopic::default().with_name(text(name).into()).with_partitions(changed.collect());
@@ -64,11 +73,11 @@ pub(super) fn set_factor(
 }
 
 /// The new replicas of each partition that changes. It keeps its in-sync replicas first, and gets new ones on the brokers with
-/// the fewest of its replicas in their racks, and then with the fewest of the topic's.
+/// the fewest of its replicas in their racks, then on their hosts, and then with the fewest of the topic's.
 fn plan(
     partitions: &[MetadataResponsePartition],
     factor: usize,
-    racks: &Racks<'_>,
+    locations: &Locations<'_>,
 ) -> Vec<(i32, Vec<BrokerId>)> {
     let mut loads = BTreeMap::<BrokerId, usize>::new();
     partitions
@@ -82,11 +91,12 @@ fn plan(
             .sort_by_key(|broker| (*broker != partition.leader_id, !partition.isr_nodes.contains(broker)));
         replicas.truncate(factor);
         while replicas.len() < factor {
-            let free = racks.iter().filter(|(broker, _)| !replicas.contains(broker));
-            let best = free.min_by_key(|(broker, rack)| {
-                let neighbours =
-                    replicas.iter().filter(|other| rack.is_some() && racks.get(*other) == Some(rack));
-                (neighbours.count(), loads.get(*broker))
+            let free = locations.iter().filter(|(broker, _)| !replicas.contains(broker));
+            let best = free.min_by_key(|(broker, location)| {
+                let others = || replicas.iter().filter_map(|other| locations.get(other));
+                let in_rack = others().filter(|other| other.rack.is_some() && other.rack == location.rack);
+                let on_host = others().filter(|other| other.host.eq_ignore_ascii_case(location.host));
+                (in_rack.count(), on_host.count(), loads.get(*broker))
             });
             let Some((&broker, _)) = best else { break };
             *loads.entry(broker).or_default() += 1;
@@ -106,6 +116,11 @@ mod tests {
     use super::*;
 
     fn planned(replicas: &[&[i32]], factor: usize) -> Vec<Vec<i32>> {
+        planned_on(["localhost"; 4], replicas, factor)
+    }
+
+    /// Brokers 1 and 2 are in one rack, and brokers 3 and 4 in another.
+    fn planned_on(hosts: [&str; 4], replicas: &[&[i32]], factor: usize) -> Vec<Vec<i32>> {
         let partition = |(number, brokers): (i32, &&[i32])| {
             let brokers: Vec<_> = brokers.iter().copied().map(BrokerId).collect();
             MetadataResponsePartition::default()
@@ -115,15 +130,23 @@ mod tests {
                 .with_replica_nodes(brokers)
         };
         let partitions: Vec<_> = (0..).zip(replicas).map(partition).collect();
-        let racks =
-            [(1, "a"), (2, "a"), (3, "b"), (4, "b")].map(|(id, rack)| (BrokerId(id), Some(rack))).into();
+        let places = ["a", "a", "b", "b"].into_iter().zip(hosts);
+        let locations: Locations<'_> = (1..)
+            .zip(places)
+            .map(|(id, (rack, host))| (BrokerId(id), Location { rack: Some(rack), host }))
+            .collect();
         let ids = |(_, brokers): (i32, Vec<BrokerId>)| brokers.iter().map(|broker| broker.0).collect();
-        plan(&partitions, factor, &racks).into_iter().map(ids).collect()
+        plan(&partitions, factor, &locations).into_iter().map(ids).collect()
     }
 
     #[test]
     fn new_replicas_spread_over_racks_and_brokers() {
         assert_eq!(planned(&[&[1], &[1], &[2, 3]], 2), [[1, 4], [3, 1]]);
+    }
+
+    #[test]
+    fn a_new_replica_avoids_the_hosts_of_the_others() {
+        assert_eq!(planned_on(["x", "x", "y", "z"], &[&[1, 3]], 3), [[3, 1, 4]]);
     }
 
     #[test]

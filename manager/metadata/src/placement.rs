@@ -3,8 +3,9 @@
 //! The result depends only on the arguments. A busy topic loads the brokers that have its partitions, however many idle ones
 //! the others have. So each topic is spread by itself, and the totals of the brokers only break ties.
 //!
-//! Replicas come first: each partition gets brokers of different racks, if there are enough, and among them those with the
-//! fewest replicas. A broker that is down is taken last, and is never a preferred leader. Then the preferred leaders are
+//! Replicas come first: each partition gets brokers of different racks and then of different hosts, if there are
+//! enough, and among them those with the fewest replicas.
+//! A broker that is down is taken last, and is never a preferred leader. Then the preferred leaders are
 //! spread as evenly as the replicas allow: leadership moves along chains of partitions, until no chain makes the spread more
 //! even. Then no other choice does either (Harvey et al., "Semi-matchings for bipartite graphs and load balancing", 2006).
 //!
@@ -18,6 +19,7 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use raft_core::NodeId;
 
 use crate::state::configs::cluster::limits;
+use crate::state::hosts::HostNumber;
 use crate::state::racks::RackNumber;
 use crate::state::{BrokerId, BrokerState, MAX_REPLICAS, Metadata, Partition, Replicas, ReplicasError};
 
@@ -80,6 +82,8 @@ pub struct Candidate {
     pub replicas_max: u64,
     /// Its rack, if it names one.
     pub rack: Option<RackNumber>,
+    /// Its host, if it shares that with other brokers.
+    pub host: Option<HostNumber>,
     /// Whether it is up. A broker that is down gets its copy when it returns.
     pub is_live: bool,
 }
@@ -147,8 +151,9 @@ pub enum PlacementError {
 /// Places `partitions` partitions with `replicas` replicas each. If a candidate is listed twice, it counts once.
 ///
 /// A broker that is down gets a replica only if there are too few live ones. So a majority of each partition's replicas
-/// is live. Two replicas share a rack only if the live brokers have fewer racks than a partition has replicas. If all
-/// brokers are live and name no racks, their numbers of new replicas differ by at most 1, and so do
+/// is live. Two replicas share a rack only if the live brokers have fewer racks than a partition has replicas. Two replicas
+/// share a host only if the racks or [`Candidate::replicas_max`] leave no other choice. If all
+/// brokers are live, name no racks and share no hosts, their numbers of new replicas differ by at most 1, and so do
 /// their numbers of new preferred leaders. With racks of equal sizes, the replicas differ by at most 2. Brokers of a
 /// small rack get more. The same arguments give the same result.
 ///
@@ -204,6 +209,11 @@ pub fn place_beside(
         held.iter_mut().for_each(|count| count.in_topic = count.in_total);
         sets = place_replicas(partitions, replicas, &brokers, held, seed);
     }
+    if check_room(&sets, &brokers).is_err() && brokers.iter().any(|broker| broker.host.is_some()) {
+        // Separate hosts are only a preference, so no topic is refused for them.
+        brokers.iter_mut().for_each(|broker| broker.host = None);
+        return place_beside(existing, partitions, replicas, &brokers, seed);
+    }
     check_room(&sets, &brokers)?;
     Leaders::new(&mut sets, &brokers, counts(|load| load.leaders)).level();
     let name = |set: Vec<usize>| Replicas::new(set.into_iter().map(|place| brokers[place].broker).collect());
@@ -223,10 +233,12 @@ fn place_replicas(
         let mut set: Vec<usize> = Vec::with_capacity(replicas);
         for _ in 0..replicas {
             let rank = |&broker: &usize| {
-                let Candidate { rack, is_live, .. } = brokers[broker];
-                let neighbours =
+                let Candidate { rack, host, is_live, .. } = brokers[broker];
+                let in_rack =
                     set.iter().filter(|&&other| rack.is_some() && brokers[other].rack == rack).count();
-                (!is_live, neighbours, held[broker], mix(seed, partition, broker as u64), broker)
+                let on_host =
+                    set.iter().filter(|&&other| host.is_some() && brokers[other].host == host).count();
+                (!is_live, in_rack, on_host, held[broker], mix(seed, partition, broker as u64), broker)
             };
             let next = (0..brokers.len()).filter(|broker| !set.contains(broker)).min_by_key(rank);
             set.extend(next);
@@ -365,6 +377,7 @@ impl Metadata {
         let loads = Load::of(self.topics().flat_map(|topic| &topic.partitions).map(|it| &it.replicas));
         let live: BTreeSet<&NodeId> = live.iter().collect();
         let racks = self.racks();
+        let hosts = self.hosts();
         let replicas_max = self.cluster_number(&limits::MAX_REPLICAS_PER_BROKER).unsigned_abs();
         let candidate = |broker| {
             let (rack, is_live) = (racks.of(broker), live.contains(&broker));
@@ -373,6 +386,7 @@ impl Metadata {
                 load: loads.get(&broker).copied().unwrap_or_default(),
                 replicas_max,
                 rack,
+                host: hosts.of(broker),
                 is_live,
             }
         };
@@ -393,6 +407,7 @@ mod tests {
             load,
             replicas_max: MAX_REPLICAS_PER_BROKER,
             rack: None,
+            host: None,
             is_live: true,
         }
     }
@@ -538,6 +553,17 @@ mod tests {
             let loads = brokers.iter().map(|broker| load_after(broker, &placed).replicas);
             assert!(spread(loads) <= 2, "{count} racks");
         }
+    }
+
+    #[test]
+    fn a_topic_that_fits_only_with_shared_hosts_is_not_refused() {
+        let mut brokers = equal(3);
+        brokers[0].host = Some(HostNumber(0));
+        brokers[1].host = Some(HostNumber(0));
+        brokers[2].load.replicas = MAX_REPLICAS_PER_BROKER - 5;
+
+        assert!(place(5, 2, &brokers, 0).unwrap().iter().all(|set| set.contains(NodeId::new(3))));
+        assert_eq!(place(20, 2, &brokers, 0).map(|placed| placed.len()), Ok(20));
     }
 
     proptest! {

@@ -28,6 +28,12 @@ pub fn register(id: u64) -> Command {
     Command::RegisterBroker(registration(id))
 }
 
+/// Registers broker `id` with this host in its address for other nodes.
+pub fn register_on(id: u64, host: &str) -> Command {
+    let peer = HostPort::new(host, 7000 + id as u16).unwrap();
+    Command::RegisterBroker(BrokerRegistration { peer, ..registration(id) })
+}
+
 /// These brokers, the preferred leader first.
 pub fn replicas(ids: &[u64]) -> Replicas {
     Replicas::new(ids.iter().copied().map(NodeId::new).collect()).unwrap()

@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 
 use manager_metadata::alerts::Alerts;
+use manager_metadata::reassign::balance::topics_sharing_hosts;
 use manager_metadata::usage::Usage;
 use manager_metadata::{BrokerState, Metadata, Topic};
 use raft_core::NodeId;
@@ -20,6 +21,7 @@ pub(super) fn notices(view: &ClusterView, alerts: &BTreeMap<NodeId, Alerts>) -> 
     let mut notices: Vec<String> = held_topics(metadata).into_iter().collect();
     notices.extend(disputed_configs(metadata));
     notices.extend(too_few_replicas(metadata));
+    notices.extend(shared_hosts(view));
     notices.extend(metadata.usage().iter().filter_map(Usage::notice).map(|it| format!("the cluster {it}")));
     for (node, alerts) in reporting(view, alerts) {
         notices.extend(alerts.notices.iter().map(|notice| format!("{node} {notice}")));
@@ -57,6 +59,17 @@ fn too_few_replicas(metadata: &Metadata) -> impl Iterator<Item = String> {
         let names = names(topics_with_only(replicas, metadata), MAX_FRAGILE)?;
         Some(format!("these topics have {risk}: {names}. To add replicas: flotilla topic alter NAME --replicas {wanted}"))
     })
+}
+
+fn shared_hosts(view: &ClusterView) -> Option<String> {
+    let ready: Vec<NodeId> = view.live.difference(&view.full).copied().collect();
+    let topics = topics_sharing_hosts(&view.metadata, &ready);
+
+    Some(format!(
+        "these topics have several replicas of a partition on one host, although another host could take one: {}. The \
+         managers move such replicas while no broker is down or draining. If you have pinned the partition, reassign it",
+        names(topics.into_iter(), MAX_FRAGILE)?
+    ))
 }
 
 /// Names the first topics, and counts the others. `None` if there is none.

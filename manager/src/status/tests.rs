@@ -2,7 +2,7 @@
 
 use manager_metadata::alerts::{Coverage, Offender};
 use manager_metadata::configs::{ConfigChange, ConfigResource};
-use manager_metadata::testing::{apply_all, create, register, registration, replicas};
+use manager_metadata::testing::{apply_all, create, register, register_on, registration, replicas};
 use manager_metadata::{BrokerRegistration, Command, FeatureLevel, Replicas};
 use raft_core::{GroupId, Term};
 
@@ -436,6 +436,30 @@ fn clients_that_have_used_up_a_share_are_named_while_their_broker_is_there() {
             "client 10.0.0.7 has used up its share of the connections to broker 2 (2048)",
         ]
     );
+}
+
+#[test]
+fn replicas_on_one_host_are_a_notice_only_if_another_host_could_take_one() {
+    let notices = |hosts: [&str; 4], full: &[u64]| {
+        let mut commands: Vec<Command> = (1..).zip(hosts).map(|(id, host)| register_on(id, host)).collect();
+        commands.push(create("lines", 7, &[&[1, 2, 3]]));
+        let view = ClusterView {
+            metadata: apply_all(&commands).into(),
+            live: [1, 2, 3, 4, 102, 103].map(NodeId::new).into(),
+            full: full.iter().copied().map(NodeId::new).collect(),
+            ..cluster_view()
+        };
+        Status::of(&view).notices
+    };
+
+    let found = notices(["a", "a", "b", "c"], &[]);
+    assert!(
+        matches!(&found[..], [only] if only.contains("another host could take one: lines.")),
+        "{found:?}"
+    );
+    assert_eq!(notices(["a", "a", "b", "c"], &[4]), [""; 0]);
+    assert_eq!(notices(["a", "a", "b", "b"], &[]), [""; 0]);
+    assert_eq!(notices(["a"; 4], &[]), [""; 0]);
 }
 
 #[test]

@@ -12,7 +12,7 @@ use raft_core::GroupId;
 use super::plan::{Move, Situation, exchange};
 use super::targets::{Aim, Targets};
 use crate::placement::{Candidate, Count, Load};
-use crate::state::{BrokerId, Partition, Replicas, Topic};
+use crate::state::{BrokerId, Metadata, Partition, Replicas, Topic};
 
 /// The same brokers in another order, so that another one leads.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -23,6 +23,25 @@ pub struct Reorder {
     pub epoch: u64,
     /// Its brokers, the new preferred leader first.
     pub replicas: Replicas,
+}
+
+/// The topics with a partition that has several replicas on one host, although another host could take one of them. `ready`
+/// lists the brokers that are live and have free space. Pinned partitions count too.
+pub fn topics_sharing_hosts<'a>(metadata: &'a Metadata, ready: &[BrokerId]) -> Vec<&'a Topic> {
+    if metadata.hosts().is_empty() {
+        return Vec::new();
+    }
+
+    let mut brokers = metadata.candidates(ready);
+    brokers.retain(|broker| broker.is_live);
+    let targets = Targets::new(&brokers, metadata, std::iter::empty());
+
+    let could_separate = |partition: &Partition| targets.separate_hosts(&partition.replicas).is_some();
+    metadata
+        .topics()
+        .map(|topic| &**topic)
+        .filter(|topic| topic.partitions.iter().any(could_separate))
+        .collect()
 }
 
 /// Partitions that are balanced together.
@@ -61,13 +80,13 @@ impl Situation<'_> {
         brokers.iter().map(|candidate| Candidate { load: load(candidate.broker), ..*candidate }).collect()
     }
 
-    /// Moves replicas away from racks with another replica of their partition, then from the brokers with the most of their
+    /// Moves replicas away from racks and hosts with another replica of their partition, then from the brokers with the most of their
     /// topic, and then from the fullest brokers, at most `room` of them. Differences of less than a tenth stay as they are.
     ///
-    /// Each move makes one of these three more even, and none that comes before it less so. So this ends.
+    /// Each move makes one of these more even, and none that comes before it less so. So this ends.
     pub(super) fn level_replicas(&self, class: Class, room: usize, mut targets: Targets) -> Vec<Move> {
         let mut moves: BTreeMap<GroupId, Move> = BTreeMap::new();
-        for aim in [Aim::Racks, Aim::Topic, Aim::Loads] {
+        for aim in [Aim::Racks, Aim::Hosts, Aim::Topic, Aim::Loads] {
             let mut goes_on = targets.may_improve(aim);
             for topic in self.topics(class) {
                 if !goes_on || moves.len() >= room {
@@ -95,7 +114,7 @@ impl Situation<'_> {
         let mut of_topic = match aim {
             Aim::Topic if targets.is_spread(&in_topic) => return,
             Aim::Topic => Some(targets.within(&in_topic)),
-            Aim::Racks | Aim::Loads => None,
+            Aim::Racks | Aim::Hosts | Aim::Loads => None,
         };
         for partition in self.partitions(topic).filter(|it| !self.postponed.contains(&it.group)) {
             let Partition { group, epoch, replicas, .. } = partition;

@@ -27,6 +27,7 @@ pub struct Growth {
 pub fn grow(metadata: &Metadata, is_ready: impl Fn(BrokerId) -> bool) -> Vec<Growth> {
     let is_in_service =
         |id: &BrokerId| metadata.broker(*id).is_some_and(|it| it.state == BrokerState::InService);
+    let hosts = metadata.hosts();
     let mut growths = Vec::new();
     for (number, partition) in metadata.internal_partitions() {
         let mut brokers = partition.replicas.as_slice().to_vec();
@@ -42,8 +43,14 @@ pub fn grow(metadata: &Metadata, is_ready: impl Fn(BrokerId) -> bool) -> Vec<Gro
         // Spreads the new replicas if several brokers join at once. Balancing does the rest, and minds the racks.
         let Some(first) = number.checked_rem(free.len()) else { continue };
         free.rotate_left(first);
-        brokers.extend(free);
-        brokers.truncate(OFFSETS_REPLICAS);
+
+        while brokers.len() < OFFSETS_REPLICAS
+            && let Some(best) =
+                (0..free.len()).min_by_key(|nth| hosts.count(free[*nth], brokers.iter().copied()))
+        {
+            brokers.push(free.remove(best));
+        }
+
         let Ok(replicas) = Replicas::new(brokers) else { continue };
         growths.push(Growth { group: partition.group, epoch: partition.epoch, replicas });
     }

@@ -98,8 +98,7 @@ impl Situation<'_> {
         }
         let room = MOVES_AT_ONCE.saturating_sub(self.moving.len());
         let brokers = self.targets();
-        let new_targets =
-            |brokers| Targets::new(brokers, self.metadata.racks(), self.moving.values().copied());
+        let new_targets = |brokers| Targets::new(brokers, self.metadata, self.moving.values().copied());
         let mut targets = new_targets(&brokers);
         if !leaving.is_empty() || !self.stuck.is_empty() {
             self.empty(&leaving, room, &mut targets, &mut plan);
@@ -144,7 +143,7 @@ impl Situation<'_> {
                 continue;
             };
             // A good copy is in no hurry. It waits for a broker that restarts, if that one keeps the copies in more racks.
-            let neighbours = |broker| targets.neighbours(&partition.replicas, from, broker);
+            let neighbours = |broker| targets.neighbours(&partition.replicas, from, broker).in_rack;
             let mut returning = self.away.keys().filter(|broker| !leaving.contains(broker));
             if self.is_good(partition, from) && returning.any(|broker| neighbours(*broker) < neighbours(to)) {
                 continue;

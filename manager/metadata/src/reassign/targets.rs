@@ -4,8 +4,9 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use super::plan::COPIES_AT_ONCE;
 use crate::placement::{Candidate, Count, Load};
+use crate::state::hosts::Hosts;
 use crate::state::racks::{RackNumber, Racks};
-use crate::state::{BrokerId, Partition, Replicas};
+use crate::state::{BrokerId, Metadata, Partition, Replicas};
 
 /// See the module's documentation.
 #[derive(Debug)]
@@ -16,10 +17,20 @@ pub(super) struct Targets {
     by_rack: BTreeMap<Option<RackNumber>, BTreeSet<(Count, BrokerId)>>,
     /// Also of brokers that take nothing.
     racks: Racks,
+    hosts: Hosts,
+    /// `max.replicas.per.broker`
+    replicas_max: u64,
     /// How many copies each broker is getting.
     copies: BTreeMap<BrokerId, usize>,
     /// How many replicas each broker would have if all had the same number, rounded down.
     share: u64,
+}
+
+/// How many other replicas of a partition fail together with a broker. Racks count before hosts.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) struct Neighbours {
+    pub(super) in_rack: usize,
+    on_host: usize,
 }
 
 /// What a move should make better.
@@ -27,6 +38,8 @@ pub(super) struct Targets {
 pub(super) enum Aim {
     /// Fewer replicas of the partition share a rack.
     Racks,
+    /// Fewer replicas of the partition share a host.
+    Hosts,
     /// The replicas of the partition's topic are spread more evenly.
     Topic,
     /// The numbers of replicas on the brokers become more even.
@@ -35,12 +48,26 @@ pub(super) enum Aim {
 
 impl Targets {
     /// `copying` names a broker for each copy that it is getting.
-    pub(super) fn new(brokers: &[Candidate], racks: Racks, copying: impl Iterator<Item = BrokerId>) -> Self {
+    pub(super) fn new(
+        brokers: &[Candidate],
+        metadata: &Metadata,
+        copying: impl Iterator<Item = BrokerId>,
+    ) -> Self {
         let mut copies = BTreeMap::new();
         copying.for_each(|broker| *copies.entry(broker).or_default() += 1);
         let count =
             |it: &Candidate| (it.broker, Count { in_topic: it.load.replicas, in_total: it.load.replicas });
-        Self::with_loads(brokers.iter().map(count).collect(), racks, copies)
+
+        let unloaded = Self {
+            loads: BTreeMap::new(),
+            by_rack: BTreeMap::new(),
+            racks: metadata.racks(),
+            hosts: metadata.hosts(),
+            replicas_max: brokers.first().map_or(0, |broker| broker.replicas_max),
+            copies,
+            share: 0,
+        };
+        unloaded.with_loads(brokers.iter().map(count).collect())
     }
 
     /// The same brokers, ordered by the replicas of one topic first.
@@ -48,16 +75,24 @@ impl Targets {
         let loads = self.loads.iter().map(|(broker, count)| {
             (*broker, Count { in_topic: topic.get(broker).map_or(0, |load| load.replicas), ..*count })
         });
-        Self::with_loads(loads.collect(), self.racks.clone(), self.copies.clone())
+        self.with_loads(loads.collect())
     }
 
-    fn with_loads(loads: BTreeMap<BrokerId, Count>, racks: Racks, copies: BTreeMap<BrokerId, usize>) -> Self {
+    fn with_loads(&self, loads: BTreeMap<BrokerId, Count>) -> Self {
         let mut by_rack: BTreeMap<_, BTreeSet<_>> = BTreeMap::new();
         for (broker, count) in &loads {
-            by_rack.entry(racks.of(*broker)).or_default().insert((*count, *broker));
+            by_rack.entry(self.racks.of(*broker)).or_default().insert((*count, *broker));
         }
         let share = loads.values().map(|count| count.in_topic).sum::<u64>() / loads.len().max(1) as u64;
-        Self { loads, by_rack, racks, copies, share }
+        Self {
+            loads,
+            by_rack,
+            racks: self.racks.clone(),
+            hosts: self.hosts.clone(),
+            replicas_max: self.replicas_max,
+            copies: self.copies.clone(),
+            share,
+        }
     }
 
     /// Whether the replicas of a topic are as even as is worth a copy. The cost does not depend on the number of brokers.
@@ -78,22 +113,47 @@ impl Targets {
         self.copies.get(&broker).is_some_and(|copies| *copies >= COPIES_AT_ONCE)
     }
 
-    /// The best broker for a replica that leaves `from`: the one whose rack has the fewest of the others, and then the one
+    /// The best broker for a replica that leaves `from`: the one with the fewest [`Neighbours`], and then the one
     /// with the fewest replicas. It is busy only if all such brokers are.
     pub(super) fn find(&self, replicas: &Replicas, from: BrokerId) -> Option<BrokerId> {
         let best = self.by_rack.iter().filter_map(|(rack, brokers)| {
-            let mut free = brokers.iter().filter(|(_, broker)| !replicas.contains(*broker));
-            let first = free.clone().next()?;
-            let (load, broker) = free.find(|(_, broker)| !self.is_busy(*broker)).unwrap_or(first);
-            let neighbours = self.racks.count(*rack, others(replicas, from));
-            Some((neighbours, self.is_busy(*broker), *load, *broker))
+            let in_rack = self.racks.count(*rack, others(replicas, from));
+            let free = brokers.iter().filter(|(_, broker)| !replicas.contains(*broker));
+            let ranks = free.map(|(load, broker)| {
+                let on_host = self.hosts.count(*broker, others(replicas, from));
+                (Neighbours { in_rack, on_host }, self.is_busy(*broker), *load, *broker)
+            });
+
+            // The brokers are sorted by load, so the search usually ends at the first one.
+            let ideal = ranks.clone().find(|(neighbours, is_busy, ..)| neighbours.on_host == 0 && !is_busy);
+            ideal.or_else(|| ranks.min())
         });
         best.min().map(|(.., broker)| broker)
     }
 
-    /// How many replicas are in the rack of `broker`, without the one on `from`.
-    pub(super) fn neighbours(&self, replicas: &Replicas, from: BrokerId, broker: BrokerId) -> usize {
-        self.racks.count(self.racks.of(broker), others(replicas, from))
+    /// How many replicas are in the rack and on the host of `broker`, without the one on `from`.
+    pub(super) fn neighbours(&self, replicas: &Replicas, from: BrokerId, broker: BrokerId) -> Neighbours {
+        Neighbours {
+            in_rack: self.racks.count(self.racks.of(broker), others(replicas, from)),
+            on_host: self.hosts.count(broker, others(replicas, from)),
+        }
+    }
+
+    /// A move that leaves fewer replicas on one host, and no more in one rack: the broker that gives its replica away, and the
+    /// broker that gets it. The second broker is not busy, and stays within `max.replicas.per.broker`.
+    pub(super) fn separate_hosts(&self, replicas: &Replicas) -> Option<(BrokerId, BrokerId)> {
+        let sharing =
+            replicas.as_slice().iter().filter(|from| self.hosts.count(**from, others(replicas, **from)) > 0);
+        let moves = sharing.filter_map(|&from| {
+            let to = self.find(replicas, from).filter(|to| !self.is_busy(*to))?;
+            let before = self.neighbours(replicas, from, from);
+            let after = self.neighbours(replicas, from, to);
+
+            let is_better = after.on_host < before.on_host && after.in_rack <= before.in_rack;
+            let has_room = self.loads.get(&to)?.in_total < self.replicas_max;
+            (is_better && has_room).then_some((*self.loads.get(&from)?, from, to))
+        });
+        moves.max().map(|(_, from, to)| (from, to))
     }
 
     /// Counts a replica for another broker, which is getting the copy.
@@ -118,6 +178,7 @@ impl Targets {
         match aim {
             // While an operator names the racks of one broker after another, the others may be in any rack.
             Aim::Racks => !self.by_rack.contains_key(&None),
+            Aim::Hosts => !self.hosts.is_empty(),
             Aim::Topic => true,
             Aim::Loads => {
                 let most = self.loads.values().map(|load| load.in_total).max().unwrap_or(0);
@@ -128,7 +189,7 @@ impl Targets {
     }
 
     /// The broker that should give its replica of a partition away, and the one that should get it. `None` if the partition
-    /// should stay as it is. Only racks are worth a move that `keeps_even` refuses.
+    /// should stay as it is. Only racks and hosts are worth a move that `keeps_even` refuses.
     pub(super) fn improve(
         &self,
         partition: &Partition,
@@ -142,9 +203,12 @@ impl Targets {
         match aim {
             Aim::Racks if !self.racks.share(brokers) => None,
             Aim::Racks => {
-                let (_, from) = loads.filter(|(_, broker)| neighbours(*broker, *broker) > 0).max()?;
-                target(from).filter(|to| neighbours(*to, from) < neighbours(from, from)).map(|to| (from, to))
+                let (_, from) = loads.filter(|(_, broker)| neighbours(*broker, *broker).in_rack > 0).max()?;
+                let to = target(from)
+                    .filter(|to| neighbours(*to, from).in_rack < neighbours(from, from).in_rack)?;
+                Some((from, to))
             }
+            Aim::Hosts => self.separate_hosts(&partition.replicas),
             // The fullest broker may be alone in its rack, so that no other can take its replica.
             Aim::Topic | Aim::Loads => {
                 let moves = loads.filter_map(|(load, from)| {
@@ -157,7 +221,7 @@ impl Targets {
     }
 
     /// The `target` of a broker with `load` replicas, if that has clearly fewer. A broker with less than its share gives only to
-    /// its own rack, which may be a large one. Others would have to give the replica back.
+    /// its own rack or host, which may be a large one. Others would have to give the replica back.
     fn level_to(
         &self,
         load: u64,
@@ -165,10 +229,13 @@ impl Targets {
         target: impl Fn(BrokerId) -> Option<BrokerId>,
     ) -> Option<BrokerId> {
         let (has_more, rack) = (load > self.share, self.racks.of(from));
-        if !has_more && rack.is_none() {
+        let host = self.hosts.of(from);
+        if !has_more && rack.is_none() && host.is_none() {
             return None;
         }
-        let to = target(from).filter(|to| has_more || self.racks.of(*to) == rack)?;
+
+        let is_near = |to| if rack.is_some() { self.racks.of(to) == rack } else { self.hosts.of(to) == host };
+        let to = target(from).filter(|to| has_more || is_near(*to))?;
         (!is_even(load, self.loads.get(&to)?.in_topic)).then_some(to)
     }
 }

@@ -12,6 +12,7 @@ use super::access::Access;
 use super::assignments::Assignments;
 use super::configs::{ClusterConfigs, DynamicConfigs};
 use super::groups::Groups;
+use super::hosts::Hosts;
 use super::level::FeatureLevel;
 use super::model::{Broker, Partition, Topic};
 use super::names::{BrokerId, PartitionId, TopicId, TopicName};
@@ -203,6 +204,11 @@ impl Metadata {
         (1..self.next_group).contains(&group.number())
             && (1..self.next_incarnation).contains(&group.incarnation())
             && !self.recovery.skipped.iter().any(|skipped| skipped.contains(&group.number()))
+    }
+
+    /// The hosts that brokers share.
+    pub fn hosts(&self) -> Hosts {
+        Hosts::new(self.brokers().map(|broker| &**broker))
     }
 
     /// The racks of all brokers.

@@ -22,6 +22,7 @@ mod encoding;
 pub(crate) mod entries;
 mod group_queries;
 pub mod groups;
+pub mod hosts;
 mod internal;
 mod invariants;
 mod level;

@@ -1,5 +1,7 @@
 //! The plan for single situations, and for random ones until nothing moves any more.
 
+mod hosts;
+
 use proptest::prelude::*;
 use raft_core::{DiskId, LogIndex, ReplicaId, RoleKind, Term};
 use raft_net::{HostPort, Progress};
