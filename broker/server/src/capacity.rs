@@ -6,13 +6,15 @@
 use broker_core::partition::cleaner::Tuning;
 use broker_gateway::HttpLimits;
 use broker_kafka::Limits;
-use flotilla_ops::memory::{self, Memory};
+use flotilla_ops::memory::{self, Memory, Source};
 use flotilla_ops::metrics::MetricsText;
 
 const KIB: usize = 1 << 10;
 const MIB: usize = 1 << 20;
 /// The descriptors of the log, of other nodes, and of short calls to other brokers. A low limit keeps 5/16 for them.
 const RESERVED_FILES: usize = 2_560;
+/// From this `memory` setting on, the log's cache gets an eighth of the memory.
+const LARGE_CACHE_FROM_BYTES: u64 = 8 << 30;
 /// From this share of the memory on, the status has a notice.
 const WARNING_PERCENT: u64 = 80;
 
@@ -69,9 +71,16 @@ impl Capacity {
         self.part(32, 64 * MIB)
     }
 
-    /// The same options with a cache that fits.
+    /// The same options with a cache that fits. A busy broker always fills the cache, and the heap can take twice as much. So
+    /// a large cache needs the setting: a detected size may be that of a laptop, or of a machine with several brokers.
     pub(crate) fn log(&self, options: raft_wal::Options) -> raft_wal::Options {
-        let tail_cache_bytes = options.tail_cache_bytes.min(self.part(32, usize::MAX) as u64);
+        let is_large = self.memory.source == Source::Setting && self.memory.bytes >= LARGE_CACHE_FROM_BYTES;
+        let tail_cache_bytes = if is_large {
+            self.memory.bytes / 8
+        } else {
+            options.tail_cache_bytes.min(self.part(32, usize::MAX) as u64)
+        };
+
         raft_wal::Options { tail_cache_bytes, ..options }
     }
 
@@ -148,8 +157,6 @@ impl Capacity {
 
 #[cfg(test)]
 mod tests {
-    use flotilla_ops::memory::Source;
-
     use super::*;
 
     fn capacity(mib: u64, files: u64) -> Capacity {
@@ -188,6 +195,21 @@ mod tests {
             assert!(capacity.kafka().max_request_bytes > broker_core::record::MAX_BATCH_BYTES);
         }
         assert_eq!(capacity(1, 20_000).kafka(), capacity(200, 20_000).kafka());
+    }
+
+    #[test]
+    fn the_cache_of_the_log_gets_an_eighth_of_a_large_memory_setting() {
+        let cache_mib = |mib: u64, source| {
+            let capacity = Capacity::new(Memory { bytes: mib << 20, source }, 20_000);
+            assert!(pools(&capacity) <= mib as usize * MIB * 3 / 5, "{mib} MiB: {}", pools(&capacity));
+            capacity.log(Default::default()).tail_cache_bytes >> 20
+        };
+
+        assert_eq!(
+            [512, 8191, 8192, 16_384].map(|mib| cache_mib(mib, Source::Setting)),
+            [16, 64, 1024, 2048]
+        );
+        assert_eq!([Source::Machine, Source::Cgroup].map(|source| cache_mib(16_384, source)), [64, 64]);
     }
 
     #[test]

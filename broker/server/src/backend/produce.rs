@@ -18,8 +18,9 @@ use raft_core::GroupId;
 use raft_net::{NodeHandle, Outcome, ProposeOptions, Queue, Refusal};
 use tokio::sync::{AcquireError, OwnedSemaphorePermit, Semaphore, watch};
 
-/// The largest number of batches in flight on this broker.
-const IN_FLIGHT_MAX: usize = 768;
+/// The largest number of batches in flight on this broker. If a commit takes 150 ms, this allows about 100,000 batches a second.
+/// Even in a single partition, they stay below the node's [limit](raft_net::sans_io::Limits::pending_requests).
+const IN_FLIGHT_MAX: usize = 16_384;
 /// Permits are counted in units of this many bytes.
 const PERMIT_BYTES: usize = 1024;
 
@@ -171,6 +172,21 @@ mod tests {
         assert_eq!(late, Err(PartitionError::Overloaded));
         drop(all);
         assert!(in_flight.enter(1, timeout).await.is_ok());
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn small_batches_are_limited_by_their_number_and_large_batches_by_their_bytes() {
+        for (bytes, expected) in [(100, 16_384), (2_000, 16_384), (16_000, 3_072), (1_000_000, 50)] {
+            let in_flight = InFlight::new(48 << 20);
+            let mut entered = Vec::new();
+            while let Ok(permits) = in_flight.enter(bytes, Duration::from_secs(1)).await {
+                entered.push(permits);
+            }
+            assert_eq!(entered.len(), expected, "batches of {bytes} bytes");
+        }
+
+        // One group may use half of the node's pending requests.
+        assert!(2 * IN_FLIGHT_MAX < raft_net::sans_io::Limits::default().pending_requests);
     }
 
     #[test]

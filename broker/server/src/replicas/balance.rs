@@ -23,7 +23,7 @@ const INTERVAL: Duration = Duration::from_secs(1);
 /// get ready, and one that comes and goes does not get its partitions each time.
 const PATIENCE: u32 = 10;
 /// The most transfers in one round.
-const AT_ONCE: usize = 32;
+const AT_ONCE: usize = 256;
 /// How long a transfer may take.
 const TIMEOUT: Duration = Duration::from_secs(2);
 
@@ -118,7 +118,9 @@ fn due(
     // Those that were tried last begin again from zero.
     due.sort_by_key(|(_, times)| Reverse(**times));
     let due: Vec<_> = due.into_iter().take(AT_ONCE).map(|(misled, _)| misled.clone()).collect();
-    found.retain(|misled, _| !due.contains(misled));
+    for misled in &due {
+        found.remove(misled);
+    }
     due
 }
 
@@ -245,7 +247,7 @@ mod tests {
         assert!(found.is_empty());
     }
 
-    /// The first 32 partitions of a draining broker could not move, and all others waited for them.
+    /// The first partitions of a draining broker could not move, and all others waited for them.
     #[test]
     fn partitions_take_turns() {
         let misled: BTreeMap<_, _> =
