@@ -1,6 +1,6 @@
 //! One partition of a Fetch request: what the client asks for, and what the partition has.
 
-use broker_core::record::{Isolation, Offset};
+use broker_core::record::{Isolation, Offset, join_small};
 use broker_core::service::{
     CommittedRead, Leadership, PartitionError, PartitionRead, PartitionView, ReadLimit,
 };
@@ -261,7 +261,9 @@ impl Slot {
                     .map(|batches| CommittedRead { batches, aborted: Vec::new() }),
             };
             match read {
-                Ok(records) => self.records = records,
+                Ok(CommittedRead { batches, aborted }) => {
+                    self.records = CommittedRead { batches: join_small(batches), aborted };
+                }
                 Err(error) => self.fail(error),
             }
         }
