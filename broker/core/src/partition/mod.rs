@@ -14,6 +14,7 @@
 //! `remote`. It has the feature's state, its entries, and its part of the snapshot.
 
 mod answer;
+mod cold_reads;
 mod command;
 mod compaction;
 mod ends;
@@ -39,9 +40,11 @@ mod step;
 mod summary;
 #[cfg(test)]
 mod tests;
+mod thinning;
 mod transactions;
 
 pub use answer::{Answer, BatchRefusal};
+pub use cold_reads::ColdReads;
 pub use command::Command;
 pub use compaction::cleaner;
 pub use compaction::entries::{BeginPass, Keep};
@@ -65,4 +68,5 @@ pub use retention::seals::Seal;
 pub use retention::upkeep::{LogBounds, Periods, Steps, Upkeep};
 pub use state::PartitionState;
 pub use step::{MAX_STEP_BYTES, Step};
+pub use thinning::{ThinIndex, Thinning};
 pub use transactions::open::UseTransactions;

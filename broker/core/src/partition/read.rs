@@ -51,6 +51,8 @@ pub struct BatchRead<'a> {
     place: Option<Source>,
     batches: Vec<Bytes>,
     bytes: usize,
+    /// The place of the first batch, if that is dirty.
+    first: Option<BatchPosition>,
     /// The place after the last batch, if that is dirty.
     end: Option<BatchPosition>,
 }
@@ -59,7 +61,7 @@ impl<'a> BatchRead<'a> {
     /// A read from the batch that contains `from`, up to `until`: the high watermark, or the last stable offset.
     pub fn new(state: &'a PartitionState, from: Offset, until: Offset, limit: ReadLimit) -> Self {
         let (place, batches) = (state.locate(from), Vec::new());
-        Self { state, asked_from: from, from, until, limit, place, batches, bytes: 0, end: None }
+        Self { state, asked_from: from, from, until, limit, place, batches, bytes: 0, first: None, end: None }
     }
 
     /// The entries to pass to [`take`](Self::take) next. `None` once the read is complete.
@@ -106,7 +108,7 @@ impl<'a> BatchRead<'a> {
     /// large, and leaves more than that.
     pub(super) fn next(&self, most: u64) -> Option<WantedEntries> {
         let end = self.end.filter(|end| self.bytes > 2 * PIECE_MIN && end.base_offset < self.until)?;
-        self.state.read_ends.at(self.asked_from)?;
+        self.state.read_ends.before(self.asked_from).filter(|place| place.base_offset == self.asked_from)?;
         let (ReadLimit::AtMost(limit) | ReadLimit::AtLeastOneBatch(limit)) = self.limit;
         let Source::Dirty(LogRange { last, .. }) = self.state.locate(end.base_offset)? else { return None };
         let wanted = WantedEntries { first: end.index, last, bytes: most.min(limit as u64) };
@@ -115,8 +117,8 @@ impl<'a> BatchRead<'a> {
 
     /// The batches, in the order of their offsets.
     pub fn finish(self) -> Vec<Bytes> {
-        if let Some(end) = self.end {
-            self.state.read_ends.note(self.asked_from, end);
+        if let Some(first) = self.first.filter(|_| !self.batches.is_empty()) {
+            self.state.read_ends.note(first, self.end);
         }
         self.batches
     }
@@ -183,6 +185,10 @@ impl<'a> BatchRead<'a> {
                 continue;
             };
             (range.from.base_offset, has_passed) = (summary.end, false);
+            if summary.end > self.from {
+                self.first
+                    .get_or_insert(BatchPosition { base_offset: summary.base_offset, index: entry.id.index });
+            }
             if summary.end > self.from && summary.kind == BatchKind::Copied {
                 let step = entry.payload.clone().into_bytes();
                 let is_whole = self.take_batches(step.slice(step.len() - summary.bytes as usize..))?;
@@ -207,8 +213,10 @@ impl<'a> BatchRead<'a> {
             let is_further = next.from.index > range.from.index;
             return Ok(Some(Source::Dirty(if is_further { next } else { range })));
         }
-        // The next entry has more bytes than were left. If it cannot fit, do not read it only to drop it.
-        Ok(self.fits(piece.saturating_sub(read) + 1).then_some(Source::Dirty(range)))
+        // The next entry has more bytes than were left. If it cannot fit, do not read it only to drop it. But the size of a batch
+        // that is skipped says nothing about the requested batch.
+        let is_skipping = range.from.base_offset < self.from;
+        Ok((is_skipping || self.fits(piece.saturating_sub(read) + 1)).then_some(Source::Dirty(range)))
     }
 
     fn push(&mut self, batch: Bytes, end: Offset) {

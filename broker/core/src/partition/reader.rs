@@ -9,10 +9,10 @@ use std::sync::Arc;
 
 use async_trait::async_trait;
 use bytes::Bytes;
-use raft_core::LogIndex;
 use raft_wal::{LogReader, ReadError};
 use tokio::sync::watch;
 
+use super::cold_reads::ColdReads;
 use super::read::{BatchRead, PIECE_MIN, WantedEntries};
 use super::read_ahead::{Entries, PIECE_BYTES, ReadAhead};
 use super::remote::chunk::{RemoteTier, read_tier};
@@ -32,6 +32,7 @@ pub struct PartitionReader {
     /// `None` if the log holds something else than records.
     log: Option<LogReader>,
     ahead: Option<Arc<ReadAhead>>,
+    cold_reads: Option<Arc<ColdReads>>,
     /// `None` if this broker has no bucket.
     tier: Option<Arc<dyn RemoteTier>>,
 }
@@ -39,12 +40,17 @@ pub struct PartitionReader {
 impl PartitionReader {
     /// Combines the state machine's shared state with a reader of its log.
     pub fn new(view: watch::Receiver<PartitionView>, state: Arc<PartitionState>, log: LogReader) -> Self {
-        Self { view, state, log: Some(log), ahead: None, tier: None }
+        Self { view, state, log: Some(log), ahead: None, cold_reads: None, tier: None }
     }
 
     /// Reads ahead for consumers that are behind, within the memory that `ahead` has for all partitions.
     pub fn with_read_ahead(self, ahead: Arc<ReadAhead>) -> Self {
         Self { ahead: Some(ahead), ..self }
+    }
+
+    /// Waits for the disk only within the limit that `cold_reads` sets for all partitions.
+    pub fn with_cold_reads(self, cold_reads: Arc<ColdReads>) -> Self {
+        Self { cold_reads: Some(cold_reads), ..self }
     }
 
     /// Reads the records before the local start from the bucket.
@@ -61,7 +67,7 @@ impl PartitionReader {
                 sender.send_replace(empty(*leadership.borrow_and_update()));
             }
         });
-        Self { view, state: Arc::default(), log: None, ahead: None, tier: None }
+        Self { view, state: Arc::default(), log: None, ahead: None, cold_reads: None, tier: None }
     }
 
     /// The state that the state machine shares.
@@ -81,16 +87,27 @@ impl PartitionReader {
 
     async fn entries(
         log: &LogReader,
-        first: LogIndex,
-        last: LogIndex,
-        bytes: u64,
+        cold_reads: Option<&ColdReads>,
+        WantedEntries { first, last, bytes }: WantedEntries,
     ) -> Result<Entries, ReadError> {
         // The way to another thread and back would cost a consumer a fifth of its rate.
         if let Some(entries) = log.try_read_from(first, last, bytes) {
             return Ok(Entries { entries, is_from_disk: false });
         }
-        let (group, log) = (log.group(), log.clone());
-        match tokio::task::spawn_blocking(move || log.read_from(first, last, bytes)).await {
+
+        let permit = match cold_reads {
+            Some(cold_reads) => cold_reads.admit().await,
+            None => None,
+        };
+        let group = log.group();
+        let log = log.clone();
+        let reading = tokio::task::spawn_blocking(move || {
+            // The read continues if its client disconnects, so the thread holds the permit.
+            let _permit = permit;
+            log.read_from(first, last, bytes)
+        });
+
+        match reading.await {
             Ok(read) => read.map(|entries| Entries { entries, is_from_disk: true }),
             // The thread fails only if the runtime stops.
             Err(_) => Err(ReadError::UnknownGroup { group }),
@@ -100,14 +117,12 @@ impl PartitionReader {
     /// Begins the read that will follow this one, if its consumer goes through the log in large pieces and is far from the end.
     fn read_ahead(&self, log: &LogReader, read: &BatchRead<'_>, is_on_disk: bool) {
         let Some(ahead) = &self.ahead else { return };
-        let Some(WantedEntries { first, last, bytes }) = read.next(PIECE_BYTES) else { return };
+        let Some(wanted) = read.next(PIECE_BYTES) else { return };
+
         let log = log.clone();
-        ahead.begin(
-            &self.state,
-            first,
-            is_on_disk,
-            async move { Self::entries(&log, first, last, bytes).await },
-        );
+        let cold_reads = self.cold_reads.clone();
+        let reading = async move { Self::entries(&log, cold_reads.as_deref(), wanted).await };
+        ahead.begin(&self.state, wanted.first, is_on_disk, reading);
     }
 
     /// Reads from the bucket. `None` if the log has the offset.
@@ -128,7 +143,7 @@ impl PartitionReader {
             PartitionError::Storage
         };
         let mut is_on_disk = false;
-        while let Some(WantedEntries { first, last, bytes }) = read.wanted() {
+        while let Some(wanted @ WantedEntries { first, bytes, .. }) = read.wanted() {
             let ready = match &self.ahead {
                 Some(ahead) if bytes > PIECE_MIN as u64 => ahead.take(&self.state, first).await,
                 _ => None,
@@ -137,7 +152,7 @@ impl PartitionReader {
             let entries = if let Some(entries) = ready {
                 Ok(entries)
             } else {
-                Self::entries(log, first, last, bytes).await
+                Self::entries(log, self.cold_reads.as_deref(), wanted).await
             };
             let Entries { entries, is_from_disk } = match entries {
                 Ok(entries) => entries,
@@ -257,12 +272,12 @@ mod tests {
     use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 
     use proptest::prelude::*;
-    use raft_core::{Configuration, GroupId, LogId, Term};
+    use raft_core::{Configuration, GroupId, LogId, LogIndex, Term};
     use raft_net::{Body, LogMachine, Prepared};
     use raft_wal::{DiskRequest, Entry, EntryKind, Fs, Options, RealFs, Wal};
 
     use super::*;
-    use crate::partition::PartitionMachine;
+    use crate::partition::{Command, PartitionMachine, Thinning};
     use crate::testing::sample::{self, Sample};
 
     /// A partition with a real log. Each pair in `entries` is a number of records and the size of their values; no
@@ -437,6 +452,51 @@ mod tests {
             }
             let read = fs.read.load(Ordering::Relaxed) - opened;
             assert!(read < batches * size * 5 / 4, "read {read} bytes for {batches} batches of {size}");
+        }
+    }
+
+    #[test]
+    fn after_thinning_only_the_first_read_of_a_consumer_skips_a_large_block() {
+        let dir = tempfile::tempdir().expect("a directory");
+        let (partition, committed, mut machine) = partition(dir.path(), &[(1, 7_000); 2_400], 0, 0);
+
+        let command = Thinning::default().due(partition.state()).expect("more than 12 MiB");
+        let id = LogId::new(Term::new(1), LogIndex::new(2_401));
+        machine.apply(id, &Body::Command(Command::ThinIndex(command).to_bytes())).expect("a known command");
+        assert_eq!(partition.search_range(Offset::ZERO, 100), Some(Offset::ZERO..Offset::new(120)));
+
+        // The batch at offset `n` is the entry `n + 1`.
+        let skipped_by_read_at = |offset: u32| {
+            let from = Offset::ZERO.plus(offset);
+            let limit = ReadLimit::AtMost(8_000);
+            let wanted = BatchRead::new(partition.state(), from, from.plus(1), limit).wanted();
+
+            assert_eq!(wait(partition.read(from, limit)), Ok(vec![committed[offset as usize].1.clone()]));
+            u64::from(offset) + 1 - wanted.expect("a committed offset").first.as_u64()
+        };
+        assert_eq!([110, 111, 111, 113].map(skipped_by_read_at), [110, 0, 0, 1]);
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn only_a_read_from_the_disk_waits_for_the_limit_on_cold_reads() {
+        for (tail_cache_bytes, waits) in [(0, true), (1 << 20, false)] {
+            let dir = tempfile::tempdir().expect("a directory");
+            let (partition, committed, _machine) =
+                partition_on(Counting::new(), dir.path(), &[(1, 90_000); 3], 0, tail_cache_bytes);
+            let cold_reads = Arc::new(ColdReads::default());
+            let partition = partition.with_cold_reads(cold_reads.clone());
+            let read = || partition.read(Offset::ZERO, ReadLimit::AtLeastOneBatch(1));
+
+            let mut running = Vec::new();
+            for _ in 0..32 {
+                running.push(cold_reads.admit().await);
+            }
+            // The paused clock moves only when no thread reads.
+            let outcome = tokio::time::timeout(std::time::Duration::from_secs(1), read()).await;
+            assert_eq!(outcome.is_err(), waits);
+
+            running.pop();
+            assert_eq!(read().await, Ok(vec![committed[0].1.clone()]));
         }
     }
 

@@ -210,7 +210,7 @@ impl PartitionState {
     /// Where the log has the batch that contains `offset`, or else the next one. `None` at and above the high watermark. It knows
     /// nothing below the local start, so a reader must look at that after its read.
     pub(crate) fn locate(&self, offset: Offset) -> Option<Source> {
-        let known = self.read_ends.at(offset);
+        let known = self.read_ends.before(offset);
         let inner = self.lock();
         if let Some(row) = inner.rows_from(offset).next() {
             return Some(Source::Chunk(*row));
@@ -296,7 +296,8 @@ mod tests {
         };
         let (state, end) = (PartitionState::default(), Offset::new(1));
         state.note_batch(&batch(0, 5));
-        state.read_ends.note(Offset::ZERO, BatchPosition { base_offset: end, index: LogIndex::new(6) });
+        let first = BatchPosition { base_offset: Offset::ZERO, index: LogIndex::new(5) };
+        state.read_ends.note(first, Some(BatchPosition { base_offset: end, index: LogIndex::new(6) }));
         assert_eq!(state.start_at(end), None);
         state.note_batch(&batch(1, 9));
         let (from, last) = (BatchPosition { base_offset: end, index: LogIndex::new(9) }, LogIndex::new(9));

@@ -21,5 +21,6 @@ mod recovered;
 pub(crate) mod registry;
 pub(crate) mod retention;
 mod segments;
+mod sync_times;
 pub(crate) mod throttles;
 mod uncleanable;

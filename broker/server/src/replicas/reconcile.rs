@@ -28,11 +28,12 @@ use raft_net::{FoundLog, GroupSpec, HostPort, LogMachine, NodeHandle, OpenGroupE
 use raft_wal::LogReader;
 use tokio::task::JoinSet;
 use tokio::time::Instant;
+use tokio_util::task::AbortOnDropHandle;
 
 use super::plan::{Disk, PartitionLog, Plan};
 use super::registry::Hosted;
 use super::segments::SegmentSizes;
-use super::{moved, offset_cleanup, recovered};
+use super::{moved, offset_cleanup, recovered, sync_times};
 use crate::backend::ClusterBackend;
 use crate::transactions::markers;
 
@@ -106,6 +107,11 @@ impl Reconciler {
 
     /// Runs until the node stops.
     pub(crate) async fn run(mut self) {
+        // The readers of all partitions that are opened here share this limit.
+        let cold_reads = self.backend.registry().cold_reads.clone();
+        let reporting = sync_times::report(self.client.handle().clone(), cold_reads);
+        let _reporting = AbortOnDropHandle::new(task::spawn("sync times", reporting));
+
         let found = self.client.handle().found_on_disk().iter().filter(|log| !log.is_alone);
         self.open(found.map(found_log).collect()).await;
         self.disk.is_recovered = !self.client.handle().lost_disks().await.is_empty();
@@ -316,8 +322,9 @@ async fn open(
             registry.producers.track(&label, &state);
             let opened = open_log(client.handle(), partition, Box::new(machine)).await;
             opened.map(|log| {
-                let reader =
-                    PartitionReader::new(view, state, log).with_read_ahead(registry.read_ahead.clone());
+                let reader = PartitionReader::new(view, state, log)
+                    .with_read_ahead(registry.read_ahead.clone())
+                    .with_cold_reads(registry.cold_reads.clone());
                 Hosted::Records(reader.with_tier(registry.backups.tier()))
             })
         }

@@ -7,7 +7,7 @@ use std::sync::{Arc, PoisonError, RwLock, RwLockReadGuard};
 
 use broker_coordinators::group::GroupPartition;
 use broker_coordinators::transaction::TransactionPartition;
-use broker_core::partition::{PartitionReader, ProducerHistory, ReadAhead};
+use broker_core::partition::{ColdReads, PartitionReader, ProducerHistory, ReadAhead};
 use broker_core::service::PartitionRead;
 use raft_core::GroupId;
 
@@ -27,6 +27,8 @@ pub struct Registry {
     pub(crate) overdue: Overdue,
     /// What is read ahead for their consumers.
     pub(crate) read_ahead: Arc<ReadAhead>,
+    /// Limits their reads from the disk.
+    pub(crate) cold_reads: Arc<ColdReads>,
     /// What the bucket has of them.
     pub(crate) backups: Backups,
 }
