@@ -7,7 +7,6 @@ use super::compaction::entries::BeginPass;
 use super::producers::ages::AgeProducers;
 use super::remote::entries::{ForgetUploads, TimelineId, Uploaded};
 use super::retention::seals::Seal;
-use super::thinning::ThinIndex;
 use super::transactions::open::UseTransactions;
 use crate::record::Offset;
 use crate::share::Settle;
@@ -37,8 +36,6 @@ pub enum Command {
     LocalStartAt(Offset),
     /// An upload to another timeline than the first. Such timelines exist only from feature level 11 on.
     UploadedTo(TimelineId, Uploaded),
-    /// Of the index.
-    ThinIndex(ThinIndex),
 }
 
 impl Command {

@@ -2,7 +2,7 @@
 //!
 //! The index is sparse: it has one mark for every 64 KiB of batches, and one after each seal or step. For the newest batches,
 //! which most consumers read, it has exact positions. It contains committed batches only, so it loses none but the oldest
-//! ones. A [`ThinIndex`](super::ThinIndex) command merges older blocks, which leaves one mark for every 768 KiB.
+//! ones.
 
 use std::collections::VecDeque;
 use std::ops::Range;
@@ -16,12 +16,8 @@ use crate::record::Offset;
 
 /// Size of the batches between two marks. A lookup reads at most about this many bytes too many.
 const MARK_EVERY_BYTES: u64 = 64 * 1024;
-/// The same after thinning. A mark takes 40 bytes, so the marks of 1 TB take 51 MB.
-const THIN_EVERY_BYTES: u64 = 768 * 1024;
 /// Number of marks that are copied together.
 const PAGE: usize = 1024;
-/// The most marks by which the allocation of a page grows at a time.
-const PAGE_GROWTH: usize = 64;
 /// Number of newest batches with exact positions.
 const RECENT: usize = 1024;
 
@@ -61,22 +57,6 @@ impl Latest {
 struct Mark {
     at: Counted,
     latest: Latest,
-}
-
-impl Mark {
-    fn offset(&self) -> Offset {
-        self.at.place.base_offset
-    }
-
-    /// Whether thinning merges the block of `next` into this block. The marks must be at most `entries_max` log entries apart.
-    fn absorbs(&self, next: &Self, entries_max: u64) -> bool {
-        // Retention dates a block without timestamps by its seal, so such a block must stay recognisable.
-        let is_dated_alike = (self.latest.timestamp < 0) == (next.latest.timestamp < 0);
-
-        is_dated_alike
-            && next.at.bytes_before - self.at.bytes_before < THIN_EVERY_BYTES
-            && next.at.place.index.since(self.at.place.index) <= entries_max
-    }
 }
 
 /// Up to [`PAGE`] marks, and at least one.
@@ -130,11 +110,14 @@ impl BatchIndex {
     /// Adds the next committed batch, which has `bytes` bytes. With `begins_block`, it gets a mark.
     pub(crate) fn note(&mut self, place: BatchPosition, bytes: u64, latest: Latest, begins_block: bool) {
         let at = Counted { place, bytes_before: self.bytes };
-        let last = self.last_mark();
+        let last = self.pages.back().and_then(|page| page.marks.last());
         if begins_block || last.is_none_or(|last| self.bytes - last.at.bytes_before >= MARK_EVERY_BYTES) {
             self.push(Mark { at, latest });
-        } else {
-            self.extend_last_block(latest);
+        } else if let Some(page) = self.pages.back_mut().map(Arc::make_mut)
+            && let Some(last) = page.marks.last_mut()
+        {
+            last.latest = last.latest.or(latest);
+            page.latest = page.latest.or(latest);
         }
         self.bytes = self.bytes.saturating_add(bytes);
         if self.recent.len() == RECENT {
@@ -147,81 +130,11 @@ impl BatchIndex {
     fn push(&mut self, mark: Mark) {
         match self.pages.back_mut().filter(|page| page.marks.len() < PAGE).map(Arc::make_mut) {
             Some(page) => {
-                // A vector that doubles would leave up to half of its memory unused.
-                let held = page.marks.len();
-                if held == page.marks.capacity() {
-                    page.marks.reserve_exact(held.min(PAGE_GROWTH).min(PAGE - held));
-                }
-
                 page.marks.push(mark);
                 page.latest = page.latest.or(mark.latest);
             }
             None => self.pages.push_back(Arc::new(Page { marks: vec![mark], latest: mark.latest })),
         }
-    }
-
-    fn last_mark(&self) -> Option<&Mark> {
-        self.pages.back()?.marks.last()
-    }
-
-    fn extend_last_block(&mut self, latest: Latest) {
-        if let Some(page) = self.pages.back_mut().map(Arc::make_mut)
-            && let Some(last) = page.marks.last_mut()
-        {
-            last.latest = last.latest.or(latest);
-            page.latest = page.latest.or(latest);
-        }
-    }
-
-    /// Merges each block that begins after `from` and before `until` into the previous block, unless the previous block is
-    /// large enough already, or spans more than `entries_max` log entries. The result does not depend on where pages end,
-    /// which differs between replicas.
-    pub(super) fn thin(&mut self, from: Offset, until: Offset, entries_max: u64) {
-        let later = self.pages.partition_point(|page| page.marks[0].offset() < until);
-        let later = self.pages.split_off(later);
-        let affected = self.pages.split_off(self.page_of(from));
-
-        for mark in affected.iter().flat_map(|page| &page.marks) {
-            let is_in_range = from < mark.offset() && mark.offset() < until;
-            if is_in_range && self.last_mark().is_some_and(|last| last.absorbs(mark, entries_max)) {
-                self.extend_last_block(mark.latest);
-            } else {
-                self.push(*mark);
-            }
-        }
-
-        self.pages.extend(later);
-    }
-
-    /// The offset of each mark from `from` on, and whether [`thin`](Self::thin) would merge the next block into its block.
-    pub(super) fn mergeable_from(
-        &self,
-        from: Offset,
-        entries_max: u64,
-    ) -> impl Iterator<Item = (Offset, bool)> {
-        let marks = self.pages.range(self.page_of(from)..).flat_map(move |page| {
-            let first = page.marks.partition_point(|mark| mark.offset() < from);
-            &page.marks[first..]
-        });
-
-        let pairs = marks.clone().zip(marks.skip(1));
-        pairs.map(move |(mark, next)| (mark.offset(), mark.absorbs(next, entries_max)))
-    }
-
-    /// The position of the last page that begins at or before `offset`, or else 0.
-    fn page_of(&self, offset: Offset) -> usize {
-        self.pages.partition_point(|page| page.marks[0].offset() <= offset).saturating_sub(1)
-    }
-
-    /// The memory that the index has allocated.
-    #[cfg(test)]
-    pub(super) fn heap_bytes(&self) -> usize {
-        let of_page =
-            |page: &Arc<Page>| size_of::<(usize, usize, Page)>() + page.marks.capacity() * size_of::<Mark>();
-
-        self.pages.iter().map(of_page).sum::<usize>()
-            + self.pages.capacity() * size_of::<Arc<Page>>()
-            + self.recent.capacity() * size_of::<Counted>()
     }
 
     /// Forgets the batches before the one that contains `offset`, as far as marks separate them.
@@ -313,7 +226,7 @@ impl BatchIndex {
     }
 
     /// Size of all committed batches from the one that contains `offset`. Exact for the newest batches. For older ones
-    /// the result may be too large by one block.
+    /// the result may be too large by [`MARK_EVERY_BYTES`] and one batch.
     pub(crate) fn bytes_from(&self, offset: Offset) -> u64 {
         self.counted_before(offset).map_or(0, |at| self.bytes - at.bytes_before)
     }
@@ -328,8 +241,10 @@ impl BatchIndex {
 
     /// The last mark at or before `offset`, or else the first one.
     fn mark_before(&self, offset: Offset) -> Option<&Mark> {
-        let page = self.pages.get(self.page_of(offset))?;
-        let after = page.marks.partition_point(|mark| mark.offset() <= offset);
+        let is_before = |mark: &Mark| mark.at.place.base_offset <= offset;
+        let after = self.pages.partition_point(|page| page.marks.first().is_some_and(is_before));
+        let page = self.pages.get(after.saturating_sub(1))?;
+        let after = page.marks.partition_point(is_before);
         page.marks.get(after.saturating_sub(1))
     }
 
@@ -395,7 +310,6 @@ mod tests {
             offsets in proptest::collection::vec(0i64..6000, 10),
             times in proptest::collection::vec(-2i64..60, 10),
             start in 0i64..3000,
-            thinned in proptest::option::of((0i64..3000, 0i64..9000)),
         ) {
             let mut index = BatchIndex::default();
             let mut all = Vec::new();
@@ -406,10 +320,6 @@ mod tests {
                 all.push((place, next.plus(*records), *time, *bytes));
                 next = next.plus(*records);
             }
-            if let Some((from, until)) = thinned {
-                index.thin(Offset::new(from), Offset::new(until), u64::MAX);
-            }
-            prop_assert!(index.store().is_sound());
             // Retention drops whole blocks, and a snapshot has the rest.
             let start = Offset::new(start);
             if start < next {
@@ -434,8 +344,7 @@ mod tests {
                 let bytes: u64 = following.clone().map(|(.., bytes)| bytes).sum();
                 let more = index.bytes_from(offset) - bytes;
                 let is_recent = following.count() <= RECENT;
-                let merged = if thinned.is_some() { THIN_EVERY_BYTES } else { 0 };
-                let allowed = if is_recent { 0 } else { merged + MARK_EVERY_BYTES + 100_000 };
+                let allowed = if is_recent { 0 } else { MARK_EVERY_BYTES + 100_000 };
                 prop_assert!(more <= allowed);
             }
             for time in times {

@@ -235,7 +235,6 @@ impl PartitionMachine {
             }
             Command::ForgetUploads(command) => self.state.forget_uploads(command, epoch),
             Command::LocalStartAt(offset) => self.first_needed = self.state.local_start_at(offset),
-            Command::ThinIndex(command) => self.state.thin_index(command),
             Command::UseTransactions(command) => {
                 if self.state.use_transactions(command.closed_max) {
                     self.validator.rebuild();

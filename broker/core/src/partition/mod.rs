@@ -40,7 +40,6 @@ mod step;
 mod summary;
 #[cfg(test)]
 mod tests;
-mod thinning;
 mod transactions;
 
 pub use answer::{Answer, BatchRefusal};
@@ -68,5 +67,4 @@ pub use retention::seals::Seal;
 pub use retention::upkeep::{LogBounds, Periods, Steps, Upkeep};
 pub use state::PartitionState;
 pub use step::{MAX_STEP_BYTES, Step};
-pub use thinning::{ThinIndex, Thinning};
 pub use transactions::open::UseTransactions;

@@ -142,7 +142,7 @@ pub trait PartitionRead: Send + Sync + 'static {
     }
 
     /// The size of all batches from the one that contains `from` up to the high watermark, in bytes. Reads nothing. The
-    /// result may be too large by less than 832 KiB and a batch, or a chunk of a compacted topic, and is never too small. Below the
+    /// result may be too large by less than 1 MiB and a batch, or a chunk of a compacted topic, and is never too small. Below the
     /// local start it counts whole objects. It is 0 only if there is no such batch.
     fn bytes_from(&self, from: Offset) -> u64;
 

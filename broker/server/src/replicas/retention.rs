@@ -1,5 +1,5 @@
 //! Deletes old records, as the configs of their topics say, and removes their bytes from the disk. Also lets partitions
-//! forget idle producers, and thin their indexes.
+//! forget idle producers.
 //!
 //! The leader of a partition decides, and then proposes a command to all replicas. So they have the same first record,
 //! also after a change of leader. Each replica looks after its own files.
@@ -9,8 +9,7 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use broker_core::partition::{
-    Command, Expired, Expiry, LogBounds, PartitionReader, Periods, ProducerPolicy, Retention, Seal, Thinning,
-    Upkeep,
+    Command, Expired, Expiry, LogBounds, PartitionReader, Periods, ProducerPolicy, Retention, Seal, Upkeep,
 };
 use broker_core::record::now_ms;
 use broker_core::service::PartitionRead;
@@ -42,7 +41,7 @@ const TIMEOUT: Duration = Duration::from_secs(5);
 const AT_ONCE: usize = 64;
 
 /// What this broker knows about its replicas beyond their replicated state.
-type Replicas = HashMap<GroupId, (Upkeep, Expiry, Thinning)>;
+type Replicas = HashMap<GroupId, (Upkeep, Expiry)>;
 
 /// A partition with records on this broker.
 struct Hosted {
@@ -126,7 +125,7 @@ async fn observe(
         let view = *reader.watch().borrow();
         let Some(status) = handle.status(group) else { continue };
         let log = LogBounds { start: status.start, snapshot: status.snapshot, applied: status.applied };
-        let (upkeep, _, thinning) = replicas.entry(group).or_default();
+        let (upkeep, _) = replicas.entry(group).or_default();
         let steps = upkeep.observe(Instant::now(), &view, reader.state(), log, periods);
         if steps.roll {
             handle.roll_segment(group).await;
@@ -136,12 +135,6 @@ async fn observe(
         }
         if steps.discard {
             handle.discard_log(group).await;
-        }
-        if view.serving().is_ok()
-            && metadata.level() >= FeatureLevel::THIN_INDEX
-            && let Some(command) = thinning.due(reader.state())
-        {
-            commands.push((group, Command::ThinIndex(command).to_bytes()));
         }
         if steps.seal && metadata.level() >= FeatureLevel::KAFKA_PARITY {
             commands.push((group, Seal { time_ms: now_ms() }.to_bytes()));
@@ -174,7 +167,7 @@ async fn expire(
     }
     let (deadline, mut commands) = (Instant::now() + CHECK_TIME, Vec::new());
     for (Hosted { group, reader, .. }, expired) in due(&metadata, registry, replicas) {
-        let (_, expiry, _) = replicas.entry(group).or_default();
+        let (_, expiry) = replicas.entry(group).or_default();
         let start = expiry.check(&reader, expired, deadline).await;
         if start > reader.watch().borrow().log_start {
             commands.push((group, Command::StartAt(start).to_bytes()));
@@ -228,7 +221,7 @@ fn due(metadata: &Metadata, registry: &Registry, replicas: &Replicas) -> Vec<(Ho
     let (now, now_ms) = (Instant::now(), now_ms());
     let due = hosted(metadata, registry).into_iter().filter_map(|hosted| {
         hosted.reader.watch().borrow().serving().ok()?;
-        let (upkeep, expiry, _) = replicas.get(&hosted.group)?;
+        let (upkeep, expiry) = replicas.get(&hosted.group)?;
         let settled = upkeep.settled(hosted.retention.ms.map_or(Duration::MAX, Duration::from_millis), now);
         let expired = expiry.due(&hosted.reader, hosted.retention, settled, now_ms)?;
         Some((hosted, expired))

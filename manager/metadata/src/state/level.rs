@@ -58,9 +58,6 @@ impl FeatureLevel {
     /// Adds the postponed and cancelled jobs of share groups, the reasons of releases, the limit of a fetch, and jitter.
     pub const QUEUES: Self = Self::TIMELINES;
 
-    /// Adds the command that thins the index of a partition.
-    pub const THIN_INDEX: Self = Self::TIMELINES;
-
     /// The highest level that this program knows.
     pub const NEWEST: Self = Self::TIMELINES;
 

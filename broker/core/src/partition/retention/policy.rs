@@ -3,8 +3,8 @@
 //! Only the leader decides, because it needs a clock. It then proposes [`Command::StartAt`](crate::partition::Command::StartAt),
 //! so that all replicas have the same first record.
 //!
-//! The rules are Kafka's, for the blocks of the index instead of segment files. Blocks go in order, oldest first. One goes
-//! if its newest record is too old, or if the partition has enough bytes without it.
+//! The rules are Kafka's, for blocks of 64 KiB instead of segment files. Blocks go in order, oldest first. One goes if
+//! its newest record is too old, or if the partition has enough bytes without it.
 
 use crate::record::Offset;
 
