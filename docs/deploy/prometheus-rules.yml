@@ -131,6 +131,13 @@ groups:
         annotations:
           summary: "The queue {{ $labels.queue }} of {{ $labels.instance }} is {{ $value | humanizePercentage }} full. Add brokers, unless `flotilla cluster status` names a client that fills it."
 
+      - alert: FlotillaRaftThreadBusy
+        expr: rate(flotilla_node_busy_seconds_total[5m]) > 0.7
+        for: 15m
+        labels: { severity: warning }
+        annotations:
+          summary: "The Raft thread of {{ $labels.instance }} is {{ $value | humanizePercentage }} busy, and further cores will not help. Add brokers, or let producers send larger batches."
+
       - alert: FlotillaLimitNear
         expr: flotilla_limit_used / flotilla_limit_max > 0.8
         for: 5m

@@ -101,7 +101,7 @@ pub use segment::frame;
 pub use segment::frame::MAX_NOTE_BYTES;
 pub use segment::membership::MAX_MEMBERSHIP_BYTES;
 pub use segment::reader::LogReader;
-pub use state::{StateReader, StateWriter, StoredState};
+pub use state::{StateReader, StateWriter, StoredState, UnsyncedState};
 pub use state_id::{StateFile, StateId};
 pub use wal::Wal;
 pub use wal::maintenance::Maintenance;

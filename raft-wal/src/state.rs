@@ -115,18 +115,75 @@ impl StateWriter {
     ///
     /// # Errors
     /// After an error of the disk, the process must end.
-    pub fn finish(mut self) -> io::Result<StateFile> {
+    pub fn finish(self) -> io::Result<StateFile> {
+        let UnsyncedState { fs, dir, path, state, _pin } = self.finish_unsynced()?;
+
+        fs.execute(&DiskRequest::SyncData { path })?;
+        fs.execute(&DiskRequest::SyncDir { path: dir.clone() })?;
+        if let Some(groups) = dir.parent() {
+            fs.execute(&DiskRequest::SyncDir { path: groups.into() })?;
+        }
+        Ok(state)
+    }
+
+    /// Ends the file without making it durable. [`UnsyncedState::sync_all`] does that for many files at once.
+    ///
+    /// # Errors
+    /// After an error of the disk, the process must end.
+    pub fn finish_unsynced(mut self) -> io::Result<UnsyncedState> {
         if !self.buffer.is_empty() {
             let rest = std::mem::take(&mut self.buffer);
             self.chunk(rest)?;
         }
         self.chunk(Vec::new())?;
-        self.fs.execute(&DiskRequest::SyncData { path: self.path.clone() })?;
-        self.fs.execute(&DiskRequest::SyncDir { path: self.dir.clone() })?;
-        if let Some(groups) = self.dir.parent() {
-            self.fs.execute(&DiskRequest::SyncDir { path: groups.into() })?;
+
+        let Self { fs, dir, path, group, life, id, _pin, .. } = self;
+        Ok(UnsyncedState { fs, dir, path, state: StateFile { group, life, id }, _pin })
+    }
+}
+
+/// A state file that is complete, but that a power cut can still lose.
+#[must_use = "a state counts only after `sync_all` and `Batch::keep_state`"]
+pub struct UnsyncedState {
+    fs: Arc<dyn Fs>,
+    dir: Arc<Path>,
+    path: Arc<Path>,
+    state: StateFile,
+    /// Keeps the directory.
+    _pin: Pin,
+}
+
+impl std::fmt::Debug for UnsyncedState {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.debug_struct("UnsyncedState").field("path", &self.path).finish_non_exhaustive()
+    }
+}
+
+impl UnsyncedState {
+    /// Makes state files of one log durable, with their names, and returns them in the same order. Blocks on the disk.
+    ///
+    /// # Errors
+    /// After an error of the disk, the process must end.
+    pub fn sync_all(states: Vec<Self>) -> io::Result<Vec<StateFile>> {
+        if let Some(first) = states.first() {
+            let groups = first.dir.parent().unwrap_or(&first.dir);
+            let files = states.iter().map(|state| state.path.clone()).collect();
+            let dirs = states.iter().map(|state| state.dir.clone()).chain([groups.into()]).collect();
+
+            first.fs.execute(&DiskRequest::SyncAll {
+                path: groups.parent().unwrap_or(groups).into(),
+                files,
+                dirs,
+            })?;
         }
-        Ok(StateFile { group: self.group, life: self.life, id: self.id })
+        Ok(states.into_iter().map(|unsynced| unsynced.state).collect())
+    }
+
+    /// Pretends that the file is durable, for tests that show what a missing sync loses.
+    #[cfg(feature = "memory-disk")]
+    #[doc(hidden)]
+    pub fn skip_sync(self) -> StateFile {
+        self.state
     }
 }
 

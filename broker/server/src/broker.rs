@@ -44,6 +44,8 @@ use crate::{calls, config_file, join, transactions};
 
 /// How long a stopping broker may take to answer its last requests.
 const LAST_ANSWERS: Duration = Duration::from_secs(2);
+/// The time for the snapshots of a stop. With the other steps, it stays within the 30 seconds that service managers allow.
+const LAST_SNAPSHOTS: Duration = Duration::from_secs(12);
 /// How long a stopping broker may take to hand its partitions over.
 const HANDING_OVER: Duration = Duration::from_secs(5);
 
@@ -296,8 +298,8 @@ impl Broker {
         }
     }
 
-    /// Stops the broker. It reads no more requests, has two seconds to answer those in flight, and finishes its writes
-    /// to disk.
+    /// Stops the broker. It reads no more requests, has two seconds to answer those in flight, takes the snapshots
+    /// that shorten its next start, and finishes its writes to disk.
     pub async fn stop(self) {
         if let Some(http) = self.http {
             http.stop().await;
@@ -305,6 +307,7 @@ impl Broker {
         self.stopping.cancel();
         self.backend.resign();
         let _ = tokio::time::timeout(LAST_ANSWERS, self.serving).await;
+        self.client.handle().prepare_restart(LAST_SNAPSHOTS).await;
         self.client.handle().stop().await;
         self.tasks.stop().await;
     }
@@ -337,7 +340,7 @@ async fn start_node(
     // The addresses of brokers are in the metadata.
     let node =
         node.address_book(false).max_command_bytes(MAX_STEP_BYTES).queue_bytes(capacity.node_queue_bytes());
-    let handle = node.start_log_machine(Box::new(machine)).await?;
+    let handle = node.io_threads(config.io_threads).start_log_machine(Box::new(machine)).await?;
     let (replica, peer, rack) = (handle.replica(), peer(handle.address())?, config.rack.clone());
     let registration = BrokerRegistration { replica, kafka, peer, rack, knows: FeatureLevel::NEWEST };
     Ok((ManagerClient::new(handle, view), registration))

@@ -63,6 +63,8 @@ pub struct BrokerConfig {
     pub allowed_hosts: Vec<AllowedHost>,
     /// Sizes its pools.
     pub memory: Memory,
+    /// Threads for the connections to other nodes: see [`raft_net::NodeBuilder::io_threads`].
+    pub io_threads: usize,
     /// How many bytes the log cleaner copies in a second. Four bytes that it reads count as one. 0 means no limit.
     pub cleaner_rate: u64,
     /// Its bucket, if it has one.

@@ -131,6 +131,7 @@ fn config(
         tokens,
         allowed_hosts: options.allow_host,
         memory: Memory::chosen(options.memory),
+        io_threads: options.io_threads.map_or_else(default_io_threads, usize::from),
         cleaner_rate: options.cleaner_rate,
         backup: None,
         schemas: None,
@@ -159,4 +160,11 @@ impl From<StartBrokerError> for Failure {
             _ => failure,
         }
     }
+}
+
+/// A quarter of the cores. With fewer than four, a further thread would only take time from the others.
+fn default_io_threads() -> usize {
+    let cores = std::thread::available_parallelism().map_or(1, usize::from);
+
+    (cores / 4).min(8)
 }

@@ -122,6 +122,7 @@ impl DevConfig {
             tokens: None,
             allowed_hosts: Vec::new(),
             memory: Memory::detect(),
+            io_threads: 0,
             cleaner_rate: DEFAULT_CLEANER_RATE,
             backup: None,
             schemas: None,

@@ -239,6 +239,7 @@ impl Cluster {
             tokens: None,
             allowed_hosts: Vec::new(),
             memory: flotilla_ops::memory::Memory::detect(),
+            io_threads: (id % 3) as usize,
             cleaner_rate: broker_server::DEFAULT_CLEANER_RATE,
             backup: None,
             schemas: None,

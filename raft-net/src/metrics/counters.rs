@@ -1,7 +1,10 @@
 //! Counts of events in a node, most of which should be rare, and of the times that operators watch.
 
+use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
+use std::time::{Duration, Instant};
 
+use crate::metrics::busy::Busy;
 use crate::metrics::histogram::{Histogram, Times};
 
 /// The counters. All tasks of the node add to them.
@@ -20,6 +23,7 @@ pub(crate) struct Counters {
     pub(crate) snapshots_received: AtomicU64,
     pub(crate) commit_times: Histogram,
     pub(crate) sync_times: Histogram,
+    pub(crate) busy: Arc<Busy>,
 }
 
 /// What has happened in a node since it started. The counts may be from slightly different moments.
@@ -53,6 +57,9 @@ pub struct Counts {
     pub commit_times: Times,
     /// How long the disk took for each fsync of the logs and the journal that commits wait for.
     pub sync_times: Times,
+    /// How long the node has been busy with work that only one thread at a time can do: Raft for all groups, and the connections to
+    /// its peers. If this grows by nearly a second in each second, further cores do not make the node faster.
+    pub busy_time: Duration,
 }
 
 impl Counters {
@@ -72,6 +79,7 @@ impl Counters {
             snapshots_received: of(&self.snapshots_received),
             commit_times: self.commit_times.read(),
             sync_times: self.sync_times.read(),
+            busy_time: self.busy.total(Instant::now()),
         }
     }
 }

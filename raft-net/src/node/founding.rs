@@ -42,7 +42,7 @@ impl Group {
             _ => return,
         };
 
-        // Nobody else can be elected without the vote of the only voter. A former member has led in an earlier term.
+        // No other node can be elected without the vote of the only voter. A former member has led in an earlier term.
         let membership = self.core.membership();
         let is_twin = membership.voters().voters() == [self.core.me()]
             && !membership.is_joint()

@@ -472,7 +472,10 @@ impl Group {
         max_bytes: u64,
     ) {
         let reader = wal.reader(self.id).expect("an open group has a log");
-        host.reads.request(LogRead::new(self.purpose(follower), reader, range, max_bytes));
+        let is_led_elsewhere = self.core.soft_state().leader.is_some_and(|leader| leader != host.id);
+        host.reads.request(
+            LogRead::new(self.purpose(follower), reader, range, max_bytes).led_elsewhere(is_led_elsewhere),
+        );
     }
 
     /// Requests a read of entries that another node has lost, or this one if `to` is `None`. Reads them as far as the

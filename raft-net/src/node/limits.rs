@@ -40,7 +40,8 @@ pub struct Limits {
     /// [`Node`](crate::sans_io::Node) refuses them, and appends of other leaders are dropped, because the leaders
     /// resend them. Default 64 MiB.
     pub unwritten_bytes: usize,
-    /// The most reads of the log in flight, over all groups. At least 1. Default 4.
+    /// The most reads of the log in flight, over all groups. At least 1. Default 4. While only state machines
+    /// wait for reads, as after a crash, eight times as many run, with up to four times the bytes.
     pub log_reads: usize,
     /// The most bytes of entries that the reads in flight may return together. One read is always allowed, and each
     /// read may return one entry of any size. Default 8 MiB.

@@ -20,6 +20,7 @@ use raft_core::{Configuration, GroupId, NodeId, Raft, ReplicaId, Time};
 use raft_wal::{GroupState, Space, Wal};
 
 use crate::codec::MAX_PAYLOAD_BYTES;
+use crate::metrics::busy::Busy;
 use crate::metrics::counters::Counters;
 use crate::metrics::load::{Load, Queue};
 use crate::older_copy::OlderCopy;
@@ -174,6 +175,7 @@ pub struct Node {
     older_copy: Option<OlderCopy>,
     questions: peer::progress::Questions,
     inquiries: peer::inquiry::Inquiries,
+    last_states: storage::last_states::LastStates,
     /// What is known about the machines of the groups that are about to open.
     given: BTreeMap<GroupId, GivenState>,
     /// When the root group first opened, which is when this run of the node began to connect to its cluster.
@@ -229,6 +231,7 @@ impl Node {
             older_copy: None,
             questions: peer::progress::Questions::default(),
             inquiries: peer::inquiry::Inquiries::new(options.boot),
+            last_states: storage::last_states::LastStates::default(),
             given: BTreeMap::new(),
             joined_at: None,
             options,
@@ -328,6 +331,11 @@ impl Node {
     pub(crate) fn last_round(&mut self, now: Time) -> raft_wal::Round {
         self.write_batch(now);
         self.disk.last
+    }
+
+    /// Lets the counters report the busy time that a runtime measures. Call it before [`Node::counters`].
+    pub(crate) fn set_busy(&mut self, busy: Arc<Busy>) {
+        self.host.counters = Arc::new(Counters { busy, ..Counters::default() });
     }
 
     /// The counters, to which the runtime adds what it sees.

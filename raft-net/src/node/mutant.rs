@@ -25,4 +25,6 @@ pub enum Mutant {
     PrefersLagging,
     /// A node that has handed over keeps its priorities.
     KeepsPriorities,
+    /// The log keeps the states of a clean stop although their files are not synced.
+    KeepsUnsyncedStates,
 }

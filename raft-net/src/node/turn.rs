@@ -70,6 +70,7 @@ impl Node {
         self.send_announcements_and_questions();
         self.begin_reads();
         self.continue_closing();
+        self.continue_last_states(now);
         while let Some(work) = self.host.states.next(now) {
             self.host.outputs.push_back(Output::State(work));
         }

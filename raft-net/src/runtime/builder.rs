@@ -18,6 +18,8 @@ use crate::runtime::transport::{Connector, Listener, Transport, TransportError};
 use crate::state_machine::StateMachine;
 use crate::tls::certificates::Trust;
 
+const IO_THREADS_MAX: usize = 64;
+
 /// Starts a node. The functions [`start`](crate::start) and its like are short forms of this.
 ///
 /// ```
@@ -41,6 +43,7 @@ pub struct NodeBuilder {
     /// `None` for TCP.
     pub(super) transport: Option<Transport>,
     pub(super) limits: Limits,
+    pub(super) io_threads: usize,
     pub(super) advertised: Option<HostPort>,
     pub(super) has_address_book: bool,
     pub(super) may_join_late: bool,
@@ -63,6 +66,7 @@ impl NodeBuilder {
             disk: DiskHooks::default(),
             transport: None,
             limits: Limits::default(),
+            io_threads: 0,
             advertised: None,
             has_address_book: true,
             may_join_late: false,
@@ -91,6 +95,16 @@ impl NodeBuilder {
     /// Nodes may differ in this. [`raft_wal::Options::tail_cache_bytes`] sizes the cache of the log.
     pub fn queue_bytes(mut self, bytes: usize) -> Self {
         self.limits.unwritten_bytes = bytes.clamp(1 << 20, 1 << 30);
+        self
+    }
+
+    /// The number of threads that read, write, encrypt and check the frames of other nodes. Default 0, at most 64.
+    ///
+    /// Without them, the node's one thread does that beside running Raft for all groups. Use about a quarter of the cores if
+    /// [`Counts::busy_time`](crate::Counts::busy_time) shows that this thread is the limit. One connection uses one thread, so more threads
+    /// than peers do not help. The streams of a [transport](Self::transport) always stay on the node's thread.
+    pub fn io_threads(mut self, threads: usize) -> Self {
+        self.io_threads = threads.min(IO_THREADS_MAX);
         self
     }
 

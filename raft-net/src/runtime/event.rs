@@ -12,7 +12,7 @@ use crate::runtime::outbox::Outbox;
 
 /// Runs the node's turn for an input on the caller's thread, if that is possible now. Otherwise the caller queues the input.
 pub(crate) trait InlineTurns: Send + Sync {
-    /// Takes all frames of a connection, or none. They never overtake a queued event. Only for the node's thread.
+    /// Takes all frames of a connection, or none. They never overtake a queued event.
     fn receive(&self, serial: u64, frames: &mut Vec<Frame>);
 
     /// Takes a batch, or returns it. It never overtakes a queued request.
@@ -36,11 +36,11 @@ pub(crate) enum Event {
         /// The queue of frames to the peer. Dropping it closes the connection.
         outbox: Outbox,
     },
-    /// A frame from the peer to this node.
-    Frame {
+    /// Frames from the peer to this node.
+    Frames {
         serial: u64,
-        frame: Frame,
-        /// Its part of the room for received frames, which becomes free when this is dropped.
+        frames: Vec<Frame>,
+        /// Their part of the room for received frames, which becomes free when this is dropped.
         share: OwnedSemaphorePermit,
     },
     /// A connection is closed.

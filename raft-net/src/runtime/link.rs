@@ -68,27 +68,33 @@ impl Drop for DownOnDrop {
 }
 
 /// Runs a connection after its handshake, until it closes. `address` describes the other end in the log.
-pub(crate) async fn run(stream: Stream, peer: ReplicaId, address: &str, shared: &Arc<Shared>) {
+pub(crate) async fn run(mut stream: Stream, peer: ReplicaId, address: &str, shared: &Arc<Shared>) {
+    let io_runtime = shared.io_runtimes.least_used().filter(|runtime| stream.move_to(runtime));
+    let writers = if io_runtime.is_some() { Writers::TaskIfBusy } else { Writers::TurnsAndTask };
+    let runtime = io_runtime.unwrap_or_else(|| Arc::new(Handle::current()));
+
     match stream {
         Stream::Plain(tcp) => {
             let (read, write) = tcp.into_split();
-            exchange(read, Box::pin(write), Writers::TurnsAndTask, peer, address, shared).await;
+            exchange(read, Box::pin(write), writers, &runtime, peer, address, shared).await;
         }
         Stream::Encrypted(stream) => {
             let (read, write) = tokio::io::split(stream);
-            exchange(read, Box::pin(write), Writers::TurnsAndTask, peer, address, shared).await;
+            exchange(read, Box::pin(write), writers, &runtime, peer, address, shared).await;
         }
         Stream::Custom(stream) => {
             let (read, write) = stream.split();
-            exchange(read, write, Writers::TaskOnly, peer, address, shared).await;
+            exchange(read, write, Writers::TaskOnly, &runtime, peer, address, shared).await;
         }
     }
 }
 
+/// Reads and writes on `runtime`. The node hears of the connection from its own thread, in the order of the handshakes.
 async fn exchange(
-    read: impl AsyncRead + Unpin,
+    read: impl AsyncRead + Unpin + Send + 'static,
     write: Socket,
     writers: Writers,
+    runtime: &Handle,
     peer: ReplicaId,
     address: &str,
     shared: &Arc<Shared>,
@@ -99,14 +105,21 @@ async fn exchange(
     if shared.events.send(Event::Up { serial, peer, outbox }).await.is_err() {
         return;
     }
+
     let _down = DownOnDrop { serial, node, events: shared.events.clone() };
     count(&shared.counters.connections);
     tracing::info!(%peer, %address, "connected");
-    let mut writer = AbortOnDropHandle::new(tokio::spawn(write_frames(queue)));
+
+    let reader = AbortOnDropHandle::new(runtime.spawn(read_frames(read, serial, node, shared.clone())));
+    let writer = AbortOnDropHandle::new(runtime.spawn(write_frames(queue)));
     let end = tokio::select! {
-        end = read_frames(read, serial, node, shared) => end,
-        end = &mut writer => end.unwrap_or(End::Replaced),
+        end = reader => match end {
+            Err(error) if error.is_panic() => std::panic::resume_unwind(error.into_panic()),
+            end => end.unwrap_or(End::Replaced),
+        },
+        end = writer => end.unwrap_or(End::Replaced),
     };
+
     match &end {
         End::Frame(_) => {
             count(&shared.counters.bad_bytes);
@@ -120,7 +133,12 @@ async fn exchange(
     }
 }
 
-async fn read_frames(mut read: impl AsyncRead + Unpin, serial: u64, peer: NodeId, shared: &Shared) -> End {
+async fn read_frames(
+    mut read: impl AsyncRead + Unpin,
+    serial: u64,
+    peer: NodeId,
+    shared: Arc<Shared>,
+) -> End {
     let me = shared.id();
     let mut decoder = Decoder::new();
     let mut frames = Vec::new();
@@ -168,10 +186,10 @@ async fn read_frames(mut read: impl AsyncRead + Unpin, serial: u64, peer: NodeId
         if !frames.is_empty() {
             shared.inline.receive(serial, &mut frames);
         }
-        for frame in frames.drain(..) {
-            if let Err(end) = deliver(frame, serial, shared).await {
-                return end;
-            }
+        if !frames.is_empty()
+            && let Err(end) = deliver(std::mem::take(&mut frames), serial, &shared).await
+        {
+            return end;
         }
         if let Some(error) = error {
             return error.into();
@@ -186,18 +204,19 @@ async fn read_frames(mut read: impl AsyncRead + Unpin, serial: u64, peer: NodeId
     }
 }
 
-/// Gives a frame to the node's task, as soon as there is room.
+/// Gives the frames of one read to the node's task, as soon as there is room.
 ///
 /// It awaits nothing while there is room. Each await counts against the task's budget in tokio, which would let a reader
 /// deliver fewer frames between two turns of the node than a turn of its peer sends.
-async fn deliver(frame: Frame, serial: u64, shared: &Shared) -> Result<(), End> {
-    // A frame that is larger than the room for frames takes all of it.
-    let cost = u32::try_from(frame.cost().min(shared.frame_bytes_max)).expect("the decoder bounds frames");
+async fn deliver(frames: Vec<Frame>, serial: u64, shared: &Shared) -> Result<(), End> {
+    // Frames that are larger than the room for frames take all of it.
+    let cost = frames.iter().map(Frame::cost).sum::<usize>().min(shared.frame_bytes_max);
+    let cost = u32::try_from(cost).expect("the room for frames is at most 1 GiB");
     let share = match shared.frame_bytes.clone().try_acquire_many_owned(cost) {
         Ok(share) => share,
         Err(_) => shared.frame_bytes.clone().acquire_many_owned(cost).await.map_err(|_| End::Replaced)?,
     };
-    match shared.events.try_send(Event::Frame { serial, frame, share }) {
+    match shared.events.try_send(Event::Frames { serial, frames, share }) {
         Ok(()) => Ok(()),
         Err(full) => shared.events.send(full.into_inner()).await.map_err(|_| End::Replaced),
     }

@@ -7,9 +7,9 @@
 //! ```
 //!
 //! The [`driver`] owns the node. [`listener`] and [`dial`] open connections, [`greet`] does the handshake, and [`link`] reads
-//! and writes frames. Their tasks run on one thread, the node's. Another thread writes to the [`disk`]. Typed state machines
-//! run on tokio's pool of threads that may block. While the driver is free, an input skips its queue: the thread that has it
-//! runs the turn, and writes the small frames of that turn itself.
+//! and writes frames. Their tasks run on one thread, the node's, unless there are [`io_threads`] for the links. Another thread
+//! writes to the [`disk`]. Typed state machines run on tokio's pool of threads that may block. While the driver is free, an input
+//! skips its queue: the thread that has it runs the turn, and writes the small frames of that turn itself.
 //!
 //! Every queue between them is bounded. If the queue to the driver is full, senders wait. If the queue to a peer is
 //! full, frames are dropped, and Raft sends them again.
@@ -38,6 +38,7 @@ mod greet;
 mod group;
 mod handle;
 mod inbox;
+mod io_threads;
 mod leadership;
 mod link;
 mod listener;
@@ -57,7 +58,7 @@ mod transport;
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
 use std::sync::Arc;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use raft_core::{Configuration, GroupId, NodeId, ReplicaId};
 use raft_wal::{GroupState, Wal};
@@ -84,6 +85,7 @@ use crate::disk_machine::DiskMachine;
 use crate::formation::{self, Formation};
 use crate::handshake::{Hello, Policy, Purpose, founders_digest};
 use crate::machine::LogMachine;
+use crate::metrics::busy::Busy;
 use crate::node::{Node, NodeOptions, OpenGroupError};
 use crate::older_copy;
 use crate::opening::{Checked, Plan, StoredTypes};
@@ -94,6 +96,7 @@ use crate::tls::certificates::Trust;
 use acceptor::{Acceptor, NO_PORT};
 use driver::{Addresses, Driver, Inputs};
 use inbox::Inbox;
+use io_threads::{IoRuntimes, IoThreads};
 use published::Published;
 use shared::Shared;
 use transport::Transport;
@@ -175,19 +178,31 @@ async fn spawn(
         let ended = CancellationToken::new();
         // If the driver panics, this is dropped after the runtime, whose tasks hold the port.
         let _on_panic = ended.clone().drop_guard();
+        let busy = Arc::<Busy>::default();
+        let parking = busy.clone();
+        let unparking = busy.clone();
         let mut runtime = tokio::runtime::Builder::new_current_thread();
+        runtime.on_thread_park(move || parking.sleeps(Instant::now()));
+        runtime.on_thread_unpark(move || unparking.wakes(Instant::now()));
         let runtime = match runtime.enable_all().thread_keep_alive(THREAD_KEEP_ALIVE).build() {
             Ok(runtime) => runtime,
             Err(error) => return drop(started.send(Err(StartError::Thread(error)))),
         };
         // One span for all tasks of this thread. To enter it for each poll would cost more than most polls.
         let _span = tracing::info_span!(parent: None, "node", id = %builder.config.id).entered();
-        match runtime.block_on(set_up(builder, root, stored, ended.clone())) {
+        let io_threads = match IoThreads::start(builder.io_threads) {
+            Ok(threads) => threads,
+            Err(error) => return drop(started.send(Err(StartError::Thread(error)))),
+        };
+
+        let io_runtimes = io_threads.runtimes.clone();
+        match runtime.block_on(set_up(builder, root, stored, busy, io_runtimes, ended.clone())) {
             Ok((handle, checked, running)) => {
                 let _ = started.send(Ok((handle, checked)));
                 runtime.block_on(running);
                 // This drops all tasks, and the application's streams with them. Dropping the runtime would wait for a name lookup.
                 runtime.shutdown_background();
+                drop(io_threads);
                 ended.cancel();
             }
             Err(error) => drop(started.send(Err(error))),
@@ -211,6 +226,8 @@ async fn set_up(
     builder: NodeBuilder,
     root: Box<dyn LogMachine>,
     stored: Option<StoredTypes>,
+    busy: Arc<Busy>,
+    io_runtimes: IoRuntimes,
     ended: CancellationToken,
 ) -> Result<(NodeHandle, Checked, impl Future<Output = ()>), StartError> {
     builder.check_transport()?;
@@ -248,6 +265,7 @@ async fn set_up(
     let found = groups.map(found).collect();
     let removed = wal.removed_groups().collect();
     let mut node = Node::new(options, wal, recovered);
+    node.set_busy(busy);
     node.set_write_version(builder.write_version);
     builder.priority.into_iter().for_each(|priority| node.set_priority(GroupId::ROOT, priority));
     let plan = Plan::new(&mut node, GroupId::ROOT, adopts, config.role == ClusterRole::Founder)?;
@@ -270,7 +288,8 @@ async fn set_up(
         config.trust.certificates().cloned(),
         queue_bytes,
     );
-    let shared = Arc::new(shared.with_connector(transport.as_ref().map(Transport::connector)));
+    let shared = shared.with_connector(transport.as_ref().map(Transport::connector));
+    let shared = Arc::new(shared.with_io_runtimes(io_runtimes));
     if has_address_book {
         shared.set_addresses(BTreeMap::new());
     }

@@ -1,7 +1,7 @@
 //! The way of frames to one peer, from the driver to the socket.
 //!
 //! While the connection's writer is idle, a turn collects its small frames and writes them itself, without waiting. All else
-//! goes through a queue to the writer.
+//! goes through a queue to the writer. A writer on an I/O thread also gets the small frames of a busy turn.
 //!
 //! The queue has two lanes, so that votes, heartbeats and answers don't wait behind megabytes of entries. All frames of a group
 //! stay in order: a heartbeat that overtakes its group's entries would look like a gap in the log.
@@ -35,15 +35,20 @@ const WRITE_FRAMES: usize = 256;
 const WRITE_BYTES: usize = 256 << 10;
 /// A turn writes its frames as soon as they have this many bytes.
 const COLLECTED_BYTES: usize = 64 << 10;
+/// A turn is busy if it has more frames or bytes than this for one peer.
+const IDLE_FRAMES: usize = 2;
+const IDLE_BYTES: usize = 4 << 10;
 
 /// The write half of a connection.
 pub(crate) type Socket = Pin<Box<dyn AsyncWrite + Send>>;
 
 /// Who may write to a socket.
-#[derive(Clone, Copy)]
+#[derive(Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Writers {
     /// A turn writes its small frames itself.
     TurnsAndTask,
+    /// The writer has a thread of its own. A turn writes a single record itself, since waking that thread would delay the record.
+    TaskIfBusy,
     /// A turn leaves its collected frames to the writer. This is for streams of the application: a turn runs on any thread, maybe
     /// outside the runtime, holds the driver's lock, and has no waker.
     TaskOnly,
@@ -80,6 +85,9 @@ pub(crate) struct Outbox {
     channel: Arc<Channel>,
     /// The encoded frames of this turn. Only while the queue is empty.
     collected: Vec<u8>,
+    collected_frames: usize,
+    /// Whether this turn has queued something that the writer does not know of yet.
+    has_work: bool,
     writers: Writers,
 }
 
@@ -106,7 +114,9 @@ pub(crate) fn outbox(
 ) -> (Outbox, Queue) {
     let state = Mutex::new(State { socket: Some(socket), ..State::default() });
     let channel = Arc::new(Channel { state, work: Notify::new(), counters });
-    (Outbox { channel: channel.clone(), collected: Vec::new(), writers }, Queue { channel, wake })
+    let queue = Queue { channel: channel.clone(), wake };
+
+    (Outbox { channel, collected: Vec::new(), collected_frames: 0, has_work: false, writers }, queue)
 }
 
 impl State {
@@ -142,16 +152,18 @@ impl Outbox {
     /// Takes a frame. Returns false if there is no room and the frame is dropped. Call [`Outbox::flush`] after the last one.
     pub(crate) fn offer(&mut self, frame: Frame) -> bool {
         let cost = frame.cost();
-        if cost <= SMALL_BYTES && (!self.collected.is_empty() || self.queued().0 == 0) {
+        if self.may_collect(cost) {
             if let Err(error) = encode_into(&frame, &mut self.collected) {
                 self.channel.cannot_encode(&frame, &error);
             }
+            self.collected_frames += 1;
             if self.collected.len() >= COLLECTED_BYTES {
                 self.flush();
             }
             return true;
         }
-        self.flush();
+
+        self.hand_over_collected(self.writers == Writers::TurnsAndTask);
         let mut state = self.channel.state();
         let has_room = match frame.content {
             FrameBody::Ping { .. } => state.frames < QUEUE_FRAMES_AND_PINGS,
@@ -168,29 +180,49 @@ impl Outbox {
         } else {
             state.small.push_back(frame);
         }
-        drop(state);
-        self.channel.work.notify_one();
+        self.has_work = true;
         true
     }
 
-    /// Writes the collected frames, as far as the socket takes them at once. The writer does the rest, and finds any error.
+    fn may_collect(&self, cost: usize) -> bool {
+        let fits = match self.writers {
+            Writers::TaskIfBusy => {
+                self.collected_frames < IDLE_FRAMES && self.collected.len() + cost <= IDLE_BYTES
+            }
+            Writers::TurnsAndTask | Writers::TaskOnly => cost <= SMALL_BYTES,
+        };
+
+        fits && (!self.collected.is_empty() || self.queued().0 == 0)
+    }
+
+    /// Writes the collected frames, as far as the socket takes them at once. Wakes the writer for all else, and that finds any error.
     pub(crate) fn flush(&mut self) {
+        self.hand_over_collected(self.writers != Writers::TaskOnly);
+
+        if std::mem::take(&mut self.has_work) {
+            self.channel.work.notify_one();
+        }
+    }
+
+    /// Gives the collected frames to the socket if `may_write`, and what remains of them to the queue.
+    fn hand_over_collected(&mut self, may_write: bool) {
+        self.collected_frames = 0;
         if self.collected.is_empty() {
             return;
         }
+
         let mut state = self.channel.state();
         if let Some(socket) = &mut state.socket {
             let context = &mut Context::from_waker(Waker::noop());
-            let polled = match self.writers {
-                Writers::TurnsAndTask => socket.as_mut().poll_write(context, &self.collected),
-                Writers::TaskOnly => Poll::Pending,
-            };
+            let polled =
+                if may_write { socket.as_mut().poll_write(context, &self.collected) } else { Poll::Pending };
             let written = if let Poll::Ready(Ok(written)) = polled { written } else { 0 };
             let rest = &self.collected[written..];
+
             // An encrypted connection may still hold the last bytes.
             if !rest.is_empty() || !matches!(socket.as_mut().poll_flush(context), Poll::Ready(Ok(()))) {
                 (state.rest, state.frames, state.bytes) = (Some(Bytes::copy_from_slice(rest)), 1, rest.len());
-                self.channel.work.notify_one();
+                self.has_work = true;
             }
         }
         self.collected.clear();
@@ -330,6 +362,26 @@ mod tests {
         outbox.flush();
         assert_eq!(received(&mut theirs), encoded(&frames));
         assert!(queue.take().now_or_never().is_none());
+    }
+
+    #[test]
+    fn with_an_io_thread_a_turn_writes_one_record_itself_and_leaves_more_to_the_writer() {
+        let (ours, mut theirs) = tokio::io::duplex(1 << 20);
+        let (mut outbox, mut queue) =
+            outbox(Box::pin(ours), Writers::TaskIfBusy, Arc::default(), Arc::default());
+
+        outbox.offer(submit(1000));
+        outbox.flush();
+        assert_eq!(received(&mut theirs), encoded(&[submit(1000)]));
+
+        for frames in [vec![submit(1), submit(2), submit(3), submit(4)], vec![ping(), submit(5000)]] {
+            assert!(frames.iter().all(|frame| outbox.offer(frame.clone())));
+            assert!(queue.channel.work.notified().now_or_never().is_none(), "one wake-up for each turn");
+
+            outbox.flush();
+            assert!(queue.channel.work.notified().now_or_never().is_some());
+            assert_eq!((received(&mut theirs), write(&mut queue)), (Vec::new(), encoded(&frames)));
+        }
     }
 
     #[test]

@@ -23,6 +23,7 @@ use crate::runtime::acceptor::Source;
 use crate::runtime::calls::Calls;
 use crate::runtime::event::{Event, InlineTurns};
 use crate::runtime::foreign::Foreign;
+use crate::runtime::io_threads::IoRuntimes;
 use crate::runtime::reports::Reports;
 use crate::runtime::transport::ErasedConnector;
 use crate::tls::certificates::Certificates;
@@ -39,6 +40,7 @@ pub(crate) struct Shared {
     pub(crate) certificates: Option<Arc<Certificates>>,
     /// `None` for TCP.
     pub(crate) connector: Option<Arc<dyn ErasedConnector>>,
+    pub(crate) io_runtimes: IoRuntimes,
     pub(crate) counters: Arc<Counters>,
     pub(crate) foreign: Arc<Foreign>,
     pub(crate) reports: Arc<Reports>,
@@ -108,6 +110,7 @@ impl Shared {
             role,
             certificates,
             connector: None,
+            io_runtimes: IoRuntimes::default(),
             counters,
             foreign: Arc::default(),
             reports: Arc::default(),
@@ -129,6 +132,11 @@ impl Shared {
     /// Lets the node call its peers through the application's connector, if there is one.
     pub(crate) fn with_connector(self, connector: Option<Arc<dyn ErasedConnector>>) -> Self {
         Self { connector, ..self }
+    }
+
+    /// Lets the node move its connections to these runtimes.
+    pub(crate) fn with_io_runtimes(self, io_runtimes: IoRuntimes) -> Self {
+        Self { io_runtimes, ..self }
     }
 
     fn read<T>(&self, look: impl FnOnce(&Standing) -> T) -> T {

@@ -2,12 +2,14 @@
 
 use std::io;
 use std::net::SocketAddr;
+use std::os::fd::AsFd;
 use std::pin::Pin;
 use std::task::{Context, Poll};
 
 use raft_core::NodeId;
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tokio::net::TcpStream;
+use tokio::runtime::Handle;
 use tokio_rustls::rustls;
 use tokio_rustls::{TlsAcceptor, TlsConnector, TlsStream};
 
@@ -92,6 +94,24 @@ impl Stream {
             Self::Custom(_) => return Ok(None),
         };
         Ok(Some((tcp.local_addr()?, tcp.peer_addr()?)))
+    }
+
+    /// Hands the socket to another runtime, whose thread then waits for it. Returns `false`, and changes nothing, for a stream of the
+    /// application, or if the process has no file descriptor to spare.
+    pub(crate) fn move_to(&mut self, runtime: &Handle) -> bool {
+        let tcp = match self {
+            Self::Plain(tcp) => tcp,
+            Self::Encrypted(stream) => stream.get_mut().0,
+            Self::Custom(_) => return false,
+        };
+
+        // A TLS stream does not give up its socket, so a duplicate takes the socket's place.
+        let _context = runtime.enter();
+        let duplicate = tcp.as_fd().try_clone_to_owned();
+        let Ok(moved) = duplicate.and_then(|socket| TcpStream::from_std(socket.into())) else { return false };
+
+        *tcp = moved;
+        true
     }
 
     /// Closes the connection so that the other end still gets what was written. For TCP, the system sees to that.

@@ -190,6 +190,9 @@ impl<C: Serialize + DeserializeOwned, A: Serialize + DeserializeOwned, V: Partia
             Step::AddObserver(node) => self.world.set_observer(self.host(node), true),
             Step::RemoveObserver(node) => self.world.set_observer(self.host(node), false),
             Step::RemoveReplica(node) => self.world.remove_replica(self.host(node)),
+            Step::PrepareRestart(node) => {
+                self.world.input(self.host(node), |node, _| node.take_last_states())
+            }
             Step::NewGroup => self.world.found_group(),
             Step::Backup(node) => self.back_up(self.host(node)),
             Step::Restore(node) => self.world.restore(self.host(node)),

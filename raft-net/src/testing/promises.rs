@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use raft_core::{LogIndex, ReplicaId};
+use raft_wal::StoredState;
 
 use super::host::{Host, Process};
 use super::violation::Violation;
@@ -14,6 +15,10 @@ use crate::simulation::Micros;
 const HAND_OVER_WITHIN: Micros = 6_000_000;
 /// For how long a replica may rely on a leader that has been replaced, or a leader on what a replica has said.
 const OUTDATED_FOR: Micros = 5_000_000;
+
+fn is_readable(state: &StoredState) -> bool {
+    state.open().is_ok_and(|mut reader| std::io::copy(&mut reader, &mut std::io::sink()).is_ok())
+}
 
 impl<V> World<V> {
     pub(super) fn broken_promise(&mut self, host: usize, what: String) {
@@ -83,6 +88,18 @@ impl<V> World<V> {
                 successor,
                 "is to lead for its priority, although it has handed over".to_owned(),
             );
+        }
+    }
+
+    /// A node that starts can read each snapshot that its log has kept. The kit damages no file.
+    pub(super) fn check_snapshots(&mut self, host: usize) {
+        let group = self.group();
+        let Some(process) = &mut self.hosts[host].process else { return };
+        let wal = process.node.wal_mut();
+
+        let mut kept = wal.states(group).into_iter().flatten().filter_map(|last| wal.state(group, last));
+        if let Some(lost) = kept.find(|state| !is_readable(state)) {
+            self.broken_promise(host, format!("has lost its snapshot of entry {}", lost.last().index));
         }
     }
 

@@ -75,6 +75,9 @@ pub enum Step<C> {
     /// The node removes its replica, and hosts the group again. Does nothing in the root group, and unless the other voters can
     /// replace the replica.
     RemoveReplica(u64),
+    /// The node takes the snapshots of a clean stop, as with [`prepare_restart`](crate::NodeHandle::prepare_restart). It keeps
+    /// running until a later step kills it.
+    PrepareRestart(u64),
     /// All nodes restart with a new group, which is not the root group. They found it together, with their first states.
     NewGroup,
     /// The node writes a backup, if it has loaded its state.
@@ -174,6 +177,7 @@ pub fn operations<C: Clone + Debug + 'static>(nodes: u64) -> impl Strategy<Value
     let groups = prop_oneof![
         1 => Just(Step::NewGroup),
         3 => node().prop_map(Step::Backup),
+        3 => node().prop_map(Step::PrepareRestart),
         1 => node().prop_map(Step::Restore),
         2 => node().prop_map(Step::RestoreInPlace),
         1 => node().prop_map(Step::FoundAgain),

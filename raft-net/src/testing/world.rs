@@ -123,6 +123,7 @@ impl<V> World<V> {
         }
 
         self.network.booted(self.now, host, self.hosts[host].life);
+        self.check_snapshots(host);
     }
 
     /// Mends the network, and starts all nodes that are down.

@@ -9,8 +9,8 @@ use std::time::{Duration, Instant};
 use bytes::Bytes;
 use raft_core::{GroupId, LogId, NodeId};
 use raft_net::{
-    Body, CannotApply, Consistency, DiskFailure, DiskHooks, Founders, LogMachine, NodeConfig, NodeHandle,
-    Outcome, StartError, start_log_machine,
+    Body, CannotApply, Consistency, DiskFailure, DiskHooks, Founders, LogMachine, NodeBuilder, NodeConfig,
+    NodeHandle, Outcome, StartError,
 };
 
 /// A test fails if it waits longer than this.
@@ -51,7 +51,17 @@ pub(crate) fn id(node: u64) -> NodeId {
 pub(crate) async fn run(config: NodeConfig) -> Result<NodeHandle, StartError> {
     let on_error = Arc::new(|failure: &DiskFailure| eprintln!("disk: {failure}"));
     let hooks = DiskHooks { on_error, ..DiskHooks::default() };
-    start_log_machine(config, Box::new(Counter::default()), hooks).await
+    let threads = io_threads_of(config.id.as_u64());
+    NodeBuilder::new(config)
+        .disk(hooks)
+        .io_threads(threads)
+        .start_log_machine(Box::new(Counter::default()))
+        .await
+}
+
+/// Nodes 1, 2 and 3 get 1, 2 and no I/O threads, so that each test of a cluster covers both ways to run connections.
+pub(crate) fn io_threads_of(node: u64) -> usize {
+    (node % 3) as usize
 }
 
 /// An address that was free a moment ago. Each call returns another. The port is below those that systems give to

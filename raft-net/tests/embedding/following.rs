@@ -171,3 +171,30 @@ async fn a_stream_continues_exactly_after_a_read() {
     }
     root.node().stop().await;
 }
+
+#[tokio::test]
+async fn after_a_prepared_restart_only_groups_with_little_to_replay_read_their_logs() {
+    let cluster = Cluster::new(1);
+    let start = || builder(&cluster, 1).snapshot_interval(64 << 10).start(Sum(0));
+    let (node, root) = start().await.unwrap();
+    let mut applied = Vec::new();
+    for number in 1..=40 {
+        let shard = node.host_group(GroupId::new(number, 1), &voters(&[&node]), Sum(0)).await.unwrap();
+        futures_util::future::try_join_all((0..20).map(|_| shard.submit(1))).await.unwrap();
+        applied.push(shard.status().unwrap().applied);
+    }
+    root.submit(1).await.unwrap();
+
+    node.prepare_restart(DEADLINE).await;
+    node.stop().await;
+
+    let (node, root) = start().await.unwrap();
+    for (number, applied) in (1..).zip(applied) {
+        let shard = node.open_group(GroupId::new(number, 1), None, Sum(0)).await.unwrap();
+        assert_eq!(shard.read(|sum| sum.0).await, Ok(20));
+        assert_eq!(shard.status().unwrap().snapshot, applied);
+    }
+    assert_eq!(root.status().unwrap().snapshot, LogIndex::ZERO);
+    assert!(node.counts().busy_time > Duration::ZERO);
+    node.stop().await;
+}

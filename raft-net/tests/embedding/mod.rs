@@ -158,7 +158,7 @@ impl<const VERSION: u32> DiskMachine for Wrapped<VERSION> {
 }
 
 fn builder(cluster: &Cluster, node: u64) -> NodeBuilder {
-    NodeBuilder::new(cluster.config(node))
+    NodeBuilder::new(cluster.config(node)).io_threads(crate::common::io_threads_of(node))
 }
 
 async fn in_memory<M: StateMachine>(cluster: &Cluster, node: u64, state: M) -> Group<M> {

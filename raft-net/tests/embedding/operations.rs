@@ -101,6 +101,11 @@ fn a_preferred_node_that_leads_again_after_handing_over_is_found() {
     find(on_disk, Some(Mutant::KeepsPriorities), "although it has handed over");
 }
 
+#[test]
+fn a_snapshot_of_a_clean_stop_that_is_kept_before_its_sync_is_found() {
+    find(in_memory::<true>, Some(Mutant::KeepsUnsyncedStates), "has lost its snapshot");
+}
+
 /// [`Sum`] in version 1, with one of two mistakes.
 #[derive(Clone, Serialize, Deserialize)]
 struct Till<const COUNTS: bool> {

@@ -102,6 +102,10 @@ pub struct BrokerOptions {
     /// limit of its cgroup, or else the machine's memory.
     #[arg(long, value_name = "SIZE", value_parser = flotilla_ops::memory::parse)]
     pub memory: Option<u64>,
+    /// Threads that read, write and encrypt the connections to other nodes, so that the Raft thread need not. Default: a quarter of
+    /// the cores, at most 8.
+    #[arg(long, value_name = "N", value_parser = clap::value_parser!(u8).range(0..=64))]
+    pub io_threads: Option<u8>,
     /// How much the log cleaner copies in a second at most, in MiB or as in 50MB. It reads four times as fast. 0 means no limit.
     #[arg(long, value_name = "MIB", default_value = (DEFAULT_CLEANER_RATE >> 20).to_string(),
           value_parser = |text: &str| units::rate(text, 1 << 20))]

@@ -53,6 +53,11 @@ fn add_replicas(page: &mut MetricsText, counts: &Counts) {
         "Snapshots that this node needed from others, because they had dropped entries that it lacked.",
         counts.snapshots_received,
     );
+    page.float(
+        "flotilla_node_busy_seconds_total",
+        "Time that the Raft thread of this node was busy. At a rate near 1, further cores do not make the node faster.",
+        counts.busy_time.as_secs_f64(),
+    );
     page.histogram(
         "flotilla_commit_seconds",
         "Time until the leader has committed and applied what a client of this node sent. Only groups that this node leads.",

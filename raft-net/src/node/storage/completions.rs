@@ -170,6 +170,12 @@ impl Node {
     pub fn state_done(&mut self, now: Time, done: StateWorkDone) {
         let StateWorkDone { purpose, result } = done;
         self.host.states.end(purpose);
+        let result = match result {
+            Finished::Unsynced(state, bytes) => return self.last_state_written(purpose, state, bytes),
+            Finished::Synced(states) => return self.last_states_synced(states),
+            result => result,
+        };
+
         let Some(group) = self.groups.get_mut(&purpose.group).filter(|g| g.instance == purpose.instance)
         else {
             return self.take_remains(purpose, result);

@@ -3,6 +3,7 @@
 //! | file | what it does |
 //! |---|---|
 //! | `completions.rs` | inputs from the disk |
+//! | `last_states.rs` | the states before a clean stop |
 //! | `disk.rs`, `log_reads.rs` | what waits for writes; reads, in a bounded number |
 //! | `full_disks.rs` | taking no records that a majority has no room for |
 //! | `hole_repair.rs` | getting back entries that the disk has lost |
@@ -15,6 +16,7 @@ pub(super) mod disk;
 mod full_disks;
 mod hole_repair;
 pub(super) mod lanes;
+pub(super) mod last_states;
 pub(super) mod load;
 pub(super) mod log_reads;
 pub(super) mod snapshot_state;

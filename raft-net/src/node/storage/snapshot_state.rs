@@ -36,6 +36,8 @@ pub(crate) struct Snapshots {
     pub(crate) is_discard_requested: bool,
     /// The last entry of the state that is being written.
     pub(super) taking: Option<LogId>,
+    /// The last entry of the state that was begun for a clean stop.
+    pub(super) before_stop: Option<LogId>,
     /// The states that wait to be written after it, oldest first.
     pub(super) captured: VecDeque<Captured>,
     /// The number of states when the log was last dropped.
@@ -106,6 +108,10 @@ impl Snapshots {
     /// An entry was applied.
     pub(crate) fn applied(&mut self, payload_bytes: u64) {
         self.applied_bytes += ENTRY_BYTES + payload_bytes;
+    }
+
+    pub(super) fn is_taking_last(&self) -> bool {
+        self.taking.is_some() && self.taking == self.before_stop
     }
 
     /// The fewest bytes of log that are worth a state at the end of a segment.

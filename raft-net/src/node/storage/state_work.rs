@@ -11,13 +11,14 @@ use std::panic::{AssertUnwindSafe, catch_unwind};
 
 use bytes::{BufMut, Bytes, BytesMut};
 use raft_core::{GroupId, LogId, NodeId};
-use raft_wal::{StateError, StateFile, StateWriter, StoredState};
+use raft_wal::{StateError, StateFile, StateWriter, StoredState, UnsyncedState};
 
 use crate::frame::StatePiece;
 use crate::machine::dedup::Dedup;
 use crate::machine::worker::{Ran, Runner};
 use crate::machine::{CannotApply, LogMachine, WriteState, catch_panic};
 use crate::node::request::offered::Offered;
+use crate::node::storage::last_states::Written;
 use crate::node::storage::load::{Loadable, Loaded, load};
 use crate::schema::Types;
 
@@ -87,6 +88,8 @@ pub(crate) struct NewState {
     pub(crate) last: LogId,
     /// The machine may write at most so many bytes.
     pub(crate) most: u64,
+    /// Whether it is one of the [last states](super::last_states), which are synced together.
+    pub(crate) is_last: bool,
 }
 
 pub(crate) enum Task {
@@ -111,6 +114,11 @@ pub(crate) enum Task {
         may_replay: bool,
         /// Whether the machine was given the state before the first entry.
         has_first_state: bool,
+    },
+    SyncStates {
+        states: Vec<(Written, UnsyncedState)>,
+        /// Only a mutant does.
+        skips_sync: bool,
     },
     /// Finds out which commands a typed machine reads.
     Check(Types, Vec<Offered>),
@@ -146,6 +154,9 @@ pub(crate) enum Finished {
     Captured(Box<Runner>, NewState, Capture),
     /// A complete file, with the length of its content in bytes.
     Written(StateFile, u64),
+    /// The same, for a file that is not synced yet.
+    Unsynced(UnsyncedState, u64),
+    Synced(Vec<(Written, StateFile)>),
     /// The state machine could not write its state, and says why.
     NotTaken(String),
     Loaded(Loaded),
@@ -226,8 +237,15 @@ impl StateWork {
                 Finished::Captured(runner, file, capture)
             }
             Task::Take { file, content: None } => Finished::Written(file.writer.finish()?, 0),
-            Task::Take { file, content: Some((dedup, write)) } => {
-                take(file.writer, &dedup, write, file.most)?
+            Task::Take { file, content: Some((dedup, write)) } => take(file, &dedup, write)?,
+            Task::SyncStates { states, skips_sync } => {
+                let (written, states): (Vec<_>, Vec<_>) = states.into_iter().unzip();
+                let synced = match skips_sync {
+                    #[cfg(feature = "testing")]
+                    true => states.into_iter().map(UnsyncedState::skip_sync).collect(),
+                    _ => UnsyncedState::sync_all(states)?,
+                };
+                Finished::Synced(written.into_iter().zip(synced).collect())
             }
             Task::Load { machine, states, log_start, may_replay, has_first_state } => {
                 Finished::Loaded(load(machine, &states, log_start, may_replay, has_first_state))
@@ -270,7 +288,8 @@ impl StateWork {
 }
 
 /// Writes the state of the machine. A machine that fails to do so has no new state; only the disk may end the process.
-fn take(mut writer: StateWriter, dedup: &Dedup, write: WriteState, most: u64) -> io::Result<Finished> {
+fn take(file: NewState, dedup: &Dedup, write: WriteState) -> io::Result<Finished> {
+    let NewState { mut writer, most, is_last, .. } = file;
     let dedup = dedup.encode(Vec::new());
     writer.write_all(&(dedup.len() as u64).to_le_bytes())?;
     writer.write_all(&dedup)?;
@@ -279,6 +298,7 @@ fn take(mut writer: StateWriter, dedup: &Dedup, write: WriteState, most: u64) ->
     let (bytes, failure) = (content.bytes, content.failure);
     match (failure, written) {
         (Some(failure), _) => Err(failure),
+        (None, Ok(Ok(()))) if is_last => Ok(Finished::Unsynced(writer.finish_unsynced()?, bytes)),
         (None, Ok(Ok(()))) => Ok(Finished::Written(writer.finish()?, bytes)),
         (None, Ok(Err(error))) => Ok(Finished::NotTaken(error.to_string())),
         (None, Err(_)) => Ok(Finished::NotTaken("the state machine panicked".to_owned())),

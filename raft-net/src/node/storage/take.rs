@@ -27,6 +27,12 @@ const CAPTURED_MAX: usize = 8;
 const RETRY_PAUSE: Duration = Duration::from_millis(500);
 const RETRY_DOUBLINGS: u32 = 6;
 
+/// How many states a log of so many snapshot intervals gets by itself. The first 8 take 8 intervals, the next 8 take 16, and so on.
+fn states_within(intervals: u64) -> u64 {
+    let half = STATES_PER_INTERVAL / 2;
+    intervals.saturating_mul(2 * STATES_PER_INTERVAL).saturating_add(half * half).isqrt() - half
+}
+
 impl Group {
     /// Whether a state of the applied entries can say who votes. A new member learns that from the log. A replica that began
     /// with an earlier state would not know whom to elect. Nodes that only follow the root group may never learn it, and need
@@ -38,29 +44,62 @@ impl Group {
 
     /// Begins a state of the applied entries, if the log has become long since the last one. It may have `most` bytes.
     pub(super) fn take_state(&mut self, host: &mut Host, now: Time, wal: &Wal, interval: u64, most: u64) {
-        let Snapshots { applied_bytes, state_bytes, is_requested, taking, .. } = self.snapshots;
+        let Snapshots { applied_bytes, state_bytes, is_requested, .. } = self.snapshots;
         let interval = interval.max(state_bytes);
         let is_due = is_requested || applied_bytes >= interval;
-        let purpose = self.state_purpose(Kind::Take);
-        let is_busy = taking.is_some() || !self.snapshots.captured.is_empty();
-        if !is_due || is_busy || host.states.contains(purpose) || !self.may_capture(host) {
+        if !is_due || !self.may_take_state(host) {
             return;
         }
+        if is_requested
+            || applied_bytes
+                >= interval.saturating_mul(1 + self.counted_states(wal, interval) / STATES_PER_INTERVAL)
+        {
+            self.begin_state(host, now, wal, most, false);
+        }
+    }
+
+    /// Begins one of the [last states](super::last_states), if that is possible now. Returns whether it has.
+    pub(super) fn take_last_state(&mut self, host: &mut Host, now: Time, wal: &Wal) -> bool {
+        if self.core.fault().is_some() || !self.may_take_state(host) {
+            return false;
+        }
+
+        self.begin_state(host, now, wal, u64::MAX, true);
+        self.snapshots.before_stop = self.snapshots.taking;
+        self.snapshots.taking.is_some()
+    }
+
+    fn may_take_state(&self, host: &Host) -> bool {
+        let is_busy = self.snapshots.taking.is_some() || !self.snapshots.captured.is_empty();
+        !is_busy && !host.states.contains(self.state_purpose(Kind::Take)) && self.may_capture(host)
+    }
+
+    /// The states in the log, but at most as many as its length explains. Each clean stop adds a state, which must not make the
+    /// others rarer. The length is estimated from the entries since the newest state.
+    fn counted_states(&self, wal: &Wal, interval: u64) -> u64 {
         let states = wal.states(self.id).map_or(0, |states| states.len() as u64);
-        if !is_requested && applied_bytes < interval.saturating_mul(1 + states / STATES_PER_INTERVAL) {
-            return;
-        }
+        let applied = self.applier.applied();
+        let entry_bytes = self.snapshots.applied_bytes / applied.since(self.snapshots.newest).max(1);
+        let intervals =
+            entry_bytes.saturating_mul(applied.since(self.core.log().before().index)) / interval.max(1);
+
+        states.min(states_within(intervals))
+    }
+
+    fn begin_state(&mut self, host: &mut Host, now: Time, wal: &Wal, most: u64, is_last: bool) {
         let Some(form) = self.form_of_state(host, now) else { return };
         (self.snapshots.is_requested, self.snapshots.applied_bytes) = (false, 0);
         let index = if form == Form::Marker { self.applier.applied().prev() } else { self.applier.applied() };
         let Some(file) = self.new_state(wal, index, most) else { return };
+
+        let file = NewState { is_last, ..file };
         let last = file.last;
         if let Some(runner) = self.applier.lend() {
             self.snapshots.taking = Some(last);
             host.states.request(self.state_purpose(Kind::Work), Task::Capture { runner, file, form });
         } else if let content @ Some(_) = self.applier.snapshot() {
             self.snapshots.taking = Some(last);
-            host.states.request(purpose, Task::Take { file, content });
+            host.states.request(self.state_purpose(Kind::Take), Task::Take { file, content });
         }
     }
 
@@ -98,7 +137,12 @@ impl Group {
         let membership = self.core.membership_at(index)?.clone();
         // The machine is behind the newest state if that is damaged.
         let writer = wal.state_writer(self.id, StateId { last, membership });
-        Some(NewState { writer: writer.filter(|_| index > self.snapshots.newest)?, last, most })
+        Some(NewState {
+            writer: writer.filter(|_| index > self.snapshots.newest)?,
+            last,
+            most,
+            is_last: false,
+        })
     }
 
     /// Copies the state of a machine without a worker now, even if an earlier one is still being written. Entries must have been
@@ -182,5 +226,15 @@ impl Group {
     /// A large state makes the next one wait for as much log, unless that is a marker.
     pub(super) fn note_state_bytes(&mut self, bytes: u64) {
         self.snapshots.state_bytes = if self.applier.is_on_disk() { 0 } else { bytes };
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_length_of_a_log_explains_the_states_that_it_takes_by_itself() {
+        assert_eq!([0, 8, 8 + 16, 8 + 16 + 24].map(states_within), [0, 8, 16, 24]);
     }
 }

@@ -6,7 +6,7 @@
 
 use std::panic::{AssertUnwindSafe, catch_unwind, resume_unwind};
 use std::sync::{Mutex, MutexGuard, PoisonError};
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use raft_core::Time;
 use raft_wal::Round;
@@ -59,6 +59,9 @@ impl InlineTurns for SharedDriver {
             && driver.allowance.is_some()
             && driver.inputs.events.is_empty()
         {
+            // On an I/O thread, the work that the turn starts must still belong to the node's runtime.
+            let runtime = driver.runtime.clone();
+            let _context = runtime.enter();
             driver.inline_turn(|driver| frames.drain(..).for_each(|frame| driver.on_frame(serial, frame)));
         }
     }
@@ -105,10 +108,13 @@ impl Driver {
     fn inline_turn(&mut self, hand_in: impl FnOnce(&mut Self)) {
         let Some(Allowance { wakes_at, spent }) = self.allowance.take() else { return };
         let jobs = self.jobs();
+        let began = Instant::now();
         let turn = catch_unwind(AssertUnwindSafe(|| {
             hand_in(self);
             self.node.older_copy().is_none().then(|| self.turn())
         }));
+        self.shared.counters.busy.turn(began.elapsed());
+
         match turn {
             Ok(Some(took)) => {
                 let spent = spent + took;

@@ -304,7 +304,9 @@ impl Driver {
             }
             Event::Up { serial, peer, outbox } => self.connected(serial, peer, outbox),
             Event::Down { serial, node } => self.disconnected(serial, node),
-            Event::Frame { serial, frame, share: _share } => self.on_frame(serial, frame),
+            Event::Frames { serial, frames, share: _share } => {
+                frames.into_iter().for_each(|frame| self.on_frame(serial, frame));
+            }
         }
     }
 

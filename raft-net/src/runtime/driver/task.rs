@@ -16,8 +16,9 @@ use super::inline::Allowance;
 use super::{Driver, Input};
 use crate::outcome::Refusal;
 use crate::runtime::disk::Batch;
+use crate::runtime::event::Event;
 
-/// The most requests and events that are taken before the node is pumped.
+/// The node is pumped after this many requests, or about this many frames.
 const BURST: usize = 1024;
 /// How often a busy task yields to the connections.
 const YIELD_INTERVAL: Duration = Duration::from_millis(1);
@@ -135,8 +136,14 @@ impl Driver {
 
     /// Takes the requests and events that are there, alternately.
     fn drain(&mut self) {
+        let mut frames_left = BURST;
+
         for _ in 0..BURST {
-            let event = self.inputs.events.try_recv().ok();
+            let event = if frames_left > 0 { self.inputs.events.try_recv().ok() } else { None };
+            if let Some(Event::Frames { frames, .. }) = &event {
+                frames_left = frames_left.saturating_sub(frames.len());
+            }
+
             let request = self.inputs.requests.try_recv().ok();
             if event.is_none() && request.is_none() {
                 return;

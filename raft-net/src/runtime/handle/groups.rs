@@ -213,6 +213,20 @@ impl NodeHandle {
         &self.found
     }
 
+    /// Shortens the next start of this node. Each group that has applied more than 1/64 of the
+    /// [snapshot interval](crate::NodeBuilder::snapshot_interval) since its last snapshot takes one, so that it need not replay those
+    /// entries. Call it after [`hand_over`](Self::hand_over), and before [`stop`](Self::stop).
+    ///
+    /// The groups with the most entries come first. Snapshots begin during the first half of `timeout`, and the second half is left
+    /// for one sync of all their files. On a disk that is nearly full, the call does nothing.
+    pub async fn prepare_restart(&self, timeout: Duration) {
+        self.look(|node, _| node.take_last_states()).await;
+        self.wait_while(timeout / 2, |node| node.is_taking_last_states()).await;
+
+        self.look(|node, _| node.end_last_states()).await;
+        self.wait_while(timeout / 2, |node| node.is_taking_last_states()).await;
+    }
+
     /// Lets a group on this node take a snapshot of what it has applied, however short its log is. Normally it does so by
     /// itself as the log grows ([`NodeBuilder::snapshot_interval`](crate::NodeBuilder::snapshot_interval)).
     /// [`GroupStatus::snapshot`](crate::GroupStatus::snapshot) shows when the snapshot is there.
