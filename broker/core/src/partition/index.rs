@@ -1,7 +1,8 @@
 //! Finds the log entry for an offset or a timestamp, without reading the log.
 //!
-//! The index is sparse: it has one mark for every 64 KiB of batches, and one after each seal or step. For the newest batches,
-//! which most consumers read, it has exact positions. It contains committed batches only, so it loses none but the oldest
+//! The index is sparse: it has one mark for every 64 KiB of batches, and one after each seal or step. In a partition of more than
+//! 8 MiB, new marks lie further apart, up to 1 MiB, so that a terabyte of log takes about 40 MB of memory. For the newest batches,
+//! which most consumers read, the index has exact positions. It contains committed batches only, so it loses none but the oldest
 //! ones.
 
 use std::collections::VecDeque;
@@ -14,12 +15,17 @@ use serde::{Deserialize, Serialize};
 use super::retention::policy::Block;
 use crate::record::Offset;
 
-/// Size of the batches between two marks. A lookup reads at most about this many bytes too many.
-const MARK_EVERY_BYTES: u64 = 64 * 1024;
+/// The least and the most bytes of batches after which a mark follows. A lookup reads at most about this many bytes too many.
+const SPACING_MIN: u64 = 64 * 1024;
+const SPACING_MAX: u64 = 1024 * 1024;
+/// Between these bounds, the spacing is the size of the partition divided by this.
+const SPACING_DIVISOR: u64 = 128;
 /// Number of marks that are copied together.
 const PAGE: usize = 1024;
 /// Number of newest batches with exact positions.
 const RECENT: usize = 1024;
+/// The same number in a snapshot, and on a follower that no consumer reads.
+const RECENT_UNREAD: usize = 64;
 
 /// The position of a batch.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
@@ -111,7 +117,7 @@ impl BatchIndex {
     pub(crate) fn note(&mut self, place: BatchPosition, bytes: u64, latest: Latest, begins_block: bool) {
         let at = Counted { place, bytes_before: self.bytes };
         let last = self.pages.back().and_then(|page| page.marks.last());
-        if begins_block || last.is_none_or(|last| self.bytes - last.at.bytes_before >= MARK_EVERY_BYTES) {
+        if begins_block || last.is_none_or(|last| self.bytes - last.at.bytes_before >= self.spacing()) {
             self.push(Mark { at, latest });
         } else if let Some(page) = self.pages.back_mut().map(Arc::make_mut)
             && let Some(last) = page.marks.last_mut()
@@ -125,6 +131,19 @@ impl BatchIndex {
         }
         self.recent.push_back(at);
         self.newest = Some(place);
+    }
+
+    fn spacing(&self) -> u64 {
+        let first = self.pages.front().and_then(|page| page.marks.first());
+        let size = first.map_or(0, |first| self.bytes - first.at.bytes_before);
+
+        (size / SPACING_DIVISOR).clamp(SPACING_MIN, SPACING_MAX)
+    }
+
+    /// Frees most of the exact positions, which only readers need.
+    pub(crate) fn trim_recent(&mut self) {
+        self.recent.drain(..self.recent.len().saturating_sub(RECENT_UNREAD));
+        self.recent.shrink_to(2 * RECENT_UNREAD);
     }
 
     fn push(&mut self, mark: Mark) {
@@ -226,7 +245,7 @@ impl BatchIndex {
     }
 
     /// Size of all committed batches from the one that contains `offset`. Exact for the newest batches. For older ones
-    /// the result may be too large by [`MARK_EVERY_BYTES`] and one batch.
+    /// the result may be too large by [`SPACING_MAX`] and one batch.
     pub(crate) fn bytes_from(&self, offset: Offset) -> u64 {
         self.counted_before(offset).map_or(0, |at| self.bytes - at.bytes_before)
     }
@@ -248,9 +267,12 @@ impl BatchIndex {
         page.marks.get(after.saturating_sub(1))
     }
 
-    /// The content for a snapshot.
+    /// The content for a snapshot, which is the same on a leader and on its followers.
     pub(crate) fn store(&self) -> StoredIndex {
-        let Self { recent, bytes, newest, .. } = self.clone();
+        let mut trimmed = self.clone();
+        trimmed.trim_recent();
+
+        let Self { recent, bytes, newest, .. } = trimmed;
         StoredIndex { marks: self.marks().copied().collect(), recent, bytes, newest }
     }
 
@@ -303,6 +325,57 @@ mod tests {
         assert_eq!(index.bytes_from(Offset::new(95)), 500);
     }
 
+    fn filled(batches: u64, bytes: u64, begins_block: impl Fn(u64) -> bool) -> BatchIndex {
+        let mut index = BatchIndex::default();
+        for at in 0..batches {
+            let place = BatchPosition { base_offset: Offset::new(at as i64), index: LogIndex::new(at + 1) };
+            index.note(
+                place,
+                bytes,
+                Latest { timestamp: 0, base_offset: place.base_offset },
+                begins_block(at),
+            );
+        }
+        index
+    }
+
+    #[test]
+    fn a_terabyte_in_partitions_of_a_gigabyte_takes_at_most_64_mb() {
+        for batch_bytes in [1_000, 16_384, 100_000] {
+            let index = filled(1_000_000_000 / batch_bytes, batch_bytes, |_| false);
+            let marks: usize = index.pages.iter().map(|page| page.marks.capacity()).sum();
+
+            let bytes_for_a_terabyte = marks * size_of::<Mark>() * 1_000;
+            assert!(
+                bytes_for_a_terabyte <= 64_000_000,
+                "{bytes_for_a_terabyte} with batches of {batch_bytes}"
+            );
+        }
+    }
+
+    #[test]
+    fn a_small_partition_has_small_blocks_and_a_large_one_still_ends_a_block_at_each_seal() {
+        let ends = |index: &BatchIndex| -> Vec<i64> {
+            index.blocks(Offset::new(i64::MAX)).map(|block| block.end.as_i64()).collect()
+        };
+        assert_eq!(ends(&filled(128, 65_536, |_| false)).len(), 128);
+
+        let sealed = ends(&filled(10_000, 65_536, |at| at == 9_001 || at == 9_002));
+        assert!(sealed.ends_with(&[9_994, i64::MAX]) && sealed.contains(&9_001) && sealed.contains(&9_002));
+    }
+
+    #[test]
+    fn a_follower_keeps_few_exact_positions_and_has_the_snapshot_of_its_leader() {
+        let leader = filled(2_000, 100, |_| false);
+        let mut follower = leader.clone();
+        follower.trim_recent();
+
+        assert_eq!(leader.bytes_from(Offset::new(1_000)), 100_000);
+        assert_eq!(follower.bytes_from(Offset::new(1_936)), 6_400);
+        assert!(follower.recent.capacity() <= 128);
+        assert_eq!(postcard::to_allocvec(&follower.store()), postcard::to_allocvec(&leader.store()));
+    }
+
     proptest! {
         #[test]
         fn a_lookup_never_starts_behind_the_batch_that_a_full_scan_finds(
@@ -343,8 +416,8 @@ mod tests {
                 let following = all.iter().filter(|(_, end, ..)| offset < *end);
                 let bytes: u64 = following.clone().map(|(.., bytes)| bytes).sum();
                 let more = index.bytes_from(offset) - bytes;
-                let is_recent = following.count() <= RECENT;
-                let allowed = if is_recent { 0 } else { MARK_EVERY_BYTES + 100_000 };
+                let is_recent = following.count() <= RECENT_UNREAD;
+                let allowed = if is_recent { 0 } else { SPACING_MAX + 100_000 };
                 prop_assert!(more <= allowed);
             }
             for time in times {

@@ -191,6 +191,10 @@ impl PartitionMachine {
     fn commit(&mut self, batch: &Placed) {
         self.stable = self.state.note_batch(batch);
         self.first_needed.get_or_insert(batch.index);
+        if batch.index.as_u64().is_multiple_of(TRIM_EVERY) {
+            self.trim_if_following();
+        }
+
         if let Some(numbered) = &batch.summary.numbered {
             let mut producers = self.state.producers.lock();
             let is_pinned = |producer| self.state.is_pinned(producer);
@@ -203,6 +207,12 @@ impl PartitionMachine {
             }
         }
         self.committed_end = batch.summary.end;
+    }
+
+    fn trim_if_following(&self) {
+        if self.soft.role == RoleKind::Follower && self.soft.leader.is_some() {
+            self.state.trim_for_follower();
+        }
     }
 
     /// Applies a link's step, which is `batch` in the log.
@@ -305,6 +315,8 @@ impl PartitionMachine {
     }
 }
 
+/// A follower trims its index after about this many entries.
+const TRIM_EVERY: u64 = 32;
 /// How many producers without an open transaction an answer to a query has, at most.
 const PRODUCERS_SHOWN: usize = 1_000;
 
@@ -567,6 +579,7 @@ impl LogMachine for PartitionMachine {
 
     fn role_changed(&mut self, state: SoftState) {
         self.soft = state;
+        self.trim_if_following();
         // Another leader may have taken what this one has called early.
         self.early = EarlyBatches::default();
         self.publish();

@@ -190,6 +190,13 @@ impl PartitionState {
         inner.stable()
     }
 
+    /// Frees the exact positions of the index, unless consumers read from this follower.
+    pub(crate) fn trim_for_follower(&self) {
+        if !self.followed.has_readers() {
+            self.lock().index.trim_recent();
+        }
+    }
+
     /// Forgets the leader epochs that have no record left.
     pub(crate) fn forget_empty_epochs(&self) {
         let inner = &mut *self.lock();
@@ -224,8 +231,8 @@ impl PartitionState {
         Some(Source::Dirty(LogRange { from, last: inner.index.newest()?.index, dirty_from }))
     }
 
-    /// Size of all batches from the one that contains `offset` to the high watermark. Exact for the newest 1,024 dirty
-    /// batches. For older ones the result may be too large by a block or a chunk.
+    /// Size of all batches from the one that contains `offset` to the high watermark. Exact for up to 1,024 of the newest
+    /// dirty batches. For older ones the result may be too large by a block or a chunk.
     pub(crate) fn bytes_from(&self, offset: Offset) -> u64 {
         self.lock().bytes_from(offset)
     }

@@ -3,7 +3,7 @@
 //! Only the leader decides, because it needs a clock. It then proposes [`Command::StartAt`](crate::partition::Command::StartAt),
 //! so that all replicas have the same first record.
 //!
-//! The rules are Kafka's, for blocks of 64 KiB instead of segment files. Blocks go in order, oldest first. One goes if
+//! The rules are Kafka's, for blocks of 64 KiB to 1 MiB instead of segment files. Blocks go in order, oldest first. One goes if
 //! its newest record is too old, or if the partition has enough bytes without it.
 
 use crate::record::Offset;
