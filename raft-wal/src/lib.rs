@@ -101,6 +101,7 @@ pub use round::{Flush, Round};
 pub use segment::frame;
 pub use segment::frame::MAX_NOTE_BYTES;
 pub use segment::membership::MAX_MEMBERSHIP_BYTES;
+pub use segment::packed::{PackedEntries, PackedEntry, PayloadRun};
 pub use segment::reader::LogReader;
 pub use state::{StateReader, StateWriter, StoredState, UnsyncedState};
 pub use state_id::{StateFile, StateId};

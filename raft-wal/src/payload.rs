@@ -22,6 +22,11 @@ impl Payload {
         if payload.crc == crc { Ok(payload) } else { Err(payload.crc) }
     }
 
+    /// Bytes whose CRC the caller has just computed.
+    pub(crate) fn with_crc(bytes: Bytes, crc: u32) -> Self {
+        Self { bytes, crc }
+    }
+
     /// The CRC-32 of the bytes (IEEE 802.3).
     pub fn crc(&self) -> u32 {
         self.crc

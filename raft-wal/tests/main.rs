@@ -16,6 +16,7 @@ mod memory_disk;
 mod migrate;
 mod model;
 mod opening;
+mod readers;
 mod scrub;
 mod states;
 mod verify;

@@ -165,6 +165,10 @@ pub trait Fs: Send + Sync {
     /// Call it if other requests come before the sync of this file. The disk then works on several files at once.
     fn start_writeback(&self, _path: &Path, _offset: u64) {}
 
+    /// A reader near the end of a log has needed this segment, so it will probably need what is written to that log next.
+    /// Must not wait for the disk, and may do nothing.
+    fn note_reader(&self, _segment: &Path) {}
+
     /// Reads `len` bytes from `offset` on; fewer only at the end of the file.
     ///
     /// # Errors

@@ -43,8 +43,7 @@ const PIECES: usize = 1024;
 /// How long a log is written through the page cache after a reader has needed that.
 const FOLLOWED_FOR: Duration = Duration::from_secs(120);
 /// The most logs for which that is remembered.
-#[cfg(target_os = "linux")]
-const FOLLOWED_MAX: usize = 4096;
+const FOLLOWED_MAX: usize = 16_384;
 
 /// Executes requests with system calls. Several logs can share one behind an `Arc`.
 #[derive(Debug)]
@@ -55,7 +54,7 @@ pub struct RealFs {
     /// The first failed sync of an evicted file. Locked during these syncs, so that no other sync overtakes one.
     eviction_failure: Mutex<Option<io::Error>>,
     direct: DirectWriter,
-    /// The directories in which a reader has looked for bytes in the page cache, and when.
+    /// The directories in which a reader near the end has needed a file, and when.
     followed: Mutex<HashMap<PathBuf, Instant>>,
 }
 
@@ -211,19 +210,6 @@ impl RealFs {
         path.parent()
             .is_some_and(|dir| self.followed().get(dir).is_some_and(|at| at.elapsed() < FOLLOWED_FOR))
     }
-
-    #[cfg(target_os = "linux")]
-    fn note_reader(&self, path: &Path) {
-        let Some(dir) = path.parent() else { return };
-        let mut followed = self.followed();
-        if let Some(at) = followed.get_mut(dir) {
-            return *at = Instant::now();
-        }
-        if followed.len() >= FOLLOWED_MAX {
-            followed.clear();
-        }
-        followed.insert(dir.to_path_buf(), Instant::now());
-    }
 }
 
 fn write_cached(file: &File, mut offset: u64, mut rest: &mut [IoSlice<'_>]) -> io::Result<()> {
@@ -348,6 +334,19 @@ impl Fs for RealFs {
         }
     }
 
+    fn note_reader(&self, segment: &Path) {
+        let Some(dir) = segment.parent() else { return };
+        let mut followed = self.followed();
+        if let Some(at) = followed.get_mut(dir) {
+            return *at = Instant::now();
+        }
+
+        if followed.len() >= FOLLOWED_MAX {
+            followed.clear();
+        }
+        followed.insert(dir.to_path_buf(), Instant::now());
+    }
+
     fn read_at(&self, path: &Path, offset: u64, len: usize) -> io::Result<Vec<u8>> {
         let file = self.file(path)?;
         // The kernel fills the vector, so there is no need to write zeros first.
@@ -374,7 +373,6 @@ impl Fs for RealFs {
     fn try_read_into(&self, path: &Path, offset: u64, into: &mut [u8]) -> Option<usize> {
         use rustix::io::{ReadWriteFlags, preadv2};
 
-        self.note_reader(path);
         // To open a file can wait for the disk, and so can the thread that holds the lock.
         let file = self.cache.try_of(path)?.get(path)?;
         let read =
@@ -491,7 +489,7 @@ mod tests {
         let fs = RealFs::new();
         let [old, new]: [Arc<Path>; 2] = ["1", "2"].map(|name| dir.path().join(name).into());
         fs.execute(&DiskRequest::Create { path: new.clone() }).unwrap();
-        fs.try_read_at(&old, 0, 1);
+        fs.note_reader(&old);
         write(&fs, &new, 0, vec![Bytes::from(vec![7; 1_000_000])]);
         assert!(fs.file(&new).unwrap().direct.is_untried());
         assert!(!fs.is_followed(&dir.path().join("other/1")));

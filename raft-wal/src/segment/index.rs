@@ -6,7 +6,8 @@
 
 use std::collections::VecDeque;
 use std::path::Path;
-use std::sync::{Arc, Mutex, PoisonError, RwLock, RwLockReadGuard, RwLockWriteGuard};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError, RwLock, RwLockReadGuard, RwLockWriteGuard};
 
 use raft_core::{DiskId, GroupId, LogId, LogIndex, TermRuns};
 
@@ -16,11 +17,10 @@ use crate::entry::Entry;
 use crate::segment::buffers::Buffers;
 use crate::segment::frame::Seed;
 use crate::segment::part::{Segment, drop_before};
+use crate::segment::places::Places;
 
 /// The approximate memory that an entry takes beyond its payload.
 const ENTRY_OVERHEAD: u64 = 96;
-/// How many places a log remembers. More readers than this, at different places, search for their next entry.
-const PLACES: usize = 8;
 
 /// What the parts of a log have in common.
 pub(crate) struct Common {
@@ -37,8 +37,10 @@ pub(crate) struct Shared {
     pub(crate) common: Arc<Common>,
     pub(crate) group: GroupId,
     index: RwLock<Index>,
-    /// Where reads have ended, oldest first.
-    places: Mutex<Vec<Place>>,
+    places: Mutex<Places>,
+    /// Whether a reader has come since the tail cache last asked, and until when the cache remembers an earlier one.
+    was_read: AtomicBool,
+    read_until: AtomicU64,
 }
 
 impl std::fmt::Debug for Shared {
@@ -47,18 +49,16 @@ impl std::fmt::Debug for Shared {
     }
 }
 
-/// The frame of entry `index` begins at `offset` of this segment.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) struct Place {
-    pub(crate) life: u32,
-    pub(crate) segment: u64,
-    pub(crate) index: LogIndex,
-    pub(crate) offset: u64,
-}
-
 impl Shared {
     pub(crate) fn new(common: Arc<Common>, group: GroupId, index: Index) -> Arc<Self> {
-        Arc::new(Self { common, group, index: RwLock::new(index), places: Mutex::default() })
+        Arc::new(Self {
+            common,
+            group,
+            index: RwLock::new(index),
+            places: Mutex::default(),
+            was_read: AtomicBool::new(false),
+            read_until: AtomicU64::new(0),
+        })
     }
 
     /// Tells the owner of the log that this segment file is damaged.
@@ -88,23 +88,21 @@ impl Shared {
         SegmentFile { path, seed: Seed::new(self.common.disk, self.group, life, number) }
     }
 
-    /// The nearest known place before entry `wanted` of a segment, or at it.
-    pub(crate) fn place_before(&self, (life, segment): (u32, u64), wanted: LogIndex) -> Option<Place> {
-        let places = self.places.lock().unwrap_or_else(PoisonError::into_inner);
-        let in_segment = places.iter().filter(|place| (place.life, place.segment) == (life, segment));
-        let before = in_segment.filter(|place| place.index <= wanted);
-        before.max_by_key(|place| place.index).copied()
+    pub(crate) fn places(&self) -> MutexGuard<'_, Places> {
+        self.places.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Remembers where a read has ended. `from` is the place where it began.
-    pub(crate) fn remember_place(&self, from: Option<Place>, place: Place) {
-        let mut places = self.places.lock().unwrap_or_else(PoisonError::into_inner);
-        if let Some(nth) = places.iter().position(|known| Some(*known) == from || *known == place) {
-            places.remove(nth);
-        } else if places.len() == PLACES {
-            places.remove(0);
+    /// Notes a reader that may want older entries than the most recent ones.
+    pub(crate) fn note_reader(&self) {
+        self.was_read.store(true, Ordering::Relaxed);
+    }
+
+    /// Whether the log has such a reader at the time `now` of the tail cache. A new one counts until the time `until`.
+    pub(crate) fn has_reader(&self, now: u64, until: u64) -> bool {
+        if self.was_read.swap(false, Ordering::Relaxed) {
+            self.read_until.store(until, Ordering::Relaxed);
         }
-        places.push(place);
+        now < self.read_until.load(Ordering::Relaxed)
     }
 }
 
@@ -138,12 +136,16 @@ pub(crate) struct Index {
     /// The sequence number of the last record that its segment file has. Later entries are only in memory and in the
     /// journal.
     in_files: u64,
+    /// Entries up to this sequence number leave memory as soon as their files have them.
+    released: u64,
+    /// The last entry when the log was opened.
+    opened_with: LogIndex,
     removed: bool,
 }
 
 impl Index {
     pub(crate) fn new(life: u32, runs: TermRuns, segments: Vec<Segment>) -> Self {
-        Self { life, runs, segments, ..Self::default() }
+        Self { life, opened_with: runs.last_index(), runs, segments, ..Self::default() }
     }
 
     pub(crate) fn life(&self) -> u32 {
@@ -152,6 +154,11 @@ impl Index {
 
     pub(crate) fn runs(&self) -> &TermRuns {
         &self.runs
+    }
+
+    /// Whether this entry was appended since the log was opened.
+    pub(crate) fn is_new(&self, index: LogIndex) -> bool {
+        index > self.opened_with
     }
 
     pub(crate) fn is_removed(&self) -> bool {
@@ -229,9 +236,10 @@ impl Index {
         self.truncate(LogIndex::ZERO)
     }
 
-    /// The segment files have all records up to this sequence number.
-    pub(crate) fn files_reach(&mut self, sequence: u64) {
+    /// The segment files have all records up to this sequence number. Returns the memory that this frees, in bytes.
+    pub(crate) fn files_reach(&mut self, sequence: u64) -> u64 {
         self.in_files = self.in_files.max(sequence);
+        self.evict(self.released.min(self.in_files))
     }
 
     /// The last entry that its segment file has.
@@ -240,9 +248,11 @@ impl Index {
         self.tail.get(written).map_or(self.runs.last_index(), |first| first.entry.id.index.prev())
     }
 
-    /// Whether the files have all entries in memory whose frames have sequence numbers up to `through`.
-    pub(crate) fn can_evict(&self, through: u64) -> bool {
-        through <= self.in_files || self.tail.front().is_none_or(|first| first.sequence > through)
+    /// Lets the entries leave memory whose frames have sequence numbers up to `through`: now if their files have them, and
+    /// otherwise when they do. Returns the memory that is free now, in bytes.
+    pub(crate) fn release(&mut self, through: u64) -> u64 {
+        self.released = self.released.max(through);
+        self.evict(self.released.min(self.in_files))
     }
 
     /// Takes the entries out of memory whose frames have sequence numbers up to `through`. Returns the memory that they

@@ -10,7 +10,8 @@ use raft_core::LogIndex;
 use crate::disk::fs::Fs;
 use crate::error::Damage;
 use crate::segment::frame::{FRAME_HEADER_LEN, FRAME_MAGIC, FrameHeader};
-use crate::segment::index::{Place, SegmentFile};
+use crate::segment::index::SegmentFile;
+use crate::segment::places::Place;
 use crate::segment::window::Window;
 
 /// The search ends when the entry is at most this many bytes away. It then goes from frame to frame.

@@ -6,8 +6,10 @@
 //! A read returns consecutive entries that the log held at one moment during the call.
 
 use std::io;
+use std::ops::{Range, RangeInclusive};
 use std::sync::Arc;
 
+use bytes::Bytes;
 use raft_core::{GroupId, LogId, LogIndex, Term, TermRuns};
 
 use crate::entry::Entry;
@@ -15,16 +17,20 @@ use crate::error::{Damage, ReadError};
 use crate::payload::Payload;
 use crate::segment::buffers::BUFFER_BYTES;
 use crate::segment::frame::{FRAME_HEADER_LEN, FrameHeader, SEGMENT_HEADER_LEN};
-use crate::segment::index::{Index, Place, SegmentFile, Shared};
+use crate::segment::index::{Index, SegmentFile, Shared};
 use crate::segment::locate;
 use crate::segment::membership;
+use crate::segment::packed::{PackedEntries, Packer};
 use crate::segment::part::Segment;
+use crate::segment::places::{Place, ReadEnd};
 use crate::segment::scan;
 use crate::segment::window::Window;
 
 /// The smallest and the largest read from a file, in bytes.
 const AHEAD_MIN: u64 = 16 * 1024;
 const AHEAD_MAX: u64 = BUFFER_BYTES as u64;
+/// A reader of files that is at most this many bytes behind the end of its log will soon want what is being written.
+const NEAR_END: u64 = 128 << 20;
 /// The largest payload that [`crate::Options::max_entry_bytes`] allows, in bytes.
 const PAYLOAD_MAX: u64 = 1024 * 1024 * 1024;
 
@@ -84,7 +90,7 @@ impl LogReader {
         last: LogIndex,
         max_bytes: u64,
     ) -> Result<Vec<Entry>, ReadError> {
-        read_from(&self.shared, first, last, max_bytes, Window::default())
+        read_from(&self.shared, first..=last, Collected::new(Vec::new(), max_bytes), Window::default())
     }
 
     /// Like [`LogReader::read_from`], but it never waits for the disk, so an async task may call it. It takes entries from
@@ -93,22 +99,40 @@ impl LogReader {
     ///
     /// `None` if that fails for any reason. Then call `read_from` on a thread that may block.
     pub fn try_read_from(&self, first: LogIndex, last: LogIndex, max_bytes: u64) -> Option<Vec<Entry>> {
-        let window = Window::without_waiting(self.shared.common.buffers.clone());
-        read_from(&self.shared, first, last, max_bytes, window).ok()
+        read_from(&self.shared, first..=last, Collected::new(Vec::new(), max_bytes), self.quick_window()).ok()
+    }
+
+    /// Like [`LogReader::read_from`], with the same checks, but copies small payloads side by side into one buffer. That is
+    /// cheaper for a caller that passes many of them on.
+    ///
+    /// # Errors
+    /// Like [`LogReader::read_from`].
+    pub fn read_packed(
+        &self,
+        first: LogIndex,
+        last: LogIndex,
+        max_bytes: u64,
+    ) -> Result<PackedEntries, ReadError> {
+        let collected = Collected::new(Packer::new(first, last, max_bytes), max_bytes);
+        read_from(&self.shared, first..=last, collected, Window::default()).map(Packer::finish)
+    }
+
+    /// Like [`LogReader::read_packed`], but it never waits for the disk: see [`LogReader::try_read_from`].
+    pub fn try_read_packed(&self, first: LogIndex, last: LogIndex, max_bytes: u64) -> Option<PackedEntries> {
+        let collected = Collected::new(Packer::new(first, last, max_bytes), max_bytes);
+        read_from(&self.shared, first..=last, collected, self.quick_window()).map(Packer::finish).ok()
+    }
+
+    fn quick_window(&self) -> Window {
+        Window::without_waiting(self.shared.common.buffers.clone())
     }
 }
 
 pub(crate) fn read(shared: &Shared, expected: &TermRuns, max_bytes: u64) -> Result<Vec<Entry>, ReadError> {
     let index = shared.read();
     check(shared.group, &index, expected)?;
-    collect(
-        shared,
-        index,
-        expected.before().index.next(),
-        expected.last_index(),
-        max_bytes,
-        Window::default(),
-    )
+    let wanted = expected.before().index.next()..=expected.last_index();
+    collect(shared, index, wanted, Collected::new(Vec::new(), max_bytes), Window::default())
 }
 
 pub(crate) fn read_cached(
@@ -118,7 +142,7 @@ pub(crate) fn read_cached(
 ) -> Result<Option<Vec<Entry>>, ReadError> {
     let index = shared.read();
     check(shared.group, &index, expected)?;
-    let mut collected = Collected { entries: Vec::new(), bytes: 0, max_bytes };
+    let mut collected = Collected::new(Vec::new(), max_bytes);
     collected.take_cached(&index, expected.before().index.next(), expected.last_index());
     let is_found = !collected.entries.is_empty() || expected.last_index() == expected.before().index;
     Ok(is_found.then_some(collected.entries))
@@ -151,13 +175,13 @@ fn check(group: GroupId, index: &Index, expected: &TermRuns) -> Result<(), ReadE
     Ok(())
 }
 
-fn read_from(
+fn read_from<S: Sink>(
     shared: &Shared,
-    first: LogIndex,
-    last: LogIndex,
-    max_bytes: u64,
+    wanted: RangeInclusive<LogIndex>,
+    collected: Collected<S>,
     window: Window,
-) -> Result<Vec<Entry>, ReadError> {
+) -> Result<S, ReadError> {
+    let (first, last) = wanted.clone().into_inner();
     let index = shared.read();
     let group = shared.group;
     if index.is_removed() {
@@ -167,24 +191,74 @@ fn read_from(
     if first <= start || last > end {
         return Err(ReadError::OutOfRange { group, first, last, start, end });
     }
-    collect(shared, index, first, last, max_bytes, window)
+    collect(shared, index, wanted, collected, window)
+}
+
+/// Where a read puts its entries.
+trait Sink {
+    fn put_cached(&mut self, entry: &Entry);
+
+    /// Takes an entry from a file. Its payload is this range of `buffer`, and has the CRC that the header names.
+    fn put_checked(&mut self, header: &FrameHeader, buffer: &Bytes, range: Range<usize>);
+}
+
+impl Sink for Vec<Entry> {
+    fn put_cached(&mut self, entry: &Entry) {
+        self.push(entry.clone());
+    }
+
+    fn put_checked(&mut self, header: &FrameHeader, buffer: &Bytes, range: Range<usize>) {
+        let payload = Payload::with_crc(buffer.slice(range), header.payload_crc);
+        self.push(Entry { id: header.id(), kind: header.kind, payload });
+    }
+}
+
+impl Sink for Packer {
+    fn put_cached(&mut self, entry: &Entry) {
+        self.push(entry.kind, &entry.payload, 0..entry.payload.len());
+    }
+
+    fn put_checked(&mut self, header: &FrameHeader, buffer: &Bytes, range: Range<usize>) {
+        self.push(header.kind, buffer, range);
+    }
 }
 
 /// Entries with at most `max_bytes` of payload, or a single larger one.
-struct Collected {
-    entries: Vec<Entry>,
+struct Collected<S> {
+    entries: S,
+    count: u64,
     bytes: u64,
     max_bytes: u64,
+    /// The length of the last payload that was seen in a file, taken or not; 0 if unknown.
+    payload_len: u32,
 }
 
-impl Collected {
-    fn fits(&self, len: u64) -> bool {
-        self.entries.is_empty() || self.bytes.saturating_add(len) <= self.max_bytes
+impl<S: Sink> Collected<S> {
+    fn new(entries: S, max_bytes: u64) -> Self {
+        Self { entries, count: 0, bytes: 0, max_bytes, payload_len: 0 }
     }
 
-    fn put(&mut self, entry: Entry) {
-        self.bytes += entry.payload.len() as u64;
-        self.entries.push(entry);
+    fn fits(&self, len: u64) -> bool {
+        self.count == 0 || self.bytes.saturating_add(len) <= self.max_bytes
+    }
+
+    fn count(&mut self, len: u64) {
+        self.count += 1;
+        self.bytes += len;
+    }
+
+    /// How much to read from a file at once: the frames that will fit if they are like the last one, and the header after
+    /// them.
+    fn ahead(&self) -> u64 {
+        let room = self.max_bytes.saturating_sub(self.bytes);
+        let Some(fitting) = room.checked_div(self.payload_len.into()) else {
+            return room.clamp(AHEAD_MIN, AHEAD_MAX);
+        };
+
+        let header = FRAME_HEADER_LEN as u64;
+        let frame = header + u64::from(self.payload_len);
+        let frames = fitting.min((AHEAD_MAX - header) / frame).max(u64::from(self.count == 0 || fitting > 0));
+        (frames * frame + header).max(AHEAD_MIN)
     }
 
     /// Takes the entries from `first` to `last` that are in memory; none if `first` is not.
@@ -193,22 +267,25 @@ impl Collected {
             if !self.fits(entry.payload.len() as u64) {
                 break;
             }
-            self.put(entry.clone());
+            self.count(entry.payload.len() as u64);
+            self.entries.put_cached(entry);
         }
     }
 }
 
 /// Collects the entries from `first` to `last`, one segment at a time. It holds the lock only to look up a segment. So
 /// the writer never waits for a file, and the cost of a read does not depend on the length of the log.
-fn collect(
+fn collect<S: Sink>(
     shared: &Shared,
     index: std::sync::RwLockReadGuard<'_, Index>,
-    first: LogIndex,
-    last: LogIndex,
-    max_bytes: u64,
+    wanted: RangeInclusive<LogIndex>,
+    mut collected: Collected<S>,
     mut window: Window,
-) -> Result<Vec<Entry>, ReadError> {
-    let mut collected = Collected { entries: Vec::new(), bytes: 0, max_bytes };
+) -> Result<S, ReadError> {
+    // The owner's reads of recent entries go through `read_cached`, and do not count.
+    shared.note_reader();
+
+    let (first, last) = wanted.into_inner();
     if first > last {
         return Ok(collected.entries);
     }
@@ -229,6 +306,10 @@ fn collect(
         let part = Part { life, segment, file, end, first: next, last: end.min(on_disk) };
         let read = part.read(shared, &terms, &mut window, &mut collected);
         index = shared.read();
+        if read.as_ref().is_ok_and(|reached| is_near_end(&index, *reached, &collected)) {
+            shared.common.fs.note_reader(&part.file.path);
+        }
+
         // If the log has dropped some of these entries in the meantime, return only those that were read before.
         let is_unchanged = index.runs().before().index < next
             && index.runs().last_index() >= last
@@ -237,7 +318,7 @@ fn collect(
             Ok(reached) if is_unchanged && reached == part.last => next = reached.next(),
             Ok(_) => break,
             Err(_) if index.is_removed() => return Err(ReadError::UnknownGroup { group: shared.group }),
-            Err(_) if !is_unchanged && !collected.entries.is_empty() => break,
+            Err(_) if !is_unchanged && collected.count > 0 => break,
             Err(_) if !is_unchanged => {
                 let (start, end) = (index.runs().before().index, index.runs().last_index());
                 return Err(ReadError::OutOfRange { group: shared.group, first, last, start, end });
@@ -246,6 +327,13 @@ fn collect(
         }
     }
     Ok(collected.entries)
+}
+
+/// Whether a reader that has reached this entry follows the writer closely. The replay after a start does not.
+fn is_near_end<S>(index: &Index, reached: LogIndex, collected: &Collected<S>) -> bool {
+    let behind = index.runs().last_index().as_u64().saturating_sub(reached.as_u64());
+    let entry_bytes = FRAME_HEADER_LEN as u64 + collected.bytes / collected.count.max(1);
+    index.is_new(reached) && behind.saturating_mul(entry_bytes) <= NEAR_END
 }
 
 /// The entries from `first` to `last`, which are in one segment.
@@ -273,11 +361,16 @@ impl Part {
         shared: &Shared,
         terms: &TermRuns,
         window: &mut Window,
-        collected: &mut Collected,
+        collected: &mut Collected<impl Sink>,
     ) -> Result<LogIndex, ReadError> {
-        let known = shared.place_before((self.life, self.segment.number), self.first);
-        let reached = self.read_after(shared, known.unwrap_or(self.start()), terms, window, collected)?;
-        shared.remember_place(known, reached);
+        let known = shared.places().before((self.life, self.segment.number), self.first);
+        if let Some(known) = known {
+            collected.payload_len = known.payload_len;
+        }
+
+        let from = known.map(|known| known.place);
+        let reached = self.read_after(shared, from.unwrap_or(self.start()), terms, window, collected)?;
+        shared.places().remember(from, ReadEnd { place: reached, payload_len: collected.payload_len });
         Ok(reached.index.prev())
     }
 
@@ -290,7 +383,7 @@ impl Part {
         terms: &TermRuns,
         max_bytes: u64,
     ) -> Result<Place, ReadError> {
-        let mut collected = Collected { entries: Vec::new(), bytes: 0, max_bytes };
+        let mut collected = Collected::new(Vec::new(), max_bytes);
         self.read_after(shared, from, terms, &mut Window::default(), &mut collected)
     }
 
@@ -301,7 +394,7 @@ impl Part {
         from: Place,
         terms: &TermRuns,
         window: &mut Window,
-        collected: &mut Collected,
+        collected: &mut Collected<impl Sink>,
     ) -> Result<Place, ReadError> {
         let (fs, file) = (&*shared.common.fs, &self.file);
         let unreadable = |error| io_failure(shared, file, error);
@@ -311,13 +404,11 @@ impl Part {
             .map_err(|(offset, damage)| failure(shared, file, self.first, offset, damage))?;
         let mut index = self.first;
         while index <= self.last {
-            let ahead = collected.max_bytes.saturating_sub(collected.bytes).clamp(AHEAD_MIN, AHEAD_MAX);
-            let read = read_entry(shared, file, window, (index, at), terms.term_at(index), ahead, collected);
-            match read {
+            match read_entry(shared, file, window, (index, at), terms.term_at(index), collected) {
                 Ok(Some(len)) => at += len,
                 Ok(None) => break,
                 // The next read finds the damage again.
-                Err(_) if !collected.entries.is_empty() => break,
+                Err(_) if collected.count > 0 => break,
                 Err(error) => return Err(error),
             }
             index = index.next();
@@ -334,18 +425,21 @@ fn read_entry(
     window: &mut Window,
     (index, at): (LogIndex, u64),
     term: Option<Term>,
-    ahead: u64,
-    collected: &mut Collected,
+    collected: &mut Collected<impl Sink>,
 ) -> Result<Option<u64>, ReadError> {
     let fs = &*shared.common.fs;
     let unreadable = |error| io_failure(shared, file, error);
     let fail = |damage| failure(shared, file, index, at, damage);
-    let bytes = window.get(fs, file, at, FRAME_HEADER_LEN as u64, ahead).map_err(unreadable)?;
-    let header = FrameHeader::decode(&bytes, file.seed, at).map_err(fail)?;
+
+    let range =
+        window.load(fs, file, at, FRAME_HEADER_LEN as u64, || collected.ahead()).map_err(unreadable)?;
+    let header = FrameHeader::decode(&window.bytes()[range], file.seed, at).map_err(fail)?;
     if header.index != index || Some(header.term) != term {
         return Err(fail(locate::unexpected(&header)));
     }
+
     let len = u64::from(header.payload_len);
+    collected.payload_len = header.payload_len;
     if !collected.fits(len) {
         return Ok(None);
     }
@@ -353,15 +447,21 @@ fn read_entry(
         let (index, term) = (header.index, header.term);
         return Err(fail(Damage::Impossible { expected: "a shorter payload", index, term }));
     }
-    let payload = window.get(fs, file, at + FRAME_HEADER_LEN as u64, len, ahead).map_err(unreadable)?;
+
+    let start = at + FRAME_HEADER_LEN as u64;
+    let range = window.load(fs, file, start, len, || collected.ahead()).map_err(unreadable)?;
+    let payload = &window.bytes()[range.clone()];
     if (payload.len() as u64) < len {
         return Err(fail(Damage::Short { expected: len, found: payload.len() as u64 }));
     }
-    let expected = header.payload_crc;
-    let payload =
-        Payload::verify(payload, expected).map_err(|found| fail(Damage::PayloadCrc { expected, found }))?;
-    membership::of_frame(&header, &payload).map_err(fail)?;
-    collected.put(Entry { id: header.id(), kind: header.kind, payload });
+    let found = crc32fast::hash(payload);
+    if found != header.payload_crc {
+        return Err(fail(Damage::PayloadCrc { expected: header.payload_crc, found }));
+    }
+    membership::of_frame(&header, payload).map_err(fail)?;
+
+    collected.count(len);
+    collected.entries.put_checked(&header, window.bytes(), range);
     Ok(Some(header.frame_len()))
 }
 

@@ -1,6 +1,7 @@
 //! The last piece that was read from a file. Payloads are slices of it, so nothing is copied.
 
 use std::io;
+use std::ops::Range;
 use std::sync::Arc;
 
 use bytes::Bytes;
@@ -40,10 +41,28 @@ impl Window {
         len: u64,
         ahead: u64,
     ) -> io::Result<Bytes> {
+        let range = self.load(fs, file, offset, len, || ahead)?;
+        Ok(self.bytes.slice(range))
+    }
+
+    /// The piece that was read last.
+    pub(crate) fn bytes(&self) -> &Bytes {
+        &self.bytes
+    }
+
+    /// Like [`Window::get`], but returns the place of the bytes in [`Window::bytes`], which costs no reference count.
+    pub(crate) fn load(
+        &mut self,
+        fs: &dyn Fs,
+        file: &SegmentFile,
+        offset: u64,
+        len: u64,
+        ahead: impl FnOnce() -> u64,
+    ) -> io::Result<Range<usize>> {
         let same = self.file.as_ref().is_some_and(|held| Arc::ptr_eq(&held.path, &file.path));
         let end = self.start + self.bytes.len() as u64;
         if !same || offset < self.start || offset + len > end {
-            let len = len.max(ahead) as usize;
+            let len = len.max(ahead()) as usize;
             self.bytes = match &self.never_waits {
                 Some(buffers) => buffers
                     .fill(len, |into| fs.try_read_into(&file.path, offset, into))
@@ -55,6 +74,6 @@ impl Window {
         }
         let from = (offset - self.start) as usize;
         let to = (from + len as usize).min(self.bytes.len());
-        Ok(self.bytes.slice(from..to))
+        Ok(from..to)
     }
 }

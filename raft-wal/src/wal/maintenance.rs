@@ -246,7 +246,6 @@ impl Wal {
         let mut written = self.delayed.taken_written().peekable();
         if written.peek().is_some() {
             written.for_each(|(life, last)| self.files_reach(life, last));
-            self.tail.retry();
             self.tail.evict(self.durable);
         }
     }

@@ -267,11 +267,11 @@ impl Wal {
     }
 
     /// The segments of a log have all records up to `last`. The group may have been removed since.
-    fn files_reach(&self, (id, life): Life, last: u64) {
+    fn files_reach(&mut self, (id, life): Life, last: u64) {
         if let Some(group) = self.groups.get(&id) {
             let mut index = group.shared.write();
             if index.life() == life {
-                index.files_reach(last);
+                self.tail.dropped(index.files_reach(last));
             }
         }
     }

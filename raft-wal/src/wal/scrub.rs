@@ -10,7 +10,8 @@ use raft_core::{GroupId, LogIndex, TermRuns};
 use super::Wal;
 use crate::disk::fs::DiskRequest;
 use crate::error::SegmentName;
-use crate::segment::index::{Place, Shared};
+use crate::segment::index::Shared;
+use crate::segment::places::Place;
 use crate::segment::reader::Part;
 use crate::segment::scan;
 

@@ -5,7 +5,7 @@
 
 use bytes::Bytes;
 use raft_core::LogIndex;
-use raft_wal::{Entry, EntryKind};
+use raft_wal::{Entry, EntryKind, PackedEntry, PayloadRun};
 
 use super::compaction::entries::Keep;
 use super::compaction::rows::Row;
@@ -20,6 +20,8 @@ use crate::service::{CommittedRead, ReadLimit};
 /// The smallest and the largest number of bytes that are read from the log at once.
 pub(super) const PIECE_MIN: usize = 64 * 1024;
 const PIECE_MAX: usize = 4 * 1024 * 1024;
+/// Small batches are returned together, in slices of about this size. To find the last batch, a caller parses the last slice.
+const RUN_BYTES: usize = 32 * 1024;
 
 /// The arguments for [`raft_wal::LogReader::read_from`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -79,14 +81,28 @@ impl<'a> BatchRead<'a> {
     /// # Errors
     /// If they are other entries than the partition has applied.
     pub fn take(&mut self, entries: &[Entry]) -> Result<(), MissingRecords> {
+        self.take_packed(entries.iter().map(PackedEntry::from))
+    }
+
+    /// Like [`take`](Self::take). Batches that are neighbours in one buffer become one slice.
+    pub(super) fn take_packed<'e>(
+        &mut self,
+        entries: impl Iterator<Item = PackedEntry<'e>>,
+    ) -> Result<(), MissingRecords> {
         let Some(place) = self.place else { return Ok(()) };
-        let missing = MissingRecords(self.from);
-        self.place = match (place, entries.first().map(|entry| entry.id.index)) {
-            (Source::Chunk(row), Some(index)) if index == row.index => self.take_chunk(row, &entries[0])?,
-            (Source::Dirty(range), Some(index)) if index == range.from.index => {
-                self.take_dirty(range, entries)?
+        let mut entries = entries.peekable();
+
+        self.place = match (place, entries.peek()) {
+            (Source::Chunk(row), Some(entry)) if entry.index == row.index => {
+                self.take_chunk(row, &entry.payload.to_bytes())?
             }
-            _ => return Err(missing),
+            (Source::Dirty(range), Some(entry)) if entry.index == range.from.index => {
+                let mut run = None;
+                let next = self.take_dirty(range, entries, &mut run);
+                self.end_run(&mut run);
+                next?
+            }
+            _ => return Err(MissingRecords(self.from)),
         };
         Ok(())
     }
@@ -140,9 +156,8 @@ impl<'a> BatchRead<'a> {
         Some(CommittedRead { batches: self.finish(), aborted })
     }
 
-    fn take_chunk(&mut self, row: Row, entry: &Entry) -> Result<Option<Source>, MissingRecords> {
-        let payload = entry.payload.clone().into_bytes();
-        let (_, chunk) = Keep::decode(&payload).ok_or(MissingRecords(self.from))?;
+    fn take_chunk(&mut self, row: Row, payload: &Bytes) -> Result<Option<Source>, MissingRecords> {
+        let (_, chunk) = Keep::decode(payload).ok_or(MissingRecords(self.from))?;
         self.from = self.from.max(row.from);
         if !self.take_batches(payload.slice_ref(chunk))? {
             return Ok(None);
@@ -168,45 +183,52 @@ impl<'a> BatchRead<'a> {
         Ok(true)
     }
 
-    fn take_dirty(
+    /// Leaves the last batches in `run`.
+    fn take_dirty<'e>(
         &mut self,
         mut range: LogRange,
-        entries: &[Entry],
+        entries: impl Iterator<Item = PackedEntry<'e>>,
+        run: &mut Option<PayloadRun<'e>>,
     ) -> Result<Option<Source>, MissingRecords> {
         let (piece, mut read, mut has_passed) = (self.piece(), 0, false);
         self.from = self.from.max(range.dirty_from);
+
         for entry in entries {
-            read += entry.payload.len();
-            range.from.index = entry.id.index.next();
+            let payload = entry.payload.as_slice();
+            read += payload.len();
+            range.from.index = entry.index.next();
+
             // An entry with another offset is one that the state machine has skipped.
-            let summary = (entry.kind == EntryKind::Batch).then(|| with_records(&entry.payload)).flatten();
+            let summary = (entry.kind == EntryKind::Batch).then(|| with_records(payload)).flatten();
             let Some(summary) = summary.filter(|it| it.base_offset == range.from.base_offset) else {
-                has_passed |= entry.kind == EntryKind::Command || is_step(&entry.payload);
+                has_passed |= entry.kind == EntryKind::Command || is_step(payload);
                 continue;
             };
             (range.from.base_offset, has_passed) = (summary.end, false);
-            if summary.end > self.from {
-                self.first
-                    .get_or_insert(BatchPosition { base_offset: summary.base_offset, index: entry.id.index });
+            if summary.end <= self.from {
+                continue;
             }
-            if summary.end > self.from && summary.kind == BatchKind::Copied {
-                let step = entry.payload.clone().into_bytes();
+
+            self.first.get_or_insert(BatchPosition { base_offset: summary.base_offset, index: entry.index });
+            if summary.kind == BatchKind::Copied {
+                self.end_run(run);
+                let step = entry.payload.to_bytes();
                 let is_whole = self.take_batches(step.slice(step.len() - summary.bytes as usize..))?;
                 // No place lies within a step. And no aborted transaction lies before one.
                 self.end = is_whole.then_some(range.from);
                 if !is_whole {
                     return Ok(None);
                 }
-            } else if summary.end > self.from {
-                if summary.end > self.until || !self.fits(entry.payload.len()) {
-                    return Ok(None);
-                }
-                self.push(entry.payload.clone().into_bytes(), summary.end);
+            } else if summary.end > self.until || !self.fits(payload.len()) {
+                return Ok(None);
+            } else {
+                self.extend_run(run, entry.payload, summary.end);
                 self.end = Some(range.from);
             }
         }
+
         if range.from.index > range.last {
-            return if self.batches.is_empty() { Err(MissingRecords(self.from)) } else { Ok(None) };
+            return if self.bytes == 0 { Err(MissingRecords(self.from)) } else { Ok(None) };
         }
         // Gigabytes of chunks or acknowledgements may follow. The next batch then begins a block, so the index knows its entry.
         if has_passed && let Some(Source::Dirty(next)) = self.state.locate(self.from) {
@@ -225,6 +247,23 @@ impl<'a> BatchRead<'a> {
         self.from = end;
     }
 
+    fn extend_run<'e>(&mut self, run: &mut Option<PayloadRun<'e>>, batch: PayloadRun<'e>, end: Offset) {
+        self.bytes += batch.as_slice().len();
+        self.from = end;
+
+        let is_joined = run.as_mut().is_some_and(|run| run.as_slice().len() < RUN_BYTES && run.join(&batch));
+        if !is_joined {
+            self.end_run(run);
+            *run = Some(batch);
+        }
+    }
+
+    fn end_run(&mut self, run: &mut Option<PayloadRun<'_>>) {
+        if let Some(run) = run.take() {
+            self.batches.push(run.to_bytes());
+        }
+    }
+
     fn room(&self) -> usize {
         let (ReadLimit::AtMost(most) | ReadLimit::AtLeastOneBatch(most)) = self.limit;
         most.saturating_sub(self.bytes)
@@ -235,7 +274,7 @@ impl<'a> BatchRead<'a> {
     }
 
     fn fits(&self, bytes: usize) -> bool {
-        let must_fit = matches!(self.limit, ReadLimit::AtLeastOneBatch(_)) && self.batches.is_empty();
+        let must_fit = matches!(self.limit, ReadLimit::AtLeastOneBatch(_)) && self.bytes == 0;
         must_fit || bytes <= self.room()
     }
 }

@@ -7,7 +7,7 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
 use std::time::Duration;
 
 use raft_core::LogIndex;
-use raft_wal::{Entry, ReadError};
+use raft_wal::{PackedEntries, ReadError};
 use tokio::task::JoinHandle;
 use tokio::time::Instant;
 
@@ -32,7 +32,7 @@ pub struct ReadAhead {
 /// The result of a read of the log.
 #[derive(Debug)]
 pub(super) struct Entries {
-    pub(super) entries: Vec<Entry>,
+    pub(super) entries: PackedEntries,
     /// Whether they were not in memory or in the page cache.
     pub(super) is_from_disk: bool,
 }
@@ -75,7 +75,10 @@ impl ReadAhead {
         }
         // A single entry can be far larger. It is in the page cache now.
         let fits = |read: &Entries| {
-            read.entries.first().is_some_and(|entry| entry.payload.len() as u64 <= 2 * PIECE_BYTES)
+            read.entries
+                .iter()
+                .next()
+                .is_some_and(|entry| entry.payload.as_slice().len() as u64 <= 2 * PIECE_BYTES)
         };
         let entries = tokio::spawn(async move { read.await.ok().filter(fits) });
         pieces.push_back(Piece { partition: Arc::downgrade(partition), first, begun, entries });

@@ -91,7 +91,7 @@ impl PartitionReader {
         WantedEntries { first, last, bytes }: WantedEntries,
     ) -> Result<Entries, ReadError> {
         // The way to another thread and back would cost a consumer a fifth of its rate.
-        if let Some(entries) = log.try_read_from(first, last, bytes) {
+        if let Some(entries) = log.try_read_packed(first, last, bytes) {
             return Ok(Entries { entries, is_from_disk: false });
         }
 
@@ -104,7 +104,7 @@ impl PartitionReader {
         let reading = tokio::task::spawn_blocking(move || {
             // The read continues if its client disconnects, so the thread holds the permit.
             let _permit = permit;
-            log.read_from(first, last, bytes)
+            log.read_packed(first, last, bytes)
         });
 
         match reading.await {
@@ -161,12 +161,12 @@ impl PartitionReader {
                 Err(error) => return Err(failed(&error)),
             };
             is_on_disk |= is_from_disk;
-            if let Err(missing) = read.take(&entries)
+            if let Err(missing) = read.take_packed(entries.iter())
                 && !read.relocate()
             {
                 return Err(failed(&missing));
             }
-            if is_new && entries.iter().map(|entry| entry.payload.len()).sum::<usize>() > PIECE_MIN {
+            if is_new && entries.payload_bytes() > PIECE_MIN {
                 // A response can have 50 MiB. Other tasks must not wait until all of it is copied and checked.
                 tokio::task::yield_now().await;
             }
@@ -277,7 +277,8 @@ mod tests {
     use raft_wal::{DiskRequest, Entry, EntryKind, Fs, Options, RealFs, Wal};
 
     use super::*;
-    use crate::partition::{Command, PartitionMachine, Thinning};
+    use crate::partition::PartitionMachine;
+    use crate::record::Batches;
     use crate::testing::sample::{self, Sample};
 
     /// A partition with a real log. Each pair in `entries` is a number of records and the size of their values; no
@@ -378,7 +379,7 @@ mod tests {
                     }
                     expected.push(batch.clone());
                 }
-                prop_assert_eq!(read, Ok(expected));
+                prop_assert_eq!(read.map(|runs| runs.concat()), Ok(expected.concat()));
             }
         }
     }
@@ -443,6 +444,11 @@ mod tests {
             while got < committed.len() {
                 let read =
                     wait(partition.read(next, ReadLimit::AtLeastOneBatch(100_000))).expect("a good log");
+                let read: Vec<Bytes> = read
+                    .into_iter()
+                    .flat_map(Batches::new)
+                    .map(|batch| batch.unwrap().bytes().clone())
+                    .collect();
                 assert_eq!(
                     read[..],
                     committed[got..got + read.len()].iter().map(|(_, batch)| batch).collect::<Vec<_>>()
@@ -456,14 +462,22 @@ mod tests {
     }
 
     #[test]
-    fn after_thinning_only_the_first_read_of_a_consumer_skips_a_large_block() {
-        let dir = tempfile::tempdir().expect("a directory");
-        let (partition, committed, mut machine) = partition(dir.path(), &[(1, 7_000); 2_400], 0, 0);
+    fn small_batches_come_in_few_slices() {
+        for cache in [0, 1 << 30] {
+            let dir = tempfile::tempdir().expect("a directory");
+            let (partition, committed, _machine) = partition(dir.path(), &[(1, 100); 1_000], 0, cache);
 
-        let command = Thinning::default().due(partition.state()).expect("more than 12 MiB");
-        let id = LogId::new(Term::new(1), LogIndex::new(2_401));
-        machine.apply(id, &Body::Command(Command::ThinIndex(command).to_bytes())).expect("a known command");
-        assert_eq!(partition.search_range(Offset::ZERO, 100), Some(Offset::ZERO..Offset::new(120)));
+            let runs = wait(partition.read(Offset::ZERO, ReadLimit::AtMost(1 << 20))).expect("a good log");
+            assert!(runs.len() <= 6, "{} slices", runs.len());
+            assert!(runs.concat() == committed.into_iter().flat_map(|(_, batch)| batch).collect::<Vec<_>>());
+        }
+    }
+
+    #[test]
+    fn only_the_first_read_of_a_consumer_skips_a_part_of_a_block() {
+        let dir = tempfile::tempdir().expect("a directory");
+        let (partition, committed, _machine) = partition(dir.path(), &[(1, 7_000); 1_200], 0, 0);
+        assert_eq!(partition.search_range(Offset::ZERO, 100), Some(Offset::ZERO..Offset::new(10)));
 
         // The batch at offset `n` is the entry `n + 1`.
         let skipped_by_read_at = |offset: u32| {
@@ -474,7 +488,7 @@ mod tests {
             assert_eq!(wait(partition.read(from, limit)), Ok(vec![committed[offset as usize].1.clone()]));
             u64::from(offset) + 1 - wanted.expect("a committed offset").first.as_u64()
         };
-        assert_eq!([110, 111, 111, 113].map(skipped_by_read_at), [110, 0, 0, 1]);
+        assert_eq!([15, 16, 16, 18].map(skipped_by_read_at), [5, 0, 0, 1]);
     }
 
     #[tokio::test(start_paused = true)]

@@ -1,0 +1,146 @@
+//! Entries whose small payloads lie side by side in one buffer.
+//!
+//! A reader that sends thousands of small payloads pays more for their slices than for their bytes: each has a reference
+//! count, and takes a place in a vectored write. Neighbours in this buffer can be sent as one slice.
+
+use std::ops::Range;
+
+use bytes::Bytes;
+use raft_core::LogIndex;
+
+use crate::entry::{Entry, EntryKind};
+
+/// A payload of at least this many bytes is shared, not copied.
+const SHARED_BYTES: usize = 4096;
+/// The most bytes that are reserved for payloads that were not seen yet.
+const RESERVED_MAX: u64 = 4 << 20;
+
+/// Consecutive entries of a log, from [`LogReader::read_packed`](crate::LogReader::read_packed). Payloads below 4 KiB are
+/// copied into one buffer, without gaps.
+#[derive(Clone, Debug)]
+pub struct PackedEntries {
+    first: LogIndex,
+    /// The kind of each entry, and the length of its payload.
+    entries: Vec<(EntryKind, u32)>,
+    small: Bytes,
+    large: Vec<Bytes>,
+}
+
+/// One of several [`PackedEntries`], or a view of an [`Entry`].
+#[derive(Clone, Debug)]
+#[non_exhaustive]
+pub struct PackedEntry<'a> {
+    /// The index of the entry.
+    pub index: LogIndex,
+    /// How to read the payload.
+    pub kind: EntryKind,
+    /// The content.
+    pub payload: PayloadRun<'a>,
+}
+
+/// One payload, or several that follow each other in a buffer.
+#[derive(Clone, Debug)]
+pub struct PayloadRun<'a> {
+    buffer: &'a Bytes,
+    range: Range<usize>,
+}
+
+impl PackedEntries {
+    /// The entries, oldest first.
+    pub fn iter(&self) -> impl Iterator<Item = PackedEntry<'_>> {
+        let mut small_end = 0;
+        let mut large = self.large.iter();
+        self.entries.iter().zip(0..).map(move |(&(kind, len), nth)| {
+            let len = len as usize;
+            let payload = if len < SHARED_BYTES {
+                small_end += len;
+                PayloadRun { buffer: &self.small, range: small_end - len..small_end }
+            } else {
+                PayloadRun { buffer: large.next().expect("each large entry has a buffer"), range: 0..len }
+            };
+            PackedEntry { index: self.first.plus(nth), kind, payload }
+        })
+    }
+
+    /// The length of all payloads, in bytes.
+    pub fn payload_bytes(&self) -> usize {
+        self.small.len() + self.large.iter().map(Bytes::len).sum::<usize>()
+    }
+}
+
+impl<'a> From<&'a Entry> for PackedEntry<'a> {
+    fn from(entry: &'a Entry) -> Self {
+        let payload = PayloadRun { buffer: &entry.payload, range: 0..entry.payload.len() };
+        Self { index: entry.id.index, kind: entry.kind, payload }
+    }
+}
+
+impl<'a> PayloadRun<'a> {
+    /// The bytes.
+    #[inline]
+    pub fn as_slice(&self) -> &'a [u8] {
+        &self.buffer[self.range.clone()]
+    }
+
+    /// The bytes, without a copy. They keep their whole buffer in memory.
+    pub fn to_bytes(&self) -> Bytes {
+        self.buffer.slice(self.range.clone())
+    }
+
+    /// Extends the run by `next`, if that follows it directly in the same buffer. Returns whether it does.
+    #[inline]
+    pub fn join(&mut self, next: &Self) -> bool {
+        let follows = std::ptr::eq(self.buffer, next.buffer) && self.range.end == next.range.start;
+        if follows {
+            self.range.end = next.range.end;
+        }
+        follows
+    }
+}
+
+/// Builds [`PackedEntries`].
+pub(super) struct Packer {
+    first: LogIndex,
+    /// The most entries that will come, and the most bytes of payload.
+    max_entries: u64,
+    max_bytes: u64,
+    entries: Vec<(EntryKind, u32)>,
+    small: Vec<u8>,
+    large: Vec<Bytes>,
+}
+
+impl Packer {
+    pub(super) fn new(first: LogIndex, last: LogIndex, max_bytes: u64) -> Self {
+        let max_entries = last.as_u64().saturating_sub(first.as_u64()).saturating_add(1);
+        Self { first, max_entries, max_bytes, entries: Vec::new(), small: Vec::new(), large: Vec::new() }
+    }
+
+    /// Adds the next entry, whose payload is this range of a buffer.
+    pub(super) fn push(&mut self, kind: EntryKind, buffer: &Bytes, range: Range<usize>) {
+        let len = range.len();
+        self.entries.push((kind, len as u32));
+        if len >= SHARED_BYTES {
+            return self.large.push(buffer.slice(range));
+        }
+
+        // If the later payloads are like this one, the buffer never moves.
+        if self.small.capacity() == 0 && self.large.is_empty() {
+            let expected = self.max_entries.saturating_mul((len + len / 4) as u64);
+            self.small.reserve(expected.min(self.max_bytes).min(RESERVED_MAX) as usize);
+        }
+        self.small.extend_from_slice(&buffer[range]);
+    }
+
+    pub(super) fn finish(mut self) -> PackedEntries {
+        // Callers count only the bytes that they get.
+        if self.small.capacity() > 2 * self.small.len() {
+            self.small.shrink_to_fit();
+        }
+        PackedEntries {
+            first: self.first,
+            entries: self.entries,
+            small: self.small.into(),
+            large: self.large,
+        }
+    }
+}
