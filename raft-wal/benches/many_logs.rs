@@ -1,4 +1,4 @@
-//! What small writes to many groups cost the disk: `cargo bench --bench many_logs -- [GROUPS] [MEGABYTES]`.
+//! What small writes to many groups cost the disk: `cargo bench --bench many_logs -- [GROUPS] [MEGABYTES] [WARM_UP_MB]`.
 //!
 //! The groups take turns to append 2 KiB, a hundred in each flush. The figures are the kernel's counts for the block device
 //! under the temporary directory, so `TMPDIR` should be on a Linux file system that nothing else uses.
@@ -26,7 +26,7 @@ fn device_counts(dir: &Path) -> [u64; 3] {
     [fields[4], fields[6] * 512, fields[15]]
 }
 
-fn measure(groups: u64, megabytes: u64, growth: JournalGrowth) {
+fn measure(groups: u64, megabytes: u64, warm_up: u64, growth: JournalGrowth) {
     let dir = tempfile::tempdir().expect("a temporary directory");
     let fs = Arc::new(RealFs::new());
     let (mut wal, _) = Wal::open(fs.clone(), dir.path(), Options::default()).expect("a new log");
@@ -56,8 +56,8 @@ fn measure(groups: u64, megabytes: u64, growth: JournalGrowth) {
         }
     };
 
-    // The first megabytes create the segments, and let the journal grow.
-    write(&mut wal, 40);
+    // The first megabytes create the segments, and let the journal grow. Its first pass costs more than later passes.
+    write(&mut wal, warm_up);
     let before = device_counts(dir.path());
     write(&mut wal, megabytes);
     let after = device_counts(dir.path());
@@ -73,13 +73,14 @@ fn main() {
     raft_wal::open_files::raise_limit();
     let mut numbers = std::env::args().filter_map(|word| word.parse().ok());
     let groups = numbers.next().unwrap_or(4000);
-    let megabytes = numbers.next().unwrap_or(1200);
+    let megabytes = numbers.next().unwrap_or(1100);
+    let warm_up = numbers.next().unwrap_or(40);
 
     println!(
         "| groups | growth | journal file | write requests per MB | cache flushes per MB | bytes per byte | delayed |"
     );
     println!("|---|---|---|---|---|---|---|");
-    for growth in [JournalGrowth::Never, JournalGrowth::UpTo(512 << 20)] {
-        measure(groups, megabytes, growth);
+    for growth in [JournalGrowth::UpTo(512 << 20), JournalGrowth::Never] {
+        measure(groups, megabytes, warm_up, growth);
     }
 }
