@@ -142,7 +142,7 @@ pub(crate) struct TierArgs {
     /// Full tier: the number of hosts [default: 3]. In the other tiers the seed decides
     #[arg(long, value_parser = clap::value_parser!(u8).range(1..=7))]
     nodes: Option<u8>,
-    /// Adds a known bug from `sim mutants --list`. Full tier: m03, m06, m33 to m38, m81 to m205 and m215 to m218.
+    /// Adds a known bug from `sim mutants --list`. Full tier: m03, m06, m33 to m38, m81 to m205 and m215 to m220.
     /// Bucket tier: m206 to m214. Core tier: any other
     #[arg(long, value_parser = any_mutant_named)]
     pub(crate) mutant: Option<u8>,
@@ -165,7 +165,7 @@ impl TierArgs {
         let tier = if bucket::Mutant::numbered(number).is_some() { "bucket" } else { "core" };
         mutant.map(Some).map_err(|_| {
             Failure::usage(format!(
-                "--mutant {name}: the full tier has only m03, m06, m33 to m38, m81 to m205 and m215 to m218; use one of these, or \
+                "--mutant {name}: the full tier has only m03, m06, m33 to m38, m81 to m205 and m215 to m220; use one of these, or \
                  add --tier {tier}"
             ))
         })

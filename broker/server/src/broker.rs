@@ -340,7 +340,8 @@ async fn start_node(
     // The addresses of brokers are in the metadata.
     let node =
         node.address_book(false).max_command_bytes(MAX_STEP_BYTES).queue_bytes(capacity.node_queue_bytes());
-    let handle = node.io_threads(config.io_threads).start_log_machine(Box::new(machine)).await?;
+    let node = node.io_threads(config.io_threads).journal_growth(config.journal_growth);
+    let handle = node.start_log_machine(Box::new(machine)).await?;
     let (replica, peer, rack) = (handle.replica(), peer(handle.address())?, config.rack.clone());
     let registration = BrokerRegistration { replica, kafka, peer, rack, knows: FeatureLevel::NEWEST };
     Ok((ManagerClient::new(handle, view), registration))

@@ -1,8 +1,10 @@
 //! Counts of events in a node, most of which should be rare, and of the times that operators watch.
 
-use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::{Arc, Mutex, PoisonError};
 use std::time::{Duration, Instant};
+
+use raft_wal::JournalSize;
 
 use crate::metrics::busy::Busy;
 use crate::metrics::histogram::{Histogram, Times};
@@ -24,6 +26,7 @@ pub(crate) struct Counters {
     pub(crate) commit_times: Histogram,
     pub(crate) sync_times: Histogram,
     pub(crate) busy: Arc<Busy>,
+    pub(crate) journal: Mutex<JournalSize>,
 }
 
 /// What has happened in a node since it started. The counts may be from slightly different moments.
@@ -60,6 +63,8 @@ pub struct Counts {
     /// How long the node has been busy with work that only one thread at a time can do: Raft for all groups, and the connections to
     /// its peers. If this grows by nearly a second in each second, further cores do not make the node faster.
     pub busy_time: Duration,
+    /// The present size of the log's journal, and the size that the load calls for.
+    pub journal: JournalSize,
 }
 
 impl Counters {
@@ -80,7 +85,12 @@ impl Counters {
             commit_times: self.commit_times.read(),
             sync_times: self.sync_times.read(),
             busy_time: self.busy.total(Instant::now()),
+            journal: *self.journal.lock().unwrap_or_else(PoisonError::into_inner),
         }
+    }
+
+    pub(crate) fn set_journal(&self, size: JournalSize) {
+        *self.journal.lock().unwrap_or_else(PoisonError::into_inner) = size;
     }
 }
 

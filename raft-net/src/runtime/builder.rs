@@ -1,6 +1,7 @@
 //! Starting a node.
 
 use raft_core::GroupId;
+use raft_wal::JournalGrowth;
 
 use crate::address::HostPort;
 use crate::disk_machine::DiskMachine;
@@ -44,6 +45,7 @@ pub struct NodeBuilder {
     pub(super) transport: Option<Transport>,
     pub(super) limits: Limits,
     pub(super) io_threads: usize,
+    pub(super) journal_growth: JournalGrowth,
     pub(super) advertised: Option<HostPort>,
     pub(super) has_address_book: bool,
     pub(super) may_join_late: bool,
@@ -67,6 +69,7 @@ impl NodeBuilder {
             transport: None,
             limits: Limits::default(),
             io_threads: 0,
+            journal_growth: JournalGrowth::Never,
             advertised: None,
             has_address_book: true,
             may_join_late: false,
@@ -105,6 +108,13 @@ impl NodeBuilder {
     /// than peers do not help. The streams of a [transport](Self::transport) always stay on the node's thread.
     pub fn io_threads(mut self, threads: usize) -> Self {
         self.io_threads = threads.min(IO_THREADS_MAX);
+        self
+    }
+
+    /// Lets the log's journal grow when hundreds of groups are busy, which saves the disk many requests. By default it never grows.
+    /// See [`raft_wal::Wal::set_journal_growth`], and [`Counts::journal`](crate::Counts::journal) for its size.
+    pub fn journal_growth(mut self, growth: JournalGrowth) -> Self {
+        self.journal_growth = growth;
         self
     }
 

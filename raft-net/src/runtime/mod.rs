@@ -237,6 +237,7 @@ async fn set_up(
     config.validate()?;
     let listener = transport.as_ref().map(Transport::claim_listener).transpose()?;
     let (mut wal, recovered) = open_log(&config, &disk).await?;
+    wal.set_journal_growth(builder.journal_growth);
     let listen = if transport.is_some() { NO_PORT } else { config.listen };
     let (acceptor, address) = Acceptor::open(listener, listen).await?;
 
@@ -279,6 +280,7 @@ async fn set_up(
     let named = advertised.or_else(|| config.founders.address(config.id).cloned());
     let addresses = has_address_book.then(|| Addresses::load(&*fs, &config.dir, (listen, address), named));
     let counters = node.counters();
+    counters.set_journal(node.wal_mut().journal_size());
     let shared = Shared::new(
         config.role,
         me,

@@ -262,11 +262,13 @@ pub enum Mutant {
     M218,
     /// A fold does not sync the segments that only an earlier spill has written.
     M219,
+    /// The one sync for the snapshots of a clean stop does nothing.
+    M220,
 }
 
 impl Mutant {
     /// All bugs.
-    pub const ALL: [Mutant; 121] = [
+    pub const ALL: [Mutant; 122] = [
         Self::M03,
         Self::M06,
         Self::M33,
@@ -388,6 +390,7 @@ impl Mutant {
         Self::M217,
         Self::M218,
         Self::M219,
+        Self::M220,
     ];
 
     /// Whether the bug is one of moving partitions.

@@ -53,6 +53,12 @@ fn add_replicas(page: &mut MetricsText, counts: &Counts) {
         "Snapshots that this node needed from others, because they had dropped entries that it lacked.",
         counts.snapshots_received,
     );
+    page.gauge(
+        "flotilla_journal_file_bytes",
+        "Size of each of the two journal files.",
+        counts.journal.file_bytes,
+    );
+    page.gauge("flotilla_journal_wanted_bytes", "Size of a journal file that suits the number of busy replicas. While it exceeds the real size, the disk gets more requests.", counts.journal.wanted_bytes);
     page.float(
         "flotilla_node_busy_seconds_total",
         "Time that the Raft thread of this node was busy. At a rate near 1, further cores do not make the node faster.",

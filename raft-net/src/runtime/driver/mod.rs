@@ -285,6 +285,7 @@ impl Driver {
             Ok(done) => {
                 self.space_at = Time::ZERO;
                 self.node.maintained(done);
+                self.shared.counters.set_journal(self.node.wal_mut().journal_size());
             }
             Err(error) => {
                 (self.hooks.on_error)(&DiskFailure::Maintenance(error));

@@ -64,6 +64,13 @@ impl Cluster {
                 Some(at) => self.strike_host(at, fault)?,
                 None => self.schedule(now + 50_000, Event::Fault(fault)),
             },
+            Fault::PrepareStop { victim } => {
+                if let Some(at) = self.victim(victim).filter(|at| self.hosts[*at].paused_until <= now) {
+                    self.note(at, "stop", None, 0, || "takes its last snapshots".to_owned());
+                    self.hosts[at].process.iter_mut().for_each(|process| process.node.take_last_states());
+                    self.settle(at)?;
+                }
+            }
             Fault::Restore { host, down } => {
                 if self.hosts[host].process.is_some() {
                     self.kill(host, Death::Kill)?;

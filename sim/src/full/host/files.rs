@@ -68,6 +68,11 @@ impl Fs for Files {
                     return self.disk.execute(&DiskRequest::Write { path, offset: *offset, data });
                 }
             }
+            (Some(Mutant::M220), DiskRequest::SyncAll { files, .. })
+                if files.iter().any(|it| is_state(it)) =>
+            {
+                return Ok(());
+            }
             (Some(Mutant::M91), DiskRequest::SyncData { path }) if is_state(path) => return Ok(()),
             (Some(Mutant::M92), DiskRequest::Write { path, offset, data }) if is_state(path) => {
                 if let Some(data) = without_answers(data) {

@@ -837,6 +837,13 @@ pub(crate) const FULL_TIER_MUTANTS: &[MutantInfo] = &[
         "KAFKA-10101, the recovery point that overtakes the flush",
         "L8",
     ),
+    info(
+        220,
+        "last snapshots not synced",
+        "A stopping node writes its snapshots without a sync, and the one sync for all of them does nothing. The rows name files that a power cut loses.",
+        "Pillai et al., All File Systems Are Not Created Equal (OSDI 2014)",
+        "L11",
+    ),
 ];
 
 const fn info(

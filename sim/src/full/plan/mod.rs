@@ -93,6 +93,8 @@ pub(crate) enum Manner {
 pub(crate) enum Fault {
     /// A process dies and restarts. With `dies_again`, the first restart dies after so many disk requests.
     Crash { victim: Victim, death: Death, down: Micros, dies_again: Option<u64> },
+    /// A process begins the snapshots of a clean stop. A crash follows, during that work or after it.
+    PrepareStop { victim: Victim },
     /// A process dies. When it restarts, the log of one of its groups is gone, chosen by this number. With `again`, the
     /// new process dies after so long, perhaps before the log is repaired.
     Lose { victim: Victim, group: u64, loss: Loss, down: Micros, again: Option<Micros> },
@@ -251,6 +253,10 @@ impl Plan {
         let nodes = nodes + usize::from(!membership_requests.is_empty() && nodes < MAX_VOTERS);
         // Small, so that logs move on while a replica is away.
         let snapshot_interval = if rng.chance(750) { rng.tailed(200, 500) } else { u64::MAX };
+        if rng.chance(300) {
+            prepare_stops(rng, &mut actions);
+        }
+
         Self {
             nodes,
             groups,
@@ -318,6 +324,18 @@ fn draw_actions(rng: &mut Rng, nemesis: &mut Rng, until: Micros) -> Vec<Action> 
     }
     actions.sort_by_key(|action| action.at);
     actions
+}
+
+/// Lets the victim of each crash begin a clean stop shortly before.
+fn prepare_stops(rng: &mut Rng, actions: &mut Vec<Action>) {
+    for Action { at, fault } in actions.clone() {
+        if let Fault::Crash { victim, .. } = fault {
+            let at = at.saturating_sub(rng.between(0, 150 * MS));
+            actions.push(Action { at, fault: Fault::PrepareStop { victim } });
+        }
+    }
+
+    actions.sort_by_key(|action| action.at);
 }
 
 fn draw_crashes(rng: &mut Rng, nemesis: &mut Rng) -> Vec<Fault> {
@@ -441,7 +459,8 @@ mod tests {
 
     #[test]
     fn each_class_of_faults_is_absent_from_many_plans_and_present_in_many() {
-        let has: [fn(&Fault) -> bool; 12] = [
+        let has: [fn(&Fault) -> bool; 13] = [
+            |fault| matches!(fault, Fault::PrepareStop { .. }),
             |fault| matches!(fault, Fault::Fill { .. }),
             |fault| matches!(fault, Fault::Quiet { .. }),
             |fault| matches!(fault, Fault::Crash { death: Death::FailedSync, .. }),
