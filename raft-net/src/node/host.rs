@@ -16,7 +16,7 @@ use crate::node::output::{Output, Ticket};
 use crate::node::peer::delays::Delays;
 use crate::node::peer::neighbours::Neighbours;
 use crate::node::peer::throttles::Throttles;
-use crate::node::request::remote_types::LeaderTypes;
+use crate::node::request::leader_types::LeaderTypes;
 use crate::node::request::requests::Requests;
 use crate::node::storage::disk::Owed;
 use crate::node::storage::lanes::StateWorks;

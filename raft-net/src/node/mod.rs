@@ -56,7 +56,7 @@ pub use output::{Output, Ticket};
 pub(crate) use peer::inquiry::{Inquiry, Part, Report};
 pub use peer::progress::Question;
 pub use peer::throttles::Throttle;
-pub(crate) use request::remote_types::Caller;
+pub(crate) use request::leader_types::Caller;
 pub use status::{GroupStatus, Health, NodeStatus};
 pub(crate) use storage::load::read_state;
 pub use storage::log_reads::{LogRead, LogReadDone};

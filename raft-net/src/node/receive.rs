@@ -7,7 +7,7 @@ use raft_wal::{DiskRoom, Entry};
 use crate::control::ControlMessage;
 use crate::frame::{Frame, FrameBody};
 use crate::node::Node;
-use crate::node::peer::freshness::Told;
+use crate::node::peer::heard::Told;
 use crate::node::peer::note::Note;
 use crate::node::request::offered::Offered;
 use crate::older_copy::OlderCopy;

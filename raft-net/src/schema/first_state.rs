@@ -7,7 +7,6 @@ use serde::{Deserialize, Serialize};
 
 use super::digest::digest;
 use super::trace::trace;
-use crate::machine::WriteState;
 
 /// The digest of the state that a founder was given.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -24,7 +23,10 @@ impl FirstState {
     }
 
     /// Of the state that `write` streams. Blocks.
-    pub(crate) fn on_disk(version: u32, write: WriteState) -> io::Result<Self> {
+    pub(crate) fn on_disk(
+        version: u32,
+        write: impl FnOnce(&mut dyn Write) -> io::Result<()>,
+    ) -> io::Result<Self> {
         let mut checksum = Checksum::default();
         write(&mut checksum)?;
 

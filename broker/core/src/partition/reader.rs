@@ -477,7 +477,7 @@ mod tests {
     fn only_the_first_read_of_a_consumer_skips_a_part_of_a_block() {
         let dir = tempfile::tempdir().expect("a directory");
         let (partition, committed, _machine) = partition(dir.path(), &[(1, 7_000); 1_200], 0, 0);
-        assert_eq!(partition.search_range(Offset::ZERO, 100), Some(Offset::ZERO..Offset::new(10)));
+        assert_eq!(partition.search_range(Offset::ZERO, 0), Some(Offset::ZERO..Offset::new(10)));
 
         // The batch at offset `n` is the entry `n + 1`.
         let skipped_by_read_at = |offset: u32| {

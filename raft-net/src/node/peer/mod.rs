@@ -22,6 +22,7 @@ mod campaigns;
 mod commits;
 pub(super) mod delays;
 pub(super) mod freshness;
+pub(super) mod heard;
 pub(super) mod inquiry;
 mod joining;
 mod liveness;

@@ -6,25 +6,7 @@ use crate::node::Node;
 use crate::node::group::Group;
 use crate::node::peer::inquiry::Part;
 use crate::node::peer::note::Note;
-
-/// What the application has asked of a replica.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub(crate) enum Observing {
-    /// Nothing. A typed replica that has never been a member observes.
-    #[default]
-    Unasked,
-    /// To observe. Its log may still list it as a member, if it was removed while it was down.
-    Asked,
-    /// To observe, and it has since learned the present members from a leader.
-    Confirmed,
-    Stopped,
-}
-
-impl Observing {
-    pub(super) fn is_wanted(self) -> bool {
-        matches!(self, Self::Asked | Self::Confirmed)
-    }
-}
+use crate::node::peer::standing_state::Observing;
 
 impl Group {
     /// Whether this replica asks for entries although it is no member. All nodes get those of the root group without asking.

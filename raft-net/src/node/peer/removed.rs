@@ -17,7 +17,7 @@ use crate::frame::FrameBody;
 use crate::node::Node;
 use crate::node::group::Group;
 use crate::node::host::Host;
-use crate::node::peer::observing::Observing;
+use crate::node::peer::standing_state::Observing;
 
 #[cfg(doc)]
 use crate::node::GroupStatus;

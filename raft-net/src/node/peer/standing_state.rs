@@ -7,7 +7,6 @@ use raft_wal::Entry;
 use serde::{Deserialize, Serialize};
 
 use crate::node::peer::freshness::Freshness;
-use crate::node::peer::observing::Observing;
 
 /// The priority of a replica that was given none.
 pub(crate) const DEFAULT_PRIORITY: u8 = 1;
@@ -95,5 +94,24 @@ impl Standings {
     /// On a leader, the nodes that follow without a vote.
     pub(super) fn observers(&self) -> impl Iterator<Item = NodeId> {
         self.others.iter().filter(|(_, (_, standing))| standing.observes).map(|(node, _)| *node)
+    }
+}
+
+/// What the application has asked of a replica.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(crate) enum Observing {
+    /// Nothing. A typed replica that has never been a member observes.
+    #[default]
+    Unasked,
+    /// To observe. Its log may still list it as a member, if it was removed while it was down.
+    Asked,
+    /// To observe, and it has since learned the present members from a leader.
+    Confirmed,
+    Stopped,
+}
+
+impl Observing {
+    pub(super) fn is_wanted(self) -> bool {
+        matches!(self, Self::Asked | Self::Confirmed)
     }
 }

@@ -9,7 +9,7 @@ use bytes::Bytes;
 use raft_core::{GroupId, LogIndex, MembershipChange, NodeId, ReadId, Term, Time};
 
 use crate::node::output::Ticket;
-use crate::node::request::remote_types::Caller;
+use crate::node::request::leader_types::Caller;
 use crate::outcome::{Outcome, Refusal, UnknownReason};
 use crate::request::RequestId;
 use crate::schema::Relabel;

@@ -6,7 +6,7 @@
 use raft_core::{GroupId, Time};
 use raft_wal::{DiskRoom, StateFile, UnsyncedState};
 
-use crate::node::storage::state_work::{Kind, Purpose, Task};
+use crate::node::storage::state_work::{Kind, Purpose, Task, Written};
 use crate::node::{Mutant, Node};
 
 /// A group takes a last state if it has applied this share of the snapshot interval since its newest one: 256 KiB by default.
@@ -23,13 +23,6 @@ pub(crate) struct LastStates {
     /// The groups that capture or write their state, each with its instance.
     begun: Vec<(GroupId, u64)>,
     written: Vec<(Written, UnsyncedState)>,
-}
-
-/// What the node must remember about a file until that is synced.
-#[derive(Clone, Copy, Debug)]
-pub(crate) struct Written {
-    purpose: Purpose,
-    bytes: u64,
 }
 
 impl Node {

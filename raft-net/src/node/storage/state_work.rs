@@ -18,7 +18,6 @@ use crate::machine::dedup::Dedup;
 use crate::machine::worker::{Ran, Runner};
 use crate::machine::{CannotApply, LogMachine, WriteState, catch_panic};
 use crate::node::request::offered::Offered;
-use crate::node::storage::last_states::Written;
 use crate::node::storage::load::{Loadable, Loaded, load};
 use crate::schema::Types;
 
@@ -90,6 +89,13 @@ pub(crate) struct NewState {
     pub(crate) most: u64,
     /// Whether it is one of the [last states](super::last_states), which are synced together.
     pub(crate) is_last: bool,
+}
+
+/// What the node must remember about the state file of a clean stop, until that file is synced.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Written {
+    pub(super) purpose: Purpose,
+    pub(super) bytes: u64,
 }
 
 pub(crate) enum Task {
