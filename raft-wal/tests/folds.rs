@@ -232,3 +232,43 @@ fn a_grown_journal_syncs_far_fewer_segments_in_the_same_memory() {
     });
     assert!(grown >= 250 && grown * 15 < fixed, "{grown} syncs instead of {fixed}");
 }
+
+#[test]
+fn an_emptied_journal_leaves_the_next_opening_nothing_to_rewrite() {
+    // The journal is emptied at each fill of both files, also in the middle of a fold.
+    for flushes in 2..14 {
+        let disk = MemoryDisk::new();
+        let (mut wal, _) = open(&disk, small()).unwrap();
+        let mut turns = Turns::new(&mut wal, &disk, 5, 2, 700);
+        for _ in 0..flushes {
+            turns.flush(&mut wal, &disk);
+            maintain(&mut wal, &disk);
+        }
+
+        wal.empty_journal();
+        assert!(wal.is_emptying_journal());
+        for step in 0..4 {
+            wal.flush().into_iter().for_each(|flush| complete(&mut wal, &disk, flush));
+            assert!(survives_crashes(&disk, &turns, step));
+            maintain(&mut wal, &disk);
+        }
+        assert!(!wal.is_emptying_journal());
+        assert!(survives_crashes(&disk, &turns, flushes));
+
+        let last = wal.close().unwrap();
+        complete(&mut wal, &disk, last);
+        drop(wal);
+
+        let rewritten = std::sync::Arc::new(AtomicU64::new(0));
+        let (counted, inner) = (rewritten.clone(), disk.clone());
+        let execute = move |request: &DiskRequest| {
+            let is_rewrite = matches!(request, DiskRequest::Write { path, .. } if is_segment(path));
+            counted.fetch_add(u64::from(is_rewrite), Relaxed);
+            inner.execute(request)
+        };
+        let (wal, _) =
+            Wal::open(std::sync::Arc::new(Watched { disk, execute }), Path::new(DIR), small()).unwrap();
+        assert!(turns.are_in(&wal));
+        assert_eq!(rewritten.load(Relaxed), 0, "after {flushes} flushes");
+    }
+}

@@ -297,6 +297,21 @@ impl Journal {
         (self.offset, self.end)
     }
 
+    /// The number of the last round that was written.
+    pub(crate) fn last_number(&self) -> u64 {
+        self.number
+    }
+
+    /// Whether the checkpoint includes the round with this number.
+    pub(crate) fn is_folded(&self, number: u64) -> bool {
+        number <= self.full.as_ref().unwrap_or(&self.rounds).after
+    }
+
+    /// Lets the file that is being written count as full, so that the next round begins the other file.
+    pub(crate) fn end_file(&mut self) {
+        self.end = self.end.min(self.offset);
+    }
+
     /// The file that must be folded before it can be overwritten. All its rounds are durable.
     pub(crate) fn full_file(&self) -> Option<usize> {
         self.full.as_ref().map(|full| full.file)
@@ -321,7 +336,7 @@ impl Journal {
     /// A maintenance has merged these rounds. If too many changes could not be merged, their file ends early.
     pub(crate) fn merged(&mut self, rounds: &Rounds) {
         if rounds.file == self.file() && rounds.digest().unmerged_bytes() > self.base_bytes / 2 {
-            self.end = self.end.min(self.offset);
+            self.end_file();
         }
     }
 }

@@ -150,6 +150,31 @@ impl Wal {
         JournalSize { file_bytes: self.journal.file_bytes(), wanted_bytes: self.wanted_journal_bytes }
     }
 
+    /// Folds what the journal contains now, without pacing, so that the next opening need not read and rewrite that data. Call it before a
+    /// clean exit, and go on with flushes and maintenances while [`Wal::is_emptying_journal`]. Does nothing if the journal is nearly empty.
+    pub fn empty_journal(&mut self) {
+        let (unfolded, _) = self.journal.bytes();
+        if unfolded > self.journal.base_bytes() as u64 / 16 {
+            self.emptying_through = Some(self.journal.last_number());
+            self.continue_emptying();
+        }
+    }
+
+    /// Whether the work of [`Wal::empty_journal`] is unfinished.
+    pub fn is_emptying_journal(&self) -> bool {
+        self.emptying_through.is_some()
+    }
+
+    fn continue_emptying(&mut self) {
+        self.emptying_through.take_if(|last| self.journal.is_folded(*last));
+
+        // Only a full file is folded, and a file is full once a round has begun the other file.
+        if self.is_emptying_journal() && self.journal.full_file().is_none() {
+            self.journal.end_file();
+            self.is_mark_due = true;
+        }
+    }
+
     /// Work for a thread that may block: see [`Maintenance`]. `None` if there is none, or if it is being done. Ask after
     /// each completed flush, and after each maintenance.
     pub fn maintenance(&mut self) -> Option<Maintenance> {
@@ -204,6 +229,8 @@ impl Wal {
         if let Some(piece) = &scrub {
             self.piece_read(piece);
         }
+
+        self.continue_emptying();
     }
 
     /// Whether the delayed writes leave memory for those of another round. If not, a spill must end first.
@@ -220,14 +247,15 @@ impl Wal {
     }
 
     fn plan_fold_step(&mut self, file: usize, work: &mut Work) {
-        if !self.unsynced[file].has_begun() {
+        if !self.unsynced[file].has_begun() && !self.is_emptying_journal() {
             self.wanted_journal_bytes = growth::wanted_bytes(self.unsynced[file].logs());
             work.growth = Growth::new(self.journal_growth, self.journal_size());
         }
 
         let (filled, end) = self.journal.fill();
         let base_bytes = self.journal.base_bytes() as u64;
-        let pace = Pace { filled, end, is_blocking: !self.journal.has_room(), base_bytes };
+        let is_blocking = !self.journal.has_room() || self.is_emptying_journal();
+        let pace = Pace { filled, end, is_blocking, base_bytes };
         let unsynced = &mut self.unsynced[file];
         for (life, log) in unsynced.take_step(pace) {
             // The segments must contain all data of the full file before they are synced.

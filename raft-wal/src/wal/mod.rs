@@ -78,6 +78,8 @@ pub struct Wal {
     journal_growth: JournalGrowth,
     /// See [`JournalSize::wanted_bytes`](crate::JournalSize).
     wanted_journal_bytes: u64,
+    /// The last round of the journal that [`Wal::empty_journal`] still has to fold.
+    emptying_through: Option<u64>,
     submitted: Round,
     durable: Round,
     /// The rounds that no flush has written completely, oldest first.

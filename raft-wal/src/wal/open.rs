@@ -100,6 +100,7 @@ impl Wal {
             journal,
             journal_growth: JournalGrowth::Never,
             wanted_journal_bytes: 0,
+            emptying_through: None,
             submitted: Round::ZERO,
             durable: Round::ZERO,
             pending: VecDeque::new(),

@@ -53,7 +53,7 @@ pub(super) struct Pace {
     /// The bytes in the next file of the journal, and the number at which that file is full.
     pub(super) filled: u64,
     pub(super) end: u64,
-    /// Whether rounds wait for the fold.
+    /// Whether rounds or a clean exit wait for the fold.
     pub(super) is_blocking: bool,
     /// The size of a file that has not grown. The sizes in the comments below are for the default of 16 MiB.
     pub(super) base_bytes: u64,

@@ -43,6 +43,11 @@ impl ReadEnds {
         }
     }
 
+    /// Whether the partition has not been read.
+    pub(super) fn is_empty(&self) -> bool {
+        self.lock().is_empty()
+    }
+
     /// Forgets all places.
     pub(super) fn clear(&self) {
         self.lock().clear();

@@ -24,7 +24,7 @@ const SPACING_DIVISOR: u64 = 128;
 const PAGE: usize = 1024;
 /// Number of newest batches with exact positions.
 const RECENT: usize = 1024;
-/// The same number in a snapshot, and on a follower that no consumer reads.
+/// The same number in a snapshot, and on a replica that no consumer reads.
 const RECENT_UNREAD: usize = 64;
 
 /// The position of a batch.

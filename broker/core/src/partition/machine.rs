@@ -192,7 +192,7 @@ impl PartitionMachine {
         self.stable = self.state.note_batch(batch);
         self.first_needed.get_or_insert(batch.index);
         if batch.index.as_u64().is_multiple_of(TRIM_EVERY) {
-            self.trim_if_following();
+            self.trim_index();
         }
 
         if let Some(numbered) = &batch.summary.numbered {
@@ -209,9 +209,10 @@ impl PartitionMachine {
         self.committed_end = batch.summary.end;
     }
 
-    fn trim_if_following(&self) {
-        if self.soft.role == RoleKind::Follower && self.soft.leader.is_some() {
-            self.state.trim_for_follower();
+    fn trim_index(&self) {
+        // Without a leader, it is not known yet where consumers will read.
+        if self.soft.leader.is_some() {
+            self.state.trim_if_unread(self.soft.role == RoleKind::Leader);
         }
     }
 
@@ -315,7 +316,7 @@ impl PartitionMachine {
     }
 }
 
-/// A follower trims its index after about this many entries.
+/// A replica without consumers trims its index after about this many entries.
 const TRIM_EVERY: u64 = 32;
 /// How many producers without an open transaction an answer to a query has, at most.
 const PRODUCERS_SHOWN: usize = 1_000;
@@ -579,7 +580,7 @@ impl LogMachine for PartitionMachine {
 
     fn role_changed(&mut self, state: SoftState) {
         self.soft = state;
-        self.trim_if_following();
+        self.trim_index();
         // Another leader may have taken what this one has called early.
         self.early = EarlyBatches::default();
         self.publish();

@@ -190,9 +190,10 @@ impl PartitionState {
         inner.stable()
     }
 
-    /// Frees the exact positions of the index, unless consumers read from this follower.
-    pub(crate) fn trim_for_follower(&self) {
-        if !self.followed.has_readers() {
+    /// Frees the exact positions of the index, unless consumers read from this replica.
+    pub(crate) fn trim_if_unread(&self, is_leader: bool) {
+        let is_read = if is_leader { !self.read_ends.is_empty() } else { self.followed.has_readers() };
+        if !is_read {
             self.lock().index.trim_recent();
         }
     }

@@ -111,7 +111,7 @@ pub struct BrokerOptions {
           value_parser = |text: &str| units::rate(text, 1 << 20))]
     pub cleaner_rate: u64,
     /// How far each of the two journal files may grow when many partitions are busy, as in 1GiB. A larger journal needs fewer
-    /// disk requests, and makes a start slower. Default: a two-hundredth of the disk, at most 512 MiB.
+    /// disk requests, and makes a start after a crash slower. Default: a two-hundredth of the disk, at most 512 MiB.
     #[arg(long, value_name = "SIZE", value_parser = journal_limit)]
     pub journal_limit: Option<u64>,
     /// The longest transaction.timeout.ms that a producer may choose, in seconds or as in 15m.

@@ -128,6 +128,7 @@ impl Node {
 
     /// A maintenance of the log has succeeded.
     pub fn maintained(&mut self, done: Maintenance) {
+        self.host.has_news |= self.wal.is_emptying_journal();
         self.wal.maintained(done);
     }
 

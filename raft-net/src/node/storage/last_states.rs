@@ -1,7 +1,8 @@
 //! The states that a node takes before a clean stop, so that its next start need not replay its logs.
 //!
 //! A node may have thousands of groups. Their files are therefore written without a sync, and one sync covers them all. Only then
-//! does the log keep them, so a crash in between leaves files that the next start deletes.
+//! does the log keep them, so a crash in between leaves files that the next start deletes. Finally the
+//! log empties its journal, whose data a start would write again.
 
 use raft_core::{GroupId, Time};
 use raft_wal::{DiskRoom, StateFile, UnsyncedState};
@@ -23,6 +24,8 @@ pub(crate) struct LastStates {
     /// The groups that capture or write their state, each with its instance.
     begun: Vec<(GroupId, u64)>,
     written: Vec<(Written, UnsyncedState)>,
+    /// Whether to empty the journal after the last state.
+    is_journal_due: bool,
 }
 
 impl Node {
@@ -42,6 +45,7 @@ impl Node {
 
         due.sort_unstable();
         self.last_states.due = due.into_iter().map(|(_, group)| group).collect();
+        self.last_states.is_journal_due = true;
     }
 
     /// Begins no further state. Those that have begun are still kept.
@@ -49,9 +53,13 @@ impl Node {
         self.last_states.due.clear();
     }
 
-    /// Whether a state of [`Node::take_last_states`] is still to be written, synced or handed to the log.
+    /// Whether the work of [`Node::take_last_states`] is unfinished.
     pub fn is_taking_last_states(&self) -> bool {
-        let LastStates { due, begun, written } = &self.last_states;
+        self.has_unkept_states() || self.last_states.is_journal_due || self.wal.is_emptying_journal()
+    }
+
+    fn has_unkept_states(&self) -> bool {
+        let LastStates { due, begun, written, .. } = &self.last_states;
         !(due.is_empty() && begun.is_empty() && written.is_empty()) || self.host.states.contains(SYNC)
     }
 
@@ -83,6 +91,10 @@ impl Node {
             self.host
                 .states
                 .request(SYNC, Task::SyncStates { states: std::mem::take(&mut states.written), skips_sync });
+        }
+
+        if !self.has_unkept_states() && std::mem::take(&mut self.last_states.is_journal_due) {
+            self.wal.empty_journal();
         }
         self.host.has_news |= !self.is_taking_last_states();
     }

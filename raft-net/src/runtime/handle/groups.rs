@@ -218,7 +218,7 @@ impl NodeHandle {
     /// entries. Call it after [`hand_over`](Self::hand_over), and before [`stop`](Self::stop).
     ///
     /// The groups with the most entries come first. Snapshots begin during the first half of `timeout`, and the second half is left
-    /// for one sync of all their files. On a disk that is nearly full, the call does nothing.
+    /// for one sync of all their files, and for emptying the log's journal. On a disk that is nearly full, the call does nothing.
     pub async fn prepare_restart(&self, timeout: Duration) {
         self.look(|node, _| node.take_last_states()).await;
         self.wait_while(timeout / 2, |node| node.is_taking_last_states()).await;
