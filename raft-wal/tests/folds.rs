@@ -188,11 +188,11 @@ fn syncs_by_flush(disk_id: u128) -> Vec<u64> {
 }
 
 #[test]
-fn a_fold_is_spread_over_half_of_the_next_file() {
+fn a_fold_is_spread_over_half_of_the_room_in_the_next_file() {
     let syncs = syncs_by_flush(1);
     assert!(syncs.iter().sum::<u64>() >= 3 * 40 && syncs.iter().all(|count| *count <= 10), "{syncs:?}");
     let longest_pause = syncs[50..].split(|count| *count > 0).map(<[u64]>::len).max().unwrap();
-    assert!((18..=26).contains(&longest_pause), "a file holds 42 flushes: {syncs:?}");
+    assert!((28..=36).contains(&longest_pause), "a file holds 42 flushes, and has room for 21: {syncs:?}");
 }
 
 #[test]

@@ -208,8 +208,11 @@ impl Journal {
 
     /// Whether the next round can be written. If not, a maintenance must end first.
     pub(crate) fn has_room(&self) -> bool {
-        let largest = round::len(self.max_changes(), self.max_data()) as u64;
-        self.full.is_none() || self.sizes[self.file()] >= self.offset + largest
+        self.full.is_none() || self.sizes[self.file()] >= self.offset + self.largest_round()
+    }
+
+    fn largest_round(&self) -> u64 {
+        round::len(self.max_changes(), self.max_data()) as u64
     }
 
     /// Whether the last round is durable, but no later one shows it. Until then, recovery would take damage to it for a
@@ -292,9 +295,11 @@ impl Journal {
         self.sizes = [0, 1].map(|file| self.sizes[file].max(lens[file]));
     }
 
-    /// The bytes in the file that is being written, and the number at which that file counts as full.
+    /// The bytes in the file that is being written, and the number at which rounds would have to wait for the fold.
     pub(crate) fn fill(&self) -> (u64, u64) {
-        (self.offset, self.end)
+        let last_start = self.sizes[self.file()].saturating_sub(self.largest_round());
+
+        (self.offset, self.end.min(last_start))
     }
 
     /// The number of the last round that was written.

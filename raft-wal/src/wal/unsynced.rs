@@ -3,8 +3,9 @@
 //! A segment stays on this list when a spill writes its bytes, because a spill syncs nothing.
 //!
 //! A fold that synced all segments at once would occupy the disk, and rounds would wait behind it. So the fold proceeds
-//! in steps, and ends when the next file of the journal is half full. For example, when the next file is a quarter full,
-//! half of the segments are synced. The pace needs no clock, and follows the load.
+//! in steps, and ends when half of the room in the next file of the journal is used. For example, when a quarter of that room is
+//! used, half of the segments are synced. The room excludes the end of the file, where the largest round would not fit. The pace
+//! needs no clock, and follows the load.
 
 use std::collections::BTreeMap;
 use std::path::Path;
@@ -50,7 +51,7 @@ pub(super) struct Unsynced {
 /// How urgent the fold is.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Pace {
-    /// The bytes in the next file of the journal, and the number at which that file is full.
+    /// The bytes in the next file of the journal, and the number at which rounds would wait.
     pub(super) filled: u64,
     pub(super) end: u64,
     /// Whether rounds or a clean exit wait for the fold.
