@@ -262,7 +262,7 @@ fn an_emptied_journal_leaves_the_next_opening_nothing_to_rewrite() {
         let rewritten = std::sync::Arc::new(AtomicU64::new(0));
         let (counted, inner) = (rewritten.clone(), disk.clone());
         let execute = move |request: &DiskRequest| {
-            let is_rewrite = matches!(request, DiskRequest::Write { path, .. } if is_segment(path));
+            let is_rewrite = is_segment(request) && request.name() == "write";
             counted.fetch_add(u64::from(is_rewrite), Relaxed);
             inner.execute(request)
         };
