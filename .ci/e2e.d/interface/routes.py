@@ -45,7 +45,8 @@ def discover(server: Server, paths: set[str]) -> Iterator[Name]:
             subject = f"{server.program} {method} {path}"
             yield Name("routes", subject, "exists")
             if lists_parameters(server.program, method):
-                yield from (Name("routes", subject, f"?{name}") for name in _parameters(server, method, target, subject))
+                names = _parameters(server, method, target, subject)
+                yield from (Name("routes", subject, f"?{name}") for name in names)
 
 
 def _parameters(server: Server, method: str, target: str, subject: str) -> set[str]:
