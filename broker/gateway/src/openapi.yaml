@@ -757,9 +757,11 @@ paths:
                           properties:
                             key: {type: string, description: The key's JSON as text}
                             key_schema: {type: integer, description: The id of its schema}
+                            key_schema_guid: {type: string, description: "The GUID of its schema, if a header contains one"}
                             key_error: {type: string, description: Why `key` is missing or cut}
                             value: {type: string, description: The value's JSON as text}
                             value_schema: {type: integer, description: The id of its schema}
+                            value_schema_guid: {type: string, description: "The GUID of its schema, if a header contains one"}
                             value_error: {type: string, description: Why `value` is missing or cut}
                     description: Ordered by timestamp
                   next: {$ref: '#/components/schemas/Ranges'}

@@ -267,9 +267,10 @@ impl Found {
 
     /// Takes a record if it matches.
     fn look_at(&mut self, partition: i32, content: Content, scanner: &mut Scanner) {
-        let decoded =
-            scanner.decoder.as_mut().map(|it| it.decode(content.key.as_deref(), content.value.as_deref()));
-        let decoded = decoded.unwrap_or_default();
+        let decode = |decoder: &mut Decoder| {
+            decoder.decode(content.key.as_deref(), content.value.as_deref(), content.headers())
+        };
+        let decoded = scanner.decoder.as_mut().map(decode).unwrap_or_default();
         if let Some(Err(why)) = decoded.value.as_ref().map(|value| &value.json) {
             self.undecoded.get_or_insert_with(|| Undecoded { count: 0, reason: why.to_string() }).count += 1;
         }

@@ -44,7 +44,7 @@ impl Shown {
                 }
                 json => json.as_ref().err().map(ToString::to_string),
             };
-            decoded.insert(format!("{name}_schema"), part.schema.into());
+            decoded.extend(part.schema_field(name));
             decoded.extend(json.map(|json| (name.to_owned(), json.into())));
             decoded.extend(error.map(|error| (format!("{name}_error"), error.into())));
         }

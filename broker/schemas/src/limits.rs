@@ -1,11 +1,6 @@
-//! The limits of size and depth, which `docs/schemas.md` lists.
+//! The limits of size and depth, which `docs/reference/schemas.md` lists.
 //!
 //! The libraries recurse once for each level of a schema or a record, and a few bytes can stand for much JSON.
-
-use std::io::{self, Write};
-
-use serde::Serialize;
-use serde_json::ser::{CompactFormatter, Formatter};
 
 use crate::error::Error;
 
@@ -18,7 +13,7 @@ const MAX_SCHEMA_DEPTH: usize = 100;
 pub(crate) const MAX_RECORD_BYTES: usize = 1 << 20;
 /// Objects and lists within each other.
 pub(crate) const MAX_RECORD_DEPTH: usize = 32;
-const MAX_JSON_BYTES: usize = 8 << 20;
+pub(crate) const MAX_JSON_BYTES: usize = 8 << 20;
 
 /// Refuses JSON or Protobuf text with too many levels of brackets, before a parser recurses into it.
 pub(crate) fn check_schema_depth(text: &str) -> Result<(), Error> {
@@ -47,7 +42,7 @@ pub(crate) fn check_schema_depth(text: &str) -> Result<(), Error> {
 }
 
 /// What follows the string that `text` continues. A string ends with its line at the latest.
-fn after_string(text: &str, quote: char) -> &str {
+pub(crate) fn after_string(text: &str, quote: char) -> &str {
     let mut is_escaped = false;
     let ends = |next: char| {
         let ends = next == '\n' || next == quote && !is_escaped;
@@ -59,79 +54,6 @@ fn after_string(text: &str, quote: char) -> &str {
 
 pub(crate) fn too_deep() -> String {
     format!("it has more than {MAX_RECORD_DEPTH} levels")
-}
-
-/// A serializer that fails at the limits of a decoded record.
-pub(crate) type JsonWriter = serde_json::Serializer<Text, Depth>;
-
-/// Returns the JSON that `write` writes.
-pub(crate) fn json_with(
-    write: impl FnOnce(&mut JsonWriter) -> serde_json::Result<()>,
-) -> Result<String, Error> {
-    let mut writer = JsonWriter::with_formatter(Text(Vec::with_capacity(512)), Depth(0));
-    write(&mut writer).map_err(Error::record)?;
-    String::from_utf8(writer.into_inner().0).map_err(Error::record)
-}
-
-pub(crate) fn json(value: &impl Serialize) -> Result<String, Error> {
-    json_with(|writer| value.serialize(writer))
-}
-
-pub(crate) struct Text(Vec<u8>);
-
-#[cold]
-fn too_long() -> io::Error {
-    io::Error::other(format!("its JSON has more than {MAX_JSON_BYTES} bytes"))
-}
-
-impl Write for Text {
-    fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
-        self.write_all(bytes).map(|()| bytes.len())
-    }
-
-    #[inline]
-    fn write_all(&mut self, bytes: &[u8]) -> io::Result<()> {
-        if self.0.len() + bytes.len() > MAX_JSON_BYTES {
-            return Err(too_long());
-        }
-        self.0.extend_from_slice(bytes);
-        Ok(())
-    }
-
-    fn flush(&mut self) -> io::Result<()> {
-        Ok(())
-    }
-}
-
-pub(crate) struct Depth(usize);
-
-impl Depth {
-    fn enter(&mut self) -> io::Result<()> {
-        self.0 += 1;
-        if self.0 > MAX_RECORD_DEPTH { Err(io::Error::other(too_deep())) } else { Ok(()) }
-    }
-}
-
-impl Formatter for Depth {
-    fn begin_array<W: ?Sized + Write>(&mut self, writer: &mut W) -> io::Result<()> {
-        self.enter()?;
-        CompactFormatter.begin_array(writer)
-    }
-
-    fn end_array<W: ?Sized + Write>(&mut self, writer: &mut W) -> io::Result<()> {
-        self.0 -= 1;
-        CompactFormatter.end_array(writer)
-    }
-
-    fn begin_object<W: ?Sized + Write>(&mut self, writer: &mut W) -> io::Result<()> {
-        self.enter()?;
-        CompactFormatter.begin_object(writer)
-    }
-
-    fn end_object<W: ?Sized + Write>(&mut self, writer: &mut W) -> io::Result<()> {
-        self.0 -= 1;
-        CompactFormatter.end_object(writer)
-    }
 }
 
 #[cfg(test)]

@@ -11,7 +11,8 @@ pub(crate) enum Format {
 /// The text of a schema, and of all that it refers to.
 #[derive(Debug)]
 pub(crate) struct Source {
-    pub(crate) id: u32,
+    /// Only the version of a subject has one.
+    pub(crate) id: Option<u32>,
     pub(crate) format: Format,
     pub(crate) text: String,
     /// Each with the name by which it is imported, and after those that it refers to.

@@ -3,10 +3,11 @@
 use std::sync::Arc;
 
 use broker_core::record::builder::NewRecord;
-use broker_schemas::Encoder;
+use broker_schemas::{Encoder, KEY_SCHEMA_HEADER, VALUE_SCHEMA_HEADER};
+use flotilla_ops::note;
 
 use super::args::ProduceArgs;
-use super::failure::Failure;
+use super::failure::{Failure, printable};
 
 /// The schemas of the key and of the value.
 #[derive(Clone, Default)]
@@ -29,6 +30,15 @@ impl Encoding {
             })?;
             let encoder = Encoder::latest(&registry, &name, message.as_deref());
             let encoder = encoder.map_err(|why| Failure::new(why.to_string()))?;
+
+            for pattern in encoder.skipped_patterns() {
+                note!(
+                    "Warning: records are not checked against the pattern {} of subject '{}'. The validator supports no \
+                     lookaround, backreference or Java-only syntax.",
+                    printable(&pattern),
+                    printable(&name)
+                );
+            }
             Ok::<_, Failure>(Some(Subject { name, encoder: Arc::new(encoder) }))
         };
         Ok(Self([subject(&args.key_schema, &args.key_message)?, subject(&args.schema, &args.message)?]))
@@ -36,13 +46,17 @@ impl Encoding {
 
     /// A null key and a tombstone stay null.
     pub(super) fn apply(&self, record: &mut NewRecord) -> Result<(), String> {
-        for ((part, bytes), subject) in
-            [("key", &mut record.key), ("value", &mut record.value)].into_iter().zip(&self.0)
-        {
+        let parts =
+            [("key", KEY_SCHEMA_HEADER, &mut record.key), ("value", VALUE_SCHEMA_HEADER, &mut record.value)];
+
+        for ((part, header, bytes), subject) in parts.into_iter().zip(&self.0) {
             if let (Some(bytes), Some(Subject { name, encoder })) = (bytes, subject) {
                 let misfit =
                     |why| format!("its {part} does not fit schema {} of '{name}': {why}", encoder.id());
                 *bytes = encoder.encode(bytes).map_err(misfit)?.into();
+
+                // A deserializer would prefer the id in a copied header to the one before the payload.
+                record.headers.retain(|(key, _)| key != header);
             }
         }
         Ok(())

@@ -4,7 +4,7 @@ use std::io::{self, Write};
 use std::str::FromStr;
 
 use broker_core::record::Content;
-use broker_schemas::{Decoded, DecodedRecord};
+use broker_schemas::DecodedRecord;
 use flotilla_ops::input::time;
 use flotilla_ops::table::is_hidden;
 use serde_json::{Map, Value, json};
@@ -143,11 +143,15 @@ pub(super) fn write_json(
         return writeln!(out, "{shown}");
     }
     // Decoded JSON is copied as text, which keeps the order of its fields and the digits of its numbers.
-    let parts = decoded.parts().map(|(name, Decoded { schema, json })| match json {
-        Ok(json) => format!(r#""{name}_schema":{schema},"{name}":{json}"#),
-        Err(why) => format!(r#""{name}_schema":{schema},"{name}_error":{}"#, Value::from(why.to_string())),
-    });
-    writeln!(out, r#"{{"decoded":{{{}}},{}"#, parts.collect::<Vec<_>>().join(","), &shown.to_string()[1..])
+    let mut members = Vec::new();
+    for (name, part) in decoded.parts() {
+        members.extend(part.schema_field(name).map(|(field, id)| format!(r#""{field}":{id}"#)));
+        members.push(match &part.json {
+            Ok(json) => format!(r#""{name}":{json}"#),
+            Err(why) => format!(r#""{name}_error":{}"#, Value::from(why.to_string())),
+        });
+    }
+    writeln!(out, r#"{{"decoded":{{{}}},{}"#, members.join(","), &shown.to_string()[1..])
 }
 
 /// Text as a string, and other bytes as a list of numbers.

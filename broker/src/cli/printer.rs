@@ -43,8 +43,10 @@ impl<'a> Printer<'a> {
     fn decode(&mut self, partition: i32, record: &Content) -> DecodedRecord {
         let Some(decoder) = &mut self.decoder else { return DecodedRecord::default() };
         let (has_key, has_value) = self.format.as_ref().map_or((true, true), Format::parts);
-        let decoded = decoder
-            .decode(record.key.as_deref().filter(|_| has_key), record.value.as_deref().filter(|_| has_value));
+        let key = record.key.as_deref().filter(|_| has_key);
+        let value = record.value.as_deref().filter(|_| has_value);
+        let decoded = decoder.decode(key, value, record.headers());
+
         for (part, why) in decoded.parts().filter_map(|(part, it)| Some((part, it.json.as_ref().err()?))) {
             if self.warned.len() < MAX_WARNINGS && self.warned.insert(why.to_string()) {
                 let (offset, why) = (record.offset.as_i64(), printable(&why.to_string()));

@@ -13,13 +13,15 @@ import { bar, button } from "./widgets.js";
 
 /**
  * @typedef {{
- *   key?: string, key_schema?: number, key_error?: string, value?: string, value_schema?: number, value_error?: string
+ *   key?: string, key_schema?: number, key_schema_guid?: string, key_error?: string,
+ *   value?: string, value_schema?: number, value_schema_guid?: string, value_error?: string
  * }} Decoded
  * @typedef {Pair & {
  *   partition: number, offset: number, timestamp_ms: number, headers?: Pair[], bytes: number, truncated: boolean,
  *   decoded?: Decoded
  * }} Message
- * @typedef {{content: Content | null, known?: Known | null, schema?: number, error?: string}} Part A key or a value.
+ * @typedef {{content: Content | null, known?: Known | null, schema?: number | string, error?: string}} Part
+ *   A key or a value.
  */
 
 /** More characters do not fit into a line. */
@@ -43,7 +45,8 @@ function partOf(message, name) {
   const text = decoded[name];
   /** @type {Known | null} */
   const known = text === undefined ? (content ? recognize(content) : null) : { form: "JSON", text };
-  return { content, known, schema: decoded[`${name}_schema`] ?? known?.schema, error: decoded[`${name}_error`] };
+  const schema = decoded[`${name}_schema`] ?? decoded[`${name}_schema_guid`] ?? known?.schema;
+  return { content, known, schema, error: decoded[`${name}_error`] };
 }
 
 /**

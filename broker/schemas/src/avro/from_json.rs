@@ -1,45 +1,58 @@
-//! Reads the JSON of `to_json` as an Avro value. It also takes numbers for times and decimals, and unions as Avro's own JSON
-//! has them.
+//! Reads the JSON of `to_json` as a value of the physical schema. It also accepts numbers for times and decimals, and a named
+//! branch for any union.
 
 use std::cell::Cell;
 
 use apache_avro::schema::{DecimalSchema, InnerDecimalSchema, RecordSchema, SchemaKind};
 use apache_avro::types::Value;
-use apache_avro::{BigDecimal, Decimal, Schema as Type};
+use apache_avro::{BigDecimal, Schema as Type};
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use serde_json::{Map, Value as Json};
+use uuid::Uuid;
 
-use super::lenient::DEFAULT;
+use super::definitions::DEFAULT;
 use super::time::Clock;
-use super::to_json::MAX_DIGITS;
-use super::{LEVELS_PER_LEVEL, Named};
+use super::{LEVELS_PER_LEVEL, MAX_DIGITS, Named, names};
 use crate::error::Error;
-use crate::limits::{MAX_RECORD_DEPTH, too_deep};
+use crate::limits::{MAX_RECORD_BYTES, MAX_RECORD_DEPTH, too_deep};
+use crate::scalars::{self, expected, only_member};
 
-/// The values that one record may try. Nested unions and defaults can multiply them.
-const MAX_STEPS: usize = 10_000_000;
+/// The values that encoding one record may try. Nested unions and defaults can multiply them.
+pub(super) const MAX_STEPS: usize = 10_000_000;
 /// A JSON number is read as a double, which keeps this many digits.
 const EXACT_DIGITS: u64 = 15;
 
 pub(super) struct FromJson<'a, 's> {
     named: &'a Named<'s>,
-    steps: Cell<usize>,
+    steps_left: Cell<usize>,
     depth: Cell<usize>,
     /// Within a default, each character of a string stands for a byte.
     is_default: Cell<bool>,
 }
 
 impl<'a, 's> FromJson<'a, 's> {
-    pub(super) fn new(named: &'a Named<'s>) -> Self {
-        Self { named, steps: Cell::new(0), depth: Cell::new(0), is_default: Cell::new(false) }
+    pub(super) fn new(named: &'a Named<'s>, steps: usize) -> Self {
+        Self { named, steps_left: Cell::new(steps), depth: Cell::new(0), is_default: Cell::new(false) }
+    }
+
+    pub(super) fn is_exhausted(&self) -> bool {
+        self.steps_left.get() == 0
+    }
+
+    /// Whether `json`, which shows the branch `index` of a union, could be read as anything else.
+    pub(super) fn may_misread(&self, branches: &'s [Type], index: usize, json: &Json) -> bool {
+        self.named_branch(branches, json).is_some()
+            || branches[..index].iter().any(|earlier| self.value(earlier, json).is_ok())
+            || self.is_exhausted()
     }
 
     pub(super) fn value(&self, typ: &'s Type, json: &Json) -> Result<Value, Error> {
-        self.steps.set(self.steps.get() + 1);
-        if self.steps.get() > MAX_STEPS {
+        if self.is_exhausted() {
             return Err(Error::mismatch("it has too many values"));
         }
+        self.steps_left.set(self.steps_left.get() - 1);
+
         // A default can contain itself.
         if self.depth.get() > LEVELS_PER_LEVEL * MAX_RECORD_DEPTH {
             return Err(Error::mismatch(too_deep()));
@@ -66,7 +79,10 @@ impl<'a, 's> FromJson<'a, 's> {
 
     fn record(&self, record: &'s RecordSchema, given: &Map<String, Json>) -> Result<Value, Error> {
         if let Some(name) = given.keys().find(|name| record.fields.iter().all(|field| field.name != **name)) {
-            return Err(Error::mismatch(format!("{} has no such field", record.name)).in_field(name));
+            let record = record.name.to_string();
+            return Err(
+                Error::mismatch(format!("{} has no such field", names::shown(&record))).in_field(name)
+            );
         }
         let mut values = Vec::with_capacity(record.fields.len());
         for field in &record.fields {
@@ -85,17 +101,19 @@ impl<'a, 's> FromJson<'a, 's> {
         Ok(Value::Record(values))
     }
 
-    /// Takes the branch that the JSON names, as in `{"string": "a"}`, or else the first that fits.
+    /// The branch that the JSON names, as in `{"string": "a"}`, and its value.
+    pub(super) fn named_branch<'j>(&self, branches: &'s [Type], json: &'j Json) -> Option<(usize, &'j Json)> {
+        let (name, inner) = only_member(json)?;
+        let index = branches.iter().position(|typ| branch_name(self.named.resolve(typ)) == name)?;
+        Some((index, inner))
+    }
+
+    /// Takes the branch that the JSON names, or else the first that fits.
     fn union(&self, branches: &'s [Type], json: &Json) -> Result<Value, Error> {
-        let only =
-            json.as_object().filter(|object| object.len() == 1).and_then(|object| object.iter().next());
-        let named = only.and_then(|(name, inner)| {
-            let index = branches.iter().position(|typ| branch_name(self.named.resolve(typ)) == *name)?;
-            Some((index, inner))
-        });
+        let named = self.named_branch(branches, json);
         let mut failures = Vec::new();
         for (index, json) in named.into_iter().chain((0..branches.len()).map(|index| (index, json))) {
-            match self.value(&branches[index], json) {
+            match self.branch(branches, index, json) {
                 Ok(value) => return Ok(Value::Union(index as u32, Box::new(value))),
                 Err(why) => failures.push(why),
             }
@@ -109,19 +127,28 @@ impl<'a, 's> FromJson<'a, 's> {
         }))
     }
 
-    /// Times become plain integers, which are written alike.
+    /// Beside bytes, the physical schema has a string as a string.
+    fn branch(&self, branches: &'s [Type], index: usize, json: &Json) -> Result<Value, Error> {
+        let is_string = matches!(branches[index], Type::String);
+
+        match json {
+            _ if !is_string || branches.iter().all(|typ| branch_name(typ) != "bytes") => {
+                self.value(&branches[index], json)
+            }
+            Json::String(text) => Ok(Value::String(text.clone())),
+            _ => Err(expected("string", json)),
+        }
+    }
+
     fn scalar(&self, typ: &Type, json: &Json) -> Option<Value> {
         let integer = || json.as_i64().or_else(|| Clock::of(typ)?.parse(json.as_str()?));
         Some(match typ {
             Type::Null => json.as_null().map(|()| Value::Null)?,
             Type::Boolean => Value::Boolean(json.as_bool()?),
             Type::Int | Type::Date | Type::TimeMillis => Value::Int(integer()?.try_into().ok()?),
-            Type::Float => {
-                let (wide, narrow) = float(json).map(|wide| (wide, wide as f32))?;
-                (wide.is_finite() == narrow.is_finite()).then_some(Value::Float(narrow))?
-            }
-            Type::Double => Value::Double(float(json)?),
-            Type::String => Value::String(json.as_str()?.to_owned()),
+            Type::Float => Value::Float(scalars::narrow(scalars::double(json)?)?),
+            Type::Double => Value::Double(scalars::double(json)?),
+            Type::String => Value::Bytes(scalars::text(json)?),
             Type::Bytes => Value::Bytes(self.bytes(json)?),
             Type::Fixed(fixed) => {
                 Value::Fixed(fixed.size, self.bytes(json).filter(|it| it.len() == fixed.size)?)
@@ -130,11 +157,14 @@ impl<'a, 's> FromJson<'a, 's> {
                 let index = symbols.symbols.iter().position(|symbol| json == symbol)?;
                 Value::Enum(index as u32, symbols.symbols[index].clone())
             }
-            Type::Uuid(_) => Value::Uuid(json.as_str()?.parse().ok()?),
-            Type::Decimal(_) if self.is_default.get() => {
-                Value::Decimal(Decimal::new(self.bytes(json)?).ok()?)
+            Type::Uuid(_) if self.is_default.get() => {
+                Value::Fixed(16, self.bytes(json).filter(|bytes| bytes.len() == 16)?)
             }
-            Type::Decimal(typ) => Value::Decimal(scaled(&decimal(json)?, typ)?),
+            Type::Uuid(_) => Value::Fixed(16, Uuid::parse_str(json.as_str()?).ok()?.into_bytes().into()),
+            Type::Decimal(typ) if self.is_default.get() => stored_decimal(self.bytes(json)?, typ)?,
+            Type::Decimal(typ) => {
+                stored_decimal(scalars::raw_bytes(json).or_else(|| unscaled(&decimal(json)?, typ))?, typ)?
+            }
             Type::BigDecimal => Value::BigDecimal(decimal(json)?),
             _ if matches!(typ, Type::Long) || Clock::of(typ).is_some() => Value::Long(integer()?),
             _ => return None,
@@ -150,11 +180,6 @@ impl<'a, 's> FromJson<'a, 's> {
     }
 }
 
-fn float(json: &Json) -> Option<f64> {
-    let named = json.as_str().filter(|text| ["NaN", "Infinity", "-Infinity"].contains(text));
-    named.map_or_else(|| json.as_f64(), |text| text.parse().ok())
-}
-
 /// `None` also for a number that may have lost digits.
 fn decimal(json: &Json) -> Option<BigDecimal> {
     let text = match json {
@@ -167,21 +192,30 @@ fn decimal(json: &Json) -> Option<BigDecimal> {
     (is_exact && number.fractional_digit_count().unsigned_abs() <= MAX_DIGITS).then_some(number)
 }
 
-/// `None` if the number would have to be rounded, or has too many digits.
-fn scaled(number: &BigDecimal, typ: &DecimalSchema) -> Option<Decimal> {
-    let scaled =
-        number.with_scale(i64::try_from(typ.scale).ok().filter(|it| it.unsigned_abs() <= MAX_DIGITS)?);
-    let bytes = scaled.as_bigint_and_scale().0.to_signed_bytes_be();
-    let has_room = !matches!(&typ.inner, InnerDecimalSchema::Fixed(fixed) if bytes.len() > fixed.size);
-    let fits = scaled == *number && scaled.digits() <= usize::from(typ.precision) as u64 && has_room;
-    Decimal::new(bytes).ok().filter(|_| fits)
+/// The unscaled number in two's complement. `None` if the number would have to be rounded, or has too many digits.
+fn unscaled(number: &BigDecimal, typ: &DecimalSchema) -> Option<Vec<u8>> {
+    let scale = i64::try_from(typ.scale).ok().filter(|it| it.unsigned_abs() <= MAX_DIGITS)?;
+    let scaled = number.with_scale(scale);
+
+    let fits = scaled == *number && scaled.digits() <= usize::from(typ.precision) as u64;
+    fits.then(|| scaled.as_bigint_and_scale().0.to_signed_bytes_be())
+}
+
+/// Extends the sign of a decimal that is stored in a `fixed`.
+fn stored_decimal(unscaled: Vec<u8>, typ: &DecimalSchema) -> Option<Value> {
+    let InnerDecimalSchema::Fixed(fixed) = &typ.inner else { return Some(Value::Bytes(unscaled)) };
+
+    let sign = if unscaled.first().is_some_and(|first| *first >= 0x80) { 0xff } else { 0 };
+    let padding = fixed.size.checked_sub(unscaled.len()).filter(|_| fixed.size <= MAX_RECORD_BYTES)?;
+    Some(Value::Fixed(fixed.size, [vec![sign; padding], unscaled].concat()))
 }
 
 /// What Avro's own JSON calls a branch of a union.
-fn branch_name(typ: &Type) -> String {
-    match typ {
-        _ if typ.name().is_some() => typ.name().map(ToString::to_string).unwrap_or_default(),
-        Type::Date | Type::TimeMillis => "int".to_owned(),
+pub(super) fn branch_name(typ: &Type) -> String {
+    match (typ.name(), typ) {
+        (Some(name), _) => names::shown(&name.to_string()).to_owned(),
+        (_, Type::Date | Type::TimeMillis) => "int".to_owned(),
+        (_, Type::Decimal(_) | Type::BigDecimal) => "bytes".to_owned(),
         _ if Clock::of(typ).is_some() => "long".to_owned(),
         _ => format!("{:?}", SchemaKind::from(typ)).to_lowercase(),
     }
@@ -199,15 +233,8 @@ fn describe(typ: &Type) -> String {
                 typ.precision, typ.scale
             )
         }
+        (Type::BigDecimal, _) => "a string with a decimal".to_owned(),
         (Type::Uuid(_), _) => "a UUID".to_owned(),
         _ => branch_name(typ),
-    }
-}
-
-fn expected(what: &str, found: &Json) -> Error {
-    match found {
-        Json::Object(_) => Error::mismatch(format!("expected {what}, found an object")),
-        Json::Array(_) => Error::mismatch(format!("expected {what}, found a list")),
-        scalar => Error::mismatch(format!("expected {what}, found {scalar}")),
     }
 }

@@ -1,19 +1,20 @@
 //! Avro. `apache-avro` parses schemas and handles the bytes, and the modules here map its values to plain JSON and back.
 
+mod definitions;
 mod from_json;
-mod lenient;
+mod names;
 mod time;
 mod to_json;
 
 use apache_avro::Schema as Type;
 use apache_avro::reader::datum::GenericDatumReader;
-use apache_avro::schema::{Name, ResolvedSchema};
-use apache_avro::types::Value;
+use apache_avro::schema::{DecimalSchema, InnerDecimalSchema, Name, ResolvedSchema};
 use apache_avro::writer::datum::GenericDatumWriter;
+use prost_reflect::prost::encoding::{decode_varint, encode_varint};
 use serde_json::Value as Json;
 
+use self::definitions::{Definitions, View};
 use self::from_json::FromJson;
-use self::to_json::AsJson;
 use crate::error::Error;
 use crate::limits::{self, MAX_RECORD_DEPTH};
 use crate::source::Source;
@@ -22,6 +23,8 @@ use crate::source::Source;
 const MAX_VALUE_BYTES: usize = 32 << 20;
 /// The library's levels for one of ours: a union, a name, and the record that has it.
 const LEVELS_PER_LEVEL: usize = 3;
+/// The digits of a decimal, before and after its point each. The time to print a number grows with the square of its length.
+const MAX_DIGITS: u64 = 1_000;
 
 pub(crate) struct Schema(Cell);
 
@@ -34,8 +37,8 @@ self_cell::self_cell!(
 );
 
 struct Parsed {
-    root: Type,
-    references: Vec<Type>,
+    logical: Type,
+    physical: Type,
 }
 
 struct Codec<'s> {
@@ -61,52 +64,71 @@ impl Schema {
         // These hold for the whole process, from the first call on.
         apache_avro::util::max_allocation_bytes(MAX_VALUE_BYTES);
         apache_avro::util::max_decode_recursion_depth(LEVELS_PER_LEVEL * (MAX_RECORD_DEPTH + 1));
-        let (root, references) = lenient::parse(source)?;
-        Cell::try_new(Parsed { root, references }, |parsed| Codec::new(parsed))
-            .map(Self)
-            .map_err(Error::schema)
+        names::accept_any();
+
+        let definitions = Definitions::of(source)?;
+        let parse = |view| Type::parse(definitions.merged(view)?).map_err(Error::schema);
+        let parsed = Parsed { logical: parse(View::Logical)?, physical: parse(View::Physical)? };
+
+        Cell::try_new(parsed, |parsed| Codec::new(parsed)).map(Self).map_err(Error::schema)
     }
 
     pub(crate) fn is_string(&self) -> bool {
-        matches!(self.0.borrow_owner().root, Type::String)
+        matches!(self.0.borrow_owner().logical, Type::String)
     }
 
-    pub(crate) fn decode(&self, mut payload: &[u8]) -> Result<String, Error> {
+    /// If the whole schema is `bytes`, Confluent's serializers leave out the length.
+    fn omits_length(&self) -> bool {
+        matches!(
+            self.0.borrow_owner().logical,
+            Type::Bytes
+                | Type::BigDecimal
+                | Type::Decimal(DecimalSchema { inner: InnerDecimalSchema::Bytes, .. })
+        )
+    }
+
+    pub(crate) fn decode(&self, payload: &[u8]) -> Result<String, Error> {
+        let mut with_length = Vec::new();
+        let mut rest = payload;
+        if self.omits_length() {
+            encode_varint(2 * payload.len() as u64, &mut with_length);
+            with_length.extend(payload);
+            rest = &with_length;
+        }
+
         self.0.with_dependent(|_, Codec { root, named, reader, .. }| {
-            let value = match root {
-                // Confluent's serializers leave out the length.
-                Type::Bytes => Value::Bytes(std::mem::take(&mut payload).to_vec()),
-                _ => reader.read_value(&mut payload).map_err(undecodable)?,
-            };
-            if !payload.is_empty() {
+            let value = reader.read_value(&mut rest).map_err(undecodable)?;
+            if !rest.is_empty() {
                 return Err(Error::record("it has more bytes than its schema describes"));
             }
-            limits::json(&AsJson { named, typ: root, value: &value })
+
+            to_json::write(named, root, &value)
         })
     }
 
     pub(crate) fn encode(&self, json: &Json, out: &mut Vec<u8>) -> Result<(), Error> {
+        let mut written = Vec::new();
         self.0.with_dependent(|_, Codec { root, named, writer, .. }| {
-            match FromJson::new(named).value(root, json)? {
-                Value::Bytes(bytes) => out.extend(bytes),
-                value => drop(writer.write_value_ref(out, &value).map_err(Error::mismatch)?),
-            }
-            Ok(())
-        })
+            let value = FromJson::new(named, from_json::MAX_STEPS).value(root, json)?;
+            writer.write_value_ref(&mut written, &value).map_err(Error::mismatch)
+        })?;
+
+        let mut payload = written.as_slice();
+        if self.omits_length() {
+            decode_varint(&mut payload).map_err(Error::mismatch)?;
+        }
+        out.extend(payload);
+        Ok(())
     }
 }
 
 impl<'s> Codec<'s> {
-    fn new(Parsed { root, references }: &'s Parsed) -> Result<Self, apache_avro::Error> {
-        let all = ResolvedSchema::new_with_schemata(references.iter().chain([root]).collect())?;
+    fn new(Parsed { logical, physical }: &'s Parsed) -> Result<Self, apache_avro::Error> {
         Ok(Self {
-            root,
-            reader: GenericDatumReader::builder(root).resolved_writer_schemata(all.clone()).build()?,
-            writer: GenericDatumWriter::builder(root)
-                .resolved_schemata(all.clone())
-                .validate(false)
-                .build()?,
-            named: Named(all),
+            root: logical,
+            named: Named(ResolvedSchema::try_from(logical)?),
+            reader: GenericDatumReader::builder(physical).build()?,
+            writer: GenericDatumWriter::builder(physical).validate(false).build()?,
         })
     }
 }

@@ -1,100 +1,149 @@
-//! An Avro value as plain JSON: a union is its branch, bytes are base64, and decimals and times are strings.
+//! Writes an Avro value as plain JSON: a union is its branch, bytes are base64, and decimals and times are strings.
+//!
+//! The value comes from the physical schema, and its JSON form from the logical one.
 
-use std::collections::BTreeMap;
-
+use apache_avro::schema::DecimalSchema;
 use apache_avro::types::Value;
-use apache_avro::{BigDecimal, Schema as Type};
-use base64::Engine;
-use base64::engine::general_purpose::STANDARD;
-use serde::ser::Error as _;
-use serde::{Serialize, Serializer};
+use apache_avro::{BigDecimal, Decimal, Schema as Type};
+use uuid::Uuid;
 
-use super::Named;
+use super::from_json::{FromJson, branch_name};
 use super::time::Clock;
+use super::{MAX_DIGITS, Named};
+use crate::error::Error;
+use crate::json_text::JsonText;
 
-/// Before and after the decimal point each. The time to print a number grows with the square of its length.
-pub(super) const MAX_DIGITS: u64 = 1_000;
+/// The values that one record may try against earlier branches of its unions. After that, later branches are always named.
+const MAX_CHECK_STEPS: usize = 100_000;
 
-pub(super) struct AsJson<'a, 's> {
-    pub(super) named: &'a Named<'s>,
-    pub(super) typ: &'s Type,
-    pub(super) value: &'a Value,
+pub(super) fn write<'s>(named: &Named<'s>, typ: &'s Type, value: &Value) -> Result<String, Error> {
+    let mut writer = ToJson { named, reader: FromJson::new(named, MAX_CHECK_STEPS), out: JsonText::new() };
+
+    writer.value(typ, value)?;
+    writer.out.finish()
 }
 
-impl Serialize for AsJson<'_, '_> {
-    fn serialize<S: Serializer>(&self, out: S) -> Result<S::Ok, S::Error> {
-        let (named, typ) = (self.named, self.named.resolve(self.typ));
-        let inner = |typ, value| AsJson { named, typ, value };
-        match (self.value, typ) {
-            (Value::Null, _) => out.serialize_unit(),
-            (Value::Boolean(value), _) => out.serialize_bool(*value),
-            (Value::Int(number) | Value::Date(number) | Value::TimeMillis(number), _) => {
-                integer((*number).into(), typ, out)
-            }
-            (
-                Value::Long(number)
-                | Value::TimeMicros(number)
-                | Value::TimestampMillis(number)
-                | Value::TimestampMicros(number)
-                | Value::TimestampNanos(number)
-                | Value::LocalTimestampMillis(number)
-                | Value::LocalTimestampMicros(number)
-                | Value::LocalTimestampNanos(number),
-                _,
-            ) => integer(*number, typ, out),
-            (Value::Float(number), _) if number.is_finite() => out.serialize_f32(*number),
-            (Value::Double(number), _) if number.is_finite() => out.serialize_f64(*number),
-            (Value::Float(number), _) => out.serialize_str(not_finite((*number).into())),
-            (Value::Double(number), _) => out.serialize_str(not_finite(*number)),
-            (Value::String(text) | Value::Enum(_, text), _) => out.serialize_str(text),
-            (Value::Bytes(bytes) | Value::Fixed(_, bytes), _) => out.serialize_str(&STANDARD.encode(bytes)),
-            (Value::Uuid(uuid), _) => out.collect_str(uuid),
-            (Value::BigDecimal(number), _) => decimal(number, out),
-            (Value::Decimal(unscaled), Type::Decimal(typ)) => decimal(
-                &BigDecimal::new(unscaled.clone().into(), typ.scale.try_into().unwrap_or(i64::MAX)),
-                out,
-            ),
+struct ToJson<'a, 's> {
+    named: &'a Named<'s>,
+    /// Finds out how `produce` would read the JSON of a union.
+    reader: FromJson<'a, 's>,
+    out: JsonText,
+}
+
+impl<'s> ToJson<'_, 's> {
+    fn value(&mut self, typ: &'s Type, value: &Value) -> Result<(), Error> {
+        match (value, self.named.resolve(typ)) {
             (Value::Union(index, value), Type::Union(union)) => {
-                inner(union.get_variant(*index as usize).map_err(S::Error::custom)?, value).serialize(out)
+                return self.union(union.variants(), *index as usize, value);
             }
             (Value::Array(items), Type::Array(array)) => {
-                out.collect_seq(items.iter().map(|it| inner(&array.items, it)))
+                self.out.open(b'[')?;
+                for item in items {
+                    self.out.item();
+                    self.value(&array.items, item)?;
+                }
+                self.out.close(b']');
             }
             (Value::Map(entries), Type::Map(map)) => {
-                let mut sorted = BTreeMap::new();
-                sorted.extend(entries.iter().map(|(key, value)| (key, inner(&map.types, value))));
-                out.collect_map(sorted)
+                let mut sorted: Vec<_> = entries.iter().collect();
+                sorted.sort_unstable_by_key(|(key, _)| *key);
+
+                self.out.open(b'{')?;
+                for (key, value) in sorted {
+                    self.out.key(key)?;
+                    self.value(&map.types, value)?;
+                }
+                self.out.close(b'}');
             }
             (Value::Record(values), Type::Record(record)) => {
-                let fields = values.iter().zip(&record.fields);
-                out.collect_map(fields.map(|((name, value), field)| (name, inner(&field.schema, value))))
+                self.out.open(b'{')?;
+                for ((name, value), field) in values.iter().zip(&record.fields) {
+                    self.out.key(name)?;
+                    self.value(&field.schema, value)?;
+                }
+                self.out.close(b'}');
             }
-            _ => Err(S::Error::custom("a value has another type than its schema")),
+            (scalar, typ) => self.scalar(typ, scalar)?,
+        }
+        Ok(())
+    }
+
+    /// Names the branch, as in `{"shop.Deleted": {...}}`, if the plain value would be read as another branch.
+    fn union(&mut self, branches: &'s [Type], index: usize, value: &Value) -> Result<(), Error> {
+        let branch = branches.get(index).ok_or_else(wrong_type)?;
+        let start = self.out.position();
+        self.value(branch, value)?;
+
+        // Most unions are optional values, which need no check. An object with a single key may look like a named branch.
+        let has_single_key = match value {
+            Value::Record(fields) => fields.len() == 1,
+            Value::Map(entries) => entries.len() == 1,
+            _ => false,
+        };
+        let has_rival = branches[..index].iter().any(|earlier| !matches!(earlier, Type::Null));
+        if matches!(value, Value::Null) || !has_single_key && !has_rival {
+            return Ok(());
+        }
+
+        let written = serde_json::from_slice(self.out.written_since(start)).map_err(Error::record)?;
+        let needs_name = if has_rival {
+            self.reader.may_misread(branches, index, &written)
+        } else {
+            self.reader.named_branch(branches, &written).is_some()
+        };
+        if needs_name {
+            self.out.wrap(start, &branch_name(self.named.resolve(branch)));
+        }
+        Ok(())
+    }
+
+    fn scalar(&mut self, typ: &Type, value: &Value) -> Result<(), Error> {
+        match (value, typ) {
+            (Value::Null, _) => self.out.scalar(&()),
+            (Value::Boolean(value), _) => self.out.scalar(value),
+            (Value::Int(number), _) => self.integer((*number).into(), typ),
+            (Value::Long(number), _) => self.integer(*number, typ),
+            (Value::Float(number), _) => self.out.float(*number),
+            (Value::Double(number), _) => self.out.float(*number),
+            (Value::String(text) | Value::Enum(_, text), _) => self.out.scalar(text),
+            (Value::Bytes(bytes), Type::String) => self.out.text(bytes),
+            (Value::Bytes(bytes) | Value::Fixed(_, bytes), Type::Decimal(typ)) => match decimal(bytes, typ) {
+                Some(text) => self.out.scalar(&text),
+                None => self.out.raw_bytes(bytes),
+            },
+            (Value::Fixed(_, bytes), Type::Uuid(_)) => {
+                self.out.scalar(&Uuid::from_slice(bytes).map_err(Error::record)?.to_string())
+            }
+            (Value::Bytes(bytes) | Value::Fixed(_, bytes), _) => self.out.base64(bytes),
+            (Value::BigDecimal(number), _) => {
+                let too_long = || Error::record(format!("a big-decimal has more than {MAX_DIGITS} digits"));
+                self.out.scalar(&plain(number).ok_or_else(too_long)?)
+            }
+            _ => Err(wrong_type()),
+        }
+    }
+
+    fn integer(&mut self, number: i64, typ: &Type) -> Result<(), Error> {
+        match Clock::of(typ).and_then(|clock| clock.show(number)) {
+            Some(time) => self.out.scalar(&time),
+            None => self.out.scalar(&number),
         }
     }
 }
 
-fn integer<S: Serializer>(number: i64, typ: &Type, out: S) -> Result<S::Ok, S::Error> {
-    match Clock::of(typ).and_then(|clock| clock.show(number)) {
-        Some(time) => out.serialize_str(&time),
-        None => out.serialize_i64(number),
-    }
+/// Returns `None` for a decimal without any byte, or with too many digits.
+fn decimal(unscaled: &[u8], typ: &DecimalSchema) -> Option<String> {
+    plain(&BigDecimal::new(Decimal::new(unscaled).ok()?.into(), typ.scale.try_into().ok()?))
 }
 
-/// As in Protobuf's JSON.
-fn not_finite(number: f64) -> &'static str {
-    match number {
-        f64::INFINITY => "Infinity",
-        f64::NEG_INFINITY => "-Infinity",
-        _ => "NaN",
-    }
-}
-
-fn decimal<S: Serializer>(number: &BigDecimal, out: S) -> Result<S::Ok, S::Error> {
+fn plain(number: &BigDecimal) -> Option<String> {
     let (unscaled, scale) = number.as_bigint_and_scale();
+
     // A digit takes 10/3 bits.
-    if unscaled.bits() > MAX_DIGITS * 10 / 3 || scale.unsigned_abs() > MAX_DIGITS {
-        return Err(S::Error::custom(format!("a decimal has more than {MAX_DIGITS} digits")));
-    }
-    out.serialize_str(&number.to_plain_string())
+    let is_short = unscaled.bits() <= MAX_DIGITS * 10 / 3 && scale.unsigned_abs() <= MAX_DIGITS;
+    is_short.then(|| number.to_plain_string())
+}
+
+fn wrong_type() -> Error {
+    Error::record("a value has another type than its schema")
 }

@@ -5,6 +5,7 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use crate::error::Error;
+use crate::frame::SchemaId;
 use crate::source::{Format, Source};
 use crate::{avro, protobuf};
 
@@ -38,7 +39,7 @@ type Lookup = Result<Arc<Schema>, Error>;
 
 #[derive(Default)]
 pub(super) struct Cache {
-    entries: HashMap<u32, Entry>,
+    entries: HashMap<SchemaId, Entry>,
     /// Until when the registry counts as unavailable, and why. Otherwise each id would wait for its own timeout.
     outage: Option<(Instant, Error)>,
 }
@@ -51,7 +52,7 @@ struct Entry {
 
 impl Cache {
     /// `None` if it takes a request. During an outage, a schema of any age will do.
-    pub(super) fn get(&self, id: u32, now: Instant) -> Option<Lookup> {
+    pub(super) fn get(&self, id: SchemaId, now: Instant) -> Option<Lookup> {
         let outage = self.outage.as_ref().filter(|(until, _)| now < *until);
         match self.entries.get(&id) {
             Some(entry) if now < entry.fresh_until || outage.is_some() && entry.lookup.is_ok() => {
@@ -64,7 +65,7 @@ impl Cache {
     /// Takes a schema with the size of its text, or a failure. Returns what holds for the id now.
     pub(super) fn insert(
         &mut self,
-        id: u32,
+        id: SchemaId,
         fetched: Result<(Schema, usize), Error>,
         now: Instant,
     ) -> Lookup {
@@ -92,18 +93,19 @@ impl Cache {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::frame::SchemaId::Number;
 
     fn state(cache: &Cache, id: u32, at: Instant) -> Option<Result<(), Error>> {
-        cache.get(id, at).map(|lookup| lookup.map(drop))
+        cache.get(Number(id), at).map(|lookup| lookup.map(drop))
     }
 
     #[test]
     fn a_schema_is_fetched_again_in_time_but_outlasts_an_outage() {
         let (mut cache, start) = (Cache::default(), Instant::now());
         let (later, away) = (start + REFRESH_AFTER, Error::Unavailable("away".into()));
-        assert!(cache.insert(1, Ok((Schema::Json, 10)), start).is_ok());
+        assert!(cache.insert(Number(1), Ok((Schema::Json, 10)), start).is_ok());
         assert_eq!([start, later].map(|at| state(&cache, 1, at)), [Some(Ok(())), None]);
-        assert!(cache.insert(1, Err(away.clone()), later).is_ok());
+        assert!(cache.insert(Number(1), Err(away.clone()), later).is_ok());
         assert_eq!([1, 2].map(|id| state(&cache, id, later)), [Some(Ok(())), Some(Err(away))]);
         assert_eq!([1, 2].map(|id| state(&cache, id, later + RETRY_AFTER)), [None, None]);
     }
@@ -112,9 +114,9 @@ mod tests {
     fn unknown_ids_are_soon_forgotten_and_push_no_schema_out() {
         let (mut cache, now) = (Cache::default(), Instant::now());
         let unknown = Error::NotFound("such schema".into());
-        assert!(cache.insert(1, Ok((Schema::Json, MAX_BYTES / 2)), now).is_ok());
+        assert!(cache.insert(Number(1), Ok((Schema::Json, MAX_BYTES / 2)), now).is_ok());
         for id in 2..1_000 {
-            assert!(cache.insert(id, Err(unknown.clone()), now).is_err());
+            assert!(cache.insert(Number(id), Err(unknown.clone()), now).is_err());
         }
         assert_eq!(cache.entries.len(), 1 + MAX_BYTES / 2 / MIN_BYTES);
         assert_eq!([1, 999].map(|id| state(&cache, id, now)), [Some(Ok(())), Some(Err(unknown))]);
@@ -126,7 +128,7 @@ mod tests {
         let (mut cache, now) = (Cache::default(), Instant::now());
         for id in 1..=3 {
             let at = now + Duration::from_secs(id.into());
-            assert!(cache.insert(id, Ok((Schema::Json, MAX_BYTES / 2)), at).is_ok());
+            assert!(cache.insert(Number(id), Ok((Schema::Json, MAX_BYTES / 2)), at).is_ok());
         }
         assert_eq!([1, 2, 3].map(|id| state(&cache, id, now).is_some()), [false, true, true]);
     }

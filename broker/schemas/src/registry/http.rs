@@ -79,7 +79,8 @@ impl Instance {
         let response = sent.map_err(|_| "no response in time")?.map_err(|why| why.to_string())?;
         match response.status.as_u16() {
             200 => Ok(response),
-            404 if is_absent(&response.body) => Ok(response),
+            // A registry without GUIDs lacks the whole route, and still serves the other schemas.
+            404 if is_absent(&response.body) || path.starts_with(super::GUID_PATH) => Ok(response),
             401 | 403 => Err(format!("{}: check schema-registry-login-file", response.status)),
             _ => Err(format!("it answers {}", response.status)),
         }

@@ -12,11 +12,13 @@ use serde::Deserialize;
 
 use self::cache::{Cache, Schema};
 use crate::error::{Error, brief};
+use crate::frame::SchemaId;
 use crate::limits::{MAX_REFERENCES, MAX_SCHEMA_BYTES, check_schema_depth};
 use crate::source::{Format, Source};
 
 /// Of the thread that parses a schema. Unoptimised parsers take tens of kilobytes for each level.
 const STACK_BYTES: usize = 64 << 20;
+const GUID_PATH: &str = "/schemas/guids/";
 const ESCAPED: &AsciiSet = &NON_ALPHANUMERIC.remove(b'-').remove(b'.').remove(b'_');
 
 /// Returns the body for a path by a deadline, or `None` if there is no such thing.
@@ -59,16 +61,20 @@ impl Registry {
     }
 
     /// The schema, or why there is none, if that is known without a request.
-    pub(crate) fn cached(&self, id: u32, now: Instant) -> Option<Result<Arc<Schema>, Error>> {
+    pub(crate) fn cached(&self, id: SchemaId, now: Instant) -> Option<Result<Arc<Schema>, Error>> {
         self.cache().get(id, now)
     }
 
-    pub(crate) fn fetch(&self, id: u32) -> Result<Arc<Schema>, Error> {
-        let (path, what) = (format!("/schemas/ids/{id}"), format!("schema {id}"));
+    pub(crate) fn fetch(&self, id: SchemaId) -> Result<Arc<Schema>, Error> {
+        let path = match id {
+            SchemaId::Number(number) => format!("/schemas/ids/{number}"),
+            SchemaId::Guid(guid) => format!("{GUID_PATH}{guid}"),
+        };
+
         let compile = |source: Source| Ok((Schema::compile(&source)?, source.texts().map(str::len).sum()));
-        let fetched = self.with_source(Some(id), &path, &what, compile);
+        let fetched = self.with_source(&path, &format!("schema {id}"), compile);
         if let Err(why @ Error::Unavailable(_)) = &fetched {
-            tracing::warn!(schema = id, "schemas: {why}");
+            tracing::warn!(schema = %id, "schemas: {why}");
         }
         self.cache().insert(id, fetched, Instant::now())
     }
@@ -79,13 +85,12 @@ impl Registry {
         compile: impl FnOnce(Source) -> Result<T, Error> + Send,
     ) -> Result<T, Error> {
         let what = format!("subject '{}'", brief(subject));
-        self.with_source(None, &version_path(subject, "latest"), &what, compile)
+        self.with_source(&version_path(subject, "latest"), &what, compile)
     }
 
     /// Works on a thread of its own, which has room for the parsers, and may start a runtime.
     fn with_source<T: Send>(
         &self,
-        id: Option<u32>,
         path: &str,
         what: &str,
         compile: impl FnOnce(Source) -> Result<T, Error> + Send,
@@ -94,7 +99,7 @@ impl Registry {
             let deadline = Instant::now() + self.timeout;
             let fetch =
                 Fetch { get: &self.get, deadline, bytes: 0, seen: BTreeSet::new(), references: Vec::new() };
-            compile(fetch.source(id, path, what)?)
+            compile(fetch.source(path, what)?)
         };
         std::thread::scope(|scope| {
             let thread = std::thread::Builder::new().stack_size(STACK_BYTES).spawn_scoped(scope, work);
@@ -112,6 +117,13 @@ fn version_path(subject: &str, version: impl std::fmt::Display) -> String {
     format!("/subjects/{}/versions/{version}", utf8_percent_encode(subject, ESCAPED))
 }
 
+/// Old records must stay readable after the subjects of their schema were deleted softly. Version -1 is the latest one, which
+/// is never a deleted version.
+fn reference_path(subject: &str, version: i32) -> String {
+    let query = if version > 0 { "?deleted=true" } else { "" };
+    version_path(subject, version) + query
+}
+
 /// The requests for one schema and its references.
 struct Fetch<'a> {
     get: &'a Get,
@@ -123,7 +135,7 @@ struct Fetch<'a> {
 }
 
 impl Fetch<'_> {
-    fn source(mut self, id: Option<u32>, path: &str, what: &str) -> Result<Source, Error> {
+    fn source(mut self, path: &str, what: &str) -> Result<Source, Error> {
         let response = self.schema(path)?.ok_or_else(|| Error::NotFound(what.to_owned()))?;
         let format = match response.schema_type.as_deref() {
             None | Some("AVRO") => Format::Avro,
@@ -131,8 +143,7 @@ impl Fetch<'_> {
             Some("JSON") => Format::JsonSchema,
             Some(other) => return Err(Error::schema(format!("its type is {other}"))),
         };
-        let id = id.or(response.id).ok_or_else(|| Error::schema("the registry gives it no id"))?;
-        Ok(Source { id, format, text: response.schema, references: self.references })
+        Ok(Source { id: response.id, format, text: response.schema, references: self.references })
     }
 
     /// Fetches a schema, and adds what it refers to to `references`.
@@ -155,7 +166,7 @@ impl Fetch<'_> {
             }
             let missing =
                 || Error::schema(format!("it refers to version {version} of '{subject}', which is missing"));
-            let referred = self.schema(&version_path(&subject, version))?.ok_or_else(missing)?;
+            let referred = self.schema(&reference_path(&subject, version))?.ok_or_else(missing)?;
             self.references.push((name, referred.schema));
         }
         Ok(Some(response))

@@ -55,6 +55,8 @@ fn each_type_has_a_json_form_that_reads_back() {
         (r#""double""#, r#""-Infinity""#),
         (r#"["null", "bytes"]"#, r#""AP8=""#),
         (r#"["int", "long"]"#, "4294967296"),
+        (r#""float""#, "7.038531e-26"),
+        (r#""float""#, "3.4028235e+38"),
         (r#"{"type": "map", "values": "boolean"}"#, r#"{"a":true,"b":false,"c":true}"#),
         (r#"{"type": "fixed", "name": "F", "size": 2}"#, r#""AP8=""#),
         (
@@ -141,7 +143,6 @@ fn a_damaged_or_excessive_record_has_a_reason() {
         r#"{{"type": "array", "items": {{"type": "enum", "name": "E", "symbols": ["{}"]}}}}"#,
         "A".repeat(1000)
     );
-    let decimal = r#"{"type": "bytes", "logicalType": "decimal", "precision": 9, "scale": 0}"#;
     for (schema, payload, why) in [
         (LIST, vec![2], "it has fewer bytes than its schema describes"),
         (LIST, vec![0, 0], "it has more bytes than its schema describes"),
@@ -151,10 +152,110 @@ fn a_damaged_or_excessive_record_has_a_reason() {
         (LIST, vec![0; 1 << 20], "it has more than 1048576 bytes"),
         (nulls, b"\xfe\xff\xff\x07\0".to_vec(), "its values would take more than 33554432 bytes"),
         (&long_names, [&b"\xa0\x9c\x01"[..], &[0; 10_001]].concat(), "its JSON has more than 8388608 bytes"),
-        (decimal, [&b"\xa0\x9c\x01"[..], &[1; 10_000]].concat(), "a decimal has more than 1000 digits"),
     ] {
         assert_eq!(of(schema).decode(&payload), format!("the record cannot be decoded: {why}"));
     }
+}
+
+fn record(name: &str, fields: &[(&str, &str)]) -> String {
+    let fields: Vec<_> =
+        fields.iter().map(|(name, typ)| format!(r#"{{"name": "{name}", "type": {typ}}}"#)).collect();
+    format!(r#"{{"type": "record", "name": "{name}", "fields": [{}]}}"#, fields.join(", "))
+}
+
+#[test]
+fn a_union_names_its_branch_where_the_plain_value_would_be_read_as_another() {
+    let [created, deleted] =
+        ["shop.Created", "shop.Deleted"].map(|name| record(name, &[("id", r#""long""#)]));
+    let events = of(&format!(r#"["null", {created}, {deleted}]"#));
+    events.assert_pipes(b"\x02\x0e", r#"{"id":7}"#);
+    events.assert_pipes(b"\x04\x0e", r#"{"shop.Deleted":{"id":7}}"#);
+
+    let date = logical("int", "date");
+    for (schema, payload, json) in [
+        (r#"["int", "long"]"#, &b"\x02\x0e"[..], r#"{"long":7}"#),
+        (r#"["double", "int"]"#, b"\x02\x0e", r#"{"int":7}"#),
+        (r#"["string", "int"]"#, b"\x02\x0e", "7"),
+        (r#"["string", "bytes"]"#, b"\x02\x02a", r#"{"bytes":"YQ=="}"#),
+        (r#"["bytes", "string"]"#, b"\x02\x08YQ==", r#"{"string":"YQ=="}"#),
+        (r#"["bytes", "string"]"#, b"\x02\x02a", r#""a""#),
+        (r#"["double", "string"]"#, b"\x02\x06NaN", r#"{"string":"NaN"}"#),
+        (&format!(r#"["string", {date}]"#), b"\x02\0", r#"{"int":"1970-01-01"}"#),
+        (r#"[{"type": "map", "values": "int"}, "int"]"#, b"\0\x02\x06int\x0e\0", r#"{"map":{"int":7}}"#),
+    ] {
+        of(schema).assert_pipes(payload, json);
+    }
+}
+
+#[test]
+fn named_branches_do_not_count_as_levels() {
+    let inner = record("B", &[("next", r#"["null", "A", "B"]"#)]);
+    let fixture = of(&record("A", &[("next", &format!(r#"["null", "A", {inner}]"#))]));
+    let json = format!(r#"{{"next":{}null{}}}"#, r#"{"B":{"next":"#.repeat(31), "}}".repeat(31));
+
+    fixture.assert_pipes(&[vec![4; 31], vec![0]].concat(), &json);
+}
+
+#[test]
+fn an_odd_value_is_shown_as_its_bytes_beside_the_other_fields() {
+    let decimal = r#"{"type": "bytes", "logicalType": "decimal", "precision": 9, "scale": 0}"#;
+    let fixture =
+        of(&record("R", &[("text", r#"["null", "string"]"#), ("total", decimal), ("id", r#""int""#)]));
+
+    fixture
+        .assert_pipes(b"\x02\x02\xff\0\x0e", r#"{"text":{"@base64":"/w=="},"total":{"@base64":""},"id":7}"#);
+    let long = [&b"\0\xf0\x2e"[..], &[0x11; 3_000], b"\x0e"].concat();
+    fixture.assert_pipes(
+        &long,
+        &format!(r#"{{"text":null,"total":{{"@base64":"{}"}},"id":7}}"#, "ERER".repeat(1_000)),
+    );
+    of(r#""string""#).assert_pipes(b"\x02\xff", r#"{"@base64":"/w=="}"#);
+    // A schema that is only bytes has no length, also with a logical type.
+    of(decimal).assert_pipes(b"\x01\0", r#""256""#);
+}
+
+#[test]
+fn names_and_attributes_follow_the_rules_of_java() {
+    let kind = r#"{"type": "enum", "name": "K", "symbols": ["X"]}"#;
+    let inner = format!(
+        r#"{{"type": "error", "name": "Inner", "namespace": "", "fields": [{{"name": "a", "type": {kind}}}, {{"name": "b", "type": "K"}}]}}"#
+    );
+    let odd = r#"{"type": "int", "logicalType": 5, "doc": 5, "aliases": 5}"#;
+    let fields = [("inner", inner.as_str()), ("c", r#""K""#), ("d", r#"{"type": "Later"}"#), ("e", odd)];
+    let later = r#"{"type": "fixed", "name": "Later", "size": 1}"#;
+
+    of(&record("shop.Outer", &[&fields[..], &[("f", later)]].concat()))
+        .assert_pipes(b"\0\0\0a\x0eb", r#"{"inner":{"a":"X","b":"X"},"c":"X","d":"YQ==","e":7,"f":"Yg=="}"#);
+    assert_eq!(of(&inner).round_trip(r#"{"z": 1}"#), "field z: Inner has no such field");
+}
+
+#[test]
+fn a_type_may_be_defined_twice_but_not_in_two_ways() {
+    let tier = |symbols: &str| format!(r#"{{"type": "enum", "name": "Tier", "symbols": {symbols}}}"#);
+    let buyer = record("shop.Buyer", &[("tier", &tier(r#"["BASIC", "GOLD"]"#))]);
+    let sale = |symbols| {
+        let sale = record("shop.Sale", &[("buyer", r#""Buyer""#), ("tier", &tier(symbols))]);
+        Fixture::new("AVRO", &sale, &[("shop.Buyer", &buyer)])
+    };
+
+    sale(r#"["BASIC", "GOLD"]"#).assert_pipes(b"\x02\0", r#"{"buyer":{"tier":"GOLD"},"tier":"BASIC"}"#);
+    assert_eq!(
+        sale(r#"["GOLD", "BASIC"]"#).decode(b"\x02\0"),
+        "the schema cannot be used: the type shop.Tier has two different definitions"
+    );
+}
+
+#[test]
+fn a_chain_of_definitions_has_a_limit() {
+    let chain = |length: usize| {
+        let links =
+            (0..length).map(|at| record(&format!("R{at}"), &[("next", &format!(r#""R{}""#, at + 1))]));
+        let last = record(&format!("R{length}"), &[]);
+        of(&format!(r#"["null", {}, {last}]"#, links.collect::<Vec<_>>().join(", ")))
+    };
+
+    assert_eq!(chain(398).decode(b"\0"), "null");
+    assert!(chain(5_000).decode(b"\0").ends_with("nested more than 400 levels deep"));
 }
 
 proptest! {

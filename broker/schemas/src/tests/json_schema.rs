@@ -1,6 +1,7 @@
 //! JSON Schema records, and their validation.
 
 use super::Fixture;
+use crate::Encoder;
 
 const ORDER: &str = r#"{"$id": "https://example.com/schemas/order.json", "type": "object", "required": ["id"], "properties": {
     "id": {"type": "integer"}, "to": {"oneOf": [{"type": "null"}, {"$ref": "customer.json"}]},
@@ -44,4 +45,26 @@ fn a_reference_never_reads_a_file() {
     let schema = format!(r#"{{"$ref": "file://{}/Cargo.toml"}}"#, env!("CARGO_MANIFEST_DIR"));
     let error = Fixture::new("JSON", &schema, &[]).encode("1").unwrap_err();
     assert!(error.ends_with("it is not among the schema's references"), "{error}");
+}
+
+#[test]
+fn a_pattern_that_cannot_be_checked_is_reported_and_refuses_no_valid_record() {
+    let blank = r#"{"type": "string", "pattern": "^(?=\\s*$)"}"#;
+    let schema = format!(
+        r##"{{"definitions": {{"blank": {blank}}}, "properties": {{
+            "text": {{"type": "string", "pattern": "^(?!\\s*$).+"}}, "pattern": {{"pattern": "^a"}},
+            "not": {{"not": {{"$ref": "#/definitions/blank"}}}}, "one": {{"oneOf": [{blank}, {{"type": "string"}}]}},
+            "if": {{"if": {blank}, "then": false}}, "fixed": {{"const": {{"pattern": "(?=a)"}}}},
+            "keys": {{"patternProperties": {{"^(.)\\1$": true}}, "additionalProperties": false}}}}}}"##
+    );
+    let fixture = Fixture::new("JSON", &schema, &[]);
+
+    let valid = r#"{"text": "a", "not": "a", "one": "a", "if": "a", "fixed": {"pattern": "(?=a)"}, "keys": {"aa": 1}}"#;
+    assert_eq!(fixture.round_trip(valid), valid);
+    for invalid in [r#"{"text": 1}"#, r#"{"pattern": "b"}"#, r#"{"one": 1}"#] {
+        assert!(fixture.encode(invalid).is_err(), "{invalid}");
+    }
+
+    let skipped = Encoder::latest(&fixture.registry, "s", None).unwrap().skipped_patterns();
+    assert_eq!(skipped, [r"^(.)\1$", r"^(?!\s*$).+", r"^(?=\s*$)"]);
 }

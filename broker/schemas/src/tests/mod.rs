@@ -1,7 +1,9 @@
 //! The crate through its public API, against a registry in memory.
 
 mod avro;
+mod headers;
 mod json_schema;
+mod printed;
 mod protobuf;
 mod registry;
 
@@ -33,7 +35,7 @@ impl Fixture {
             ["/schemas/ids/1", "/subjects/s/versions/latest"].map(|path| (path.to_owned(), body(schema, 0))),
         );
         for (at, (_, text)) in references.iter().enumerate() {
-            bodies.insert(format!("/subjects/r%2F{at}/versions/3"), body(text, at + 1));
+            bodies.insert(format!("/subjects/r%2F{at}/versions/3?deleted=true"), body(text, at + 1));
         }
         Self::serving(move |path| Ok(bodies.get(path).cloned()))
     }
@@ -51,8 +53,9 @@ impl Fixture {
     /// The JSON of a payload, or the error. It gets half the stack of an unoptimised server's thread.
     fn decode(&self, payload: &[u8]) -> String {
         let (mut decoder, value) = (Decoder::new(self.registry.clone()), [b"\0\0\0\0\x01", payload].concat());
-        let thread =
-            std::thread::Builder::new().stack_size(4 << 20).spawn(move || decoder.decode(None, Some(&value)));
+        let thread = std::thread::Builder::new()
+            .stack_size(4 << 20)
+            .spawn(move || decoder.decode(None, Some(&value), []));
         let decoded = thread.unwrap().join().unwrap();
         decoded.value.unwrap().json.unwrap_or_else(|why| why.to_string())
     }
@@ -66,6 +69,13 @@ impl Fixture {
         encoded
             .map(|bytes| bytes.strip_prefix(b"\0\0\0\0\x01").unwrap().to_vec())
             .map_err(|why| why.to_string())
+    }
+
+    /// Checks the JSON of a payload, and that a pipe into `produce` writes the same bytes.
+    #[track_caller]
+    fn assert_pipes(&self, payload: &[u8], json: &str) {
+        assert_eq!(self.decode(payload), json);
+        assert_eq!(self.encode(json).as_deref(), Ok(payload), "{json}");
     }
 
     /// What a consumer sees of what a producer sends, or the error.

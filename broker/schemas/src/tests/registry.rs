@@ -12,10 +12,10 @@ fn only_bytes_that_name_a_schema_are_looked_up_and_each_id_once() {
     let fixture = Fixture::new("AVRO", "\u{feff}\"int\"", &[]);
     let mut decoder = Decoder::new(fixture.registry.clone());
     for plain in [&b""[..], b"\0\0\0\0", b"text text", &7_i64.to_be_bytes(), b"\0\xff\0\0\0"] {
-        assert_eq!(decoder.decode(Some(plain), None), DecodedRecord::default());
+        assert_eq!(decoder.decode(Some(plain), None, []), DecodedRecord::default());
     }
     for _ in 0..3 {
-        let decoded = decoder.decode(Some(&framed(1)), Some(&framed(2)));
+        let decoded = decoder.decode(Some(&framed(1)), Some(&framed(2)), []);
         assert_eq!((decoded.key_json(), decoded.value_json()), (Some("1"), None));
         assert_eq!(
             decoded.value.unwrap().json.unwrap_err().to_string(),
@@ -29,8 +29,8 @@ fn only_bytes_that_name_a_schema_are_looked_up_and_each_id_once() {
 fn keys_that_look_like_ids_by_chance_neither_flood_the_registry_nor_hold_up_values() {
     let fixture = Fixture::new("AVRO", r#""int""#, &[]);
     let mut decoder = Decoder::new(fixture.registry.clone());
-    (2..100).for_each(|id| drop(decoder.decode(Some(&framed(id)), None)));
-    let decoded = decoder.decode(Some(&framed(100)), Some(&framed(1)));
+    (2..100).for_each(|id| drop(decoder.decode(Some(&framed(id)), None, [])));
+    let decoded = decoder.decode(Some(&framed(100)), Some(&framed(1)), []);
     assert_eq!(decoded.value_json(), Some("1"));
     assert_eq!(decoded.key.unwrap().json, Err(Error::TooManyUnknown));
     assert_eq!(fixture.asked.lock().unwrap().len(), 33);
@@ -43,7 +43,7 @@ fn a_registry_that_is_away_is_not_asked_for_each_id() {
         let away = away.clone();
         move |_| Err(away.clone())
     });
-    let decoded = Decoder::new(fixture.registry.clone()).decode(Some(&framed(1)), Some(&framed(2)));
+    let decoded = Decoder::new(fixture.registry.clone()).decode(Some(&framed(1)), Some(&framed(2)), []);
     assert_eq!(
         decoded.parts().map(|(_, part)| part.json.clone()).collect::<Vec<_>>(),
         [Err(away.clone()), Err(away)]
@@ -69,7 +69,7 @@ fn a_schema_that_cannot_be_used_has_a_reason() {
         (Fixture::new("JSON", "{}", &many), "it has more than 100 references"),
         (Fixture::new("JSON", &half, &[("a", &half)]), "with its references, it has more than 1048576 bytes"),
         (Fixture::new("THRIFT", "", &[]), "its type is THRIFT"),
-        (Fixture::new("AVRO", r#""Missing""#, &[]), "Unknown primitive type: Missing"),
+        (Fixture::new("AVRO", r#""Missing""#, &[]), "the type Missing is not defined"),
         (Fixture::serving(|_| Ok(Some(circular.to_owned()))), "import cycle detected: (schema) -> a -> a"),
         (
             Fixture::serving(|path| Ok(path.starts_with("/schemas").then(|| circular.to_owned()))),

@@ -1,6 +1,8 @@
 //! JSON Schema. Its payloads are JSON already, so the schema is compiled only to check what is sent.
 
-use std::collections::BTreeMap;
+mod patterns;
+
+use std::collections::{BTreeMap, BTreeSet};
 
 use boon::{Compiler, Draft, ErrorKind, InstanceToken, SchemaIndex, Schemas, UrlLoader, ValidationError};
 use serde::de::IgnoredAny;
@@ -22,20 +24,32 @@ pub(crate) fn decode(payload: &[u8]) -> Result<String, Error> {
 pub(crate) struct Validator {
     schemas: Schemas,
     root: SchemaIndex,
+    /// The patterns that are not checked.
+    pub(crate) skipped_patterns: BTreeSet<String>,
 }
 
 impl Validator {
     pub(crate) fn compile(source: &Source) -> Result<Self, Error> {
+        let parse = |text: &str| serde_json::from_str(text).map_err(Error::schema);
+        let mut root = parse(&source.text)?;
+        let mut references = BTreeMap::new();
+        for (name, text) in &source.references {
+            references.insert(name.clone(), parse(text)?);
+        }
+
+        let mut documents: Vec<&mut Value> = references.values_mut().chain([&mut root]).collect();
+        let skipped_patterns = patterns::remove_unsupported(&mut documents);
+
         let mut compiler = Compiler::new();
         // As in Confluent's registry.
         compiler.set_default_draft(Draft::V7);
-        compiler.use_loader(Box::new(References(source.references.iter().cloned().collect())));
+        compiler.use_loader(Box::new(References(references)));
+
         let invalid = |why: boon::CompileError| Error::schema(format_args!("{why:#}"));
-        let root = serde_json::from_str(&source.text).map_err(Error::schema)?;
-        compiler.add_resource(ROOT_URL, root).map_err(invalid)?;
         let mut schemas = Schemas::new();
+        compiler.add_resource(ROOT_URL, root).map_err(invalid)?;
         let root = compiler.compile(ROOT_URL, &mut schemas).map_err(invalid)?;
-        Ok(Self { schemas, root })
+        Ok(Self { schemas, root, skipped_patterns })
     }
 
     pub(crate) fn check(&self, json: &Value) -> Result<(), Error> {
@@ -65,13 +79,13 @@ fn deepest<'e, 's, 'v>(error: &'e ValidationError<'s, 'v>) -> &'e ValidationErro
 }
 
 /// Resolves `$ref` to the schema's references, and never to a file or another server.
-struct References(BTreeMap<String, String>);
+struct References(BTreeMap<String, Value>);
 
 impl UrlLoader for References {
     fn load(&self, url: &str) -> Result<Value, Box<dyn std::error::Error>> {
         let is_meant =
             |name: &str| url == name || url.ends_with(&format!("/{}", name.trim_start_matches(['.', '/'])));
         let found = self.0.iter().filter(|(name, _)| is_meant(name)).max_by_key(|(name, _)| name.len());
-        Ok(serde_json::from_str(found.ok_or("it is not among the schema's references")?.1)?)
+        Ok(found.ok_or("it is not among the schema's references")?.1.clone())
     }
 }
