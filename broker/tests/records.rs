@@ -9,6 +9,7 @@ use kafka_protocol::messages::describe_producers_request::TopicRequest;
 use kafka_protocol::messages::{DescribeProducersRequest, FindCoordinatorRequest};
 use kafka_protocol::protocol::StrBytes;
 use kafka_protocol::records::{Compression, RecordBatchDecoder, RecordBatchEncoder, RecordEncodeOptions};
+use manager::admin::client::Managers;
 use raft_core::NodeId;
 use raft_net::Cut;
 
@@ -189,4 +190,8 @@ fn the_internal_topic_reads_like_one_without_records() {
     let response = client(&at).call(&DescribeProducersRequest::default().with_topics(vec![wanted]), 0);
     let described = response.expect("an answer").topics.remove(0).partitions.remove(0);
     assert_eq!((described.error_code, described.active_producers.len()), (0, 0));
+
+    let status = || Managers::from(cluster.manager_http()).ask("GET /v1/status").ok();
+    let notice = format!("broker {id} serves fetches of __consumer_offsets");
+    until("the status names the reader", || status().filter(|status| status.contains(&notice)));
 }

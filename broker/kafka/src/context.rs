@@ -11,6 +11,7 @@ use crate::clients::Shares;
 use crate::late::Newest;
 use crate::limits::Limits;
 use crate::network_configs::RequestConfigs;
+use crate::offsets_readers::OffsetsReaders;
 use crate::pool::{Pool, Share};
 use crate::refusals::Harm;
 use crate::request_metrics::RequestMetrics;
@@ -48,6 +49,8 @@ pub(crate) struct ServerContext {
     pub(crate) newest: Arc<Newest>,
     /// The share sessions of all connections.
     pub(crate) share_sessions: Arc<ShareSessions>,
+    /// The last client that has fetched from `__consumer_offsets`.
+    pub(crate) offsets_readers: Arc<OffsetsReaders>,
 }
 
 impl ServerContext {
@@ -67,6 +70,7 @@ impl ServerContext {
             throttle: Arc::default(),
             newest: Arc::default(),
             share_sessions: Arc::default(),
+            offsets_readers: Arc::default(),
             limits,
         }
     }
@@ -92,6 +96,7 @@ impl ServerContext {
             throttle: self.throttle.clone(),
             newest: self.newest.clone(),
             share_sessions: self.share_sessions.clone(),
+            offsets_readers: self.offsets_readers.clone(),
         }
     }
 

@@ -28,6 +28,7 @@ mod late;
 mod limits;
 mod need;
 mod network_configs;
+mod offsets_readers;
 mod outside;
 mod pace;
 mod pool;

@@ -142,6 +142,11 @@ impl Port {
         }
     }
 
+    /// Says that a client has lately fetched from `__consumer_offsets`, which looks empty. The text continues "broker 1 ".
+    pub fn offsets_reader_notice(&self) -> Option<String> {
+        self.context.offsets_readers.notice()
+    }
+
     /// Adds what clients have requested to a page of metrics.
     pub fn add_metrics(&self, page: &mut MetricsText) {
         page.gauge(

@@ -43,6 +43,7 @@ impl Findings {
         findings.notices.extend(certificates.notices);
         findings.notices.extend(registry.stalls.notice(&metadata));
         findings.notices.extend(groups.notice());
+        findings.notices.extend(port.offsets_reader_notice());
         findings.notices.extend(backend.shares.setbacks.notices());
         let linked = Linked::of(&metadata, registry);
         findings.problems.extend(linked.problems());

@@ -2,6 +2,7 @@
 
 use broker_core::record::{DEFAULT_MAX_BATCH_BYTES, Isolation};
 use broker_core::service::{Backend, PartitionError, ReadLimit, TopicKey};
+use manager_metadata::CONSUMER_OFFSETS;
 use manager_metadata::access::Operation;
 use tokio::time::{Instant, sleep_until};
 
@@ -20,6 +21,8 @@ pub(super) struct Fetching<'a> {
     pub(super) isolation: Isolation,
     /// `None` if only leaders serve this client.
     pub(super) router: Option<Router<'a>>,
+    /// Whether the request or its session includes `__consumer_offsets`.
+    pub(super) reads_offsets_topic: bool,
 }
 
 impl Fetching<'_> {
@@ -35,6 +38,15 @@ impl Fetching<'_> {
             let indexes: Vec<i32> = closed.iter().map(|slot| slot.index).collect();
             let found = backend.partitions(topic.key(), &indexes);
             closed.into_iter().zip(found).for_each(|(slot, found)| slot.open(found));
+
+            self.reads_offsets_topic |= match topic.key() {
+                TopicKey::Name(name) => name == CONSUMER_OFFSETS,
+                TopicKey::Id(id) => backend.topic_name(id).is_some_and(|name| &*name == CONSUMER_OFFSETS),
+            };
+        }
+
+        if let Some(session) = &mut self.session {
+            session.reads_offsets_topic = self.reads_offsets_topic;
         }
     }
 

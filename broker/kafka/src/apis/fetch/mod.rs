@@ -107,6 +107,9 @@ pub(super) async fn answer(mut call: Call<'_>) -> Result<Response, CallError> {
     let kept = || call.session.fetch_routes().take();
     fetching.router = Router::new(backend, &context.responses, &request.rack_id, kept);
     fetching.open(backend, call.authorizer());
+    if fetching.reads_offsets_topic {
+        context.offsets_readers.add(call.request.client_id());
+    }
     fetching.wait_for(min_bytes, begun + wait.min(LONGEST_WAIT)).await;
     if fetching.slots.iter().any(Slot::is_beyond_end) {
         Box::pin(fetching.confirm_ends(backend)).await;
@@ -193,7 +196,8 @@ fn begin<'a>(
     }
     // A request that forgets the last partition ends its session.
     session.take_if(|session| session.is_empty() && request.session_epoch != INITIAL_EPOCH);
-    Ok(Fetching { slots, session, isolation, router: None })
+    let reads_offsets_topic = session.as_ref().is_some_and(|session| session.reads_offsets_topic);
+    Ok(Fetching { slots, session, isolation, router: None, reads_offsets_topic })
 }
 
 /// Removes partitions that a client names again. Each would cost a read of the log, and keep its buffer.
