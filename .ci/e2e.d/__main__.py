@@ -68,6 +68,7 @@ POINTS = {
     "exactly-once": "exactly_once",
     "flink": "flink",
     "connect-source": "connect_source",
+    "debezium": "debezium",
     "mirror": "mirrored",
     "move-in": "move_in",
     "standby": "standby",
@@ -115,7 +116,7 @@ ONLY_BY_NAME += ["transactional-ids", "consumer-protocol", "share-groups", "job-
 ONLY_BY_NAME += ["job-queue-http", "disk-space", "group-expiry", "own-client", "move-in", "standby", "clouds"]
 ONLY_BY_NAME += ["aging", "large", "power-cuts", "lasting-cuts", "s3", "backup", "tiered", "backup-faults"]
 ONLY_BY_NAME += ["backup-drill", "backup-timelines", "backup-restores", "backup-undo", "backup-status"]
-ONLY_BY_NAME += ["link-drill", "link-kafka2", "link-sources", "link-clients", "link-buckets", "copy-back"]
+ONLY_BY_NAME += ["link-drill", "link-kafka2", "link-sources", "link-clients", "link-buckets", "copy-back", "debezium"]
 
 
 class OutOfTime(Exception):

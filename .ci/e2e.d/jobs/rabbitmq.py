@@ -2,12 +2,12 @@
 
 import json
 import os
-import shutil
 import sys
 from pathlib import Path
 
+import debian
 from paired.side import WITHIN, Servers
-from stage import Process, Stage, run, target_directory
+from stage import Process, Stage, run
 from until import until
 
 NODES = ("rabbit-1@localhost", "rabbit-2@localhost", "rabbit-3@localhost")
@@ -22,20 +22,10 @@ exec "$BINDIR/erlexec" "$@"
 
 
 def install() -> Path:
-    """Only unpacks the packages, because installing them would start services. Returns the directory."""
-    home = target_directory() / "e2e/rabbitmq"
-    if not (home / "done").exists():
-        if shutil.which("apt-get") is None:
-            sys.exit("missing: apt-get, which gets Debian's rabbitmq-server\nHint: leave the part out with --parts")
-        shutil.rmtree(home, ignore_errors=True)
-        home.mkdir(parents=True)
-        if os.geteuid() == 0:
-            run(["apt-get", "update", "-q"], within=600, check=True)
-        run(["env", "-C", home, "apt-get", "download", "-q", *PACKAGES], within=600, check=True)
-        for package in home.glob("*.deb"):
-            run(["dpkg", "--extract", package, home], within=WITHIN, check=True)
-            package.unlink()
-        (home / "done").touch()
+    """Returns the directory with the unpacked packages."""
+    home = debian.unpacked("rabbitmq", PACKAGES)
+    if home is None:
+        sys.exit("missing: apt-get, which gets Debian's rabbitmq-server\nHint: leave the part out with --parts")
     return home
 
 
