@@ -100,6 +100,8 @@ POINTS = {
     "console": "console",
     "console-data": "console_data",
     "schemas": "with_schemas",
+    "random-schemas": "random_schemas",
+    "apicurio": "apicurio",
     "dashboard": "dashboard",
     "serve": "served",
     "standalone": "standalone",
@@ -117,6 +119,7 @@ ONLY_BY_NAME += ["job-queue-http", "disk-space", "group-expiry", "own-client", "
 ONLY_BY_NAME += ["aging", "large", "power-cuts", "lasting-cuts", "s3", "backup", "tiered", "backup-faults"]
 ONLY_BY_NAME += ["backup-drill", "backup-timelines", "backup-restores", "backup-undo", "backup-status"]
 ONLY_BY_NAME += ["link-drill", "link-kafka2", "link-sources", "link-clients", "link-buckets", "copy-back", "debezium"]
+ONLY_BY_NAME += ["apicurio"]
 
 
 class OutOfTime(Exception):

@@ -31,11 +31,14 @@ def play(stage, report):
     commands.protobuf_as_text(flotilla, protobuf)
     commands.keys_and_pipes(flotilla, avro)
     commands.failures(flotilla)
+    commands.unchecked_pattern(flotilla)
     commands.behind_a_proxy(flotilla, stage, avro)
     visitor = Visitor(Browser(stage), report, f"http://127.0.0.1:{dev.base + 9}")
     console.play(visitor, flotilla, formats)
     if "E2E_KARAPACE" not in os.environ:
         console.markup_in_a_reason(visitor, flotilla)
+        for form in formats:
+            commands.id_in_a_header(flotilla, form)
     _registry_away(visitor, flotilla, registry)
     visitor.check_no_complaints()
     visitor.browser.open("about:blank")

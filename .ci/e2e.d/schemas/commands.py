@@ -8,6 +8,7 @@ import threading
 from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 
 from confluent_kafka import Producer
+from confluent_kafka.schema_registry import header_schema_id_serializer
 from confluent_kafka.serialization import MessageField, SerializationContext
 
 from linked import create
@@ -27,10 +28,10 @@ class Commands:
         argv = [binary("flotilla"), *words, "-b", self.bootstrap]
         return subprocess.run(argv, input=lines, capture_output=True, timeout=WITHIN, env=env)
 
-    def send(self, topic, *values, key=None):
+    def send(self, topic, *values, key=None, headers=None):
         create(self.bootstrap, topic, 1)
         for value in values:
-            self.producer.produce(topic, value, key)
+            self.producer.produce(topic, value, key, headers=headers)
         assert self.producer.flush(WITHIN) == 0
 
     def records(self, topic, *flags):
@@ -54,9 +55,9 @@ class Commands:
 def both_ways(flotilla, form):
     topic, report = form.topic, flotilla.report
     context = SerializationContext(topic, MessageField.VALUE)
-    flotilla.send(topic, form.serializer(form.native, context))
+    flotilla.send(topic, form.make_serializer({})(form.native, context))
     flotilla.check_shown(f"{topic}: consume shows what a serializer has written", topic, [form.shown])
-    produce = ["produce", topic, "--schema", f"{topic}-value", *(["--message", "Order"] * (topic == "protobuf"))]
+    produce = ["produce", topic, "--schema", f"{topic}-value", *form.flags]
     # As Windows saves a file, and with a line that does not fit.
     lines = f"\ufeff{json.dumps(form.shown)}\r\n\r\n{json.dumps({**form.shown, 'to': 5})}\r\n".encode()
     flotilla.check_refused(
@@ -92,6 +93,28 @@ def keys_and_pipes(flotilla, form):
     report.check("a pipe copies the bytes", flotilla.stored("copied") == flotilla.stored("keyed"))
     shared = flotilla("consume", "avro", "--share", "workers", "--count", "1").stdout
     report.check("a member of a share group decodes too", json.loads(shared) == form.shown, shared[:100])
+
+
+def id_in_a_header(flotilla, form):
+    report, topic = flotilla.report, f"header-{form.topic}"
+    context = SerializationContext(form.topic, MessageField.VALUE, headers=[])
+    value = form.make_serializer({"schema.id.serializer": header_schema_id_serializer})(form.native, context)
+    flotilla.send(topic, value, headers=context.headers)
+    flotilla.check_shown(f"{form.topic}: consume finds the schema id in a header", topic, [form.shown])
+
+    # The header of the copy would contradict the id before its payload.
+    (record,) = flotilla.records(topic)
+    line = json.dumps({"value": record["decoded"]["value"], "headers": record["headers"]})
+    flotilla("produce", topic, "--json-lines", "--schema", f"{form.topic}-value", *form.flags, line)
+    flotilla.check_shown(f"{form.topic}: produce removes a copied schema header", topic, [form.shown] * 2)
+    report.check(f"{form.topic}: --json has the GUID", len(record["decoded"]["value_schema_guid"]) == 36, record)
+
+
+def unchecked_pattern(flotilla):
+    flotilla.registry.register("notes-value", "JSON", {"type": "string", "pattern": r"^(?!\s*$).+"})
+    done = flotilla("produce", "notes", "--schema=notes-value", '"a"')
+    is_warned = done.returncode == 0 and rb"not checked against the pattern ^(?!\s*$).+" in done.stderr
+    flotilla.report.check("produce warns of a pattern that it cannot check", is_warned, done.stderr)
 
 
 def failures(flotilla):

@@ -45,6 +45,7 @@ class Store:
             number = (self.find(subject=subject) or {"version": 0})["version"] + 1
             same = self.find(**content) or {"id": len(self.versions) + 1}
             version = {"subject": subject, "version": number, "id": same["id"], **content}
+            version["guid"] = str(uuid.UUID(int=same["id"]))
             ends, key = [], json.dumps([subject, number])
             self.producer.produce(TOPIC, json.dumps(version), key, on_delivery=lambda _, it: ends.append(it.offset()))
             self.producer.flush(WITHIN)
@@ -60,6 +61,9 @@ class Handler(BaseHTTPRequestHandler):
             case ["schemas", "ids", number]:
                 found = store.find(id=int(number))
                 self.reply(found and {name: found[name] for name in CONTENT})
+            case ["schemas", "guids", guid]:
+                found = store.find(guid=guid)
+                self.reply(found and {name: found[name] for name in CONTENT})
             case ["subjects", subject, "versions", "latest"]:
                 self.reply(store.find(subject=subject))
             case ["subjects", subject, "versions", number]:
@@ -72,7 +76,8 @@ class Handler(BaseHTTPRequestHandler):
         content = {name: body.get(name) or None for name in CONTENT}
         match self.segments():
             case ["subjects", subject, "versions"]:
-                self.reply({"id": store.register(subject, content)["id"]})
+                version = store.register(subject, content)
+                self.reply({"id": version["id"], "guid": version["guid"]})
             case ["subjects", subject]:
                 self.reply(store.find(subject=subject, **content))
             case _:

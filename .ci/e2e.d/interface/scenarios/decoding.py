@@ -1,4 +1,6 @@
-"""Records with a schema, and with an id that the registry lacks."""
+"""Records with a schema, and with an id or a GUID that the registry lacks."""
+
+import json
 
 from schemas.registry import Registry, framed
 from single_node import SingleNode
@@ -6,6 +8,8 @@ from stage import Stage
 
 from ..observer import Observer
 from ..routes import Server
+
+PLAIN = {"key": "a", "value": "b"}
 
 
 def play(observer: Observer) -> None:
@@ -18,7 +22,10 @@ def play(observer: Observer) -> None:
         # The fields of a record's own JSON would be recorded as names.
         for schema in registry.register("texts", "AVRO", "string"), 99:
             node.command("produce", "texts", "--partition=0", "--json-lines", _line(schema))
-        fields = " ".join(f"{{0}}.decoded.{part}{end}" for part in ("key", "value") for end in ("_schema", "_error"))
+        headers = {f"__{part}_schema_id": [1, *bytes(16)] for part in ("key", "value")}
+        node.command("produce", "texts", "--partition=0", "--json-lines", json.dumps({**PLAIN, "headers": headers}))
+        ends = ("_schema", "_schema_guid", "_error")
+        fields = " ".join(f"{{0}}.decoded.{part}{end}" for part in ("key", "value") for end in ends)
         consume = ("texts", "--from-beginning", "--json", *flags, "-b", node.bootstrap)
         observer.command("broker consume", *consume, case="with schemas", filled=fields.format(""))
         filled = f"{fields.format('.messages[]')} .undecoded.reason"
