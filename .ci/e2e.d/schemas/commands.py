@@ -111,8 +111,8 @@ def id_in_a_header(flotilla, form):
 
 
 def unchecked_pattern(flotilla):
-    flotilla.registry.register("notes-value", "JSON", {"type": "string", "pattern": r"^(?!\s*$).+"})
-    done = flotilla("produce", "notes", "--schema=notes-value", '"a"')
+    flotilla.registry.register("blank-value", "JSON", {"type": "string", "pattern": r"^(?!\s*$).+"})
+    done = flotilla("produce", "blank", "--schema=blank-value", '"a"')
     is_warned = done.returncode == 0 and rb"not checked against the pattern ^(?!\s*$).+" in done.stderr
     flotilla.report.check("produce warns of a pattern that it cannot check", is_warned, done.stderr)
 

@@ -18,6 +18,8 @@ from console.visitor import MARKUP
 
 ID = 2**60 + 1
 CUSTOMER = {"name": MARKUP}
+# Apicurio recognises a JSON Schema by this member.
+DRAFT = {"$schema": "http://json-schema.org/draft-07/schema#"}
 
 
 @dataclass
@@ -60,9 +62,9 @@ def avro(registry, client):
 
 
 def json_schema(registry, client):
-    registry.register("json-customer", "JSON", {"type": "object", "required": ["name"]})
+    registry.register("json-customer", "JSON", {**DRAFT, "type": "object", "required": ["name"]})
     fields = {"id": {"type": "integer"}, "to": {"$ref": "customer.json"}, MARKUP: {"type": "number"}}
-    order = {"title": MARKUP, "type": "object", "properties": fields}
+    order = {**DRAFT, "title": MARKUP, "type": "object", "properties": fields}
     schema = Schema(json.dumps(order), "JSON", [SchemaReference("customer.json", "json-customer", 1)])
     native = {"id": ID, "status": "PAID", "to": CUSTOMER, MARKUP: 1.5}
     deserializer = JSONDeserializer(schema, schema_registry_client=client)

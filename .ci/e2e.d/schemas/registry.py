@@ -4,6 +4,7 @@ import json
 import os
 import shlex
 import sys
+import urllib.error
 import urllib.request
 from pathlib import Path
 
@@ -40,8 +41,13 @@ class Registry:
         request = urllib.request.Request(f"{self.url}/subjects/{subject}/versions", body, headers)
 
         def send():
-            with urllib.request.urlopen(request, timeout=WITHIN) as response:
-                return json.load(response)["id"]
+            try:
+                with urllib.request.urlopen(request, timeout=WITHIN) as response:
+                    return json.load(response)["id"]
+            except urllib.error.HTTPError as error:
+                if error.code < 500:
+                    raise ValueError(f"{subject} is refused: {error.read()[:500]}") from error
+                raise
 
         return until(f"{subject} is registered", send, WITHIN, ignoring=OSError)
 

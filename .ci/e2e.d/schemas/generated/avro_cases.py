@@ -13,6 +13,7 @@ from confluent_kafka.schema_registry import SchemaRegistryClient
 from confluent_kafka.schema_registry.avro import AvroDeserializer, AvroSerializer
 from confluent_kafka.serialization import MessageField, SerializationContext
 
+from ..registry import framed
 from . import case
 from .case import Case, Record
 
@@ -180,6 +181,10 @@ def generate(rng: random.Random, client: SchemaRegistryClient, topic: str) -> Ca
 
         # A deserializer hides the branch of a union, so the bytes are compared too. Only the order of a map may differ.
         def is_same(written: bytes) -> bool:
+            # The deserializer refuses an empty payload, which a record of nulls has.
+            if len(stored) == len(framed(0, b"")):
+                return written == stored
+
             first, second = (canonical(deserialize(it, context)) for it in (stored, written))
             return first == second and sorted(written) == sorted(stored)
 
