@@ -17,7 +17,7 @@ use serde::{Deserialize, Serialize};
 type Result<T> = std::result::Result<T, Box<dyn Error>>;
 
 /// How long a node may take to start again.
-const PATIENCE: Duration = Duration::from_secs(10);
+const RESTART_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// The state machine: a map, which is the same on all nodes.
 #[derive(Clone, Default, Serialize, Deserialize)]
@@ -47,7 +47,7 @@ async fn run(id: NodeId, home: &Path, founders: &Founders) -> Result<Group<Store
         match NodeBuilder::new(config.clone()).start(Store::default()).await {
             Ok((_, store)) => return Ok(store),
             Err(StartError::Log(OpenError::Locked { .. }) | StartError::Bind { .. })
-                if began.elapsed() < PATIENCE =>
+                if began.elapsed() < RESTART_TIMEOUT =>
             {
                 tokio::time::sleep(Duration::from_millis(10)).await;
             }

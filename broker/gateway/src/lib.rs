@@ -59,7 +59,7 @@ use raft_net::Certificates;
 
 use self::error::HttpError;
 pub use self::gateway::{Gateway, REQUEST_TIMEOUT};
-use self::leases::sharing::Leases;
+use self::leases::coalescing::Leases;
 pub use self::limits::HttpLimits;
 
 const INDEX: &str = "\

@@ -45,7 +45,7 @@ const MAX_MESSAGES: usize = 1_000;
 
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields)]
-struct Wanted {
+struct SearchBody {
     from: Option<String>,
     partition: Option<i32>,
     /// `next` of the previous response.
@@ -108,7 +108,7 @@ pub(crate) async fn search(
     request: Request,
 ) -> Result<Response, HttpError> {
     Query::parse(&uri, &[])?;
-    let wanted: Wanted =
+    let wanted: SearchBody =
         gateway.receive_json(&principal, request, r#"{"from": "1h", "filter": "ann"}"#).await?;
     let most = wanted.max.unwrap_or(100);
     if !(1..=MAX_MESSAGES).contains(&most) {
@@ -167,7 +167,7 @@ pub(crate) async fn search(
 
 impl Gateway {
     /// The ranges to read, within what the partitions have now.
-    async fn begin(&self, topic: &TopicInfo, wanted: &Wanted) -> Result<Found, HttpError> {
+    async fn begin(&self, topic: &TopicInfo, wanted: &SearchBody) -> Result<Found, HttpError> {
         let all = 0..topic.partitions.len() as i32;
         let numbers: Vec<i32> = match (&wanted.next, wanted.partition) {
             (Some(next), _) => next.keys().copied().collect(),

@@ -40,7 +40,7 @@ pub(super) async fn confirm(
 }
 
 async fn try_confirm(client: &ManagerClient, author: Author, uri: &Uri) -> Result<WaitingFiles, Refusal> {
-    let wanted = Wanted::parse(uri).map_err(|why| (StatusCode::BAD_REQUEST, why))?;
+    let wanted = ConfirmQuery::parse(uri).map_err(|why| (StatusCode::BAD_REQUEST, why))?;
     let metadata = current(client).await?;
     let waiting = waiting(&metadata, Alerts::received(client.handle()));
 
@@ -87,12 +87,12 @@ fn outcome(metadata: &Metadata, files: &BTreeMap<BrokerId, ConfigValues>) -> Clu
 }
 
 #[derive(Default)]
-struct Wanted {
+struct ConfirmQuery {
     is_dry_run: bool,
     expected: Option<BTreeMap<u64, ConfigValues>>,
 }
 
-impl Wanted {
+impl ConfirmQuery {
     fn parse(uri: &Uri) -> Result<Self, String> {
         let mut wanted = Self::default();
         for (name, value) in query::pairs(uri) {

@@ -90,7 +90,7 @@ pub(crate) struct Group {
     /// On a leader, what was committed when it last compared its members.
     pub(crate) compared: LogIndex,
     /// On a leader, when it may hand over because it lacks old entries.
-    pub(crate) make_way_at: Time,
+    pub(crate) transfer_for_old_entries_at: Time,
     /// On a leader, the members that are behind.
     pub(crate) behind: Vec<NodeId>,
     /// Whether the group has no leader, and must not campaign before its turn has come.
@@ -148,7 +148,7 @@ impl Group {
             progress: BTreeMap::new(),
             unfit: BTreeMap::new(),
             compared: LogIndex::ZERO,
-            make_way_at: Time::ZERO,
+            transfer_for_old_entries_at: Time::ZERO,
             behind: Vec::new(),
             waits_for_turn: false,
             contest: Contest::default(),

@@ -166,12 +166,12 @@ pub struct Node {
     last_read: u64,
     last_change: u64,
     is_stopping: bool,
-    /// The room on the disk when it was last reported.
+    /// The free space on the disk when it was last reported.
     space: Option<Space>,
-    /// When leaders without room offer their place next.
-    hand_over_at: Time,
-    /// When they next offer it to replicas with room.
-    offer_to_room_at: Time,
+    /// While the disk is full, when its leaders next try a leadership transfer.
+    full_disk_transfer_at: Time,
+    /// When those leaders next try a transfer to a replica with free disk space.
+    transfer_to_free_space_at: Time,
     older_copy: Option<OlderCopy>,
     questions: peer::progress::Questions,
     inquiries: peer::inquiry::Inquiries,
@@ -226,8 +226,8 @@ impl Node {
             last_change: options.boot,
             is_stopping: false,
             space: None,
-            hand_over_at: Time::ZERO,
-            offer_to_room_at: Time::ZERO,
+            full_disk_transfer_at: Time::ZERO,
+            transfer_to_free_space_at: Time::ZERO,
             older_copy: None,
             questions: peer::progress::Questions::default(),
             inquiries: peer::inquiry::Inquiries::new(options.boot),

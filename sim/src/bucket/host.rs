@@ -5,7 +5,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex};
 
 use async_trait::async_trait;
-use broker_bucket::publish::{Checkpoint, ClusterState, Led, Session, StateHost};
+use broker_bucket::publish::{Checkpoint, ClusterState, LedPartitions, Session, StateHost};
 use broker_bucket::state::{Catalog, Committed};
 use broker_bucket::upload::{Policy, UploadHost, Uploader};
 use broker_bucket::{ClusterFolder, Moment};
@@ -173,7 +173,7 @@ impl StateHost for Host {
         Some((history.index, catalog))
     }
 
-    fn led(&self) -> Led {
+    fn led(&self) -> LedPartitions {
         let state = lock(&self.shared);
         let history = &state.histories[self.me.history];
         let committed = history.existing().map(|(group, partition)| Committed {
@@ -185,7 +185,7 @@ impl StateHost for Host {
         let offsets = (COORDINATOR, [(CONSUMER_GROUP.to_owned(), committed.collect())].into());
         let backed_up = history.existing().filter(|(_, partition)| partition.backed_up_ms.is_some());
 
-        Led {
+        LedPartitions {
             uploaders: lock(&self.uploaders).values().cloned().collect(),
             share_starts: backed_up.map(|(group, _)| (group, BTreeMap::new())).collect(),
             coordinators: (history.coordinator == self.me.broker).then_some(offsets).into_iter().collect(),

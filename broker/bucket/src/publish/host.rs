@@ -54,7 +54,7 @@ pub struct ClusterState {
 
 /// What a broker leads at one moment.
 #[derive(Default)]
-pub struct Led {
+pub struct LedPartitions {
     /// The uploader of each partition.
     pub uploaders: Vec<Arc<Uploader>>,
     /// The partitions that are backed up, each with the start offsets of its share groups.
@@ -97,5 +97,5 @@ pub trait StateHost: Sync {
     async fn catalog(&self) -> Option<(u64, Catalog)>;
 
     /// Reads what the broker leads.
-    fn led(&self) -> Led;
+    fn led(&self) -> LedPartitions;
 }

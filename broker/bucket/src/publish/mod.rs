@@ -16,7 +16,7 @@ mod peers;
 mod publisher;
 mod session;
 
-pub use host::{Checkpoint, ClusterState, Identity, Led, StateHost};
+pub use host::{Checkpoint, ClusterState, Identity, LedPartitions, StateHost};
 pub use publisher::{Publisher, Report};
 pub(crate) use session::Seen;
 pub use session::Session;

@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use broker_core::partition::TimelineId;
 
-use super::host::{Checkpoint, ClusterState, Identity, Led, StateHost};
+use super::host::{Checkpoint, ClusterState, Identity, LedPartitions, StateHost};
 use super::peers::Peers;
 use super::session::Session;
 use crate::folder::ClusterFolder;
@@ -425,7 +425,7 @@ impl Publisher {
         Ok(())
     }
 
-    fn state(&self, led: &mut Led, now: Moment) -> BrokerState {
+    fn state(&self, led: &mut LedPartitions, now: Moment) -> BrokerState {
         let skew_ms = self.ask_peers(|peers| peers.skew_ms(now));
         let mut seen_ticks = BTreeMap::new();
         let partitions = led.uploaders.iter().filter_map(|uploader| {

@@ -10,7 +10,7 @@ use broker_core::service::Loading;
 
 use super::*;
 use crate::lock;
-use crate::publish::Led;
+use crate::publish::LedPartitions;
 use crate::state::{Catalog, CatalogTopic, Committed};
 use crate::store::{Listed, Store, StoreError};
 use crate::upload::UploadHost;
@@ -134,7 +134,7 @@ impl StateHost for Host<'_> {
         Some((leader.more_topics.len() as u64, catalog))
     }
 
-    fn led(&self) -> Led {
+    fn led(&self) -> LedPartitions {
         let leader = self.leader();
         let coordinator = leader.committed.map(|offset| {
             let offset = Offset::new(offset);
@@ -143,7 +143,7 @@ impl StateHost for Host<'_> {
             (COORDINATOR, [("billing".to_owned(), vec![committed])].into())
         });
 
-        Led {
+        LedPartitions {
             uploaders: leader.uploader.iter().cloned().collect(),
             share_starts: leader
                 .policy

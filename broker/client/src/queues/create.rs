@@ -133,8 +133,8 @@ impl Client {
             "" => letters.as_str(),
             chosen => chosen,
         };
-        let has_letters = self.exists(target).await?;
-        if has_letters || target != letters {
+        let has_dead_letters = self.exists(target).await?;
+        if has_dead_letters || target != letters {
             self.check_dead_letter_topic(name, target).await?;
         }
 
@@ -142,7 +142,7 @@ impl Client {
         if !is_new {
             self.check_existing(wanted).await?;
         }
-        if !has_letters {
+        if !has_dead_letters {
             self.create_if_absent(wanted.letter_topic()).await?;
         }
         self.alter_configs(ConfigResource::Group, name, &changes).await?;

@@ -15,7 +15,7 @@ use raft_core::{LogId, LogIndex, Term, Time};
 use raft_net::{Body, LogMachine};
 
 use super::store::{
-    ClassicProtocol, Command, Entry, Interest, Membership, StoredConsumer, StoredGeneration, StoredMember,
+    ClassicProtocol, Command, Entry, MemberSubscription, Membership, StoredConsumer, StoredGeneration, StoredMember,
 };
 use super::{FixedView, GroupCoordinator, GroupMachine, GroupReader, KnownTopic, Request, Settings};
 use crate::coordinator::{Coordinator, LogTime, Ticket};
@@ -57,7 +57,7 @@ static ENTRIES: LazyLock<Vec<Bytes>> = LazyLock::new(|| {
     let first = Generation::ZERO.next();
     let consumer = StoredConsumer {
         instance: Some(InstanceId::new("i")),
-        interest: Interest {
+        interest: MemberSubscription {
             topics: ["lines".to_owned()].into(),
             pattern: Some("l.*".to_owned()),
             viewer: Some(Viewer { user: None, address: [127, 0, 0, 1].into() }),

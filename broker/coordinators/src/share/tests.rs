@@ -26,7 +26,7 @@ struct Broker {
     /// The leader epoch, and since when it lasts.
     tenure: Mutex<(i32, Instant)>,
     has_managers: AtomicBool,
-    has_letters: AtomicBool,
+    has_dead_letters: AtomicBool,
     /// How many changes were sent to the managers.
     changes: AtomicUsize,
 }
@@ -53,7 +53,7 @@ impl Cluster for Broker {
     }
 
     async fn check_dead_letters(&self, _: &GroupName, _: &GroupChange) -> Result<(), GroupError> {
-        if self.has_letters.load(SeqCst) {
+        if self.has_dead_letters.load(SeqCst) {
             Err(GroupError::InvalidRequest("letters".to_owned()))
         } else {
             Ok(())
@@ -80,7 +80,7 @@ impl Broker {
             metadata: Mutex::default(),
             tenure: Mutex::new((1, Instant::now())),
             has_managers: AtomicBool::new(true),
-            has_letters: AtomicBool::new(false),
+            has_dead_letters: AtomicBool::new(false),
             changes: AtomicUsize::new(0),
         };
         let (manager, knows) = (NodeId::new(101), FeatureLevel::NEWEST);
@@ -396,14 +396,14 @@ async fn the_list_has_the_groups_of_this_broker_also_those_that_never_had_a_memb
 async fn dead_letters_are_checked_once_the_group_is_known_to_be_empty() {
     let broker = Broker::new();
     broker.join("a", &["jobs"]).await;
-    broker.has_letters.store(true, SeqCst);
+    broker.has_dead_letters.store(true, SeqCst);
     assert_eq!(broker.change_empty(reset()).await, Err(GroupError::NotEmpty));
 
-    broker.has_letters.store(false, SeqCst);
+    broker.has_dead_letters.store(false, SeqCst);
     broker.elect();
     let reject = async {
         sleep(SECOND).await;
-        broker.has_letters.store(true, SeqCst);
+        broker.has_dead_letters.store(true, SeqCst);
     };
     let (changed, ()) = tokio::join!(broker.change_empty(reset()), reject);
     assert_eq!(changed, Err(GroupError::InvalidRequest("letters".to_owned())));

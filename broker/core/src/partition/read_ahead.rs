@@ -19,7 +19,7 @@ pub(super) const PIECE_BYTES: u64 = 1 << 20;
 const PIECES: usize = 16;
 /// A piece that has waited this long for its consumer makes way for another. If newer ones did, many consumers would each drop
 /// the piece of the next, and everything would be read twice.
-const PATIENCE: Duration = Duration::from_secs(1);
+const UNREAD_PIECE_TTL: Duration = Duration::from_secs(1);
 
 /// The pieces of all partitions of a broker. They hold committed entries, so they never become wrong.
 #[derive(Debug)]
@@ -68,7 +68,7 @@ impl ReadAhead {
         read: impl Future<Output = Result<Entries, ReadError>> + Send + 'static,
     ) {
         let (mut pieces, begun) = (self.lock(), Instant::now());
-        pieces.retain(|piece| begun - piece.begun < PATIENCE);
+        pieces.retain(|piece| begun - piece.begun < UNREAD_PIECE_TTL);
         let most = if is_on_disk { PIECES } else { self.cached_pieces };
         if pieces.len() >= most || pieces.iter().any(|piece| piece.is(partition, first)) {
             return;

@@ -19,7 +19,7 @@ impl ShareRuntime {
         loop {
             let waiting = self.lock().archiving(MAX_LETTERS);
             if waiting.is_empty() {
-                self.has_letters.notified().await;
+                self.has_dead_letters.notified().await;
                 continue;
             }
             let mut has_sent = false;
@@ -29,8 +29,8 @@ impl ShareRuntime {
                     Work::DeadLetters(archiving.of.group),
                     sent.as_ref().map(drop).map_err(String::as_str),
                 );
-                if let Ok(has_letters) = sent {
-                    self.with(|leader, _| leader.archived(&archiving, has_letters));
+                if let Ok(has_dead_letters) = sent {
+                    self.with(|leader, _| leader.archived(&archiving, has_dead_letters));
                     has_sent = true;
                 }
             }

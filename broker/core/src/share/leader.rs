@@ -132,14 +132,14 @@ impl ShareLeader {
         self.questions + 1
     }
 
-    /// Whether [`next_question`](Self::next_question) has one.
-    pub fn has_question(&self) -> bool {
+    /// Whether [`next_config_check`](Self::next_config_check) has one.
+    pub fn needs_config_check(&self) -> bool {
         !self.asking.is_empty()
     }
 
     /// Begins a question. Report its end to [`answered`](Self::answered), after a bounded time.
-    pub fn next_question(&mut self) -> Option<Question> {
-        self.has_question().then(|| {
+    pub fn next_config_check(&mut self) -> Option<Question> {
+        self.needs_config_check().then(|| {
             self.questions += 1;
             let groups = std::mem::take(&mut self.asking).into_iter().collect();
             Question { number: self.questions, groups, issued: self.issued() }
@@ -300,8 +300,8 @@ impl ShareLeader {
     }
 
     /// Settles records that were [archiving](Self::archiving): their letters are committed, or the group wants none any more.
-    pub fn archived(&mut self, done: &Archiving, has_letters: bool) {
-        let outcome = if has_letters { Outcome::DeadLettered } else { Outcome::Archived };
+    pub fn archived(&mut self, done: &Archiving, has_dead_letters: bool) {
+        let outcome = if has_dead_letters { Outcome::DeadLettered } else { Outcome::Archived };
         if self.groups.get(&done.of.group).is_some_and(|group| group.reset == done.of.reset) {
             self.change(done.of.group, |queue| {
                 done.records.iter().for_each(|(at, _)| queue.finish_archiving(&(*at..at.plus(1)), &outcome));

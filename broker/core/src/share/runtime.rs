@@ -41,8 +41,8 @@ pub struct ShareRuntime {
     has_work: Notify,
     /// Records have become available.
     pub(super) has_records: Notify,
-    pub(super) has_letters: Notify,
-    has_question: Notify,
+    pub(super) has_dead_letters: Notify,
+    needs_config_check: Notify,
     /// The number of the last question that has ended.
     answered: watch::Sender<u64>,
 }
@@ -66,8 +66,8 @@ impl ShareRuntime {
             committed: watch::Sender::new(Some(0)),
             has_work: Notify::new(),
             has_records: Notify::new(),
-            has_letters: Notify::new(),
-            has_question: Notify::new(),
+            has_dead_letters: Notify::new(),
+            needs_config_check: Notify::new(),
             answered: watch::Sender::new(0),
         })
     }
@@ -186,9 +186,9 @@ impl ShareRuntime {
 
     async fn ask(&self) {
         loop {
-            let question = self.lock().next_question();
+            let question = self.lock().next_config_check();
             let Some(question) = question else {
-                self.has_question.notified().await;
+                self.needs_config_check.notified().await;
                 continue;
             };
             let (number, confirmed) = (question.number, self.host.confirm(&question.groups).await);
@@ -214,8 +214,8 @@ impl ShareRuntime {
     }
 
     fn wake_for_question(&self, leader: &ShareLeader) {
-        if leader.has_question() {
-            self.has_question.notify_one();
+        if leader.needs_config_check() {
+            self.needs_config_check.notify_one();
         }
     }
 
@@ -233,7 +233,7 @@ impl ShareRuntime {
         for Change { of, transition } in &settle.changes {
             let Transition::Records(offsets, outcome) = transition else { continue };
             match outcome {
-                Outcome::Archiving(_) => self.has_letters.notify_one(),
+                Outcome::Archiving(_) => self.has_dead_letters.notify_one(),
                 Outcome::Archived => self.host.dropped(of.group, Dropped::Archived, count(offsets)),
                 Outcome::Expired => self.host.dropped(of.group, Dropped::Expired, count(offsets)),
                 Outcome::Compacted => self.host.dropped(of.group, Dropped::Compacted, count(offsets)),

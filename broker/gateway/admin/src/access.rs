@@ -196,11 +196,11 @@ pub(crate) async fn put_user(
 ) -> Result<Response, HttpError> {
     #[derive(Deserialize)]
     #[serde(deny_unknown_fields)]
-    struct Wanted {
+    struct PutUserBody {
         password: String,
     }
     Query::parse(&uri, &[])?;
-    let Wanted { password } = gateway.receive_json(&principal, request, r#"{"password": "..."}"#).await?;
+    let PutUserBody { password } = gateway.receive_json(&principal, request, r#"{"password": "..."}"#).await?;
     gateway.check_admin(&principal).await?;
     if !(1..=MAX_PASSWORD_BYTES).contains(&password.len()) || password.contains(char::is_control) {
         return Err(HttpError::invalid(format!(
@@ -244,13 +244,13 @@ pub(crate) async fn alter_acls(
 ) -> Result<Response, HttpError> {
     #[derive(Default, Deserialize)]
     #[serde(default, deny_unknown_fields)]
-    struct Wanted {
+    struct AlterAclsBody {
         add: Vec<Acl>,
         remove: Vec<Acl>,
     }
     Query::parse(&uri, &[])?;
     let example = r#"{"add": [{"user": "ann", "effect": "allow", "operation": "read", "resource": "topic", "name": "lines"}]}"#;
-    let wanted: Wanted = gateway.receive_json(&principal, request, example).await?;
+    let wanted: AlterAclsBody = gateway.receive_json(&principal, request, example).await?;
     gateway.check_admin(&principal).await?;
     let add = wanted.add.into_iter().map(Acl::new_binding).collect::<Result<Vec<_>, _>>()?;
     let remove = wanted.remove.iter().map(Acl::binding).collect::<Result<Vec<_>, _>>()?;

@@ -22,7 +22,7 @@ pub(crate) async fn register(
 ) -> Result<Response, HttpError> {
     #[derive(Deserialize)]
     #[serde(deny_unknown_fields)]
-    struct Wanted {
+    struct RegisterConsumerBody {
         topic: String,
         consumer: Option<String>,
         #[serde(default)]
@@ -40,7 +40,7 @@ pub(crate) async fn register(
         topic: &'a str,
     }
     Query::parse(&uri, &[])?;
-    let Wanted {
+    let RegisterConsumerBody {
         topic,
         consumer: name,
         shared,

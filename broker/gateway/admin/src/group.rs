@@ -154,7 +154,7 @@ pub(crate) async fn delete(
 
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields)]
-struct Wanted {
+struct ResetOffsetsBody {
     to: Option<String>,
     shift_by: Option<i64>,
     topic: Option<String>,
@@ -163,7 +163,7 @@ struct Wanted {
     dry_run: bool,
 }
 
-impl Wanted {
+impl ResetOffsetsBody {
     fn reset(&self) -> Result<Reset<'_>, HttpError> {
         let (topic, partition) = (self.topic.as_deref(), self.partition);
         let is_whole = topic.is_some() || partition.is_none();
@@ -183,7 +183,7 @@ pub(crate) async fn reset(
     request: Request,
 ) -> Result<Response, HttpError> {
     Query::parse(&uri, &[])?;
-    let wanted: Wanted =
+    let wanted: ResetOffsetsBody =
         gateway.receive_json(&principal, request, r#"{"to": "earliest", "topic": "lines"}"#).await?;
     let (reset, dry_run) = (wanted.reset()?, wanted.dry_run);
     gateway.check(&principal, Operation::Read, Resource::Group(&name))?;

@@ -93,12 +93,12 @@ pub(crate) async fn alter(
 ) -> Result<Response, HttpError> {
     #[derive(Deserialize)]
     #[serde(deny_unknown_fields)]
-    struct Wanted {
+    struct AlterGroupConfigsBody {
         configs: Configs,
     }
     const EXAMPLE: &str = r#"{"configs": {"share.record.lock.duration.ms": "45s"}}"#;
     Query::parse(&uri, &[])?;
-    let wanted: Wanted = gateway.receive_json(&principal, request, EXAMPLE).await?;
+    let wanted: AlterGroupConfigsBody = gateway.receive_json(&principal, request, EXAMPLE).await?;
     gateway.check(&principal, Operation::AlterConfigs, Resource::Group(&name))?;
     gateway.check_share_groups()?;
     let changes = wanted.configs.values()?;

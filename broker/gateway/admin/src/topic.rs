@@ -113,14 +113,14 @@ pub(crate) async fn alter(
 ) -> Result<Response, HttpError> {
     #[derive(Deserialize)]
     #[serde(deny_unknown_fields)]
-    struct Wanted {
+    struct AlterTopicBody {
         partitions: Option<u32>,
         configs: Option<Configs>,
         #[serde(default)]
         dry_run: bool,
     }
     Query::parse(&uri, &[])?;
-    let wanted: Wanted =
+    let wanted: AlterTopicBody =
         gateway.receive_json(&principal, request, r#"{"configs": {"retention.ms": "7d"}}"#).await?;
     let operation = if wanted.partitions.is_some() { Operation::Alter } else { Operation::AlterConfigs };
     gateway.check(&principal, operation, Resource::Topic(&name))?;

@@ -30,7 +30,7 @@ pub(crate) const CHANGE_WITHIN: Duration = Duration::from_secs(20);
 
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields)]
-struct Wanted {
+struct CreateTopicBody {
     name: String,
     partitions: Option<u32>,
     replicas: Option<u16>,
@@ -172,7 +172,7 @@ pub(crate) async fn create(
     request: Request,
 ) -> Result<Response, HttpError> {
     Query::parse(&uri, &[])?;
-    let Wanted { name, partitions, replicas, configs } =
+    let CreateTopicBody { name, partitions, replicas, configs } =
         gateway.receive_json(&principal, request, r#"{"name": "lines", "partitions": 6}"#).await?;
     if !gateway.may(&principal, Operation::Create, &Resource::Cluster) {
         gateway.check(&principal, Operation::Create, Resource::Topic(&name))?;

@@ -13,10 +13,10 @@ use manager_metadata::FeatureLevel;
 use manager_metadata::configs::table::MAX_DELAY_MS;
 use serde::{Deserialize, Serialize};
 
-use super::lease::{self, Wanted};
+use super::lease::{self, LeaseRequest};
 use super::receipt::Receipt;
-use super::sharing::Leases;
-use super::verdicts::{Outcome, Verdict, error_of};
+use super::coalescing::Leases;
+use super::acknowledgements::{Outcome, AcknowledgeType, error_of};
 use crate::auth::Principal;
 use crate::consuming::MESSAGES_MAX;
 use crate::error::{HttpError, json};
@@ -59,27 +59,27 @@ impl Acks {
         Ok(Remarks::new(self.delay_ms.map(Duration::from_millis), self.reason.take()))
     }
 
-    fn verdicts(self) -> Result<BTreeMap<Receipt, Verdict>, HttpError> {
+    fn by_receipt(self) -> Result<BTreeMap<Receipt, AcknowledgeType>, HttpError> {
         let lists = [
-            (self.accept, Verdict::Accept),
-            (self.release, Verdict::Release),
-            (self.postpone, Verdict::Postpone),
-            (self.reject, Verdict::Reject),
-            (self.renew, Verdict::Renew),
+            (self.accept, AcknowledgeType::Accept),
+            (self.release, AcknowledgeType::Release),
+            (self.postpone, AcknowledgeType::Postpone),
+            (self.reject, AcknowledgeType::Reject),
+            (self.renew, AcknowledgeType::Renew),
         ];
         if lists.iter().map(|(list, _)| list.len()).sum::<usize>() > MESSAGES_MAX {
             return Err(HttpError::invalid(format!("a request has at most {MESSAGES_MAX} receipts")));
         }
-        let mut verdicts = BTreeMap::new();
-        for (text, verdict) in lists.iter().flat_map(|(list, verdict)| list.iter().map(|it| (it, *verdict))) {
+        let mut acks = BTreeMap::new();
+        for (text, ack_type) in lists.iter().flat_map(|(list, ack_type)| list.iter().map(|it| (it, *ack_type))) {
             let receipt = Receipt::parse(text).ok_or_else(|| {
                 HttpError::invalid(format!("invalid receipt '{text:.100}': use that of a leased message"))
             })?;
-            if verdicts.insert(receipt, verdict).is_some() {
+            if acks.insert(receipt, ack_type).is_some() {
                 return Err(HttpError::invalid(format!("receipt '{text}' appears twice: name it once")));
             }
         }
-        Ok(verdicts)
+        Ok(acks)
     }
 }
 
@@ -105,7 +105,8 @@ pub(crate) async fn acknowledge(
     }
 
     let mut acks: Acks = gateway.receive_json(&principal, request, EXAMPLE).await?;
-    let (remarks, verdicts) = (acks.remarks()?, acks.verdicts()?);
+    let remarks = acks.remarks()?;
+    let acks = acks.by_receipt()?;
     let consumer = consumer(query.text("consumer"))?;
     gateway.check_reader(&principal, &name, consumer)?;
     let topic = gateway.topic(&name).await?;
@@ -115,13 +116,13 @@ pub(crate) async fn acknowledge(
     }
     gateway.check_registered(&topic, consumer).await?;
     let (own, foreign): (BTreeMap<_, _>, BTreeMap<_, _>) =
-        verdicts.into_iter().partition(|(receipt, _)| receipt.is_of(topic.id));
+        acks.into_iter().partition(|(receipt, _)| receipt.is_of(topic.id));
     let (mut results, trouble) = gateway.settle(&topic, consumer, own, &remarks).await;
     results.extend(foreign.into_keys().map(|receipt| (receipt, Outcome::Lost)));
     let error = error_of(&results.values().copied().collect::<Vec<_>>(), trouble);
 
     if let Some(most) = next.filter(|most| *most > 0 && error.is_none()) {
-        let wanted = Wanted { topic: &name, consumer, most, wait, results: Some(&results) };
+        let wanted = LeaseRequest { topic: &name, consumer, most, wait, results: Some(&results) };
         // The acknowledgements have taken effect, which any other status would deny.
         return Ok(lease::take(&gateway, &principal, wanted).await.unwrap_or_else(|error| {
             let body = serde_json::json!({"results": results, "messages": [], "lease_error": error.message});

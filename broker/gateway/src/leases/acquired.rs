@@ -10,7 +10,7 @@ use serde::Serialize;
 use uuid::Uuid;
 
 use super::receipt::{Holder, Receipt};
-use super::verdicts::Verdict;
+use super::acknowledgements::AcknowledgeType;
 use crate::consuming::{MESSAGES_MAX, PLAIN_BYTES};
 use crate::gateway::SMALL_BYTES;
 use crate::message::Message;
@@ -36,7 +36,7 @@ pub(super) struct Acquired {
     /// The size of their messages, in bytes.
     pub(super) bytes: usize,
     /// Locks for which the worker gets no message. The broker ends them itself.
-    pub(super) unused: BTreeMap<Receipt, Verdict>,
+    pub(super) unused: BTreeMap<Receipt, AcknowledgeType>,
     /// The partition and the offset of a message that cannot be read.
     pub(super) unreadable: Option<(i32, i64)>,
 }
@@ -70,7 +70,7 @@ impl Acquired {
                     self.unreadable.get_or_insert((partition, wanted));
                     // This counts as a delivery, or these records would block their partition forever.
                     let unreadable = locked.range(wanted..offsets.end);
-                    self.unused.extend(unreadable.map(|(offset, _)| (receipt(*offset), Verdict::Release)));
+                    self.unused.extend(unreadable.map(|(offset, _)| (receipt(*offset), AcknowledgeType::Release)));
                     break;
                 };
                 let offset = content.offset.as_i64();
@@ -82,7 +82,7 @@ impl Acquired {
             }
         }
         for offset in locked.into_keys() {
-            self.unused.entry(receipt(offset)).or_insert(Verdict::Return);
+            self.unused.entry(receipt(offset)).or_insert(AcknowledgeType::Return);
         }
     }
 }
@@ -94,7 +94,7 @@ mod tests {
 
     use super::*;
 
-    type Picked = (Vec<i64>, Vec<(i64, Verdict)>, Option<(i32, i64)>);
+    type Picked = (Vec<i64>, Vec<(i64, AcknowledgeType)>, Option<(i32, i64)>);
 
     /// The offsets of the jobs, and those of the unused locks, if these ranges of one batch are acquired.
     fn pick(batch: Vec<u8>, ranges: &[(i64, i64)]) -> Picked {
@@ -107,7 +107,7 @@ mod tests {
         let mut acquired = Acquired::default();
         acquired.add(TopicId::random(), Uuid::nil(), fetched);
         assert!(acquired.jobs.iter().all(|job| job.receipt.offset == job.message.content.offset.as_i64()));
-        let unused = acquired.unused.iter().map(|(receipt, verdict)| (receipt.offset, *verdict));
+        let unused = acquired.unused.iter().map(|(receipt, ack_type)| (receipt.offset, *ack_type));
         (acquired.jobs.iter().map(|job| job.receipt.offset).collect(), unused.collect(), acquired.unreadable)
     }
 
@@ -124,10 +124,10 @@ mod tests {
 
     #[test]
     fn records_that_do_not_fit_are_returned_and_unreadable_ones_are_released() {
-        assert_eq!(pick(batch(3, 5 << 20), &[(10, 12)]), (vec![10, 11], vec![(12, Verdict::Return)], None));
+        assert_eq!(pick(batch(3, 5 << 20), &[(10, 12)]), (vec![10, 11], vec![(12, AcknowledgeType::Return)], None));
         assert_eq!(
             pick(batch(4, 5 << 20), &[(13, 13)]),
-            (vec![], vec![(13, Verdict::Release)], Some((0, 13)))
+            (vec![], vec![(13, AcknowledgeType::Release)], Some((0, 13)))
         );
     }
 }

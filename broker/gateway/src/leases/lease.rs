@@ -15,8 +15,8 @@ use tokio::time::{Instant, sleep, sleep_until, timeout, timeout_at};
 
 use super::acquired::{Acquired, Job};
 use super::acquiring::{Queue, Round};
-use super::sharing::Leases;
-use super::verdicts::{Outcomes, Verdict};
+use super::coalescing::Leases;
+use super::acknowledgements::{Outcomes, AcknowledgeType};
 use crate::auth::Principal;
 use crate::consuming::{FETCH_BYTES, LONGEST_WAIT, MESSAGES_MAX};
 use crate::error::{HttpError, json};
@@ -44,7 +44,7 @@ struct Leased<'a> {
 
 /// What a worker asks for.
 #[derive(Clone, Copy)]
-pub(super) struct Wanted<'a> {
+pub(super) struct LeaseRequest<'a> {
     pub(super) topic: &'a str,
     pub(super) consumer: &'a str,
     pub(super) most: usize,
@@ -66,7 +66,7 @@ pub(crate) async fn lease(
     uri: Uri,
 ) -> Result<Response, HttpError> {
     let query = Query::parse(&uri, &["consumer", "max", "wait_ms"])?;
-    let wanted = Wanted {
+    let wanted = LeaseRequest {
         topic: &name,
         consumer: consumer(query.text("consumer"))?,
         most: query.number("max", 1..=MESSAGES_MAX)?.unwrap_or(1),
@@ -80,9 +80,9 @@ pub(crate) async fn lease(
 pub(super) async fn take(
     gateway: &Leases,
     principal: &Principal,
-    wanted: Wanted<'_>,
+    wanted: LeaseRequest<'_>,
 ) -> Result<Response, HttpError> {
-    let Wanted { topic: name, consumer, results, .. } = wanted;
+    let LeaseRequest { topic: name, consumer, results, .. } = wanted;
     let group_limit = gateway.backend.max_fetch_records(consumer);
     let most = group_limit.map_or(wanted.most, |limit| wanted.most.min(limit as usize));
 
@@ -166,7 +166,7 @@ impl Leases {
                 response::body(&leased, length, memory)
             }
             Err(_) => {
-                unused.extend(jobs.iter().map(|job| (job.receipt, Verdict::Return)));
+                unused.extend(jobs.iter().map(|job| (job.receipt, AcknowledgeType::Return)));
                 Err(unavailable("too many responses wait for their clients to read them"))
             }
         };

@@ -7,8 +7,8 @@
 //! - `lease`, `acks`: the endpoints. `registering` knows which groups read a topic.
 //! - `acquiring`: takes locks from the leaders. `acquired` picks their messages from the batches.
 //! - `waiting`: waits for a message without taking a lock.
-//! - `settling`: sends acknowledgements to the leaders. `verdicts` keeps their outcomes.
-//! - `sharing`: lets workers share the requests of both.
+//! - `settling`: sends acknowledgements to the leaders. `acknowledgements` keeps their outcomes.
+//! - `coalescing`: lets workers share the requests of both.
 
 pub(super) mod acks;
 mod acquired;
@@ -17,6 +17,6 @@ pub(super) mod lease;
 mod receipt;
 mod registering;
 mod settling;
-pub(super) mod sharing;
-mod verdicts;
+pub(super) mod coalescing;
+mod acknowledgements;
 mod waiting;

@@ -16,8 +16,8 @@ use kafka_protocol::messages::share_acknowledge_request::{
 use tokio::time::{Instant, sleep};
 
 use super::receipt::{Holder, Receipt};
-use super::sharing::Leases;
-use super::verdicts::{Answer, Outcome, Verdict, Verdicts};
+use super::coalescing::Leases;
+use super::acknowledgements::{Answer, Outcome, AcknowledgeType, Acknowledgements};
 use crate::error::HttpError;
 use crate::failed::{Failed, RETRY_BACKOFF, RETRY_TIMEOUT};
 use crate::gateway::{Gateway, REQUEST_TIMEOUT};
@@ -31,12 +31,12 @@ impl Leases {
         &self,
         topic: &Arc<TopicInfo>,
         consumer: &str,
-        verdicts: BTreeMap<Receipt, Verdict>,
+        acks: BTreeMap<Receipt, AcknowledgeType>,
         remarks: &Remarks,
     ) -> (BTreeMap<Receipt, Outcome>, Option<HttpError>) {
-        let (mut verdicts, deadline) = (Verdicts::new(verdicts), Instant::now() + RETRY_TIMEOUT);
+        let (mut acks, deadline) = (Acknowledgements::new(acks), Instant::now() + RETRY_TIMEOUT);
         while Instant::now() < deadline {
-            let batches = verdicts.take_unsent();
+            let batches = acks.take_unsent();
             if batches.is_empty() {
                 break;
             }
@@ -50,32 +50,32 @@ impl Leases {
             });
             let answers: Vec<_> = attempts.buffer_unordered(BATCHES_AT_ONCE).collect().await;
             let has_failed = answers.iter().any(|(_, answer)| answer.is_err());
-            answers.into_iter().for_each(|(batch, answer)| verdicts.answered(batch, answer));
+            answers.into_iter().for_each(|(batch, answer)| acks.answered(batch, answer));
             if has_failed {
                 sleep(RETRY_BACKOFF).await;
             }
         }
-        verdicts.finish()
+        acks.finish()
     }
 }
 
 impl Gateway {
     /// Sends acknowledgements of one holder, in the order of their offsets. The leader takes all or none.
-    pub(super) async fn send_verdicts(
+    pub(super) async fn send_acks(
         &self,
         topic: &TopicInfo,
         consumer: &str,
         holder: Holder,
-        verdicts: &[(Receipt, Verdict)],
+        acks: &[(Receipt, AcknowledgeType)],
         remarks: &Remarks,
     ) -> Result<Answer, Failed> {
         let Holder { partition, term, owner } = holder;
         let leader = self.leader(&topic.name, partition)?;
-        let ranges = verdicts.iter().map(|(receipt, verdict)| {
+        let ranges = acks.iter().map(|(receipt, ack_type)| {
             AcknowledgementBatch::default()
                 .with_first_offset(receipt.offset)
                 .with_last_offset(receipt.offset)
-                .with_acknowledge_types(vec![*verdict as i8])
+                .with_acknowledge_types(vec![*ack_type as i8])
         });
         let acknowledged = AcknowledgePartition::default()
             .with_partition_index(partition)

@@ -32,8 +32,8 @@ pub(super) struct Producing {
 
 /// Limits the batches in flight.
 struct InFlight {
-    places: Arc<Semaphore>,
-    room: Arc<Semaphore>,
+    batch_permits: Arc<Semaphore>,
+    byte_permits: Arc<Semaphore>,
     /// The largest size of all batches. It is smaller than what a node accepts while its disk is slow, so that the node need
     /// not refuse any.
     bytes_max: usize,
@@ -41,27 +41,27 @@ struct InFlight {
 
 impl InFlight {
     fn new(bytes_max: usize) -> Self {
-        let places = Arc::new(Semaphore::new(IN_FLIGHT_MAX));
-        let room = Arc::new(Semaphore::new(bytes_max / PERMIT_BYTES));
-        Self { places, room, bytes_max }
+        let batch_permits = Arc::new(Semaphore::new(IN_FLIGHT_MAX));
+        let byte_permits = Arc::new(Semaphore::new(bytes_max / PERMIT_BYTES));
+        Self { batch_permits, byte_permits, bytes_max }
     }
 
-    /// Waits until there is room for a batch. Returns its permits and the rest of `timeout`.
+    /// Waits until a batch fits within both limits. Returns its permits and the rest of `timeout`.
     async fn enter(
         &self,
         bytes: usize,
         timeout: Duration,
     ) -> Result<([OwnedSemaphorePermit; 2], Duration), PartitionError> {
         let permits = (bytes / PERMIT_BYTES + 1).min(self.bytes_max / PERMIT_BYTES) as u32;
-        if let Ok(room) = self.room.clone().try_acquire_many_owned(permits)
-            && let Ok(place) = self.places.clone().try_acquire_owned()
+        if let Ok(for_bytes) = self.byte_permits.clone().try_acquire_many_owned(permits)
+            && let Ok(for_batch) = self.batch_permits.clone().try_acquire_owned()
         {
-            return Ok(([room, place], timeout));
+            return Ok(([for_bytes, for_batch], timeout));
         }
         let begun = Instant::now();
         let entering = async {
-            let room = self.room.clone().acquire_many_owned(permits).await?;
-            Ok([room, self.places.clone().acquire_owned().await?])
+            let for_bytes = self.byte_permits.clone().acquire_many_owned(permits).await?;
+            Ok([for_bytes, self.batch_permits.clone().acquire_owned().await?])
         };
         let entered: Result<_, AcquireError> =
             tokio::time::timeout(timeout, entering).await.map_err(|_| PartitionError::Overloaded)?;

@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use broker_bucket::publish::Led;
+use broker_bucket::publish::LedPartitions;
 use broker_bucket::state::{Catalog, CatalogTopic, Committed, Configs, CoordinatorEntry, Quota};
 use broker_coordinators::group::GroupStore;
 use broker_core::protocol::acl::Acl;
@@ -17,7 +17,7 @@ use manager_metadata::{InternalTopic, Metadata, Topic};
 use super::backups::PartitionBackup;
 use crate::replicas::registry::Registry;
 
-pub(super) fn led(metadata: &Metadata, registry: &Registry) -> Led {
+pub(super) fn led(metadata: &Metadata, registry: &Registry) -> LedPartitions {
     let all = registry.backups.all_led();
     let is_backed_up = |led: &&Arc<PartitionBackup>| {
         metadata.partition_of(led.group).is_some_and(|(topic, _)| metadata.is_backed_up(topic))
@@ -27,7 +27,7 @@ pub(super) fn led(metadata: &Metadata, registry: &Registry) -> Led {
         Some((group, partition.read_local(offsets)))
     });
 
-    Led {
+    LedPartitions {
         uploaders: all.iter().filter_map(|led| led.uploader.clone()).collect(),
         share_starts: all
             .iter()

@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use async_trait::async_trait;
 use broker_bucket::inventory::Others;
-use broker_bucket::publish::{Checkpoint, ClusterState, Identity, Led, Publisher, Session, StateHost};
+use broker_bucket::publish::{Checkpoint, ClusterState, Identity, LedPartitions, Publisher, Session, StateHost};
 use broker_bucket::state::Catalog;
 use broker_bucket::store::StoreError;
 use broker_bucket::{ClusterFolder, Moment};
@@ -186,7 +186,7 @@ impl StateHost for States<'_> {
         Some((metadata.changed_at().as_u64(), content::catalog(&metadata)))
     }
 
-    fn led(&self) -> Led {
+    fn led(&self) -> LedPartitions {
         content::led(&self.client.view().current(), self.registry)
     }
 }

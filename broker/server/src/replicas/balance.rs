@@ -21,7 +21,7 @@ use tokio::task::JoinSet;
 const INTERVAL: Duration = Duration::from_secs(1);
 /// How often in a row a partition is found with the wrong leader before it is handed over. A broker that was away has time to
 /// get ready, and one that comes and goes does not get its partitions each time.
-const PATIENCE: u32 = 10;
+const ROUNDS_BEFORE_TRANSFER: u32 = 10;
 /// The most transfers in one round.
 const AT_ONCE: usize = 256;
 /// How long a transfer may take.
@@ -113,7 +113,7 @@ fn due(
     for misled in misled {
         *found.entry(misled).or_default() += 1;
     }
-    let is_due = |(_, drains): &Successors, times: u32| *drains || times >= PATIENCE;
+    let is_due = |(_, drains): &Successors, times: u32| *drains || times >= ROUNDS_BEFORE_TRANSFER;
     let mut due: Vec<_> = found.iter().filter(|((_, to), times)| is_due(to, **times)).collect();
     // Those that were tried last begin again from zero.
     due.sort_by_key(|(_, times)| Reverse(**times));
@@ -238,7 +238,7 @@ mod tests {
         let (back, away) = ((one, (vec![PREFERRED], false)), (two, (vec![PREFERRED], true)));
         let mut found = BTreeMap::new();
         assert_eq!(due(&mut found, [back.clone(), away.clone()].into()), [away]);
-        for _ in 2..PATIENCE {
+        for _ in 2..ROUNDS_BEFORE_TRANSFER {
             assert!(due(&mut found, [back.clone()].into()).is_empty());
         }
         assert_eq!(due(&mut found, [back.clone()].into()), std::slice::from_ref(&back));

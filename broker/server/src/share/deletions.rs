@@ -23,7 +23,7 @@ const INTERVAL: Duration = Duration::from_secs(2);
 const WARN_AT_PERCENT: u64 = 80;
 
 /// A partition that this broker leads, and that share groups read.
-struct Led<'a> {
+struct SharedPartition<'a> {
     topic: &'a Topic,
     partition: PartitionId,
     reader: PartitionReader,
@@ -65,7 +65,7 @@ impl ClusterBackend {
         }
     }
 
-    fn led_for_share_groups<'a>(&self, metadata: &'a Metadata) -> Vec<Led<'a>> {
+    fn led_for_share_groups<'a>(&self, metadata: &'a Metadata) -> Vec<SharedPartition<'a>> {
         let mut all = Vec::new();
         for topic in metadata.topics().filter(|topic| metadata.share_groups_of(topic.id).next().is_some()) {
             for group in topic.partitions.iter().map(|partition| partition.group) {
@@ -73,7 +73,7 @@ impl ClusterBackend {
                     && let Ok(runtime) = self.share_runtime(group, &reader)
                     && let Some((_, partition)) = metadata.partition_of(group)
                 {
-                    all.push(Led { topic, partition, reader, runtime });
+                    all.push(SharedPartition { topic, partition, reader, runtime });
                 }
             }
         }
@@ -81,7 +81,7 @@ impl ClusterBackend {
     }
 }
 
-impl Led<'_> {
+impl SharedPartition<'_> {
     /// Commits the start of each group that was reset and has not fetched since. Otherwise its jobs could not be told from records
     /// that were deleted before the reset. Returns whether all groups have begun.
     fn begin_reset_groups(&self, metadata: &Metadata) -> bool {

@@ -38,7 +38,7 @@ impl Group {
     /// This replica leads now. Until the others have answered it, they count as behind, unless the group is new.
     pub(in crate::node) fn begin_comparing(&mut self, host: &Host, now: Time) {
         // The others need a moment to say that they are of no use.
-        self.make_way_at = self.make_way_at.max(now.after(UNFIT_FOR));
+        self.transfer_for_old_entries_at = self.transfer_for_old_entries_at.max(now.after(UNFIT_FOR));
         self.compared = self.core.commit();
         if self.compared > LogIndex::ZERO {
             let others = self.core.membership().replicas().filter(|replica| *replica != self.core.me());
@@ -85,11 +85,11 @@ impl Group {
 
     /// Hands over if this leader lacks entries that readers need. Returns the successor.
     fn make_way(&mut self, host: &mut Host, now: Time) -> Option<NodeId> {
-        if now < self.make_way_at || !self.has_gap() {
+        if now < self.transfer_for_old_entries_at || !self.has_gap() {
             return None;
         }
         let successor = self.hand_over_to_complete(host, now)?;
-        self.make_way_at = now.after(MAKE_WAY_INTERVAL);
+        self.transfer_for_old_entries_at = now.after(MAKE_WAY_INTERVAL);
         Some(successor)
     }
 

@@ -70,14 +70,14 @@ impl Node {
         if is_enough {
             return;
         }
-        if now >= self.offer_to_room_at {
-            self.offer_to_room_at = now.after(TO_ROOM_INTERVAL);
+        if now >= self.transfer_to_free_space_at {
+            self.transfer_to_free_space_at = now.after(TO_ROOM_INTERVAL);
             self.hand_over_to_room(now);
         }
-        if now < self.hand_over_at {
+        if now < self.full_disk_transfer_at {
             return;
         }
-        self.hand_over_at = now.after(HAND_OVER_INTERVAL);
+        self.full_disk_transfer_at = now.after(HAND_OVER_INTERVAL);
         for (id, group) in &mut self.groups {
             if group.core.transfer_leadership(now, None).is_ok() {
                 group.drain(&mut self.host, now, Vec::new());

@@ -9,7 +9,7 @@ use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Duration;
 
 use async_trait::async_trait;
-use broker_bucket::publish::{Checkpoint, ClusterState, Identity, Led, Publisher, Session, StateHost};
+use broker_bucket::publish::{Checkpoint, ClusterState, Identity, LedPartitions, Publisher, Session, StateHost};
 use broker_bucket::state::{Catalog, CatalogTopic, Committed};
 use broker_bucket::upload::Uploader;
 use broker_bucket::{ClusterFolder, Moment};
@@ -199,7 +199,7 @@ impl StateHost for Broker {
         Some((1, lock(&self.metadata).catalog.clone()))
     }
 
-    fn led(&self) -> Led {
+    fn led(&self) -> LedPartitions {
         let uploaders = lock(&self.uploaders);
         let metadata = lock(&self.metadata);
         let coordinator = |group: &GroupId| {
@@ -209,7 +209,7 @@ impl StateHost for Broker {
             (coordinator_of(*group), [(name_of(*group), vec![committed])].into())
         };
 
-        Led {
+        LedPartitions {
             uploaders: uploaders.values().cloned().collect(),
             share_starts: uploaders.keys().map(|group| (*group, BTreeMap::new())).collect(),
             coordinators: uploaders.keys().map(coordinator).collect(),

@@ -12,7 +12,7 @@ use super::members::Member;
 use crate::coordinator::Ticket;
 use crate::group::classic::new_id;
 use crate::group::output::Reply;
-use crate::group::store::{ClassicProtocol, Interest, StoredConsumer};
+use crate::group::store::{ClassicProtocol, MemberSubscription, StoredConsumer};
 use crate::group::subscription;
 
 impl Group {
@@ -38,7 +38,7 @@ impl Group {
             rack: subscribed.rack.map(str::to_owned),
             session_timeout: request.session_timeout,
             rebalance_timeout: turn.settings.rebalance_timeout(request.rebalance_timeout),
-            interest: Interest { topics, ..Interest::default() },
+            interest: MemberSubscription { topics, ..MemberSubscription::default() },
             classic: Some(ClassicProtocol { name: protocol.name.clone(), version: subscribed.version }),
             is_away: false,
             ..known.unwrap_or_default()

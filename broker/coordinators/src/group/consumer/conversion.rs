@@ -4,7 +4,7 @@
 use broker_core::service::group::{GroupError, MemberId, PartitionSet};
 use manager_metadata::PartitionId;
 
-use crate::group::store::{ClassicProtocol, Interest, StoredConsumer, StoredGeneration};
+use crate::group::store::{ClassicProtocol, MemberSubscription, StoredConsumer, StoredGeneration};
 use crate::group::subscription;
 use crate::group::view::ClusterView;
 
@@ -50,7 +50,7 @@ pub(super) fn members(
             rack: subscribed.rack.map(str::to_owned),
             session_timeout: member.session_timeout,
             rebalance_timeout: member.rebalance_timeout,
-            interest: Interest { topics, ..Interest::default() },
+            interest: MemberSubscription { topics, ..MemberSubscription::default() },
             classic: Some(ClassicProtocol { name: membership.protocol.clone(), version: subscribed.version }),
             epoch,
             previous_epoch: epoch,

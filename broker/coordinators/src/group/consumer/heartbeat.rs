@@ -9,7 +9,7 @@ use broker_core::service::group::{
 use super::group::{Group, Turn};
 use crate::coordinator::Ticket;
 use crate::group::output::Reply;
-use crate::group::store::{Interest, StoredConsumer};
+use crate::group::store::{MemberSubscription, StoredConsumer};
 
 /// The time between the heartbeats of a member that waits for partitions.
 const WAITING_INTERVAL: Duration = Duration::from_millis(100);
@@ -70,7 +70,7 @@ impl Group {
         }
         let mut next = StoredConsumer {
             instance: request.instance.clone(),
-            interest: Interest::default(),
+            interest: MemberSubscription::default(),
             rack: None,
             classic: None,
             is_away: false,
@@ -78,7 +78,7 @@ impl Group {
         };
         self.update(turn, &mut next, request);
         // With another subscription it has no target yet, and keeps only the topics that it names.
-        let Interest { topics, pattern, .. } = &next.interest;
+        let MemberSubscription { topics, pattern, .. } = &next.interest;
         if known.is_some_and(|known| (&known.interest.topics, &known.interest.pattern) != (topics, pattern)) {
             next.assigned.retain(|(id, _), _| {
                 turn.view.topic_with_id(*id).is_some_and(|it| topics.contains(it.topic.name.as_str()))

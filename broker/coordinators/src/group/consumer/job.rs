@@ -8,7 +8,7 @@ use manager_metadata::{PartitionId, TopicId};
 use super::assignor::{self, Subscriber, Topics};
 use super::members::Member;
 use super::pattern::Pattern;
-use crate::group::store::Interest;
+use crate::group::store::MemberSubscription;
 use crate::group::view::{ClusterView, KnownTopic};
 
 /// The members of a group that needs a new target.
@@ -41,7 +41,7 @@ impl AssignmentJob {
     /// Runs the assignor. `is_current` says that `view` comes from a linearizable read that began after the job.
     pub fn run(&self, view: &dyn ClusterView, is_current: bool) -> Target {
         let mut resolver = Resolver { view, public: None, matches: BTreeMap::new(), topics: Topics::new() };
-        let mut subscribed: BTreeMap<&Interest, BTreeSet<TopicId>> = BTreeMap::new();
+        let mut subscribed: BTreeMap<&MemberSubscription, BTreeSet<TopicId>> = BTreeMap::new();
         for Member { stored, .. } in self.members.values() {
             subscribed.entry(&stored.interest).or_insert_with(|| resolver.topics_of(&stored.interest));
         }
@@ -86,7 +86,7 @@ struct Resolver<'a> {
 }
 
 impl<'a> Resolver<'a> {
-    fn topics_of(&mut self, Interest { topics, pattern, viewer, .. }: &'a Interest) -> BTreeSet<TopicId> {
+    fn topics_of(&mut self, MemberSubscription { topics, pattern, viewer, .. }: &'a MemberSubscription) -> BTreeSet<TopicId> {
         let view = self.view;
         let mut found: Vec<_> = topics.iter().filter_map(|name| view.topic_named(name)).collect();
         if let Some(pattern) = pattern {

@@ -34,7 +34,7 @@ pub struct StoredConsumer {
     /// The member is removed if it takes longer to give up partitions.
     pub rebalance_timeout: Duration,
     /// What it wants to read.
-    pub interest: Interest,
+    pub interest: MemberSubscription,
     /// Set if it uses JoinGroup and SyncGroup.
     pub classic: Option<ClassicProtocol>,
     /// Whether it is a static member that has stepped away.
@@ -49,9 +49,9 @@ pub struct StoredConsumer {
     pub revoking: BTreeMap<(TopicId, PartitionId), Generation>,
 }
 
-/// All that an assignor needs to know about a member's wishes.
+/// What a member subscribes to, as far as an assignor needs to know it.
 #[derive(Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
-pub struct Interest {
+pub struct MemberSubscription {
     /// The names of topics.
     pub topics: BTreeSet<String>,
     /// A regular expression for further topics. Never empty.
@@ -79,7 +79,7 @@ impl StoredConsumer {
 
     /// The size of the texts that its client has chosen, in bytes.
     pub(in crate::group) fn texts(&self, id: &MemberId) -> usize {
-        let Interest { topics, pattern, viewer, .. } = &self.interest;
+        let MemberSubscription { topics, pattern, viewer, .. } = &self.interest;
         let optional = [
             self.instance.as_ref().map(InstanceId::as_str),
             self.rack.as_deref(),

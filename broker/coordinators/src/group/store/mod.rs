@@ -36,7 +36,7 @@ use crate::coordinator::{LogTime, Store, newer_version};
 
 pub use clock::CLOCK_SKEW_MAX;
 pub use command::{Applied, Command, Entry};
-pub use consumers::{ClassicProtocol, Consumers, Interest, StoredConsumer};
+pub use consumers::{ClassicProtocol, Consumers, MemberSubscription, StoredConsumer};
 pub use generation::{Membership, StoredGeneration, StoredMember};
 pub use parts::Part;
 

@@ -26,7 +26,7 @@ fn one_question_covers_all_earlier_rejections_and_no_later_one() {
     }
     let ready = |bench: &Bench| bench.leader.next_settle().map_or(0, |settle| settle.changes.len());
     assert_eq!(ready(&bench), 1);
-    let question = bench.leader.next_question().expect("a question");
+    let question = bench.leader.next_config_check().expect("a question");
     bench.acknowledge(ANN, 3..4, Reject).expect("locked");
     bench.leader.answered(question, Some(vec![(7, NEWER)]));
     assert_eq!(ready(&bench), 3);

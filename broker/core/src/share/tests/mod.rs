@@ -164,14 +164,14 @@ impl Bench {
 
     fn commit(&mut self) {
         loop {
-            if let Some(question) = self.leader.next_question() {
+            if let Some(question) = self.leader.next_config_check() {
                 self.leader.answered(question, self.confirmed.map(|policy| vec![(self.of.group, policy)]));
             }
             while let Some(settle) = self.leader.next_settle() {
                 self.apply(&settle);
                 self.leader.settled(&settle);
             }
-            if !self.leader.has_question() || self.leader.is_in_doubt() {
+            if !self.leader.needs_config_check() || self.leader.is_in_doubt() {
                 return;
             }
         }

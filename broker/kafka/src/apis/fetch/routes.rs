@@ -17,7 +17,7 @@ use crate::response_budget::{Reserved, ResponseBudget};
 /// How long the leader serves a consumer that has come back without records, before it names a follower again.
 const KEEP: Duration = Duration::from_secs(5);
 /// How long a follower waits for an offset above its high watermark. After that, the leader must judge the offset.
-const PATIENCE: Duration = Duration::from_secs(1);
+const CATCH_UP_TIMEOUT: Duration = Duration::from_secs(1);
 /// How often a follower checks that it may still serve partitions whose bounds do not change.
 const REVIEW: Duration = Duration::from_secs(1);
 /// How long a note counts, and how often older ones are removed.
@@ -109,7 +109,7 @@ impl<'a> Router<'a> {
     /// Whether a follower still waits for an offset above its high watermark.
     pub(super) fn waits_for(&mut self, key: PartitionKey<'_>, offset: i64) -> bool {
         match self.get(key, Event::Ahead) {
-            Some((noted, since)) if noted == offset => since.elapsed() < PATIENCE,
+            Some((noted, since)) if noted == offset => since.elapsed() < CATCH_UP_TIMEOUT,
             _ => self.note(key, Event::Ahead, offset),
         }
     }

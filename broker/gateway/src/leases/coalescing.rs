@@ -11,7 +11,7 @@ use manager_metadata::TopicId;
 use super::acquired::Acquired;
 use super::acquiring::{Queue, Round};
 use super::receipt::{Holder, Receipt};
-use super::verdicts::{AckBatch, Answer, Verdict};
+use super::acknowledgements::{AckBatch, Answer, AcknowledgeType};
 use crate::coalescing::{Coalescer, Part};
 use crate::consuming::MESSAGES_MAX;
 use crate::failed::Failed;
@@ -43,7 +43,7 @@ struct Lease {
 
 struct Acks {
     topic: Arc<TopicInfo>,
-    verdicts: Vec<(Receipt, Verdict)>,
+    acks: Vec<(Receipt, AcknowledgeType)>,
 }
 
 impl Part for Lease {
@@ -93,7 +93,7 @@ impl Part for Acks {
     type Outcome = Option<Result<Answer, Failed>>;
 
     fn size(&self) -> usize {
-        self.verdicts.len()
+        self.acks.len()
     }
 
     fn room(_: &Gateway, _: &Self::Key) -> usize {
@@ -107,9 +107,9 @@ impl Part for Acks {
     ) -> BoxFuture<'a, Vec<Self::Outcome>> {
         Box::pin(async move {
             let (_, consumer, holder, remarks) = key;
-            let mut all: Vec<_> = parts.iter().flat_map(|part| part.verdicts.iter().copied()).collect();
+            let mut all: Vec<_> = parts.iter().flat_map(|part| part.acks.iter().copied()).collect();
             all.sort_unstable_by_key(|(receipt, _)| receipt.offset);
-            let answer = gateway.send_verdicts(&parts[0].topic, consumer, *holder, &all, remarks).await;
+            let answer = gateway.send_acks(&parts[0].topic, consumer, *holder, &all, remarks).await;
             let is_known =
                 parts.len() == 1 || !matches!(answer, Ok(Answer::LockLost) | Err(Failed::Refused(_)));
             vec![is_known.then_some(answer); parts.len()]
@@ -147,11 +147,11 @@ impl Leases {
         batch: &AckBatch,
         remarks: &Remarks,
     ) -> Result<Answer, Failed> {
-        let acks = Acks { topic: topic.clone(), verdicts: batch.verdicts.clone() };
+        let acks = Acks { topic: topic.clone(), acks: batch.acks.clone() };
         match self.acks.run(self, (topic.id, consumer.to_owned(), batch.holder, remarks.clone()), acks).await
         {
             Some(Some(answer)) => answer,
-            Some(None) => self.send_verdicts(topic, consumer, batch.holder, &batch.verdicts, remarks).await,
+            Some(None) => self.send_acks(topic, consumer, batch.holder, &batch.acks, remarks).await,
             None => Err(Failed::Unknown("its request has failed".to_owned())),
         }
     }

@@ -16,7 +16,7 @@ use crate::failed::{Failed, unavailable};
 /// What a worker says about a message, with Kafka's numbers.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[repr(i8)]
-pub(super) enum Verdict {
+pub(super) enum AcknowledgeType {
     Accept = 1,
     Release = 2,
     Reject = 3,
@@ -46,7 +46,7 @@ pub(super) type Outcomes = BTreeMap<Receipt, Outcome>;
 pub(super) struct AckBatch {
     pub(super) holder: Holder,
     /// In the order of their offsets.
-    pub(super) verdicts: Vec<(Receipt, Verdict)>,
+    pub(super) acks: Vec<(Receipt, AcknowledgeType)>,
     /// Whether an earlier attempt may have taken effect.
     is_in_doubt: bool,
 }
@@ -60,26 +60,26 @@ pub(super) enum Answer {
 
 /// The acknowledgements of a request.
 #[derive(Debug, Default)]
-pub(super) struct Verdicts {
+pub(super) struct Acknowledgements {
     unsent: Vec<AckBatch>,
     outcomes: BTreeMap<Receipt, Outcome>,
     /// The last reason why a batch was neither taken nor lost.
     trouble: Option<HttpError>,
 }
 
-impl Verdicts {
-    pub(super) fn new(verdicts: BTreeMap<Receipt, Verdict>) -> Self {
-        let verdicts: Vec<_> = verdicts.into_iter().collect();
-        let batches = verdicts.chunk_by(|(one, _), (next, _)| one.holder == next.holder);
-        let batch = |it: &[(Receipt, Verdict)]| AckBatch {
+impl Acknowledgements {
+    pub(super) fn new(acks: BTreeMap<Receipt, AcknowledgeType>) -> Self {
+        let acks: Vec<_> = acks.into_iter().collect();
+        let batches = acks.chunk_by(|(one, _), (next, _)| one.holder == next.holder);
+        let batch = |it: &[(Receipt, AcknowledgeType)]| AckBatch {
             holder: it[0].0.holder,
-            verdicts: it.to_vec(),
+            acks: it.to_vec(),
             is_in_doubt: false,
         };
         Self { unsent: batches.map(batch).collect(), ..Self::default() }
     }
 
-    /// The batches to send now. Each must come back through [`Verdicts::answered`].
+    /// The batches to send now. Each must come back through [`Acknowledgements::answered`].
     pub(super) fn take_unsent(&mut self) -> Vec<AckBatch> {
         std::mem::take(&mut self.unsent)
     }
@@ -88,17 +88,17 @@ impl Verdicts {
     pub(super) fn answered(&mut self, mut batch: AckBatch, answer: Result<Answer, Failed>) {
         match answer {
             Ok(Answer::Taken) => self.decide(&batch, |_| Outcome::Done),
-            Ok(Answer::LockLost) if batch.verdicts.len() > 1 => {
-                let AckBatch { holder, verdicts, is_in_doubt } = batch;
-                self.unsent.extend(verdicts.into_iter().map(|it| AckBatch {
+            Ok(Answer::LockLost) if batch.acks.len() > 1 => {
+                let AckBatch { holder, acks, is_in_doubt } = batch;
+                self.unsent.extend(acks.into_iter().map(|it| AckBatch {
                     holder,
-                    verdicts: vec![it],
+                    acks: vec![it],
                     is_in_doubt,
                 }));
             }
             // The earlier attempt may itself have ended the lock. But an accept that took effect succeeds again.
-            Ok(Answer::LockLost) => self.decide(&batch, |verdict| match verdict {
-                Verdict::Release | Verdict::Reject | Verdict::Postpone if batch.is_in_doubt => {
+            Ok(Answer::LockLost) => self.decide(&batch, |ack_type| match ack_type {
+                AcknowledgeType::Release | AcknowledgeType::Reject | AcknowledgeType::Postpone if batch.is_in_doubt => {
                     Outcome::Unknown
                 }
                 _ => Outcome::Lost,
@@ -129,8 +129,8 @@ impl Verdicts {
         self.decide(batch, |_| if batch.is_in_doubt { Outcome::Unknown } else { Outcome::Refused });
     }
 
-    fn decide(&mut self, batch: &AckBatch, outcome: impl Fn(Verdict) -> Outcome) {
-        self.outcomes.extend(batch.verdicts.iter().map(|(receipt, verdict)| (*receipt, outcome(*verdict))));
+    fn decide(&mut self, batch: &AckBatch, outcome: impl Fn(AcknowledgeType) -> Outcome) {
+        self.outcomes.extend(batch.acks.iter().map(|(receipt, ack_type)| (*receipt, outcome(*ack_type))));
     }
 }
 
@@ -158,21 +158,21 @@ mod tests {
     use super::Outcome::{Done, Lost, Refused, Unknown};
     use super::*;
 
-    /// Sends these verdicts, for offsets from 0 on, in at most three rounds. Returns their outcomes and the status.
+    /// Sends these acks, for offsets from 0 on, in at most three rounds. Returns their outcomes and the status.
     fn settle(
-        verdicts: &[Verdict],
+        acks: &[AcknowledgeType],
         leader: impl Fn(usize, &AckBatch) -> Result<Answer, Failed>,
     ) -> (Vec<Outcome>, u16) {
         let (topic, holder) = (TopicId::random(), Holder { partition: 0, term: 1, owner: Uuid::nil() });
         let receipts = (0..).map(|offset| Receipt::new(topic, holder, offset));
-        let mut verdicts = Verdicts::new(receipts.zip(verdicts.iter().copied()).collect());
+        let mut acks = Acknowledgements::new(receipts.zip(acks.iter().copied()).collect());
         for round in 0..3 {
-            for batch in verdicts.take_unsent() {
+            for batch in acks.take_unsent() {
                 let answer = leader(round, &batch);
-                verdicts.answered(batch, answer);
+                acks.answered(batch, answer);
             }
         }
-        let (outcomes, trouble) = verdicts.finish();
+        let (outcomes, trouble) = acks.finish();
         let outcomes: Vec<_> = outcomes.into_values().collect();
         let status = error_of(&outcomes, trouble).map_or(200, |error| error.status.as_u16());
         (outcomes, status)
@@ -180,12 +180,12 @@ mod tests {
 
     #[test]
     fn one_lost_lock_does_not_spoil_the_others() {
-        let leader = |_, batch: &AckBatch| match batch.verdicts.iter().any(|(it, _)| it.offset == 1) {
+        let leader = |_, batch: &AckBatch| match batch.acks.iter().any(|(it, _)| it.offset == 1) {
             true => Ok(Answer::LockLost),
             false => Ok(Answer::Taken),
         };
-        assert_eq!(settle(&[Verdict::Accept; 3], leader), (vec![Done, Lost, Done], 409));
-        assert_eq!(settle(&[Verdict::Accept], leader), (vec![Done], 200));
+        assert_eq!(settle(&[AcknowledgeType::Accept; 3], leader), (vec![Done, Lost, Done], 409));
+        assert_eq!(settle(&[AcknowledgeType::Accept], leader), (vec![Done], 200));
     }
 
     #[test]
@@ -194,19 +194,19 @@ mod tests {
             0 => Err(Failed::Unknown("timed out".to_owned())),
             _ => Ok(Answer::LockLost),
         };
-        let all = [Verdict::Accept, Verdict::Release, Verdict::Reject, Verdict::Renew];
+        let all = [AcknowledgeType::Accept, AcknowledgeType::Release, AcknowledgeType::Reject, AcknowledgeType::Renew];
         assert_eq!(settle(&all, leader), (vec![Lost, Unknown, Unknown, Lost], 504));
     }
 
     #[test]
     fn status_503_comes_only_if_nothing_has_changed() {
         let no_leader = || Err(Failed::Again("no leader".to_owned()));
-        assert_eq!(settle(&[Verdict::Accept], |_, _| no_leader()), (vec![Refused], 503));
+        assert_eq!(settle(&[AcknowledgeType::Accept], |_, _| no_leader()), (vec![Refused], 503));
         let times_out = |round, _: &AckBatch| match round {
             0 => Err(Failed::Unknown("timed out".to_owned())),
             _ => no_leader(),
         };
-        assert_eq!(settle(&[Verdict::Accept], times_out), (vec![Unknown], 504));
+        assert_eq!(settle(&[AcknowledgeType::Accept], times_out), (vec![Unknown], 504));
         assert_eq!(error_of(&[Done, Refused], None).map(|it| it.status), Some(StatusCode::GATEWAY_TIMEOUT));
     }
 }
