@@ -32,7 +32,7 @@ use super::producers::early::{EarlyBatches, INSISTS, UNKNOWN_INSISTS};
 use super::producers::table::{
     NO_EPOCH, ProducerId, ProducerSequence, ProducerTable, Remembered, Verdict, WINDOW, Window,
 };
-use super::snapshot::Stored;
+use super::snapshot::{Sections, Stored};
 use super::state::{Inner, PartitionState};
 use super::step::{Step, is_step};
 use super::summary::{BatchKind, BatchSummary, Placed};
@@ -497,43 +497,18 @@ impl LogMachine for PartitionMachine {
         } = self.state.with(Inner::clone);
         let shared = self.state.producers.lock();
         let (applied, producers, ages) = (self.applied, shared.table.store(), shared.ages.clone());
+        let sections = Sections { seals, base, transactions, deliveries, ages, link, remote };
+
         Some(Box::new(move |out| {
-            Stored {
-                applied,
-                start,
-                end,
-                epochs,
-                producers,
-                index: index.store(),
-                seals,
-                base,
-                transactions,
-                deliveries,
-                ages,
-                link,
-                remote,
-            }
-            .write(out)
+            Stored { applied, start, end, epochs, producers, index: index.store(), sections }.write(out)
         }))
     }
 
     fn restore(&mut self, state: &mut dyn io::Read) -> Result<(), CannotApply> {
         let stored = Stored::read(state).map_err(|error| CannotApply(error.to_string()))?;
-        let Stored {
-            applied,
-            start,
-            end,
-            epochs,
-            producers,
-            index,
-            seals,
-            base,
-            transactions,
-            deliveries,
-            ages,
-            link,
-            remote,
-        } = stored.ok_or_else(newer)?;
+        let Stored { applied, start, end, epochs, producers, index, sections } = stored.ok_or_else(newer)?;
+        let Sections { seals, base, transactions, deliveries, ages, link, remote } = sections;
+
         let inner = Inner {
             index: BatchIndex::restore(index),
             epochs,

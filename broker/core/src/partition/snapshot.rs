@@ -1,6 +1,7 @@
 //! The state of a partition in a snapshot: everything but the records, which stay in the log.
 
 use std::io;
+use std::ops::Range;
 
 use bytes::Bytes;
 use raft_core::LogId;
@@ -32,6 +33,9 @@ const FORMAT_WITH_DELIVERIES: u8 = 5;
 /// The tag and the encoding of a section.
 type Tagged<B> = (u8, B);
 
+/// The sections that feature level 9 reads.
+type OfLevel9<'a> = (&'a Option<Seals>, &'a Option<Base>, &'a Option<Transactions>, &'a Option<Deliveries>);
+
 /// The state after the entry `applied`.
 #[derive(Debug, Serialize, Deserialize)]
 pub(super) struct Stored {
@@ -43,25 +47,32 @@ pub(super) struct Stored {
     pub(super) producers: Vec<(ProducerId, Window)>,
     pub(super) index: StoredIndex,
     #[serde(skip)]
+    pub(super) sections: Sections,
+}
+
+/// The state of each feature that a partition uses. Every function that handles all sections destructures this struct, so that
+/// the compiler finds a new section that is not written, read or checked.
+#[derive(Debug, Default)]
+pub(super) struct Sections {
     pub(super) seals: Option<Seals>,
-    #[serde(skip)]
     pub(super) base: Option<Base>,
-    #[serde(skip)]
     pub(super) transactions: Option<Transactions>,
-    #[serde(skip)]
     pub(super) deliveries: Option<Deliveries>,
-    #[serde(skip)]
     pub(super) ages: Option<Ages>,
-    #[serde(skip)]
     pub(super) link: Option<LinkState>,
-    #[serde(skip)]
     pub(super) remote: Option<Remote>,
 }
 
 impl Stored {
     pub(super) fn write(&self, out: &mut dyn io::Write) -> io::Result<()> {
-        let needs_sections = self.ages.is_some() || self.link.is_some() || self.remote.is_some();
-        let written = if needs_sections { self.write_sections(out) } else { self.write_for_level_9(out) };
+        let written = match &self.sections {
+            Sections { seals, base, transactions, deliveries, ages: None, link: None, remote: None } => {
+                self.write_for_level_9((seals, base, transactions, deliveries), out)
+            }
+            sections => sections.encode().and_then(|tagged| {
+                postcard::to_io(&(FORMAT_WITH_SECTIONS, self, tagged), out).map(drop)
+            }),
+        };
         written.map_err(io::Error::other)
     }
 
@@ -86,44 +97,13 @@ impl Stored {
         Ok(stored)
     }
 
-    fn write_sections(&self, out: &mut dyn io::Write) -> postcard::Result<()> {
-        let sections = [
-            tagged(&self.seals),
-            tagged(&self.base),
-            tagged(&self.transactions),
-            tagged(&self.deliveries),
-            tagged(&self.ages),
-            tagged(&self.link),
-            tagged(&self.remote),
-            tagged(&self.remote.as_ref().and_then(Remote::timelines)),
-        ];
-        let sections: Vec<_> = sections.into_iter().flatten().collect::<postcard::Result<_>>()?;
-        postcard::to_io(&(FORMAT_WITH_SECTIONS, self, sections), out).map(drop)
-    }
-
-    /// Stops at a section that it does not know: a replica without that state would differ from the others.
     fn read_sections(content: &[u8]) -> Option<Self> {
-        let (mut stored, sections): (Self, Vec<Tagged<&[u8]>>) = decode(content)?;
-        for (tag, bytes) in sections {
-            match tag {
-                Seals::TAG => stored.seals = Some(decode(bytes)?),
-                Base::TAG => stored.base = Some(decode(bytes)?),
-                Transactions::TAG => stored.transactions = Some(decode(bytes)?),
-                Deliveries::TAG => stored.deliveries = Some(decode(bytes)?),
-                Ages::TAG => stored.ages = Some(decode(bytes)?),
-                LinkState::TAG => stored.link = Some(decode(bytes)?),
-                Remote::TAG => stored.remote = Some(decode(bytes)?),
-                RowTimelines::TAG => {
-                    stored.remote = Some(stored.remote.take()?.with_timelines(decode(bytes)?)?)
-                }
-                _ => return None,
-            }
-        }
-        Some(stored)
+        let (stored, tagged): (Self, Vec<Tagged<&[u8]>>) = decode(content)?;
+        Some(Self { sections: Sections::decode(tagged)?, ..stored })
     }
 
-    fn write_for_level_9(&self, out: &mut dyn io::Write) -> postcard::Result<()> {
-        let written = match (&self.seals, &self.base, &self.transactions, &self.deliveries) {
+    fn write_for_level_9(&self, sections: OfLevel9<'_>, out: &mut dyn io::Write) -> postcard::Result<()> {
+        let written = match sections {
             (None, None, None, None) => postcard::to_io(&(FORMAT, self), out),
             (Some(seals), None, None, None) => postcard::to_io(&(FORMAT_WITH_SEALS, self, seals), out),
             (seals, Some(base), None, None) => postcard::to_io(&(FORMAT_WITH_BASE, self, seals, base), out),
@@ -138,29 +118,18 @@ impl Stored {
     }
 
     fn read_of_level_9(format: u8, content: &[u8]) -> Option<Self> {
-        match format {
-            FORMAT => decode(content),
-            FORMAT_WITH_SEALS => decode(content).map(|(stored, seals)| Self { seals: Some(seals), ..stored }),
-            FORMAT_WITH_BASE => {
-                decode(content).map(|(stored, seals, base)| Self { seals, base: Some(base), ..stored })
-            }
-            FORMAT_WITH_TRANSACTIONS => decode(content).map(|(stored, seals, base, it)| Self {
-                seals,
-                base,
-                transactions: Some(it),
-                ..stored
-            }),
-            FORMAT_WITH_DELIVERIES => {
-                decode(content).map(|(stored, seals, base, transactions, deliveries)| Self {
-                    seals,
-                    base,
-                    transactions,
-                    deliveries,
-                    ..stored
-                })
-            }
-            _ => None,
-        }
+        let (stored, seals, base, transactions, deliveries): (Self, _, _, _, _) = match format {
+            FORMAT => (decode(content)?, None, None, None, None),
+            FORMAT_WITH_SEALS => decode(content).map(|(it, seals)| (it, Some(seals), None, None, None))?,
+            FORMAT_WITH_BASE => decode(content).map(|(it, seals, base)| (it, seals, Some(base), None, None))?,
+            FORMAT_WITH_TRANSACTIONS => decode(content)
+                .map(|(it, seals, base, transactions)| (it, seals, base, Some(transactions), None))?,
+            FORMAT_WITH_DELIVERIES => decode(content)?,
+            _ => return None,
+        };
+
+        let sections = Sections { seals, base, transactions, deliveries, ..Sections::default() };
+        Some(Self { sections, ..stored })
     }
 
     fn is_sound(&self) -> bool {
@@ -168,18 +137,63 @@ impl Stored {
             && self.epochs.is_sound()
             && table::are_sound(&self.producers)
             && self.index.is_sound()
-            && self.agrees_with(&self.seals)
-            && self.agrees_with(&self.base)
-            && self.agrees_with(&self.transactions)
-            && self.agrees_with(&self.deliveries)
-            && self.agrees_with(&self.ages)
-            && self.agrees_with(&self.link)
-            && self.agrees_with(&self.remote)
+            && self.sections.fit(&(self.start..self.end))
+    }
+}
+
+impl Sections {
+    fn encode(&self) -> postcard::Result<Vec<Tagged<Bytes>>> {
+        let Self { seals, base, transactions, deliveries, ages, link, remote } = self;
+        let sections = [
+            tagged(seals),
+            tagged(base),
+            tagged(transactions),
+            tagged(deliveries),
+            tagged(ages),
+            tagged(link),
+            tagged(remote),
+            tagged(&remote.as_ref().and_then(Remote::timelines)),
+        ];
+
+        sections.into_iter().flatten().collect()
     }
 
-    fn agrees_with(&self, section: &Option<impl Section>) -> bool {
-        section.as_ref().is_none_or(|section| section.fits(&(self.start..self.end)))
+    /// Fails at an unknown section: a replica without that state would differ from the others.
+    fn decode(tagged: Vec<Tagged<&[u8]>>) -> Option<Self> {
+        let mut sections = Self::default();
+        let Self { seals, base, transactions, deliveries, ages, link, remote } = &mut sections;
+
+        for (tag, bytes) in tagged {
+            match tag {
+                Seals::TAG => *seals = Some(decode(bytes)?),
+                Base::TAG => *base = Some(decode(bytes)?),
+                Transactions::TAG => *transactions = Some(decode(bytes)?),
+                Deliveries::TAG => *deliveries = Some(decode(bytes)?),
+                Ages::TAG => *ages = Some(decode(bytes)?),
+                LinkState::TAG => *link = Some(decode(bytes)?),
+                Remote::TAG => *remote = Some(decode(bytes)?),
+                RowTimelines::TAG => *remote = Some(remote.take()?.with_timelines(decode(bytes)?)?),
+                _ => return None,
+            }
+        }
+        Some(sections)
     }
+
+    fn fit(&self, offsets: &Range<Offset>) -> bool {
+        let Self { seals, base, transactions, deliveries, ages, link, remote } = self;
+
+        fits(seals, offsets)
+            && fits(base, offsets)
+            && fits(transactions, offsets)
+            && fits(deliveries, offsets)
+            && fits(ages, offsets)
+            && fits(link, offsets)
+            && fits(remote, offsets)
+    }
+}
+
+fn fits(section: &Option<impl Section>, offsets: &Range<Offset>) -> bool {
+    section.as_ref().is_none_or(|section| section.fits(offsets))
 }
 
 fn tagged<S: Section>(section: &Option<S>) -> Option<postcard::Result<Tagged<Bytes>>> {
