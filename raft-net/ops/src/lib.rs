@@ -14,8 +14,11 @@ pub mod listen;
 pub mod log_level;
 pub mod memory;
 pub mod metrics;
+pub mod optimisation;
 pub mod output;
 pub mod password;
+#[cfg(feature = "pool")]
+pub mod pool;
 pub mod process;
 pub mod progress;
 pub mod ready;

@@ -5,15 +5,15 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
+use flotilla_ops::pool::Pool;
 use http_body_util::BodyExt;
 use hyper::body::Body;
 use hyper::header::PROXY_AUTHORIZATION;
 use hyper::{Response, StatusCode, Uri};
-use hyper_util::client::legacy::{self, Client};
-use hyper_util::rt::{TokioExecutor, TokioTimer};
+use hyper_util::client::legacy;
 use object_store::client::{HttpRequest, HttpRequestBody};
 
-use super::connector::{Connector, Tls, is_https};
+use super::connector::{Tls, connector, is_https};
 use super::error::{StoreError, causes};
 use super::proxy::Proxies;
 
@@ -24,23 +24,17 @@ const SLOWEST_RATE: usize = 256 << 10;
 const ERROR_BYTES: usize = 16 << 10;
 /// The most memory that a `Content-Length` can reserve before the bytes arrive.
 const RESERVED_MAX: usize = 64 << 20;
-const IDLE_MAX: usize = 32;
-const IDLE_TIMEOUT: Duration = Duration::from_secs(60);
 
 #[derive(Clone, Debug)]
 pub(super) struct Http {
-    client: Client<Connector, HttpRequestBody>,
+    client: Pool<HttpRequestBody>,
     proxies: Arc<Proxies>,
 }
 
 impl Http {
     pub(super) fn new(tls: Tls, proxies: Proxies) -> Self {
         let proxies = Arc::new(proxies);
-        let client = Client::builder(TokioExecutor::new())
-            .pool_timer(TokioTimer::new())
-            .pool_idle_timeout(IDLE_TIMEOUT)
-            .pool_max_idle_per_host(IDLE_MAX)
-            .build(Connector { tls, proxies: proxies.clone() });
+        let client = connector(tls, proxies.clone()).into_pool();
         Self { client, proxies }
     }
 

@@ -9,7 +9,7 @@ use std::time::{Duration, Instant};
 
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
-use flotilla_ops::http::client::{HttpClient, Response, Tls};
+use flotilla_ops::http::client::{HttpClient, Response, Tls, block_on};
 use flotilla_ops::input::trim;
 use raft_net::HostPort;
 use tokio_rustls::rustls::ClientConfig;
@@ -70,12 +70,10 @@ impl Instance {
 
     fn get(&self, client: &HttpClient, path: &str, within: Duration) -> Result<Response, String> {
         let target = format!("{}{path}", self.url.path().trim_end_matches('/'));
-        let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
-        let runtime = runtime.map_err(|why| why.to_string())?;
         let sending = client.send(&self.address, "GET", &target, None);
-        let sent = runtime.block_on(async { tokio::time::timeout(within, sending).await });
-        // The lookup of a name cannot be cancelled.
-        runtime.shutdown_background();
+        let sent =
+            block_on(async { tokio::time::timeout(within, sending).await }).map_err(|why| why.to_string())?;
+
         let response = sent.map_err(|_| "no response in time")?.map_err(|why| why.to_string())?;
         match response.status.as_u16() {
             200 => Ok(response),

@@ -88,7 +88,7 @@ impl Registry {
         self.with_source(&version_path(subject, "latest"), &what, compile)
     }
 
-    /// Works on a thread of its own, which has room for the parsers, and may start a runtime.
+    /// Works on a thread of its own, whose stack is large enough for the parsers.
     fn with_source<T: Send>(
         &self,
         path: &str,

@@ -1,24 +1,24 @@
-//! An HTTP client for small requests. Each request has a connection of its own.
+//! An HTTP client for small requests. A connection is reused if its server keeps it open, which Flotilla's own servers do not.
 
 use std::error::Error;
 use std::io;
 use std::net::SocketAddr;
-use std::sync::Arc;
+use std::sync::{Arc, LazyLock};
 
 use http_body_util::{BodyExt, Full};
 use hyper::body::{Bytes, Incoming};
-use hyper::client::conn::http1;
 use hyper::header::{AUTHORIZATION, CONTENT_LENGTH, HOST, HeaderValue};
-use hyper::{HeaderMap, Request, StatusCode};
-use hyper_util::rt::TokioIo;
+use hyper::{HeaderMap, Request, StatusCode, Uri};
+use hyper_util::client::legacy::connect::capture_connection;
 use raft_net::{Certificates, HostPort};
-use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::net::{TcpStream, lookup_host};
+use tokio::runtime::Runtime;
 use tokio_rustls::TlsConnector;
 use tokio_rustls::rustls::ClientConfig;
 use tokio_rustls::rustls::pki_types::ServerName;
 
 use super::server::CONNECTION_TIME;
+use crate::pool::{ConnectError, Connector, Pool, Stream};
 
 /// How a client encrypts.
 #[derive(Clone, Debug)]
@@ -55,9 +55,11 @@ pub enum SendError {
     NotHttp,
 }
 
-impl From<hyper::Error> for SendError {
-    fn from(error: hyper::Error) -> Self {
-        match error.source().and_then(|source| source.downcast_ref::<io::Error>()) {
+impl SendError {
+    fn of(error: &(dyn Error + 'static)) -> Self {
+        let mut causes = std::iter::successors(Some(error), |cause| (*cause).source());
+
+        match causes.find_map(|cause| cause.downcast_ref::<io::Error>()) {
             Some(why) => Self::Io(io::Error::new(why.kind(), why.to_string())),
             None => Self::NotHttp,
         }
@@ -68,7 +70,8 @@ impl From<hyper::Error> for SendError {
 /// response, and each part of its body.
 #[derive(Clone, Debug)]
 pub struct HttpClient {
-    tls: Tls,
+    pool: Pool<Full<Bytes>>,
+    is_encrypted: bool,
     max_body_bytes: usize,
     /// The `Authorization` header of requests without a token.
     authorization: Option<HeaderValue>,
@@ -79,7 +82,19 @@ pub struct HttpClient {
 impl HttpClient {
     /// A client that reads only the first `max_body_bytes` of a body.
     pub fn new(tls: Tls, max_body_bytes: usize) -> Self {
-        Self { tls, max_body_bytes, authorization: None, host: None }
+        let is_encrypted = !matches!(tls, Tls::Off);
+        let connect = move |server| {
+            let tls = tls.clone();
+            async move { connect(&server, &tls).await.map_err(ConnectError::from) }
+        };
+
+        Self {
+            pool: Connector::new(connect).into_pool(),
+            is_encrypted,
+            max_body_bytes,
+            authorization: None,
+            host: None,
+        }
     }
 
     /// The same client, which logs in with RFC 7617's `credentials` unless it has a token. It sends them only over TLS.
@@ -87,7 +102,7 @@ impl HttpClient {
     pub fn with_basic(self, credentials: &str) -> Self {
         let mut authorization = HeaderValue::try_from(format!("Basic {credentials}")).ok();
         authorization.iter_mut().for_each(|header| header.set_sensitive(true));
-        Self { authorization: authorization.filter(|_| !matches!(self.tls, Tls::Off)), ..self }
+        Self { authorization: authorization.filter(|_| self.is_encrypted), ..self }
     }
 
     /// The same client for a server that chooses its site by the `Host` header, as a proxy does.
@@ -122,10 +137,9 @@ impl HttpClient {
         token: Option<&str>,
         body: Bytes,
     ) -> Result<Response, SendError> {
-        let (stream, from) = connect(server).await?;
-        // Our servers may refuse a name with a dot, but never an IP address.
-        let host = self.host.clone().unwrap_or_else(|| from.to_string());
-        let mut request = Request::builder().method(method).uri(target).header(HOST, host);
+        let uri = Uri::builder().scheme("http").authority(server.to_string()).path_and_query(target).build();
+        let mut request = Request::builder().method(method).uri(uri.map_err(io::Error::other)?);
+        request = request.header(HOST, self.host_header(server).await?);
         if let Some(token) = token {
             request = request.header(AUTHORIZATION, format!("Bearer {token}"));
         } else if let Some(authorization) = &self.authorization {
@@ -133,18 +147,13 @@ impl HttpClient {
         }
         let request =
             request.header(CONTENT_LENGTH, body.len()).body(Full::new(body)).map_err(io::Error::other)?;
-        let encrypted = match &self.tls {
-            Tls::Off => return self.exchange(stream, from, request).await,
-            Tls::Client(config) => {
-                let name = ServerName::try_from(server.host().to_owned()).map_err(io::Error::other)?;
-                in_time(TlsConnector::from(config.clone()).connect(name, stream)).await??
-            }
-            Tls::Node(certificates) => in_time(certificates.call_host(server.host(), stream)).await??,
-        };
-        self.exchange(encrypted, from, request).await
+
+        let (head, body) = self.exchange(request).await?.into_parts();
+        let from = *head.extensions.get::<SocketAddr>().ok_or(SendError::NotHttp)?;
+        Ok(Response { from, status: head.status, headers: head.headers, body: self.read(body).await? })
     }
 
-    /// Like [`HttpClient::send_body`], but blocks. It works on a thread of its own, so the caller may be inside a runtime.
+    /// Like [`HttpClient::send_body`], but [blocks](block_on).
     ///
     /// # Errors
     /// See [`SendError`].
@@ -156,33 +165,34 @@ impl HttpClient {
         token: Option<&str>,
         body: Bytes,
     ) -> Result<Response, SendError> {
-        let send = || {
-            let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
-            runtime.block_on(self.send_body(server, method, target, token, body))
-        };
-        std::thread::scope(|scope| {
-            let sending = std::thread::Builder::new().spawn_scoped(scope, send)?;
-            sending.join().unwrap_or_else(|panic| std::panic::resume_unwind(panic))
-        })
+        block_on(self.send_body(server, method, target, token, body))?
     }
 
+    /// Our servers may refuse a name with a dot, but never an IP address.
+    async fn host_header(&self, server: &HostPort) -> io::Result<String> {
+        if let Some(host) = &self.host {
+            return Ok(host.clone());
+        }
+
+        let address = lookup_host(server.to_string()).await?.next();
+        Ok(address.ok_or(io::ErrorKind::NotFound)?.to_string())
+    }
+
+    /// Returns the head of the response. Its time limit starts once there is a connection, whose steps have their own limits.
     async fn exchange(
         &self,
-        stream: impl AsyncRead + AsyncWrite + Unpin,
-        from: SocketAddr,
-        request: Request<Full<Bytes>>,
-    ) -> Result<Response, SendError> {
-        let (mut sender, connection) = http1::handshake(TokioIo::new(stream)).await?;
-        let response = sender.send_request(request);
-        let mut reading = std::pin::pin!(async {
-            let (head, body) = in_time(response).await??.into_parts();
-            Ok(Response { from, status: head.status, headers: head.headers, body: self.read(body).await? })
-        });
-        tokio::select! {
-            response = &mut reading => response,
-            // The connection has passed on what it has read, or its error.
-            _ = connection => reading.await,
-        }
+        mut request: Request<Full<Bytes>>,
+    ) -> Result<hyper::Response<Incoming>, SendError> {
+        let mut connection = capture_connection(&mut request);
+        let mut response = self.pool.request(request);
+        let connected = async { connection.wait_for_connection_metadata().await.is_some() };
+
+        let response = tokio::select! {
+            biased;
+            response = &mut response => response,
+            true = connected => in_time(response).await?,
+        };
+        response.map_err(|why| SendError::of(&why))
     }
 
     async fn read(&self, mut body: Incoming) -> Result<String, SendError> {
@@ -190,17 +200,51 @@ impl HttpClient {
         while bytes.len() < self.max_body_bytes
             && let Some(frame) = in_time(body.frame()).await?
         {
-            bytes.extend_from_slice(&frame?.into_data().unwrap_or_default());
+            bytes.extend_from_slice(
+                &frame.map_err(|why| SendError::of(&why))?.into_data().unwrap_or_default(),
+            );
         }
         bytes.truncate(self.max_body_bytes);
         Ok(String::from_utf8_lossy(&bytes).into_owned())
     }
 }
 
-/// Connects to the first address of `server` that accepts.
-async fn connect(server: &HostPort) -> io::Result<(TcpStream, SocketAddr)> {
+/// Waits for requests from code that is not async. The caller may be inside a runtime.
+///
+/// # Errors
+/// If no thread can be started.
+pub fn block_on<T: Send>(requests: impl Future<Output = T> + Send) -> io::Result<T> {
+    // Pooled connections live in the runtime that has opened them, so all blocking callers share this runtime.
+    static RUNTIME: LazyLock<io::Result<Runtime>> = LazyLock::new(|| {
+        tokio::runtime::Builder::new_multi_thread().worker_threads(1).thread_name("http").enable_all().build()
+    });
+    let runtime = RUNTIME.as_ref().map_err(|why| io::Error::new(why.kind(), why.to_string()))?;
+
+    std::thread::scope(|scope| {
+        let waiting = std::thread::Builder::new().spawn_scoped(scope, || runtime.block_on(requests))?;
+        Ok(waiting.join().unwrap_or_else(|panic| std::panic::resume_unwind(panic)))
+    })
+}
+
+async fn connect(server: &Uri, tls: &Tls) -> io::Result<Stream> {
+    let host = server.host().unwrap_or_default().trim_matches(['[', ']']);
+    let (stream, peer) = connect_tcp(host, server.port_u16().unwrap_or(80)).await?;
+
+    let stream = match tls {
+        Tls::Off => Stream::new(stream),
+        Tls::Client(config) => {
+            let name = ServerName::try_from(host.to_owned()).map_err(io::Error::other)?;
+            Stream::new(in_time(TlsConnector::from(config.clone()).connect(name, stream)).await??)
+        }
+        Tls::Node(certificates) => Stream::new(in_time(certificates.call_host(host, stream)).await??),
+    };
+    Ok(stream.with_peer(peer))
+}
+
+/// Connects to the first address of `host` that accepts.
+async fn connect_tcp(host: &str, port: u16) -> io::Result<(TcpStream, SocketAddr)> {
     let mut error = io::Error::from(io::ErrorKind::NotFound);
-    for address in lookup_host(server.to_string()).await? {
+    for address in lookup_host((host, port)).await? {
         match in_time(TcpStream::connect(address)).await {
             Ok(Ok(stream)) => return Ok((stream, address)),
             Ok(Err(why)) | Err(why) => error = why,
@@ -245,6 +289,29 @@ mod tests {
         assert_eq!(request[0], "PUT /a?b HTTP/1.1");
         assert!(request.contains(&format!("host: {from}")), "{request:?}");
         assert!(request.contains(&"authorization: Bearer secret".to_owned()), "{request:?}");
+    }
+
+    #[test]
+    fn a_connection_that_stays_open_is_reused() {
+        let listener = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
+        let address = HostPort::try_from(listener.local_addr().unwrap()).unwrap();
+        std::thread::spawn(move || {
+            for (number, stream) in listener.incoming().map(Result::unwrap).enumerate() {
+                std::thread::spawn(move || {
+                    let reply = format!("HTTP/1.1 200 OK\r\nContent-Length: 3\r\n\r\n{number:3}");
+                    for _ in BufReader::new(&stream).lines().map_while(Result::ok).filter(String::is_empty) {
+                        (&stream).write_all(reply.as_bytes()).unwrap();
+                    }
+                });
+            }
+        });
+
+        let client = HttpClient::new(Tls::Off, 8);
+        let connection = |_| client.send_blocking(&address, "GET", "/", None, Bytes::new()).unwrap().body;
+        let connections: std::collections::BTreeSet<_> = (0..20).map(connection).collect();
+
+        // A request may begin before the last connection is back in the pool.
+        assert!(connections.len() < 20, "{connections:?}");
     }
 
     #[test]
