@@ -18,6 +18,8 @@ use crate::reload::Reloader;
 
 pub(crate) fn run(plan: Plan, reloader: &Reloader<'_>) -> ExitCode {
     as_server(plan.log, async {
+        flotilla_ops::optimisation::note_if_missing();
+
         let mut stop = StopSignals::listen()?;
         let reload = (reloader, ReloadSignal::listen()?);
         let (mut manager, mut broker) = (None, None);

@@ -35,6 +35,8 @@ pub(super) async fn run(args: ServeArgs) -> Result<(), Failure> {
     // There is no file to reload, but the signal must not end the process.
     ReloadSignal::listen()?;
     let broker = start(args, raft_wal::Options::default()).await?;
+    flotilla_ops::optimisation::note_if_missing();
+
     let ended = tokio::select! {
         () = stop.next() => Ok(()),
         ended = ended(&broker) => ended,

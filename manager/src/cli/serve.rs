@@ -87,6 +87,8 @@ pub(super) fn serve(flags: Serve) -> ExitCode {
 }
 
 async fn run(flags: Serve) -> anyhow::Result<()> {
+    flotilla_ops::optimisation::note_if_missing();
+
     let mut stop = StopSignals::listen()?;
     // There is no file to reload, but the signal must not end the process.
     ReloadSignal::listen()?;

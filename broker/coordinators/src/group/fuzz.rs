@@ -15,7 +15,8 @@ use raft_core::{LogId, LogIndex, Term, Time};
 use raft_net::{Body, LogMachine};
 
 use super::store::{
-    ClassicProtocol, Command, Entry, MemberSubscription, Membership, StoredConsumer, StoredGeneration, StoredMember,
+    ClassicProtocol, Command, Entry, MemberSubscription, Membership, StoredConsumer, StoredGeneration,
+    StoredMember,
 };
 use super::{FixedView, GroupCoordinator, GroupMachine, GroupReader, KnownTopic, Request, Settings};
 use crate::coordinator::{Coordinator, LogTime, Ticket};

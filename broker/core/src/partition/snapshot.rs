@@ -69,9 +69,9 @@ impl Stored {
             Sections { seals, base, transactions, deliveries, ages: None, link: None, remote: None } => {
                 self.write_for_level_9((seals, base, transactions, deliveries), out)
             }
-            sections => sections.encode().and_then(|tagged| {
-                postcard::to_io(&(FORMAT_WITH_SECTIONS, self, tagged), out).map(drop)
-            }),
+            sections => sections
+                .encode()
+                .and_then(|tagged| postcard::to_io(&(FORMAT_WITH_SECTIONS, self, tagged), out).map(drop)),
         };
         written.map_err(io::Error::other)
     }
@@ -121,7 +121,9 @@ impl Stored {
         let (stored, seals, base, transactions, deliveries): (Self, _, _, _, _) = match format {
             FORMAT => (decode(content)?, None, None, None, None),
             FORMAT_WITH_SEALS => decode(content).map(|(it, seals)| (it, Some(seals), None, None, None))?,
-            FORMAT_WITH_BASE => decode(content).map(|(it, seals, base)| (it, seals, Some(base), None, None))?,
+            FORMAT_WITH_BASE => {
+                decode(content).map(|(it, seals, base)| (it, seals, Some(base), None, None))?
+            }
             FORMAT_WITH_TRANSACTIONS => decode(content)
                 .map(|(it, seals, base, transactions)| (it, seals, base, Some(transactions), None))?,
             FORMAT_WITH_DELIVERIES => decode(content)?,

@@ -200,7 +200,8 @@ pub(crate) async fn put_user(
         password: String,
     }
     Query::parse(&uri, &[])?;
-    let PutUserBody { password } = gateway.receive_json(&principal, request, r#"{"password": "..."}"#).await?;
+    let PutUserBody { password } =
+        gateway.receive_json(&principal, request, r#"{"password": "..."}"#).await?;
     gateway.check_admin(&principal).await?;
     if !(1..=MAX_PASSWORD_BYTES).contains(&password.len()) || password.contains(char::is_control) {
         return Err(HttpError::invalid(format!(

@@ -1,5 +1,5 @@
 //! The HTTP endpoints that no record passes, which operators and the console use. [`broker_gateway`] serves them with its
-//! own. They are a crate of their own so that `--release` need not optimise them.
+//! own.
 //!
 //! - `topics`, `topic`, `groups`, `group`, `group_configs`, `cluster`, `transactions`, `access`: list, describe and change.
 //! - `consumers`, `shared`: register a consumer. `dead_letters`: counts and lists its failed jobs. `redrive`: sends them again.

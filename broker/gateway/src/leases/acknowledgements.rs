@@ -98,7 +98,9 @@ impl Acknowledgements {
             }
             // The earlier attempt may itself have ended the lock. But an accept that took effect succeeds again.
             Ok(Answer::LockLost) => self.decide(&batch, |ack_type| match ack_type {
-                AcknowledgeType::Release | AcknowledgeType::Reject | AcknowledgeType::Postpone if batch.is_in_doubt => {
+                AcknowledgeType::Release | AcknowledgeType::Reject | AcknowledgeType::Postpone
+                    if batch.is_in_doubt =>
+                {
                     Outcome::Unknown
                 }
                 _ => Outcome::Lost,
@@ -194,7 +196,12 @@ mod tests {
             0 => Err(Failed::Unknown("timed out".to_owned())),
             _ => Ok(Answer::LockLost),
         };
-        let all = [AcknowledgeType::Accept, AcknowledgeType::Release, AcknowledgeType::Reject, AcknowledgeType::Renew];
+        let all = [
+            AcknowledgeType::Accept,
+            AcknowledgeType::Release,
+            AcknowledgeType::Reject,
+            AcknowledgeType::Renew,
+        ];
         assert_eq!(settle(&all, leader), (vec![Lost, Unknown, Unknown, Lost], 504));
     }
 

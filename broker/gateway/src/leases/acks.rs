@@ -13,10 +13,10 @@ use manager_metadata::FeatureLevel;
 use manager_metadata::configs::table::MAX_DELAY_MS;
 use serde::{Deserialize, Serialize};
 
+use super::acknowledgements::{AcknowledgeType, Outcome, error_of};
+use super::coalescing::Leases;
 use super::lease::{self, LeaseRequest};
 use super::receipt::Receipt;
-use super::coalescing::Leases;
-use super::acknowledgements::{Outcome, AcknowledgeType, error_of};
 use crate::auth::Principal;
 use crate::consuming::MESSAGES_MAX;
 use crate::error::{HttpError, json};
@@ -71,7 +71,9 @@ impl Acks {
             return Err(HttpError::invalid(format!("a request has at most {MESSAGES_MAX} receipts")));
         }
         let mut acks = BTreeMap::new();
-        for (text, ack_type) in lists.iter().flat_map(|(list, ack_type)| list.iter().map(|it| (it, *ack_type))) {
+        for (text, ack_type) in
+            lists.iter().flat_map(|(list, ack_type)| list.iter().map(|it| (it, *ack_type)))
+        {
             let receipt = Receipt::parse(text).ok_or_else(|| {
                 HttpError::invalid(format!("invalid receipt '{text:.100}': use that of a leased message"))
             })?;

@@ -9,8 +9,8 @@ use manager_metadata::TopicId;
 use serde::Serialize;
 use uuid::Uuid;
 
-use super::receipt::{Holder, Receipt};
 use super::acknowledgements::AcknowledgeType;
+use super::receipt::{Holder, Receipt};
 use crate::consuming::{MESSAGES_MAX, PLAIN_BYTES};
 use crate::gateway::SMALL_BYTES;
 use crate::message::Message;
@@ -70,7 +70,8 @@ impl Acquired {
                     self.unreadable.get_or_insert((partition, wanted));
                     // This counts as a delivery, or these records would block their partition forever.
                     let unreadable = locked.range(wanted..offsets.end);
-                    self.unused.extend(unreadable.map(|(offset, _)| (receipt(*offset), AcknowledgeType::Release)));
+                    self.unused
+                        .extend(unreadable.map(|(offset, _)| (receipt(*offset), AcknowledgeType::Release)));
                     break;
                 };
                 let offset = content.offset.as_i64();
@@ -124,7 +125,10 @@ mod tests {
 
     #[test]
     fn records_that_do_not_fit_are_returned_and_unreadable_ones_are_released() {
-        assert_eq!(pick(batch(3, 5 << 20), &[(10, 12)]), (vec![10, 11], vec![(12, AcknowledgeType::Return)], None));
+        assert_eq!(
+            pick(batch(3, 5 << 20), &[(10, 12)]),
+            (vec![10, 11], vec![(12, AcknowledgeType::Return)], None)
+        );
         assert_eq!(
             pick(batch(4, 5 << 20), &[(13, 13)]),
             (vec![], vec![(13, AcknowledgeType::Release)], Some((0, 13)))

@@ -8,10 +8,10 @@ use broker_core::service::share::Remarks;
 use futures_util::future::BoxFuture;
 use manager_metadata::TopicId;
 
+use super::acknowledgements::{AckBatch, AcknowledgeType, Answer};
 use super::acquired::Acquired;
 use super::acquiring::{Queue, Round};
 use super::receipt::{Holder, Receipt};
-use super::acknowledgements::{AckBatch, Answer, AcknowledgeType};
 use crate::coalescing::{Coalescer, Part};
 use crate::consuming::MESSAGES_MAX;
 use crate::failed::Failed;

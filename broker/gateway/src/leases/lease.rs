@@ -13,10 +13,10 @@ use broker_core::service::share::Remarks;
 use serde::Serialize;
 use tokio::time::{Instant, sleep, sleep_until, timeout, timeout_at};
 
+use super::acknowledgements::{AcknowledgeType, Outcomes};
 use super::acquired::{Acquired, Job};
 use super::acquiring::{Queue, Round};
 use super::coalescing::Leases;
-use super::acknowledgements::{Outcomes, AcknowledgeType};
 use crate::auth::Principal;
 use crate::consuming::{FETCH_BYTES, LONGEST_WAIT, MESSAGES_MAX};
 use crate::error::{HttpError, json};

@@ -10,13 +10,13 @@
 //! - `settling`: sends acknowledgements to the leaders. `acknowledgements` keeps their outcomes.
 //! - `coalescing`: lets workers share the requests of both.
 
+mod acknowledgements;
 pub(super) mod acks;
 mod acquired;
 mod acquiring;
+pub(super) mod coalescing;
 pub(super) mod lease;
 mod receipt;
 mod registering;
 mod settling;
-pub(super) mod coalescing;
-mod acknowledgements;
 mod waiting;

@@ -15,9 +15,9 @@ use kafka_protocol::messages::share_acknowledge_request::{
 };
 use tokio::time::{Instant, sleep};
 
-use super::receipt::{Holder, Receipt};
+use super::acknowledgements::{AcknowledgeType, Acknowledgements, Answer, Outcome};
 use super::coalescing::Leases;
-use super::acknowledgements::{Answer, Outcome, AcknowledgeType, Acknowledgements};
+use super::receipt::{Holder, Receipt};
 use crate::error::HttpError;
 use crate::failed::{Failed, RETRY_BACKOFF, RETRY_TIMEOUT};
 use crate::gateway::{Gateway, REQUEST_TIMEOUT};

@@ -77,10 +77,10 @@ impl Producing {
 
     /// The batches in flight.
     pub(super) fn queues(&self) -> [Queue; 2] {
-        let InFlight { places, room, bytes_max } = &self.in_flight;
-        let free = room.available_permits() * PERMIT_BYTES;
+        let InFlight { batch_permits, byte_permits, bytes_max } = &self.in_flight;
+        let free = byte_permits.available_permits() * PERMIT_BYTES;
         [
-            Queue::items("produced", IN_FLIGHT_MAX - places.available_permits(), IN_FLIGHT_MAX),
+            Queue::items("produced", IN_FLIGHT_MAX - batch_permits.available_permits(), IN_FLIGHT_MAX),
             Queue::bytes("produced", bytes_max / PERMIT_BYTES * PERMIT_BYTES - free, *bytes_max),
         ]
     }

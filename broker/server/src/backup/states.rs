@@ -7,7 +7,9 @@ use std::time::Duration;
 
 use async_trait::async_trait;
 use broker_bucket::inventory::Others;
-use broker_bucket::publish::{Checkpoint, ClusterState, Identity, LedPartitions, Publisher, Session, StateHost};
+use broker_bucket::publish::{
+    Checkpoint, ClusterState, Identity, LedPartitions, Publisher, Session, StateHost,
+};
 use broker_bucket::state::Catalog;
 use broker_bucket::store::StoreError;
 use broker_bucket::{ClusterFolder, Moment};

@@ -35,6 +35,8 @@ const PERCENTILES: [f64; 4] = [50.0, 90.0, 99.0, 99.9];
 
 /// Measures, and prints the result.
 pub(super) async fn run(args: BenchArgs) -> Result<(), Failure> {
+    flotilla_ops::optimisation::note_if_missing();
+
     let mut stop = StopSignals::listen()?;
     let name = new_name("bench");
     let blocking = tokio::task::spawn_blocking({

@@ -9,7 +9,9 @@ use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Duration;
 
 use async_trait::async_trait;
-use broker_bucket::publish::{Checkpoint, ClusterState, Identity, LedPartitions, Publisher, Session, StateHost};
+use broker_bucket::publish::{
+    Checkpoint, ClusterState, Identity, LedPartitions, Publisher, Session, StateHost,
+};
 use broker_bucket::state::{Catalog, CatalogTopic, Committed};
 use broker_bucket::upload::Uploader;
 use broker_bucket::{ClusterFolder, Moment};

@@ -86,7 +86,10 @@ struct Resolver<'a> {
 }
 
 impl<'a> Resolver<'a> {
-    fn topics_of(&mut self, MemberSubscription { topics, pattern, viewer, .. }: &'a MemberSubscription) -> BTreeSet<TopicId> {
+    fn topics_of(
+        &mut self,
+        MemberSubscription { topics, pattern, viewer, .. }: &'a MemberSubscription,
+    ) -> BTreeSet<TopicId> {
         let view = self.view;
         let mut found: Vec<_> = topics.iter().filter_map(|name| view.topic_named(name)).collect();
         if let Some(pattern) = pattern {
