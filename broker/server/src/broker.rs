@@ -380,7 +380,7 @@ async fn join(
     refused: watch::Sender<Option<RegisterBrokerRefused>>,
 ) {
     if let Err(reason) = join::register(&client, &registration).await {
-        tracing::error!(%reason, "join: the managers refuse this broker");
+        tracing::error!(%reason, "join: the managers refused to register this broker");
         refused.send_replace(Some(reason));
     }
     // Keeps the sender alive, so that `Broker::refused` continues to wait.

@@ -115,7 +115,7 @@ impl Capacity {
         );
         if bytes.max(memory::MIN_BYTES) > available.bytes {
             tracing::warn!(
-                "this broker plans with {} MiB, but {} is {} MiB, so it may be killed under load",
+                "this broker is sized for {} MiB of memory, but {} is {} MiB, so the broker may be killed under load",
                 bytes.max(memory::MIN_BYTES) >> 20,
                 available.source,
                 available.bytes >> 20
@@ -126,7 +126,8 @@ impl Capacity {
     pub(crate) fn add_metrics(&self, page: &mut MetricsText) {
         page.gauge(
             "flotilla_memory_limit_bytes",
-            "The memory that sizes the pools of this broker: the setting, or the cgroup's limit, or the machine's.",
+            "Memory from which this broker sizes its pools: the `memory` setting, or else the cgroup's limit or the \
+             machine's memory.",
             self.memory.bytes,
         );
     }
@@ -136,7 +137,7 @@ impl Capacity {
         (resident >= self.memory.bytes / 100 * WARNING_PERCENT).then(|| {
             let (used, limit) = (resident >> 20, self.memory.bytes >> 20);
             format!(
-                "uses {used} MiB of its {limit} MiB of memory ({}): give it more, or add brokers",
+                "uses {used} MiB of its {limit} MiB of memory ({}): give the broker more memory, or add brokers",
                 self.memory.source
             )
         })

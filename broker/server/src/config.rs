@@ -156,7 +156,7 @@ pub enum StartBrokerError {
         why: std::io::Error,
     },
     /// The broker would listen on all addresses, such as 0.0.0.0, and so have none to give to others.
-    #[error("others cannot connect to {address}: use the address of one network interface")]
+    #[error("clients and other nodes cannot connect to {address}: use the address of one network interface")]
     Unreachable {
         /// The address.
         address: SocketAddr,

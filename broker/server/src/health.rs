@@ -47,7 +47,7 @@ pub(super) struct Monitor {
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 enum Unhealthy {
     #[error(
-        "this broker does not answer within a second. If that goes on, restart it: its partitions have other leaders"
+        "this broker did not respond within a second. If this continues, restart the broker: other brokers lead its partitions"
     )]
     Silent,
     #[error("{0}")]
@@ -57,25 +57,25 @@ enum Unhealthy {
     #[error("the disk of this broker has been busy with one write for too long: check the disk")]
     DiskStalled,
     #[error(
-        "the disk of this broker is nearly full, so it takes no records: {} MiB are free, and it needs {} MiB. Delete \
-         other files, or topics", .0.free >> 20, .0.reserve() >> 20
+        "the disk of this broker is nearly full, so the broker rejects new records: {} MiB are free, and it needs {} MiB. \
+         Delete topics, or other files on the disk", .0.free >> 20, .0.reserve() >> 20
     )]
     DiskFull(Space),
     #[error(
-        "this broker is connected to {connected} of {all} managers: start the others, or check the network"
+        "this broker is connected to {connected} of {all} managers: start the other managers, or check the network"
     )]
     FewManagers { connected: usize, all: usize },
     #[error(
-        "this broker does not follow the managers any more: {0}. If `flotilla cluster log recover` was used, keep its disk, and \
-         see \"A majority is lost\" in docs/operate/recover.md. Otherwise restart this broker. If that does not help, replace its \
-         disk"
+        "this broker no longer receives metadata from the managers: {0}. If `flotilla cluster log recover` was used, keep \
+         this broker's disk, and see \"A majority is lost\" in docs/operate/recover.md. Otherwise restart this broker. If \
+         that does not help, replace its disk"
     )]
     Fenced(Fault),
     #[error(
-        "this broker is not registered. If it was decommissioned, stop it. Otherwise wait, and see its log"
+        "this broker is not registered. If it was decommissioned, stop it. Otherwise wait, and check its log"
     )]
     Unregistered,
-    #[error("this broker has joined the cluster and does not serve clients yet: wait a moment")]
+    #[error("this broker has joined the cluster but is not serving clients yet: wait a moment")]
     Joining,
 }
 
@@ -141,7 +141,7 @@ impl Monitor {
             return health;
         }
         let why = format!(
-            "this broker has not caught up in {behind} of its partitions: wait before you stop another one\n"
+            "this broker has not caught up in {behind} of its partitions: wait before you stop another broker\n"
         );
         (StatusCode::SERVICE_UNAVAILABLE, why).into_response()
     }
@@ -179,7 +179,7 @@ impl Monitor {
         let registry = self.backend.registry();
         page.gauge(
             "flotilla_log_bytes",
-            "Size of the batches that the partitions on this broker keep.",
+            "Bytes of record batches that the partitions on this broker store.",
             registry.record_bytes(),
         );
         page.gauge(

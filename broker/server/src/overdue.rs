@@ -32,9 +32,9 @@ pub(crate) struct Overdue {
 impl Default for Overdue {
     fn default() -> Self {
         Self {
-            markers: Waiting::new("markers: not written yet", "markers of transactions"),
+            markers: Waiting::new("markers: not written yet", "transaction markers"),
             letters: Waiting::new("dead letters: not written yet", "dead letters"),
-            questions: Waiting::new("group configs: not confirmed yet", "decisions of share groups"),
+            questions: Waiting::new("group configs: not confirmed yet", "share group decisions"),
         }
     }
 }
@@ -53,7 +53,8 @@ impl Overdue {
         ];
         page.labelled_gauges(
             "flotilla_overdue",
-            "Transactions whose markers, and share-partitions whose dead letters or group configs, have waited for 10 seconds or more.",
+            "Work that has been pending for 10 seconds or more: transactions with unwritten markers, and share-partitions \
+             with unwritten dead letters or unconfirmed group configs.",
             counts.map(|(work, count)| ([("work", work)], count)),
         );
     }

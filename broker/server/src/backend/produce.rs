@@ -131,7 +131,7 @@ pub(super) fn done(outcome: Outcome) -> Result<Bytes, PartitionError> {
         Refusal::Fenced(_) | Refusal::DiskFull => PartitionError::Storage,
         Refusal::Stopping => PartitionError::Stopping,
         other => {
-            tracing::warn!(why = %other, "produce: refused for a reason that this broker does not know");
+            tracing::warn!(why = %other, "produce: refused for a reason that this broker does not recognise");
             PartitionError::Overloaded
         }
     })

@@ -74,9 +74,10 @@ impl TopicChanges {
     pub(crate) fn create_internal(&self, topic: InternalTopic) {
         match self.client.view().current().free_name(topic) {
             Some(name) => self.first_use.create(name, Some(topic)),
-            None => self
-                .first_use
-                .report(format!("all its names are taken: delete the topic {}", topic.names().join(" or "))),
+            None => self.first_use.report(format!(
+                "all possible names of the internal topic are in use: delete the topic {}",
+                topic.names().join(" or ")
+            )),
         }
     }
 

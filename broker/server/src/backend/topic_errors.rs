@@ -109,7 +109,7 @@ pub(super) fn request_error<R: std::fmt::Debug>(error: RequestError<R>, timeout:
     match error {
         RequestError::NotDone(refusal) => refusal_error(&refusal),
         RequestError::Refused(refused) => {
-            tracing::warn!(?refused, "the managers refused for a reason that this broker does not know");
+            tracing::warn!(?refused, "the managers refused the request for a reason that this broker does not recognise");
             TopicError::NoManagers
         }
         RequestError::TooNew { .. } => TopicError::OutdatedNodes,

@@ -81,8 +81,8 @@ impl Summary {
         if is_uncleanable(metadata, topic, led) {
             self.uncleanable.get_or_insert_with(|| {
                 format!(
-                    "cannot compact {}, because some of its records are only in the bucket. \
-                     remote.log.delete.on.disable=true deletes those",
+                    "cannot compact {}, because some of its records are only in the bucket. To delete those records, set \
+                     remote.log.delete.on.disable=true",
                     name()
                 )
             });
@@ -107,8 +107,8 @@ impl Summary {
         if let Some(object) = status.lost {
             self.lost.get_or_insert_with(|| {
                 format!(
-                    "finds that the bucket has lost {}, the only copy of old records of {}. Put the object back, or delete \
-                     the records before offset {}",
+                    "cannot find the object {} in the bucket. That object was the only copy of old records of {}. Put the \
+                     object back, or delete the records before offset {}",
                     key(object),
                     name(),
                     object.to
@@ -158,8 +158,9 @@ impl Backups {
     /// Each continues "broker 1 ".
     pub(crate) fn problems(&self, metadata: &Metadata) -> Vec<String> {
         let Some(bucket) = &self.bucket else {
-            let text = "has no bucket, but the cluster has one, so what it leads is not backed up. Give it the setting `bucket`. \
-                        If no broker should have one, run `flotilla cluster config reset bucket.id`";
+            let text = "has no bucket configured although the cluster uses one, so the partitions that it leads are not \
+                        backed up. Set `bucket` on this broker. If no broker should use a bucket, run `flotilla cluster \
+                        config reset bucket.id`";
             return metadata.bucket_id().map(|_| text.to_owned()).into_iter().collect();
         };
         let Report { published, expiry, summary } = &*lock(&self.report);
@@ -172,8 +173,8 @@ impl Backups {
         let undeleted = undeleted.filter(|_| failure.is_none());
         let unshared = published.missing_peer.map(|peer| {
             format!(
-                "sees no new files of broker {peer} in its bucket, so the backup is not complete and the disks keep all tiered \
-                 records. Give all brokers the same bucket"
+                "sees no new files from broker {peer} in its bucket, so the backup is not complete and the disks keep all \
+                 tiered records. Configure the same bucket on all brokers"
             )
         });
 
@@ -199,8 +200,8 @@ impl Backups {
         let late = summary.oldest.as_ref().filter(|_| published.failure.is_none()).and_then(|(time_ms, name)| {
             let minutes = u64::try_from(now_ms() - time_ms).ok().filter(|age_ms| *age_ms > late_ms)? / 60_000;
             Some(format!(
-                "is {minutes} minutes behind with the backup of {name}. The bucket is too slow, a transaction is open there, or \
-                 a clock is wrong"
+                "is {minutes} minutes behind with the backup of {name}. The bucket is too slow, a transaction is open in \
+                 that partition, or a clock is wrong"
             ))
         });
         let skew = published.skew.filter(|(_, skew_ms)| *skew_ms >= SKEW_MS).map(|(peer, skew_ms)| {
@@ -212,8 +213,8 @@ impl Backups {
         });
         let future = (expiry.future_files > 0).then(|| {
             format!(
-                "finds state files from the future in the bucket ({}), so a clock is or was wrong. `flotilla restore --at` may \
-                 misjudge the times around them",
+                "found state files with future timestamps in the bucket ({}), so a clock is or was wrong. `flotilla \
+                 restore --at` may be inaccurate for times near those timestamps",
                 expiry.future_files
             )
         });
@@ -226,17 +227,19 @@ impl Backups {
 
         page.float(
             "flotilla_backup_age_seconds",
-            "The age of the oldest recovery point among the partitions that this broker leads. 0 without a bucket.",
+            "Age of the oldest recovery point among the partitions that this broker leads. 0 if no bucket is configured.",
             report.oldest_ms().map_or(0, |time_ms| (now_ms() - time_ms).max(0)) as f64 / 1e3,
         );
         page.gauge(
             "flotilla_backup_problems",
-            "Problems of this broker with the bucket, such as refused requests and lost or archived objects. The status names them.",
+            "Problems of this broker with the bucket, such as refused requests and lost or archived objects. `flotilla \
+             cluster status` lists the problems.",
             problems as u64,
         );
         page.gauge(
             "flotilla_backup_waiting_partitions",
-            "Partitions led by this broker that have no recovery point yet. Their age counts from their oldest record without a backup.",
+            "Partitions led by this broker that have no recovery point yet. Their backup age is measured from their \
+             oldest record that is not backed up.",
             report.summary.waiting,
         );
         page.gauge(
@@ -246,7 +249,7 @@ impl Backups {
         );
         page.counter(
             "flotilla_bucket_uploaded_bytes_total",
-            "Bytes of the objects with records that this broker has uploaded.",
+            "Bytes of record objects that this broker has uploaded to the bucket.",
             self.uploaded_bytes.load(Ordering::Relaxed),
         );
         page.counter(

@@ -26,7 +26,7 @@ impl ClusterBackend {
         let direct = match caller.by_leader(&[group]).into_keys().next() {
             Some(leader) if leader == self.handle().id() => return self.append_here(group, batch).await,
             Some(leader) => self.transfer(&caller, (leader, Receiver::Leader), group, &batch).await,
-            None => Err("its leader cannot be reached".to_owned()),
+            None => Err("the partition's leader is unreachable".to_owned()),
         };
         match direct.is_err().then(|| caller.relay()).flatten() {
             Some(relay) => self.transfer(&caller, (relay, Receiver::Relay), group, &batch).await,
@@ -47,7 +47,7 @@ impl ClusterBackend {
             let part = BatchPart { group, at, is_last: end == batch.len(), bytes: batch.slice(at..end) };
             match caller.send(to, receiver, &Call::Append(part), CALL_TIME).await {
                 Ok(Some(Response::Append(appended))) => appended?,
-                Ok(_) => return Err(format!("broker {to} has sent an invalid response")),
+                Ok(_) => return Err(format!("broker {to} sent an invalid response")),
                 Err(why) => return Err(format!("call to broker {to}: {why}")),
             }
         }

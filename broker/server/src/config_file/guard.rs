@@ -100,7 +100,7 @@ impl<'a> Guard<'a> {
         let _ = is_serving.clone().wait_for(|is_serving| *is_serving).await;
         let loss = Loss::of_file(brokers, metadata, me, wanted).await;
         if loss == Loss::default() {
-            tracing::warn!(%change, "config file: topics get a stricter retention, which deletes no record now");
+            tracing::warn!(%change, "config file: the retention of topics becomes stricter, but no records are deleted now");
             return true;
         }
 

@@ -78,11 +78,11 @@ impl Reporter {
             async move { client.report_config_file(client.handle().id(), values).await }
         };
         if let Err(why) = until_decided(&self.managers, request).await? {
-            tracing::error!(%why, "config file: the managers refuse its cluster configs");
+            tracing::error!(%why, "config file: the managers refused the file's cluster configs");
             return None;
         }
 
-        tracing::info!(configs = ?values, "config file: the managers have its cluster configs");
+        tracing::info!(configs = ?values, "config file: the managers stored the file's cluster configs");
         warn_of_overridden(&self.managers.view().current(), values);
         Some(())
     }
@@ -98,7 +98,8 @@ pub(super) async fn await_report(client: &ManagerClient, values: &ConfigValues) 
     let metadata = view.current();
     if metadata.cluster_configs().file_of(client.handle().id()) != harmless(&metadata) {
         tracing::warn!(
-            "config file: its cluster configs count once most managers run and all nodes are upgraded"
+            "config file: the file's cluster configs take effect once a majority of the managers is running and all nodes \
+             are upgraded"
         );
     }
 }

@@ -59,7 +59,7 @@ async fn hand_over(handle: &NodeHandle, due: &[(GroupId, Successors)]) {
         transfers.spawn(task::named("leader balance", async move {
             match handle.transfer_leadership(group, Some(to), TIMEOUT).await {
                 Outcome::Done(_) => {
-                    tracing::info!(%group, %to, "balance: another broker leads the partition")
+                    tracing::info!(%group, %to, "balance: moved the partition's leadership to another broker")
                 }
                 other => {
                     tracing::debug!(%group, %to, ?other, "balance: this broker still leads the partition")

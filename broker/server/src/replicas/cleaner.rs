@@ -319,44 +319,44 @@ impl Cleaner {
         );
         page.gauge(
             "flotilla_cleaner_uncleanable_partitions",
-            "Partitions that are due for compaction and cannot get it. The status names the cause.",
+            "Partitions that are due for compaction but cannot be compacted. `flotilla cluster status` shows the cause.",
             report.uncleanable.len() as u64,
         );
         page.gauge(
             "flotilla_cleaner_last_pass_end_milliseconds",
-            "When the cleaner last finished a pass, since 1970. 0 before its first one.",
+            "Unix time in milliseconds at which the log cleaner last finished a compaction pass. 0 before the first pass.",
             report.last_pass_ms.unsigned_abs(),
         );
         page.gauge(
             "flotilla_cleaner_last_pass_duration_milliseconds",
-            "How long that pass took.",
+            "Duration of the log cleaner's last finished compaction pass, in milliseconds.",
             report.last_pass_took.as_millis() as u64,
         );
         page.float(
             "flotilla_cleaner_last_pass_end_seconds",
-            "When the cleaner last finished a pass, since 1970. 0 before its first one.",
+            "Unix time in seconds at which the log cleaner last finished a compaction pass. 0 before the first pass.",
             report.last_pass_ms as f64 / 1_000.0,
         );
         page.float(
             "flotilla_cleaner_last_pass_duration_seconds",
-            "How long that pass took.",
+            "Duration of the log cleaner's last finished compaction pass, in seconds.",
             report.last_pass_took.as_secs_f64(),
         );
-        page.counter("flotilla_cleaner_passes_total", "Passes that the cleaner has finished.", report.passes);
+        page.counter("flotilla_cleaner_passes_total", "Compaction passes that the log cleaner has finished.", report.passes);
         let Work { read, written, saved } = report.work;
         page.counter(
             "flotilla_cleaner_read_bytes_total",
-            "Records that the cleaner has read, decompressed.",
+            "Bytes of records that the log cleaner has read, after decompression.",
             read,
         );
         page.counter(
             "flotilla_cleaner_written_bytes_total",
-            "Batches that the cleaner has copied forward.",
+            "Bytes of compacted batches that the log cleaner has written.",
             written,
         );
         page.counter(
             "flotilla_cleaner_saved_bytes_total",
-            "How much smaller the cleaner has made partitions.",
+            "Bytes by which the log cleaner has reduced the size of partitions.",
             saved,
         );
     }

@@ -63,7 +63,7 @@ impl<'a> Linked<'a> {
         });
         let reported = self.reported.first().map(|(topic, problem)| {
             format!(
-                "leads topic '{topic}', on which a link has reported {}. The first: {problem}. See `flotilla link status`",
+                "leads topic '{topic}', on which a link has reported {}. The first is: {problem}. See `flotilla link status`",
                 count(self.reported.len(), "problem")
             )
         });
@@ -74,7 +74,8 @@ impl<'a> Linked<'a> {
     pub(crate) fn notice(&self) -> Option<String> {
         let lag_ms = self.totals.lag_ms.filter(|lag| *lag >= LATE_MS && self.totals.stopped == 0)?;
         Some(format!(
-            "leads linked partitions that are {} minutes behind their source. Check that `flotilla link run` is running, and that no transaction hangs at the source",
+            "leads linked partitions that are {} minutes behind their source. Check that `flotilla link run` is running, \
+             and that no transaction is hanging in the source cluster",
             lag_ms / 60_000
         ))
     }
@@ -95,17 +96,19 @@ impl<'a> Linked<'a> {
         );
         page.gauge(
             "flotilla_link_lag_records",
-            "Offsets that they lacked when the link last asked.",
+            "Offsets that remained to be copied to the linked partitions led by this broker when the link last checked \
+             the source cluster.",
             lag_records,
         );
         page.float(
             "flotilla_link_lag_seconds",
-            "The age of the oldest record that a linked partition led by this broker may lack, also behind an open transaction.",
+            "Age of the oldest record that may not have been copied yet to a linked partition led by this broker, \
+             including records behind an open transaction.",
             lag_ms.unwrap_or(0) as f64 / 1e3,
         );
         page.gauge(
             "flotilla_link_missed_records",
-            "Offsets that their sources have deleted before they were copied.",
+            "Offsets that the source cluster deleted before they were copied to the linked partitions led by this broker.",
             missed_records,
         );
     }

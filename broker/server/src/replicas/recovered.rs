@@ -90,13 +90,14 @@ fn tell(log: &PartitionLog, verdict: &Verdict) {
         Verdict::Opens => {}
         Verdict::HasLeaderElsewhere => tracing::error!(
             %group, partition = label,
-            "this log was recovered, but its other replicas are a majority and go on without it, so it stays closed. Give \
-             this broker an empty data directory, and run: flotilla cluster replace"
+            "this log was recovered, but its other replicas are a majority and continue without it, so the log stays \
+             closed. Restart this broker with an empty data directory, and run: flotilla cluster replace"
         ),
         Verdict::WaitsFor(brokers) => tracing::warn!(
             %group, partition = label, ?brokers,
-            "this log was recovered, and opens when these brokers have said that they do not go on without it. Start them. \
-             If a disk is lost, start that broker with an empty data directory, and run: flotilla cluster replace"
+            "this log was recovered, and stays closed until the listed brokers confirm that the partition has not \
+             continued without it. Start those brokers. If a disk is lost, start that broker with an empty data directory, \
+             and run: flotilla cluster replace"
         ),
     }
 }

@@ -208,8 +208,8 @@ fn aging(metadata: &Metadata, registry: &Registry) -> impl Iterator<Item = (Grou
 pub(crate) fn producer_usage(metadata: &Metadata, registry: &Registry) -> Usage {
     Usage {
         name: "producers_per_partition",
-        what: "remembered producers in one partition",
-        remedy: "at the limit, a new producer displaces the oldest; lower producer.id.expiration.ms, or raise \
+        what: "tracked producers in one partition",
+        remedy: "at the limit, a new producer evicts the oldest producer; lower producer.id.expiration.ms, or raise \
                  max.producers.per.partition",
         used: registry.producers.fullest() as u64,
         max: ProducerPolicy::of(metadata).producers_max as u64,

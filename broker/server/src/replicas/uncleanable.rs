@@ -41,19 +41,21 @@ impl Cause {
         Some(match self {
             Self::Unreadable => return None,
             Self::TooLarge => {
-                "the survivors of a batch do not fit into a log entry: look for `the cleaner stops` in its log, and see \
-                 docs/operate/compaction.md"
+                "the retained records of a batch do not fit into a log entry: look for `the cleaner stops` in the \
+                 broker's log, and see docs/operate/compaction.md"
             }
-            Self::Missing => "its log lacks records: look for `damaged` in its log, and wait for the repair",
+            Self::Missing => "records are missing from the replica: look for `damaged` in the broker's log, and wait \
+                              for the repair",
             Self::NoRoom => {
-                "there is no disk space for a copy of the live records: free some on the partition's brokers, or move \
-                 partitions away"
+                "there is no disk space for a copy of the live records: free up space on the partition's brokers, or move \
+                 partitions to other brokers"
             }
             Self::Unconfirmed => {
-                "the managers do not confirm the topic's policy: see the other problems, and check its link to them"
+                "the managers have not confirmed the topic's cleanup policy: see the other problems, and check the \
+                 broker's connection to the managers"
             }
             Self::Interrupted => {
-                "its passes keep being interrupted: check the partition's replicas and their network"
+                "the compaction passes keep being interrupted: check the partition's replicas and their network"
             }
         })
     }
@@ -92,7 +94,7 @@ impl Uncleanable {
             })
         });
         let waiting = crowding.as_ref().and_then(name).map(|partition| {
-            format!("needs its free disk space to compact {partition}, so producers wait: if that recurs, add disk space")
+            format!("needs its free disk space to compact {partition}, so producers have to wait: if this recurs, add disk space")
         });
         stuck.chain(waiting).collect()
     }

@@ -130,8 +130,8 @@ impl Cluster for ClusterBackend {
         match progress.into_iter().map(|it| it.map(|it| it.archiving)).sum::<Result<u64, _>>() {
             Ok(0) => Ok(()),
             Ok(waiting) => Err(GroupError::InvalidRequest(format!(
-                "{waiting} records wait for the dead-letter topic '{target}': repair that, or delete the group's \
-                 errors.deadletterqueue.topic.name to give them up"
+                "{waiting} records are waiting to be written to the dead-letter topic '{target}': fix that topic, or \
+                 discard the records by deleting the group config errors.deadletterqueue.topic.name"
             ))),
             Err(_) => Err(GroupError::Unavailable),
         }

@@ -67,8 +67,8 @@ impl ShareHost for Host {
         let backend = self.backend.upgrade().ok_or_else(|| PartitionError::Stopping.to_string())?;
         let metadata = backend.metadata();
         let group =
-            metadata.share_group_by_number(archiving.of.group).ok_or("this broker has not heard of it")?;
-        let (source, partition) = metadata.partition_of(self.group).ok_or("the partition is deleted")?;
+            metadata.share_group_by_number(archiving.of.group).ok_or("the share group is not in this broker's metadata")?;
+        let (source, partition) = metadata.partition_of(self.group).ok_or("the partition was deleted")?;
         let target = target(&metadata, topic)?;
         let originals = match originals {
             Some(records) => {
@@ -97,7 +97,7 @@ impl ShareHost for Host {
             (Work::Question, Ok(())) => overdue.questions.done(&self.group),
             (Work::Question, Err(why)) => overdue.questions.failed(self.group, || {
                 let partition = describe_partition(&backend.metadata(), backend.handle(), self.group);
-                format!("{why} for {partition}. Check them, and the network")
+                format!("{why} for {partition}. Check the managers and the network")
             }),
             (Work::DeadLetters(number), Ok(())) => overdue.letters.done(&(self.group, number)),
             (Work::DeadLetters(number), Err(why)) => overdue.letters.failed((self.group, number), || {

@@ -61,20 +61,20 @@ struct Loss {
 fn advice(why: Setback) -> &'static str {
     match why {
         Setback::Dropped(Dropped::Archived) => {
-            "they were rejected or ran out of deliveries, and the group has no dead-letter topic. Set its \
-             errors.deadletterqueue.topic.name and share.retry.backoff.ms"
+            "the records were rejected or reached the delivery limit, and the group has no dead-letter topic. Set the \
+             group's errors.deadletterqueue.topic.name and share.retry.backoff.ms"
         }
         Setback::Dropped(Dropped::Expired) => {
-            "retention or a trim deleted them before a worker finished them. Run more workers, or raise the topic's \
-             retention.ms or retention.bytes"
+            "retention or a trim deleted the records before a worker finished them. Run more workers, or raise the \
+             topic's retention.ms or retention.bytes"
         }
         Setback::Dropped(Dropped::Compacted) => {
-            "compaction removed them before a worker finished them. If every record is a job, set the topic's \
+            "compaction removed the records before a worker finished them. If every record is a job, set the topic's \
              cleanup.policy to delete"
         }
         Setback::LockExpired => {
-            "their workers stopped, or took longer than the lock, so the jobs may run twice. Renew the locks, set the \
-             group's share.fetch.max.records, or raise its share.record.lock.duration.ms"
+            "the workers stopped, or took longer than the lock duration, so the jobs may run twice. Renew the locks, set \
+             the group's share.fetch.max.records, or raise its share.record.lock.duration.ms"
         }
     }
 }
@@ -126,8 +126,9 @@ impl Setbacks {
         });
         state.held_back = held_back.map(|(group, partition)| {
             format!(
-                "holds back records that are due, because share group {} has share.partition.max.delayed.records in \
-                 {partition}: repair its workers, raise that config, or give far times a topic of their own",
+                "holds back records that are due, because share group {} has reached share.partition.max.delayed.records \
+                 in {partition}: fix the group's workers, raise that config, or use a separate topic for jobs \
+                 scheduled far ahead",
                 quoted(group)
             )
         });
@@ -156,14 +157,14 @@ impl Setbacks {
         });
         let endangered = state.endangered.iter().map(|Endangered { group, topic, records }| {
             format!(
-                "will soon delete {} of share group {}, because topic '{topic}' is near its retention. Run more workers, or \
-                 raise the topic's retention.ms or retention.bytes",
+                "will soon delete {} of share group {}, because topic '{topic}' is near its retention limit. Run more \
+                 workers, or raise the topic's retention.ms or retention.bytes",
                 count(records, "unfinished job"),
                 quoted(group)
             )
         });
 
-        let dropped = first_of(dropped, |others| format!("has dropped records of {others}: see its log"));
+        let dropped = first_of(dropped, |others| format!("has dropped records of {others}: see the broker's log"));
         let endangered =
             first_of(endangered, |others| format!("will soon delete unfinished jobs of {others}"));
         [dropped, endangered, state.held_back.iter().cloned().collect()].concat()
@@ -180,12 +181,13 @@ impl Setbacks {
 
         page.counters(
             ("flotilla_share_dropped_records_total", "reason"),
-            "Unfinished records that share groups have given up without a dead letter: archived after a failure, expired by retention or a trim, or compacted.",
+            "Unfinished records that share groups dropped without writing a dead letter, by reason: archived after a \
+             failure, expired by retention or a trim, or compacted.",
             reasons.map(|(name, why)| (name, total(Setback::Dropped(why)))),
         );
         page.counter(
             "flotilla_share_expired_locks_total",
-            "Records whose lock has expired before their worker acknowledged them, in the partitions that this broker leads.",
+            "Share group records whose lock expired before a worker acknowledged them, in the partitions that this broker leads.",
             total(Setback::LockExpired),
         );
         page.gauge(

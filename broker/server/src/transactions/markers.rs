@@ -59,7 +59,7 @@ async fn deliver(backend: Arc<ClusterBackend>, runtime: TransactionRuntime, deli
     match markers::missing(&participants, &confirmed).first() {
         Some(missing) => waiting.failed(id.clone(), || {
             let partition = describe_partition(&backend.metadata(), backend.handle(), *missing);
-            format!("one is for {partition}. Check the network, and the disks of its replicas")
+            format!("a marker has not reached {partition}. Check the network, and the disks of its replicas")
         }),
         None => waiting.done(&id),
     }

@@ -31,7 +31,7 @@ pub(crate) fn usage(registry: &Registry) -> Option<Usage> {
         name: "transactional_id_bytes",
         what: "bytes of transactional ids in one coordinator",
         remedy: "raise transaction.coordinator.max.bytes, or lower transactional.id.expiration.ms. A full coordinator \
-                 forgets idle ids early, which ends their producers",
+                 expires idle ids early, which makes their producers fail",
         used,
         max,
     })
@@ -58,17 +58,18 @@ pub(crate) fn add(registry: &Registry, page: &mut MetricsText) {
     page.gauge("flotilla_transactional_ids", "Transactional ids that this broker coordinates.", ids as u64);
     page.gauge(
         "flotilla_open_transactions",
-        "Transactions that this broker coordinates, and that are open or wait for their markers.",
+        "Transactions that this broker coordinates, and that are open or waiting for their markers to be written.",
         open as u64,
     );
     page.gauge(
         "flotilla_transaction_store_bytes",
-        "Estimated memory of the transactional ids in this broker's replicas.",
+        "Estimated bytes of memory that transactional ids use in this broker's replicas.",
         bytes,
     );
     page.gauge(
         "flotilla_last_stable_offset_lag",
-        "The most offsets that open transactions hold back from read_committed consumers in a partition that this broker leads.",
+        "The largest number of offsets that open transactions hold back from read_committed consumers in a partition that \
+         this broker leads.",
         lag,
     );
     page.gauge(
@@ -78,7 +79,7 @@ pub(crate) fn add(registry: &Registry, page: &mut MetricsText) {
     );
     page.gauge(
         "flotilla_aborted_transactions",
-        "Aborted transactions that the partitions on this broker remember. Each takes 32 bytes.",
+        "Aborted transactions that the partitions on this broker keep track of. Each uses 32 bytes.",
         aborted as u64,
     );
     registry.overdue.add_metrics(page);

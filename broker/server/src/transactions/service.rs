@@ -165,7 +165,7 @@ impl Transactions for ClusterBackend {
                 found: producer.epoch,
             });
         }
-        tracing::warn!(%group, producer = producer.id, "abort a transaction in one partition, as an operator has asked");
+        tracing::warn!(%group, producer = producer.id, "abort a transaction in one partition, at an operator's request");
         let marker = Marker { txn, commit: false, epoch: producer.epoch };
         let confirmed = markers::write(&Host(self), marker, &[group]).await;
         if confirmed.is_empty() { Err(PartitionError::Unknown) } else { Ok(()) }

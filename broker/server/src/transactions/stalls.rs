@@ -59,8 +59,8 @@ impl Stalls {
             others => format!(", and more in {}", count(others, "other partition")),
         };
         Some(format!(
-            "has held back {} of {}/{partition} behind an open transaction for {} s{others}: find it with flotilla topic \
-             describe {1}",
+            "has held back {} of {}/{partition} behind an open transaction for {} s{others}: find the transaction with \
+             flotilla topic describe {1}",
             count(stall.records, "record"),
             topic.name,
             stall.lasted.as_secs(),
@@ -94,8 +94,8 @@ mod tests {
             (stalls.longest().as_secs(), stalls.notice(&metadata))
         };
         assert_eq!([after(0, 0, 5), after(100, 4, 6), after(159, 4, 9)], [(0, None), (0, None), (59, None)]);
-        let notice = "has held back 6 records of lines/0 behind an open transaction for 60 s: find it with flotilla topic \
-                      describe lines";
+        let notice = "has held back 6 records of lines/0 behind an open transaction for 60 s: find the transaction with \
+                      flotilla topic describe lines";
         assert_eq!(after(160, 4, 10), (60, Some(notice.to_owned())));
         assert_eq!([after(161, 10, 10), after(300, 10, 10)], [(0, None), (0, None)]);
     }
