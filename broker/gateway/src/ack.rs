@@ -28,7 +28,7 @@ pub(crate) fn to(positions: &Positions, topic: TopicId) -> String {
 
 /// The positions that an `ack` confirms: none, if it is of another topic. A person may leave the topic out.
 pub(crate) fn parse(ack: &str, topic: TopicId) -> Result<Positions, HttpError> {
-    let invalid = || HttpError::invalid(format!("invalid ack '{ack}': use the one of the last answer"));
+    let invalid = || HttpError::invalid(format!("invalid ack '{ack}': use the ack from the last response"));
     let position = |part: &str| {
         let (partition, offset) = part.split_once(':')?;
         Some((partition.parse().ok()?, offset.parse().ok()?))

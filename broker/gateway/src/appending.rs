@@ -153,7 +153,7 @@ impl Gateway {
             };
             let outcome = self.appends.run(self, target, Append(record.clone())).await;
             if let Some(outcome) =
-                outcome.ok_or_else(|| Failed::Unknown("its batch has failed".to_owned()))?
+                outcome.ok_or_else(|| Failed::Unknown("the batch that contained the message failed".to_owned()))?
             {
                 return outcome;
             }

@@ -107,7 +107,7 @@ impl Gateway {
         Err(HttpError::new(
             StatusCode::FORBIDDEN,
             format!(
-                "you lack the right to do this: it needs an ACL that allows {} on the {kind}",
+                "not authorized: this request needs an ACL that allows {} on the {kind}",
                 operation_name(operation)
             ),
         ))
@@ -143,7 +143,7 @@ impl Gateway {
             return Ok(Principal::Client(Arc::new(session)));
         }
         if !self.is_encrypted {
-            let why = "clients must log in, which needs encryption: start the brokers with --certs, and without --plain-kafka";
+            let why = "clients must authenticate, which requires TLS: start the brokers with --certs, and without --plain-kafka";
             return Err(HttpError::new(StatusCode::FORBIDDEN, why));
         }
         if session.user().is_some() {
@@ -158,7 +158,7 @@ impl Gateway {
                 passwords.check(login, access.clone(), decoys).await
             }
             _ => {
-                let why = "log in with a user and its password, as in: curl -u NAME:PASSWORD";
+                let why = "authenticate with a user name and password, for example: curl -u NAME:PASSWORD";
                 return Err(HttpError::new(StatusCode::UNAUTHORIZED, why));
             }
         };
@@ -196,7 +196,7 @@ pub(crate) async fn identify(
             let client = principal.client();
             let permit = gateway.requests.try_acquire(&client, 1);
             if permit.is_none() && matches!(client, ClientKey::User(_)) {
-                let why = "this user has too many open requests on this broker: use another one, or try again later";
+                let why = "this user has too many open requests on this broker: use another broker, or try again later";
                 return HttpError::new(StatusCode::SERVICE_UNAVAILABLE, why).into_response();
             }
             request.extensions_mut().insert(principal);

@@ -170,7 +170,7 @@ impl Gateway {
         for (partition, offset) in &acknowledged {
             if bounds.get(partition).is_none_or(|bounds| bounds.end < *offset) {
                 let message =
-                    format!("invalid ack: partition {partition} has no message before {offset} yet");
+                    format!("invalid ack: offset {offset} is beyond the end of partition {partition}");
                 return Err(HttpError::invalid(message));
             }
         }

@@ -43,11 +43,11 @@ impl Failed {
             | ResponseError::StaleMemberEpoch
             | ResponseError::RebalanceInProgress => Self::Refused(HttpError::new(
                 StatusCode::CONFLICT,
-                "Kafka clients read as this consumer group now: stop them, or choose another consumer",
+                "Kafka clients are currently using this consumer group: stop them, or choose another consumer name",
             )),
             ResponseError::GroupIdNotFound => Self::Refused(HttpError::new(
                 StatusCode::CONFLICT,
-                "a group of another type has this name: choose another consumer",
+                "a group of another type already uses this name: choose another consumer name",
             )),
             ResponseError::GroupMaxSizeReached => refused(StatusCode::CONFLICT),
             // A partition that was just created, and offsets that were just deleted.

@@ -196,7 +196,7 @@ impl Gateway {
     /// The use of the limits on requests.
     pub fn usage(&self) -> [Usage; 4] {
         let usage = |name, what, (used, max): (usize, usize)| {
-            let remedy = "spread the clients over more brokers, or raise `ulimit -Hn` and the setting memory";
+            let remedy = "spread the clients over more brokers, or raise `ulimit -Hn` and the `memory` setting";
             Usage { name, what, remedy, used: used as u64, max: max as u64 }
         };
         [
@@ -241,7 +241,7 @@ impl Gateway {
     /// Lets a request wait for messages while it keeps the result.
     pub(crate) fn permit_to_wait(&self, client: &ClientKey) -> Result<Permit, HttpError> {
         self.waiting.try_acquire(client, 1).ok_or_else(|| {
-            let message = "too many consumers wait on this broker: use another one, or wait_ms=0";
+            let message = "too many consumers are waiting on this broker: use another broker, or set wait_ms=0";
             HttpError::new(StatusCode::SERVICE_UNAVAILABLE, message)
         })
     }
@@ -249,7 +249,7 @@ impl Gateway {
     /// The leader of a partition.
     pub(crate) fn leader(&self, topic: &str, partition: i32) -> Result<NodeId, Failed> {
         let leaders = self.leaders(topic, [partition])?;
-        leaders.into_keys().next().ok_or_else(|| Failed::Again("no leader".to_owned()))
+        leaders.into_keys().next().ok_or_else(|| Failed::Again("the partition has no leader".to_owned()))
     }
 
     /// Ends some time after a partition's leader, or its lack of one, is as wanted. The old one has had a moment to answer by then.

@@ -148,7 +148,7 @@ fn routes(gateway: Arc<Gateway>, admin: Router) -> Router {
         .method_not_allowed_fallback(async || {
             HttpError::new(
                 StatusCode::METHOD_NOT_ALLOWED,
-                "this endpoint has other methods: GET / lists them",
+                "this endpoint does not support this method: GET / lists the endpoints and their methods",
             )
         })
         .fallback(async || HttpError::new(StatusCode::NOT_FOUND, "no such endpoint: GET / lists them all"))

@@ -34,8 +34,8 @@ pub fn target(text: &str) -> Result<Target, HttpError> {
 pub fn consumer(name: Option<&str>) -> Result<&str, HttpError> {
     match name {
         Some(name) if (1..=NAME_BYTES_MAX).contains(&name.len()) => Ok(name),
-        Some(_) => Err(HttpError::invalid(format!("a consumer's name has 1 to {NAME_BYTES_MAX} bytes"))),
-        None => Err(HttpError::invalid("add ?consumer=NAME: POST /consumers registers one")),
+        Some(_) => Err(HttpError::invalid(format!("a consumer name must be 1 to {NAME_BYTES_MAX} bytes long"))),
+        None => Err(HttpError::invalid("add ?consumer=NAME. To register a consumer, use POST /consumers")),
     }
 }
 
@@ -89,7 +89,7 @@ impl Gateway {
     pub fn check_same(&self, topic: &TopicInfo) -> Result<(), HttpError> {
         match self.backend.topic_id(&topic.name) {
             Some((id, _)) if id == topic.id => Ok(()),
-            _ => Err(unavailable(&format!("topic '{}' was deleted meanwhile", topic.name))),
+            _ => Err(unavailable(&format!("topic '{}' was deleted during the request", topic.name))),
         }
     }
 

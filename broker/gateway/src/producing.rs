@@ -60,7 +60,7 @@ impl Options {
             (None, None) => None,
             _ => {
                 return Err(HttpError::invalid(
-                    "a producer numbers its messages: use both producer and sequence",
+                    "use both producer and sequence, or neither",
                 ));
             }
         };
@@ -136,7 +136,7 @@ pub(crate) async fn produce(
         // Only the partition that has a message knows its sequence. A default could change when the topic grows.
         (None, Some(_), _) => {
             return Err(HttpError::invalid(
-                "each partition counts the messages of a producer: add partition",
+                "a producer's sequence numbers are per partition: add partition",
             ));
         }
         (None, None, Some(key)) => partition_of(key, count as u32),
@@ -164,12 +164,13 @@ fn explained(error: HttpError, numbered: Option<Numbered>) -> HttpError {
     match (error.status, numbered) {
         (StatusCode::GATEWAY_TIMEOUT, Some(_)) => HttpError::new(
             error.status,
-            format!("{}. The message may be written: send it again with the same sequence", error.message),
+            format!("{}. The message may have been written: send it again with the same sequence", error.message),
         ),
         (StatusCode::GATEWAY_TIMEOUT, None) => HttpError::new(
             error.status,
             format!(
-                "{}. The message may be written: look before you send it again, or use a producer and a sequence",
+                "{}. The message may have been written: check the topic before you send it again, or use a producer \
+                 and a sequence",
                 error.message
             ),
         ),

@@ -27,7 +27,7 @@ impl Query {
             let (name, value) = (String::from_utf8_lossy(&decode(name)).into_owned(), decode(encoded));
             if !known.contains(&name.as_str()) {
                 let known = if known.is_empty() { "none".to_owned() } else { known.join(", ") };
-                return Err(HttpError::invalid(format!("unknown parameter '{name}': this page has {known}")));
+                return Err(HttpError::invalid(format!("unknown parameter '{name}': this endpoint accepts {known}")));
             }
             if !BINARY.contains(&name.as_str()) && std::str::from_utf8(&value).is_err() {
                 return Err(HttpError::invalid(format!("'{encoded}' is not UTF-8")));
@@ -91,7 +91,7 @@ mod tests {
     #[test]
     fn a_misspelt_parameter_is_refused_with_the_known_names() {
         let error = parse("consumers=a").err().expect("unknown");
-        assert_eq!(error.message, "unknown parameter 'consumers': this page has consumer, wait_ms");
+        assert_eq!(error.message, "unknown parameter 'consumers': this endpoint accepts consumer, wait_ms");
         assert!(parse("wait_ms=1&wait_ms=2").is_err());
         assert!(parse("consumer=%FF").is_err());
     }

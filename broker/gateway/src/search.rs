@@ -139,7 +139,7 @@ pub(crate) async fn search(
                 _ if found.scanned > 0 => break,
                 Ok(Err(Failed::Refused(error))) => return Err(error),
                 Ok(Err(Failed::Again(why) | Failed::Unknown(why))) => return Err(unavailable(&why)),
-                Err(_) => return Err(unavailable("a leader does not answer")),
+                Err(_) => return Err(unavailable("a partition leader is not responding")),
             };
         // The scan goes on if the client disconnects, so the thread itself must hold the turn.
         let scan = tokio::task::spawn_blocking(move || {

@@ -119,11 +119,11 @@ impl Acl {
                 // A prefix such as `.` is no name, but the start of one.
                 let name = if self.is_prefix && name.len() <= 2 { format!("{name}x") } else { name.clone() };
                 TopicName::new(name)
-                    .map_err(|why| HttpError::invalid(format!("no topic can match this: {why}")))?;
+                    .map_err(|why| HttpError::invalid(format!("no topic can match this ACL: {why}")))?;
             }
             Some(name) if name.contains(['*', ',']) || name.trim() != name => {
                 return Err(HttpError::invalid(
-                    "name one resource, or the start of names with is_prefix, or null for all",
+                    "name must be a single resource name, a prefix (with is_prefix), or null for all resources",
                 ));
             }
             _ => {}
@@ -133,7 +133,7 @@ impl Acl {
 }
 
 fn single_user(name: &str) -> Result<UserName, HttpError> {
-    check_user(name).map_err(|_| HttpError::invalid("name one user, as NAME or User:NAME"))?;
+    check_user(name).map_err(|_| HttpError::invalid("specify a single user, as NAME or User:NAME"))?;
     UserName::new(name).map_err(HttpError::invalid)
 }
 
@@ -205,7 +205,7 @@ pub(crate) async fn put_user(
     gateway.check_admin(&principal).await?;
     if !(1..=MAX_PASSWORD_BYTES).contains(&password.len()) || password.contains(char::is_control) {
         return Err(HttpError::invalid(format!(
-            "a password has 1 to {MAX_PASSWORD_BYTES} bytes without control characters"
+            "a password must be 1 to {MAX_PASSWORD_BYTES} bytes long, without control characters"
         )));
     }
     gateway.set_password(&principal, &single_user(user_of(&name))?, Some(&password)).await
@@ -222,7 +222,7 @@ pub(crate) async fn delete_user(
     let access = gateway.backend.access();
     let user = access.credentials().map(|(user, ..)| user).find(|user| user.as_str() == name).cloned();
     let user = user
-        .ok_or_else(|| HttpError::new(StatusCode::NOT_FOUND, format!("no user '{name}' has a password")))?;
+        .ok_or_else(|| HttpError::new(StatusCode::NOT_FOUND, format!("user '{name}' has no password")))?;
     gateway.set_password(&principal, &user, None).await
 }
 

@@ -96,7 +96,7 @@ pub(crate) async fn broker(
     gateway.check(&principal, Operation::Describe, Resource::Cluster)?;
     gateway.ready().await?;
     let broker = gateway.backend.cluster().brokers.iter().map(|it| it.id).find(|it| it.to_string() == id);
-    let absent = || HttpError::new(StatusCode::NOT_FOUND, format!("broker {id} does not exist, or is away"));
+    let absent = || HttpError::new(StatusCode::NOT_FOUND, format!("broker {id} does not exist, or is down"));
     let broker = broker.ok_or_else(absent)?;
     let request = Client::describe_configs_request(ConfigResource::Broker, &[&id], Detail::Documentation)
         .with_unknown_tagged_field(VERSION_TAG, Default::default());

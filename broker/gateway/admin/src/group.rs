@@ -72,8 +72,8 @@ fn has_members(name: &str) -> HttpError {
 /// The only reason why a coordinator calls a deletion, or a reset to offsets that exist, invalid.
 fn letters_wait(name: &str) -> HttpError {
     let why = format!(
-        "records of group '{name}' wait for its dead-letter topic: repair that, or give them up by deleting the config \
-         errors.deadletterqueue.topic.name"
+        "records of group '{name}' are waiting to be written to its dead-letter topic: fix that topic, or discard the \
+         records by deleting the group config errors.deadletterqueue.topic.name"
     );
     HttpError::new(StatusCode::CONFLICT, why)
 }
@@ -170,7 +170,7 @@ impl ResetOffsetsBody {
         match (self.to.as_deref().map(target).transpose()?, self.shift_by) {
             (Some(target), None) if is_whole => Ok(Reset { to: Move::To(target), topic, partition }),
             (None, Some(count)) if is_whole => Ok(Reset { to: Move::By(count), topic, partition }),
-            _ => Err(HttpError::invalid("name either to or shift_by, and a partition only with its topic")),
+            _ => Err(HttpError::invalid("specify either 'to' or 'shift_by'. 'partition' also requires 'topic'")),
         }
     }
 }
@@ -201,9 +201,10 @@ pub(crate) async fn reset(
     // Nothing is committed until all new offsets are known.
     let after = gateway.client.plan_reset(&offsets, reset).await.map_err(|error| match error {
         ResetError::Client(error) => error.into(),
-        _ => {
-            HttpError::new(StatusCode::NOT_FOUND, "the group has no offsets there: name a topic, and use to")
-        }
+        _ => HttpError::new(
+            StatusCode::NOT_FOUND,
+            "the group has no offsets in the selected partitions: specify an existing 'topic', and use 'to'",
+        ),
     })?;
     let changes = topics.iter().map(|topic| {
         let of_topic = after.range((topic.name.to_string(), 0)..=(topic.name.to_string(), i32::MAX));
@@ -215,7 +216,7 @@ pub(crate) async fn reset(
             0 => error,
             _ => HttpError::new(
                 StatusCode::GATEWAY_TIMEOUT,
-                format!("only the topics before '{}' are reset for certain: {}", topic.name, error.message),
+                format!("the reset is confirmed only for the topics before '{}': {}", topic.name, error.message),
             ),
         })?;
     }

@@ -40,45 +40,47 @@ type ShareGauge = (&'static str, &'static str, fn(&ShareProgress) -> u64);
 const SHARE_GAUGES: [ShareGauge; 9] = [
     (
         "flotilla_share_group_waiting_records",
-        "Records of a topic that wait for a worker of a share group. Only the group's coordinator reports it.",
+        "Records of a topic that are waiting for a worker of a share group. Only the group's coordinator reports this metric.",
         ShareProgress::waiting,
     ),
     (
         "flotilla_share_group_oldest_waiting_seconds",
-        "How long the first waiting record of any partition has been due, by its timestamp. 0 if none waits.",
+        "Longest time that the first waiting record of a partition has been due for a share group, based on the record's \
+         timestamp. 0 if no record is waiting.",
         |it| it.oldest_waiting_ms / 1_000,
     ),
     (
         "flotilla_share_group_delayed_records",
-        "Records that wait for their time: after a backoff, a release with a delay, or by their timestamp.",
+        "Records of a share group that are not due yet, because of a retry backoff, a release with a delay, or their timestamp.",
         |it| it.delayed,
     ),
     (
         "flotilla_share_group_at_delay_bound",
-        "1 if a partition has share.partition.max.delayed.records, so that the group reads no new record there.",
+        "1 if a share group has reached share.partition.max.delayed.records in a partition, and so reads no new records \
+         from that partition.",
         |it| it.is_at_delay_bound.into(),
     ),
     (
         "flotilla_share_group_locked_records",
-        "Records that a worker has acquired and not acknowledged.",
+        "Records that workers of a share group have acquired and not yet acknowledged.",
         |it| it.locked,
     ),
-    ("flotilla_share_group_retried_records", "Unsettled records of which a delivery has failed.", |it| {
+    ("flotilla_share_group_retried_records", "Unfinished records of a share group with at least one failed delivery.", |it| {
         it.retried
     }),
     (
         "flotilla_share_group_archiving_records",
-        "Records that wait to be written to the group's dead-letter topic.",
+        "Records that are waiting to be written to a share group's dead-letter topic.",
         |it| it.archiving,
     ),
     (
         "flotilla_share_group_archived_records",
-        "Records that were rejected or ran out of deliveries since the group's last reset.",
+        "Records that were rejected or reached the delivery limit since the share group's last offset reset.",
         |it| it.archived,
     ),
     (
         "flotilla_share_group_dead_lettered_records",
-        "Archived records that were written to the group's dead-letter topic.",
+        "Records written to a share group's dead-letter topic since the group's last offset reset.",
         |it| it.dead_lettered,
     ),
 ];
@@ -121,7 +123,8 @@ impl Admin {
         let principal = self.scraper(request).await;
         page.gauge(
             "flotilla_named_series_hidden",
-            "1 if this scrape lacks the series of topics and groups, because it did not log in or its host name is not allowed.",
+            "1 if this scrape omits the per-topic and per-group series, because the scraper did not authenticate or used \
+             a host name that is not allowed.",
             principal.is_none().into(),
         );
         let Some(principal) = principal else { return };
@@ -141,7 +144,7 @@ impl Admin {
         }
         page.gauges(
             ("flotilla_topic_log_bytes", "topic"),
-            "Size of the batches that a topic keeps on this broker.",
+            "Bytes of record batches that a topic stores on this broker.",
             sizes,
         );
 
@@ -150,7 +153,8 @@ impl Admin {
             .map(|(topic, sizes)| (&**topic, self.held_back(topic, sizes.iter().map(|(number, _)| *number))));
         page.gauges(
             ("flotilla_topic_held_back_records", "topic"),
-            "Offsets behind open transactions in the partitions of a topic that this broker leads. Absent if there are none.",
+            "Offsets that open transactions hold back from read_committed consumers, in a topic's partitions led by this \
+             broker. Absent if 0.",
             held.filter(|(_, records)| *records > 0),
         );
 
@@ -160,23 +164,24 @@ impl Admin {
         let lags = || scraped.lags.iter().filter(|it| may_see(&it.group, &it.topic));
         page.labelled_gauges(
             "flotilla_consumer_group_lag",
-            "Offsets that a group has not read in a topic: all of a partition without a commit. Only the group's coordinator \
-             reports it.",
+            "Lag of a consumer group in a topic, in offsets. A partition without a committed offset counts in full. Only \
+             the group's coordinator reports this metric.",
             lags().map(|it| (it.labels(), it.records.records as u64)),
         );
         page.labelled_gauges(
             "flotilla_consumer_group_uncommitted_partitions",
-            "Partitions of a topic that have records, and in which a group that reads the topic has committed nothing.",
+            "Non-empty partitions of a topic in which a consumer group that reads the topic has no committed offset.",
             lags().map(|it| (it.labels(), it.records.uncommitted)),
         );
         page.gauge(
             "flotilla_groups_omitted",
-            "Groups of this coordinator that lack series in this scrape, because a broker did not answer or there are too many.",
+            "Groups coordinated by this broker whose series are missing from this scrape, because a broker did not \
+             respond or there are too many series.",
             scraped.omitted as u64,
         );
         page.gauges(
             ("flotilla_consumer_group_members", "group"),
-            "Members of a group that has offsets or assignments.",
+            "Members of a consumer group. Reported for groups with committed offsets or assigned partitions.",
             lags().map(|it| (&*it.group, it.members)).collect::<BTreeMap<_, _>>(),
         );
 
@@ -186,19 +191,19 @@ impl Admin {
         }
         page.labelled_gauges(
             "flotilla_share_group_awaiting_redrive_records",
-            "Dead letters of a share group and a topic that are still stored, and that no redrive has sent or skipped.",
+            "Dead letters of a share group from one topic that are still stored and have not been redriven or skipped.",
             shares().filter_map(|it| Some((it.labels(), scraped.awaiting.of(&it.group, &it.topic).known()?))),
         );
         page.gauges(
             ("flotilla_share_group_members", "group"),
-            "Members of a share group that has a topic. Workers over HTTP are no members.",
+            "Members of a share group, not counting HTTP workers. Reported for groups with at least one topic.",
             shares().map(|it| (&*it.group, it.members)).collect::<BTreeMap<_, _>>(),
         );
         let types = lags().map(|it| (&*it.group, it.group_type));
         let types: BTreeMap<_, _> = types.chain(shares().map(|it| (&*it.group, it.group_type))).collect();
         page.labelled_gauges(
             "flotilla_group_info",
-            "1 for each group that has other series, with its type: classic, consumer or share.",
+            "1 for each group that appears in other group metrics. The label type is classic, consumer or share.",
             types.into_iter().map(|(group, group_type)| ([("group", group), ("type", group_type)], 1)),
         );
     }

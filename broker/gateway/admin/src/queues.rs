@@ -48,7 +48,7 @@ pub(crate) async fn create(
     let (queue, is_new) = created.map_err(|error| match refusal(error) {
         error if error.status == StatusCode::SERVICE_UNAVAILABLE => {
             let why = format!(
-                "the queue may be created only in part, so send the request again: {}",
+                "the queue may have been only partly created, so send the request again: {}",
                 error.message
             );
             HttpError::new(StatusCode::GATEWAY_TIMEOUT, why)
@@ -85,7 +85,7 @@ pub(crate) async fn cancel(
     let group = consumer(query.text("consumer"))?;
     let place = query.number("partition", 0..=i32::MAX)?.zip(query.number("offset", 0..=i64::MAX)?);
     let (partition, offset) =
-        place.ok_or_else(|| HttpError::invalid("name the job with partition and offset"))?;
+        place.ok_or_else(|| HttpError::invalid("specify the job's partition and offset"))?;
 
     let topic = gateway.job_topic(&principal, &name, group).await?;
     topic.cancel_job(group, JobId { partition, offset }).await.map_err(refusal)?;

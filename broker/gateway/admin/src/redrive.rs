@@ -64,7 +64,7 @@ pub(crate) async fn redrive(
             Ok(true) => {}
             Ok(false) => break,
             Err(error) if redrive.may_have_sent() => {
-                let why = format!("some jobs may have been sent, and the next call goes on: {error}");
+                let why = format!("some jobs may have been sent, and the next request continues the redrive: {error}");
                 return Err(HttpError::new(StatusCode::GATEWAY_TIMEOUT, why));
             }
             Err(error) => return Err(refusal(error)),
@@ -86,7 +86,7 @@ pub(crate) fn letter(query: &Query) -> Result<Option<LetterId>, HttpError> {
     match (query.number("partition", 0..=i32::MAX)?, query.number("offset", 0..=i64::MAX)?) {
         (Some(partition), Some(offset)) => Ok(Some(LetterId { partition, offset })),
         (None, None) => Ok(None),
-        _ => Err(HttpError::invalid("name a dead letter with both partition and offset")),
+        _ => Err(HttpError::invalid("specify both partition and offset to select a dead letter")),
     }
 }
 

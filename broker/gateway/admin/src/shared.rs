@@ -70,7 +70,7 @@ impl Admin {
             self.check_dead_letters(principal, topic, dead_letters).await?;
         }
         if self.group_view(consumer).await?.is_some_and(|group| group.group_type != GroupType::Share) {
-            let why = format!("'{consumer}' is a consumer group, and not shared: choose another name");
+            let why = format!("'{consumer}' is a consumer group, not a share group: choose another name");
             return Err(HttpError::new(StatusCode::CONFLICT, why));
         }
         // Like any consumer over HTTP, and unlike Kafka's default. It sets no config, which would outlive the group.
@@ -87,7 +87,7 @@ impl Admin {
             .status
         {
             StatusCode::SERVICE_UNAVAILABLE => {
-                let why = format!("the consumer may be registered only in part: {}", error.message);
+                let why = format!("the consumer may have been only partly registered: {}", error.message);
                 HttpError::new(StatusCode::GATEWAY_TIMEOUT, why)
             }
             _ => error,
@@ -103,13 +103,13 @@ impl Admin {
     ) -> Result<(), HttpError> {
         self.check(principal, Operation::Write, Resource::Topic(name))?;
         if self.topic(name).await?.id == jobs.id {
-            return Err(HttpError::invalid("dead letters need a topic of their own"));
+            return Err(HttpError::invalid("the dead-letter topic must be different from the topic of the jobs"));
         }
         if self.backend.topic_configs(name).is_some_and(|configs| configs.set.takes_dead_letters()) {
             return Ok(());
         }
         let why = format!(
-            "topic '{name}' takes no dead letters: set its config errors.deadletterqueue.group.enable to true"
+            "topic '{name}' does not accept dead letters: set its config errors.deadletterqueue.group.enable to true"
         );
         Err(HttpError::new(StatusCode::CONFLICT, why))
     }

@@ -151,6 +151,6 @@ pub(crate) async fn alter(
             ))
         }
         // They are two changes, and one could fail after the other is made.
-        _ => Err(HttpError::invalid("name either partitions or configs")),
+        _ => Err(HttpError::invalid("specify either partitions or configs")),
     }
 }

@@ -59,7 +59,7 @@ pub(crate) async fn abort(
     let begun = Query::parse(&uri, &["start_time_ms"])?.number("start_time_ms", 0..=i64::MAX)?;
     gateway.check(&principal, Operation::Write, Resource::TransactionalId(&id))?;
     let ended =
-        || HttpError::new(StatusCode::CONFLICT, format!("the transaction of '{id}' has ended already"));
+        || HttpError::new(StatusCode::CONFLICT, format!("the transaction of '{id}' has already ended"));
     let refusal = |error: Error| match error.code() {
         Some(ResponseError::TransactionalIdNotFound) => {
             HttpError::new(StatusCode::NOT_FOUND, format!("transactional id '{id}' does not exist"))
@@ -68,7 +68,8 @@ pub(crate) async fn abort(
         Some(ResponseError::ConcurrentTransactions) => HttpError::new(
             StatusCode::GATEWAY_TIMEOUT,
             format!(
-                "the transaction of '{id}' has ended, but some partitions lack its marker until they have a leader"
+                "the transaction of '{id}' has ended, but its marker cannot be written to some partitions until they \
+                 have a leader"
             ),
         ),
         _ => error.into(),

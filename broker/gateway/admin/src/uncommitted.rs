@@ -43,11 +43,11 @@ impl Uncommitted {
         let (group, Seen { lasted, lag, .. }) = long().max_by_key(|(_, seen)| seen.lag)?;
         let others = match long().count() - 1 {
             0 => String::new(),
-            others => format!(", and {} like it", count(others, "more group")),
+            others => format!(", and {} in the same state", count(others, "more group")),
         };
         Some(format!(
-            "coordinates group '{}', which is {} behind and has partitions without any commit after {} s{others}: check \
-             its consumers with flotilla group describe",
+            "coordinates group '{}', which is {} behind and still has partitions without a committed offset after {} \
+             s{others}: check its consumers with flotilla group describe",
             printable(&group.chars().take(NAME_CHARS).collect::<String>()),
             count(lag, "record"),
             lasted.as_secs(),

@@ -119,7 +119,7 @@ fn respond(outcomes: &[Outcome]) -> Response {
         (first.status, format!("no message was written: {}", first.message))
     } else {
         let error = format!(
-            "{} of {} messages are refused or have an unknown outcome, so check each result before you send a message \
+            "{} of {} messages were refused or have an unknown outcome, so check each result before you send a message \
              again. The first error is: {}",
             1 + errors.count(),
             results.len(),

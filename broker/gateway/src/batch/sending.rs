@@ -81,7 +81,7 @@ async fn send_in_order(
 
     for Encoded { indexes, bytes } in batches {
         let first_offset = if has_failed {
-            let why = "the message was not sent, because an earlier message for its partition has failed";
+            let why = "the message was not sent, because an earlier message for its partition failed";
             Err(HttpError::new(StatusCode::SERVICE_UNAVAILABLE, why))
         } else if Instant::now() >= deadline {
             Err(unavailable(

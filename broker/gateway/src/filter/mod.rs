@@ -89,8 +89,8 @@ fn not_understood(filter: &str, error: &SyntaxError) -> HttpError {
     let place = if rest.is_empty() { "its end".to_owned() } else { format!("`{rest:.20}`") };
 
     HttpError::invalid(format!(
-        "the filter is not understood at character {position} ({place}): {}. To search for the filter as plain text, \
-         put all of it in quotes",
+        "cannot parse the filter at character {position} ({place}): {}. To search for the filter as plain text, put all \
+         of it in quotes",
         error.cause
     ))
 }

@@ -68,17 +68,17 @@ impl Acks {
             (self.renew, AcknowledgeType::Renew),
         ];
         if lists.iter().map(|(list, _)| list.len()).sum::<usize>() > MESSAGES_MAX {
-            return Err(HttpError::invalid(format!("a request has at most {MESSAGES_MAX} receipts")));
+            return Err(HttpError::invalid(format!("a request may contain at most {MESSAGES_MAX} receipts")));
         }
         let mut acks = BTreeMap::new();
         for (text, ack_type) in
             lists.iter().flat_map(|(list, ack_type)| list.iter().map(|it| (it, *ack_type)))
         {
             let receipt = Receipt::parse(text).ok_or_else(|| {
-                HttpError::invalid(format!("invalid receipt '{text:.100}': use that of a leased message"))
+                HttpError::invalid(format!("invalid receipt '{text:.100}': use the receipt of a leased message"))
             })?;
             if acks.insert(receipt, ack_type).is_some() {
-                return Err(HttpError::invalid(format!("receipt '{text}' appears twice: name it once")));
+                return Err(HttpError::invalid(format!("receipt '{text}' appears twice: list it only once")));
             }
         }
         Ok(acks)

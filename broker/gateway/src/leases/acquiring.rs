@@ -162,7 +162,7 @@ impl Gateway {
         let response = tokio::select! {
             response = self.call(leader, request, within) => repeatable(response)?,
             () = self.leader_becomes(&queue.topic.name, first, |now| now != Some(leader)) => {
-                return Err(Failed::Again(format!("broker {leader} leads partition {first} no more")));
+                return Err(Failed::Again(format!("broker {leader} no longer leads partition {first}")));
             }
         };
         let failed = Failed::from_code(response.error_code, response.error_message.as_deref());

@@ -152,7 +152,7 @@ impl Leases {
         {
             Some(Some(answer)) => answer,
             Some(None) => self.send_acks(topic, consumer, batch.holder, &batch.acks, remarks).await,
-            None => Err(Failed::Unknown("its request has failed".to_owned())),
+            None => Err(Failed::Unknown("the request that carried the acknowledgement failed".to_owned())),
         }
     }
 }

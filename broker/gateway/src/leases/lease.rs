@@ -167,7 +167,7 @@ impl Leases {
             }
             Err(_) => {
                 unused.extend(jobs.iter().map(|job| (job.receipt, AcknowledgeType::Return)));
-                Err(unavailable("too many responses wait for their clients to read them"))
+                Err(unavailable("too many responses are waiting for their clients to read them"))
             }
         };
         drop((jobs, turn));

@@ -44,7 +44,7 @@ impl Leases {
                 let answer = if Instant::now() < deadline {
                     self.send_shared(topic, consumer, &batch, remarks).await
                 } else {
-                    Err(Failed::Again("the leaders did not answer in time".to_owned()))
+                    Err(Failed::Again("the leaders did not respond in time".to_owned()))
                 };
                 (batch, answer)
             });
@@ -92,7 +92,7 @@ impl Gateway {
         let response = tokio::select! {
             response = self.call(leader, &request, REQUEST_TIMEOUT) => response?,
             () = self.leader_becomes(&topic.name, partition, |now| now.is_some_and(|now| now != leader)) => {
-                return Err(Failed::Unknown(format!("broker {leader} leads partition {partition} no more")));
+                return Err(Failed::Unknown(format!("broker {leader} no longer leads partition {partition}")));
             }
         };
         if let Some(failed) = Failed::from_code(response.error_code, response.error_message.as_deref()) {
