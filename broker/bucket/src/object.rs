@@ -53,7 +53,7 @@ pub enum ReadError {
     Store { key: String, why: StoreError },
     #[error("{key} is damaged: {why}")]
     Damaged { key: String, why: String },
-    #[error("a newer version of Flotilla has written {key}")]
+    #[error("{key} was written by a newer version of Flotilla")]
     Newer { key: String },
 }
 
@@ -79,10 +79,10 @@ impl Index {
     pub(crate) fn decode(head: &[u8], key: &str) -> Result<Self, ReadError> {
         let damaged = |why: &str| ReadError::Damaged { key: key.to_owned(), why: why.to_owned() };
         let (prefix, rest) =
-            head.split_first_chunk::<PREFIX_BYTES>().ok_or_else(|| damaged("it is cut off"))?;
+            head.split_first_chunk::<PREFIX_BYTES>().ok_or_else(|| damaged("it is truncated"))?;
         let [m0, m1, m2, m3, format, l0, l1, l2, l3, crc @ ..] = *prefix;
         if [m0, m1, m2, m3] != MAGIC || format < FORMAT {
-            return Err(damaged("it is no object of Flotilla"));
+            return Err(damaged("it is not a Flotilla object"));
         }
         if format > FORMAT {
             return Err(ReadError::Newer { key: key.to_owned() });
@@ -91,7 +91,7 @@ impl Index {
         let bytes = bytes.filter(|bytes| crc32c::crc32c(bytes) == u32::from_be_bytes(crc));
         let bytes = bytes.ok_or_else(|| damaged("its index has a wrong CRC"))?;
         let index = postcard::from_bytes(bytes).ok().filter(Self::is_sound);
-        let index = index.ok_or_else(|| damaged("its index contradicts itself"))?;
+        let index = index.ok_or_else(|| damaged("its index is inconsistent"))?;
         Ok(Self { head_bytes: (PREFIX_BYTES + bytes.len()) as u64, ..index })
     }
 
@@ -122,7 +122,7 @@ impl ClusterFolder {
         let mut index = Index::decode(&self.get(&key, 0..HEAD_BYTES_MAX).await?, &key)?;
         index.name.timeline = name.timeline;
         if (index.group, index.name) != (group, name) {
-            let why = format!("it has the content of {}/{}", index.group, index.name);
+            let why = format!("it contains the data of {}/{}", index.group, index.name);
             return Err(ReadError::Damaged { key, why });
         }
         Ok(index)
@@ -135,7 +135,7 @@ impl ClusterFolder {
         let mut chunks = Vec::new();
         for entry in index.chunks.iter().take(numbers.end).skip(numbers.start) {
             let chunk = rest.split_to(rest.len().min(entry.bytes as usize));
-            let flaw = if chunk.len() < entry.bytes as usize { "is cut off" } else { "has a wrong CRC" };
+            let flaw = if chunk.len() < entry.bytes as usize { "is truncated" } else { "has a wrong CRC" };
             if (chunk.len(), crc32c::crc32c(&chunk)) != (entry.bytes as usize, entry.crc) {
                 return Err(ReadError::Damaged { key, why: format!("the chunk at byte {at} {flaw}") });
             }

@@ -123,7 +123,7 @@ impl Client {
         // A broker closes the connection at a longer text, which would look like a reason to try again.
         if key.len() > MAX_TEXT_BYTES {
             let why =
-                format!("the name has {} bytes, and Kafka's protocol allows {MAX_TEXT_BYTES}", key.len());
+                format!("the name is {} bytes long, but Kafka's protocol allows at most {MAX_TEXT_BYTES}", key.len());
             return Err(ErrorKind::InvalidRequest(why).into());
         }
 

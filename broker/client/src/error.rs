@@ -33,20 +33,20 @@ pub struct Error {
 pub enum ErrorKind {
     #[error("cannot reach {}: {why}", .endpoint.as_broker())]
     Unreachable { endpoint: Endpoint, why: String },
-    #[error("too many requests wait for {endpoint}")]
+    #[error("too many requests are waiting for {endpoint}")]
     Busy { endpoint: Endpoint },
     /// `is_closed` tells a broker that closed the connection from a silent one.
     #[error("the connection to {endpoint} broke before the response arrived: {why}")]
     Broken { endpoint: Endpoint, why: String, is_closed: bool },
-    #[error("{endpoint} does not answer like a Kafka broker: {why}")]
+    #[error("{endpoint} does not respond like a Kafka broker: {why}")]
     InvalidResponse { endpoint: Endpoint, why: String },
-    #[error("the broker at {endpoint} asks for a login")]
+    #[error("the broker at {endpoint} requires authentication")]
     LoginRequired { endpoint: Endpoint },
     #[error("cannot log in to {endpoint}: {why}")]
     Login { endpoint: Endpoint, why: LoginError },
-    #[error("{} does not serve {} in a version that this client knows", .endpoint.as_broker(), api_name(*.key))]
+    #[error("{} does not support {} in any version that this client supports", .endpoint.as_broker(), api_name(*.key))]
     Unsupported { endpoint: Endpoint, key: i16 },
-    #[error("the broker's response does not mention '{name}'")]
+    #[error("the broker's response does not include '{name}'")]
     Omitted { name: String },
     #[error("{0}")]
     InvalidRequest(String),

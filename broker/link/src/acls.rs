@@ -59,7 +59,7 @@ impl Link {
             vec![Difference::new(
                 Kind::Acl,
                 ALL,
-                format!("cannot copy the ACLs: in the {cluster} cluster: {error}"),
+                format!("cannot copy the ACLs, because a request to the {cluster} cluster failed: {error}"),
             )]
         };
 

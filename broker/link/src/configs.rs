@@ -61,9 +61,9 @@ impl CopyConfigs {
             }
             let mut refuse = |what: &str| wanted.unsupported.push(format!("{name}={}, {what}", config.value));
             match table::find(TOPIC_CONFIGS, name).map(|known| (known, known.normalize(&config.value))) {
-                None => refuse("which Flotilla does not have"),
+                None => refuse("which Flotilla does not support"),
                 Some((known, Err(_))) => {
-                    refuse(&format!("but Flotilla takes only {}", known.syntax.expected()))
+                    refuse(&format!("but Flotilla accepts only {}", known.syntax.expected()))
                 }
                 Some((known, Ok(value)))
                     if *known == table::MAX_MESSAGE_BYTES

@@ -15,7 +15,7 @@ use crate::report::{Difference, Kind};
 
 /// What to do about a topic that is in the way.
 const REMEDY: &str =
-    "Delete the topic in the destination cluster to copy it anew, or leave it out with --exclude-topics";
+    "Delete the topic in the destination cluster to copy it again, or exclude it with --exclude-topics";
 
 /// A topic of the source, and its copy.
 #[derive(Clone)]
@@ -64,7 +64,7 @@ impl TopicDiff {
     pub(crate) fn differences(&self) -> Vec<Difference> {
         let mut found = Vec::new();
         for name in self.absent.keys() {
-            let text = format!("topic '{name}' has no copy: start `flotilla link run`");
+            let text = format!("topic '{name}' has no copy in the destination cluster: start `flotilla link run`");
             found.push(Difference::new(Kind::Missing, name, text));
         }
         for (name, text) in self.conflicts.iter().chain(&self.unknown) {
@@ -72,12 +72,12 @@ impl TopicDiff {
         }
         for name in self.denied.keys() {
             let text = format!(
-                "the link's user may not describe topic '{name}' at the source: grant Read and Describe"
+                "the link's user is not authorized to describe topic '{name}' at the source: grant Read and Describe"
             );
             found.push(Difference::new(Kind::Missing, name, text));
         }
         for name in self.orphaned.keys() {
-            let text = format!("topic '{name}' is gone at the source, or was created again. {REMEDY}");
+            let text = format!("topic '{name}' was deleted or recreated at the source. {REMEDY}");
             found.push(Difference::new(Kind::Gone, name, text));
         }
         found
@@ -112,7 +112,7 @@ impl Link {
             for (name, error) in unknown {
                 diff.unknown.insert(
                     name.clone(),
-                    format!("the {cluster} cluster does not describe topic '{name}': {error}"),
+                    format!("cannot describe topic '{name}' in the {cluster} cluster: {error}"),
                 );
             }
         }
@@ -142,7 +142,7 @@ impl Link {
                 Some(origin) if !origin.is_of(&diff.cluster, topic.id) => {
                     diff.add_conflict(
                         &name,
-                        "was promoted earlier, and has been created again at the source since",
+                        "was promoted earlier, and has since been recreated at the source",
                     );
                 }
                 _ if is_linked => drop(diff.linked.insert(name, Pair { source: topic, copy })),
@@ -217,9 +217,9 @@ impl Link {
             } else if let Some(at @ (_, number)) = changed {
                 let since = match copied(at) {
                     Some(end) if end < source_ends[at] => {
-                        format!("has records from offset {end} on that were never copied")
+                        format!("has records that were never copied, starting at offset {end}")
                     }
-                    Some(end) => format!("no longer reaches offset {end}, where the copy ended"),
+                    Some(end) => format!("now ends before offset {end}, where the copy ended"),
                     None => "is new".to_owned(),
                 };
                 diff.add_conflict(

@@ -48,7 +48,7 @@ pub async fn force_promote(
         report.extend([accepted(Difference::new(
             Kind::Missing,
             carrier,
-            format!("the link has reported: {problem}"),
+            format!("the link reported: {problem}"),
         ))]);
     }
     if !status.topics.is_empty() {
@@ -106,10 +106,11 @@ fn add_losses(topic: &TopicStatus, report: &mut Report) {
     let known: u64 = states().map(LinkState::lag_records).fold(0, u64::saturating_add);
     report.warnings.push(match lags.into_iter().flatten().max() {
         Some(lag_ms) => format!(
-            "topic '{name}' may lack the records of the last {} s. When the link last asked, it lacked {known}",
+            "topic '{name}' may lack the records of the last {} s. At the link's last check of the source, the lag in \
+             records was {known}",
             lag_ms.div_ceil(1_000)
         ),
-        None => format!("topic '{name}' has partitions of which nothing was copied, or that have no leader"),
+        None => format!("topic '{name}' has partitions that were never copied or that have no leader"),
     });
 
     for (number, why) in topic.stops() {
@@ -129,8 +130,8 @@ fn accepted(difference: Difference) -> Difference {
 }
 
 fn general_warning(lacks_topics: bool) -> String {
-    let mut warning = "a transaction may be cut between partitions, and groups may read records again. A group that was created in \
-                       the last moments has no offsets"
+    let mut warning = "a transaction may have been copied to only some of its partitions, and groups may read records \
+        again. A group that was created just before the link stopped copying has no offsets"
         .to_owned();
     if lacks_topics {
         warning.push_str(". A program whose output topic or offsets were not copied may skip work");

@@ -53,7 +53,7 @@ pub enum Error {
     #[error(transparent)]
     Destination(broker_client::Error),
     /// Both clients reach one cluster.
-    #[error("the source is the cluster that should get the copy")]
+    #[error("the source and the destination are the same cluster")]
     SameCluster,
     /// It is not clear which of these clusters a forced promotion means.
     #[error("no linked topic is known to come from that source. The linked topics come from: {}", .0.join(", "))]

@@ -53,7 +53,7 @@ impl Link {
             report.add(
                 Kind::Records,
                 &name,
-                format!("{name}/{number} still grows at the source: stop its producers"),
+                format!("{name}/{number} is still receiving records at the source: stop its producers"),
             );
         }
         self.move_groups(&diff, &copies, &source, &mut report).await;
@@ -71,7 +71,7 @@ impl Link {
         unlink(&self.destination, &topics).await.map_err(Error::Destination)?;
         for (name, number) in self.grown(&mut copies, &mut report).await {
             let text = format!(
-                "{name}/{number} has received records at the source during the promotion, and the copy may lack them"
+                "{name}/{number} received records at the source during the promotion, and the copy may lack them"
             );
             report.add(Kind::Records, &name, text);
         }
@@ -86,7 +86,7 @@ impl Link {
             report.add(
                 Kind::Unlisted,
                 "topics",
-                format!("the source cluster does not tell where a partition ends: {error}"),
+                format!("cannot get the end offset of a partition from the source cluster: {error}"),
             );
         }
 

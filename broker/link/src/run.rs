@@ -140,7 +140,7 @@ impl Link {
             if diff.absent.remove(name).is_some() {
                 diff.deleted.insert(name.clone());
                 self.notes.warn(&format!(
-                    "topic '{name}' was promoted and then deleted, so this link leaves it out. Restart the link to copy it again"
+                    "topic '{name}' was promoted and then deleted, so this link skips it. Restart the link to copy it again"
                 ));
             }
         }

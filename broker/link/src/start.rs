@@ -26,7 +26,7 @@ impl FromStr for Start {
         let (topic, partition) = match subject.trim().split_once('/') {
             Some((topic, number)) => (
                 topic,
-                Some(number.parse().map_err(|_| format!("'{number}' is not the number of a partition"))?),
+                Some(number.parse().map_err(|_| format!("'{number}' is not a partition number"))?),
             ),
             None => (subject.trim(), None),
         };

@@ -332,7 +332,7 @@ impl Worker {
         {
             self.link
                 .notes
-                .warn(&format!("a request to {cluster} has failed: {}", error.at_advertised_address()));
+                .warn(&format!("a request to {cluster} failed: {}", error.at_advertised_address()));
         }
         let it = &mut self.copying[at];
         it.state = None;

@@ -30,11 +30,11 @@ pub enum PruneError {
     Read(#[from] ReadError),
     #[error("the cluster has no timeline {0}")]
     UnknownTimeline(TimelineId),
-    #[error("a cluster still writes the timeline {0}")]
+    #[error("a cluster is still writing to timeline {0}")]
     InUse(TimelineId),
-    #[error("it is not known which objects the timeline {timeline} needs: {why}")]
+    #[error("cannot determine which objects timeline {timeline} needs: {why}")]
     UnknownNeeds { timeline: TimelineId, why: String },
-    #[error("{0} is still there after its deletion")]
+    #[error("{0} still exists after it was deleted")]
     Remains(String),
 }
 
@@ -192,7 +192,7 @@ fn refers_to(needs: &Needs, group: GroupId, name: ObjectName) -> bool {
 async fn needs_of(timeline: &Timeline) -> Result<Needs, PruneError> {
     let unknown = |why: String| PruneError::UnknownNeeds { timeline: timeline.id(), why };
     if !timeline.has_catalog(None) && !timeline.heads.is_empty() {
-        return Err(unknown("it has no catalog yet".to_owned()));
+        return Err(unknown("the timeline has no catalog yet".to_owned()));
     }
 
     // The newest and the oldest files cover every partition that has existed since the timeline began.

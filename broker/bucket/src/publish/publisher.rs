@@ -248,8 +248,9 @@ impl Publisher {
             return Ok(());
         }
         Err(format!(
-            "the bucket lacks {key}, so it is not the one of the other brokers, or its directory is not mounted. Give all \
-             brokers the same bucket. If the bucket is new, run `flotilla cluster config reset bucket.id`"
+            "the bucket lacks {key}, so it is not the bucket that the other brokers use, or its directory is not \
+             mounted. Give all brokers the same bucket. If the bucket is new, run \
+             `flotilla cluster config reset bucket.id`"
         ))
     }
 
@@ -257,8 +258,8 @@ impl Publisher {
     async fn probe(&mut self, folder: &ClusterFolder) -> Result<(), String> {
         let key = format!("{}probe-{}", folder.heads_folder(), self.me.broker);
         folder.store.put(&key, vec!["probe\n".into()]).await.map_err(failed("PUT"))?;
-        if folder.store.get(&key, 1..4).await.map_err(failed("GET of a range"))? != "rob" {
-            return Err("a GET of a range returns other bytes than the PUT has written".to_owned());
+        if folder.store.get(&key, 1..4).await.map_err(failed("range GET"))? != "rob" {
+            return Err("a range GET returned different bytes than the PUT wrote".to_owned());
         }
 
         self.note_delete(folder.store.delete(&key).await);
@@ -290,8 +291,8 @@ impl Publisher {
         self.note_other_history(cluster.timeline);
         host.save(self.checkpoint).await?;
         if !cluster.has_timelines {
-            return Err("the cluster may have been rolled back or cloned, so it needs a new timeline in the bucket. That needs \
-                        feature level 11: upgrade all nodes"
+            return Err("the cluster may have been rolled back or cloned, so it needs a new timeline in the bucket. \
+                Timelines require feature level 11: upgrade all nodes"
                 .to_owned());
         }
 
@@ -321,14 +322,14 @@ impl Publisher {
             return Ok(heads);
         }
         if folder.has(&key).await.map_err(failed("GET"))? {
-            return Err(format!("the list of {} omits a file that exists", folder.heads_folder()));
+            return Err(format!("the listing of {} omits a file that exists", folder.heads_folder()));
         }
 
         session.close();
         self.find_marker(session.marker).await?;
         Err(format!(
-            "the bucket lacks {key}, which this broker has written. It may have been replaced by an older copy. Put the right \
-             bucket back, or restart this broker to continue in the copy"
+            "the bucket lacks {key}, which this broker wrote. The bucket may have been replaced by an older copy. Put \
+             the right bucket back, or restart this broker to continue with the older copy"
         ))
     }
 
@@ -472,5 +473,5 @@ impl Publisher {
 
 /// Names the operation in the text of an error.
 fn failed(operation: &'static str) -> impl Fn(StoreError) -> String {
-    move |why| format!("a {operation} fails: {why}")
+    move |why| format!("a {operation} failed: {why}")
 }

@@ -233,7 +233,8 @@ impl Backup {
         reader.scan(files.iter().copied(), visit).await?;
 
         self.warnings.extend(newest_missing_peer.flatten().map(|peer| {
-            format!("broker {peer} was running, but did not write to this bucket. Another bucket may have its later records")
+            format!("broker {peer} was running, but did not write to this bucket. Another bucket may contain that \
+                broker's later records")
         }));
         let incomplete = self.known.iter().filter(|(_, known)| known.complete().is_none());
         self.incomplete = incomplete.map(|(group, _)| *group).collect();
@@ -334,15 +335,16 @@ impl Backup {
 
     fn warn_of_clocks(&mut self, files: &[StateFile], chosen: StateFile, choice: &Choice) {
         if choice.now_ms.is_some_and(|now_ms| self.point_ms > now_ms.saturating_add(CLOCK_SLACK_MS)) {
-            let text = "the recovery point lies in the future, so the clock of the brokers or of this machine is wrong. The \
-                        backup is the latest, but its true time is not known";
+            let text = "the recovery point is in the future, so the clock of the brokers or of this machine is wrong. \
+                This is the latest backup, but its true time is not known";
             self.warnings.push(text.to_owned());
         }
 
         let is_ahead =
             |file: &StateFile| file.stamp.time_ms > chosen.stamp.time_ms.saturating_add(CLOCK_SLACK_MS);
         if self.past_ms.is_some() && files.iter().any(|file| file.stamp < chosen.stamp && is_ahead(file)) {
-            let text = "a broker's clock was wrong before the chosen time, so that time may mean another moment than you expect";
+            let text = "a broker's clock was wrong before the chosen time, so that time may refer to a different moment \
+                than you expect";
             self.warnings.push(text.to_owned());
         }
     }
@@ -430,7 +432,7 @@ fn usable_files(timeline: &Timeline, now_ms: Option<i64>) -> (Vec<StateFile>, Ve
     let last_tick = files.first().and_then(|file| file.stamp.tick);
     let written_tick = timeline.heads.iter().filter(|head| head.has_file).map(|head| head.tick).max();
     if written_tick > last_tick {
-        gaps.push(format!("the list of {folder} lacks the newest state files. The list may be cut short"));
+        gaps.push(format!("the listing of {folder} lacks the newest state files. The listing may be truncated"));
     }
 
     // Only the time orders the files of feature level 10.
@@ -438,7 +440,7 @@ fn usable_files(timeline: &Timeline, now_ms: Option<i64>) -> (Vec<StateFile>, Ve
     let is_misplaced = |file: &StateFile| file.stamp.tick.is_none() && file.stamp.time_ms > future_ms;
     if let Some(file) = files.first().filter(|file| is_misplaced(file)) {
         gaps.push(format!(
-            "{folder}{file} is from the future, so it is not known which state file is the newest"
+            "{folder}{file} has a timestamp in the future, so it is not known which state file is the newest"
         ));
     }
     if files.iter().any(|file| file.is_catalog() && !is_misplaced(file)) {

@@ -24,7 +24,7 @@ pub enum ReplayError {
     Read(#[from] ReadError),
     #[error("{0}")]
     Gap(Gap),
-    #[error("the objects were compacted meanwhile, so the copy must begin again")]
+    #[error("the objects were compacted during the restore, so the partition must be restored again from the start")]
     Overtaken,
 }
 
@@ -57,9 +57,9 @@ impl fmt::Display for Gap {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let offsets = format!("the offsets {} to {}", self.from, self.to.as_i64() - 1);
         match &self.cause {
-            Cause::Missing(folder) => write!(f, "an object is missing: none in {folder} has {offsets}"),
+            Cause::Missing(folder) => write!(f, "an object is missing: no object in {folder} contains {offsets}"),
             Cause::Expired => {
-                write!(f, "{offsets} were deleted before their upload, or longer ago than the undo window")
+                write!(f, "{offsets} were deleted before they were uploaded, or their undo window has expired")
             }
             Cause::Damaged(why) => write!(f, "{why}, so {offsets} are lost"),
             Cause::Uncopied => {
@@ -67,7 +67,7 @@ impl fmt::Display for Gap {
             }
             Cause::Compacted => write!(
                 f,
-                "{offsets} were compacted after the chosen time, and longer ago than the undo window"
+                "{offsets} were compacted after the chosen time, and their undo window has expired"
             ),
         }?;
         if self.has_dropped_earlier {

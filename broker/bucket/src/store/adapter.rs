@@ -108,7 +108,7 @@ impl Adapter {
     fn page_of(&self, body: &[u8]) -> Result<Page, StoreError> {
         if body.len() > PAGE_BYTES_MAX {
             return Err(StoreError::Refused(format!(
-                "a page of a list is larger than {PAGE_BYTES_MAX} bytes"
+                "a page of a bucket listing is larger than {PAGE_BYTES_MAX} bytes"
             )));
         }
 
@@ -124,7 +124,7 @@ pub(super) fn not_a_list(bucket: &Bucket) -> StoreError {
         Cloud::Google => "Google Cloud Storage",
         Cloud::Azure => "Azure Blob Storage",
     };
-    StoreError::Refused(format!("the server does not answer like {api}: check the URL{}", style_hint(bucket)))
+    StoreError::Refused(format!("the server does not respond like {api}: check the URL{}", style_hint(bucket)))
 }
 
 /// Adds what the operation needs to the request. Returns the most bytes that its response may have.

@@ -79,7 +79,7 @@ impl FromStr for BucketUrl {
             "http" | "https" | "gs" | "az" => Place::Bucket(Box::new(Bucket::parse(text)?)),
             "s3" => {
                 return Err(
-                    "name the server too, as in https://s3.eu-west-1.amazonaws.com/NAME/PREFIX".to_owned()
+                    "specify the server too, as in https://s3.eu-west-1.amazonaws.com/NAME/PREFIX".to_owned()
                 );
             }
             _ => return Err(FORMS.to_owned()),
@@ -191,7 +191,7 @@ impl Bucket {
         let account =
             account.ok_or("the URL lacks the storage account: use az://CONTAINER/PREFIX?account=NAME")?;
         if !account.bytes().all(|byte| byte.is_ascii_alphanumeric()) {
-            return Err("the name of a storage account contains only letters and digits".to_owned());
+            return Err("the name of a storage account must contain only letters and digits".to_owned());
         }
 
         let public = format!("https://{account}{}", AZURE_HOSTS[0]);

@@ -8,7 +8,7 @@ use object_store::client::{HttpError, HttpErrorKind};
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum StoreError {
     /// There is no such object.
-    #[error("it is missing")]
+    #[error("the object does not exist")]
     Absent,
     /// An operator must change something.
     #[error("{0}")]

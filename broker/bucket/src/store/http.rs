@@ -68,7 +68,7 @@ impl Http {
             }
             Ok(Ok(response)) => return Ok(response),
             Ok(Err(failure)) => format!("cannot reach {server}: {}", one_line(&*failure)),
-            Err(_) => format!("{server} has not answered within {} s", limit.as_secs()),
+            Err(_) => format!("{server} did not respond within {} s", limit.as_secs()),
         };
 
         let remedy = if proxy.is_some() { ". To connect directly, add the host to NO_PROXY" } else { "" };
@@ -104,7 +104,7 @@ impl Http {
 
 fn needs_login(server: &str, variable: &str) -> StoreError {
     let remedy = format!("Check the user and the password of the proxy in {variable}");
-    StoreError::Refused(format!("cannot reach {server}: the proxy answers 407. {remedy}"))
+    StoreError::Refused(format!("cannot reach {server}: the proxy returned 407. {remedy}"))
 }
 
 /// The host and the port, without a user or a password.

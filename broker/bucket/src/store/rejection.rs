@@ -46,7 +46,7 @@ impl Rejection {
         let region = quoted(header("x-amz-bucket-region").or(element(&body, "Region")));
 
         let status = response.status().as_u16();
-        let summary = format!("{server} answers {status} {code} {message}");
+        let summary = format!("{server} returned {status} {code} {message}");
 
         let date = header("date").and_then(|date| httpdate::parse_http_date(date).ok());
         let skew =
@@ -82,7 +82,7 @@ impl Rejection {
             (404, "NoSuchKey" | "BlobNotFound") if may_be_absent => return StoreError::Absent,
             (404, _) => format!("Create the {noun} '{name}', or correct its URL{}", style_hint(bucket)),
             (_, "InvalidObjectState" | "BlobArchived" | "BlobBeingRehydrated") => format!(
-                "The object is archived: restore it to a storage class that can be read at once, and exclude the \
+                "The object is archived: restore it to a storage class that can be read immediately, and exclude the \
                  backup from the lifecycle rules of the {noun} '{name}' that archive objects"
             ),
             (400 | 403, _) if self.skew > SKEW => format!(
@@ -95,7 +95,7 @@ impl Rejection {
             }
             (_, code) if code.starts_with("BlobImmutable") => {
                 format!(
-                    "Brokers must delete objects: remove the immutability policy of the container '{name}'"
+                    "Brokers must be able to delete objects: remove the immutability policy of the container '{name}'"
                 )
             }
             (_, code) if code.starts_with("KMS") => {

@@ -80,7 +80,7 @@ impl Remote {
         // The parser drops a slash at either end, which would address another object.
         let path = Path::parse(&key).ok().filter(|path| path.as_ref() == key && !key.is_empty());
         path.ok_or_else(|| {
-            StoreError::Refused(format!("'{}' is not a valid key of an object", printable(&key)))
+            StoreError::Refused(format!("'{}' is not a valid object key", printable(&key)))
         })
     }
 
@@ -107,7 +107,7 @@ impl Remote {
             Some(_) => {
                 return Err(incomplete(
                     folder,
-                    "the server gives no usable token or marker for the next page",
+                    "the server returned no usable token or marker for the next page",
                 ));
             }
         }
@@ -159,7 +159,7 @@ impl Store for Remote {
                 break;
             }
             if !visited.insert(page.next.clone()) || visited.len() > PAGES_MAX || memory > LIST_BYTES_MAX {
-                return Err(incomplete(&folder, "it does not end"));
+                return Err(incomplete(&folder, "the server keeps returning more pages"));
             }
             previous = Some(page.next);
         }
@@ -244,5 +244,5 @@ fn extensions(operation: Operation) -> Extensions {
 }
 
 fn incomplete(folder: &str, why: &str) -> StoreError {
-    StoreError::Refused(format!("the list of '{}' is incomplete: {why}", printable(folder)))
+    StoreError::Refused(format!("the listing of '{}' is incomplete: {why}", printable(folder)))
 }

@@ -96,7 +96,7 @@ async fn a_store_that_hangs_or_lacks_an_object_is_a_failure_until_it_is_back() {
     let key = leader.folder.object(GROUP, second.object);
     let object = leader.store.objects().remove(&key).unwrap();
     assert!(cache.chunk(GROUP, second, true).await.is_none() && cache.loading(GROUP, second).is_none());
-    assert_eq!(cache.failure().unwrap().to_string(), format!("cannot read {key}: it is missing"));
+    assert_eq!(cache.failure().unwrap().to_string(), format!("cannot read {key}: the object does not exist"));
     leader.store.objects().insert(key, object);
     tokio::time::sleep(Duration::from_secs(1)).await;
     assert!(cache.chunk(GROUP, second, true).await.is_some());

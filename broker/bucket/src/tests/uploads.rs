@@ -71,7 +71,7 @@ fn a_read_without_records_ends_the_upload() {
     leader.lose(0);
 
     leader.upload("a=3");
-    assert_eq!(leader.status().failure.unwrap(), "this broker cannot read the records from offset 0 on");
+    assert_eq!(leader.status().failure.unwrap(), "this broker cannot read the records starting at offset 0");
     assert_eq!(leader.table(), "0..1 1..2 2..3 3..4");
 }
 

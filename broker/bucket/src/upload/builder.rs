@@ -50,7 +50,7 @@ pub(super) struct NewObject {
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[allow(missing_docs, reason = "each message says what its fields are")]
 pub enum UploadError {
-    #[error("this broker cannot read the records from offset {at} on")]
+    #[error("this broker cannot read the records starting at offset {at}")]
     Missing { at: Offset },
     #[error("the batch at offset {at} is invalid: {why}")]
     Invalid { at: Offset, why: BatchError },

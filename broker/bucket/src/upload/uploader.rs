@@ -189,7 +189,8 @@ impl Uploader {
             Job::Sweep(sweep) => self.sweep(host, sweep, policy).await.map(|()| 0),
             Job::Confirm(rows) => self.confirm(host, &rows).await.map(|()| 0),
             Job::Forget(from) => {
-                tracing::warn!(group = %self.group, "backup: objects are missing or unwanted, so the partition forgets them");
+                tracing::warn!(group = %self.group, "backup: objects are missing from the bucket or the topic is no \
+                    longer backed up, so the partition drops its references to them");
                 self.forget(host, from).await.map(|()| 0)
             }
         };
@@ -281,7 +282,8 @@ impl Uploader {
 
         // A later leader writes such objects too. A command that changes nothing proves that there is no later leader.
         self.forget(host, Offset::new(i64::MAX)).await?;
-        tracing::warn!(group = %self.group, %name, "backup: the bucket contains an object of another history");
+        tracing::warn!(group = %self.group, %name, "backup: the bucket contains an object from a different history of \
+            this cluster");
         self.session.meet_other_history();
         Err(Failure::Overtaken)
     }

@@ -136,14 +136,14 @@ struct Peer {
 impl Peer {
     async fn stream(&self) -> io::Result<Box<dyn Stream>> {
         if self.broker == broker_id(self.own.id) {
-            let connect = self.own.connect.as_ref().ok_or_else(|| io::Error::other("it is this broker"))?;
+            let connect = self.own.connect.as_ref().ok_or_else(|| io::Error::other("it is the local broker"))?;
             return Ok(Box::new(connect()));
         }
         let brokers = self.own.backend.upgrade().map(|backend| backend.cluster().brokers);
         let known = brokers.into_iter().flatten().find(|known| broker_id(known.id) == self.broker);
-        let known = known.ok_or_else(|| io::Error::other("it is not registered"))?;
+        let known = known.ok_or_else(|| io::Error::other("the broker is not registered"))?;
         let name = HostPort::new(known.host, known.port).map_err(io::Error::other)?;
-        let mut failure = io::Error::other("it has no address");
+        let mut failure = io::Error::other("the broker has no address");
         for address in self.addresses.of(name).await.map_err(io::Error::other)? {
             match in_time(CONNECT_TIMEOUT, self.stream_at(address, known.id)).await {
                 Ok(stream) => return Ok(stream),

@@ -58,15 +58,15 @@ pub struct GroupList {
 #[derive(Debug, thiserror::Error)]
 #[allow(missing_docs, reason = "the messages say it")]
 pub enum Gap {
-    #[error("some have no coordinator")]
+    #[error("some groups have no coordinator")]
     NoCoordinator,
     #[error(transparent)]
     Unanswered(Error),
-    #[error("broker {} still loads some", .0.0)]
+    #[error("broker {} is still loading some groups", .0.0)]
     Loading(BrokerId),
-    #[error("broker {} has too many", .0.0)]
+    #[error("broker {} has too many groups to list", .0.0)]
     TooMany(BrokerId),
-    #[error("some have got another coordinator meanwhile")]
+    #[error("some groups moved to another coordinator during the listing")]
     Moved,
 }
 
@@ -262,7 +262,7 @@ impl Client {
         request: &R,
         deadline: Instant,
     ) -> Result<R::Response, Error> {
-        let late = || Endpoint::Broker(broker).unreachable("it has not answered in time");
+        let late = || Endpoint::Broker(broker).unreachable("the broker did not respond in time");
         if Instant::now() >= deadline {
             return Err(late());
         }

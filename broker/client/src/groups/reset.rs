@@ -38,7 +38,7 @@ pub enum ResetError {
     #[error("there is no such topic or partition")]
     NoSuchPartition,
     /// The reset names no topic, or shifts.
-    #[error("the group has no offsets there")]
+    #[error("the group has no offsets in the selected partitions")]
     NoOffsets,
     /// A leader does not answer.
     #[error(transparent)]

@@ -188,7 +188,7 @@ impl Client {
         ];
         match settings.iter().find(|(_, wanted, found)| wanted.is_some() && wanted != found) {
             Some((what, ..)) => Err(QueueError::Conflict(format!(
-                "queue '{name}' exists with another {what}. Change that with `flotilla topic alter {name}`"
+                "queue '{name}' already exists with a different {what}. Change it with `flotilla topic alter {name}`"
             ))),
             None => Ok(()),
         }

@@ -34,7 +34,7 @@ impl Client {
         };
         if configs.is_some_and(|configs| value(&configs, "errors.deadletterqueue.group.enable") != "true") {
             return refusal(
-                "takes no dead letters: set its config errors.deadletterqueue.group.enable to true",
+                "does not accept dead letters: set its config errors.deadletterqueue.group.enable to true",
             );
         }
         Ok(())

@@ -181,7 +181,7 @@ impl Topic {
         match answer.outcome {
             Ok(()) => Ok(()),
             Err(error) if answer.is_in_doubt => Err(QueueError::Unknown(format!(
-                "job {job} may or may not be cancelled, so list the jobs again: {error}"
+                "job {job} may or may not have been cancelled, so list the jobs again: {error}"
             ))),
             Err(error) if error.code() == Some(ResponseError::InvalidRecordState) => {
                 Err(QueueError::Conflict(error.to_string()))
@@ -230,7 +230,7 @@ impl Topic {
                         .get(&JOBS_TAG)
                         .and_then(|it| serde_json::from_slice(it).ok());
                     let why =
-                        "the partition's leader has not listed its jobs: try again, and upgrade all brokers";
+                        "the partition's leader did not list its jobs: try again, and upgrade all brokers";
                     return known.ok_or_else(|| QueueError::Unknown(why.to_owned()));
                 }
             }

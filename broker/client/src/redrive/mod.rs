@@ -34,8 +34,8 @@ use crate::error::Error;
 use crate::groups::{GroupSummary, GroupView};
 
 /// What to tell a person who deletes the position of a redrive.
-pub const POSITION_WARNING: &str = "this group is no consumer: it records which dead letters were redriven. Without it, the \
-                                    next redrive repeats the jobs of all dead letters that are still stored";
+pub const POSITION_WARNING: &str = "this group is not used by consumers: it records which dead letters were redriven. \
+    Without the group, the next redrive repeats the jobs of all dead letters that are still stored";
 
 /// Whose dead letters to send where.
 #[derive(Clone, Copy, Debug)]
@@ -131,8 +131,8 @@ pub enum RedriveError {
     #[error(transparent)]
     Client(#[from] Error),
     #[error(
-        "the group's name has {bytes} bytes, but a redrive keeps its position in the group GROUP.redrive.TOPIC, whose name \
-         may have at most {NAME_BYTES_MAX} bytes"
+        "the group's name is {bytes} bytes long, but a redrive keeps its position in the group GROUP.redrive.TOPIC, \
+         whose name is limited to {NAME_BYTES_MAX} bytes"
     )]
     LongName { bytes: usize },
     #[error("group '{}' has no dead-letter topic: see its config errors.deadletterqueue.topic.name", .group.escape_debug())]
@@ -145,16 +145,16 @@ pub enum RedriveError {
     Compacted { topic: String },
     #[error("other groups read topic '{topic}'{}, and would get the jobs too", in_brackets(.groups))]
     OtherReaders { topic: String, groups: Vec<String> },
-    #[error("a coordinator does not say whether other groups read topic '{topic}': try again")]
+    #[error("cannot tell whether other groups read topic '{topic}', because a coordinator did not report its groups: try again")]
     UnknownReaders { topic: String },
-    #[error("topic '{topic}' has not taken some jobs: {why}")]
+    #[error("topic '{topic}' did not accept some jobs: {why}")]
     NotTaken { topic: String, why: String },
     #[error("topic '{topic}' has no dead letter of this group and topic at {letter}")]
     NoSuchLetter { topic: String, letter: LetterId },
     #[error("the dead letter at {letter} was already redriven or skipped")]
     AlreadyRedriven { letter: LetterId },
     #[error(
-        "the job of the dead letter at {letter} is deleted from its topic, and the dead letter has no copy of the job"
+        "the job of the dead letter at {letter} was deleted from its topic, and the dead letter has no copy of the job"
     )]
     JobMissing { letter: LetterId },
     #[error(

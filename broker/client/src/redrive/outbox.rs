@@ -58,7 +58,7 @@ impl Outbox {
                     failure = Some(self.producer.refusal().map_or(error.to_string(), str::to_owned))
                 }
                 Outcome::Unknown => {
-                    failure = Some(format!("partition {} does not answer", delivery.partition))
+                    failure = Some(format!("partition {} does not respond", delivery.partition))
                 }
             }
         }

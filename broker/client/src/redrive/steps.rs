@@ -217,6 +217,6 @@ impl Redrive {
 
 fn too_large(topic: &str, letter: &Letter) -> RedriveError {
     let Letter { partition, offset, .. } = letter;
-    let why = format!("the job at partition {partition}, offset {offset} is larger than a batch may be");
+    let why = format!("the job at partition {partition}, offset {offset} exceeds the maximum batch size");
     RedriveError::NotTaken { topic: topic.to_owned(), why }
 }

@@ -37,7 +37,7 @@ pub enum LoginError {
     #[error("cannot get a token: {0}")]
     NoToken(String),
     /// This machine has no random bytes.
-    #[error("the system has no random numbers")]
+    #[error("cannot get random numbers from the operating system")]
     NoRandomness,
 }
 

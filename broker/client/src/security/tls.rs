@@ -22,7 +22,7 @@ pub struct Tls {
 pub enum TlsError {
     #[error("cannot read {}: {why}", .file.display())]
     File { file: PathBuf, why: String },
-    #[error("this system has no root certificates: install them, or name an authority")]
+    #[error("this system has no root certificates: install them, or specify a CA certificate")]
     NoSystemRoots,
     #[error("cannot use the certificates: {0}")]
     Unusable(#[from] rustls::Error),

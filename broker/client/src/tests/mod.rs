@@ -47,7 +47,7 @@ async fn it_names_the_api_of_which_a_broker_has_no_common_version() {
     mock.metadata_versions = 0..=8;
     mock.serve(|_| None);
     let error = mock.client().metadata(None).await.unwrap_err();
-    assert!(error.to_string().contains("does not serve Metadata"), "{error}");
+    assert!(error.to_string().contains("does not support Metadata"), "{error}");
     assert_eq!((error.retry(), mock.seen()), (Retry::Useless, Vec::new()));
 }
 

@@ -76,7 +76,7 @@ impl Link {
                 Ok(()) => returned.push(name.to_owned()),
                 Err(error) => {
                     let why = if has_moved(&error) {
-                        "it has members there. Stop them".to_owned()
+                        "the group has active members at the source. Stop them".to_owned()
                     } else {
                         error.to_string()
                     };

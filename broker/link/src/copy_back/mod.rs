@@ -53,8 +53,9 @@ impl Link {
         for ((name, number), found) in &matched {
             let Some((first, records)) = found.foreign else { continue };
             let text = format!(
-                "{name}/{number} has {} at the source, from offset {first} on, that the destination cluster lacks. Stop the producers \
-                 at the source. If you accept this, the records go back behind those, and groups read both",
+                "{name}/{number} has {} at the source, starting at offset {first}, that the destination cluster lacks. \
+                 Stop the producers at the source. If you accept this difference, the records of the destination cluster \
+                 are appended after these records, and groups read both sets",
                 count(records, "record")
             );
             result.report.add(Kind::Foreign, name, text);
@@ -96,7 +97,7 @@ impl Link {
             let (name, number) = partition;
             match outcome {
                 Ok(found) => drop(matched.insert(partition.clone(), found)),
-                Err(why) => report.add(Kind::Records, name, format!("{name}/{number} cannot go back: {why}")),
+                Err(why) => report.add(Kind::Records, name, format!("{name}/{number} cannot be copied back: {why}")),
             }
         }
         matched
@@ -119,7 +120,7 @@ impl Link {
                 Ok(records) => *result.topics.entry(name.clone()).or_default() += records,
                 Err(why) => {
                     let text = format!(
-                        "{name}/{number} has not gone back completely: {why}. Run the command again to continue"
+                        "{name}/{number} was not copied back completely: {why}. Run the command again to continue"
                     );
                     result.report.add(Kind::Records, name, text);
                 }
@@ -147,18 +148,19 @@ impl Link {
             };
             if !after.is_complete {
                 let text = format!(
-                    "{name}/{number} lacks records at the source, from offset {} of the destination cluster on",
+                    "{name}/{number} lacks records at the source, starting at offset {} of the destination cluster",
                     after.next
                 );
                 report.add(Kind::Contents, name, text);
             } else if after.foreign != before.foreign {
                 let text = format!(
-                    "{name}/{number} has received other records at the source meanwhile. Stop its producers"
+                    "{name}/{number} received other records at the source while it was being copied back. Stop its producers"
                 );
                 report.add(Kind::Foreign, name, text);
             } else if ends[&it.partition] > it.offsets.end {
                 let text = format!(
-                    "{name}/{number} still grows in the destination cluster, or has an open transaction. Stop its producers, and run the command again"
+                    "{name}/{number} is still receiving records in the destination cluster, or has an open transaction. \
+                     Stop its producers, and run the command again"
                 );
                 report.add(Kind::Records, name, text);
             }

@@ -28,11 +28,11 @@ pub(super) enum Failure {
     SourceBehind { end: i64, cutover: i64 },
     #[error("the clusters already differ at offset {0}, before the cutover")]
     OtherHistory(Offset),
-    #[error("a transaction is open at the source, from offset {0} on")]
+    #[error("a transaction is open at the source, starting at offset {0}")]
     OpenTransaction(i64),
-    #[error("the source has refused the records after offset {at}: {why}")]
+    #[error("the source rejected the records after offset {at}: {why}")]
     Refused { at: Offset, why: String },
-    #[error("the leader at the source has not confirmed the records after offset {at}")]
+    #[error("the leader at the source did not acknowledge the records after offset {at}")]
     Unanswered { at: Offset },
 }
 

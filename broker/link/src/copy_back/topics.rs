@@ -95,7 +95,7 @@ impl Link {
 
             if returning[first..].iter().any(|it| it.loses_timestamps() && !it.offsets.is_empty()) {
                 report.warnings.push(format!(
-                    "topic '{name}' has LogAppendTime at the source, so its records get new timestamps there"
+                    "topic '{name}' uses LogAppendTime at the source, so the records that are copied back get new timestamps"
                 ));
             }
         }
@@ -146,7 +146,7 @@ fn choose(source: &Inventory, destination: Inventory, report: &mut Report) -> BT
         report.add(
             Kind::Missing,
             name,
-            format!("the destination cluster does not describe topic '{name}': {error}"),
+            format!("cannot describe topic '{name}' in the destination cluster: {error}"),
         );
     }
 
@@ -156,18 +156,19 @@ fn choose(source: &Inventory, destination: Inventory, report: &mut Report) -> BT
         match (Origin::of(&topic), source.unknown.get(&name)) {
             (Some(origin), _) if origin.cluster != source.cluster => {
                 report.warnings.push(format!(
-                    "topic '{name}' does not go back, because it came from another cluster, {}",
+                    "topic '{name}' is not copied back, because it came from another cluster, {}",
                     origin.cluster
                 ));
             }
             (_, Some(error)) => report.add(
                 Kind::Missing,
                 &name,
-                format!("the source cluster does not describe topic '{name}': {error}"),
+                format!("cannot describe topic '{name}' in the source cluster: {error}"),
             ),
             (Some(origin), _) if at_source.is_none_or(|it| !origin.is_of(&source.cluster, it.id)) => {
                 let text = format!(
-                    "topic '{name}' cannot go back: it is gone at the source, was created again, or is hidden from the link's user"
+                    "topic '{name}' cannot be copied back: it was deleted or recreated at the source, or is hidden from \
+                     the link's user"
                 );
                 report.add(Kind::Gone, &name, text);
             }

@@ -65,7 +65,7 @@ impl Groups {
                 Err(error) => return Self { gaps: vec![error.to_string()], ..groups },
             };
         groups.gaps.extend(list.gaps.iter().map(ToString::to_string));
-        groups.gaps.extend(list.silent.iter().map(|broker| format!("broker {} does not answer", broker.0)));
+        groups.gaps.extend(list.silent.iter().map(|broker| format!("broker {} does not respond", broker.0)));
 
         list.groups.sort_by_key(|group| group.coordinator);
         let (sharing, committing): (Vec<_>, Vec<_>) =
@@ -161,9 +161,9 @@ fn listed(summary: &GroupSummary, positions: Result<Positions, Error>) -> (Strin
 fn reason(error: &Error) -> String {
     use kafka_protocol::ResponseError::{GroupAuthorizationFailed, UnstableOffsetCommit};
     match error.code() {
-        Some(GroupAuthorizationFailed) => "the link's user may not describe the group".to_owned(),
+        Some(GroupAuthorizationFailed) => "the link's user is not authorized to describe the group".to_owned(),
         Some(UnstableOffsetCommit) => {
-            "an open transaction is about to change them. Stop the application".to_owned()
+            "an open transaction is about to change the offsets. Stop the application".to_owned()
         }
         _ => error.to_string(),
     }

@@ -33,9 +33,9 @@ impl Link {
                 "passwords cannot be read, so create these users with `flotilla user create`",
                 preview.users.join(", "),
             ),
-            ("quotas are not copied, so set these with `flotilla quota`", preview.quotas.join("; ")),
+            ("quotas are not copied, so set these quotas with `flotilla quota`", preview.quotas.join("; ")),
             (
-                "transactional ids are not copied, so end the transactions of these before the promotion",
+                "transactional ids are not copied, so end the transactions of these ids before the promotion",
                 ids[..ids.len().min(NAMED_IDS)].join(", ") + &more,
             ),
         ];
@@ -46,7 +46,7 @@ impl Link {
     async fn preview_acls(&self, preview: &mut Preview) {
         let all = match self.source.describe_acls(None).await {
             Err(error) if self.copies_acls => {
-                return preview.warnings.push(format!("the source does not list its ACLs: {error}"));
+                return preview.warnings.push(format!("cannot list the ACLs of the source cluster: {error}"));
             }
             outcome => outcome.unwrap_or_default(),
         };
@@ -95,7 +95,7 @@ impl Link {
 fn listed(what: &str, outcome: Result<Vec<String>, Error>, warnings: &mut Vec<String>) -> Vec<String> {
     let mut names = outcome.unwrap_or_else(|error| {
         let why = match (&error.kind, error.code()) {
-            (ErrorKind::Unsupported { .. }, _) => "its version cannot list them".to_owned(),
+            (ErrorKind::Unsupported { .. }, _) => "the source's version does not support listing them".to_owned(),
             (_, Some(ResponseError::ClusterAuthorizationFailed)) => {
                 "the link's user lacks Describe or DescribeConfigs on the cluster".to_owned()
             }

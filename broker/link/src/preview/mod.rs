@@ -117,12 +117,13 @@ fn config_warnings(topic: &Topic) -> Vec<String> {
     let mut warnings = CopyConfigs::of(&topic.configs).unsupported;
     if let Some(ms) = delete_retention_ms(topic).filter(|ms| *ms < SHORT_DELETE_RETENTION_MS) {
         warnings.push(format!(
-            "delete.retention.ms={ms}. If the link is behind for longer than that, also in its first copy, the topic stops for good. \
-             Raise the config at the source"
+            "delete.retention.ms={ms}. If the link lags for longer than that, even during the initial copy, it \
+             permanently stops copying the topic. Raise the config at the source"
         ));
     }
     if topic.config(&REMOTE_STORAGE_ENABLE) == Some("true") {
-        warnings.push("remote.storage.enable=true. Without a bucket, the destination cluster needs disks for all its records".to_owned());
+        warnings.push("remote.storage.enable=true. Without a bucket, the destination cluster needs disk space for all \
+            records of the topic".to_owned());
     }
     warnings
 }

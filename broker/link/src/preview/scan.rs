@@ -116,7 +116,7 @@ fn add_results(scans: Vec<Scan>, preview: &mut Preview) {
         scans.iter().filter(|scan| scan.is_open()).map(|scan| scan.partition.0.as_str()).collect();
     if !unread.is_empty() {
         preview.warnings.push(format!(
-            "the dry run has read only a part of {} ({}). With --scan-all it finds every batch that cannot be copied",
+            "the dry run read only part of {} ({}). Use --scan-all to find every batch that cannot be copied",
             count(unread.len(), "topic"),
             Vec::from_iter(unread).join(", ")
         ));
@@ -125,12 +125,12 @@ fn add_results(scans: Vec<Scan>, preview: &mut Preview) {
     for Scan { partition, blocker, failure, .. } in scans {
         let (name, number) = &partition;
         preview.warnings.extend(failure.map(|error| {
-            format!("topic '{name}' may not be able to move: cannot read partition {number}: {error}")
+            format!("topic '{name}' may be impossible to copy: cannot read partition {number}: {error}")
         }));
         if let Some((cause, start)) = blocker {
             preview.warnings.push(format!(
-                "topic '{name}' cannot move as a whole: in partition {number}, {cause}. --start {name}/{number}={start} leaves out \
-                 everything before offset {start}"
+                "topic '{name}' cannot be copied completely: in partition {number}, {cause}. --start \
+                 {name}/{number}={start} skips everything before offset {start}"
             ));
             preview.blocked.push(Blocked { partition, cause, start: start.as_i64() });
         }

@@ -44,12 +44,12 @@ pub enum ChoiceError {
     NoBackup,
     #[error("has no backup of that cluster")]
     NoSuchCluster,
-    #[error("has the backups of several clusters:{0}")]
+    #[error("contains backups of several clusters:{0}")]
     SeveralClusters(String),
     #[error("has no backup in that timeline. The timelines are:{0}")]
     NoSuchTimeline(String),
     #[error(
-        "has several timelines that were written side by side, for example by a cluster and its clone:{0}"
+        "has several timelines that were written concurrently, for example by a cluster and its clone:{0}"
     )]
     SeveralTimelines(String),
 }

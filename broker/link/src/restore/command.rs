@@ -175,8 +175,8 @@ impl Restore {
         let has_single_restores = !report.skipped.is_empty() && !self.target.restored_from.contains(source);
         ((has_other_topics || has_single_restores) && !self.is_named && *source != self.target.cluster).then(|| {
             format!(
-                "this cluster is in use, and a whole restore also applies the ACLs, quotas and configs of the backup. Restore \
-                 single topics with --topic, or confirm with --cluster {source}"
+                "this cluster is in use, and a full restore also applies the ACLs, quotas and configs of the backup. \
+                 Restore individual topics with --topic, or confirm with --cluster {source}"
             )
         })
     }
@@ -186,7 +186,8 @@ impl Restore {
         let source = &self.backup.folder.cluster;
         let has_had_them = *source == self.target.cluster || self.target.restored_from.contains(source);
         if self.is_whole && has_had_them && !self.repeats_settings && !wanted.is_empty() {
-            let text = "the ACLs, quotas and configs of the backup, because this cluster has had them before. --with-settings applies them";
+            let text = "the ACLs, quotas and configs of the backup, because they were applied to this cluster before. \
+                --with-settings applies them";
             report.left_behind.push(text.to_owned());
         }
         self.is_whole && (self.repeats_settings || !has_had_them)

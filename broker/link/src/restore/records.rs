@@ -44,7 +44,7 @@ pub(super) enum Failure {
     Bucket(#[from] ReplayError),
     #[error(transparent)]
     Target(#[from] broker_client::Error),
-    #[error("the records from offset {0} on are invalid: {1}")]
+    #[error("the records starting at offset {0} are invalid: {1}")]
     Invalid(Offset, BatchError),
 }
 

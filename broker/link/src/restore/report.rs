@@ -63,7 +63,7 @@ impl Report {
         self.warnings.extend(backup.warnings.iter().cloned());
         if backup.positions.has_gaps {
             self.warnings
-                .push("the backup began after its recovery point, so groups may lack offsets".to_owned());
+                .push("some group offsets were first backed up after the recovery point, so groups may lack offsets".to_owned());
         }
     }
 
@@ -129,7 +129,7 @@ impl Report {
         }
         if catalog.requires_login {
             self.left_behind.push(
-                "the requirement to log in, and the superusers. Until logins are on, no ACL applies"
+                "the authentication requirement and the superusers. ACLs are not enforced until authentication is enabled"
                     .to_owned(),
             );
         }

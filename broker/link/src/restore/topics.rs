@@ -59,17 +59,17 @@ impl Existing {
 
         match Origin::of(present) {
             None if is_linked_to_it && is_plain && has_partitions => Ok(Self::Unfinished),
-            None => conflict("exists here"),
+            None => conflict("already exists"),
             Some(origin) if is_linked_to_it && is_same(&origin) && !origin.has_gaps => Ok(Self::Unfinished),
             Some(_) if is_linked_to_it => Ok(Self::Unusable),
             Some(origin) if !origin.has_source_of(&Origin::new(backup, wanted)) => {
-                conflict("exists here, and was restored from another topic, timeline or time")
+                conflict("already exists, and was restored from another topic, timeline or time")
             }
             Some(origin) if !origin.is_complete => {
-                conflict("exists here, and was promoted before its restore was complete")
+                conflict("already exists, and was promoted before its restore was complete")
             }
             Some(_) if !has_configs(present, overrides) => {
-                conflict("was restored with other configs than --config sets")
+                conflict("was restored with configs that differ from --config")
             }
             Some(origin) => match staleness(client, backup, name, wanted).await? {
                 Some(why) => Ok(Self::Conflict(why)),
@@ -114,7 +114,7 @@ async fn staleness(
                 Ok(Some((step, _))) if step.to > copy.end => return Ok(grown()),
                 Ok(Some((step, _))) if starts.get(partition) > Some(&step.start.max(copy.start).as_i64()) => {
                     return Ok(Some(
-                        "was restored earlier, and has deleted some of those records since".to_owned(),
+                        "was restored earlier, and some of the restored records have since been deleted".to_owned(),
                     ));
                 }
                 Ok(Some(_)) => {}
@@ -218,7 +218,7 @@ impl<'a> Creator<'a> {
         configs.remove(REMOTE_STORAGE_ENABLE.name);
         let id = self.send(name, topic, replicas, configs).await?;
         warnings.push(format!(
-            "topic '{name}' keeps all records on the disks, because this cluster has no bucket"
+            "topic '{name}' keeps all records on the brokers' disks, because this cluster has no bucket"
         ));
         Ok(id)
     }

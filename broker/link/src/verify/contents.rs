@@ -170,7 +170,7 @@ fn difference(partition: &TopicPartition, found: &Mismatches, is_compacted: bool
         match kind {
             MismatchKind::Only(Side::Source) => format!("{offsets} only at the source"),
             MismatchKind::Only(Side::Destination) => format!("{offsets} only in the copy"),
-            MismatchKind::Altered => format!("{offsets} with other contents"),
+            MismatchKind::Altered => format!("{offsets} with different contents"),
         }
     });
     let mut named: Vec<String> = named.collect();
@@ -184,7 +184,7 @@ fn difference(partition: &TopicPartition, found: &Mismatches, is_compacted: bool
         count(found.count, "record")
     };
     let why = format!(
-        "the clusters differ in {subject}: {}. Delete the copy of the topic to copy it anew",
+        "the clusters differ in {subject}: {}. Delete the copy of the topic to copy it again",
         named.join(", ")
     );
     (found.count > 0).then(|| located(Kind::Contents, partition, &why))

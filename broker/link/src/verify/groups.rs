@@ -202,12 +202,15 @@ impl GroupCheck<'_> {
         // The position of a share group does not show whether a link or a worker has set it.
         if !members[1] && groups[1].is_some_and(|group| group.group_type == GroupType::Share) {
             findings.warnings.push(format!(
-                "share group '{name}' has moved already, or was reset at the source while the link was down. It keeps its offsets in the destination cluster ({}). To take over the offsets of the source, delete the group in the destination cluster",
+                "share group '{name}' has already moved, or was reset at the source while the link was down. It keeps \
+                 its offsets in the destination cluster ({}). To use the offsets of the source, delete the group in the \
+                 destination cluster",
                 list(moved)
             ));
         } else {
             findings.warnings.push(format!(
-                "group '{name}' has moved already, and keeps its offsets in the destination cluster ({}). If a rehearsal has left them, delete the group there",
+                "group '{name}' has already moved, and keeps its offsets in the destination cluster ({}). If these \
+                 offsets are left over from a rehearsal, delete the group in the destination cluster",
                 list(moved)
             ));
         }

@@ -112,7 +112,8 @@ impl Link {
 
         let text = |name| {
             format!(
-                "topic '{name}' has no copy: it is new, or only some brokers of the source cluster list it"
+                "topic '{name}' has no copy in the destination cluster: the topic is new, or only some brokers of the \
+                 source cluster list it"
             )
         };
         others.iter().map(|name| Difference::new(Kind::Missing, name, text(name))).collect()
@@ -189,14 +190,14 @@ fn hidden(probe: &Probe, noun: &str, kind: Kind) -> Difference {
     let prefix = &probe.prefix;
     if probe.is_literal {
         let text =
-            format!("the link's user may not describe {noun} '{prefix}' at the source: grant Describe");
+            format!("the link's user is not authorized to describe {noun} '{prefix}' at the source: grant Describe");
         return Difference::new(kind, prefix, text);
     }
 
     let which = if prefix.is_empty() { String::new() } else { format!(" whose names begin with '{prefix}'") };
     let text = format!(
-        "the link's user may not describe all {noun}s{which}, so the source cluster may hide some. Grant Describe on them, or \
-         name each {noun} with --{noun}s"
+        "the link's user is not authorized to describe all {noun}s{which}, so the source cluster may hide some. Grant \
+         Describe on them, or specify each {noun} with --{noun}s"
     );
     Difference::new(Kind::Unlisted, &format!("{noun}s"), text)
 }

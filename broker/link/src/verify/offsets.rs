@@ -171,7 +171,7 @@ impl Link {
 /// The records that no link could copy any more.
 pub(crate) fn missed(partition: &TopicPartition, state: &LinkState) -> Option<Difference> {
     let why = format!(
-        "the copy has never received {} before offset {}: the source deleted them first, or --start left them out",
+        "the copy never received {} before offset {}: the source deleted them first, or --start left them out",
         count(state.missed, "offset"),
         state.start
     );
@@ -187,7 +187,7 @@ pub(super) fn unknown(partition: &TopicPartition, cluster: &str, error: &Error) 
     located(
         Kind::Records,
         partition,
-        &format!("it cannot be compared, because the {cluster} cluster does not answer: {error}"),
+        &format!("the partition cannot be compared, because a request to the {cluster} cluster failed: {error}"),
     )
 }
 
@@ -202,7 +202,7 @@ fn known<'a, T: Clone>(found: &'a Found<T>, partition: &TopicPartition) -> Resul
 /// Why a copy does not end between the source's earlier and its later high watermark.
 fn lack(state: Option<&LinkState>, stable: i64, earlier: i64, later: i64) -> Option<String> {
     let Some(state) = state else {
-        return Some("no link has reached it yet. Start `flotilla link run`".to_owned());
+        return Some("no link has started to copy the partition yet. Start `flotilla link run`".to_owned());
     };
     let copied = state.end.as_i64();
     match state.stop {
@@ -213,7 +213,7 @@ fn lack(state: Option<&LinkState>, stable: i64, earlier: i64, later: i64) -> Opt
         None if copied > later => Some(LinkStop::SourceBehind.to_string()),
         None if copied >= earlier => None,
         None if copied >= stable => Some(format!(
-            "a transaction is open at the source, from offset {stable} on. End it, or stop its producer"
+            "a transaction is open at the source, starting at offset {stable}. End it, or stop its producer"
         )),
         None => Some(format!(
             "the offsets {copied} to {} are not copied yet. Keep `flotilla link run` running",
@@ -239,7 +239,8 @@ fn warn_of_promoted(
 
         if added > 0 || deleted > 0 {
             report.warnings.push(format!(
-                "topic '{name}' was promoted earlier. Since then, the destination cluster has added {} and deleted {deleted} that the source has",
+                "topic '{name}' was promoted earlier. Since then, the destination cluster has added {} and deleted \
+                 {deleted} that the source still has",
                 count(added, "offset")
             ));
         }

@@ -74,11 +74,11 @@ pub(crate) async fn due_records<'a>(
         let unread = if behind.is_empty() {
             String::new()
         } else {
-            format!(" These groups have not read all of them: {}.", behind.join(", "))
+            format!(" These groups have not read all of these records: {}.", behind.join(", "))
         };
         format!(
-            "topic '{name}' has {} older than its retention.ms, which the destination cluster deletes soon after the promotion.{unread} \
-             To keep them, raise retention.ms at the source first",
+            "topic '{name}' has {} older than its retention.ms, which the destination cluster deletes soon after the \
+             promotion.{unread} To keep the records, raise retention.ms at the source first",
             count(due, "record")
         )
     };

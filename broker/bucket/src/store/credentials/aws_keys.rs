@@ -9,9 +9,9 @@ use object_store::aws::AwsCredential;
 use super::source::read_keys;
 use crate::store::variables::Environment;
 
-const NO_KEYS: &str = "the bucket needs keys: name their file with bucket-keys, or set AWS_ACCESS_KEY_ID and \
-                       AWS_SECRET_ACCESS_KEY. To use a cloud role instead, add role=web-identity, role=container or \
-                       role=instance to the query of its URL";
+const NO_KEYS: &str = "the bucket needs keys: specify a key file with bucket-keys, or set AWS_ACCESS_KEY_ID and \
+    AWS_SECRET_ACCESS_KEY. To use a cloud role instead, add role=web-identity, role=container or role=instance to the \
+    query of its URL";
 
 /// The keys, and the region if the file contains one.
 pub(super) fn read(
@@ -31,7 +31,7 @@ pub(super) fn read(
 
     let keys = credential(|name| values.get(name).cloned()).ok_or_else(|| {
         let profile = profile.as_deref().unwrap_or("default");
-        format!("{} must have aws_access_key_id and aws_secret_access_key under [{profile}]", file.display())
+        format!("{} must contain aws_access_key_id and aws_secret_access_key under [{profile}]", file.display())
     })?;
     Ok((keys, values.get("region").cloned()))
 }

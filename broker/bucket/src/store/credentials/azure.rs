@@ -67,10 +67,10 @@ fn of_keys(source: &Source) -> Result<Signer, String> {
     } else if let [Some(tenant), Some(client), Some(secret)] = PRINCIPAL_NAMES.map(|name| values.get(name)) {
         login(source, tenant, client)?.with_credential_type("client_secret").with_client_secret(secret)
     } else if let Some(file) = &source.file {
-        return Err(format!("{} must have {KINDS}", file.display()));
+        return Err(format!("{} must contain {KINDS}", file.display()));
     } else {
         return Err(format!(
-            "the bucket needs keys: name their file with bucket-keys, or set {KINDS}. To use a managed identity \
+            "the bucket needs keys: specify a key file with bucket-keys, or set {KINDS}. To use a managed identity \
              instead, add role=web-identity, role=container or role=instance to the query of its URL"
         ));
     };

@@ -22,9 +22,9 @@ const METADATA_HOST: &str = "metadata.google.internal";
 const TOKEN_PATH: &str = "computeMetadata/v1/instance/service-accounts/default/token";
 /// A token is replaced this long before it expires. The metadata server has a new one five minutes before.
 const RENEWAL: Duration = Duration::from_secs(4 * 60);
-const NO_KEYS: &str = "the bucket needs keys: name the JSON key of a service account with bucket-keys or \
-                       GOOGLE_APPLICATION_CREDENTIALS. To use the service account of the machine or the pod instead, add \
-                       role=instance to the query of its URL";
+const NO_KEYS: &str = "the bucket needs keys: specify the JSON key of a service account with bucket-keys or \
+    GOOGLE_APPLICATION_CREDENTIALS. To use the service account of the machine or the pod instead, add role=instance to \
+    the query of its URL";
 
 pub(super) fn signer(source: &Source) -> Result<Signer, String> {
     // GKE, Cloud Run and Compute Engine all offer the same metadata server, so the kind of role does not matter.
@@ -53,7 +53,7 @@ pub(super) fn signer(source: &Source) -> Result<Signer, String> {
         .with_http_connector(Issuer::new(&source.http))
         .build()
         .map_err(|_| {
-            format!("{} must have a valid private_key, private_key_id and client_email", file.display())
+            format!("{} must contain a valid private_key, private_key_id and client_email", file.display())
         })?;
 
     Ok(Signer::of_keys(Provider::Google { credentials: client.credentials().clone() }, key))

@@ -102,7 +102,7 @@ impl Signer {
     fn diagnose(&self) -> StoreError {
         let unreadable = self.token_file.as_deref().and_then(|file| read_token(file).err());
         let why = unreadable
-            .unwrap_or_else(|| "the endpoint's response contains none: check its address".to_owned());
+            .unwrap_or_else(|| "the endpoint's response contains no credentials: check its address".to_owned());
         StoreError::Refused(format!("cannot get credentials for the bucket: {why}"))
     }
 }

@@ -94,8 +94,8 @@ fn a_wrong_file_is_explained_without_its_content() {
             r#"{"type": "authorized_user", "client_secret": "hidden"}"#,
             "JSON key of a service account",
         ),
-        (google, broken_key, "must have a valid private_key"),
-        (azure, "hidden", "must have AZURE_STORAGE_KEY"),
+        (google, broken_key, "must contain a valid private_key"),
+        (azure, "hidden", "must contain AZURE_STORAGE_KEY"),
         (azure, "AZURE_STORAGE_KEY=hidden!", "not valid Base64"),
         (azure, "AZURE_STORAGE_SAS_TOKEN=hidden", "shared access signature is invalid"),
         (

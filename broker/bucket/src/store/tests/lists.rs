@@ -102,7 +102,7 @@ async fn another_document_is_not_an_empty_list() {
 
     for body in others {
         let mock = Mock::always(200, body).await;
-        assert_contains(&refused(mock.s3("/p").list("").await), "does not answer like S3");
+        assert_contains(&refused(mock.s3("/p").list("").await), "does not respond like S3");
     }
 
     let mock = Mock::always(200, page(&" ".repeat(5 << 20))).await;

@@ -91,7 +91,7 @@ async fn only_a_missing_key_is_absent() {
 async fn a_refusal_names_its_remedy_and_is_not_repeated() {
     for (status, body, remedy) in [
         (403, error("InvalidObjectState"), "The object is archived: restore it"),
-        (403, error("AccessDenied"), "answers 403 AccessDenied No. Check the keys"),
+        (403, error("AccessDenied"), "returned 403 AccessDenied No. Check the keys"),
         (400, error("ExpiredToken"), "have expired"),
         (400, error("KMS.NotFoundException"), "Check the encryption key"),
         (400, "<Error><Region>eu-west-1</Region></Error>".to_owned(), "in the region eu-west-1"),
@@ -140,7 +140,7 @@ async fn throttling_and_outages_are_unavailable_after_a_few_retries() {
     let down = open(&format!("http://{}/b", closed.local_addr().unwrap()), None, &AWS_KEYS).unwrap();
 
     let (throttled, down) = tokio::join!(throttled.delete("k"), down.list(""));
-    assert_contains(&unavailable(throttled), "answers 503 SlowDown");
+    assert_contains(&unavailable(throttled), "returned 503 SlowDown");
     assert_contains(&unavailable(down), "Connection refused");
     assert!((2..=4).contains(&mock.seen().len()), "{:?}", mock.lines());
 }
@@ -150,7 +150,7 @@ async fn a_silent_server_is_unavailable() {
     let silent = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
     let store = open(&format!("http://{}/b", silent.local_addr().unwrap()), None, &AWS_KEYS).unwrap();
 
-    assert_contains(&unavailable(store.get("k", 0..1).await), "has not answered within 10 s");
+    assert_contains(&unavailable(store.get("k", 0..1).await), "did not respond within 10 s");
 }
 
 #[tokio::test]

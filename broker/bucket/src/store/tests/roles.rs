@@ -244,7 +244,7 @@ async fn a_rejected_or_vanished_token_is_explained_but_not_shown() {
 
     assert_contains(
         &refused(store.delete("k").await),
-        "answers 400 InvalidIdentityToken ***. Check the identity",
+        "returned 400 InvalidIdentityToken ***. Check the identity",
     );
 
     drop(file);
