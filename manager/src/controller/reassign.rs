@@ -85,7 +85,7 @@ impl Reassigner {
         let leader_of = |group| self.client.handle().leader(group);
         let is_led = |group| leader_of(group).is_some_and(|(_, node)| live.contains(&node));
         for (group, to) in self.tracker.hear(&said, elapsed, is_led) {
-            tracing::warn!(%group, %to, "restore: this broker takes no copy: see its log");
+            tracing::warn!(%group, %to, "restore: the target broker is not copying the partition: see that broker's log");
         }
         self.tracker.has_leaders(&metadata, is_led);
         let plan = self.tracker.plan(&metadata);
@@ -134,7 +134,7 @@ impl Reassigner {
                 tracing::debug!(%group, %why, "restore: a partition of the consumer offsets keeps its replicas");
                 break;
             }
-            tracing::info!(%group, replicas = count, "restore: a partition of the consumer offsets gets more replicas");
+            tracing::info!(%group, replicas = count, "restore: added replicas to a partition of __consumer_offsets");
             has_grown = true;
         }
         has_grown
@@ -153,7 +153,7 @@ impl Reassigner {
             let Move { group, epoch, from, to, ref replicas } = next;
             let taken = self.client.set_replicas(group, epoch, replicas.clone()).await;
             match &taken {
-                Ok(_) => tracing::info!(%group, %from, %to, "restore: the partition gets another broker"),
+                Ok(_) => tracing::info!(%group, %from, %to, "restore: moving a replica of the partition to another broker"),
                 Err(why) => tracing::debug!(%group, %why, "restore: the partition stays where it is"),
             }
             self.tracker.ended(&next, taken.is_ok());
@@ -173,7 +173,7 @@ impl Reassigner {
             let leader = replicas.as_slice().first().copied();
             match self.client.set_replicas(group, epoch, replicas).await {
                 Ok(_) => {
-                    tracing::info!(%group, ?leader, "restore: the partition gets another preferred leader")
+                    tracing::info!(%group, ?leader, "restore: changed the preferred leader of the partition")
                 }
                 Err(why) => {
                     self.tracker.keeps_leader(group);

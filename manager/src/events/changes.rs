@@ -107,10 +107,10 @@ impl Seen {
 
     /// What a manager says when it begins to look.
     pub fn opening(&self) -> (Kind, String) {
-        let leader = self.leader.map_or(String::new(), |(_, leader)| format!(": manager {leader} leads"));
+        let leader = self.leader.map_or(String::new(), |(_, leader)| format!(". The leader is manager {leader}"));
         let away: Vec<String> = self.away.iter().map(NodeId::to_string).collect();
-        let away = if away.is_empty() { String::new() } else { format!(". Away: {}", away.join(", ")) };
-        (Kind::Start, format!("manager {} watches the cluster from now on{leader}{away}", self.manager))
+        let away = if away.is_empty() { String::new() } else { format!(". Unavailable nodes: {}", away.join(", ")) };
+        (Kind::Start, format!("manager {} started recording events{leader}{away}", self.manager))
     }
 
     fn name(&self, node: NodeId) -> String {
@@ -150,16 +150,16 @@ impl Changes {
 
     fn nodes(&mut self, before: &Seen, after: &Seen) {
         let away = after.away.difference(&before.away);
-        let away = away.map(|node| format!("{} is away", after.name(*node))).collect();
-        self.one_by_one(Kind::Away, away, |count| format!("{count} managers and brokers are away"));
+        let away = away.map(|node| format!("{} is unavailable", after.name(*node))).collect();
+        self.one_by_one(Kind::Away, away, |count| format!("{count} managers and brokers are unavailable"));
         let back = before.away.difference(&after.away).filter(|node| after.live.contains(node));
         let back = back.map(|node| format!("{} is back", after.name(*node))).collect();
         self.one_by_one(Kind::Back, back, |count| format!("{count} managers and brokers are back"));
         match (before.leader, after.leader) {
             (before, Some((term, leader))) if before != Some((term, leader)) => {
                 let last = before.filter(|(_, last)| *last != leader);
-                let last = last.map_or(String::new(), |(_, last)| format!(", after manager {last}"));
-                self.say(Kind::Leader, format!("manager {leader} leads the managers in term {term}{last}"));
+                let last = last.map_or(String::new(), |(_, last)| format!(" (previously manager {last})"));
+                self.say(Kind::Leader, format!("manager {leader} was elected leader of the managers in term {term}{last}"));
             }
             _ => {}
         }
@@ -178,14 +178,14 @@ impl Changes {
             }
         }
         if before.level() != after.level() && before.level() >= FeatureLevel::FIRST {
-            self.say(Kind::Broker, format!("all nodes know feature level {} now", after.level()));
+            self.say(Kind::Broker, format!("the cluster was upgraded to feature level {}", after.level()));
         }
     }
 
     fn broker(&mut self, before: &Broker, after: &Broker) {
         let id = after.id();
         if before.replica.disk != after.replica.disk {
-            self.say(Kind::Broker, format!("broker {id} has a new disk, which gets its partitions"));
+            self.say(Kind::Broker, format!("broker {id} has a new disk: its partitions are copied to that disk"));
         }
         match (before.state, after.state) {
             (BrokerState::InService, BrokerState::Draining) => {
@@ -195,7 +195,7 @@ impl Changes {
                 );
             }
             (BrokerState::Draining, BrokerState::InService) => {
-                self.say(Kind::Broker, format!("broker {id} takes partitions again"));
+                self.say(Kind::Broker, format!("broker {id} is no longer draining and accepts partitions again"));
             }
             _ => {}
         }
@@ -203,13 +203,13 @@ impl Changes {
 
     fn access(&mut self, before: &Access, after: &Access) {
         match (before.is_on(), after.is_on()) {
-            (false, true) => self.say(Kind::Access, "clients must log in from now on".to_owned()),
-            (true, false) => self.say(Kind::Access, "clients need not log in any more".to_owned()),
+            (false, true) => self.say(Kind::Access, "clients must authenticate from now on".to_owned()),
+            (true, false) => self.say(Kind::Access, "clients no longer need to authenticate".to_owned()),
             _ => {}
         }
         let added = after.superusers().filter(|user| !before.is_superuser(user.as_str()));
-        let added = added.map(|user| format!("user {user} may do everything")).collect();
-        self.one_by_one(Kind::Access, added, |count| format!("{count} users may do everything"));
+        let added = added.map(|user| format!("user {user} is now a superuser")).collect();
+        self.one_by_one(Kind::Access, added, |count| format!("{count} users are now superusers"));
     }
 
     fn topics(&mut self, before: &Metadata, after: &Metadata) {
@@ -224,9 +224,9 @@ impl Changes {
         let grown = after.topics().filter_map(|topic| {
             let last = before.topic_by_id(topic.id)?.partitions.len();
             let now = topic.partitions.len();
-            (last != now).then(|| format!("topic {} has {now} partitions now, before {last}", topic.name))
+            (last != now).then(|| format!("topic {} now has {now} partitions (previously {last})", topic.name))
         });
-        self.one_by_one(Kind::Topic, grown.collect(), |count| format!("{count} topics got more partitions"));
+        self.one_by_one(Kind::Topic, grown.collect(), |count| format!("partitions were added to {count} topics"));
     }
 
     /// The moves of replicas, with their reasons.
@@ -260,7 +260,7 @@ impl Changes {
         let reason = |from: NodeId| match after.metadata.broker(from) {
             _ if after.away.contains(&from) || after.lost.contains(&from) => format!("broker {from} is lost"),
             Some(broker) if broker.state == BrokerState::Draining => format!("broker {from} is draining"),
-            _ => format!("broker {from} has more than others"),
+            _ => format!("broker {from} has more replicas than other brokers"),
         };
         let partitions = moves.len();
         let moves = by_pair(moves).into_iter().map(|((from, to), names)| {
@@ -268,7 +268,7 @@ impl Changes {
             let (names, verb) = (list(&names), if names.len() == 1 { "moves" } else { "move" });
             format!("{names} {verb} from broker {from} to broker {to}, because {reason}")
         });
-        self.one_by_one(Kind::Replicas, moves.collect(), |_| format!("{partitions} partitions move"));
+        self.one_by_one(Kind::Replicas, moves.collect(), |_| format!("{partitions} partitions move to other brokers"));
     }
 
     /// The first leader of a partition is no news: its topic is.
@@ -287,8 +287,8 @@ impl Changes {
         }
         let partitions = moved.len();
         let leaders = by_pair(moved).into_iter().map(|((last, leader), names)| {
-            let last = if last == leader { "as before".to_owned() } else { format!("after broker {last}") };
-            format!("broker {leader} leads {}, {last}", list(&names))
+            let last = if last == leader { "re-elected".to_owned() } else { format!("previously broker {last}") };
+            format!("broker {leader} now leads {} ({last})", list(&names))
         });
         self.one_by_one(Kind::Leader, leaders.collect(), |_| {
             format!("{partitions} partitions have new leaders")

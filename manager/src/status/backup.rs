@@ -64,7 +64,7 @@ impl fmt::Display for BackupStatus {
         }
         match self.other_bytes.filter(|bytes| *bytes > 0) {
             Some(bytes) => {
-                write!(f, ". Other backups take {}: see `flotilla backup list`", units::show_size(bytes))
+                write!(f, ". Other backups use {}: see `flotilla backup list`", units::show_size(bytes))
             }
             None => Ok(()),
         }

@@ -19,30 +19,34 @@ fn add_cluster(page: &mut MetricsText, view: &ClusterView, handle: &NodeHandle) 
     page.gauge("flotilla_cluster_partitions", "Partitions of all topics.", counts.partitions);
     page.gauge(
         "flotilla_cluster_partitions_without_all_copies",
-        "Partitions with a copy that is away or lacks records.",
+        "Under-replicated partitions: at least one replica is unavailable or out of sync.",
         counts.without_all_copies,
     );
     page.gauge(
         "flotilla_cluster_partitions_without_leader",
-        "Partitions whose leader is unknown or away.",
+        "Partitions whose leader is unknown or unavailable.",
         counts.without_leader,
     );
     page.gauge(
         "flotilla_cluster_partitions_without_majority",
-        "Partitions that take no records, because most of their brokers are away.",
+        "Partitions that reject writes because no majority of their replicas is available.",
         counts.without_majority,
     );
     let moving = view.restore.as_ref().and_then(|restore| restore.moving).unwrap_or(0);
-    page.gauge("flotilla_cluster_partitions_moving", "Partitions that another broker gets.", moving as u64);
-    page.gauge("flotilla_cluster_replicas", "Copies that all partitions should have.", counts.replicas);
-    page.gauge("flotilla_cluster_replicas_in_sync", "Copies that lack no records.", counts.in_sync);
+    page.gauge(
+        "flotilla_cluster_partitions_moving",
+        "Partitions with a replica that is moving to another broker.",
+        moving as u64,
+    );
+    page.gauge("flotilla_cluster_replicas", "Replicas assigned to all partitions, whether in sync or not.", counts.replicas);
+    page.gauge("flotilla_cluster_replicas_in_sync", "In-sync replicas of all partitions.", counts.in_sync);
     page.gauge("flotilla_cluster_brokers", "Registered brokers.", counts.brokers);
-    page.gauge("flotilla_cluster_brokers_away", "Registered brokers that are away.", counts.brokers_away);
-    page.gauge("flotilla_cluster_managers", "Managers.", counts.managers);
-    page.gauge("flotilla_cluster_managers_away", "Managers that are away.", counts.managers_away);
+    page.gauge("flotilla_cluster_brokers_away", "Registered brokers that are unavailable.", counts.brokers_away);
+    page.gauge("flotilla_cluster_managers", "Managers configured for the cluster.", counts.managers);
+    page.gauge("flotilla_cluster_managers_away", "Managers that are not connected to the leading manager.", counts.managers_away);
     page.gauge(
         "flotilla_cluster_topics_with_one_replica",
-        "Topics with a partition that has one replica, although there are more brokers.",
+        "Topics with a partition that has only one replica, although more brokers are in service.",
         notices::topics_with_only(1, &view.metadata).count() as u64,
     );
     let Status { problems, notices, .. } = Status::with_alerts(view, &reports::all(handle));

@@ -32,8 +32,9 @@ pub(super) fn notices(view: &ClusterView, alerts: &BTreeMap<NodeId, Alerts>) -> 
 fn held_topics(metadata: &Metadata) -> Option<String> {
     let held = metadata.topics().map(|topic| &**topic).filter(|topic| metadata.is_held(topic.id));
     Some(format!(
-        "these topics were `compact` before the upgrade, and still keep every record: {}. To compact one, set its \
-         policy again: flotilla topic alter NAME --config cleanup.policy=compact (or compact,delete, if it has that)",
+        "these topics were `compact` before the upgrade, and still keep every record: {}. To start compacting a topic, set \
+         its cleanup policy again: flotilla topic alter NAME --config cleanup.policy=compact (or compact,delete, if that is \
+         its policy)",
         names(held, MAX_HELD)?
     ))
 }
@@ -52,8 +53,8 @@ pub(super) fn topics_with_only(replicas: usize, metadata: &Metadata) -> impl Ite
 fn too_few_replicas(metadata: &Metadata) -> impl Iterator<Item = String> {
     let wanted = brokers_in_service(metadata).min(3);
     let risks = [
-        (1, "one replica, so one lost disk loses their records"),
-        (2, "two replicas, so they stop if either is away"),
+        (1, "one replica, so a single disk failure loses their records"),
+        (2, "two replicas, so they become unavailable if either replica is down"),
     ];
     risks.into_iter().filter_map(move |(replicas, risk)| {
         let names = names(topics_with_only(replicas, metadata), MAX_FRAGILE)?;
@@ -66,8 +67,8 @@ fn shared_hosts(view: &ClusterView) -> Option<String> {
     let topics = topics_sharing_hosts(&view.metadata, &ready);
 
     Some(format!(
-        "these topics have several replicas of a partition on one host, although another host could take one: {}. The \
-         managers move such replicas while no broker is down or draining. If you have pinned the partition, reassign it",
+        "these topics have several replicas of a partition on one host, although another host is available: {}. The managers \
+         move such replicas while no broker is down or draining. If you have pinned the partition, reassign it",
         names(topics.into_iter(), MAX_FRAGILE)?
     ))
 }
@@ -90,7 +91,8 @@ fn disputed_configs(metadata: &Metadata) -> impl Iterator<Item = String> {
             format!("{} on broker {}", value.escape_debug(), brokers.join(" and "))
         });
         format!(
-            "the config files disagree on {name} ({}), so it stays {}: give all brokers the same value, and send them SIGHUP",
+            "the config files disagree on {name} ({}), so its value remains {}: give all brokers the same value, and send \
+             them SIGHUP",
             values.collect::<Vec<_>>().join(", "),
             configs.get(name).unwrap_or("the default").escape_debug()
         )

@@ -42,7 +42,7 @@ impl Preview {
         let (restore, metadata) = match (&view.restore, view.health()) {
             (Some(restore), Ok(())) => (restore, &view.metadata),
             (_, Err(why)) => return Self { reasons: vec![why.to_string()], ..Self::default() },
-            _ => return Self { reasons: vec!["no manager leads yet".to_owned()], ..Self::default() },
+            _ => return Self { reasons: vec!["the managers have not elected a leader yet".to_owned()], ..Self::default() },
         };
         let restore_after = Duration::from_secs(restore.after_seconds);
         let away = restore.away.iter().map(|(id, time)| (NodeId::new(*id), Duration::from_secs(*time)));
@@ -70,7 +70,7 @@ impl Preview {
         let full = view.full.iter().filter(|id| metadata.broker(**id).is_some());
         preview
             .reasons
-            .extend(full.map(|id| format!("the disk of broker {id} is nearly full: it gets no copies")));
+            .extend(full.map(|id| format!("the disk of broker {id} is nearly full, so no replicas move to it")));
         preview.explain(metadata, &away, moving);
         preview
     }
@@ -84,16 +84,17 @@ impl Preview {
     ) {
         let copies = |to: &BrokerId| moving.values().filter(|other| *other == to).count();
         if let Some(busy) = moving.values().find(|to| copies(to) >= COPIES_AT_ONCE) {
-            self.reasons.push(format!("broker {busy} gets {COPIES_AT_ONCE} copies at a time: others wait"));
+            self.reasons.push(format!("broker {busy} receives at most {COPIES_AT_ONCE} replicas at a time, so further moves \
+                are waiting"));
         } else if !moving.is_empty() && self.replicas.is_empty() {
             let partitions = count(moving.len() as i32, "partition");
-            self.reasons.push(format!("leaders move after the copies: {partitions} to go"));
+            self.reasons.push(format!("leaders are rebalanced after the replicas have moved: {partitions} remaining"));
         }
         if self.is_empty() && self.reasons.is_empty() {
             let is_draining = metadata.brokers().any(|broker| broker.state == BrokerState::Draining);
             let reason = match away.is_empty() && !is_draining {
                 true => "replicas and leaders are spread evenly",
-                false => "replicas are spread again when no broker is away or draining",
+                false => "replicas are rebalanced only while no broker is unavailable or draining",
             };
             self.reasons.push(reason.to_owned());
         }
@@ -146,7 +147,7 @@ pub(crate) fn copying(
 fn waits_for(away: &BTreeMap<BrokerId, Duration>, after: Duration) -> impl Iterator<Item = String> {
     away.iter().filter(move |(_, time)| **time < after).map(move |(broker, time)| {
         format!(
-            "broker {broker} is away for {} s: its partitions move after {} s",
+            "broker {broker} has been unavailable for {} s: its replicas move to other brokers after {} s",
             time.as_secs(),
             after.as_secs()
         )
@@ -156,10 +157,10 @@ fn waits_for(away: &BTreeMap<BrokerId, Duration>, after: Duration) -> impl Itera
 impl fmt::Display for Preview {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         for PlannedMove { partition, from, to } in &self.replicas {
-            writeln!(f, "{partition}: a copy moves from broker {from} to broker {to}")?;
+            writeln!(f, "{partition}: a replica moves from broker {from} to broker {to}")?;
         }
         for PlannedMove { partition, from, to } in &self.leaders {
-            writeln!(f, "{partition}: broker {to} leads in place of broker {from}")?;
+            writeln!(f, "{partition}: leadership moves from broker {from} to broker {to}")?;
         }
         if self.is_empty() {
             writeln!(f, "{} moves now.", if self.copying == 0 { "Nothing" } else { "Nothing else" })?;
@@ -205,7 +206,7 @@ mod tests {
         let text =
             Preview::of(&ClusterView { metadata, restore, full: [NodeId::new(4)].into(), ..cluster_view() })
                 .to_string();
-        assert_eq!(text, "Nothing moves now.\n- the disk of broker 4 is nearly full: it gets no copies\n");
+        assert_eq!(text, "Nothing moves now.\n- the disk of broker 4 is nearly full, so no replicas move to it\n");
     }
 
     #[test]
@@ -213,19 +214,22 @@ mod tests {
         let even = preview(3, &[], &[&[1, 2, 3]]);
         assert_eq!(even, "Nothing moves now.\n- replicas and leaders are spread evenly\n");
         let waits = preview(4, &[(3, 41)], &[&[1, 2, 3]]);
-        assert!(waits.contains("broker 3 is away for 41 s: its partitions move after 300 s"), "{waits}");
+        assert!(
+            waits.contains("broker 3 has been unavailable for 41 s: its replicas move to other brokers after 300 s"),
+            "{waits}"
+        );
         assert!(
             preview(4, &[(3, 300)], &[&[1, 2, 3]])
-                .contains("lines/0: a copy moves from broker 3 to broker 4")
+                .contains("lines/0: a replica moves from broker 3 to broker 4")
         );
         assert!(preview(3, &[(3, 300)], &[&[1, 2, 3]]).contains("start a broker with a new id"));
-        assert!(preview(4, &[(4, 300)], &[&[1, 2, 3]]).contains("when no broker is away or draining"));
+        assert!(preview(4, &[(4, 300)], &[&[1, 2, 3]]).contains("while no broker is unavailable or draining"));
     }
 
     #[test]
     fn leaders_move_without_a_copy() {
         let text = preview(3, &[], &[&[1, 2, 3], &[1, 2, 3], &[1, 3, 2]]);
-        assert!(text.contains("leads in place of broker 1"), "{text}");
+        assert!(text.contains("leadership moves from broker 1"), "{text}");
     }
 
     #[test]

@@ -25,7 +25,7 @@ pub(super) fn problems(
         // It does not see the brokers either. They may be well.
         let id = view.manager;
         problems.push(format!(
-            "manager {id} is connected to no other node: ask another manager, or start the other nodes"
+            "manager {id} is not connected to any other node: ask another manager, or start the other nodes"
         ));
         return problems;
     }
@@ -40,7 +40,7 @@ pub(super) fn problems(
     match partitions.iter().filter(|(_, _, copies)| copies.lacks_room()).count() {
         0 => {}
         count => problems.push(format!(
-            "{} no majority with room on disk, so no records are taken",
+            "{} no majority of replicas with free disk space, so writes are rejected",
             partitions_have(count)
         )),
     }
@@ -83,8 +83,9 @@ pub(super) fn problems(
     });
     match behind.count() {
         0 => {}
-        count => problems.push(format!("{} not all copies yet: wait. If that lasts, check the logs and the network of the brokers that are not in sync \
-             in: flotilla cluster partitions --problems", partitions_have(count))),
+        count => problems.push(format!("{} under-replicated: wait for the replicas to catch up. If this persists, check the \
+            logs and the network of the brokers that are out of sync. To find them, run: flotilla cluster partitions \
+            --problems", partitions_are(count))),
     }
     problems
 }
@@ -109,8 +110,9 @@ fn stopped_replicas(
 ) -> Option<String> {
     let stopped = first_of(&alerts.stopped_replicas, partitions)?;
     Some(format!(
-        "broker {broker} has stopped its replica of {stopped}, which will not catch up: look for `this replica stops` in its \
-         log, remove the cause, and restart it. If its disk is damaged, see: flotilla cluster replace --help"
+        "broker {broker} has stopped its replica of {stopped}, which will not catch up: search the broker's log for \
+         `this replica stops`, fix the cause, and restart the broker. If its disk is damaged, see: \
+         flotilla cluster replace --help"
     ))
 }
 
@@ -121,8 +123,8 @@ fn uncleanable(
 ) -> Option<String> {
     let stopped = first_of(&alerts.uncleanable, partitions)?;
     Some(format!(
-        "broker {broker} has stopped the compaction of {stopped}, because it cannot read a batch: look for `the cleaner stops` \
-         in its log, and see docs/operate/compaction.md"
+        "broker {broker} has stopped the compaction of {stopped}, because it cannot read a batch: search the broker's log \
+         for `the cleaner stops`, and see docs/operate/compaction.md"
     ))
 }
 
@@ -130,13 +132,13 @@ fn share_exhausted(broker: BrokerId, offender: &Offender) -> String {
     let Offender { client, resource, used, .. } = offender;
     if resource == Offender::CONNECTIONS {
         return format!(
-            "client {client} has used up its share of the connections to broker {broker} ({used}), so further ones are \
-             closed: check whether it leaks them"
+            "client {client} has used up its share of the connections to broker {broker} ({used}), so its new connections \
+             are closed: check whether the client leaks connections"
         );
     }
     format!(
-        "client {client} holds most of its share of the memory of broker {broker} ({} MiB of {resource}), so it is slowed \
-         down: check why it does not finish its requests or read its responses",
+        "client {client} holds most of its share of the memory of broker {broker} ({} MiB of {resource}), so it is \
+         throttled: check why the client does not finish its requests or read its responses",
         used >> 20
     )
 }
@@ -173,8 +175,8 @@ fn drains_that_wait_for_racks(view: &ClusterView, partitions: &[(&Topic, u32, Co
     }
     let describe = |((from, awaited, rack), count): ((BrokerId, BrokerId, Option<&Rack>), usize)| {
         format!(
-            "the drain of broker {from} waits for broker {awaited}{}, which keeps the replicas of {} in separate racks: start \
-             it. Once it has been away for {} s, other racks take them",
+            "the drain of broker {from} waits for broker {awaited}{}, which is needed to keep the replicas of {} in separate \
+             racks: start broker {awaited}. Once it has been unavailable for {} s, the replicas move to other racks",
             rack.map_or(String::new(), |rack| format!(" in rack {rack}")),
             table::count(count, "partition"),
             restore.after_seconds
@@ -192,8 +194,9 @@ fn without_leader(view: &ClusterView, partitions: &[(&Topic, u32, Copies<'_>)]) 
     }
     for (away, count) in stopped {
         problems.push(format!(
-            "{} no majority, so no records are taken: restart broker {}. If most of their disks are lost for good, see: \
-             flotilla log recover --help. If they run, check their network to manager {}",
+            "{} no majority of replicas available, so writes are rejected: restart broker {}. If most of the replicas' disks \
+             are permanently lost, see: flotilla log recover --help. If the brokers are running, check their network \
+             connection to manager {}",
             partitions_have(count),
             either(&away),
             view.manager
@@ -204,10 +207,11 @@ fn without_leader(view: &ClusterView, partitions: &[(&Topic, u32, Copies<'_>)]) 
     match leaderless.count() {
         0 => {}
         count => problems.push(format!(
-            "{} no leader: wait. If that lasts, check the logs of the brokers in `flotilla cluster partitions --problems`, and \
-             whether they reach each other. A partition that is moving also needs its former brokers. If most of their \
-             disks were replaced, or most of their logs are damaged, recover only these partitions: see --group and \
-             --keep-disks in flotilla log recover --help. If no copy is left, delete the topic",
+            "{} no leader: wait for an election. If this persists, check the logs of the brokers that `flotilla cluster \
+             partitions --problems` lists, and whether these brokers can reach each other. A partition that is moving also \
+             needs its former brokers. If most of the replicas' disks were replaced, or most of their logs are damaged, \
+             recover only the affected partitions: see --group and --keep-disks in flotilla log recover --help. If no \
+             replica is left, delete the topic",
             partitions_have(count)
         )),
     }
@@ -219,7 +223,7 @@ fn disk_full(view: &ClusterView, node: NodeId) -> String {
         return format!("the disk of manager {node} is nearly full: free some space");
     }
     format!(
-        "the disk of broker {node} is nearly full, so it takes no records: shorten the retention of large topics, \
+        "the disk of broker {node} is nearly full, so the broker rejects writes: shorten the retention of large topics, \
          delete topics, or enlarge the disk"
     )
 }
@@ -227,25 +231,25 @@ fn disk_full(view: &ClusterView, node: NodeId) -> String {
 /// `is_settled` says that no partition can be on its way from one broker to another.
 /// `advice` is the rest of the sentence in which the managers say that its partitions cannot move.
 fn broker_away(view: &ClusterView, broker: &BrokerStatus, is_settled: bool, advice: Option<&str>) -> String {
-    let since = broker.away_seconds.map_or(String::new(), |seconds| format!(" for {seconds} s"));
+    let since = broker.away_seconds.map_or(String::new(), |seconds| format!(" (for {seconds} s)"));
     let id = broker.id;
     match broker.partitions {
         _ if view.live.contains(&NodeId::new(id)) => format!(
-            "broker {id} is away{since}: its process runs, and its log says why. If it has a new disk, run: flotilla \
-             cluster replace {id}"
+            "broker {id} is unavailable{since}, although its process is running: see its log for the reason. If the broker \
+             has a new disk, run: flotilla cluster replace {id}"
         ),
         0 if !is_settled => format!(
-            "broker {id} is away{since}: start it, and keep its disk. It may have the only copy of partitions that move away \
-             from it"
+            "broker {id} is unavailable{since}: start it, and keep its disk. The disk may hold the only replica of \
+             partitions that are moving to other brokers"
         ),
         0 => format!(
-            "broker {id} is away{since}, and holds no partition: start it. If it is gone for good, run: flotilla \
-             cluster decommission {id}"
+            "broker {id} is unavailable{since} and holds no partitions: start it. If the broker is permanently gone, run: \
+             flotilla cluster decommission {id}"
         ),
         _ => {
             let advice =
                 advice.unwrap_or(": start it. If its disk is lost, see: flotilla cluster replace --help");
-            format!("broker {id} is away{since}{advice}")
+            format!("broker {id} is unavailable{since}{advice}")
         }
     }
 }
@@ -255,11 +259,12 @@ fn of_managers(view: &ClusterView, managers_down: &[NodeId]) -> Vec<String> {
     let runs = |id: &&NodeId| **id == view.manager || view.live.contains(id);
     for id in view.behind.get(&GroupId::ROOT).into_iter().flatten().filter(runs) {
         problems.push(if view.managers.contains(*id) {
-            format!("manager {id} lacks metadata: wait, and check its network. If it has a new disk, run: flotilla cluster replace {id}")
+            format!("manager {id} is behind on the metadata: wait for it to catch up, and check its network. If the manager \
+                has a new disk, run: flotilla cluster replace {id}")
         } else {
             format!(
-                "broker {id} no longer follows the metadata, so no topic is created and retention waits: its \
-                 GET /healthz says what to do"
+                "broker {id} no longer follows the metadata, so topics cannot be created and retention is paused: see GET \
+                 /healthz on that broker for the remedy"
             )
         });
     }
@@ -268,20 +273,21 @@ fn of_managers(view: &ClusterView, managers_down: &[NodeId]) -> Vec<String> {
     };
     for id in view.metadata.last_recovery().unconfirmed.iter().filter(|id| !has_stopped(id)) {
         problems.push(format!(
-            "broker {id} may have newer metadata than the recovered managers, so no topic is created and retention waits: \
-             start it. If its disk is lost, replace that, or drain and decommission the broker"
+            "broker {id} may have newer metadata than the recovered managers, so topics cannot be created and retention is \
+             paused: start the broker. If its disk is lost, replace the disk, or drain and decommission the broker"
         ));
     }
     for id in &view.without_vote {
         problems.push(format!(
-            "manager {id} has no vote: {}run flotilla cluster add-manager {id}, or replace {id} after `log recover`. If it was removed, take it out of `managers` on every node",
+            "manager {id} has no vote: {}run flotilla cluster add-manager {id} (after `log recover`, run flotilla cluster \
+             replace {id} instead). If the manager was removed, delete it from `managers` on every node",
             if runs(&id) { "" } else { "start it, and " }
         ));
     }
     for id in &view.unlisted {
         problems.push(format!(
-            "manager {id} has a vote, but manager {} does not list it: add it to `managers` there, or run flotilla \
-             cluster remove-manager {id}",
+            "manager {id} has a vote, but manager {} does not list it: add manager {id} to that manager's `managers` \
+             setting, or run flotilla cluster remove-manager {id}",
             view.manager
         ));
     }
@@ -289,13 +295,13 @@ fn of_managers(view: &ClusterView, managers_down: &[NodeId]) -> Vec<String> {
         managers_down.iter().copied().filter(|id| !view.without_vote.contains(id)).collect();
     if !managers_down.is_empty() && 2 * managers_down.len() >= view.managers.len() - view.without_vote.len() {
         problems.push(format!(
-            "most managers are away, so nothing is created or repaired: start or reconnect manager {}. If most of their \
-             disks are lost for good, see: flotilla cluster log recover --help",
+            "the managers have no majority, so nothing can be created or repaired: start or reconnect manager {}. If most of \
+             the managers' disks are permanently lost, see: flotilla cluster log recover --help",
             either(&managers_down)
         ));
     } else {
         let away =
-            |id| format!("manager {id} is away: start or reconnect it. The others must not fail meanwhile");
+            |id| format!("manager {id} is unavailable: start or reconnect it. Keep the other managers running until then");
         problems.extend(managers_down.iter().map(away));
     }
     problems
@@ -304,6 +310,10 @@ fn of_managers(view: &ClusterView, managers_down: &[NodeId]) -> Vec<String> {
 /// For example `2 or 3`.
 fn either<'a>(nodes: impl IntoIterator<Item = &'a NodeId>) -> String {
     nodes.into_iter().map(NodeId::to_string).collect::<Vec<_>>().join(" or ")
+}
+
+fn partitions_are(count: usize) -> String {
+    if count == 1 { "1 partition is".to_owned() } else { format!("{count} partitions are") }
 }
 
 fn partitions_have(count: usize) -> String {

@@ -73,7 +73,7 @@ fn while_a_copy_is_behind_no_other_broker_may_stop() {
     let may_stop: Vec<bool> = status.brokers.iter().map(|broker| broker.may_stop).collect();
     assert_eq!(may_stop, [false, false, true]);
     assert!(
-        matches!(&status.problems[..], [only] if only.starts_with("1 partition has not all copies yet: wait."))
+        matches!(&status.problems[..], [only] if only.starts_with("1 partition is under-replicated: wait"))
     );
     assert_eq!(status.partitions[0].in_sync, [1, 2]);
 }
@@ -125,7 +125,7 @@ fn a_partition_without_a_leader_is_a_problem_and_needs_all_its_brokers() {
     let mut view = cluster_view();
     view.leaders.remove(&GroupId::new(2, 1));
     let status = Status::of(&view);
-    assert!(status.problems[0].starts_with("1 partition has no leader: wait."), "{:?}", status.problems);
+    assert!(status.problems[0].starts_with("1 partition has no leader: wait"), "{:?}", status.problems);
     assert!(status.problems[0].contains("log recover"), "after two new disks of three, waiting never helps");
     assert!(status.brokers.iter().all(|broker| !broker.may_stop));
 }
@@ -177,7 +177,7 @@ fn partitions_without_a_majority_are_counted_together_in_any_order_of_their_brok
 fn a_lost_majority_of_the_managers_is_shown_with_what_recovers_it() {
     let mut view = cluster_view();
     view.live.remove(&NodeId::new(103));
-    assert!(Status::of(&view).problems[0].starts_with("manager 103 is away: start or reconnect it."));
+    assert!(Status::of(&view).problems[0].starts_with("manager 103 is unavailable: start or reconnect it."));
     view.live.remove(&NodeId::new(102));
     let problems = Status::of(&view).problems.join("\n");
     assert!(
@@ -209,7 +209,7 @@ fn nodes_with_a_new_disk_are_a_problem() {
     assert_eq!(status.brokers[2].state, "away", "it is connected with another disk");
     let problems = status.problems.join("\n");
     assert!(
-        problems.contains("broker 3 is away for 7 s: its process runs")
+        problems.contains("broker 3 is unavailable (for 7 s), although its process is running")
             && problems.contains("flotilla cluster replace 3")
             && problems.contains("flotilla cluster replace 103"),
         "{problems}"
@@ -223,8 +223,8 @@ fn managers_without_a_vote_are_a_problem() {
     assert_eq!(
         Status::of(&view).problems,
         [
-            "manager 103 has no vote: run flotilla cluster add-manager 103, or replace 103 after `log recover`. If it was removed, take it out of `managers` on \
-          every node"
+            "manager 103 has no vote: run flotilla cluster add-manager 103 (after `log recover`, run flotilla cluster \
+             replace 103 instead). If the manager was removed, delete it from `managers` on every node"
         ]
     );
 }
@@ -301,7 +301,7 @@ fn a_broker_whose_partitions_cannot_move_is_named_once() {
     view.live.remove(&NodeId::new(2));
     let mut problems = Status::of(&view).problems;
     problems.retain(|problem| problem.starts_with("broker 2"));
-    assert_eq!(problems, ["broker 2 is away for 7 s, and no other broker can take 1 of its partitions"]);
+    assert_eq!(problems, ["broker 2 is unavailable (for 7 s), and no other broker can take 1 of its partitions"]);
 }
 
 /// All disks were full and took no record, and the cluster was "healthy".
@@ -350,7 +350,7 @@ fn a_manager_reports_its_own_trouble() {
     let behind = [(GroupId::ROOT, vec![NodeId::new(101)])].into();
     let problems = Status::of(&ClusterView { behind, ..cluster_view() }).problems;
     assert!(
-        matches!(&problems[..], [only] if only.starts_with("manager 101 lacks metadata")),
+        matches!(&problems[..], [only] if only.starts_with("manager 101 is behind on the metadata")),
         "{problems:?}"
     );
 }
@@ -364,7 +364,7 @@ fn a_full_disk_is_no_part_of_the_majority_that_remains() {
     let may_stop = |full| status(full).brokers.iter().map(|broker| broker.may_stop).collect::<Vec<_>>();
     assert_eq!(may_stop(&[3]), [false, false, true]);
     assert_eq!(may_stop(&[2, 3]), [true; 3], "they take no records as it is");
-    assert!(status(&[2, 3]).problems[0].starts_with("2 partitions have no majority with room"));
+    assert!(status(&[2, 3]).problems[0].starts_with("2 partitions have no majority of replicas with free disk space"));
 }
 
 /// One broker was away, and one was full and behind. No record was taken, and the status said to wait.
@@ -374,7 +374,7 @@ fn partitions_without_a_majority_with_room_are_counted() {
     view.live.remove(&NodeId::new(2));
     view.full.insert(NodeId::new(3));
     view.behind.insert(GroupId::new(1, 1), vec![NodeId::new(3)]);
-    assert!(Status::of(&view).problems[0].starts_with("2 partitions have no majority with room"));
+    assert!(Status::of(&view).problems[0].starts_with("2 partitions have no majority of replicas with free disk space"));
 }
 
 #[test]
@@ -388,7 +388,7 @@ fn a_replica_that_has_stopped_is_named_and_no_one_is_told_to_wait_for_it() {
 
     view.behind.insert(GroupId::new(1, 1), vec![broker]);
     let problems = Status::with_alerts(&view, &alerts).problems;
-    assert!(problems[1].starts_with("1 partition has not all copies yet: wait."), "{problems:?}");
+    assert!(problems[1].starts_with("1 partition is under-replicated: wait"), "{problems:?}");
 }
 
 #[test]
@@ -454,7 +454,7 @@ fn replicas_on_one_host_are_a_notice_only_if_another_host_could_take_one() {
 
     let found = notices(["a", "a", "b", "c"], &[]);
     assert!(
-        matches!(&found[..], [only] if only.contains("another host could take one: lines.")),
+        matches!(&found[..], [only] if only.contains("another host is available: lines.")),
         "{found:?}"
     );
     assert_eq!(notices(["a", "a", "b", "c"], &[4]), [""; 0]);

@@ -68,9 +68,9 @@ pub enum Unhealthy {
     },
     /// This cluster has no brokers, and nodes of another one call this manager.
     #[error(
-        "these managers have formed a new cluster, but node {} belongs to another one. Stop the managers, and start them \
-         with their old data directories. If those are lost, restore the backup: see flotilla cluster log recover --help. Keep the \
-         data of the brokers", list(.nodes)
+        "these managers have formed a new cluster, but node {} belongs to a different cluster. Stop the managers, and start \
+         them with their old data directories. If those directories are lost, restore the backup: see flotilla cluster log \
+         recover --help. Keep the brokers' data", list(.nodes)
     )]
     OtherCluster {
         /// The callers.
@@ -85,14 +85,15 @@ pub enum Unhealthy {
         entry: LogIndex,
     },
     /// This manager's replica of the managers' group is fenced.
-    #[error("this manager no longer takes part in the cluster: {fault}. Its log says more")]
+    #[error("this manager no longer takes part in the cluster: {fault}. See its log for details")]
     Fenced {
         /// The reason.
         fault: Fault,
     },
     /// The disk of this manager does not answer.
     #[error(
-        "the disk of manager {id} has been busy with one write for too long: check it. The others must not fail meanwhile"
+        "the disk of manager {id} has been busy with one write for too long: check the disk. Keep the other managers running \
+         until it is fixed"
     )]
     DiskHangs {
         /// This manager.
@@ -108,8 +109,8 @@ pub enum Unhealthy {
     },
     /// This manager has a new disk, which has no vote yet.
     #[error(
-        "this manager has a new disk and no vote. If its old disk is lost, run: flotilla cluster replace {id} --http HOST:PORT, \
-         with the address of another manager. Otherwise start it with its old data directory"
+        "this manager has a new disk and no vote. If its old disk is lost, run: flotilla cluster replace {id} --http \
+         HOST:PORT, with the address of another manager. Otherwise, start this manager with its old data directory"
     )]
     NewDisk {
         /// This manager.
@@ -117,8 +118,8 @@ pub enum Unhealthy {
     },
     /// This manager is new, or the managers' group has removed it.
     #[error(
-        "this manager has no vote. To give it one, run: flotilla cluster add-manager {id} --http HOST:PORT, with the address of \
-         another manager. If it was removed, stop it"
+        "this manager has no vote. To make it a voter, run: flotilla cluster add-manager {id} --http HOST:PORT, with the \
+         address of another manager. If this manager was removed, stop it"
     )]
     NoVote {
         /// This manager.
@@ -496,7 +497,7 @@ pub(crate) mod tests {
         let mut cluster_view = cluster_view();
         cluster_view.root.as_mut().unwrap().fenced = Some(Fault::UnreadableLog);
         let problem = format!(
-            "this manager no longer takes part in the cluster: {}. Its log says more",
+            "this manager no longer takes part in the cluster: {}. See its log for details",
             Fault::UnreadableLog
         );
         assert_eq!(cluster_view.health().unwrap_err().to_string(), problem);

@@ -44,7 +44,7 @@ fn a_broker_leaves_and_its_partitions_get_another_leader() {
     let (before, mut after) = (cluster(&[]), cluster(&[]));
     after.live.remove(&node(1));
     after.leaders.insert(group(1), (Term::new(3), node(2)));
-    assert_eq!(said(&before, &after), ["broker 1 is away", "broker 2 leads lines/0, after broker 1"]);
+    assert_eq!(said(&before, &after), ["broker 1 is unavailable", "broker 2 now leads lines/0 (previously broker 1)"]);
     assert_eq!(said(&after, &before)[0], "broker 1 is back");
 }
 
@@ -53,13 +53,13 @@ fn a_manager_leaves_and_another_one_leads() {
     let (before, mut between) = (cluster(&[]), cluster(&[]));
     between.live.remove(&node(102));
     between.root.as_mut().unwrap().leader = None;
-    assert_eq!(said(&before, &between), ["manager 102 is away"]);
+    assert_eq!(said(&before, &between), ["manager 102 is unavailable"]);
     let mut after = between.clone();
     let root = after.root.as_mut().unwrap();
     (root.leader, root.term) = (Some(node(103)), Term::new(5));
     let between = Seen::first(&before).next(&between);
     let changes = Changes::between(&between, &between.next(&after));
-    let text = "manager 103 leads the managers in term 5, after manager 102";
+    let text = "manager 103 was elected leader of the managers in term 5 (previously manager 102)";
     assert_eq!(changes.events, [(Kind::Leader, text.to_owned())]);
 }
 
@@ -89,7 +89,7 @@ fn topics_and_brokers_change() {
     assert_eq!(
         said(&before, &after),
         [
-            "broker 3 has a new disk, which gets its partitions",
+            "broker 3 has a new disk: its partitions are copied to that disk",
             "broker 4 is draining: its partitions move to other brokers",
             "topic new was created: 2 partitions with 3 replicas",
             "topic old was deleted",
@@ -101,7 +101,7 @@ fn topics_and_brokers_change() {
 fn replicas_move_for_a_reason() {
     let moves = Command::SetReplicas { group: group(1), epoch: 0, replicas: replicas(&[1, 2, 4]) };
     let (before, mut after) = (cluster(&[]), cluster(&[moves]));
-    let text = "lines/0 moves from broker 3 to broker 4, because broker 3 has more than others";
+    let text = "lines/0 moves from broker 3 to broker 4, because broker 3 has more replicas than other brokers";
     assert_eq!(said(&before, &after), [text]);
     after.restore = Some(ReassignmentReport { away: [(3, 300)].into(), ..ReassignmentReport::default() });
     assert!(said(&before, &after)[0].ends_with("because broker 3 is lost"));
@@ -129,8 +129,8 @@ fn many_new_leaders_at_once_are_one_event_for_each_broker() {
     assert_eq!(
         said(&before, &after),
         [
-            "broker 2 leads many/1, many/2 and 17 more, after broker 1",
-            "broker 3 leads many/0, after broker 1"
+            "broker 2 now leads many/1, many/2 and 17 more (previously broker 1)",
+            "broker 3 now leads many/0 (previously broker 1)"
         ]
     );
     let seen = Seen::first(&before);
@@ -156,7 +156,7 @@ fn a_lost_rack_is_a_few_events() {
     after.live.retain(|id| !lost.contains(&id.as_u64()));
     assert_eq!(
         said(&before, &after),
-        ["20 managers and brokers are away", "200 partitions have new leaders"]
+        ["20 managers and brokers are unavailable", "200 partitions have new leaders"]
     );
 }
 
@@ -168,6 +168,6 @@ fn group_of(topic: &str, view: &ClusterView, partition: usize) -> GroupId {
 fn the_first_event_says_who_leads_and_who_is_away() {
     let mut view = cluster(&[]);
     view.live.remove(&node(3));
-    let text = "manager 101 watches the cluster from now on: manager 102 leads. Away: 3";
+    let text = "manager 101 started recording events. The leader is manager 102. Unavailable nodes: 3";
     assert_eq!(Seen::first(&view).opening(), (Kind::Start, text.to_owned()));
 }
