@@ -99,7 +99,7 @@ impl Converter {
 
     fn name(&self, old: TopicName) -> Result<TopicName, String> {
         match old.as_str() {
-            RENAMED => Err(format!("it has a topic named {RENAMED}, and the migration reserves that name")),
+            RENAMED => Err(format!("it contains a topic named {RENAMED}, and the migration reserves that name")),
             CONSUMER_OFFSETS => {
                 self.has_renamed.set(true);
                 TopicName::new(RENAMED).map_err(|why| why.to_string())
@@ -126,7 +126,7 @@ impl Convert for Converter {
         }
         // The root group sorts first.
         if !self.has_root.get() {
-            return Err("it is damaged: it has partitions, but the log of the metadata is missing".to_owned());
+            return Err("it is damaged: it contains partitions, but the log of the metadata is missing".to_owned());
         }
         // The note of a partition is "TOPIC NUMBER", and a broker chooses the state machine by it.
         Ok(match note.strip_prefix(CONSUMER_OFFSETS.as_bytes()) {
@@ -142,7 +142,7 @@ impl Convert for Converter {
         let foreign = || {
             let index = entry.id.index;
             format!(
-                "entry {index} is no metadata of a cluster. If the directory belongs to an ATM, use `atm log migrate`"
+                "entry {index} is not cluster metadata. If the directory belongs to an ATM, use `atm log migrate`"
             )
         };
         let (request, old) = open_command(&entry.payload).ok_or_else(foreign)?;

@@ -115,8 +115,8 @@ pub enum ServeError {
     },
     /// Everyone could read the tokens of operators on their way.
     #[error(
-        "HTTP on {address} would not be encrypted: use certificates (--certs), or a loopback address. If there are no \
-         strangers on that network, use --insecure-listen"
+        "HTTP on {address} would not be encrypted: use certificates (--certs), or a loopback address. If you trust everyone \
+         on that network, use --insecure-listen"
     )]
     Exposed {
         /// The address.

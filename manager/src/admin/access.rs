@@ -11,12 +11,12 @@ use manager_metadata::access::{Access, AccessChange, UserName};
 use manager_metadata::client::RequestError;
 
 pub(super) async fn require(State(client): State<ManagerClient>) -> Response {
-    let text = "clients must log in from now on, and may do only what rules allow: see `flotilla acl`\n";
+    let text = "clients must authenticate from now on, and may do only what ACLs allow: see `flotilla acl`\n";
     change(&client, AccessChange::Required(true), text.to_owned()).await
 }
 
 pub(super) async fn open(State(client): State<ManagerClient>) -> Response {
-    let text = "clients need not log in any more, and may do everything\n";
+    let text = "clients no longer need to authenticate, and may do everything\n";
     change(&client, AccessChange::Required(false), text.to_owned()).await
 }
 
@@ -65,9 +65,9 @@ fn user_to_promote<'a>(access: &Access, typed: &'a str, is_literal: bool) -> Res
 fn promoted(access: &Access, name: &str) -> String {
     let hint = match has_password(access, name) {
         true => "",
-        false => ", but has no password. If it needs one, or the name is wrong, use --undo first",
+        false => ", but has no password. If the user needs a password, or the name is wrong, run this command with --undo first",
     };
-    format!("user {name} may do everything{hint}\n")
+    format!("user {name} is now a superuser{hint}\n")
 }
 
 pub(super) async fn demote(
@@ -86,7 +86,7 @@ pub(super) async fn demote(
         let why = format!("{name:?} is not a superuser, so nothing was changed. Superusers: {all}\n");
         return (StatusCode::NOT_FOUND, why).into_response();
     }
-    superuser(&client, name, false, format!("user {name} may do only what rules allow\n")).await
+    superuser(&client, name, false, format!("user {name} is no longer a superuser, and may do only what ACLs allow\n")).await
 }
 
 async fn superuser(client: &ManagerClient, name: &str, is_superuser: bool, text: String) -> Response {

@@ -200,7 +200,7 @@ impl AdminAuth {
             refused.append(WWW_AUTHENTICATE, HeaderValue::from_static(BASIC));
         }
         let mut file = format!(
-            "the file that its setting token-file names, or else of {TOKEN_FILE} in its data directory"
+            "the manager's token file (its token-file setting, by default {TOKEN_FILE} in its data directory)"
         );
         // Others need not know where this manager keeps its files.
         if from.ip().to_canonical().is_loopback() {
@@ -217,9 +217,9 @@ impl AdminAuth {
         } else if has("Basic ") && peer.is_encrypted && self.view.current().access().is_on() {
             "the user or the password is wrong. The manager's token works too"
         } else if peer.is_encrypted && self.view.current().access().is_on() {
-            "this needs a login, with --user or --client-cert. The manager's token works too"
+            "this request requires authentication with --user or --client-cert. The manager's token works too"
         } else {
-            "this needs the manager's token"
+            "this request requires the manager's token"
         };
         let why = format!("{fault}: use --token-file with a copy of {file}\n");
         (StatusCode::UNAUTHORIZED, refused, why).into_response()
@@ -262,7 +262,7 @@ pub(crate) async fn check(
                 Need::Change => "an ACL that allows alter on the cluster",
                 Need::AclBinding => "a superuser",
             };
-            let why = format!("user {user} is not authorized: this needs {needed}, or the manager's token\n");
+            let why = format!("user {user} is not authorized: this request requires {needed}, or the manager's token\n");
             (StatusCode::FORBIDDEN, why).into_response()
         }
     }
@@ -408,7 +408,7 @@ mod tests {
     async fn a_refusal_tells_wrong_credentials_from_missing_ones() {
         let [_, closed] = gates();
         for (sent, expected) in [
-            (None, "this needs a login, with --user or --client-cert."),
+            (None, "this request requires authentication with --user or --client-cert."),
             (Some("Bearer another-token"), "the token is wrong for this manager: "),
             (Some("Basic YW5uOng="), "the user or the password is wrong."),
         ] {

@@ -23,7 +23,7 @@ pub(super) async fn drain(State(client): State<ManagerClient>, Path(id): Path<u6
 
 pub(super) async fn undrain(State(client): State<ManagerClient>, Path(id): Path<u64>) -> Response {
     let done = client.set_broker_state(NodeId::new(id), BrokerState::InService).await;
-    answer(done, format!("broker {id} takes partitions again\n"))
+    answer(done, format!("broker {id} is no longer draining and accepts partitions again\n"))
 }
 
 /// Answers with the number of partitions for which the broker is still needed.
@@ -40,7 +40,8 @@ pub(super) async fn decommission(State(client): State<ManagerClient>, Path(id): 
         Ok(partitions) => {
             let partitions = table::count(partitions, "partition");
             let why = format!(
-                "broker {id} is still needed for {partitions}: run `flotilla cluster drain {id}` first, and wait for it\n"
+                "broker {id} is still needed for {partitions}: run `flotilla cluster drain {id}` first, and wait until it \
+                 finishes\n"
             );
             return (StatusCode::CONFLICT, why).into_response();
         }

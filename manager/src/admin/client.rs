@@ -26,8 +26,8 @@ pub enum AskError {
     Refused(String),
     /// There is no answer. If the manager got the request, it may have done it.
     #[error(
-        "no answer from the manager at {manager}: {why}. Check that it runs, and that --http has its HTTP port. It is \
-         safe to try again"
+        "no response from the manager at {manager}: {why}. Check that the manager is running, and that --http specifies its \
+         HTTP port. It is safe to try again"
     )]
     NoAnswer {
         /// The HTTP address of the manager.
@@ -36,10 +36,10 @@ pub enum AskError {
         why: io::Error,
     },
     /// A broker listens there.
-    #[error("{0} is the HTTP address of a broker: use that of a manager")]
+    #[error("{0} is the HTTP address of a broker: use the HTTP address of a manager")]
     Broker(HostPort),
     /// Another program listens there.
-    #[error("{0} is not the HTTP address of a manager, or the manager has a certificate: then use --certs")]
+    #[error("{0} is not the HTTP address of a manager, or the manager uses TLS: in that case, add --certs")]
     Stranger(HostPort),
 }
 
@@ -124,7 +124,7 @@ impl Managers {
     /// # Errors
     /// See [`AskError`].
     pub fn ask_with_body(&self, request: &str, body: Bytes) -> Result<String, AskError> {
-        let mut last = AskError::Refused("name a manager: --http HOST:PORT".to_owned());
+        let mut last = AskError::Refused("specify a manager: --http HOST:PORT".to_owned());
         for manager in &self.addresses {
             last = match self.send(manager, request, body.clone()) {
                 Ok(response) => match (response.status.as_u16(), response.body.trim_end()) {

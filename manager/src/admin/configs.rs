@@ -120,19 +120,19 @@ fn parse(uri: &Uri) -> Result<(Vec<ConfigChange>, bool), String> {
             }
             "reset" => ConfigChange::delete(find(&value)?.name),
             "set" => {
-                let (name, value) = value.split_once('=').ok_or("write set=NAME=VALUE")?;
+                let (name, value) = value.split_once('=').ok_or("expected set=NAME=VALUE")?;
                 let config = find(name)?;
                 ConfigChange::set(config.name, &parse_value(config, value)?)
             }
             _ => return Err(format!("unknown parameter '{}': use set, reset, dry_run", name.escape_debug())),
         };
         if changes.iter().any(|earlier| earlier.name == change.name) {
-            return Err(format!("{} is named twice", change.name));
+            return Err(format!("{} is specified twice", change.name));
         }
         changes.push(change);
     }
     if changes.is_empty() {
-        return Err("name a config, as in ?set=log.retention.ms=30d or ?reset=log.retention.ms".to_owned());
+        return Err("specify a config, as in ?set=log.retention.ms=30d or ?reset=log.retention.ms".to_owned());
     }
     Ok((changes, is_dry_run))
 }
@@ -160,7 +160,7 @@ pub(crate) fn find(typed: &str) -> Result<&'static ConfigDef, String> {
         let nearest =
             || input::nearest(typed, cluster::all().map(|config| config.name)).map(|(name, _)| name);
         let hint = of_topics.or_else(nearest).unwrap_or_default();
-        format!("'{}' is no cluster config. The nearest one is {hint}", typed.escape_debug())
+        format!("'{}' is not a cluster config. The closest match is {hint}", typed.escape_debug())
     })
 }
 
@@ -236,12 +236,12 @@ mod tests {
     #[test]
     fn a_wrong_change_names_its_cause() {
         for (query, expected) in [
-            ("", "name a config"),
-            ("set=retention.ms=1", "The nearest one is log.retention.ms"),
+            ("", "specify a config"),
+            ("set=retention.ms=1", "The closest match is log.retention.ms"),
             ("set=num.network.threads=3", "Flotilla does not need it"),
             ("set=num.partitions=0", "use 1 to 10000"),
             ("set=message.max.bytes=1GiB", "use 0 to 15728640"),
-            ("set=num.partitions=2&reset=num-partitions", "named twice"),
+            ("set=num.partitions=2&reset=num-partitions", "specified twice"),
         ] {
             assert!(parsed(query).unwrap_err().contains(expected), "{query}: {:?}", parsed(query));
         }

@@ -49,7 +49,7 @@ async fn try_confirm(client: &ManagerClient, author: Author, uri: &Uri) -> Resul
     let files: BTreeMap<_, _> = waiting.iter().map(deleting).collect();
     if wanted.expected.is_some_and(|expected| expected != files) {
         let why =
-            "the config files that wait have changed since the dry run, so nothing was confirmed: try again";
+            "the config files that await confirmation have changed since the dry run, so nothing was confirmed: try again";
         return Err((StatusCode::CONFLICT, why.to_owned()));
     }
 
@@ -102,7 +102,8 @@ impl ConfirmQuery {
                 "expect" => {
                     let files = serde_json::from_slice(&value);
                     wanted.expected =
-                        Some(files.map_err(|why| format!("expect takes the files of a dry run: {why}"))?);
+                        Some(files.map_err(|why| format!("invalid value for expect: use the `files` field of a dry run's \
+                            response: {why}"))?);
                 }
                 _ => return Err(format!("unknown parameter '{}': use dry_run, expect", name.escape_debug())),
             }

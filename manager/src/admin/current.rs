@@ -53,8 +53,8 @@ pub(super) async fn check(State(currency): State<Currency>, request: Request, ne
         return next.run(request).await;
     }
     let why = format!(
-        "manager {} does not know the present state of the cluster, because no leading manager confirms it: see flotilla \
-         cluster status\n",
+        "manager {} does not know the current state of the cluster, because no leading manager has confirmed its metadata: \
+         see flotilla cluster status\n",
         currency.client.handle().id()
     );
     (StatusCode::SERVICE_UNAVAILABLE, why).into_response()

@@ -144,7 +144,7 @@ impl DevControl {
             Err(_) => None,
         };
         answer.map_or_else(
-            || (StatusCode::SERVICE_UNAVAILABLE, "`flotilla dev` does not answer\n").into_response(),
+            || (StatusCode::SERVICE_UNAVAILABLE, "`flotilla dev` does not respond\n").into_response(),
             DevAnswer::into_response,
         )
     }
@@ -247,6 +247,6 @@ mod tests {
         drop(requests);
         let (_server, manager) = server(Some(control)).await;
         let why = asked(&manager, "GET /v1/dev").await.unwrap_err();
-        assert_eq!(why.to_string(), "`flotilla dev` does not answer");
+        assert_eq!(why.to_string(), "`flotilla dev` does not respond");
     }
 }

@@ -26,7 +26,7 @@ const NOT_NEEDED: &[(&[&str], &str)] = &[
             "background.threads",
             "log.cleaner.threads",
         ],
-        "a broker chooses its threads by the number of cores",
+        "a broker sizes its thread pools by the number of cores",
     ),
     (
         &[
@@ -37,7 +37,7 @@ const NOT_NEEDED: &[(&[&str], &str)] = &[
             "fetch.purgatory.",
             "producer.purgatory.",
         ],
-        "a broker sizes its buffers by the setting 'memory'",
+        "a broker sizes its buffers according to the setting 'memory'",
     ),
     (
         &["ssl.", "listener.", "security.inter.broker.", "inter.broker.listener.", "controller.listener."],
@@ -45,7 +45,7 @@ const NOT_NEEDED: &[(&[&str], &str)] = &[
     ),
     (
         &["sasl.", "authorizer.class.", "super.users", "allow.everyone.", "principal.builder."],
-        "`flotilla cluster access on` turns on logins and ACLs. See docs/operate/security.md",
+        "`flotilla cluster access on` turns on authentication and ACLs. See docs/operate/security.md",
     ),
     (
         &[
@@ -60,15 +60,15 @@ const NOT_NEEDED: &[(&[&str], &str)] = &[
     ),
     (
         &["offsets.topic.", "transaction.state.log.", "share.coordinator."],
-        "the cluster sizes and replicates its internal topics by itself",
+        "the cluster sizes and replicates its internal topics automatically",
     ),
     (
         &["replica.", "num.replica.", "auto.leader.rebalance.", "leader.imbalance.", "controlled.shutdown."],
-        "Raft replicates each partition, and the cluster balances leaders by itself",
+        "Raft replicates each partition, and the cluster balances leaders automatically",
     ),
     (
         &["inter.broker.protocol.", "log.message.format.", "log.message.downconversion."],
-        "a cluster raises its feature level by itself after an upgrade",
+        "a cluster raises its feature level automatically after an upgrade",
     ),
     (&["log.cleaner.io.max."], "the setting 'cleaner-rate' limits the cleaner"),
     (
@@ -97,11 +97,11 @@ pub fn explain(typed: &str) -> Option<String> {
     let typed = typed.escape_debug();
     if let Some((_, ours)) = RENAMED.iter().find(|(kafkas, _)| *kafkas == key) {
         return Some(format!(
-            "'{typed}' is a key of Apache Kafka. The nearest one is '{ours}', a setting of each node"
+            "'{typed}' is an Apache Kafka config. The closest equivalent in Flotilla is the node setting '{ours}'"
         ));
     }
     let (_, why) = NOT_NEEDED.iter().find(|(starts, _)| starts.iter().any(|start| key.starts_with(start)))?;
-    Some(format!("'{typed}' is a key of Apache Kafka, and Flotilla does not need it: {why}"))
+    Some(format!("'{typed}' is an Apache Kafka config, and Flotilla does not need it: {why}"))
 }
 
 #[cfg(test)]

@@ -21,21 +21,21 @@ const CONNECT_TIME: Duration = Duration::from_secs(4);
 /// Why the voters were not changed.
 #[derive(Debug, thiserror::Error)]
 enum ChangeError {
-    #[error("this manager does not list manager {0}: add it to `managers` on every node, and restart them")]
+    #[error("this manager does not list manager {0}: add it to `managers` on every node, and restart the nodes")]
     NotListed(NodeId),
-    #[error("manager {0} is the one that you ask: use the HTTP address of another manager")]
+    #[error("manager {0} cannot make this change for itself: use the HTTP address of another manager")]
     Itself(NodeId),
     #[error(
-        "manager {0} has a vote with another disk. If that disk is lost, run: flotilla cluster replace {0}"
+        "manager {0} is already a voter, but with a different disk. If that disk is lost, run: flotilla cluster replace {0}"
     )]
     OtherDisk(NodeId),
     #[error(
         "manager {0} has not joined: start it with the same `managers` and the same version, and see its log"
     )]
     Absent(NodeId),
-    #[error("node {1} is not connected to manager {0}: add that manager to its `managers`, and restart it")]
+    #[error("node {1} is not connected to manager {0}: add manager {0} to `managers` on node {1}, and restart node {1}")]
     Unconnected(NodeId, NodeId),
-    #[error("no manager has the id {0}: flotilla cluster status lists them")]
+    #[error("no manager has the id {0}: flotilla cluster status lists the managers")]
     Unknown(NodeId),
     #[error("{0}")]
     Change(#[from] RequestError),
@@ -57,7 +57,7 @@ impl IntoResponse for ChangeError {
 /// Serves `PUT /v1/managers/ID`.
 pub(super) async fn add(State(client): State<ManagerClient>, Path(id): Path<u64>) -> Response {
     let added = add_voter(&client, NodeId::new(id)).await;
-    added.map(|()| format!("manager {id} has a vote. {}\n", quorum(client.handle()))).into_response()
+    added.map(|()| format!("manager {id} is now a voter. {}\n", quorum(client.handle()))).into_response()
 }
 
 /// Serves `DELETE /v1/managers/ID`.
@@ -67,8 +67,8 @@ pub(super) async fn remove(State(client): State<ManagerClient>, Path(id): Path<u
         return ChangeError::Unknown(node).into_response();
     }
     let removed = handle.remove_voter(GroupId::ROOT, node, client.timeout()).await.map_err(ChangeError::from);
-    let next = "stop it, and take it out of `managers` on every node";
-    removed.map(|()| format!("manager {id} has no vote: {next}. {}\n", quorum(handle))).into_response()
+    let next = "stop it, and delete it from `managers` on every node";
+    removed.map(|()| format!("manager {id} is no longer a voter: {next}. {}\n", quorum(handle))).into_response()
 }
 
 async fn add_voter(client: &ManagerClient, node: NodeId) -> Result<(), ChangeError> {
@@ -111,6 +111,6 @@ fn check_joined(client: &ManagerClient, node: NodeId) -> Result<(), ChangeError>
 
 fn quorum(handle: &NodeHandle) -> String {
     let voters: Vec<String> = voters(handle).iter().map(NodeId::to_string).collect();
-    let warning = if voters.len() == 2 { " Two managers survive no failure: add a third." } else { "" };
+    let warning = if voters.len() == 2 { " Two managers cannot tolerate a failure: add a third." } else { "" };
     format!("Voters: {}.{warning}", voters.join(", "))
 }

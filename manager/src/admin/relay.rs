@@ -76,7 +76,7 @@ impl Brokers {
         if self.addresses.is_empty() {
             return Err((
                 StatusCode::NOT_FOUND,
-                "this manager knows no HTTP address of a broker: start it with --broker-http\n",
+                "this manager does not know the HTTP address of any broker: start the manager with --broker-http\n",
             ));
         }
         let path = target.split('?').next().unwrap_or_default();
@@ -109,14 +109,14 @@ impl Brokers {
                 _ => {
                     return Err((
                         StatusCode::GATEWAY_TIMEOUT,
-                        "the broker did not answer, so the change may have been made\n",
+                        "the broker did not respond, so the change may or may not have been applied\n",
                     ));
                 }
             }
         }
         Err((
             StatusCode::BAD_GATEWAY,
-            "no broker in --broker-http answers in time: check that one runs, and its load\n",
+            "no broker in --broker-http responded in time: check that a broker is running and is not overloaded\n",
         ))
     }
 }
@@ -158,7 +158,8 @@ pub(super) async fn data(
     let target =
         uri.path_and_query().and_then(|target| target.as_str().strip_prefix("/v1/data")).unwrap_or("/");
     if principal == Principal::Anyone && !brokers.is_open {
-        let why = "this console shows data only to users who log in: turn access on, or start the manager with --console-data\n";
+        let why = "this console shows data only to authenticated users: run `flotilla cluster access on`, or start the \
+            manager with --console-data\n";
         return (StatusCode::FORBIDDEN, why).into_response();
     }
     let target = brokers.on_behalf_of(principal, from, target);

@@ -26,13 +26,13 @@ const CONNECT_TIME: Duration = Duration::from_secs(5);
 #[non_exhaustive]
 pub enum ReplaceError {
     /// No broker or manager has this id.
-    #[error("no broker or manager has the id {0}: GET /cluster lists them")]
+    #[error("no broker or manager has the id {0}: GET /cluster lists the nodes")]
     Unknown(NodeId),
     /// The node does not run, so its new disk is not known.
     #[error("node {0} is not connected to this manager: start it with its empty data directory first")]
     NotConnected(NodeId),
     /// This manager has lost its own disk, so it cannot ask the others.
-    #[error("manager {0} is the one that you ask: use the HTTP address of another manager")]
+    #[error("manager {0} cannot replace its own disk: use the HTTP address of another manager")]
     Itself(NodeId),
     /// This manager could not read the current metadata.
     #[error(transparent)]
@@ -116,17 +116,17 @@ pub(super) async fn put_disk(State(client): State<ManagerClient>, Path(id): Path
     let node = NodeId::new(id);
     match replace(&client, node).await {
         Ok(Replaced { role, new, old: Some(old) }) => {
-            tracing::info!(%node, %old, %new, "replace: the node has a new disk");
+            tracing::info!(%node, %old, %new, "replace: registered the node's new disk");
             match role {
                 Role::Broker => format!(
-                    "broker {node} has the new disk {new}. The other brokers now copy its partitions to it\n"
+                    "broker {node} now uses the new disk {new}. The other brokers are copying its partitions to that disk\n"
                 ),
-                Role::Manager => format!("manager {node} has the new disk {new}, and votes again\n"),
+                Role::Manager => format!("manager {node} now uses the new disk {new}, and is a voter again\n"),
             }
             .into_response()
         }
         Ok(Replaced { new, old: None, .. }) => {
-            format!("node {node} has its disk {new} already\n").into_response()
+            format!("node {node} already uses disk {new}\n").into_response()
         }
         Err(why) => {
             let status = match why {

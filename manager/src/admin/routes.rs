@@ -62,7 +62,7 @@ async fn readyz(State(view): State<ViewSource>) -> Response {
         flotilla_ops::ready::has_caught_up(view.manager, view.root.as_ref(), announced, behind);
     let why = match view.health() {
         Ok(()) if has_caught_up => return "ok\n".into_response(),
-        Ok(()) => "this manager has not caught up: wait before you stop another one\n".to_owned(),
+        Ok(()) => "this manager has not caught up: wait before you stop another manager\n".to_owned(),
         Err(why) => format!("{why}\n"),
     };
     (StatusCode::SERVICE_UNAVAILABLE, why).into_response()
@@ -76,11 +76,11 @@ async fn cluster(State(view): State<ViewSource>) -> Response {
 }
 
 async fn not_found() -> Response {
-    (StatusCode::NOT_FOUND, "no such page: use /healthz or /cluster\n").into_response()
+    (StatusCode::NOT_FOUND, "no such endpoint: use /healthz or /cluster\n").into_response()
 }
 
 async fn method_not_allowed() -> Response {
-    (StatusCode::METHOD_NOT_ALLOWED, "method not allowed here: GET / lists the pages\n").into_response()
+    (StatusCode::METHOD_NOT_ALLOWED, "method not allowed for this endpoint: GET / lists the endpoints\n").into_response()
 }
 
 #[cfg(test)]

@@ -74,7 +74,7 @@ pub fn read(file: &Path) -> io::Result<String> {
     let text = input::read_text(file, MAX_BYTES)?;
     let token = text.trim();
     if token.len() < MIN_LENGTH || !token.bytes().all(|byte| byte.is_ascii_graphic()) {
-        let why = format!("it must hold one word of at least {MIN_LENGTH} letters and digits");
+        let why = format!("the file must contain a single token of at least {MIN_LENGTH} letters and digits");
         return Err(io::Error::new(io::ErrorKind::InvalidData, why));
     }
     Ok(token.to_owned())

@@ -12,27 +12,29 @@ use raft_core::NodeId;
 use raft_net::Authority;
 use tokio_rustls::rustls::pki_types::ServerName;
 
-/// Make the certificates with which nodes and clients know each other.
+/// Create the TLS certificates with which nodes and clients authenticate each other.
 ///
-/// For a small cluster, this is all that you need: an authority of your own, and a certificate for each node. Keep ca.key
-/// away from the nodes. A thief of it can make a certificate for any node and any user.
+/// For a small cluster, this is all that you need: your own certificate authority (CA), and a certificate for each node. Keep
+/// ca.key away from the nodes. Anyone who obtains ca.key can create a certificate for any node and any user.
 #[derive(Subcommand)]
 pub enum CertsCommand {
-    /// Make a new authority: ca.pem, which everyone may have, and ca.key, which signs.
+    /// Create a certificate authority: the public certificate ca.pem, and the secret key ca.key, which signs certificates.
     Init(Place),
-    /// Make the certificate of a node: node-ID.pem and node-ID.key. Give the node these two files and ca.pem.
+    /// Create the certificate of a node: node-ID.pem and node-ID.key. Copy these two files and ca.pem to the node.
     Node {
-        /// The id of the manager, broker or ATM. A process with a broker and a manager needs both, as in: 1 101.
+        /// The id of the manager, broker or ATM. For a process that runs a broker and a manager, pass both ids, for example:
+        /// 1 101.
         #[arg(value_name = "ID", required = true, value_parser = clap::value_parser!(u64).map(NodeId::new))]
         id: Vec<NodeId>,
-        /// The names and IP addresses at which clients reach the node, or wildcards such as *.example.com. 127.0.0.1 and localhost need not be named.
+        /// The names and IP addresses at which clients reach the node, or wildcards such as *.example.com. 127.0.0.1 and
+        /// localhost are always included.
         #[arg(long, value_name = "HOST,...", value_delimiter = ',', value_parser = host)]
         host: Vec<String>,
         /// Where it goes, and how long it is valid.
         #[command(flatten)]
         validity: Validity,
     },
-    /// Make the certificate of a user: client-NAME.pem and client-NAME.key.
+    /// Create the certificate of a user: client-NAME.pem and client-NAME.key.
     Client {
         /// The name of the user.
         name: String,
@@ -45,7 +47,7 @@ pub enum CertsCommand {
 /// The folder of an authority.
 #[derive(Args)]
 pub struct Place {
-    /// The folder with the files.
+    /// The directory for the certificates and keys, including ca.pem and ca.key.
     #[arg(long, value_name = "DIR", default_value = "certs")]
     dir: PathBuf,
 }
@@ -55,7 +57,8 @@ pub struct Place {
 pub struct Validity {
     #[command(flatten)]
     place: Place,
-    /// How long the certificate is valid, in days or as in 12h. Nodes read a new one by themselves.
+    /// How long the certificate is valid, in days or with a unit, such as 12h. Nodes load a renewed certificate
+    /// automatically.
     #[arg(long, value_name = "N", default_value = "3650", value_parser = validity)]
     days: Duration,
 }
@@ -87,7 +90,7 @@ impl CertsCommand {
             Self::Init(Place { dir }) => {
                 Authority::create(&dir)?;
                 let next = "Next, for each node: flotilla certs node ID";
-                output::print(format_args!("{} has a new authority. {next}\n", dir.display()))?;
+                output::print(format_args!("Created a certificate authority in {}. {next}\n", dir.display()))?;
             }
             Self::Node { id, host, validity } => {
                 let authority = Authority::open(&validity.place.dir)?;

@@ -22,39 +22,41 @@ use crate::admin::{client, token};
 #[derive(Subcommand)]
 #[allow(missing_docs, reason = "the structs of flags have their own")]
 pub enum ClusterCommand {
-    /// Say whether the cluster is healthy, why not, and what to do.
+    /// Show whether the cluster is healthy, and list each problem with its remedy.
     ///
-    /// Exit codes: 0 healthy, 1 not healthy or no answer, 2 wrong usage.
+    /// Exit codes: 0 healthy, 1 not healthy or no response, 2 wrong usage.
     Status(Status),
-    /// List the partitions: their leaders, replicas and complete copies.
+    /// List the partitions: their leaders, replicas and in-sync replicas.
     Partitions {
         #[command(flatten)]
         status: Status,
-        /// Only those without a leader or with too few copies. Exit codes: 0 if there are none, 1 if there are some.
+        /// List only the partitions that have no leader or are under-replicated. Exit codes: 0 if there are none, 1 if there
+        /// are some.
         #[arg(long)]
         problems: bool,
     },
-    /// List the brokers with their addresses, and what they hold.
+    /// List the brokers with their addresses, and how many partitions each broker holds and leads.
     Brokers(Status),
-    /// Print what has happened in the cluster, as one manager has seen it since it started. Times are in UTC.
+    /// Print the cluster events that one manager has recorded since it started. Times are in UTC.
     Events {
         #[command(flatten)]
         status: Status,
-        /// Also print what happens from now on, until Ctrl-C.
+        /// Keep printing new events until Ctrl-C.
         #[arg(long)]
         follow: bool,
     },
-    /// Say which copies and leaders the managers move next, or why they move nothing. They do it by themselves.
+    /// Show which replicas and leaders the managers will move next, or why nothing moves. Rebalancing is automatic.
     Rebalance {
         #[command(flatten)]
         status: Status,
-        /// Only print it. There is no other way.
+        /// Only print the plan. This flag is required, because a rebalance cannot be started manually.
         #[arg(long, required = true)]
         dry_run: bool,
     },
     /// Show or change the configs of the whole cluster: the defaults of topics and groups, limits, and the log level.
     ///
-    /// They have the names of Kafka's broker configs. Without a command, it lists those that are set.
+    /// Cluster configs have the same names as Kafka's broker configs. Without a subcommand, this command lists the configs
+    /// that are set.
     #[command(mut_args = |flag| flag.global(true))]
     Config {
         #[command(subcommand)]
@@ -62,43 +64,44 @@ pub enum ClusterCommand {
         #[command(flatten)]
         status: Status,
     },
-    /// Move all partitions of a broker to others.
+    /// Move all partitions of a broker to other brokers.
     ///
-    /// Waits until the last one has moved. If you end the command before, the cluster goes on.
+    /// The command waits until the last partition has moved. If you interrupt the command, the drain continues.
     Drain(Drain),
-    /// Remove a broker that holds no partition any more. Its disk can never return.
+    /// Remove a drained broker from the cluster. Its data directory can never rejoin the cluster.
     Decommission(Node),
-    /// Let a broker or manager that has lost its disk continue with a new one.
+    /// Let a broker or manager that has lost its disk continue with a new disk.
     ///
-    /// Start it with an empty data directory first. The others then send it their data. The old disk loses its vote, and that
-    /// of a broker can never return. For a manager, ask another one.
+    /// First start the node with an empty data directory. After this command, the other nodes copy the data to the new disk.
+    /// The old disk loses its vote, and a broker's old disk can never rejoin the cluster. To replace the disk of a manager,
+    /// send the command to a different manager.
     Replace(Node),
-    /// Give a new manager a vote.
+    /// Add a new manager as a voter.
     ///
-    /// First add it to the list of managers on every node, start it, and restart the others. Add one at a time, until there are
-    /// three or five. Ask another manager than the new one.
+    /// First add the new manager to the list of managers on every node, start it, and restart the other nodes. Add one
+    /// manager at a time, until there are three or five. Send the command to an existing manager, not to the new manager.
     AddManager(Node),
-    /// Take a manager's vote away. Then stop it, and take it off the list of managers on every node.
+    /// Remove a manager from the voters. Afterwards, stop the manager and delete it from the list of managers on every node.
     RemoveManager(Node),
-    /// Say whether clients of the queue must log in.
+    /// Turn authentication and authorization of clients on or off.
     ///
-    /// With `on`, a client without a login can do nothing, and a user only what rules allow (`flotilla acl`). This needs a
-    /// superuser, who may do everything.
+    /// With `on`, an unauthenticated client can do nothing, and a user can do only what ACLs allow (see `flotilla acl`). The
+    /// cluster must have a superuser first.
     Access {
-        /// Whether they must.
+        /// Whether clients must authenticate.
         #[arg(value_name = "on|off", value_parser = ["on", "off"], ignore_case = true)]
         state: String,
         #[command(flatten)]
         to: Managers,
     },
-    /// Let a user do everything, whatever the rules say.
+    /// Make a user a superuser, who may do everything regardless of ACLs.
     Superuser {
-        /// The user: see `flotilla user create`. The name in a client's certificate is one, too.
+        /// The name of the user: a name from `flotilla user create`, or the name in a client certificate.
         name: String,
-        /// The user may do only what rules allow again.
+        /// Revoke the superuser status, so that ACLs apply to the user again.
         #[arg(long)]
         undo: bool,
-        /// Take the name exactly as typed, even if it looks like a list or starts with User:.
+        /// Use the name exactly as typed, even if it looks like a list or starts with User:.
         #[arg(long)]
         literal: bool,
         #[command(flatten)]
@@ -154,7 +157,7 @@ impl ClusterCommand {
 /// The managers to ask.
 #[derive(Args, Clone)]
 pub struct Managers {
-    /// The HTTP addresses of managers. The first one that can answer does.
+    /// The HTTP addresses of managers. The command uses the first manager that can handle the request.
     #[arg(
         long,
         value_name = "HOST:PORT,...",
@@ -165,14 +168,14 @@ pub struct Managers {
     http: Vec<HostPort>,
     #[command(flatten)]
     login: Login<UserName>,
-    /// The folder with the certificate of the managers' authority (ca.pem), if they were started with --certs.
+    /// The directory with the CA certificate (ca.pem), if the managers were started with --certs.
     #[arg(long, value_name = "DIR")]
     certs: Option<PathBuf>,
-    /// A copy of the managers' token file, which permits everything. If there is neither this flag nor a login, also from
+    /// A copy of the managers' token file, which permits everything. Without this flag, and without credentials from flags or
     /// a profile, the command looks for the token of a manager on this machine.
     #[arg(long, value_name = "FILE")]
     token_file: Option<PathBuf>,
-    /// Never look for the token of a manager on this machine. A profile with an OAuth token sets this.
+    /// Never look for the token of a manager on this machine. A profile with an OAuth token sets this flag.
     #[arg(long, hide = true)]
     no_local_token: bool,
 }
@@ -181,7 +184,7 @@ impl Managers {
     fn open(self) -> anyhow::Result<client::Managers> {
         anyhow::ensure!(
             self.certs.is_some() || !self.login.is_typed,
-            "managers take a password only over TLS: add --certs DIR, or use --token-file in place of --user"
+            "managers accept a password only over TLS: add --certs DIR, or use --token-file in place of --user"
         );
         let managers = client::Managers::with_login(self.http, self.certs.as_deref(), &self.login)
             .map_err(|why| anyhow::anyhow!(explain::certificates(&why)))?;
@@ -222,7 +225,7 @@ pub struct Node {
 pub struct Drain {
     #[command(flatten)]
     broker: Node,
-    /// Let the broker take partitions again.
+    /// Stop draining, so that the broker accepts partitions again.
     #[arg(long)]
     undo: bool,
     /// Do not wait until the partitions have moved.

@@ -24,28 +24,28 @@ pub enum ConfigAction {
     /// List the configs that are set.
     #[command(visible_alias = "describe")]
     List {
-        /// Also those that have their default.
+        /// Also list the configs that have their default value.
         #[arg(long)]
         all: bool,
     },
     /// Print the value of one config.
     Get {
-        /// Its name, such as log.retention.ms.
+        /// The name of the config, such as log.retention.ms.
         name: String,
     },
-    /// Change configs for the whole cluster, at once. These values override the config files.
+    /// Change configs for the whole cluster, with immediate effect. These values override the config files.
     #[command(visible_alias = "alter")]
     Set {
-        /// Such as log.retention.ms=30d or log.level=debug.
+        /// The configs to set, such as log.retention.ms=30d or log.level=debug.
         #[arg(value_name = "NAME=VALUE", required = true, value_parser = assignment)]
         configs: Vec<String>,
         #[command(flatten)]
         how: How,
     },
-    /// Let configs have the value of the config files again, or else their default.
+    /// Reset configs to their value in the config files, or to their default if the files do not set them.
     #[command(visible_alias = "unset")]
     Reset {
-        /// Their names.
+        /// The names of the configs to reset.
         #[arg(value_name = "NAME", required = true)]
         names: Vec<String>,
         #[command(flatten)]
@@ -53,7 +53,7 @@ pub enum ConfigAction {
     },
     /// Apply the config files that brokers hold back because they would delete records.
     ///
-    /// Without this command, such a file applies one hour after the broker has read it.
+    /// Without this command, such a file takes effect one hour after the broker has read it.
     Confirm {
         #[command(flatten)]
         how: How,
@@ -63,16 +63,16 @@ pub enum ConfigAction {
 /// The flags of a change.
 #[derive(Args)]
 pub struct How {
-    /// Only say what would change.
+    /// Print what would change, without changing anything.
     #[arg(long)]
     dry_run: bool,
-    /// Do not ask in the terminal, although a shorter retention or compaction deletes records.
+    /// Do not ask for confirmation, even if a shorter retention or compaction deletes records.
     #[arg(long, short)]
     yes: bool,
 }
 
 fn assignment(text: &str) -> Result<String, &'static str> {
-    if text.contains('=') { Ok(text.to_owned()) } else { Err("write NAME=VALUE") }
+    if text.contains('=') { Ok(text.to_owned()) } else { Err("expected NAME=VALUE") }
 }
 
 pub(super) fn run(action: Option<ConfigAction>, managers: &Managers, json: bool) -> anyhow::Result<ExitCode> {
@@ -133,7 +133,7 @@ fn confirm(managers: &Managers, how: &How, json: bool) -> anyhow::Result<()> {
     let waiting: WaitingFiles = ask(managers, "POST /v1/configs/confirm?dry_run")?;
     if waiting.files.is_empty() {
         bail!(
-            "no config file waits for a confirmation. `flotilla cluster status` has a notice while one does"
+            "no config file is waiting for confirmation. `flotilla cluster status` shows a notice when a file is waiting"
         );
     }
     let values = waiting.files.values().flatten().map(|(name, value)| (name.clone(), value.clone()));
@@ -158,7 +158,7 @@ fn confirm(managers: &Managers, how: &How, json: bool) -> anyhow::Result<()> {
 /// Says what a change deletes, and asks in a terminal. Fails if the person declines.
 fn guard(managers: &Managers, affected: &BTreeMap<String, Affected>, how: &How) -> anyhow::Result<Deletions> {
     for (name, affected) in affected.iter().filter(|(_, affected)| !affected.topics.is_empty()) {
-        note!("This is the {name} of {}.", table::count(affected.topics.len(), "topic"));
+        note!("This changes {name} for {}.", table::count(affected.topics.len(), "topic"));
     }
 
     let deletions = Deletions::count(managers, affected);
@@ -190,7 +190,7 @@ fn name_overriding(config: &configs::Config) {
 
 fn ask<T: DeserializeOwned>(managers: &Managers, request: &str) -> anyhow::Result<T> {
     serde_json::from_str(&managers.ask(request)?)
-        .context("the manager runs another version: use the program of that version")
+        .context("the manager runs a different version of Flotilla: run this command with the same version")
 }
 
 /// Prints the result of a change as JSON, with what it deletes.

@@ -12,8 +12,8 @@ use crate::migrate::{self, Role};
 /// Check, migrate or recover the files of a manager.
 #[derive(Subcommand)]
 pub enum LogCommand {
-    /// Check all files in a data directory. Only reads, so the manager may be running. Exit codes: 0 sound, 1 damaged, 2
-    /// the directory cannot be checked.
+    /// Check all files in a data directory. This command only reads, so the manager may be running. Exit codes: 0 intact, 1
+    /// damaged, 2 the directory cannot be checked.
     Verify {
         /// The data directory of a manager.
         data_dir: PathBuf,
@@ -29,19 +29,21 @@ pub enum LogCommand {
         /// The data directory of a stopped manager.
         data_dir: PathBuf,
     },
-    /// Let the metadata go on with the copy on this disk, after most of the managers' disks are lost for good.
+    /// Recover the metadata from the replica on this disk, after most of the managers' disks are permanently lost.
     ///
-    /// What only the lost disks had is lost. Stop the manager and one broker first. Without --yes, no group changes. Exit codes: 0
-    /// done or shown, 1 nothing needs this disk, 2 the directory cannot be used.
+    /// Changes that were stored only on the lost disks are lost. Stop the manager and one broker first. Without --yes, the
+    /// command only shows its plan and changes no Raft group. Exit codes: 0 recovered or plan shown, 1 nothing to recover
+    /// from this disk, 2 the directory cannot be used.
     Recover {
         /// The directory, and the disks that are lost.
         #[command(flatten)]
         args: RecoverArgs,
-        /// The data directory of a stopped broker, or a copy of it. The manager takes over the metadata that it lacks. Use
-        /// the broker that has the newest.
+        /// The data directory of a stopped broker, or a copy of it. The manager copies the metadata that it is missing from
+        /// this directory. Use the broker with the newest metadata.
         #[arg(long, value_name = "BROKER_DIR", required_unless_present = "no_broker")]
         metadata_of: Option<PathBuf>,
-        /// Go on without the metadata of a broker. Brokers that know more than this disk will refuse the managers.
+        /// Recover without the metadata of a broker. Brokers with newer metadata than this disk will reject the recovered
+        /// managers.
         #[arg(long, conflicts_with = "metadata_of")]
         no_broker: bool,
     },

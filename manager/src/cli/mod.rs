@@ -27,13 +27,13 @@ Examples:
     manager serve --id 102 --listen 127.0.0.1:7102 --http 127.0.0.1:8102 --managers $M --data m102
     manager serve --id 103 --listen 127.0.0.1:7103 --http 127.0.0.1:8103 --managers $M --data m103
 
-  Broker 3 has lost its disk and runs with an empty data directory. Give it its partitions again:
+  Broker 3 has lost its disk and runs with an empty data directory. Copy its partitions to the new disk:
     manager replace 3 --http 127.0.0.1:8101
 
   Is the cluster healthy, and may I stop broker 2 now?
     manager status
 
-  Take broker 2 out of the cluster for good, and keep all copies:
+  Remove broker 2 permanently, after moving its replicas to other brokers:
     manager drain 2
     manager decommission 2
 

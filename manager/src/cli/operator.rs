@@ -26,14 +26,15 @@ const STATUS: &str = "/v1/status?settled=true";
 
 fn get<T: DeserializeOwned>(managers: &Managers, page: &str) -> anyhow::Result<T> {
     let answer = managers.ask(&format!("GET {page}"))?;
-    serde_json::from_str(&answer).context("the manager runs another version: use the program of that version")
+    serde_json::from_str(&answer).context("the manager runs a different version of Flotilla: run this command with the same \
+        version")
 }
 
 /// The status, as the first manager tells it that knows a leader, and that manager. Another one may be cut off, and take all
 /// brokers for dead. If none knows a leader, the first one that answers.
 fn read(managers: &Managers) -> anyhow::Result<(Status, Managers)> {
     let mut answers = managers.each().map(|manager| Ok((get::<Status>(&manager, STATUS)?, manager)));
-    let mut first = answers.next().context("name a manager: --http HOST:PORT")?;
+    let mut first = answers.next().context("specify a manager: --http HOST:PORT")?;
     while !matches!(&first, Ok((Status { leader: Some(_), .. }, _))) {
         match answers.next() {
             Some(Ok(next)) if first.is_err() || next.0.leader.is_some() => first = Ok(next),
@@ -49,7 +50,7 @@ fn read_current(managers: &Managers) -> anyhow::Result<(Status, Managers)> {
     let (status, manager) = read(managers)?;
     if status.leader.is_none() {
         anyhow::bail!(
-            "manager {} does not know the present state of the cluster: {}. See flotilla cluster status",
+            "manager {} does not know the current state of the cluster: {}. See flotilla cluster status",
             status.manager,
             status.problems.first().map_or("no leader is known", String::as_str)
         );
@@ -80,7 +81,7 @@ pub(crate) fn status(managers: &Managers, json: bool) -> anyhow::Result<ExitCode
 pub(crate) fn problems(managers: &Managers, json: bool) -> anyhow::Result<ExitCode> {
     let partitions = read_current(managers)?.0.partitions;
     let text = match &partitions[..] {
-        [] => "Every partition has a leader and all its copies.\n".to_owned(),
+        [] => "Every partition has a leader, and all replicas are in sync.\n".to_owned(),
         bad => Partitions(bad).to_string(),
     };
     print(json, &partitions, &text)?;
@@ -160,12 +161,13 @@ pub(crate) fn wait_until_drained(managers: &Managers, broker: NodeId) -> anyhow:
     let (mut all, mut last_problem) = (0, String::new());
     loop {
         let left: u64 =
-            managers.ask(&format!("GET {page}"))?.parse().context("the manager runs another version")?;
+            managers.ask(&format!("GET {page}"))?.parse().context("the manager runs a different version of Flotilla")?;
         all = left.max(all);
         show(all - left, all);
         if left == 0 {
             output::print(format_args!(
-                "broker {broker} holds no partition. Stop it for a while, or run: flotilla cluster decommission {broker}\n"
+                "broker {broker} holds no partitions. You can now stop it temporarily, or remove it with: flotilla cluster \
+                 decommission {broker}\n"
             ))?;
             return Ok(ExitCode::SUCCESS);
         }

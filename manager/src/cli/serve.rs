@@ -25,16 +25,17 @@ use crate::serve::{self, Manager, ManagerConfig};
 
 #[derive(Args)]
 pub(super) struct Serve {
-    /// The node id of this manager. No other manager or broker has it, and --managers lists it.
+    /// The node id of this manager. It must be unique among all managers and brokers, and must be listed in --managers.
     #[arg(long, value_name = "ID", value_parser = clap::value_parser!(u64).map(NodeId::new))]
     id: NodeId,
     /// The address to listen on for other nodes.
     #[arg(long, value_name = "HOST:PORT", value_parser = address::listen::<MANAGER_PEER_PORT>)]
     listen: SocketAddr,
-    /// The address to listen on for HTTP: the console, and the commands of operators. Anyone who reaches it can read.
+    /// The address to listen on for HTTP, which serves the console and the admin commands. Unless clients must authenticate,
+    /// anyone who can reach this address can read the cluster's state.
     #[arg(long, value_name = "HOST:PORT", value_parser = address::listen::<MANAGER_HTTP_PORT>, default_value = "127.0.0.1:8101")]
     http: SocketAddr,
-    /// A file with the token that changes over HTTP need. It is created if it does not exist. Without this flag it is
+    /// The file with the admin token, which authorizes changes over HTTP. The file is created if it does not exist. Default:
     /// admin-token in the data directory.
     #[arg(long, value_name = "FILE")]
     token_file: Option<PathBuf>,
@@ -48,14 +49,17 @@ pub(super) struct Serve {
     /// again.
     #[arg(long)]
     moved: bool,
-    /// A broker that is away for this long, in seconds or as in 5m, loses its replicas to other brokers. Use the same on all managers.
+    /// How long a broker may be unavailable before its replicas move to other brokers, in seconds or with a unit, such as 5m.
+    /// Use the same value on all managers.
     #[arg(long, value_name = "SECONDS", default_value = DEFAULT_RESTORE_AFTER.as_secs().to_string(), value_parser = units::seconds)]
     restore_after: Duration,
-    /// HTTP addresses of brokers (their `--http`). The console reaches consumer groups, topics and records through them.
+    /// HTTP addresses of brokers (their `--http`). The console reaches consumer groups, topics and records through these
+    /// brokers.
     #[arg(long, value_name = "HOST:PORT,...", value_delimiter = ',', value_parser = address::remote::<BROKER_HTTP_PORT>)]
     broker_http: Vec<HostPort>,
-    /// Let the console read, send and delete data through those brokers, even while clients need not log in. Anyone who reaches
-    /// --http can then do so. Once they must log in, the console always can, with the ACLs of its user.
+    /// Let the console read, send and delete data through the brokers in --broker-http, even while authentication is off.
+    /// Anyone who can reach --http then has this access. With authentication on, the console can always access data, subject
+    /// to the ACLs of the logged-in user.
     #[arg(long, requires = "broker_http")]
     console_data: bool,
     /// Also accept HTTP requests for these host names, or for all names in a domain, as in *.example.com. IP addresses, names
@@ -65,7 +69,7 @@ pub(super) struct Serve {
     /// The format of the log.
     #[arg(long, value_name = "FORMAT", default_value = "text", ignore_case = true)]
     log_format: LogFormat,
-    /// The least important lines to log. Default: what RUST_LOG says, or else info.
+    /// The minimum level of messages to log. Default: the value of RUST_LOG, or else info.
     #[arg(long, value_name = "LEVEL", ignore_case = true)]
     log_level: Option<LogLevel>,
     #[command(flatten)]
@@ -134,12 +138,12 @@ async fn run(flags: Serve) -> anyhow::Result<()> {
     note!("manager {id} is ready: peers on {peer_addr}, {scheme}://{http_addr}, data in {}", data.display());
     tokio::select! {
         () = stop.next() => {}
-        () = manager.ended() => anyhow::bail!("manager {id} stopped by itself: the log above says why"),
+        () = manager.ended() => anyhow::bail!("manager {id} stopped unexpectedly: see the log above for the reason"),
     }
     note!("manager {id} is stopping");
     manager.hand_over().await;
     tokio::select! {
         () = manager.stop() => Ok(()),
-        () = stop.next() => anyhow::bail!("a second signal ended manager {id} before it had stopped"),
+        () = stop.next() => anyhow::bail!("a second signal terminated manager {id} before it had shut down cleanly"),
     }
 }

@@ -20,17 +20,17 @@ const POLICY: &str = "default-src 'none'; script-src 'self'; style-src 'self'; i
 const PAGES: &str = "\
 A manager of Flotilla.
 GET /healthz        whether this manager knows a leader
-GET /readyz         whether it has also caught up
-GET /metrics        for Prometheus
+GET /readyz         whether this manager knows a leader and has caught up
+GET /metrics        metrics for Prometheus
 GET /cluster        the cluster as JSON
 GET /v1/status      whether the cluster is healthy, and what to do
 GET /v1/brokers     the brokers and their addresses
 GET /v1/topics      the topics: ?prefix=  ?contains=  ?limit=  ?after=
 GET /v1/partitions  the partitions: ?prefix=  ?contains=  ?limit=  ?after=
-GET /v1/events      what has happened. With ?after=TIME_US it waits for more
-GET /v1/groups      the groups, as a broker knows them
-GET /v1/rebalance   what moves next, or why nothing does
-GET /v1/topics/TOPIC/partitions/N  the replicas of a partition, as they are now
+GET /v1/events      recent cluster events. With ?after=TIME_US, waits for newer events
+GET /v1/groups      the groups, as reported by a broker
+GET /v1/rebalance   the next moves of replicas and leaders, or why nothing moves
+GET /v1/topics/TOPIC/partitions/N  the current state of a partition's replicas
 ANY /v1/data/PATH   a broker's /PATH, with the ACLs of the user: /v1/data/topics
 GET /openapi.yaml   all endpoints, as an OpenAPI document
 ";
