@@ -85,7 +85,7 @@ pub enum Trouble {
     },
     /// The cluster id of a founder does not match its first configuration.
     #[error(
-        "founder {by} belongs to cluster {said}, which its first voters do not form: its disk may be damaged"
+        "founder {by} belongs to cluster {said}, which does not match its first voters: its disk may be damaged"
     )]
     Contradiction {
         /// The founder.

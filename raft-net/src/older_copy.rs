@@ -42,13 +42,13 @@ fn explain(copy: &OlderCopy) -> String {
     let OlderCopy { by, remembered, marks } = copy;
     match *remembered {
         LOST => format!(
-            "an operator has said that this disk is lost, and node {by} has gone on without it. Remove the directory, and let \
-             the node join anew"
+            "an operator declared this disk lost, and node {by} has continued without it. Remove the directory, and let \
+             the node rejoin"
         ),
         _ => format!(
-            "the data directory is an older copy and lacks votes and acknowledged records: node {by} remembers mark \
-             {remembered} of this disk, which is at {marks}. Restore the newest copy, or remove the directory and let \
-             the node join anew"
+            "the data directory is an older copy and lacks votes and acknowledged records: node {by} last saw this disk at \
+             mark {remembered}, but the disk is now at mark {marks}. Restore the newest copy, or remove the directory and let \
+             the node rejoin"
         ),
     }
 }

@@ -73,16 +73,16 @@ pub enum Refusal {
         leader: Option<NodeId>,
     },
     /// This node was elected a moment ago. It must apply its log before it can take a record batch. Try again soon.
-    #[error("this node was just elected leader of group {0} and still applies its log: try again soon")]
+    #[error("this node was just elected leader of group {0} and is still applying its log: try again soon")]
     NotReady(GroupId),
     /// This node is handing leadership over. Try again soon, on that node.
-    #[error("leadership is moving to node {to}: try again there")]
+    #[error("leadership is moving to node {to}: try again on that node")]
     Transferring {
         /// The next leader.
         to: NodeId,
     },
     /// The members cannot be changed this way now.
-    #[error("the members stay as they are: {0}")]
+    #[error("the membership was not changed: {0}")]
     Change(ChangeError),
     /// This node only follows the root group, and has seen no change of its members. So it cannot name a voter.
     #[error("this node does not know the voters yet: make this call on one of them")]
@@ -91,10 +91,10 @@ pub enum Refusal {
     #[error("node {0} is not connected: start it, or tell this node its address")]
     NotConnected(NodeId),
     /// Leadership cannot be handed over this way now.
-    #[error("the leader stays as it is: {0}")]
+    #[error("leadership was not transferred: {0}")]
     Transfer(TransferError),
     /// The chosen voter did not catch up in time, so this node still leads.
-    #[error("node {to} did not catch up in time, so the leader stays as it is")]
+    #[error("node {to} did not catch up in time, so leadership was not transferred")]
     NotHandedOver {
         /// The chosen voter.
         to: NodeId,
@@ -103,16 +103,16 @@ pub enum Refusal {
     #[error("no majority: nothing was done")]
     NoMajority,
     /// The leader did not take the command in time: it loads its state, is overloaded, or hands leadership over.
-    #[error("the leader of group {0} is busy or loads its state: nothing was done, try again")]
+    #[error("the leader of group {0} is busy or is loading its state: nothing was done, try again")]
     LeaderBusy(GroupId),
     /// This replica still loads its state, or has not applied the entries that the request must see.
     #[error("the replica of group {0} on this node has not caught up yet: try again, or use another node")]
     Behind(GroupId),
     /// The group has a leader, but that sends this replica no entries.
-    #[error("this node is no member of group {0}: add it as a voter or an observer, or use a member")]
+    #[error("this node is not a member of group {0}: add it as a voter or an observer, or use a member")]
     NotMember(GroupId),
     /// The node that is to become an observer is a voter or a learner.
-    #[error("node {0} has a vote, or is about to get one: remove it first")]
+    #[error("node {0} is a voter, or is about to become one: remove it first")]
     IsVoter(NodeId),
     /// A queue is full.
     #[error("the node is overloaded (limit {limit}): try again")]
@@ -132,7 +132,7 @@ pub enum Refusal {
         limit: usize,
     },
     /// The state machine of the group takes no record batches.
-    #[error("group {0} takes no record batches: submit a command")]
+    #[error("group {0} does not accept record batches: submit a command")]
     NoBatches(GroupId),
     /// The command cannot be encoded. This is a mistake in its type.
     #[error("the command cannot be encoded: {0}")]
@@ -161,11 +161,11 @@ pub enum Refusal {
     OtherTypes(String),
     /// After the change of the members, all voters would have [priority](crate::NodeHandle::set_priority) 0.
     #[error(
-        "the members stay as they are: all remaining voters have priority 0, so raise the priority of one first"
+        "the membership was not changed: all remaining voters have priority 0, so raise the priority of a voter first"
     )]
     NoVoterMayLead,
     /// The replica that is to become an observer is fenced.
-    #[error("the replica on node {0} has stopped, so it cannot observe: its health says why")]
+    #[error("the replica on node {0} has stopped, so it cannot observe: see its health for the cause")]
     ObserverFenced(NodeId),
     /// A node cannot stop following the root group.
     #[error("node {0} follows the root group as long as it runs: stop the node")]
@@ -177,7 +177,7 @@ pub enum Refusal {
 #[non_exhaustive]
 pub enum UnknownReason {
     /// A leader took the request and did not answer in time.
-    #[error("unknown outcome: no answer within {:?}", whole_millis(*.0))]
+    #[error("unknown outcome: no response within {:?}", whole_millis(*.0))]
     TimedOut(Duration),
     /// The leader that took the request was replaced, and the next one may or may not have it.
     #[error("unknown outcome: the leader changed")]

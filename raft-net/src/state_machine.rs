@@ -211,7 +211,7 @@ impl<M: StateMachine> Inspect for Local<M> {
 pub(crate) fn encode_state<M: StateMachine>(state: M, is_downgraded: bool) -> io::Result<Bytes> {
     let bytes = if is_downgraded {
         let waits =
-            || format!("not all members read version {} yet, and downgrade_state returns None", M::VERSION);
+            || format!("not all members support version {} yet, and downgrade_state returns None", M::VERSION);
         state.downgrade_state().ok_or_else(|| io::Error::other(waits()))?.0
     } else {
         states::<M>().encode(&state).map_err(io::Error::other)?
@@ -236,7 +236,7 @@ pub(crate) fn apply_command<C: Serialize + DeserializeOwned, A: Serialize, E>(
     let command = match body {
         Body::Noop => return Ok((Bytes::new(), None)),
         Body::Command(command) => command.clone(),
-        Body::Batch(_) => return Err(fail("it is a record batch, which only a LogMachine takes".into())),
+        Body::Batch(_) => return Err(fail("it is a record batch, which only a LogMachine accepts".into())),
     };
     let decoded = commands.decode(&command).map_err(|why| fail(why.to_string()))?;
     let answer = encode_answer(commands.version, &apply(decoded)?);

@@ -199,7 +199,7 @@ pub enum JournalError {
         found: DiskId,
     },
     /// The newest rounds are gone, although they were durable. They may have had votes and acknowledged entries.
-    #[error("its newest rounds are lost: it ends at round {found}, but round {expected} was durable")]
+    #[error("its newest writes are lost: it ends at round {found}, but round {expected} was durable")]
     EndsEarly {
         /// A round that was durable.
         expected: u64,
@@ -207,7 +207,7 @@ pub enum JournalError {
         found: u64,
     },
     /// The directory holds durable entries of a group that the file does not know. So the file is an older copy.
-    #[error("the file is an older copy: it does not know group {group}, whose log is here")]
+    #[error("the file is an older copy: it does not list group {group}, whose log is in this directory")]
     Forgets {
         /// The group.
         group: GroupId,
@@ -232,8 +232,8 @@ pub enum OpenError {
     },
     /// A file operation failed.
     #[error(
-        "could not {doing} {}: {source}. If the disk is full, make room. If it is failing, start the node with an empty \
-         one, and give it its votes with `add_voter`",
+        "could not {doing} {}: {source}. If the disk is full, free some space. If the disk is failing, start the node with an \
+         empty disk, and restore its voting rights with `add_voter`",
         .path.display()
     )]
     Io {
@@ -246,8 +246,8 @@ pub enum OpenError {
     },
     /// The identity file cannot be used.
     #[error(
-        "cannot use {}: {reason}. Restore the file if you have it. Otherwise remove the whole directory, start the \
-         node, and give it its votes with `add_voter`",
+        "cannot use {}: {reason}. Restore the file if you have it. Otherwise remove the whole directory, start the node, and \
+         restore its voting rights with `add_voter`",
         .path.display()
     )]
     Identity {
@@ -258,9 +258,9 @@ pub enum OpenError {
     },
     /// The checkpoint or the journal cannot be used.
     #[error(
-        "cannot use {}: {reason}. Without it, this disk does not know which votes it gave or how long its logs were. \
-         Do not take it from a backup: an older one loses entries. Move the whole directory away, start the node, \
-         and give it its votes with `add_voter`. Keep the old directory if it has the only copy of a log",
+        "cannot use {}: {reason}. This file records the node's votes and the length of its logs. Do not restore the file from \
+         a backup, because an older version loses entries. Move the whole directory aside, start the node, and restore its \
+         voting rights with `add_voter`. Keep the old directory if it contains the only replica of a log",
         .path.display()
     )]
     Journal {
@@ -271,11 +271,10 @@ pub enum OpenError {
     },
     /// The directory is a copy of the one that was last in use.
     #[error(
-        "{} is a copy: its LOCK is not the file that was last in use. An older copy lacks entries \
-         and votes, so starting it can lose acknowledged data. If this is the newest copy and the original will never \
-         run again, start once with `Options::moved`. A single node has no other data, so never remove its directory. Only if \
-         other nodes hold the same data can you move an older copy away, start the node, and give it its votes with \
-         `add_voter`",
+        "{} is a copy: its LOCK file is not the one that was last in use. An older copy lacks entries and votes, so starting \
+         it can lose acknowledged data. If this is the newest copy and the original will never run again, start once with \
+         `Options::moved`. A single node has no other data, so never remove its directory. If other nodes hold the same data, \
+         and only then, you can move an older copy aside, start the node, and restore its voting rights with `add_voter`",
         .dir.display()
     )]
     Copied {
@@ -284,9 +283,9 @@ pub enum OpenError {
     },
     /// The disk could not read the end of a log that has no other copy. Nothing was given up, because the error may pass.
     #[error(
-        "group {group} has no other copy, and the disk could not read {} at byte {offset}. Check the disk, and start \
-         again. If the error stays, replace that file by a copy of what can be read, as ddrescue makes it. Then start and \
-         stop the node, and let the group go on without that end: see `recover_log`",
+        "group {group} has no other replica, and the disk could not read {} at byte {offset}. Check the disk, and start the \
+         node again. If the error persists, replace the file with a copy of its readable parts, made for example with \
+         ddrescue. Then start and stop the node, and recover the group without the lost end of its log: see `recover_log`",
         .file.display()
     )]
     OnlyCopy {
@@ -359,14 +358,14 @@ pub enum SubmitError {
         group: GroupId,
     },
     /// The group exists already.
-    #[error("group {group} exists already: remove it first, or use another incarnation")]
+    #[error("group {group} already exists: remove it first, or use another incarnation")]
     GroupExists {
         /// The group.
         group: GroupId,
     },
     /// The entry does not follow the last one.
     #[error(
-        "group {group}: entry {attempted} cannot follow {last}: indexes rise by one, and terms never fall"
+        "group {group}: entry {attempted} cannot follow {last}: indexes increase by one, and terms never decrease"
     )]
     NotNext {
         /// The group.
@@ -378,7 +377,7 @@ pub enum SubmitError {
     },
     /// The term would fall, or a vote would change within its term.
     #[error(
-        "group {group}: {attempted:?} cannot follow {present:?}: a term never falls, and a vote is final within it"
+        "group {group}: {attempted:?} cannot follow {present:?}: a term never decreases, and a vote cannot change within a term"
     )]
     HardStateReversal {
         /// The group.
@@ -411,7 +410,7 @@ pub enum SubmitError {
         id: LogId,
     },
     /// The state was not written for the present log, or the log does not hold its last entry.
-    #[error("group {group}: the log has no place for a state that ends with entry {last}")]
+    #[error("group {group}: the log does not match a state that ends with entry {last}")]
     MisplacedState {
         /// The group.
         group: GroupId,
@@ -460,7 +459,7 @@ impl SubmitError {
 #[non_exhaustive]
 pub enum ReadError {
     /// The group does not exist here, or was removed.
-    #[error("group {group} does not exist here")]
+    #[error("group {group} does not exist on this disk")]
     UnknownGroup {
         /// The group.
         group: GroupId,
@@ -546,7 +545,7 @@ pub enum StateError {
 #[non_exhaustive]
 pub enum InspectError {
     /// No program has used the directory yet.
-    #[error("{} is no data directory: it has no file `identity`", .dir.display())]
+    #[error("{} is not a data directory: it has no `identity` file", .dir.display())]
     NoIdentity {
         /// The directory.
         dir: PathBuf,

@@ -24,7 +24,7 @@ pub enum BackupError {
     #[error("cannot copy the state: {0}")]
     Io(#[from] io::Error),
     /// The bytes are not what [`Group::export`](crate::Group::export) or [`DiskGroup::export`](crate::DiskGroup::export) has written.
-    #[error("the backup is incomplete or damaged, or it is no backup of this kind of state machine")]
+    #[error("the backup is incomplete or damaged, or it is not a backup of this kind of state machine")]
     Damaged,
     /// The state type of this program is not the one that wrote the backup.
     #[error("this program cannot read the backup: {0}")]

@@ -9,13 +9,13 @@ use crate::codec::{FIXED_BYTES, MAX_ENTRIES, MAX_FRAME_BYTES, MAX_HEADER_BYTES, 
 #[non_exhaustive]
 pub enum EncodeError {
     /// A payload is too long.
-    #[error("a payload has {bytes} bytes, but a frame takes at most {MAX_PAYLOAD_BYTES}: split it")]
+    #[error("a payload has {bytes} bytes, but a frame holds at most {MAX_PAYLOAD_BYTES}: split it")]
     Payload {
         /// The length of the payload.
         bytes: usize,
     },
     /// There are too many entries.
-    #[error("{count} entries are too many for one frame, which takes {MAX_ENTRIES}: send fewer at a time")]
+    #[error("{count} entries are too many for one frame, which holds at most {MAX_ENTRIES}: send fewer at a time")]
     Entries {
         /// The number of entries.
         count: usize,
@@ -107,7 +107,7 @@ pub enum DecodeError {
         bytes: usize,
     },
     /// The message and the entry table disagree about the number of entries.
-    #[error("the message speaks of {declared} entries, but the frame has {found}")]
+    #[error("the message declares {declared} entries, but the frame has {found}")]
     EntryCount {
         /// By the message. Zero if it is not an append.
         declared: u64,

@@ -51,7 +51,7 @@ pub enum GreetingError {
     },
     /// The other end speaks another version of the protocol.
     #[error(
-        "the other end speaks protocol version {found}, this node {VERSION}: run the same release on both"
+        "the other end speaks protocol version {found}, but this node speaks {VERSION}: run the same release on both"
     )]
     Version {
         /// Its version.

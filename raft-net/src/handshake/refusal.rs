@@ -94,7 +94,7 @@ impl RefusalCode {
 
 fn older_copy(node: NodeId, marks: u64, remembered: u64) -> String {
     match remembered {
-        LOST => format!("an operator has said that this disk of node {node} is lost: remove its directory"),
+        LOST => format!("an operator declared this disk of node {node} lost: remove its directory"),
         _ => format!(
             "the data directory of node {node} is an older copy: its disk is at mark {marks}, but was at {remembered}: \
              restore the newest copy, or remove the directory"
@@ -107,7 +107,7 @@ fn older_copy(node: NodeId, marks: u64, remembered: u64) -> String {
 #[non_exhaustive]
 pub enum RefusalReason {
     /// The peer speaks another version of the protocol.
-    #[error("the caller speaks protocol version {theirs}, this node {VERSION}: run the same release on both")]
+    #[error("the caller speaks protocol version {theirs}, but this node speaks {VERSION}: run the same release on both")]
     OtherVersion {
         /// The peer's version.
         theirs: u16,
@@ -124,7 +124,8 @@ pub enum RefusalReason {
         theirs: ClusterId,
     },
     /// The node is connected already, with another disk.
-    #[error("node {node} is connected with disk {:08x}, and another process has this id and disk {:08x}: stop one of them",
+    #[error("node {node} is connected with disk {:08x}, but another process uses the same node id with disk {:08x}: \
+        stop one of them",
         .connected.as_u128() >> 96, .theirs.as_u128() >> 96)]
     OtherDisk {
         /// The peer.
@@ -147,13 +148,13 @@ pub enum RefusalReason {
         node: NodeId,
     },
     /// One of the two nodes has not joined a cluster yet.
-    #[error("node {node} does not belong to a cluster yet; it tries again by itself")]
+    #[error("node {node} does not belong to a cluster yet; it retries automatically")]
     NotFormed {
         /// That node.
         node: NodeId,
     },
     /// The two founders have different lists of founders.
-    #[error("node {node} was started with another list of founders: give all nodes the same list")]
+    #[error("node {node} was started with a different list of founders: give all nodes the same list")]
     OtherFounders {
         /// The peer.
         node: NodeId,
@@ -169,7 +170,7 @@ pub enum RefusalReason {
         remembered: u64,
     },
     /// The peer showed the certificate of another node.
-    #[error("the certificate does not belong to node {node}: give each node its own")]
+    #[error("the certificate does not belong to node {node}: give each node its own certificate")]
     OtherCertificate {
         /// The id that the peer gave.
         node: NodeId,

@@ -53,8 +53,8 @@ impl Group {
 
         if is_twin && self.core.fault().is_none() {
             let why = format!(
-                "node {} leads another group with this id, so one of the two was founded by mistake. Remove that one with \
-                 remove_group, and let its node join the other with host_group",
+                "node {} leads another group with this id, so one of the two was founded by mistake. Remove the mistaken group \
+                 with remove_group, and let its node join the other group with host_group",
                 from.node
             );
             self.machine_failed(host, now, why);
@@ -76,7 +76,7 @@ impl Node {
             return if group == GroupId::ROOT {
                 Ok(false)
             } else {
-                Err("it was closed meanwhile".to_owned())
+                Err("it was closed in the meantime".to_owned())
             };
         };
 

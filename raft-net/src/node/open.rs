@@ -35,10 +35,10 @@ pub struct GroupSpec {
 #[non_exhaustive]
 pub enum OpenGroupError {
     /// The group is open.
-    #[error("group {0} is open already")]
+    #[error("group {0} is already open")]
     AlreadyOpen(GroupId),
     /// The group's log is not on this disk, and [`GroupSpec::genesis`] is `None`.
-    #[error("group {0} is not on this disk; to create it, name its first voters")]
+    #[error("group {0} is not on this disk; to create it, specify its first voters")]
     Absent(GroupId),
     /// The group's log was created with other voters than [`GroupSpec::genesis`].
     #[error("group {group} was created with other first voters; nothing on disk was changed")]
@@ -47,17 +47,17 @@ pub enum OpenGroupError {
         group: GroupId,
     },
     /// The group was to begin with existing data, and the process ended before that was stored.
-    #[error("group {0} has not stored the state that it was to begin with: give it that state again")]
+    #[error("group {0} has not stored its initial state yet: pass that state again")]
     NotAdopted(GroupId),
     /// The group was to begin with existing data, but it has a log on this disk, which does not continue from that data.
     #[error(
-        "group {0} has a log on this disk already, so it cannot adopt another state. To go on with the log, open the group without \
-         adopting. To go back to a backup, adopt it as a group with a new id, or in a new data directory"
+        "group {0} already has a log on this disk, so it cannot adopt another state. To continue with the log, open the group \
+         without adopting. To go back to a backup, adopt it as a group with a new id, or in a new data directory"
     )]
     HasLog(GroupId),
     /// The group was to be founded here, but another node has a group with this id.
     #[error(
-        "group {group} exists already, on node {node}: join it with host_group, or found a group with a new id"
+        "group {group} already exists on node {node}: join it with host_group, or found a group with a new id"
     )]
     ExistsElsewhere {
         /// The group.
@@ -67,7 +67,7 @@ pub enum OpenGroupError {
     },
     /// The group was to be founded here, but this node has a new disk, and cannot ask all founders whether the group exists.
     #[error(
-        "group {group} may exist already: this node has a new disk, and founder {node} is not connected. Start that node, and \
+        "group {group} may already exist: this node has a new disk, and founder {node} is not connected. Start that node, and \
          repeat the call"
     )]
     NotConfirmed {
@@ -78,8 +78,8 @@ pub enum OpenGroupError {
     },
     /// The given state is not the one that the group began with, and the group has no snapshot that would replace it.
     #[error(
-        "group {0} began with another first state, and its log would lead to wrong results with this one. Pass the former state. \
-         Once the group has a snapshot (take_snapshot), the first state may change"
+        "group {0} began with a different first state, so replaying its log on the given state would produce wrong results. \
+         Pass the original state. Once the group has a snapshot (take_snapshot), the first state may change"
     )]
     OtherFirstState(GroupId),
     /// The state that the group was to begin with could not be stored.
@@ -243,7 +243,7 @@ pub(super) fn report_damage(state: &GroupState) {
     let GroupState { group, doubt, damage, .. } = state;
     let last = state.runs.last_id();
     if let (Some(damage), None) = (damage, doubt) {
-        tracing::warn!(%group, %damage, "a file of this log is lost, but no entry: check the disk");
+        tracing::warn!(%group, %damage, "a file of this log is lost, but no entries are missing: check the disk");
     } else if let Some(damage) = damage {
         tracing::error!(
             %group, note = %String::from_utf8_lossy(&state.note), %damage, %last,

@@ -71,7 +71,7 @@ pub fn read_snapshot<T>(
     let fs: Arc<dyn Fs> = Arc::new(RealFs::new());
     let Some(state) = dump_states(&fs, dir, group)?.pop() else { return Ok(None) };
     let last = state.last();
-    let other_version = || io::Error::other("another version has written it");
+    let other_version = || io::Error::other("it was written by another version");
     let decoded = read_state(&state).and_then(|bytes| decode(&bytes).ok_or_else(other_version));
     Ok(Some((last, decoded.map_err(|why| StoredError::Snapshot { last, why })?)))
 }

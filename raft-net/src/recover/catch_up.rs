@@ -33,7 +33,7 @@ pub enum CatchUpError {
     #[error("{} is not the directory of a following node of this cluster", .0.display())]
     OtherCluster(PathBuf),
     /// Its owner runs, so the log can change while it is read.
-    #[error("a running process uses {}: stop that node first", .0.display())]
+    #[error("a running process is using {}: stop that node first", .0.display())]
     Running(PathBuf),
     /// It is not known whether its owner runs.
     #[error("cannot lock {}: {why}. Use a copy that this user may write to", .dir.display())]
@@ -74,14 +74,14 @@ pub enum CatchUpError {
     },
     /// An earlier recovery has left out entries of that copy, and this disk has taken a snapshot since.
     #[error(
-        "an earlier recovery has left out metadata of {}, and this disk cannot go back any more: restore a backup instead",
+        "an earlier recovery omitted metadata from {}, and this disk can no longer be rolled back: restore a backup instead",
         .0.display()
     )]
     TooLate(PathBuf),
     /// That copy has followed a recovery which a later one has undone.
     #[error(
-        "{} has followed a recovery that a later one has undone, so its metadata is outdated. See \
-         \"A majority is lost\" in docs/operate/recover.md",
+        "{} followed a recovery that a later recovery undid, so its metadata is outdated. See \"A majority is lost\" in \
+         docs/operate/recover.md",
         .0.display()
     )]
     Undone(PathBuf),

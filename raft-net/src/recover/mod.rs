@@ -90,27 +90,28 @@ pub struct Recovered {
 #[non_exhaustive]
 pub enum RecoverError {
     /// There is no data directory.
-    #[error("{} is no data directory: use the one that the program was started with", .0.display())]
+    #[error("{} is not a data directory: use the directory that the program was started with", .0.display())]
     NoDirectory(PathBuf),
     /// Another node has seen a newer state of this disk, or knows that it is lost.
-    #[error("{} is an older copy that a node has started with: restore the copy once more, and recover it first", .0.display())]
+    #[error("{} is an older copy, and a node was already started on it: restore the copy again, and recover it before you \
+        start the node", .0.display())]
     OlderCopy(PathBuf),
     /// The directory is a copy, and [`Recovery::moved`] is not set.
-    #[error("{} is a copy or a backup: if the original is lost for good, set `Recovery::moved`", .0.display())]
+    #[error("{} is a copy or a backup: if the original is permanently lost, set `Recovery::moved`", .0.display())]
     Copied(PathBuf),
     /// The log cannot be opened, for example because its owner runs.
     #[error(transparent)]
     Open(#[from] OpenError),
     /// The disk belongs to one of the lost nodes.
-    #[error("this is the disk of node {0}, so it is not lost: name the others")]
+    #[error("this is the disk of node {0}, so that node is not lost: list only the other nodes")]
     NotLost(NodeId),
     /// The group was named, and does not need this copy.
-    #[error("group {0} has a majority without the lost nodes, or no usable copy here: nothing was changed")]
+    #[error("group {0} still has a majority without the lost nodes, or has no usable replica on this disk: nothing was changed")]
     NotNeeded(GroupId),
     /// All snapshots of the group are damaged, and its log no longer has the entries that they include.
     #[error(
-        "all snapshots of group {0} are damaged, so its replica could not start: nothing was changed. `verify_log` names the \
-         files. Use another copy or a backup, or for the root group `Recovery::follower`"
+        "all snapshots of group {0} are damaged, so its replica could not start: nothing was changed. `verify_log` lists the \
+         damaged files. Use another copy or a backup, or, for the root group, set `Recovery::follower`"
     )]
     NoSnapshot(GroupId),
     /// The log did not take an entry.

@@ -58,7 +58,7 @@ impl<'a> RecoveryTerms<'a> {
             groups: " in `Recovery::groups`:",
             verify: "`verify_log`",
             then,
-            return_votes: "Then give them their votes back with `add_voter`",
+            return_votes: "Then restore their voting rights with `add_voter`",
             explain: RecoverError::to_string,
         }
     }
@@ -98,8 +98,8 @@ impl Page<'_> {
         self.recovered.copies.iter().filter(|copy| copy.is_unusable(&self.recovery.lost)).try_for_each(|StoredCopy { group, note, .. }| {
             writeln!(
                 f,
-                "Group {group} ({note}) cannot go on with this copy: it has lost its end, and the rest does not name this \
-                 disk as a member. Use another copy, or a backup."
+                "Group {group} ({note}) cannot continue with this replica: the end of its log is lost, and the rest does not \
+                 list this disk as a member. Use another replica, or a backup."
             )
         })
     }
@@ -124,14 +124,16 @@ impl Page<'_> {
             self.recovery.yes,
         ) {
             (_, true) if *goes_back => {
-                "An earlier recovery left that out. This disk has taken it over, and given up all changes since then"
+                "An earlier recovery omitted that metadata. It was copied to this disk, and all changes since that recovery \
+                 were discarded"
             }
             (_, false) if *goes_back => &format!(
-                "An earlier recovery left that out. With {yes}, this disk takes it over, and gives up all changes since then"
+                "An earlier recovery omitted that metadata. With {yes}, it is copied to this disk, and all changes since that \
+                 recovery are discarded"
             ),
-            (true, true) => "This disk has taken over what it lacked",
-            (true, false) => &format!("With {yes}, this disk takes over what it lacks"),
-            (false, _) => "This disk is at least as far",
+            (true, true) => "The missing metadata was copied to this disk",
+            (true, false) => &format!("With {yes}, the missing metadata is copied to this disk"),
+            (false, _) => "The metadata on this disk is at least as recent",
         };
         writeln!(
             f,
@@ -162,10 +164,10 @@ impl Display for Page<'_> {
         self.taken_over(f)?;
         let healthy = copies.iter().filter(|copy| copy.need == Need::Nothing).count();
         if healthy > 0 {
-            writeln!(f, "\nGroups that have a majority without {lost}, and stay as they are: {healthy}")?;
+            writeln!(f, "\nGroups that have a majority without {lost}, and are left unchanged: {healthy}")?;
         }
         if stopped.iter().any(|copy| copy.is_damaged) {
-            writeln!(f, "\nDAMAGED: this disk has lost entries after the last one, too.")?;
+            writeln!(f, "\nDAMAGED: this disk has also lost entries after LAST ENTRY.")?;
         }
         if copies.iter().any(|copy| copy.is_unusable(&recovery.lost)) {
             writeln!(f)?;
@@ -174,7 +176,7 @@ impl Display for Page<'_> {
         for group in &self.recovered.without_snapshot {
             writeln!(
                 f,
-                "\nGroup {group} is NOT recovered: all its snapshots are damaged. Use another copy, or a backup."
+                "\nGroup {group} is NOT recovered: all its snapshots are damaged. Use another replica, or a backup."
             )?;
         }
         let is_open =
@@ -182,9 +184,9 @@ impl Display for Page<'_> {
         if let Some(open) = stopped.iter().find(is_open) {
             write!(
                 f,
-                "\nOther disks have copies, too: see OTHERS. Run this command on each of them. The copy with the highest \
-                 TERM is the newest;\nif the terms are equal, the one with the highest LAST ENTRY. Recover a group only on \
-                 that disk, and name it there{} {}\n",
+                "\nOther disks have replicas, too: see OTHERS. Run this command on each of those disks. The replica with the \
+                 highest TERM is the newest;\nif the terms are equal, the one with the highest LAST ENTRY. Recover a group \
+                 only on that disk, and name it there{} {}\n",
                 terms.groups, open.group
             )?;
         }
@@ -192,35 +194,36 @@ impl Display for Page<'_> {
             return Ok(());
         }
         if !recovery.groups.is_empty() && groups.len() < stopped.len() {
-            writeln!(f, "\nThis command changes no group but {}.", list(groups.iter()))?;
+            writeln!(f, "\nThis command changes only these groups: {}.", list(groups.iter()))?;
         }
         let count = match groups.len() {
-            1 => "1 group goes".to_owned(),
-            count => format!("{count} groups go"),
+            1 => "1 group continues".to_owned(),
+            count => format!("{count} groups continue"),
         };
         let (then, others) = match recovery.keeps_disks {
             true => (
-                format!("Start this node, while the others run. {}", terms.return_votes),
+                format!("Start this node while the other nodes are running. {}", terms.return_votes),
                 format!(
-                    "The copies on {lost} are replaced. They must be damaged: sound ones could elect a second leader."
+                    "The replicas on {lost} are replaced. Make sure that they are damaged: intact replicas could elect a \
+                     second leader."
                 ),
             ),
             false => (
                 terms.then.to_owned(),
                 format!(
-                    "The disks of {lost} can never return. If one of them can still be read, start it instead."
+                    "The disks of {lost} can never rejoin. If one of them is still readable, start its node instead."
                 ),
             ),
         };
         if recovery.yes {
-            return writeln!(f, "\n{count} on with this copy alone. {then}");
+            return writeln!(f, "\n{count} with this replica alone. {then}");
         }
         writeln!(
             f,
-            "\nWith {yes}, {count} on with this copy alone:\n\
-             - Entries that only the lost disks had are gone, also acknowledged ones.\n\
+            "\nWith {yes}, {count} with this replica alone:\n\
+             - Entries that only the lost disks had are gone, even if they were acknowledged.\n\
              - Entries may appear that were never acknowledged.\n\
-             - Damage on this disk may stay. {verify} shows it.\n\
+             - Damage on this disk may remain. {verify} reports it.\n\
              - {others}\n\
              No group has changed yet."
         )
@@ -294,8 +297,8 @@ mod tests {
     fn a_command_for_some_groups_names_them() {
         let groups = [GroupId::new(1, 1), GroupId::new(2, 1)];
         let copies = || groups.map(|group| copy(group, false, Need::ThisCopy)).to_vec();
-        assert!(page(copies(), &groups[1..]).contains("changes no group but 2.1."));
-        assert!(!page(copies(), &groups).contains("changes no group"));
+        assert!(page(copies(), &groups[1..]).contains("changes only these groups: 2.1."));
+        assert!(!page(copies(), &groups).contains("changes only"));
     }
 
     /// The log had lost the entry that made its disk a member. The command said that no group had lost its majority.
@@ -304,7 +307,7 @@ mod tests {
         let page_of = |group, is_damaged| page(vec![copy(group, is_damaged, Need::NotAMember)], &[]);
         let page = |is_damaged| page_of(GroupId::new(1, 1), is_damaged);
         assert!(page_of(GroupId::ROOT, true).starts_with("No group"), "a broker's copy of the metadata");
-        assert!(page(true).starts_with("Group 1.1 (lines 0) cannot go on"), "{}", page(true));
+        assert!(page(true).starts_with("Group 1.1 (lines 0) cannot continue"), "{}", page(true));
         assert!(page(true).contains("No other group on this disk"));
         assert!(page(false).starts_with("No group on this disk"));
     }

@@ -25,7 +25,7 @@ pub enum CallError {
     #[error("a call may have at most {MAX_BYTES} bytes")]
     TooLarge,
     /// The timeout has passed, or the connection has closed. The other node may have acted on the request.
-    #[error("the node has not responded")]
+    #[error("the node did not respond")]
     NoResponse,
 }
 

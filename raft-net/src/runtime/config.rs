@@ -116,8 +116,8 @@ pub enum StartError {
     },
     /// Strangers could reach the node, and it could not tell them from nodes. See [`Trust`].
     #[error(
-        "anyone who reaches {address} could join the cluster and change everything: use certificates (`Trust::Certificates`), or a \
-         loopback address. If there are no strangers on that network, use `Trust::Network`"
+        "anyone who reaches {address} could join the cluster and change everything: use certificates (`Trust::Certificates`), \
+         or a loopback address. If you trust every host on that network, use `Trust::Network`"
     )]
     Exposed {
         /// The address.
@@ -129,8 +129,8 @@ pub enum StartError {
     /// An earlier start has found that the data directory is an older copy of itself. See
     /// [`OlderCopy`](crate::OlderCopy).
     #[error(
-        "the data directory {} is an older copy and lacks votes and acknowledged records, or the cluster has gone on \
-         without it: restore the newest copy, or remove the directory and let the node join anew", .dir.display()
+        "the data directory {} is an older copy and lacks votes and acknowledged records, or the cluster has continued without \
+         it: restore the newest copy, or remove the directory and let the node rejoin", .dir.display()
     )]
     OlderCopy {
         /// The data directory.
@@ -167,7 +167,8 @@ pub enum StartError {
     },
     /// [`NodeBuilder::adopt_state`](crate::NodeBuilder::adopt_state) is set for a new node that cannot do that.
     #[error(
-        "only the single founder of a new cluster adopts a state, and only a typed one: let the other nodes join it"
+        "only the single founder of a new cluster can adopt a state, and only for a typed state machine: let the other nodes \
+         join that founder"
     )]
     CannotAdopt,
     /// The root group cannot be opened.

@@ -187,7 +187,8 @@ impl Caller {
             let Some((resolver, _)) = self.targets.first_mut() else { continue };
             let answer = call(&self.shared, resolver, self.peer, Purpose::Form).await;
             if answer.is_ok_and(|(_, hello)| hello.replica.disk == right) {
-                return tracing::info!(peer = %self.peer, "disconnected: its address leads to the right disk now");
+                return tracing::info!(peer = %self.peer, "disconnected: the peer's address now leads to the node with the \
+                    expected disk");
             }
         }
     }

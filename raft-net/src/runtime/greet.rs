@@ -41,12 +41,12 @@ pub(crate) enum CallError {
     Stream(StreamError),
     #[error("{0}")]
     Resolve(#[from] ResolveError),
-    #[error("no answer within {CALLING:?} from {0}")]
+    #[error("no response within {CALLING:?} from {0}")]
     TimedOut(SocketAddr),
     /// An error of the application's connector, or of its handshake with a caller.
     #[error("{0}")]
     Transport(io::Error),
-    #[error("no connection and answer within {0:?}, which is the connector's timeout")]
+    #[error("connecting and the handshake did not finish within {0:?}, which is the connector's timeout")]
     ConnectorTimedOut(Duration),
     #[error("the connector has authenticated node {found} instead of node {expected}: check the addresses")]
     OtherIdentity { expected: NodeId, found: NodeId },
@@ -214,7 +214,7 @@ pub(super) async fn answer(shared: &Shared, accepted: Accepted, from: Source) ->
         Err(_) => {
             count(&shared.counters.timeouts);
             if shared.may_log_stranger(from) {
-                tracing::warn!(%from, "close: no complete handshake within {ANSWERING:?}");
+                tracing::warn!(%from, "connection closed: no complete handshake within {ANSWERING:?}");
             }
             return None;
         }
@@ -228,7 +228,7 @@ pub(super) async fn answer(shared: &Shared, accepted: Accepted, from: Source) ->
         Err(error) => {
             count(&shared.counters.bad_bytes);
             if shared.may_log_stranger(from) {
-                tracing::warn!(%from, %error, "close: invalid handshake");
+                tracing::warn!(%from, %error, "connection closed: invalid handshake");
             }
             None
         }

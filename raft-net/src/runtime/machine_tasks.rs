@@ -16,7 +16,7 @@ impl MachineTasks {
                 .enable_all()
                 .build();
             self.0 = runtime
-                .inspect_err(|error| tracing::warn!(%error, "cannot start a thread for tasks of machines"))
+                .inspect_err(|error| tracing::warn!(%error, "cannot start a thread for state machine tasks"))
                 .ok();
         }
         self.0.as_ref().map(|runtime| runtime.handle().clone())

@@ -34,7 +34,7 @@ pub(crate) enum StreamError {
     Io(io::Error),
     #[error("the other end does not use TLS: give it certificates, too")]
     Plain,
-    #[error("the certificates do not fit: {0}")]
+    #[error("TLS failed, so check the certificates: {0}")]
     Certificate(rustls::Error),
 }
 

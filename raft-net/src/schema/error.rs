@@ -33,7 +33,7 @@ pub enum SchemaError {
         why: String,
     },
     /// The file with the recorded types cannot be read or written.
-    #[error("cannot use {}: {why}. If the file is damaged, remove it: the node records its types anew", .path.display())]
+    #[error("cannot use {}: {why}. If the file is damaged, remove it: the node records its types again", .path.display())]
     File {
         /// The file.
         path: PathBuf,

@@ -38,7 +38,7 @@ pub struct Authority {
 #[non_exhaustive]
 pub enum AuthorityError {
     /// A file exists already. It may be in use.
-    #[error("{} exists already: remove it first, or use another directory", .0.display())]
+    #[error("{} already exists: remove it first, or use another directory", .0.display())]
     Exists(PathBuf),
     /// A file cannot be read or written.
     #[error("cannot use {}: {why}", .file.display())]
@@ -49,7 +49,7 @@ pub enum AuthorityError {
         why: io::Error,
     },
     /// The files do not hold an authority.
-    #[error("{} holds no authority that can sign: {why}", .dir.display())]
+    #[error("{} contains no usable certificate authority: {why}", .dir.display())]
     Invalid {
         /// The directory.
         dir: PathBuf,
@@ -57,7 +57,7 @@ pub enum AuthorityError {
         why: String,
     },
     /// A name cannot be in a certificate.
-    #[error("a certificate cannot hold the name '{0}'")]
+    #[error("a certificate cannot contain the name '{0}'")]
     Name(String),
 }
 

@@ -108,7 +108,7 @@ impl Trust {
 #[non_exhaustive]
 pub enum CertificateError {
     /// A file cannot be read.
-    #[error("cannot read {}: {why}. `Authority` makes it", .file.display())]
+    #[error("cannot read {}: {why}. Use `Authority` to create the file", .file.display())]
     Read {
         /// The file.
         file: PathBuf,
@@ -116,7 +116,7 @@ pub enum CertificateError {
         why: io::Error,
     },
     /// A file does not hold what its name says.
-    #[error("{} does not hold a {expected} in PEM format", .file.display())]
+    #[error("{} does not contain a {expected} in PEM format", .file.display())]
     Format {
         /// The file.
         file: PathBuf,
@@ -308,7 +308,7 @@ pub(crate) fn read_pem(file: &Path) -> io::Result<Vec<u8>> {
     let mut bytes = Vec::new();
     std::fs::File::open(file)?.take(MAX_BYTES + 1).read_to_end(&mut bytes)?;
     if bytes.len() as u64 > MAX_BYTES {
-        return Err(io::Error::other(format!("it has more than {MAX_BYTES} bytes")));
+        return Err(io::Error::other(format!("the file is larger than {MAX_BYTES} bytes")));
     }
     Ok(bytes)
 }
@@ -344,8 +344,8 @@ fn explain_rejection(error: &rustls::Error, intermediates: &[CertificateDer<'_>]
     let general = format!("the authority in {AUTHORITY_FILE} has not signed it, or it has expired: {error}");
     match error {
         rustls::Error::InvalidCertificate(InvalidPurpose | InvalidPurposeContext { .. }) => format!(
-            "nodes call each other, so its extended key usage, and that of each intermediate, must allow both \
-             serverAuth and clientAuth: {error}"
+            "nodes connect to each other, so its extended key usage, and that of each intermediate, must allow both serverAuth \
+             and clientAuth: {error}"
         ),
         rustls::Error::InvalidCertificate(
             Expired | ExpiredContext { .. } | NotValidYet | NotValidYetContext { .. },
@@ -369,7 +369,7 @@ impl Loaded {
             return Err(unfit(format!("it {cause}")));
         }
         if !is_of(&chain[0], node) {
-            return Err(unfit(format!("it is not for {}", node_name(node))));
+            return Err(unfit(format!("it was not issued for {}", node_name(node))));
         }
         let parsed = ParsedCertificate::try_from(&chain[0]).map_err(|why| unfit(why.to_string()))?;
         let algorithms = provider().signature_verification_algorithms.all;
@@ -383,7 +383,7 @@ impl Loaded {
                 && verify_server_cert_signed_by_trust_anchor(&parsed, &alone, others, now, algorithms).is_ok()
         });
         let expiry = CertificateExpiry::of(&chain, &signers);
-        let expiry = expiry.ok_or_else(|| unfit("its validity cannot be read".to_owned()))?;
+        let expiry = expiry.ok_or_else(|| unfit("its validity period cannot be read".to_owned()))?;
         let key = || {
             PrivateKeyDer::from_pem_slice(&without_boms(&files[2]))
                 .map_err(|_| CertificateError::Format { file: names_key.clone(), expected: "private key" })

@@ -14,8 +14,8 @@ pub(super) fn unsupported(certificate: &CertificateDer<'_>) -> Option<&'static s
     let (_, parsed) = X509Certificate::from_der(certificate).ok()?;
     if parsed.version() == X509Version::V1 {
         return Some(
-            "is of X.509 version 1, and only version 3 is supported: sign it with extensions, for example with \
-             `openssl x509 -req -extfile FILE`",
+            "uses X.509 version 1, and only version 3 is supported: sign it with extensions, for example with `openssl x509 \
+             -req -extfile FILE`",
         );
     }
     unsupported_key(certificate)

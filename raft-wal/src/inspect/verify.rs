@@ -75,7 +75,7 @@ impl fmt::Display for Verification {
             writeln!(f, "damaged: {} at byte {offset}: {reason}", file.display())?;
         }
         let end = match damaged.len() {
-            0 => "all sound".to_owned(),
+            0 => "no damage found".to_owned(),
             count => format!("{count} damaged"),
         };
         let (groups, files) = (count(*groups, "group"), count(*files, "file"));
@@ -269,7 +269,7 @@ impl Check<'_> {
             };
             let term = meta.log.entries.term_at(index);
             if header.index != index || term.is_some_and(|term| term != header.term) {
-                let (expected, term) = ("the entry that the row names", header.term);
+                let (expected, term) = ("the entry that the journal records", header.term);
                 return bad(offset, Damage::Impossible { expected, index: header.index, term });
             }
             if let Some(mark) = mark.filter(|mark| mark.offset == offset) {
@@ -294,7 +294,7 @@ impl Check<'_> {
         });
         match read {
             Ok(()) => Ok(Ok(())),
-            Err(StateError::Damaged { offset, .. }) => Ok(Err((offset, "the state is damaged".to_owned()))),
+            Err(StateError::Damaged { offset, .. }) => Ok(Err((offset, "the snapshot is damaged".to_owned()))),
             Err(StateError::Io { source, .. }) => Ok(Err((0, scan::damage_of(source)?.to_string()))),
         }
     }

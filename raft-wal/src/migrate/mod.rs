@@ -93,8 +93,8 @@ pub enum MigrateError {
     },
     /// A record that may have been acknowledged is unreadable.
     #[error(
-        "{} is damaged at byte {offset}: {damage}. Nothing was changed. If the other nodes have intact replicas, migrate \
-         those, start this node with an empty directory, and give it its votes again",
+        "{} is damaged at byte {offset}: {damage}. Nothing was changed. If the other nodes have intact replicas, migrate those \
+         nodes, start this node with an empty directory, and restore its voting rights",
         .file.display()
     )]
     Damaged {
@@ -130,7 +130,7 @@ pub enum MigrateError {
     #[error("the old log is invalid: {0}")]
     Invalid(#[from] SubmitError),
     /// A file operation failed.
-    #[error("could not {doing} {}: {source}. Remove the cause, and repeat the migration", .path.display())]
+    #[error("could not {doing} {}: {source}. Fix the cause, and repeat the migration", .path.display())]
     Io {
         /// The operation, as a verb.
         doing: &'static str,

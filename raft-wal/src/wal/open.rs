@@ -200,7 +200,7 @@ fn list_groups(fs: &dyn Fs, dir: &Path, groups: &Arc<Path>) -> Result<Vec<String
 /// Tells a copy of the directory by its lock file, and notes that file for the next opening.
 fn refuse_copy(fs: &dyn Fs, dir: &Path, options: &Options, table: &mut GroupTable) -> Result<(), OpenError> {
     let lock_path = dir.join(layout::LOCK);
-    let birth = fs.birth(&lock_path).map_err(OpenError::io("look at", &lock_path))?;
+    let birth = fs.birth(&lock_path).map_err(OpenError::io("inspect", &lock_path))?;
     if !options.moved && matches!((table.lock, birth), (Some(known), Some(found)) if !known.matches(found)) {
         return Err(OpenError::Copied { dir: dir.to_path_buf() });
     }

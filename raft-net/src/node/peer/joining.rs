@@ -93,8 +93,8 @@ impl Node {
         let leaders_state = described.and_then(Types::first_state_of);
         if !is_newcomer && FirstState::are_equal(group.given.first_state, leaders_state) == Some(false) {
             let why = format!(
-                "this founder was given another first state than the leader, node {}. Give all founders the same state, or let one \
-                 node adopt the state and the others join it",
+                "this founder was given a different first state than the leader, node {}. Give all founders the same state, or \
+                 let one node adopt the state and the others join it",
                 held.0.node
             );
             return group.machine_failed(&mut self.host, now, why);

@@ -170,7 +170,7 @@ impl Node {
             peer.missing_pings = peer.missing_pings.saturating_add(1);
             if !peer.is_silent && peer.missing_pings >= self.host.delays.tolerated_pings(*node) {
                 peer.is_silent = true;
-                tracing::warn!(peer = %node, "the node is connected, but does not ping");
+                tracing::warn!(peer = %node, "the peer is connected, but sends no pings");
                 silent.push(*node);
             }
         }

@@ -80,7 +80,7 @@ impl Node {
         if group.hear_of_removal(committed) {
             tracing::warn!(
                 group = %id, by = %from, %committed,
-                "the group has removed this replica while it was away. It campaigns no more"
+                "the group removed this replica while it was unreachable, so the replica no longer starts elections"
             );
             self.campaigns.removed(id);
             group.waits_for_turn = false; // Otherwise it would never campaign again, even if it is added again.

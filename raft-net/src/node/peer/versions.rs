@@ -78,7 +78,7 @@ impl Group {
             others.push(node);
         }
         if verdict.is_none() && self.core.membership().is_quorum(|voter| readers.contains(&voter.node)) {
-            tracing::info!(group = %self.id, version, "the replicas read this version");
+            tracing::info!(group = %self.id, version, "the replicas support this version");
             self.versions = Versions { admitted: version, ..Versions::default() };
             return Consent::Given;
         }

@@ -61,10 +61,10 @@ impl Node {
         self.adapt_trimming(now, space.free, is_enough != was_enough);
         if is_enough && !was_enough {
             self.host.rooms.has_declined_state = false;
-            tracing::info!("the disk has room for records again: {free} MiB are free");
+            tracing::info!("the disk has enough space for records again: {free} MiB are free");
         } else if !is_enough && was_enough {
             tracing::error!(
-                "the disk is nearly full: {free} MiB are free. This node takes no records until {reserve} MiB are"
+                "the disk is nearly full: {free} MiB are free. This node rejects records until {reserve} MiB are free"
             );
         }
         if is_enough {

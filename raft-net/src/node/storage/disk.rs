@@ -56,7 +56,7 @@ impl Disk {
     pub(crate) fn done(&mut self, round: Round) -> Vec<Owed> {
         self.busy_since = None;
         if std::mem::take(&mut self.hangs) {
-            tracing::info!("the disk answers again");
+            tracing::info!("the disk is responding again");
         }
         let mut due = Vec::new();
         while self.owed.front().is_some_and(|(of, _)| *of <= round)
@@ -81,7 +81,7 @@ impl Disk {
     pub(crate) fn watch(&mut self, now: Time) {
         if !self.hangs && self.busy_since.is_some_and(|since| now.since(since) > DISK_HANG) {
             self.hangs = true;
-            tracing::warn!("the disk has been busy with one write for {DISK_HANG:?}: check it");
+            tracing::warn!("the disk has been busy with one write for {DISK_HANG:?}: check the disk");
         }
     }
 

@@ -31,7 +31,7 @@ impl Group {
         }
         host.unpublished.insert(self.id);
         if !is_damaged {
-            tracing::info!(group = %self.id, "the log is mended");
+            tracing::info!(group = %self.id, "the log is repaired");
             self.hole_repair = None;
             self.core.storage_health(now, StorageHealth::Good);
         } else {

@@ -10,7 +10,7 @@ use crate::machine::worker::Runner;
 use crate::machine::{CannotApply, LogMachine, catch_panic};
 use crate::versions::{HEADER_BYTES, Stored};
 
-const REJOIN: &str = "let the node join anew with an empty data directory";
+const REJOIN: &str = "let the node rejoin with an empty data directory";
 
 /// A state machine that needs a state.
 pub(crate) struct Loadable {
@@ -77,7 +77,7 @@ pub(super) fn load(
                 return Loaded { machine, last, bytes, version, damaged };
             }
             Err(error) => {
-                tracing::error!(%error, "a state is damaged; trying an older one");
+                tracing::error!(%error, "a snapshot is damaged; trying an older one");
                 why = format!("{error}: {REJOIN}");
                 damaged.push(state.last());
             }

@@ -158,8 +158,8 @@ impl Group {
             self.snapshots.unconfirmed = None;
         } else if commit >= last.index || log.term_at(commit) > Some(last.term) {
             let why = format!(
-                "the state on disk has applied an entry that the group has lost, {last}: remove the state, and let the node join \
-                 anew with an empty data directory"
+                "the state on disk has applied entry {last}, which the group has lost: remove the state, and let the node \
+                 rejoin with an empty data directory"
             );
             self.machine_failed(host, now, why);
         }
@@ -384,8 +384,8 @@ impl Group {
                 return; // An earlier state is still being written.
             }
             let why = match incoming.is_in_log {
-                true => "the others have dropped the lost entries: get a snapshot",
-                false => "far behind: install a snapshot",
+                true => "the other replicas no longer have the lost entries: fetching a snapshot",
+                false => "this replica is far behind: installing a snapshot",
             };
             tracing::info!(group = %self.id, from = %incoming.from, last = %incoming.last, "{why}");
             let id = StateId { last: incoming.last, membership: membership.clone() };
@@ -415,7 +415,8 @@ impl Group {
         if !std::mem::replace(&mut host.rooms.has_declined_state, true) {
             tracing::warn!(
                 group = %self.id,
-                "the disk has no room for a snapshot: this replica, and others that need one, catch up once it has"
+                "the disk has too little free space for a snapshot: replicas on this node that need a snapshot catch up once \
+                 space is freed"
             );
         }
         self.core.snapshot_failed(last);

@@ -283,7 +283,7 @@ impl StateWork {
             }
             Task::Send { state, offset } => {
                 let piece = read_piece(&state, offset).unwrap_or_else(|error| {
-                    tracing::warn!(group = %self.purpose.group, %error, "cannot send a state");
+                    tracing::warn!(group = %self.purpose.group, %error, "cannot send a snapshot");
                     StatePiece::Missing
                 });
                 Finished::Piece { last: state.last(), offset, piece }

@@ -33,8 +33,8 @@ const BATCHES: usize = 2;
 pub enum DiskFailure {
     /// A request has failed.
     #[error(
-        "could not {request} {}: {why}. The content of the disk is unknown now, so the process ends: start it again. \
-         If that fails too and the disk is not just full, replace it and let the node join anew",
+        "could not {request} {}: {why}. The content of the disk is unknown now, so the process exits: start it again. If that \
+         fails too and the disk is not just full, replace the disk and let the node rejoin",
         .path.display()
     )]
     Request {
@@ -47,14 +47,14 @@ pub enum DiskFailure {
     },
     /// A snapshot could not be written.
     #[error(
-        "could not write a snapshot: {0}. The process ends: start it again. If that fails too and the disk is not just \
-         full, replace it and let the node join anew"
+        "could not write a snapshot: {0}. The process exits: start it again. If that fails too and the disk is not just full, \
+         replace the disk and let the node rejoin"
     )]
     Snapshot(io::Error),
     /// The maintenance of the log has failed.
     #[error(
-        "{0}. The process ends: start it again. If that fails too and the disk is not just full, replace it and let the \
-         node join anew"
+        "{0}. The process exits: start it again. If that fails too and the disk is not just full, replace the disk and let \
+         the node rejoin"
     )]
     Maintenance(OpenError),
     /// The data directory is an older copy of itself.
@@ -147,7 +147,7 @@ impl DiskThread {
         drop(self.batches);
         drop(self.done);
         if let Ok(Err(_)) = tokio::task::spawn_blocking(move || self.thread.join()).await {
-            tracing::error!("the node ends, because its disk thread has panicked");
+            tracing::error!("the node stops, because its disk thread panicked");
         }
     }
 }

@@ -263,7 +263,7 @@ impl Driver {
             Input::Request(Some(request)) => self.on_request(request),
             Input::Request(None) => self.stop(None),
             Input::TaskEnded(Err(error)) if error.is_panic() => {
-                tracing::error!(%error, "the node ends, because one of its tasks has panicked");
+                tracing::error!(%error, "the node stops, because one of its tasks panicked");
                 self.has_failed = true;
             }
             Input::TaskEnded(_) | Input::Wake => {}
@@ -388,7 +388,7 @@ impl Driver {
         let pumped = self.now();
         if pumped.since(now) > DISK_STALL {
             tracing::info!(
-                "one turn took {:?}: a LogMachine blocks, or the process is short of CPU",
+                "one iteration of the Raft loop took {:?}: a LogMachine is blocking, or the process is short of CPU",
                 pumped.since(now)
             );
             // The disk has not got the writes of this turn yet, so the time is not its fault.

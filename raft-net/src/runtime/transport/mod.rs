@@ -164,8 +164,9 @@ pub enum TransportError {
     Missing,
     /// The node has a transport and the default, [`Trust::Machine`](crate::Trust::Machine).
     #[error(
-        "the node cannot check that your streams stay on this machine, as `Trust::Machine` requires: set `NodeConfig::trust` to \
-         `Trust::Transport` if your connector and listener keep strangers out, or to `Trust::Certificates` for TLS inside the streams"
+        "the node cannot check that your streams stay on this machine, as `Trust::Machine` requires: set `NodeConfig::trust` \
+         to `Trust::Transport` if your connector and listener reject unauthenticated clients, or to `Trust::Certificates` for \
+         TLS inside the streams"
     )]
     Untrusted,
     /// A learner with a transport and an address book has no address to advertise.
