@@ -8,7 +8,7 @@ use crate::table::printable;
 
 /// Follows a warning about the records that compaction deletes.
 pub const WHAT_COMPACTION_KEEPS: &str =
-    "A compacted topic keeps only the last record of each key, and no record without a key.";
+    "A compacted topic keeps only the last record of each key, and deletes records without a key.";
 
 /// Says on standard error what the durations and sizes among these configs mean.
 pub fn say_in_words(configs: &[(String, String)]) {
@@ -24,7 +24,7 @@ pub fn say_in_words(configs: &[(String, String)]) {
 /// # Errors
 /// If standard input cannot be read.
 pub fn confirmed(what: &str) -> io::Result<bool> {
-    let _ = write!(io::stderr(), "Delete {what} for good? [y/N] ");
+    let _ = write!(io::stderr(), "Delete {what} permanently? [y/N] ");
     let mut answer = String::new();
     io::stdin().lock().read_line(&mut answer)?;
     Ok(matches!(answer.trim().to_ascii_lowercase().as_str(), "y" | "yes"))

@@ -33,8 +33,8 @@ impl CertificateFindings {
         let (node_ends, authority_ends) = (show(node), show(authority));
         if now > node {
             findings.expired = Some(format!(
-                "has a certificate that expired at {node_ends}, so it takes no new connections, and could not start \
-                 again: replace its files, and stop no node until then; {RENEW}"
+                "has a certificate that expired at {node_ends}, so it accepts no new connections and would fail to restart: \
+                 replace its certificate files, and do not stop any node until then; {RENEW}"
             ));
             findings.problems.extend(findings.expired.clone());
         } else if now + WARNING > node {
@@ -44,7 +44,7 @@ impl CertificateFindings {
         if now > authority {
             findings
                 .problems
-                .push(format!("{signed} expired at {authority_ends}, so many clients refuse it: {RENEW}"));
+                .push(format!("{signed} expired at {authority_ends}, so many clients reject the certificate: {RENEW}"));
         } else if now + WARNING > authority {
             findings.notices.push(format!("{signed} expires at {authority_ends}: {RENEW}"));
         }

@@ -17,7 +17,7 @@ pub fn recovery_terms(then: &str) -> RecoveryTerms<'_> {
         groups: ": --group",
         verify: "`log verify`",
         then,
-        return_votes: "Brokers get their votes back by themselves, managers and ATMs with `replace`",
+        return_votes: "Brokers regain their voting rights automatically. For managers and ATMs, use `replace`",
         explain: recovery,
     }
 }
@@ -27,7 +27,7 @@ pub fn start(error: &StartError) -> String {
     match error {
         StartError::Exposed { address } => format!(
             "anyone who reaches {address} could join the cluster and change everything: use certificates (--certs), or a \
-             loopback address. If there are no strangers on that network, use --insecure-listen"
+             loopback address. If you trust every host on that network, use --insecure-listen"
         ),
         StartError::Log(error) => log(error),
         other => other.to_string(),
@@ -39,11 +39,11 @@ pub fn certificates(error: &CertificateError) -> String {
     match error {
         CertificateError::Read { file, why } => match file.parent() {
             Some(given) if why.kind() == ErrorKind::NotADirectory => format!(
-                "{} is a file, but certificates are read from a folder: give the folder that contains ca.pem",
+                "{} is a file, but certificates are read from a folder: specify the folder that contains ca.pem",
                 given.display()
             ),
             _ if why.kind() == ErrorKind::NotFound => {
-                format!("cannot read {}: {why}. `flotilla certs --help` says how to make it", file.display())
+                format!("cannot read {}: {why}. `flotilla certs --help` explains how to create the file", file.display())
             }
             _ => format!("cannot read {}: {why}", file.display()),
         },
@@ -60,32 +60,33 @@ pub fn certificates(error: &CertificateError) -> String {
 fn log(error: &OpenError) -> String {
     match error {
         OpenError::Io { doing, path, source } => format!(
-            "could not {doing} {}: {source}. If the disk is full, make room. If it is failing, start the node with an empty \
-             one, and give it its votes with `replace`",
+            "could not {doing} {}: {source}. If the disk is full, free some space. If the disk is failing, start the node with \
+             an empty disk, and restore its voting rights with `replace`",
             path.display()
         ),
         OpenError::Identity { path, reason } => format!(
             "cannot use {}: {reason}. Restore the file if you have it. Otherwise remove the whole directory, start the node, \
-             and give it its votes with `replace`",
+             and restore its voting rights with `replace`",
             path.display()
         ),
         OpenError::Journal { path, reason } => format!(
-            "cannot use {}: {reason}. Without it, this disk does not know which votes it gave or how long its logs were. Do \
-             not take it from a backup: an older one loses entries. Move the whole directory away, start the node, and give \
-             it its votes with `replace`. Keep the old directory if it has the only copy of a log",
+            "cannot use {}: {reason}. This file records the node's votes and the length of its logs. Do not restore the file \
+             from a backup, because an older version loses entries. Move the whole directory aside, start the node, and \
+             restore its voting rights with `replace`. Keep the old directory if it contains the only replica of a log",
             path.display()
         ),
         OpenError::Copied { dir } => format!(
-            "{} is a copy: its LOCK is not the file that was last in use. An older copy lacks entries and votes, so starting \
-             it can lose acknowledged data. If this is the newest copy and the original will never run again, start once \
-             with --moved. A single node has no other data, so never remove its directory. Only if other nodes hold the same \
-             data can you move an older copy away, start the node, and give it its votes with `replace`",
+            "{} is a copy: its LOCK file is not the one that was last in use. An older copy lacks entries and votes, so \
+             starting it can lose acknowledged data. If this is the newest copy and the original will never run again, start \
+             once with --moved. A single node has no other data, so never remove its directory. If other nodes hold the same \
+             data, and only then, you can move an older copy aside, start the node, and restore its voting rights with `replace`",
             dir.display()
         ),
         OpenError::OnlyCopy { group, file, offset } => format!(
-            "group {group} has no other copy, and the disk could not read {} at byte {offset}. Check the disk, and start \
-             again. If the error stays, replace that file by a copy of what can be read, as ddrescue makes it. Then start and \
-             stop the node, and let the group go on without that end: see `log recover --help`",
+            "group {group} has no other replica, and the disk could not read {} at byte {offset}. Check the disk, and start \
+             the node again. If the error persists, replace the file with a copy of its readable parts, made for example with \
+             ddrescue. Then start and stop the node, and recover the group without the lost end of its log: \
+             see `log recover --help`",
             file.display()
         ),
         other => other.to_string(),
@@ -95,11 +96,11 @@ fn log(error: &OpenError) -> String {
 fn recovery(error: &RecoverError) -> String {
     match error {
         RecoverError::Copied(dir) => {
-            format!("{} is a copy or a backup: if the original is lost for good, add --moved", dir.display())
+            format!("{} is a copy or a backup: if the original is permanently lost, add --moved", dir.display())
         }
         RecoverError::NoSnapshot(group) => format!(
             "all snapshots of group {group} are damaged, so its replica could not start: nothing was changed. `log verify` \
-             names the files. Use another copy or a backup, or for a manager --metadata-of"
+             lists the damaged files. Use another copy or a backup, or, for a manager, add --metadata-of"
         ),
         RecoverError::Open(error) => log(error),
         RecoverError::Follower(error) => metadata_of(error),
@@ -145,7 +146,7 @@ mod tests {
         let only_copy = OpenError::OnlyCopy { group: GroupId::ROOT, file: DIR.into(), offset: 0 };
         for (message, ours) in [
             (start(&copied), "start once with --moved"),
-            (start(&copied), "its votes with `replace`"),
+            (start(&copied), "its voting rights with `replace`"),
             (recovery(&only_copy.into()), "see `log recover --help`"),
             (recovery(&RecoverError::Copied(DIR.into())), "add --moved"),
             (
@@ -174,6 +175,6 @@ mod tests {
 
         std::fs::remove_file(&file).unwrap();
         std::os::unix::fs::symlink("/dev/zero", &file).unwrap();
-        assert!(explained(dir.path()).contains("more than"), "{}", explained(dir.path()));
+        assert!(explained(dir.path()).contains("larger than"), "{}", explained(dir.path()));
     }
 }

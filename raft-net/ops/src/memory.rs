@@ -64,7 +64,7 @@ impl fmt::Display for Source {
             Self::Setting => "the setting",
             Self::Cgroup => "the cgroup's limit",
             Self::Machine => "the machine's memory",
-            Self::Assumed => "assumed, because the system does not tell",
+            Self::Assumed => "assumed, because the system does not report it",
         })
     }
 }

@@ -70,7 +70,7 @@ impl Password {
             return Self::read(io::stdin().lock());
         }
         let [password, again] = silently(io::stdin(), || {
-            [&format!("New password of {user}"), "The same again"].map(|question| {
+            [&format!("New password of {user}"), "Repeat the password"].map(|question| {
                 let _ = write!(io::stderr(), "{question}: ");
                 let password = Self::read(io::stdin().lock());
                 crate::note!("");

@@ -29,7 +29,7 @@ pub async fn warn_of_unlisted_managers(handle: NodeHandle) {
             tracing::warn!(
                 node = %handle.id(),
                 unlisted = unlisted.join(", "),
-                "the cluster has managers that this node does not list: restart it with all of them in `managers`"
+                "the cluster has managers that this node does not list: restart the node with all managers listed in `managers`"
             );
         }
     }

@@ -16,10 +16,10 @@ pub const MANAGER: &str = "manager";
 /// If it looks like a list, as in Kafka's `log.dirs`, and does not exist.
 pub fn parse(text: &str) -> Result<PathBuf, &'static str> {
     match Path::new(text) {
-        _ if text.is_empty() => Err("name a directory"),
+        _ if text.is_empty() => Err("specify a directory"),
         dir if text.contains(',') && !dir.exists() => Err(
-            "a node has one data directory: for several disks, use RAID or one broker for each. If the comma is part of \
-             the name, create the directory first",
+            "a node has one data directory: for several disks, use RAID or one broker per disk. If the comma is part of the \
+             name, create the directory first",
         ),
         dir => Ok(dir.to_owned()),
     }

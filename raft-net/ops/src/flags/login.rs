@@ -18,16 +18,16 @@ use crate::table::printable;
 #[derive(Args)]
 #[group(skip)]
 struct Flags {
-    /// Log in as this user, if the cluster asks for it. Without --password-file, the command asks for the password.
+    /// Authenticate as this user, if the cluster requires it. Without --password-file, the command prompts for the password.
     #[arg(long, value_name = "NAME")]
     user: Option<String>,
     /// The file with the user's password.
     #[arg(long, value_name = "FILE", value_parser = Password::from_file)]
     password_file: Option<Password>,
-    /// Log in with this client certificate, in PEM. Needs --certs.
+    /// Authenticate with this client certificate, in PEM format. Requires --certs.
     #[arg(long, value_name = "FILE")]
     client_cert: Option<PathBuf>,
-    /// The private key of that certificate, in PEM. Default: the key in the certificate's file.
+    /// The private key of the client certificate, in PEM format. Default: the key in the certificate's file.
     #[arg(long, value_name = "FILE")]
     client_key: Option<PathBuf>,
 }

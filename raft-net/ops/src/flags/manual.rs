@@ -11,14 +11,14 @@ use crate::{note, output};
 /// The commands with which a program describes itself.
 #[derive(Debug, Subcommand)]
 pub enum ManualCommand {
-    /// Print the script with which a shell completes commands and flags.
+    /// Print a shell completion script.
     Completions {
-        /// The shell that reads the script.
+        /// The shell to generate the script for.
         shell: Shell,
     },
     /// Write a man page for each command.
     Man {
-        /// Where to write them, such as /usr/local/share/man/man1. It is created if it does not exist.
+        /// The directory for the man pages, such as /usr/local/share/man/man1. It is created if it does not exist.
         dir: PathBuf,
     },
 }
@@ -35,7 +35,7 @@ impl ManualCommand {
             }
             Self::Man { dir } => std::fs::create_dir_all(&dir)
                 .and_then(|()| clap_mangen::generate_to(program, &dir))
-                .map_err(|why| format!("cannot write to {}: {why}. Name another directory", dir.display())),
+                .map_err(|why| format!("cannot write to {}: {why}. Choose another directory", dir.display())),
         };
         let Err(why) = written else { return ExitCode::SUCCESS };
         note!("error: {why}");

@@ -10,27 +10,28 @@ use raft_net::{Recovery, recover_log_in};
 use super::data_dir;
 use crate::explain;
 
-const THEN: &str = "Start this node. Then start each lost one with an empty data directory, and run: flotilla cluster replace ID";
+const THEN: &str = "Start this node. Then start each lost node with an empty data directory, and run: flotilla \
+    cluster replace ID";
 
 /// The flags of `log recover`.
 #[derive(Clone, Debug, Args)]
 pub struct RecoverArgs {
     /// The data directory of a stopped node.
     pub data_dir: PathBuf,
-    /// The nodes whose disks are lost for good.
+    /// The nodes whose disks are permanently lost.
     #[arg(long, value_name = "ID,...", value_delimiter = ',', required = true,
           value_parser = |id: &str| id.trim().parse().map(NodeId::new))]
     pub lost: Vec<NodeId>,
-    /// Recover only these groups. You must name those of which another disk has a copy, too.
+    /// Recover only these groups. A group that also has a replica on another surviving disk must be listed here.
     #[arg(long, value_name = "GROUP,...", value_delimiter = ',', value_parser = |id: &str| id.trim().parse::<GroupId>())]
     pub group: Vec<GroupId>,
-    /// Only the logs of the named groups are damaged on the lost nodes. Their disks stay in the cluster.
+    /// Keep the disks of the lost nodes in the cluster. Use this if only their logs of the groups in --group are damaged.
     #[arg(long, requires = "group")]
     pub keep_disks: bool,
     /// Accept a data directory that was copied or restored.
     #[arg(long)]
     pub moved: bool,
-    /// Do it. Without this flag, the command only shows what it would do.
+    /// Perform the recovery. Without this flag, the command only shows what it would do.
     #[arg(long)]
     pub yes: bool,
 }

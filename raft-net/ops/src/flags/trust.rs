@@ -12,9 +12,9 @@ use crate::explain;
 /// Whom a node takes for a node of its cluster.
 #[derive(Args, Clone, Debug, Default)]
 pub struct TrustArgs {
-    /// The folder with the certificate of this node, which `flotilla certs` makes. All nodes of a cluster need one.
+    /// The folder with this node's certificate, as created by `flotilla certs`. Every node of the cluster needs a certificate.
     ///
-    /// Without it, the node listens for other nodes only on this machine.
+    /// Without this flag, the node accepts connections only from nodes on the same machine.
     #[arg(long, value_name = "DIR")]
     pub certs: Option<PathBuf>,
     /// Listen on any address without certificates. Anyone who reaches the node can then join the cluster and change

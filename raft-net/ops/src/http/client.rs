@@ -51,7 +51,7 @@ pub enum SendError {
     #[error(transparent)]
     Io(#[from] io::Error),
     /// The server has sent something else, or has closed the connection without a response.
-    #[error("the server does not answer in HTTP")]
+    #[error("the server's response is not HTTP")]
     NotHttp,
 }
 

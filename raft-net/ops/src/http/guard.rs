@@ -127,7 +127,7 @@ pub fn check_site(headers: &HeaderMap) -> Result<(), String> {
     if text(ORIGIN.as_str()).is_some_and(|origin| !is_same(origin))
         || text("sec-fetch-site").is_some_and(|site| !matches!(site, "same-origin" | "none"))
     {
-        return Err("requests of other web sites are refused: use curl or a program".to_owned());
+        return Err("requests from other web sites are refused: use curl or a program".to_owned());
     }
     Ok(())
 }

@@ -141,13 +141,14 @@ async fn accept(listener: TcpListener, site: Site, limits: ConnectionLimits, sto
                 let mut place = places.take(from.ip());
                 let is_neighbour = |address: &Weak<SocketAddr>| address.upgrade().is_some_and(|it| it.ip() == from.ip());
                 if place.is_none() && let Some((_, oldest)) = silent.iter().find(|it| is_neighbour(&it.0)) {
-                    tracing::info!(%from, "http: a silent connection of this address makes way for a new one");
+                    tracing::info!(%from, "http: closing a silent connection from this address to accept a new one");
                     oldest.abort();
                     while !oldest.is_finished() && connections.join_next().await.is_some() {}
                     place = places.take(from.ip());
                 }
                 let Some(place) = place else {
-                    tracing::info!(%from, limit = limits.per_address, "http: connection closed: its address has too many");
+                    tracing::info!(%from, limit = limits.per_address, "http: connection closed: too many connections from \
+                        this address");
                     continue;
                 };
                 let (site, while_silent) = (site.clone(), Arc::new(from));
@@ -195,7 +196,7 @@ impl Site {
                 tracing::info!(%from, %why, "http: connection closed");
             },
             was_idle = alive.expired() => if !was_idle {
-                tracing::info!(%from, "http: connection closed: it has timed out");
+                tracing::info!(%from, "http: connection closed: timed out");
             },
         }
     }

@@ -70,9 +70,9 @@ pub struct AmbiguousName {
 /// See [`AmbiguousName`].
 pub fn check_single(name: &str) -> Result<(), AmbiguousName> {
     let problem = if name.contains(',') {
-        "looks like a list, but would count as one name: give each name separately"
+        "looks like a list, but would be treated as one name: specify each name separately"
     } else if name.contains(['*', '?']) {
-        "looks like a pattern, but '*' and '?' would match only themselves there"
+        "looks like a pattern, but '*' and '?' would be matched literally"
     } else {
         return Ok(());
     };
@@ -86,7 +86,7 @@ pub fn check_single(name: &str) -> Result<(), AmbiguousName> {
 pub fn check_user(name: &str) -> Result<(), AmbiguousName> {
     let lower = name.to_ascii_lowercase();
     let problem = if lower.starts_with("cn=") {
-        "looks like the subject of a certificate, whose user is only the common name: use ann for CN=ann"
+        "looks like a certificate subject, but the user name is only the common name: for CN=ann, use ann"
     } else if ["user:", "group:", "role:", "redpandarole:"].iter().any(|kind| lower.starts_with(kind)) {
         "is not a supported principal: use NAME or User:NAME"
     } else {
@@ -108,7 +108,7 @@ fn read_bytes(file: &Path, limit: u64) -> io::Result<Vec<u8>> {
     let mut bytes = Vec::new();
     std::fs::File::open(file)?.take(limit + 1).read_to_end(&mut bytes)?;
     if bytes.len() as u64 > limit {
-        return Err(io::Error::other(format!("it has more than {limit} bytes")));
+        return Err(io::Error::other(format!("the file is larger than {limit} bytes")));
     }
     Ok(bytes)
 }

@@ -50,7 +50,7 @@ fn read<T>(file: &Path, what: &str, parse: impl Fn(&[u8]) -> Result<T, pem::Erro
 
     let text = decode(&bytes).map_err(io::Error::other)?;
     parse(text.as_bytes()).map_err(|why| match why {
-        pem::Error::NoItemsFound => io::Error::other(format!("it has no {what} in PEM")),
+        pem::Error::NoItemsFound => io::Error::other(format!("it contains no {what} in PEM format")),
         why => io::Error::other(why),
     })
 }

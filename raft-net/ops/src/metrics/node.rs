@@ -9,7 +9,7 @@ use crate::expiry::unix_seconds;
 pub fn add_node(page: &mut MetricsText, handle: &NodeHandle, load: Option<&Load>) {
     page.gauges(
         ("flotilla_build_info", "version"),
-        "Always 1. The label has the version of the program.",
+        "Always 1. The label contains the version of the program.",
         [(env!("CARGO_PKG_VERSION"), 1)],
     );
     if let Some(load) = load {
@@ -30,17 +30,17 @@ pub fn add_node(page: &mut MetricsText, handle: &NodeHandle, load: Option<&Load>
 fn add_replicas(page: &mut MetricsText, counts: &Counts) {
     page.counter(
         "flotilla_elections_total",
-        "Elections in which a replica here asked for votes.",
+        "Elections in which a replica on this node requested votes.",
         counts.elections,
     );
     page.counter(
         "flotilla_elections_won_total",
-        "How often a replica here became the leader of its group.",
+        "Elections in which a replica on this node became the leader of its group.",
         counts.elections_won,
     );
     page.counter(
         "flotilla_replicas_fenced_total",
-        "Replicas here that stopped because of damage or a bug. The log of this node says why.",
+        "Replicas on this node that stopped because of damaged data or a bug. See the node's log for the cause.",
         counts.fenced_replicas,
     );
     page.counter(
@@ -50,7 +50,7 @@ fn add_replicas(page: &mut MetricsText, counts: &Counts) {
     );
     page.counter(
         "flotilla_snapshots_received_total",
-        "Snapshots that this node needed from others, because they had dropped entries that it lacked.",
+        "Snapshots that this node received from peers, because the peers had already deleted log entries that this node needed.",
         counts.snapshots_received,
     );
     page.gauge(
@@ -58,20 +58,21 @@ fn add_replicas(page: &mut MetricsText, counts: &Counts) {
         "Size of each of the two journal files.",
         counts.journal.file_bytes,
     );
-    page.gauge("flotilla_journal_wanted_bytes", "Size of a journal file that suits the number of busy replicas. While it exceeds the real size, the disk gets more requests.", counts.journal.wanted_bytes);
+    page.gauge("flotilla_journal_wanted_bytes", "Journal file size that the current number of busy replicas needs. While it \
+        exceeds flotilla_journal_file_bytes, the node issues more disk requests.", counts.journal.wanted_bytes);
     page.float(
         "flotilla_node_busy_seconds_total",
-        "Time that the Raft thread of this node was busy. At a rate near 1, further cores do not make the node faster.",
+        "Time that the Raft thread of this node was busy. At a rate near 1, more cores do not make the node faster.",
         counts.busy_time.as_secs_f64(),
     );
     page.histogram(
         "flotilla_commit_seconds",
-        "Time until the leader has committed and applied what a client of this node sent. Only groups that this node leads.",
+        "Time to commit and apply a write from a client of this node. Covers only the groups that this node leads.",
         &counts.commit_times,
     );
     page.histogram(
         "flotilla_disk_sync_seconds",
-        "Time of each fsync that commits wait for.",
+        "Duration of each fsync that commits wait for.",
         &counts.sync_times,
     );
 }
@@ -79,27 +80,27 @@ fn add_replicas(page: &mut MetricsText, counts: &Counts) {
 fn add_peers(page: &mut MetricsText, handle: &NodeHandle, counts: &Counts) {
     page.gauge(
         "flotilla_peers",
-        "Other nodes that are connected to this one.",
+        "Peers that are connected to this node.",
         handle.read_status(|status| status.live.len()) as u64,
     );
     page.counter(
         "flotilla_peer_connections_total",
-        "Connections to other nodes that were opened.",
+        "Connections established between this node and its peers.",
         counts.connections,
     );
     page.counter(
         "flotilla_peer_connections_refused_total",
-        "Callers on the port for nodes that this node refused.",
+        "Connections to the peer port that this node refused.",
         counts.refusals,
     );
     page.counters(
         ("flotilla_peer_connections_failed_total", "reason"),
-        "Connections on the port for nodes that this node closed, because it received invalid bytes or waited too long.",
+        "Peer connections that this node closed because of invalid data or a timeout.",
         [("invalid", counts.bad_bytes), ("timeout", counts.timeouts)],
     );
     page.counters(
         ("flotilla_peer_frames_dropped_total", "reason"),
-        "Messages between nodes that were dropped, because a queue was full or because they named another node.",
+        "Messages between nodes that were dropped, because a queue was full or because they were addressed to another node.",
         [("full", counts.dropped_frames), ("misaddressed", counts.misaddressed_frames)],
     );
 }
@@ -108,11 +109,11 @@ fn add_load(page: &mut MetricsText, load: &Load) {
     page.gauge("flotilla_groups", "Raft groups with a replica on this node.", load.groups as u64);
     page.gauge("flotilla_groups_led", "Raft groups that this node leads.", load.led as u64);
     if let Some(space) = load.space {
-        page.gauge("flotilla_disk_size_bytes", "Size of the disk with the logs.", space.total);
-        page.gauge("flotilla_disk_free_bytes", "Free room on the disk with the logs.", space.free);
+        page.gauge("flotilla_disk_size_bytes", "Size of the disk that stores this node's logs.", space.total);
+        page.gauge("flotilla_disk_free_bytes", "Free space on the disk that stores this node's logs.", space.free);
         page.gauge(
             "flotilla_disk_reserve_bytes",
-            "With less free room than this, the node takes no records.",
+            "Free disk space below which this node rejects new records.",
             space.reserve(),
         );
     }
@@ -125,22 +126,22 @@ fn add_queues(page: &mut MetricsText, queues: &[Queue]) {
     let (items, bytes) = (of(QueueUnit::Items), of(QueueUnit::Bytes));
     page.gauges(
         ("flotilla_queue_items", "queue"),
-        "How much waits in each bounded queue.",
+        "Items waiting in each internal queue.",
         items.clone().map(|queue| (queue.name, queue.length)),
     );
     page.gauges(
         ("flotilla_queue_items_limit", "queue"),
-        "Limits of flotilla_queue_items.",
+        "Maximum number of items in each internal queue.",
         items.map(|queue| (queue.name, queue.limit)),
     );
     page.gauges(
         ("flotilla_queue_bytes", "queue"),
-        "Size of what waits in each bounded queue.",
+        "Bytes waiting in each internal queue.",
         bytes.clone().map(|queue| (queue.name, queue.length)),
     );
     page.gauges(
         ("flotilla_queue_bytes_limit", "queue"),
-        "Limits of flotilla_queue_bytes.",
+        "Maximum number of bytes in each internal queue.",
         bytes.map(|queue| (queue.name, queue.limit)),
     );
 }

@@ -28,13 +28,13 @@ pub(super) fn add(page: &mut MetricsText) {
         page.gauge("process_open_fds", "Open file descriptors.", open.count() as u64);
     }
     if let Some(limit) = getrlimit(Resource::Nofile).current {
-        page.gauge("process_max_fds", "The limit of open file descriptors.", limit);
+        page.gauge("process_max_fds", "Maximum number of open file descriptors.", limit);
     }
     let system = read_to_string("/proc/stat").unwrap_or_default();
     if let Some(boot) = system.lines().find_map(|line| line.strip_prefix("btime ")?.parse::<f64>().ok()) {
         page.float(
             "process_start_time_seconds",
-            "When the process started, since 1970.",
+            "Start time of the process, in seconds since 1970.",
             boot + seconds(field(22)),
         );
     }

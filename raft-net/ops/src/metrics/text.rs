@@ -13,7 +13,7 @@ impl MetricsText {
     pub fn healthy(&mut self, is_healthy: bool) {
         self.gauge(
             "flotilla_healthy",
-            "1 if GET /healthz returns 200. If it is 0, that page says why.",
+            "1 if GET /healthz returns 200. If the value is 0, that endpoint reports the reason.",
             is_healthy.into(),
         );
     }
@@ -22,12 +22,12 @@ impl MetricsText {
     pub fn limits<'a>(&mut self, limits: impl Iterator<Item = (&'a str, u64, u64)> + Clone) {
         self.gauges(
             ("flotilla_limit_used", "limit"),
-            "How much of a limit is in use, in its own unit.",
+            "Current usage of each limit, in the unit of that limit.",
             limits.clone().map(|(name, used, _)| (name, used)),
         );
         self.gauges(
             ("flotilla_limit_max", "limit"),
-            "The value of a limit. At it, work is refused.",
+            "The value of each limit. When usage reaches this value, further work is refused.",
             limits.map(|(name, _, max)| (name, max)),
         );
     }

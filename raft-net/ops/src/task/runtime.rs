@@ -118,6 +118,6 @@ fn exit_unless_isolated(panic: &PanicHookInfo<'_>) {
     let location = panic.location().map_or(String::new(), |location| format!(" at {location}"));
     // The lock keeps this line the last one, which `flotilla dev` quotes.
     let _stderr = io::stderr().lock();
-    note!("error: {task} panicked{location}, so the process ends. Start it again, and report this as a bug");
+    note!("error: {task} panicked{location}, so the process exits. Start it again, and report this as a bug");
     std::process::exit(PANIC_EXIT_CODE);
 }
