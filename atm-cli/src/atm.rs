@@ -190,8 +190,8 @@ pub async fn exec(config: &Config, line: &str) -> Reply {
 /// What to say at the start about an operation of the last run.
 fn left_over((ticket, operation): (Ticket, &Operation)) -> String {
     format!(
-        "This ATM stopped before it knew whether \"{operation}\" was done. \"retry {ticket}\" repeats it, which takes effect at \
-         most once."
+        "This ATM stopped before it knew whether \"{operation}\" was done. \"retry {ticket}\" repeats the operation, which \
+         takes effect at most once."
     )
 }
 
@@ -297,7 +297,7 @@ impl Terminal {
             for command in self.commands(line) {
                 let twin = command.as_ref().ok().and_then(|command| session.twin(command));
                 if let (Some((twin, confirmed)), TerminalKind::Prompt) = (twin, self.kind) {
-                    note!("There is an account {twin} already. Open another one beside it? Type yes or no.");
+                    note!("Account {twin} already exists. Open a second account with a similar name? Type yes or no.");
                     self.asked = Some(confirmed);
                     break;
                 }

@@ -92,7 +92,7 @@ impl Book {
             match entry {
                 Logged::Command(Order::Operate { id, operation }) => drop(book.enter(*id, operation)),
                 Logged::Noop | Logged::Membership => {}
-                _ => bail!("another version has written entry {id}: use that one"),
+                _ => bail!("entry {id} was written by another version: run the audit with that version"),
             }
         }
         let sum: i128 = book.accounts.values().sum();
@@ -104,7 +104,7 @@ impl Book {
     fn check(&mut self, applied: &Applied) -> Result<()> {
         let Applied { number, id, operation, result } = applied;
         let is_done = self.enter(*id, operation);
-        ensure!(is_done == result.is_ok(), "{number} {operation} should have another result");
+        ensure!(is_done == result.is_ok(), "{number} {operation} should have a different result");
         for (account, cents) in result.iter().flat_map(|receipt| &receipt.balances) {
             let balance = self.accounts.get(account.as_str());
             ensure!(

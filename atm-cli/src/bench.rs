@@ -30,7 +30,7 @@ pub(crate) struct Flags {
     /// How many seconds to measure each row
     #[arg(long, default_value_t = 5, value_parser = clap::value_parser!(u64).range(1..=600))]
     seconds: u64,
-    /// Be one of the ATMs of a running bench
+    /// Run as one of the ATMs of a running benchmark
     #[arg(long, hide = true, requires_all = ["founders", "dir"])]
     member: Option<u64>,
     #[arg(long, hide = true)]
@@ -72,7 +72,7 @@ fn measure(seconds: u64) -> Result<()> {
     let start = |id: u64| Member::start(id, &founders, home.path().join(id.to_string()));
     let mut members = [start(1)?, start(2)?, start(3)?];
 
-    outln!("Three ATMs, and the clients inside them. {ACCOUNTS} accounts, {seconds} s for each row.");
+    outln!("Three ATMs, with the clients running inside their processes. {ACCOUNTS} accounts, {seconds} s for each row.");
     outln!("{:>9}  {:>7}  {:>8}  {:>8}  {:>8}", "", "CLIENTS", "PER s", "p50 ms", "p99 ms");
     for (name, work) in [("transfers", Work::Transfers), ("balances", Work::Balances)] {
         for clients in CLIENTS {
@@ -86,7 +86,7 @@ fn measure(seconds: u64) -> Result<()> {
             }
             times.sort_unstable();
             let percentile = |percent: usize| times[(times.len() - 1) * percent / 100] as f64 / 1_000.0;
-            ensure!(!times.is_empty(), "nothing was done within {seconds} s");
+            ensure!(!times.is_empty(), "no operation completed within {seconds} s");
             let rate = times.len() as u64 / seconds;
             outln!("{name:>9}  {clients:>7}  {rate:>8}  {:>8.2}  {:>8.2}", percentile(50), percentile(99));
         }

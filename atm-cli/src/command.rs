@@ -24,28 +24,29 @@ pub const DEFAULT_LOG: u32 = 10;
 
 /// The reply to `help`.
 pub const HELP: &str = "Commands:
-  deposit ACCOUNT AMOUNT       put money in; the first deposit opens the account. Alice beside alice needs --new
+  deposit ACCOUNT AMOUNT       put money in; the first deposit opens the account. If alice exists, Alice needs --new
   withdraw ACCOUNT AMOUNT      take money out
   transfer FROM TO AMOUNT      move money between two open accounts
-  balance ACCOUNT [--local]    show the balance of an account; --local: as this ATM knows it, which may be old
+  balance ACCOUNT [--local]    show the balance of an account; --local: from this ATM's replica, which may be stale
   history [ACCOUNT] [N]        show the last N operations (default 20), of one account or of all; or: --last N
   accounts                     show all accounts and their balances
   retry [N]                    repeat an operation whose outcome is unknown; it takes effect at most once
-  status                       show which ATMs this one sees, who leads, and how far each log is
+  status                       show which ATMs this one sees, which ATM leads, and where each log ends
   log [N]                      show the last N entries of this ATM's log (default 10), committed or not
-  replace N                    let ATM N take part again after it has lost all its data
+  replace N                    let ATM N rejoin the bank after it has lost all its data
 
 To see what the others do when this ATM fails:
-  cut [N] [one-way]            lose all messages between this ATM and ATM N, or all others; one-way: only those sent
-  heal [N]                     end that
+  cut [N] [one-way]            drop all messages between this ATM and ATM N, or all ATMs; one-way: only outgoing
+  heal [N]                     undo a cut
   pause TIME                   do nothing for a while, such as 5s
-  crash                        end at once, as if the power failed
+  crash                        exit immediately, as if the power failed
   step-down                    hand leadership to another ATM
-  snapshot                     replace the beginning of the log by a snapshot
+  snapshot                     replace the beginning of the log with a snapshot
 
   help                         show this text
   quit                         stop this ATM
-Write an amount as 50.00, $50, 0.05 or 1,250.75. A single number after history is an account if that exists, otherwise N.
+Write an amount as 50.00, $50, 0.05 or 1,250.75. A single number after history is an account name if that account exists,
+otherwise a count.
 ; separates commands, and # begins a comment: cut; deposit alice 5 # no majority";
 
 /// One typed command.

@@ -16,8 +16,8 @@ impl Session {
         match failure {
             Failure::Cut(atm, direction) => {
                 let (cut, loses) = match direction {
-                    Direction::Both => (Cut::Both, "This ATM hears nothing from"),
-                    Direction::Outgoing => (Cut::Outgoing, "Messages of this ATM do not reach"),
+                    Direction::Both => (Cut::Both, "This ATM is cut off from"),
+                    Direction::Outgoing => (Cut::Outgoing, "Messages from this ATM do not reach"),
                 };
                 match self.set_cuts(atm, Some(cut)).await {
                     Ok(names) => note(format_args!("{loses} {names}, until you type heal.")),
@@ -25,12 +25,12 @@ impl Session {
                 }
             }
             Failure::Heal(atm) => match self.set_cuts(atm, None).await {
-                Ok(names) => note(format_args!("This ATM hears {names} again.")),
+                Ok(names) => note(format_args!("This ATM can reach {names} again.")),
                 Err(reply) => reply,
             },
             Failure::Pause(time) => {
                 node.pause(time.duration()).await;
-                note(format_args!("This ATM does nothing for {time}, and answers none of the others."))
+                note(format_args!("This ATM pauses for {time}, and does not respond to the other ATMs."))
             }
             Failure::Crash => Reply::Done(Report::Crash),
             Failure::StepDown => self.step_down(timeout).await,
@@ -43,7 +43,7 @@ impl Session {
         let others = self.founders.iter().copied().filter(|id| *id != me);
         let chosen: Vec<NodeId> = others.filter(|id| atm.is_none_or(|atm| id.as_u64() == atm)).collect();
         if chosen.is_empty() {
-            return Err(Reply::usage("name another ATM of this bank; status lists them"));
+            return Err(Reply::usage("specify another ATM of this bank; status lists them"));
         }
         for id in &chosen {
             self.bank.node().cut(*id, cut).await;
@@ -54,7 +54,7 @@ impl Session {
 
     async fn step_down(&self, timeout: Duration) -> Reply {
         match self.bank.node().transfer_leadership(GroupId::ROOT, None, timeout).await {
-            Outcome::Done(_) => note("This ATM leads no more."),
+            Outcome::Done(_) => note("This ATM is no longer the leader."),
             Outcome::Refused(Refusal::NotLeader { leader: Some(leader) }) => Reply::refused(
                 RefusedBy::Atm,
                 format_args!("refused: ATM {leader} leads; type step-down there"),
@@ -72,10 +72,10 @@ impl Session {
     pub(crate) async fn replace(&self, atm: u64, timeout: Duration) -> Reply {
         let (node, id) = (self.bank.node(), NodeId::new(atm));
         if id == node.id() || !self.founders.contains(&id) {
-            return Reply::usage("name another ATM of this bank; status lists them");
+            return Reply::usage("specify another ATM of this bank; status lists them");
         }
         match node.add_voter(GroupId::ROOT, id, Some(id), timeout).await {
-            Ok(()) => note(format_args!("ATM {atm} has all data, and takes part.")),
+            Ok(()) => note(format_args!("ATM {atm} has caught up and rejoined the bank.")),
             Err(RequestError::Refused(Refusal::NotConnected(_))) => Reply::refused(
                 RefusedBy::Atm,
                 format_args!("refused: this ATM does not see ATM {atm}; start it first"),
@@ -109,7 +109,7 @@ impl Session {
         };
         match tokio::time::timeout(timeout, taken).await {
             Ok(Some(status)) => note(format_args!(
-                "A snapshot has the bank as of entry {}. The log begins with entry {}.",
+                "The snapshot contains the bank as of entry {}. The log begins with entry {}.",
                 status.snapshot,
                 status.start.next()
             )),

@@ -70,10 +70,10 @@ struct Flags {
     /// Accept a copied data directory. Safe only for the newest copy, and only if the original never runs again
     #[arg(long)]
     moved: bool,
-    /// The folder with the certificate of this ATM, which `flotilla certs` makes. All ATMs need one
+    /// The folder with this ATM's certificate, as created by `flotilla certs`. Every ATM needs a certificate
     #[arg(long, value_name = "DIR")]
     certs: Option<PathBuf>,
-    /// Without certificates, let anyone who reaches this ATM join the bank. Otherwise it works on this machine only
+    /// Without certificates, let anyone who reaches this ATM join the bank. Otherwise all ATMs must run on this machine
     #[arg(long, conflicts_with = "certs")]
     insecure_listen: bool,
     /// How long a command waits for the bank, such as 500ms, 5s or 2m
@@ -118,14 +118,14 @@ enum Action {
     /// Check the files of an ATM
     #[command(subcommand)]
     Log(LogAction),
-    /// Print the script with which a shell completes commands and flags
+    /// Print a shell completion script
     Completions {
-        /// The shell that reads the script
+        /// The shell to generate the script for
         shell: clap_complete::Shell,
     },
     /// Write a man page for each command
     Man {
-        /// Where to write them, such as /usr/local/share/man/man1; created if it does not exist
+        /// The directory for the man pages, such as /usr/local/share/man/man1; created if it does not exist
         dir: PathBuf,
     },
 }
@@ -134,7 +134,7 @@ enum Action {
 enum LogAction {
     /// Check all files in a data directory. Only reads, so the ATM may be running
     ///
-    /// Exit codes: 0 sound, 1 damaged, 2 the directory cannot be checked.
+    /// Exit codes: 0 intact, 1 damaged, 2 the directory cannot be checked.
     Verify {
         /// The data directory of an ATM
         data_dir: PathBuf,
@@ -147,26 +147,26 @@ enum LogAction {
         /// The data directory of a stopped ATM
         data_dir: PathBuf,
     },
-    /// Let the bank go on with the accounts on this disk, after most ATMs have lost their disks for good
+    /// Recover the bank from the accounts on this disk, after a majority of the ATMs have permanently lost their disks
     ///
-    /// What only the lost disks had is lost. Stop the ATM first. Without --yes, the command changes nothing. Exit codes: 0
-    /// done or shown, 1 the bank does not need this disk, 2 the directory cannot be used.
+    /// Operations that were stored only on the lost disks are gone. Stop the ATM first. Without --yes, the command changes
+    /// nothing. Exit codes: 0 done or shown, 1 the bank does not need this disk, 2 the directory cannot be used.
     Recover {
         /// The data directory of a stopped ATM
         data_dir: PathBuf,
-        /// The ATMs whose disks are lost for good
+        /// The ATMs whose disks are permanently lost
         #[arg(long, value_name = "N,...", value_delimiter = ',', required = true, value_parser = |id: &str| id.trim().parse::<u64>())]
         lost: Vec<u64>,
-        /// Go on with this copy although other ATMs have one, too
+        /// Recover this group from this disk, although other surviving ATMs also have a replica
         #[arg(long, value_name = "GROUP")]
         group: Option<GroupId>,
-        /// Only the logs of the lost ATMs are damaged. They keep their disks
+        /// Keep the disks of the lost ATMs in the bank. Use this if only their logs are damaged
         #[arg(long)]
         keep_disks: bool,
-        /// The directory is a copy, and its original is lost for good
+        /// Accept a copied directory whose original is permanently lost
         #[arg(long)]
         moved: bool,
-        /// Do it
+        /// Perform the recovery
         #[arg(long)]
         yes: bool,
     },
@@ -186,7 +186,7 @@ fn main() -> ExitCode {
             let moved = moved || flags.moved;
             let (lost, groups) = (lost.into_iter().map(NodeId::new).collect(), group.into_iter().collect());
             let recovery = Recovery { lost, groups, keeps_disks: keep_disks, moved, yes, follower: None };
-            let then = "Start this ATM. Then start each lost one with an empty data directory, and type here: replace N";
+            let then = "Start this ATM. Then start each lost ATM with an empty data directory, and type at this ATM: replace N";
             return raft_net::recover_log_in(
                 &data_dir,
                 &recovery,

@@ -27,8 +27,7 @@ impl Convert for BankLog {
         }
         let index = entry.id.index;
         Err(format!(
-            "entry {index} is no operation of a bank. If the directory belongs to a manager, use \
-             `flotilla cluster log migrate`"
+            "entry {index} is not a bank operation. If the directory belongs to a manager, use `flotilla cluster log migrate`"
         ))
     }
 }

@@ -26,10 +26,10 @@ impl News {
         let view = &self.seen;
         let mut sentences = Vec::new();
         for atm in before.live.iter().filter(|atm| !view.live.contains(atm)) {
-            sentences.push(format!("ATM {atm} is gone."));
+            sentences.push(format!("ATM {atm} is unreachable."));
         }
         for atm in view.live.iter().filter(|atm| !before.live.contains(atm)) {
-            sentences.push(format!("ATM {atm} is here."));
+            sentences.push(format!("ATM {atm} is connected."));
         }
         if !before.has_new_disk && view.has_new_disk {
             let id = view.id;
@@ -37,7 +37,7 @@ impl News {
         }
         if before.majority && !view.majority {
             sentences
-                .push("This ATM sees no majority, so it moves no money and shows no balance.".to_owned());
+                .push("This ATM sees no majority, so it cannot move money or show balances.".to_owned());
         }
         let is_led = |view: &View| view.leader.is_some_and(|id| id == view.id || view.live.contains(&id));
         if before.leader.is_some_and(|id| before.live.contains(&id) && !view.live.contains(&id)) {
@@ -78,15 +78,15 @@ mod tests {
         let start = Instant::now();
         let after = |millis| start + Duration::from_millis(millis);
         let mut news = News::since(look(1, &[], None, 0));
-        assert_eq!(news.read(start, look(1, &[2, 3], None, 0)), "ATM 2 is here. ATM 3 is here.");
+        assert_eq!(news.read(start, look(1, &[2, 3], None, 0)), "ATM 2 is connected. ATM 3 is connected.");
         assert_eq!(news.read(start, look(1, &[2, 3], Some(2), 4)), "ATM 2 leads in term 4.");
         assert_eq!(news.read(start, look(1, &[2, 3], Some(2), 4)), "");
         // The follower still names the leader whose connection is lost.
-        assert_eq!(news.read(after(10), look(1, &[3], Some(2), 4)), "ATM 2 is gone.");
+        assert_eq!(news.read(after(10), look(1, &[3], Some(2), 4)), "ATM 2 is unreachable.");
         assert_eq!(news.read(after(40), look(1, &[3], None, 4)), "");
         let elected = news.read(after(150), look(1, &[3], Some(3), 5));
         assert_eq!(elected, "ATM 3 leads in term 5, after 140 ms.");
-        assert_eq!(news.read(after(200), look(1, &[2, 3], Some(3), 5)), "ATM 2 is here.");
+        assert_eq!(news.read(after(200), look(1, &[2, 3], Some(3), 5)), "ATM 2 is connected.");
         // An ATM can also lead no more while it is there.
         assert_eq!(news.read(after(300), look(1, &[2, 3], Some(1), 6)), "This ATM leads in term 6.");
     }
@@ -96,8 +96,8 @@ mod tests {
         let start = Instant::now();
         let after = |seconds| start + Duration::from_secs(seconds);
         let mut news = News::since(look(1, &[2, 3], Some(2), 4));
-        assert_eq!(news.read(start, look(1, &[3], Some(2), 4)), "ATM 2 is gone.");
-        assert_eq!(news.read(after(1), look(1, &[2, 3], Some(2), 4)), "ATM 2 is here.");
+        assert_eq!(news.read(start, look(1, &[3], Some(2), 4)), "ATM 2 is unreachable.");
+        assert_eq!(news.read(after(1), look(1, &[2, 3], Some(2), 4)), "ATM 2 is connected.");
         assert_eq!(news.read(after(60), look(1, &[2, 3], Some(3), 5)), "ATM 3 leads in term 5.");
     }
 
@@ -107,7 +107,7 @@ mod tests {
         let alone = news.read(Instant::now(), look(1, &[], Some(1), 5));
         assert_eq!(
             alone,
-            "ATM 3 is gone. This ATM sees no majority, so it moves no money and shows no balance."
+            "ATM 3 is unreachable. This ATM sees no majority, so it cannot move money or show balances."
         );
     }
 }

@@ -229,7 +229,7 @@ impl fmt::Display for Report {
             Report::LocalBalance { balance, age_ms: Some(age) } => {
                 write!(
                     f,
-                    "{balance}, as this ATM knows it: it has everything that was done until {}",
+                    "{balance}, as this ATM knows it: it includes all operations completed up to {}",
                     members::ago(*age)
                 )
             }

@@ -70,7 +70,7 @@ impl Session {
         }
         if let Some((twin, confirmed)) = self.twin(&command) {
             let what = format_args!(
-                "refused: there is an account {twin} already; to open another one beside it: {confirmed}"
+                "refused: account {twin} already exists; to open a second account with a similar name, type: {confirmed}"
             );
             return Reply::refused(RefusedBy::Atm, what);
         }
@@ -144,7 +144,7 @@ impl Session {
             };
         let refusal = Reply::refused(
             RefusedBy::Atm,
-            format_args!("refused: this ATM cannot write the operation down: {why}"),
+            format_args!("refused: this ATM cannot save the operation to disk: {why}"),
         );
         match written {
             Some(ticket) => self.withdraw(ticket, &operation, refusal).await,
@@ -158,7 +158,7 @@ impl Session {
             Ok(()) => refusal,
             Err(why) => {
                 let sentence = format!(
-                    "unknown outcome: nothing was done so far, but the disk of this ATM fails: {why}"
+                    "unknown outcome: nothing was done so far, but the disk of this ATM is failing: {why}"
                 );
                 unknown_operation(sentence, ticket, operation)
             }
@@ -247,7 +247,7 @@ impl Session {
                 Some(why) => Reply::refused(
                     RefusedBy::Atm,
                     format_args!(
-                        "refused: this ATM cannot tell the balance of {account}: {why}; ask another ATM"
+                        "refused: this ATM cannot determine the balance of {account}: {why}; ask another ATM"
                     ),
                 ),
             },
@@ -306,7 +306,7 @@ fn why_outdated(view: &View, age: Option<Duration>) -> Option<&'static str> {
     match age {
         _ if view.replica.as_ref().is_some_and(|replica| replica.stopped) => Some("its replica has stopped"),
         _ if view.has_new_disk => Some("it has lost its data"),
-        None => Some("it has not caught up since its start"),
+        None => Some("it has not caught up since it started"),
         Some(age) => (age > RECENT).then_some("it has lost contact with the majority"),
     }
 }
@@ -386,7 +386,8 @@ fn refused_by_group(refusal: &Refusal) -> Reply {
 fn unknown_operation(sentence: String, ticket: Ticket, operation: &Operation) -> Reply {
     let history = history_of(operation.account());
     let hint = format!(
-        "\"retry {ticket}\" repeats it here, and it takes effect at most once; \"{history}\" shows whether it did"
+        "\"retry {ticket}\" at this ATM repeats the operation, which takes effect at most once; \"{history}\" shows \
+         whether it was done"
     );
     Reply::Unknown { sentence, ticket: Some(ticket), hint }
 }

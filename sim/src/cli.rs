@@ -10,7 +10,7 @@ use clap::{Args, Parser, Subcommand, ValueEnum};
 use sim::core::{any_mutant_named, mutant_named};
 use sim::{Ending, Failure, Mutant, bucket};
 
-/// Runs the real node over a simulated disk and network, and checks the laws of Raft at every step
+/// Runs the real node over a simulated disk and network, and checks Raft's invariants at every step
 ///
 /// Examples:
 ///   sim run --seed 7 --trace
@@ -28,12 +28,12 @@ pub(crate) struct Cli {
 
 #[derive(Subcommand)]
 pub(crate) enum Command {
-    /// Runs one seed, and ends with the hash of its history
+    /// Runs one seed, and prints the hash of its history
     Run {
-        /// The parts that are real
+        /// Which parts run real code
         #[arg(long, value_enum, default_value_t)]
         tier: Tier,
-        /// The number that decides everything
+        /// The seed that determines all random choices of the run
         #[arg(long)]
         seed: u64,
         /// Prints a line for each event
@@ -42,15 +42,15 @@ pub(crate) enum Command {
         #[command(flatten)]
         args: TierArgs,
     },
-    /// Runs many seeds, and stops at the first that breaks a law
+    /// Runs many seeds, and stops at the first seed that violates an invariant
     Swarm {
-        /// The parts that are real
+        /// Which parts run real code
         #[arg(long, value_enum, default_value_t)]
         tier: Tier,
-        /// The first seed, and the one after the last: 0..1000
+        /// The seeds, as FIRST..LAST, where LAST is excluded. For example, 0..1000
         #[arg(long, value_parser = parse_seeds)]
         seeds: Range<u64>,
-        /// Core and bucket tiers: continues after a breach, and prints each one
+        /// Core and bucket tiers: continues after a violation, and prints every violation
         #[arg(long)]
         all: bool,
         /// Counts how often seeds reach each rare path, and fails if one was never reached
@@ -59,15 +59,15 @@ pub(crate) enum Command {
         #[command(flatten)]
         args: TierArgs,
     },
-    /// Core tier: shrinks a seed that breaks a law to a short script
+    /// Core tier: shrinks a seed that violates an invariant to a short script
     Shrink {
         /// The seed to shrink
         #[arg(long)]
         seed: u64,
-        /// The known bug that the seed finds: m01
+        /// The known bug that the seed finds, such as m01
         #[arg(long, value_parser = mutant_named)]
         mutant: Option<u8>,
-        /// The file for the script
+        /// The file to write the script to
         #[arg(long)]
         out: PathBuf,
         /// The maximum number of runs
@@ -87,37 +87,37 @@ pub(crate) enum Command {
     },
     /// Core tier: shows which rare paths the seeds reach, and how often
     Marks {
-        /// The seeds, as FIRST..LAST without the last one
+        /// The seeds, as FIRST..LAST, where LAST is excluded
         #[arg(long, value_parser = parse_seeds, default_value = "0..500")]
         seeds: Range<u64>,
     },
-    /// Core tier: measures simulated events a second, with and without checks
+    /// Core tier: measures simulated events per second, with and without checks
     Bench {
-        /// The minimum duration
+        /// The minimum duration, in seconds
         #[arg(long, default_value_t = 10, value_parser = clap::value_parser!(u64).range(1..=86_400))]
         seconds: u64,
     },
-    /// Looks for each known bug, of the core and of the log: the simulator must find them all
+    /// Searches for each known bug of the core and of the log: the simulator must find them all
     Mutants {
         /// Only lists the bugs, and where each one happened
         #[arg(long, exclusive = true)]
         list: bool,
-        /// Looks only for these bugs: m01,m09
+        /// Searches only for these bugs, such as m01,m09
         #[arg(long, value_delimiter = ',', value_parser = any_mutant_named)]
         ids: Vec<u8>,
-        /// How often to look for each bug, each time from another seed
+        /// How many times to search for each bug, each time starting from a different seed
         #[arg(long, default_value_t = 1, value_parser = clap::value_parser!(u64).range(1..=1_000))]
         restarts: u64,
         /// The maximum number of seeds for a bug [default: 2000, or 20000 for bugs in membership changes]
         #[arg(long, value_parser = clap::value_parser!(u64).range(1..=1_000_000))]
         max_seeds: Option<u64>,
-        /// Looks only for bugs that took less than 100 seeds before, and tries 500 seeds at most
+        /// Searches only for bugs that were previously found in fewer than 100 seeds, and tries at most 500 seeds
         #[arg(long)]
         quick: bool,
-        /// The table of medians
+        /// The table with the median number of seeds needed to find each bug
         #[arg(long, default_value = "sim/mutants.tsv")]
         table: PathBuf,
-        /// Updates the table
+        /// Writes the results to the table
         #[arg(long)]
         write: bool,
     },
@@ -139,14 +139,14 @@ pub(crate) enum Tier {
 
 #[derive(Args)]
 pub(crate) struct TierArgs {
-    /// Full tier: the number of hosts [default: 3]. In the other tiers the seed decides
+    /// Full tier: the number of hosts [default: 3]. In the other tiers, the seed determines the number
     #[arg(long, value_parser = clap::value_parser!(u8).range(1..=7))]
     nodes: Option<u8>,
     /// Adds a known bug from `sim mutants --list`. Full tier: m03, m06, m33 to m38, m81 to m205 and m215 to m220.
     /// Bucket tier: m206 to m214. Core tier: any other
     #[arg(long, value_parser = any_mutant_named)]
     pub(crate) mutant: Option<u8>,
-    /// Prints JSON instead of text, one object a line
+    /// Prints JSON instead of text, one object per line
     #[arg(long)]
     pub(crate) json: bool,
 }
@@ -175,7 +175,7 @@ impl TierArgs {
     pub(crate) fn bucket_tier_mutant(&self) -> Result<Option<bucket::Mutant>, Failure> {
         if let Some(nodes) = self.nodes {
             return Err(Failure::usage(format!(
-                "--nodes {nodes}: in the bucket tier, the seed decides about the number of brokers; remove the option"
+                "--nodes {nodes}: in the bucket tier, the seed determines the number of brokers; remove the option"
             )));
         }
 
@@ -194,8 +194,8 @@ impl TierArgs {
         }
         let Some(nodes) = self.nodes else { return Ok(()) };
         Err(Failure::usage(format!(
-            "--nodes {nodes}: in the core tier, the seed decides about the number of nodes; remove the option, or write \
-             `set nodes {nodes}` in a script for `sim replay`"
+            "--nodes {nodes}: in the core tier, the seed determines the number of nodes; remove the option, or write `set \
+             nodes {nodes}` in a script for `sim replay`"
         )))
     }
 }
@@ -204,8 +204,8 @@ impl TierArgs {
 pub(crate) fn fits_full(all: bool) -> Result<(), Failure> {
     if all {
         return Err(Failure::usage(
-            "--all: the full tier does not have this option, because its swarm stops at the first breach; remove it, \
-             or add --tier core",
+            "--all: the full tier does not have this option, because its swarm stops at the first violation; remove it, or \
+             add --tier core",
         ));
     }
     Ok(())

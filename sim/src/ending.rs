@@ -22,13 +22,13 @@ impl Ending {
     /// The part of `--help` about exit codes.
     pub const HELP: &'static str = "\
 Exit codes:
-  0  done, and no law was broken
-  1  a law was broken; the output names it
+  0  done, and no invariant was violated
+  1  an invariant was violated; the output names it
   2  wrong usage of the command line, or a mistake in a script or table
-  3  no law was broken where one should have been (a mutant survived, a seed to shrink is clean), or a mark was missed
+  3  an expected violation did not occur (a mutant survived, a seed to shrink is clean), or a rare path was never reached
   4  a file or the output could not be read or written
 
-If the reader of the output leaves, `run`, `replay`, `shrink` and `bench` end with 0, and commands with a verdict with 4.";
+If the output pipe is closed, `run`, `replay`, `shrink` and `bench` exit with 0, and commands that report a verdict with 4.";
 
     /// The ending of a run in which an invariant was broken, or no invariant was.
     pub fn of_violation(is_broken: bool) -> Self {

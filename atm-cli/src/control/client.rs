@@ -50,7 +50,7 @@ fn not_reached(to: Identity, data: &Path, error: &io::Error) -> Reply {
     Reply::refused(
         RefusedBy::Atm,
         format_args!(
-            "no ATM runs at {} with its data in {}{cause}: nothing was done",
+            "no ATM is running at {} with its data in {}{cause}: nothing was done",
             to.listen,
             data.display()
         ),
@@ -61,7 +61,7 @@ fn silence(to: Identity, command: &Command, why: &str) -> Reply {
     let hint = match command {
         Command::Operate(operation) => {
             format!(
-                "start the ATM again: it says how to repeat the operation safely; \"{}\" shows whether it was done",
+                "start the ATM again: it will show how to repeat the operation safely; \"{}\" shows whether it was done",
                 history_of(operation.account())
             )
         }
@@ -98,7 +98,7 @@ mod tests {
         drop(UnixListener::bind(socket_path(data.path())).unwrap());
         let left_behind = hand_over(me(), data.path(), &Command::Status, short()).await;
         for reply in [absent, left_behind] {
-            assert!(reply.to_string().starts_with("no ATM runs at 127.0.0.1:6001"), "{reply}");
+            assert!(reply.to_string().starts_with("no ATM is running at 127.0.0.1:6001"), "{reply}");
             assert_eq!(reply.exit_code(), 1);
         }
     }

@@ -75,12 +75,12 @@ impl Story {
         outln!("ATM {} leads now. This took {} ms.", self.atms.leader().await?, killed.elapsed().as_millis());
         self.draw().await?;
 
-        self.title("It returns, and gets what it has missed").await;
+        self.title("The killed ATM restarts and catches up").await;
         self.atms.spawn(first)?;
         self.settles(first, "balance bob", "bob has 25.00").await?;
         self.draw().await?;
 
-        self.title("The leading ATM is cut off, and takes a deposit").await;
+        self.title("The leading ATM is cut off, and receives a deposit").await;
         let alone = self.deposit_alone().await?;
         let [second, third] = if alone == first { [second, third] } else { others(alone) };
         outln!(
@@ -88,7 +88,7 @@ impl Story {
         );
         outln!("\"done\". It does not say \"refused\" either: it cannot know what will become of the entry.");
         self.settles(second, "withdraw alice 10.00", "done: alice has 20.00").await?;
-        outln!("The others have elected a new leader, in a higher term, and go on.");
+        outln!("The others have elected a new leader, in a higher term, and keep working.");
         let reply = self.atms.exec(alone, "balance alice").await?;
         self.shows(alone, "balance alice", &reply);
         ensure!(!matches!(reply, Reply::Done(_)), "an ATM that is cut off must not show a balance");
@@ -103,7 +103,7 @@ impl Story {
         let log = self.atms.log(alone).await?;
         let is_replaced = log.iter().any(|line| line.index == lost.index && line.term > lost.term);
         ensure!(is_replaced, "entry {} of term {} should be overwritten", lost.index, lost.term);
-        outln!("The log of the new leader counts. So entry {} of term {} is gone.", lost.index, lost.term);
+        outln!("The new leader's log wins, so entry {} of term {} is gone.", lost.index, lost.term);
 
         self.title("The customer tries again, and pays once").await;
         self.settles(alone, "retry", "done: alice has 120.00").await?;

@@ -13,44 +13,44 @@ use crate::json;
 /// The options of `sim check`. Without a scope, it searches all scopes.
 #[derive(Args, Clone, Debug, Default)]
 pub struct CheckArgs {
-    /// Searches only this scope, or all scopes whose names begin with it: election, rivals, reordering, replication, conflict,
-    /// loss, reconnection, remnant, membership, transfer, doubt
+    /// Searches only this scope, or all scopes whose names start with this prefix: election, rivals, reordering, replication,
+    /// conflict, loss, reconnection, remnant, membership, transfer, doubt
     #[arg(long, value_parser = parse_scope)]
     scope: Option<String>,
     /// The maximum number of distinct states
     #[arg(long, value_name = "N", value_parser = clap::value_parser!(u64).range(1..=1_000_000_000))]
     max_states: Option<u64>,
-    /// Election timeouts
+    /// The maximum number of election timeouts
     #[arg(long, value_name = "N", requires = "scope", value_parser = bound())]
     timeouts: Option<u8>,
-    /// Heartbeats or timeouts of leaders
+    /// The maximum number of heartbeats or timeouts of leaders
     #[arg(long, value_name = "N", requires = "scope", value_parser = bound())]
     heartbeats: Option<u8>,
-    /// Crashes, each with a restart
+    /// The maximum number of crashes, each with a restart
     #[arg(long, value_name = "N", requires = "scope", value_parser = bound())]
     crashes: Option<u8>,
-    /// Messages that arrive twice
+    /// The maximum number of messages that arrive twice
     #[arg(long, value_name = "N", requires = "scope", value_parser = bound())]
     duplicates: Option<u8>,
-    /// Proposed entries
+    /// The maximum number of proposed entries
     #[arg(long, value_name = "N", requires = "scope", value_parser = bound())]
     proposals: Option<u8>,
-    /// Membership changes, in scopes that have any
+    /// The maximum number of membership changes, in scopes that have any
     #[arg(long, value_name = "N", requires = "scope", value_parser = bound())]
     changes: Option<u8>,
-    /// Leadership transfers
+    /// The maximum number of leadership transfers
     #[arg(long, value_name = "N", requires = "scope", value_parser = bound())]
     transfers: Option<u8>,
-    /// Reports of lost connections
+    /// The maximum number of reports of lost connections
     #[arg(long, value_name = "N", requires = "scope", value_parser = bound())]
     cuts: Option<u8>,
-    /// Disks that lose the end of their log
+    /// The maximum number of disks that lose the end of their log
     #[arg(long, value_name = "N", requires = "scope", value_parser = bound())]
     damages: Option<u8>,
-    /// Lost messages, in scopes that keep the order of messages
+    /// The maximum number of lost messages, in scopes that keep the order of messages
     #[arg(long, value_name = "N", requires = "scope", value_parser = bound())]
     losses: Option<u8>,
-    /// Messages that overtake others, in scopes that keep the order of messages
+    /// The maximum number of messages that overtake others, in scopes that keep the order of messages
     #[arg(long, value_name = "N", requires = "scope", value_parser = bound())]
     overtakes: Option<u8>,
     /// Whether messages on a connection keep their order
@@ -65,7 +65,7 @@ pub struct CheckArgs {
     /// Adds a known bug to the core: any bug from `sim mutants --list`
     #[arg(long, value_name = "M01", value_parser = crate::core::mutant_named)]
     mutant: Option<u8>,
-    /// Keeps answers in flight that cannot change anything any more
+    /// Keeps responses in flight even if they can no longer change anything
     #[arg(long)]
     keep_stale: bool,
     /// Prints JSON, one line for each scope
