@@ -38,7 +38,7 @@ def _uncommitted(visitor):
     visitor.sees("the lag before the first commit", lambda: visitor.rows(3, 5), [[TOPIC, "20"]])
     visitor.click(GROUP, "#page a")
     visitor.sees("it in each partition", lambda: [visitor.figure("Lag"), visitor.column(5)], ["20", ["10", "10"]])
-    visitor.reads("why all records count", "#page > .warning", "committed nothing in 2 partitions")
+    visitor.reads("why all records count", "#page > .warning", "no committed offset in 2 partitions")
 
 
 def _running(visitor, api):
@@ -113,8 +113,8 @@ def _transaction(visitor, bootstrap):
     producer.produce(TOPIC, "undecided", partition=0)
     producer.flush(WITHIN)
     visitor.visit(f"#/topics/{TOPIC}/records?filter=undecided")
-    visitor.reads("that a search misses records", ".progress", "No committed record. 1 record waits behind an open")
-    visitor.reads("for which transaction", "#page > .warning", f"1 record waits behind transaction {MARKUP}, open for")
+    visitor.reads("that a search misses records", ".progress", "No committed records. 1 record is held back by an")
+    visitor.reads("for which transaction", "#page > .warning", f"1 record is held back by transaction {MARKUP}, open")
     visitor.check_no_markup("that warning")
     visitor.click("Partitions")
     visitor.sees("in which partition", lambda: visitor.column(6), ["1", "0"])
@@ -126,4 +126,4 @@ def _transaction(visitor, bootstrap):
     visitor.completes("that it is aborted", "was aborted")
     visitor.reads("that it has ended", ".card .hint", "No transaction is open")
     visitor.visit(f"#/topics/{TOPIC}/records?filter=undecided")
-    visitor.reads("no record of an aborted transaction", ".progress", "No record. The search is complete")
+    visitor.reads("no record of an aborted transaction", ".progress", "No records. The search is complete")

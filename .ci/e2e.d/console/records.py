@@ -136,10 +136,10 @@ def _send_and_tail(visitor, api, fill):
     visitor.click("Send a record")
     visitor.is_refused("that a value is not JSON", "not JSON", format="json", value="{")
     fields = {"key": "a&b +" + MARKUP, "partition": 1, "value": JSON, "headers": f"h={MARKUP}\nsum = 1+1=2"}
-    visitor.completes("where a record was stored", "in partition 1", **fields)
+    visitor.completes("where a record was stored", "to partition 1", **fields)
     visitor.sees("the record that it has sent", visitor.values, [JSON, "before"])
     visitor.click("Send a record")
-    visitor.completes("that bytes were sent", "in partition 1", partition=1, format="hex", value="00 ff")
+    visitor.completes("that bytes were sent", "to partition 1", partition=1, format="hex", value="00 ff")
     text, binary = api("POST", "/topics/live/search", partition=1, **{"from": "-2"})["messages"]
     headers = [{"key": "h", "value": MARKUP}, {"key": "sum", "value": "1+1=2"}]
     stored = [text["key"], text["value"], text["headers"], binary["key"], binary["value_base64"]]

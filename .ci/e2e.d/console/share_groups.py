@@ -70,7 +70,7 @@ def _share_group(visitor, api):
     visitor.sees("its new value", lambda: visitor.rows(1, 2), [["7", "set"]])
     visitor.click("Reset offsets")
     visitor.submit(to="latest")
-    visitor.reads("what a reset of a share group would do", ".preview", "forgets its locks")
+    visitor.reads("what a reset of a share group would do", ".preview", "Its locks are released")
     visitor.completes("that a share group is reset", "were reset")
     visitor.sees("that nothing waits any more", lambda: visitor.figure("Lag"), "0")
 
@@ -99,4 +99,4 @@ def _single_jobs(visitor: Any, api: Any) -> None:
     visitor.sees("the redriven job", lambda: visitor.rows(1, 2), [["waiting", "0"]])
     visitor.click("Cancel job")
     visitor.completes("that a job is cancelled", "was cancelled")
-    visitor.reads("that no job is left", ".jobs .hint", "No job is unfinished.")
+    visitor.reads("that no job is left", ".jobs .hint", "There are no unfinished jobs.")

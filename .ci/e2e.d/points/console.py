@@ -64,12 +64,12 @@ def play(stage, report):
     for process in others:
         process.kill()
     console.sees("the problem without most managers", lambda: "most managers are away" in browser.text("#problems"))
-    console.sees("that the map is old", lambda: "as they were" in browser.text("#note"))
+    console.sees("that the map is old", lambda: "last known state" in browser.text("#note"))
     for process in others:
         process.start()
 
     cluster.managers[manager].kill()
-    console.sees("that the manager does not answer", lambda: "does not answer" in browser.text("#verdict"))
+    console.sees("that the manager does not answer", lambda: "does not respond" in browser.text("#verdict"))
     cluster.managers[manager].start()
     console.sees("that it answers again", lambda: browser.text("#verdict") == "The cluster is healthy.")
     # It also logs each request that failed, such as those to the manager that was away.
@@ -88,7 +88,7 @@ def play(stage, report):
     report.check("its manager is killed", dev.act(101, "kill")[0] == 200)
     console.sees("the other managers", lambda: browser.count("#others a") == 2)
     browser.click("#others a:last-child")
-    console.sees("that another manager answers", lambda: "manager 103 answers" in browser.text("#source"))
+    console.sees("that another manager answers", lambda: "served by manager 103" in browser.text("#source"))
     dev.interrupt()
 
 

@@ -67,7 +67,7 @@ export function aclsPage(signal) {
   function draw() {
     if (!acls) return;
     const found = acls.filter((acl) => [who(acl), what(acl)].some((text) => contains(text, box.value)));
-    table.update(found, acls.length ? "No ACL has this in its user or its resource." : "There is no ACL yet.");
+    table.update(found, acls.length ? "No ACLs match your search." : "There are no ACLs yet.");
   }
 
   const reload = poll(signal, INTERVAL_MS, problem.report, async () => {
@@ -127,7 +127,7 @@ function add(reload) {
       const json = { add: chosen.map((box) => ({ ...acl, operation: box.name })) };
       const { added } = await data("/acls", { method: "PATCH", json });
       reload();
-      return added ? `Added ${count(added, "ACL")}.` : "These ACLs exist already.";
+      return added ? `Added ${count(added, "ACL")}.` : "These ACLs already exist.";
     },
   });
 }
@@ -135,8 +135,9 @@ function add(reload) {
 /** @param {Acl} acl @param {() => void} reload */
 function remove(acl, reload) {
   const [verb, result] =
-    acl.effect === "allow" ? ["allows", "rely on it are refused"] : ["denies", "it keeps out may get in"];
-  const rule = `It ${verb} ${acl.operation} on ${what(acl)} for ${who(acl)}${acl.from ? ` from ${acl.from}` : ""}.`;
+    acl.effect === "allow" ? ["allows", "rely on it will be denied"] : ["denies", "it blocks may gain access"];
+  const rule =
+    `The ACL ${verb} ${acl.operation} on ${what(acl)} for ${who(acl)}${acl.from ? ` from ${acl.from}` : ""}.`;
   openDialog({
     title: "Remove this ACL?",
     content: [warning(`${rule} Clients that ${result}.`)],

@@ -25,7 +25,7 @@ export const isTransient = (error) => error instanceof Failure && (error.status 
  */
 export function path(texts, ...names) {
   if (names.some((name) => name === "." || name === "..")) {
-    throw new Failure("a browser cannot ask for the names . and ..: use the command line", 400);
+    throw new Failure("a browser cannot request the names '.' and '..': use the command line", 400);
   }
   return String.raw(texts, ...names.map(encodeURIComponent));
 }
@@ -51,7 +51,7 @@ export async function request(target, { method = "GET", json, body, signal } = {
   } catch {
     signal?.throwIfAborted();
     const isChange = method !== "GET" && !target.endsWith("/search");
-    throw new Failure(`the manager does not answer${isChange ? ", so the change may have been made" : ""}`, 0);
+    throw new Failure(`the manager does not respond${isChange ? ". The change may still have been made" : ""}`, 0);
   }
   if (response.ok) return JSON.parse(text);
   const isJson = response.headers.get("content-type") === "application/json";

@@ -7,11 +7,11 @@ import { link } from "./widgets.js";
 const MAX_SQUARES = 6000;
 
 const MEANING = {
-  leads: "leads",
-  copy: "has a complete copy",
-  behind: "lacks records",
-  away: "is away",
-  idle: "has a copy, but there is no leader",
+  leads: "is the leader",
+  copy: "is an in-sync replica",
+  behind: "is out of sync",
+  away: "is unreachable",
+  idle: "is a replica, but the partition has no leader",
 };
 
 /** How many partitions can be shown one by one. */
@@ -59,12 +59,12 @@ export function showBoard(brokers, partitions, summary) {
 
 function noteForNumbers({ topics, count: all }) {
   const part = topics.length < all ? ` These are the first ${topics.length} of ${count(all, "topic")}.` : "";
-  return `There are too many partitions to show each.${part} Search for a topic, or open one.`;
+  return `There are too many partitions to show individually.${part} Search for a topic, or click its name.`;
 }
 
 function noteFor(topics) {
   if (topics.length) return "";
-  return find("filter").value ? "No topic has this in its name." : "There is no topic yet.";
+  return find("filter").value ? "No topics match your search." : "There are no topics yet.";
 }
 
 function byTopic(partitions) {
@@ -116,7 +116,7 @@ function makeRow({ name }) {
 
 function writeNumbers(row, partitions, incomplete) {
   const note = row.firstElementChild.lastElementChild;
-  write(note, incomplete ? `${incomplete} of ${partitions} incomplete` : count(partitions, "partition"));
+  write(note, incomplete ? `${incomplete} of ${partitions} under-replicated` : count(partitions, "partition"));
   note.classList.toggle("warns", incomplete > 0);
 }
 

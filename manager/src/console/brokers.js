@@ -79,7 +79,7 @@ export function brokersPage(signal) {
   ]);
   const problem = notice();
   poll(signal, INTERVAL_MS, problem.report, () =>
-    load(signal, (brokers) => table.update(brokers, "No broker has joined.")),
+    load(signal, (brokers) => table.update(brokers, "No brokers have joined yet.")),
   );
   return [heading("Brokers"), problem.element, card(table.element)];
 }
@@ -95,16 +95,16 @@ export function brokerPage(signal, id) {
     numeric("Size", ([, bytes]) => bytes, size),
     {
       title: "",
-      cell: ([, bytes]) => meter(bytes / Math.max(1, topics[0][1]), "Share of the largest"),
+      cell: ([, bytes]) => meter(bytes / Math.max(1, topics[0][1]), "Size relative to the largest topic"),
       className: "gauge",
     },
   ]);
   const box = finder("Find topics", draw);
   const settings = settingsOf(signal, id);
-  const page = subject([], card(facts.element), card(bar("Topics on its disk", box), table.element), settings.element);
+  const page = subject([], card(facts.element), card(bar("Disk use by topic", box), table.element), settings.element);
 
   function draw() {
-    const empty = topics.length ? "No topic has this in its name." : "It reports no topic that you may see.";
+    const empty = topics.length ? "No topics match your search." : "This broker reports no topics that you may see.";
     table.update(
       topics.filter(([name]) => contains(name, box.value)),
       empty,
@@ -163,14 +163,14 @@ function settingsOf(signal, id) {
   function draw() {
     if (!broker) return;
     const found = (broker.configs ?? []).filter(({ name }) => contains(name, box.value));
-    const lacking = "To see them, you need an ACL that allows describe-configs on the cluster.";
-    table.update(found, broker.configs ? "No setting has this in its name." : lacking);
+    const lacking = "To see the settings, you need an ACL that allows describe-configs on the cluster.";
+    table.update(found, broker.configs ? "No settings match your search." : lacking);
   }
 
   poll(signal, SETTINGS_INTERVAL_MS, problem.report, async () => {
     broker = await data(path`/brokers/${id}`, { signal });
     draw();
   });
-  const how = hint("They have Kafka's names. flotilla cluster config changes those that the cluster shares.");
+  const how = hint("The settings use Kafka's names. To change a cluster-wide setting, use flotilla cluster config.");
   return { element: card(bar("Settings", box), problem.element, table.element, how), version: () => broker?.version };
 }

@@ -46,11 +46,11 @@ function typed({ name, value }) {
 
 /** @param {{records: number, of: number, uncounted: number, compacts?: boolean} | null} deletes */
 function loss(deletes) {
-  if (!deletes) return "This shortens no retention.";
+  if (!deletes) return "This does not shorten the retention.";
   const { records, of, uncounted } = deletes;
-  if (!records && !uncounted) return "This deletes no record now.";
+  if (!records && !uncounted) return "This does not delete any records now.";
   const unknown = uncounted ? `, and an unknown number in ${count(uncounted, "partition")}` : "";
-  const why = deletes.compacts ? " Compaction keeps only the last record of each key, and none without a key." : "";
+  const why = deletes.compacts ? " Compaction keeps only each key's last record, and drops keyless records." : "";
   return `This deletes up to ${number(records)} of ${count(of, "record")}${unknown}.${why}`;
 }
 
@@ -89,8 +89,8 @@ export function configsTab(kind, owner, reload) {
 
   function draw() {
     const found = (configs ?? []).filter(({ name }) => contains(name, box.value));
-    const none = configs?.length ? "No config has this in its name." : `This ${kind} has no configs.`;
-    const empty = configs ? none : `You need the ACL describe-configs on this ${kind}.`;
+    const none = configs?.length ? "No configs match your search." : `This ${kind} has no configs.`;
+    const empty = configs ? none : `To see the configs, you need an ACL that allows describe-configs on this ${kind}.`;
     table.update(
       found.sort((one, other) => rank(one) - rank(other)),
       empty,
@@ -111,9 +111,9 @@ function change(kind, owner, config, reload) {
   const { name, documentation } = config;
   const wanted = input("value", { value: typed(config), placeholder: "default" });
   const example = name.endsWith(".ms")
-    ? "Such as 500ms, 12h, 7d or 6mo. "
+    ? "For example, 500ms, 12h, 7d or 6mo. "
     : name.endsWith(".bytes")
-      ? "Such as 1MiB or 2G. "
+      ? "For example, 1MiB or 2G. "
       : "";
   const destroys = DESTRUCTIVE.includes(name) || TIERING.includes(name);
   const preview = make("p", { className: "outcome", role: "status" });
@@ -131,7 +131,7 @@ function change(kind, owner, config, reload) {
     content: [
       explanation(documentation),
       field("Value", wanted, `${example}Leave it empty for the default.`),
-      ...(destroys ? [warning("Records that the new value does not keep are deleted. That cannot be undone.")] : []),
+      ...(destroys ? [warning("Records that the new value does not retain are deleted. This cannot be undone.")] : []),
       preview,
     ],
     action: "Change",

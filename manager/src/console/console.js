@@ -59,7 +59,7 @@ async function showMap(part) {
 }
 
 function showNoMap() {
-  const old = find("brokers").childElementCount ? " You see them as they were." : "";
+  const old = find("brokers").childElementCount ? " The last known state is shown." : "";
   write(find("note"), `Without a leading manager, the state of brokers and topics is unknown.${old}`);
   write(find("balance"), "");
 }
@@ -75,7 +75,7 @@ function showHealth({ problems, notices = [], manager, brokers, partition_count,
   if (moving) facts.push(`${moving} moving`);
   if (backup?.age_seconds === null) facts.push("recovery point not known yet");
   else if (backup) facts.push(`backed up to ${duration(backup.age_seconds)} ago`);
-  write(find("source"), `${facts.join(", ")} \u00b7 manager ${manager} answers`);
+  write(find("source"), `${facts.join(", ")} \u00b7 served by manager ${manager}`);
   showLines(isHealthy ? [whatMayStop(brokers)] : problems);
   showLines(notices, "notices", "warning");
   foldNotices(notices.length);
@@ -92,9 +92,9 @@ function showSign(inTitle, words) {
 /** The line below "The cluster is healthy." So the page does not move when the first problem comes. */
 function whatMayStop(brokers) {
   const needed = brokers.filter((broker) => !broker.may_stop).map((broker) => broker.id);
-  if (!brokers.length) return "Start brokers, and they join by themselves.";
+  if (!brokers.length) return "Start a broker, and it joins the cluster automatically.";
   return needed.length
-    ? `Do not stop broker ${needed.join(" or ")} now: partitions need it.`
+    ? `Do not stop broker ${needed.join(" or ")} now: some partitions depend on it.`
     : "You may stop any one broker now.";
 }
 
@@ -112,23 +112,23 @@ const parts = (problem, place) => [`${place} ${problem.replace(/\d+ s\b/, "")}`,
 function showBalance({ replicas, leaders, copying, reasons }) {
   const [first, ...others] = [...replicas, ...leaders];
   const more = others.length ? `, and ${others.length} more` : "";
-  const next = first && `Moves next: ${first.partition} from broker ${first.from} to broker ${first.to}${more}.`;
-  write(find("balance"), next ?? `${copying ? "Nothing else" : "Nothing"} moves: ${reasons[0]}.`);
+  const next = first && `Next move: ${first.partition} from broker ${first.from} to broker ${first.to}${more}.`;
+  write(find("balance"), next ?? `${copying ? "No further moves" : "No moves"} are planned: ${reasons[0]}.`);
 }
 
 function showSilence(error) {
   document.body.dataset.health = "unknown";
-  showSign("? ", "No answer");
+  showSign("? ", "No response");
   write(find("source"), "");
   const manager = `The manager at ${location.host}`;
-  write(find("verdict"), error.status ? `${manager} refuses to answer.` : `${manager} does not answer.`);
+  write(find("verdict"), error.status ? `${manager} returned an error.` : `${manager} does not respond.`);
   const seconds = Math.round((Date.now() - answeredAt) / 1000);
   const ids = [...document.querySelectorAll("#managers .node")].map((node) => node.dataset.node).join(", ");
   showLines([
     error.status
       ? error.message
-      : `You see the cluster as it was ${seconds} s ago. The page asks again every second.`,
-    `The cluster may be well. Each manager${ids && ` (${ids})`} serves this page at its own address.`,
+      : `This page shows the cluster as it was ${seconds} s ago, and retries every second.`,
+    `The cluster may still be healthy. Each manager${ids && ` (${ids})`} serves this page at its own address.`,
   ]);
   show(find("others"), [...consoles], {
     create: ([id, href]) => make("a", { href }, `Open manager ${id}`),

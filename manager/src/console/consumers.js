@@ -45,7 +45,7 @@ function groupList(signal, isShown, empty, columns, typed = () => "") {
     ...columns,
   ]);
   const problem = notice();
-  const partial = hint("Some groups may be missing: a broker does not answer, or has too many. Search for a name.");
+  const partial = hint("Some groups may be missing: a broker does not respond or has too many groups. Search by name.");
   partial.hidden = true;
   const draw = () => groups && table.update(groups.filter(isShown), empty(groups));
   poll(signal, INTERVAL_MS, problem.report, async () => {
@@ -72,7 +72,7 @@ export function groupsPage(signal) {
   const list = groupList(
     signal,
     ({ group, topics }) => [group, ...Object.keys(topics)].some((name) => contains(name, box.value)),
-    (all) => (all.length ? "No group has this in its name or its topics." : "There is no group that you may see."),
+    (all) => (all.length ? "No groups match your search." : "There are no groups that you may see."),
     [
       { title: "Topics", cell: ({ topics }) => links("topics", Object.keys(topics)), className: "minor long" },
       members,

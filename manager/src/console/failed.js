@@ -73,7 +73,7 @@ function columns(namesGroup, reload) {
   /** @param {FailedJob} job */
   function summary(job) {
     const place = recordHref(job.dead_letter_topic, job.partition, job.offset);
-    return jobSummary(job.status === "missing" ? "The job is deleted" : job, place, `dead letter ${job.offset}`);
+    return jobSummary(job.status === "missing" ? "The job was deleted" : job, place, `dead letter ${job.offset}`);
   }
 
   /** @param {FailedJob} job */
@@ -144,7 +144,7 @@ function failedList(signal, namesGroup, findQueues, onChange) {
     shown = { state: errors.some(isTransient) ? "" : state, at: errors.length ? Infinity : Date.now() };
 
     const jobs = lists.flatMap((list) => list.jobs);
-    table.update(jobs, errors.length ? "" : "No failed job awaits a redrive.");
+    table.update(jobs, errors.length ? "" : "No failed jobs await a redrive.");
     unreadable.report(errors.length ? `some failed jobs cannot be listed. ${sentence(errors[0])}` : "");
 
     const hasMore = lists.some((list) => list.hasMore);

@@ -102,19 +102,19 @@ const awaitingRedrive = ({ awaiting_redrive, awaiting_redrive_complete }) =>
 
 /** What the figures do not tell. Empty if there is nothing. @param {Group} group */
 function trouble(group) {
-  if (group.redrive_position) return "This group is no consumer, and has no lag. It records which jobs were redriven.";
+  if (group.redrive_position) return "This group only records which jobs were redriven, so it has no lag.";
   if (isShare(group)) {
     const archiving = recordsIn(group.partitions, "archiving");
     if (archiving) {
-      return `Not in the dead-letter topic yet: ${count(archiving, "record")}. If that lasts, check the topic.`;
+      return `Not yet in the dead-letter topic: ${count(archiving, "record")}. If this persists, check that topic.`;
     }
     const { length } = group.partitions.filter((position) => position.at_delay_bound);
     if (!length) return "";
-    return `The group reads no new record in ${count(length, "partition")} until delayed ones are due.`;
+    return `Too many delayed records in ${count(length, "partition")}: no new records are read until some are due.`;
   }
   const { length } = group.partitions.filter(({ committed, lag }) => committed === null && lag);
   if (!length) return "";
-  return `The group has committed nothing in ${count(length, "partition")}, so all records there count as lag.`;
+  return `The group has no committed offset in ${count(length, "partition")}, so all records there count as lag.`;
 }
 
 /** @param {AbortSignal} signal @param {string} name */
@@ -229,14 +229,14 @@ function positionsTab(group, ages) {
     ...columns,
     {
       title: "",
-      cell: ({ lag }) => meter((lag ?? 0) / Math.max(1, most), "Share of the greatest lag"),
+      cell: ({ lag }) => meter((lag ?? 0) / Math.max(1, most), "Lag relative to the largest lag"),
       className: "gauge",
     },
   ]);
   const box = finder("Find topics", draw);
 
   function draw() {
-    const empty = positions.length ? "No topic has this in its name." : "The group has no offsets and no assignments.";
+    const empty = positions.length ? "No topics match your search." : "The group has no offsets and no assignments.";
     table.update(
       positions.filter(({ topic }) => contains(topic, box.value)),
       empty,
@@ -290,7 +290,7 @@ function membersTab(_, group) {
     content: [table.element],
     update({ members, partitions }) {
       owned = grouped(partitions, ({ member, members }) => members ?? [member]);
-      const none = isShare(group) ? "No Kafka client is a member. Workers over HTTP are not listed." : undefined;
+      const none = isShare(group) ? "No Kafka client is a member. HTTP workers are not listed." : undefined;
       table.update(members, none ?? "No consumer of this group is running.");
     },
   };
@@ -300,10 +300,10 @@ function membersTab(_, group) {
 function deleteGroup(group) {
   const name = group.group;
   const loss = group.redrive_position
-    ? "Without this group, the next redrive repeats the jobs of all dead letters that are still stored."
+    ? "If you delete this group, the next redrive resends the jobs of all dead letters that are still stored."
     : isShare(group)
-      ? "This deletes which records it has settled. Its consumers then start where share.auto.offset.reset says."
-      : "This deletes its offsets. Its consumers then start where their auto.offset.reset says.";
+      ? "This deletes the group's progress. Its consumers then start as configured by share.auto.offset.reset."
+      : "This deletes the group's offsets. Its consumers then start as configured by their auto.offset.reset.";
   openDialog({
     title: `Delete group ${name}?`,
     content: [warning(loss)],

@@ -96,7 +96,7 @@ function failures({ group, records, awaiting_redrive }) {
   const dropped = records.archived - records.dead_lettered;
   if (dropped > 0) return make("span", { className: "failed" }, some(dropped, "dropped"));
   if (awaiting_redrive === 0) return some(records.archived, "failed earlier");
-  return link(some(records.archived, "failed in all"));
+  return link(some(records.archived, "failed in total"));
 }
 
 function updateGroup(item, listed) {
@@ -109,7 +109,7 @@ function updateGroup(item, listed) {
   const oldest = ages.get(group)?.oldest;
   const age = oldest ? `, ${duration(oldest)}` : "";
   const failed = failures(listed);
-  const [some, none] = isShare ? ["unsettled", failed ? "0 unsettled" : "has settled all"] : ["behind", "has read all"];
+  const [some, none] = isShare ? ["unsettled", failed ? "0 unsettled" : "all settled"] : ["behind", "caught up"];
   const progress = lag === null ? "lag unknown" : lag ? `${lag.toLocaleString("en")} ${some}${age}` : none;
   const words = make("span", {}, progress, failed && ", ", failed);
   if (words.textContent !== text.textContent) text.replaceChildren(...words.childNodes);

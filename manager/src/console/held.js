@@ -17,7 +17,7 @@ const heldIn = (partitions) => partitions.reduce((sum, partition) => sum + (held
 /** The start of a sentence, such as "6 records wait behind". Empty if none does. @param {Offsets[]} partitions */
 export function waiting(partitions) {
   const records = heldIn(partitions);
-  return records ? `${count(records, "record")} ${records === 1 ? "waits" : "wait"} behind` : "";
+  return records ? `${count(records, "record")} ${records === 1 ? "is" : "are"} held back by` : "";
 }
 
 /** The open transactions of a topic. @param {string} topic */
@@ -46,7 +46,7 @@ export function stallWarning(signal, topic) {
       write(before, `${waiting(stalled)} ${oldest ? "transaction " : ""}`);
       write(link, oldest ? printable(oldest.id) : "an open transaction");
       const age = oldest ? `, open for ${duration(Math.max(0, Date.now() - oldest.start_time_ms))}` : "";
-      write(after, `${age}. A read_committed consumer does not get past it.`);
+      write(after, `${age}. Consumers with read_committed cannot read past this transaction.`);
     }
     element.hidden = !stalled.length;
   }

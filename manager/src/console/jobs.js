@@ -56,7 +56,7 @@ function cancel(group, job, reload) {
     title: `Cancel job ${offset} of ${topic}?`,
     content: [
       summary(job),
-      warning(`No worker of ${group} gets this job any more, and it gets no dead letter. Other groups still read it.`),
+      warning(`The job will not be delivered to ${group} again or dead-lettered. Other groups can still read it.`),
     ],
     action: "Cancel the job",
     dismiss: "Keep the job",
@@ -97,7 +97,7 @@ function columns(group, reload) {
 /** @param {AbortSignal} signal @param {Group} group @param {() => void} onChange @returns {View<Group>} */
 export function jobsTab(signal, { group, partitions }, onChange) {
   const topics = [...new Set(partitions.map(({ topic }) => topic))];
-  if (!topics.length) return { content: [hint("The group reads no topic yet.")] };
+  if (!topics.length) return { content: [hint("The group does not read any topics yet.")] };
 
   /** @type {(name: string) => [string, string]} */
   const option = (name) => [name, name];
@@ -124,7 +124,7 @@ export function jobsTab(signal, { group, partitions }, onChange) {
     /** @type {{jobs: Job[], more: boolean}} */
     const { jobs, more } = await data(`${path`/topics/${chosen}/jobs`}?${query}`, { signal });
     const rows = jobs.map((job) => ({ ...job, topic: chosen }));
-    table.update(rows, more ? "" : `No job is ${query.get("state") ?? "unfinished"}.`);
+    table.update(rows, more ? "" : `There are no ${query.get("state") ?? "unfinished"} jobs.`);
     write(partial, more ? "The queue has more jobs than this list shows." : "");
   });
 

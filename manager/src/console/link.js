@@ -29,11 +29,11 @@ export function linkBanner() {
   function progress({ records, lag, lag_ms }) {
     const [fallen, elapsed] = before ? [before.lag - lag, performance.now() - before.at] : [0, 0];
     before = { lag, at: performance.now() };
-    if (lag_ms === null) return "No link has reached it yet.";
-    const behind = `It is ${number(lag)} records and ${number(Math.floor(lag_ms / 1000))} s behind.`;
+    if (lag_ms === null) return "No link has started copying the topic yet.";
+    const behind = `The topic is ${number(lag)} records and ${number(Math.floor(lag_ms / 1000))} s behind.`;
     if (lag === 0 || lag_ms < BEHIND_MS) return behind;
     const left = fallen > 0 ? `, about ${number(Math.ceil((lag * elapsed) / fallen / 1000))} s left` : "";
-    return `${behind} ${Math.floor((100 * records) / (records + lag))} % are copied${left}.`;
+    return `${behind} ${Math.floor((100 * records) / (records + lag))} % copied${left}.`;
   }
 
   /** @param {Link | undefined} link */
@@ -41,10 +41,10 @@ export function linkBanner() {
     element.hidden = !link;
     if (!link) return;
     const lines = [
-      `This topic follows cluster ${link.source}, and is read-only until its promotion. ${progress(link)}`,
-      ...(link.missed ? [`The source has deleted ${number(link.missed)} records before they were copied.`] : []),
+      `This topic follows cluster ${link.source}, and is read-only until it is promoted. ${progress(link)}`,
+      ...(link.missed ? [`The source deleted ${number(link.missed)} records before they were copied.`] : []),
       ...link.stopped.slice(0, NAMED).map(({ partition, cause }) => `Partition ${partition} has stopped: ${cause}.`),
-      ...(link.stopped.length > NAMED ? [`${number(link.stopped.length - NAMED)} more have stopped.`] : []),
+      ...(link.stopped.length > NAMED ? [`${number(link.stopped.length - NAMED)} more partitions have stopped.`] : []),
     ];
     element.replaceChildren(...lines.flatMap((line) => [line, make("br")]).slice(0, -1));
   }

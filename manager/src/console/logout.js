@@ -8,7 +8,7 @@ export function logOut() {
   request.open("GET", `${location.origin}/v1/logout`, true, "logout", "logout");
   request.onloadend = () => {
     if (request.status === 200) location.replace(`${location.origin}/`);
-    else toast("The manager does not answer, so you are still logged in. Closing the browser logs you out.");
+    else toast("The manager does not respond, so you are still logged in. Closing the browser logs you out.");
   };
   request.send();
 }

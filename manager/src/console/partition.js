@@ -52,10 +52,10 @@ function makeReplica({ broker }) {
 function updateReplica(item, { broker, progress }, group) {
   const [, role, bar, note] = item.children;
   item.dataset.state = stateOf(broker, progress, group);
-  write(role, progress?.role ?? "no answer");
+  write(role, progress?.role ?? "no response");
   const last = Math.max(1, ...group.replicas.map((replica) => replica.progress?.last ?? 0));
   bar.value = (progress?.last ?? 0) / last;
-  write(note, progress ? describe(progress, group.term) : "It gets what it lacks when it returns.");
+  write(note, progress ? describe(progress, group.term) : "The replica will catch up when the broker is back.");
 }
 
 function stateOf(broker, progress, group) {
@@ -65,9 +65,9 @@ function stateOf(broker, progress, group) {
 }
 
 function describe({ last, behind, votes, term }, newest) {
-  const lacks = `lacks ${behind.toLocaleString("en")} entries`;
-  const facts = [behind ? lacks : `complete, up to entry ${last.toLocaleString("en")}`];
-  if (!votes) facts.push("no vote yet");
+  const lacks = `${behind.toLocaleString("en")} entries behind`;
+  const facts = [behind ? lacks : `caught up, at entry ${last.toLocaleString("en")}`];
+  if (!votes) facts.push("not a voter yet");
   if (term < newest) facts.push(`still in term ${term}`);
   return facts.join(", ");
 }

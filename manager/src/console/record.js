@@ -90,7 +90,7 @@ function details(topic, message) {
   const parts = [viewer("Value", partOf(message, "value")), viewer("Key", partOf(message, "key"))];
   if (headers.length) parts.push(headerList(headers));
   if (truncated) {
-    const cut = `This record has ${size(bytes)}, and only its start is shown. flotilla consume prints all of it.`;
+    const cut = `This record is ${size(bytes)}, so only its beginning is shown. flotilla consume prints it in full.`;
     parts.unshift(make("p", { className: "warning" }, cut));
   }
   return make("div", { className: "record" }, ...parts, make("span", { className: "links" }, here, ...origin(headers)));
@@ -116,7 +116,7 @@ function origin(headers) {
   if (!topic || !partition || !offset) return [];
   const original = make("a", { href: recordHref(topic, partition, offset), className: "name" }, "The original record");
   if (!group) return [original];
-  return [original, make("a", { href: href("groups", group, "failed"), className: "name" }, "Its queue")];
+  return [original, make("a", { href: href("groups", group, "failed"), className: "name" }, "The job's queue")];
 }
 
 /** @param {Pair[]} headers */

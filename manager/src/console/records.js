@@ -86,7 +86,9 @@ function status({ messages, scanned, remaining, skipped, undecoded, passed, unav
     searching: scanned ? `Searching: ${read}, ${found} found.` : "Searching\u2026",
     cancelled: `Cancelled: ${read}, ${found} found.`,
     failed: `Stopped: ${read}, ${found} found.`,
-    done: remaining ? `${found}.` : `${messages.length ? found : held ? "No committed record" : "No record"}.${ending}`,
+    done: remaining
+      ? `${found}.`
+      : `${messages.length ? found : held ? "No committed records" : "No records"}.${ending}`,
     live: messages.length ? `Live: the last ${found}.` : "Live: waiting for records.",
     paused: `Paused: ${found}.`,
   };
@@ -94,10 +96,10 @@ function status({ messages, scanned, remaining, skipped, undecoded, passed, unav
     texts[/** @type {keyof texts} */ (state)],
     held && `${held} an open transaction.`,
     state === "live" && remaining > 0 && `${number(remaining)} behind.`,
-    passed > 0 && `${number(passed)} were left out to keep up.`,
-    unavailable.size > 0 && `No leader answers for partition ${runs([...unavailable])}.`,
+    passed > 0 && `${number(passed)} records were skipped to keep up.`,
+    unavailable.size > 0 && `No leader responds for partition ${runs([...unavailable])}.`,
     skipped > 0 && `Batches that were too large to read: ${number(skipped)}.`,
-    undecoded && `Some values stay bytes, also for the filter, because ${printable(undecoded)}.`,
+    undecoded && `Some values are shown and filtered as raw bytes, because ${printable(undecoded)}.`,
     trouble && `${sentence(trouble)} Trying again.`,
   ];
   return notes.filter(Boolean).join(" ");
@@ -135,7 +137,7 @@ export function recordsTab(signal, { name, partitions }, sent) {
     const isRunning = state === "searching" || state === "live";
     const read = partitions.filter(({ partition }) => partition === (wanted.partition ?? partition));
     write(words, status(search, state, read));
-    write(reading, search.understood ? `The filter finds ${printable(search.understood)}.` : "");
+    write(reading, search.understood ? `The filter matches ${printable(search.understood)}.` : "");
     reading.hidden = !search.understood;
     write(stop, state === "live" ? "Pause" : "Cancel");
     words.dataset.state = state;

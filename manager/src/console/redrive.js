@@ -21,8 +21,8 @@ async function send(topic, parameters) {
   return [
     `Redrove ${count(redriven, "job")}.`,
     delay_ms ? ` The topic delays jobs by ${duration(delay_ms)}.` : "",
-    missing ? ` ${count(missing, "dead letter")} could not be redriven: the job is deleted, and has no copy.` : "",
-    uncertain ? ` Kept ${count(uncertain, "dead letter")} whose job is uncertain: redrive each one alone.` : "",
+    missing ? ` ${count(missing, "dead letter")} could not be redriven: the job was deleted and no copy exists.` : "",
+    uncertain ? ` Kept ${count(uncertain, "dead letter")} whose job cannot be verified: redrive each separately.` : "",
     remaining ? ` ${number(remaining)} to go: redrive again.` : "",
   ].join("");
 }
@@ -34,7 +34,7 @@ export function redrive(group, partitions, reload) {
     "topic",
     topics.map((name) => [name, name]),
   );
-  const to = input("to", { placeholder: "the same" });
+  const to = input("to", { placeholder: "the same topic" });
   const force = forceChoice();
   topic.required = true;
   openDialog({
@@ -58,7 +58,7 @@ export function redriveOne(job, reload) {
   const { group, topic, partition, offset } = job;
   const isUncertain = job.status === "uncertain";
   const effect = isUncertain
-    ? `Check this record first. If topic ${topic} was created again, it is not the job that has failed.`
+    ? `Check this record first. If topic ${topic} was created again, this record is not the job that failed.`
     : `This sends the job to topic ${topic} again, as a new record. A later redrive does not repeat it.`;
   const force = forceChoice();
 

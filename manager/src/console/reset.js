@@ -17,7 +17,7 @@ function effect(changes) {
     moved(1) && `skip ${count(moved(1), "record")}`,
     moved(-1) && `read ${count(moved(-1), "record")} again`,
   ];
-  return `The group will ${effects.filter(Boolean).join(" and ") || "skip no record, and read none again"}.`;
+  return `The group will ${effects.filter(Boolean).join(" and ") || "neither skip nor reread any records"}.`;
 }
 
 /** @param {import("./group.js").Group} group @param {() => void} reload */
@@ -92,7 +92,7 @@ export function resetOffsets({ group, group_type, members, partitions }, reload)
         return `The offsets of ${number(partitions.length)} of the group's partitions were reset.`;
       }
       table.update(partitions, "");
-      const forgets = " It forgets its locks, and which records after the new offsets it has settled.";
+      const forgets = " Its locks are released, and settled records after the new offsets are delivered again.";
       write(outcome, effect(partitions) + (group_type === "share" ? forgets : ""));
       // A field may have changed while the broker answered.
       showPreview(JSON.stringify(json) === JSON.stringify(wanted()));

@@ -28,7 +28,7 @@ function delayFields(isPossible) {
   ]);
   unit.value = "60000";
   unit.disabled = !isPossible;
-  const help = isPossible ? "For workers of share groups" : "Needs the topic config share.delivery.delay.ms";
+  const help = isPossible ? "For workers of share groups" : "Requires the topic config share.delivery.delay.ms";
 
   return {
     element: row(field("Delay", amount, help), field("Unit of the delay", unit)),
@@ -59,7 +59,7 @@ export function sendRecord({ name, partitions, configs }, onSent) {
     content: [
       row(field("Key", key), field("Partition", partition), field("Format of the value", format)),
       field("Value", value),
-      field("Headers", headers, "NAME=VALUE in each line"),
+      field("Headers", headers, "One NAME=VALUE per line"),
       delay.element,
     ],
     action: "Send",
@@ -74,7 +74,7 @@ export function sendRecord({ name, partitions, configs }, onSent) {
       const stored = await data(target, { method: "POST", body: body(value.value, format.value) });
       onSent();
       const delayed = delayMs ? ` Its delay is ${duration(delayMs)}.` : "";
-      return `The record is in partition ${stored.partition} at offset ${stored.offset}.${delayed}`;
+      return `The record was written to partition ${stored.partition} at offset ${stored.offset}.${delayed}`;
     },
   });
 }

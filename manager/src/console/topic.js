@@ -98,7 +98,7 @@ function figuresOf({ partitions, configs }) {
 /** @param {string} name @param {() => void} grow @returns {View<Topic>} */
 function partitionsTab(name, grow) {
   const raft = (/** @type {Partition} */ { partition }) =>
-    make("a", { href: `#${name}/${partition}`, className: "name", title: "Show its Raft group" }, String(partition));
+    make("a", { href: `#${name}/${partition}`, className: "name", title: "Show the Raft group" }, String(partition));
   /** @param {Partition} partition */
   function replicas({ leader, replicas, in_sync }) {
     const badges = replicas.map((id) => {
@@ -140,16 +140,16 @@ function addPartitions({ name, partitions }, reload) {
   openDialog({
     title: `Add partitions to ${name}`,
     content: [
-      field("New number of partitions", wanted, `It has ${number(partitions.length)} now.`),
+      field("New number of partitions", wanted, `The topic currently has ${number(partitions.length)}.`),
       warning(
-        "Partitions cannot be removed. Keys move to other partitions, so their old and new records are not in order.",
+        "Partitions cannot be removed. A key may move to another partition, which breaks the order of its records.",
       ),
     ],
     action: "Add partitions",
     async submit() {
       await data(path`/topics/${name}`, { method: "PATCH", json: { partitions: wanted.valueAsNumber } });
       reload();
-      return `Topic ${name} has ${count(wanted.valueAsNumber, "partition")}.`;
+      return `Topic ${name} now has ${count(wanted.valueAsNumber, "partition")}.`;
     },
   });
 }

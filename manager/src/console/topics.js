@@ -46,7 +46,7 @@ export function topicsPage(signal) {
       : null;
   /** @param {Listed} topic */
   function health({ name, replicas }) {
-    if (incomplete.has(name)) return badge(`${number(incomplete.get(name))} incomplete`, "warn");
+    if (incomplete.has(name)) return badge(`${number(incomplete.get(name))} under-replicated`, "warn");
     return replicas === 1 && brokerCount > 1 ? badge("one replica", "warn") : "";
   }
   /** @type {Table<Listed>} */
@@ -65,7 +65,7 @@ export function topicsPage(signal) {
 
   function draw() {
     if (!topics) return;
-    const empty = topics.length ? "No topic has this in its name." : "There is no topic that you may see.";
+    const empty = topics.length ? "No topics match your search." : "There are no topics that you may see.";
     table.update(
       topics.filter(({ name }) => contains(name, box.value)),
       empty,
@@ -102,7 +102,7 @@ function createTopic() {
       field("Name", name),
       row(field("Partitions", partitions), field("Replicas", replicas)),
       row(field("Retention", retention, "Such as 12h, 7d or 6mo; -1 for no limit"), field("Cleanup policy", cleanup)),
-      field("Other configs", others, "NAME=VALUE in each line"),
+      field("Other configs", others, "One NAME=VALUE per line"),
     ],
     action: "Create",
     async submit() {

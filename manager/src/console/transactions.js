@@ -41,7 +41,7 @@ export function transactionsPage(signal) {
   }
   const box = finder("Find transactions", draw);
   const problem = notice();
-  const partial = hint("Some transactions may be missing: a broker does not answer, or it has more than 200.");
+  const partial = hint("Some transactions may be missing: a broker does not respond, or has more than 200 open.");
   partial.hidden = true;
 
   function draw() {
@@ -49,7 +49,7 @@ export function transactionsPage(signal) {
     const found = open.filter(({ id, topics }) =>
       [id, ...Object.keys(topics)].some((name) => contains(name, box.value)),
     );
-    table.update(found, open.length ? "No transaction has this in its id or its topics." : "No transaction is open.");
+    table.update(found, open.length ? "No transactions match your search." : "No transaction is open.");
   }
 
   const reload = poll(signal, INTERVAL_MS, problem.report, async () => {
@@ -59,7 +59,7 @@ export function transactionsPage(signal) {
     draw();
   });
   const why = hint(
-    "In each of its partitions, a read_committed consumer waits at the first record of an open transaction.",
+    "In each partition, a read_committed consumer cannot read past the first record of an open transaction.",
   );
   return [heading("Open transactions", box), problem.element, card(table.element, partial), why];
 }
@@ -68,7 +68,7 @@ export function transactionsPage(signal) {
 function abort({ id, start_time_ms }, reload) {
   openDialog({
     title: `Abort the transaction of ${id}?`,
-    content: [warning("Its records are never delivered, and its producer is fenced: it fails until it is restarted.")],
+    content: [warning("Its records will never be delivered. Its producer is fenced, and fails until restarted.")],
     action: "Abort transaction",
     destroys: true,
     async submit() {

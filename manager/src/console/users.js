@@ -14,7 +14,7 @@ const INTERVAL_MS = 5000;
 
 /** Says that users and ACLs have no effect yet. It is hidden at first. */
 export function openClusterWarning() {
-  const element = warning("Clients need not log in, so no ACL applies yet. To require a login, run ");
+  const element = warning("Authentication is off, so ACLs are not enforced yet. To turn it on, run ");
   element.append(make("code", {}, "flotilla cluster access on"), ".");
   element.hidden = true;
   return element;
@@ -54,7 +54,7 @@ export function usersPage(signal) {
 
   function draw() {
     if (!users) return;
-    const empty = users.length ? "No user has this in its name." : "There is no user yet.";
+    const empty = users.length ? "No users match your search." : "There are no users yet.";
     table.update(
       users.filter(({ name }) => contains(name, box.value)),
       empty,
@@ -83,14 +83,14 @@ function setPassword(user, taken, reload) {
       ...(user ? [warning("Clients with the old password can no longer log in.")] : []),
       field("Name", name),
       field("Password", password),
-      field("The password again", again),
+      field("Repeat the password", again),
     ],
     action: user ? "Set password" : "Create",
     async submit() {
       const who = user || name.value.trim().replace(/^User:/i, "");
       if (taken.some((other) => other.name === who && other.has_password))
-        throw new Error(`user '${who}' exists already`);
-      if (password.value !== again.value) throw new Error("the passwords differ");
+        throw new Error(`user '${who}' already exists`);
+      if (password.value !== again.value) throw new Error("the passwords do not match");
       await data(path`/users/${who}`, { method: "PUT", json: { password: password.value } });
       reload();
       return user ? `User ${who} has a new password.` : `User ${who} was created.`;
@@ -103,7 +103,7 @@ function deleteUser(name, isMe, reload) {
   openDialog({
     title: `Delete user ${name}?`,
     content: [
-      warning(`${isMe ? "This is you. You" : "It"} can no longer log in with a password. The user's ACLs stay.`),
+      warning(`${isMe ? "This is you. You" : "The user"} can no longer log in with a password. The ACLs are kept.`),
     ],
     action: "Delete user",
     destroys: true,

@@ -120,7 +120,7 @@ export function pairs(text) {
   const lines = text.split("\n").filter((line) => line.trim());
   return lines.map((line) => {
     const [, name, value] = line.match(/^\s*([^=]*?[^=\s])\s*=\s*(.*?)\s*$/s) ?? [];
-    if (!name) throw new Error(`write NAME=VALUE in each line, not '${line.trim()}'`);
+    if (!name) throw new Error(`write one NAME=VALUE per line, not '${line.trim()}'`);
     return [name, value];
   });
 }
