@@ -10,42 +10,42 @@ groups:
         for: 1m
         labels: { severity: critical }
         annotations:
-          summary: "{{ $labels.instance }} does not answer. Start it; its log says why it stopped."
+          summary: "{{ $labels.instance }} does not respond. Start the node, and check its log to see why it stopped."
 
       - alert: FlotillaNodeAway
         expr: max by (job) (flotilla_cluster_brokers_away + flotilla_cluster_managers_away) > 0
         for: 1m
         labels: { severity: warning }
         annotations:
-          summary: "The leading manager misses {{ $value }} of the nodes. `flotilla cluster status` names them: start them, or check the network."
+          summary: "The leading manager cannot reach {{ $value }} of the nodes. `flotilla cluster status` lists them. Start those nodes, or check the network."
 
       - alert: FlotillaNodeUnhealthy
         expr: flotilla_healthy == 0
         for: 1m
         labels: { severity: critical }
         annotations:
-          summary: "{{ $labels.instance }} cannot serve. Read its /healthz for the reason and the remedy."
+          summary: "{{ $labels.instance }} cannot serve requests. Read its /healthz for the reason and the remedy."
 
       - alert: FlotillaNoManagerLeads
         expr: count by (job) (up{job=~"flotilla.*"}) unless on (job) flotilla_cluster_partitions
         for: 1m
         labels: { severity: critical }
         annotations:
-          summary: "No manager leads. Records flow, but nothing is created or repaired. Start a majority of the managers."
+          summary: "There is no leading manager. Clients can still produce and consume, but nothing is created or repaired. Start a majority of the managers."
 
       - alert: FlotillaPartitionsWithoutMajority
         expr: max by (job) (flotilla_cluster_partitions_without_majority) > 0
         for: 10s
         labels: { severity: critical }
         annotations:
-          summary: "{{ $value }} partitions are offline. Restart the brokers that `flotilla cluster status` names."
+          summary: "{{ $value }} partitions are offline. Restart the brokers that `flotilla cluster status` lists."
 
       - alert: FlotillaPartitionsWithoutLeader
         expr: max by (job) (flotilla_cluster_partitions_without_leader - flotilla_cluster_partitions_without_majority) > 0
         for: 10s
         labels: { severity: critical }
         annotations:
-          summary: "{{ $value }} partitions are offline although a majority is up. Run `flotilla cluster partitions --problems`, and read the logs of their brokers."
+          summary: "{{ $value }} partitions are offline although a majority of their replicas is up. Run `flotilla cluster partitions --problems`, and read the logs of their brokers."
 
       - alert: FlotillaPartitionsUnderReplicated
         expr: max by (job) (flotilla_cluster_partitions_without_all_copies) > 0
@@ -54,7 +54,7 @@ groups:
         annotations:
           summary: "{{ $value }} partitions are under-replicated. Run `flotilla cluster status`."
 
-      # Whatever the status knows has an alert, also where no other rule looks.
+      # Catches every problem that `flotilla cluster status` reports, even if no other rule covers it.
       - alert: FlotillaStatusProblem
         expr: max by (job) (flotilla_cluster_problems) > 0
         for: 15m
@@ -67,7 +67,7 @@ groups:
         for: 1h
         labels: { severity: info }
         annotations:
-          summary: "`flotilla cluster status` has {{ $value }} notices."
+          summary: "`flotilla cluster status` reports {{ $value }} notices."
 
       - alert: FlotillaCertificateExpiring
         expr: flotilla_certificate_expiry_timestamp_seconds - time() < 30 * 86400
@@ -75,25 +75,25 @@ groups:
         annotations:
           summary: "The {{ $labels.certificate }} certificate of {{ $labels.instance }} expires in {{ $value | humanizeDuration }}. Renew it."
 
-      # Prometheus cannot scrape a node whose certificate has expired, so this begins a day before.
+      # Prometheus cannot scrape a node whose certificate has expired, so this alert fires one day before the expiry.
       - alert: FlotillaCertificateAboutToExpire
         expr: flotilla_certificate_expiry_timestamp_seconds - time() < 86400
         labels: { severity: critical }
         annotations:
-          summary: "The {{ $labels.certificate }} certificate of {{ $labels.instance }} expires within a day, or has expired. Renew it now: clients cannot connect afterwards."
+          summary: "The {{ $labels.certificate }} certificate of {{ $labels.instance }} expires within a day, or has expired. Renew it now: clients cannot connect once it has expired."
 
       - alert: FlotillaTopicsWithOneReplica
         expr: max by (job) (flotilla_cluster_topics_with_one_replica) > 0
         for: 1h
         labels: { severity: warning }
         annotations:
-          summary: "{{ $value }} topics lose their records with one disk. `flotilla cluster status` names them."
+          summary: "{{ $value }} topics have only one replica, so a single disk failure loses records. `flotilla cluster status` lists the topics."
 
       - alert: FlotillaReplicaFenced
         expr: increase(flotilla_replicas_fenced_total[1h]) > 0
         labels: { severity: critical }
         annotations:
-          summary: "Damage or a bug has stopped a replica on {{ $labels.instance }}. Search its log for `this replica stops`."
+          summary: "A replica on {{ $labels.instance }} stopped because of damaged data or a bug. Search the node's log for `this replica stops`."
 
       - alert: FlotillaLeadershipUnstable
         expr: increase(flotilla_elections_total[30m]) > 3 * flotilla_groups
@@ -115,28 +115,28 @@ groups:
         for: 5m
         labels: { severity: warning }
         annotations:
-          summary: "One fsync in 100 on {{ $labels.instance }} takes {{ $value | humanizeDuration }}. Look for other programs on this disk, or replace it."
+          summary: "The p99 fsync latency on {{ $labels.instance }} is {{ $value | humanizeDuration }}. Check whether other programs use the disk, or replace the disk."
 
       - alert: FlotillaCommitsSlow
         expr: histogram_quantile(0.99, rate(flotilla_commit_seconds_bucket[5m])) > 0.5
         for: 5m
         labels: { severity: warning }
         annotations:
-          summary: "One commit in 100 on {{ $labels.instance }} takes {{ $value | humanizeDuration }}. Check the followers' disks and the network."
+          summary: "The p99 commit latency on {{ $labels.instance }} is {{ $value | humanizeDuration }}. Check the followers' disks and the network."
 
       - alert: FlotillaQueueFillingUp
         expr: flotilla_queue_bytes / flotilla_queue_bytes_limit > 0.8 or flotilla_queue_items / flotilla_queue_items_limit > 0.8
         for: 1m
         labels: { severity: warning }
         annotations:
-          summary: "The queue {{ $labels.queue }} of {{ $labels.instance }} is {{ $value | humanizePercentage }} full. Add brokers, unless `flotilla cluster status` names a client that fills it."
+          summary: "The queue {{ $labels.queue }} of {{ $labels.instance }} is {{ $value | humanizePercentage }} full. Add brokers, unless `flotilla cluster status` reports a client that is filling the queue."
 
       - alert: FlotillaRaftThreadBusy
         expr: rate(flotilla_node_busy_seconds_total[5m]) > 0.7
         for: 15m
         labels: { severity: warning }
         annotations:
-          summary: "The Raft thread of {{ $labels.instance }} is {{ $value | humanizePercentage }} busy, and further cores will not help. Add brokers, or let producers send larger batches."
+          summary: "The Raft thread of {{ $labels.instance }} is {{ $value | humanizePercentage }} busy, and more cores will not help. Add brokers, or make producers send larger batches."
 
       - alert: FlotillaLimitNear
         expr: flotilla_limit_used / flotilla_limit_max > 0.8
@@ -150,35 +150,35 @@ groups:
         for: 1m
         labels: { severity: critical }
         annotations:
-          summary: "{{ $labels.instance }} has reached the limit {{ $labels.limit }}, and refuses more. `flotilla cluster status` says how to raise it."
+          summary: "{{ $labels.instance }} has reached the limit {{ $labels.limit }}, and refuses work beyond it. `flotilla cluster status` says how to raise the limit."
 
       - alert: FlotillaMemoryNearLimit
         expr: process_resident_memory_bytes / flotilla_memory_limit_bytes > 0.8
         for: 15m
         labels: { severity: warning }
         annotations:
-          summary: "{{ $labels.instance }} uses {{ $value | humanizePercentage }} of its memory. Raise its limit, or add a broker."
+          summary: "{{ $labels.instance }} uses {{ $value | humanizePercentage }} of its memory limit. Raise the limit, or add a broker."
 
       - alert: FlotillaWorkOverdue
         expr: flotilla_overdue > 0
         for: 1m
         labels: { severity: critical }
         annotations:
-          summary: "{{ $labels.instance }} has overdue {{ $labels.work }}. `flotilla cluster status` names the broker that they wait for."
+          summary: "{{ $labels.instance }} has work ({{ $labels.work }}) that has been waiting for 10 seconds or more. `flotilla cluster status` shows which broker it is waiting for."
 
       - alert: FlotillaPoolRefuses
         expr: increase(flotilla_queue_refusals_total{queue=~"kafka_share_sessions|kafka_requests"}[5m]) > 0
         for: 5m
         labels: { severity: warning }
         annotations:
-          summary: "The pool {{ $labels.queue }} of {{ $labels.instance }} refuses clients. Give the broker more memory."
+          summary: "The memory pool {{ $labels.queue }} of {{ $labels.instance }} is full, so client requests are refused. Give the broker more memory."
 
       - alert: FlotillaPartitionUncleanable
         expr: flotilla_cleaner_uncleanable_partitions > 0
         for: 5m
         labels: { severity: warning }
         annotations:
-          summary: "A compacted partition on {{ $labels.instance }} is not cleaned, and keeps growing. `flotilla cluster status` says why."
+          summary: "A compacted partition on {{ $labels.instance }} cannot be cleaned, and keeps growing. `flotilla cluster status` says why."
 
   - name: flotilla-clients
     rules:
@@ -190,7 +190,7 @@ groups:
         for: 10m
         labels: { severity: warning }
         annotations:
-          summary: "The group {{ $labels.group }} is {{ $value | humanize }} offsets behind in {{ $labels.topic }}, and keeps falling back. Start or add consumers, or delete the group if it is unused."
+          summary: "The group {{ $labels.group }} is {{ $value | humanize }} offsets behind in {{ $labels.topic }}, and its lag keeps growing. Start or add consumers, or delete the group if it is unused."
 
       - alert: FlotillaConsumerNotCommitting
         expr: |
@@ -199,7 +199,7 @@ groups:
         for: 15m
         labels: { severity: warning }
         annotations:
-          summary: "The group {{ $labels.group }} has members, but has never committed in {{ $value }} partitions of {{ $labels.topic }} that have records. Check whether its consumers hang."
+          summary: "The group {{ $labels.group }} has members, but has never committed an offset in {{ $value }} partitions of {{ $labels.topic }} that have records. Check whether its consumers hang."
 
       - alert: FlotillaJobBacklogGrowing
         expr: |
@@ -208,7 +208,7 @@ groups:
         for: 10m
         labels: { severity: warning }
         annotations:
-          summary: "{{ $value | humanize }} records of {{ $labels.topic }} wait for the share group {{ $labels.group }}, and their number keeps growing. Start or add workers, or delete the group if it is unused."
+          summary: "{{ $value | humanize }} records of {{ $labels.topic }} are waiting for the share group {{ $labels.group }}, and the backlog keeps growing. Start or add workers, or delete the group if it is unused."
 
       - alert: FlotillaJobWaitingLong
         expr: max by (job, group, topic) (flotilla_share_group_oldest_waiting_seconds) > 900
@@ -235,34 +235,34 @@ groups:
         expr: increase(flotilla_share_dropped_records_total[15m]) > 0
         labels: { severity: warning }
         annotations:
-          summary: "Share groups on {{ $labels.instance }} have given up about {{ $value | humanize }} records without a dead letter ({{ $labels.reason }}). `flotilla cluster status` names the groups."
+          summary: "Share groups on {{ $labels.instance }} dropped about {{ $value | humanize }} records without writing a dead letter ({{ $labels.reason }}). `flotilla cluster status` lists the groups."
 
       - alert: FlotillaJobsNearRetention
         expr: flotilla_share_endangered_records > 0
         for: 1m
         labels: { severity: warning }
         annotations:
-          summary: "Retention will soon delete {{ $value | humanize }} unfinished jobs on {{ $labels.instance }}. `flotilla cluster status` names the groups."
+          summary: "Retention will soon delete {{ $value | humanize }} unfinished jobs on {{ $labels.instance }}. `flotilla cluster status` lists the groups."
 
       - alert: FlotillaJobLocksExpired
         expr: increase(flotilla_share_expired_locks_total[15m]) > 0
         labels: { severity: warning }
         annotations:
-          summary: "The locks of about {{ $value | humanize }} jobs have expired on {{ $labels.instance }}, so those jobs may have run twice. The broker's log names the groups."
+          summary: "The locks of about {{ $value | humanize }} jobs expired on {{ $labels.instance }}, so those jobs may have run twice. The broker's log shows which groups are affected."
 
       - alert: FlotillaBackupBehind
         expr: flotilla_backup_age_seconds > 1800
         for: 1m
         labels: { severity: critical }
         annotations:
-          summary: "The backup of {{ $labels.instance }} is {{ $value | humanizeDuration }} behind, and compaction waits for it. `flotilla cluster status` says why."
+          summary: "The backup of {{ $labels.instance }} is {{ $value | humanizeDuration }} behind, and compaction is waiting for the backup. `flotilla cluster status` says why."
 
       - alert: FlotillaBackupProblem
         expr: flotilla_backup_problems > 0
         for: 10m
         labels: { severity: critical }
         annotations:
-          summary: "{{ $labels.instance }} has a problem with the bucket, such as refused requests or a lost or archived object. `flotilla cluster status` names the problem."
+          summary: "{{ $labels.instance }} has a problem with the bucket, such as refused requests or a lost or archived object. `flotilla cluster status` describes the problem."
 
       - alert: FlotillaLinkStopped
         expr: flotilla_link_stopped_partitions > 0
@@ -276,13 +276,13 @@ groups:
         for: 1m
         labels: { severity: critical }
         annotations:
-          summary: "A link cannot copy some topics or group offsets. `flotilla link status` names them."
+          summary: "A link cannot copy some topics or group offsets. `flotilla link status` lists them."
 
       - alert: FlotillaLinkMissedRecords
         expr: delta(flotilla_link_missed_records[1h]) > 0
         labels: { severity: warning }
         annotations:
-          summary: "Linked partitions on {{ $labels.instance }} lack records that their source deleted before they were copied. `flotilla link status` names the topics."
+          summary: "Linked partitions on {{ $labels.instance }} are missing records that the source cluster deleted before the link copied them. `flotilla link status` lists the topics."
 
       - alert: FlotillaLinkBehind
         expr: flotilla_link_lag_seconds > 300 and flotilla_link_stopped_partitions == 0
@@ -296,21 +296,21 @@ groups:
         for: 5m
         labels: { severity: warning }
         annotations:
-          summary: "{{ $labels.instance }} hides the series of topics and groups. Give Prometheus a login, or add this host name to `allow-host`."
+          summary: "{{ $labels.instance }} hides its per-topic and per-group metrics. Give Prometheus credentials, or add the scraped host name to `allow-host`."
 
       - alert: FlotillaGroupsOmitted
         expr: flotilla_groups_omitted > 0
         for: 5m
         labels: { severity: warning }
         annotations:
-          summary: "{{ $labels.instance }} reports no lag for {{ $value }} groups. Look for partitions without a leader and for overload; `flotilla group list` has the others."
+          summary: "{{ $labels.instance }} reports no lag for {{ $value }} groups. Look for partitions without a leader and for overload; `flotilla group list` shows the omitted groups."
 
       # Set the threshold to the longest transaction.timeout.ms of your producers, in seconds.
       - alert: FlotillaTransactionStuck
         expr: flotilla_last_stable_offset_stall_seconds > 900
         labels: { severity: warning }
         annotations:
-          summary: "An open transaction on {{ $labels.instance }} holds back read_committed consumers. `flotilla cluster status` names the topic, and `flotilla topic describe` the transaction."
+          summary: "An open transaction on {{ $labels.instance }} holds back read_committed consumers. `flotilla cluster status` shows the topic, and `flotilla topic describe` shows the transaction."
 
       - alert: FlotillaClientShareExhausted
         expr: flotilla_kafka_client_share_exhausted == 1

@@ -4,10 +4,10 @@ info:
   title: Flotilla broker
   version: '1'
   description: |-
-    A broker serves these on its `--http` address, for all partitions of the cluster. Errors are JSON:
-    `{"error": "..."}`. Until `flotilla cluster access on`, anyone may call every endpoint. From then on a client
-    authenticates over TLS, with a certificate, a password (Basic) or a token (Bearer), and needs the ACL that the
-    endpoint names. Later releases may add keys to a response.
+    A broker serves these endpoints on its `--http` address, for all partitions of the cluster. Errors are JSON:
+    `{"error": "..."}`. Until you run `flotilla cluster access on`, anyone may call every endpoint. After that, a client
+    authenticates over TLS, with a certificate, a password (Basic) or a token (Bearer), and needs the ACL that is listed
+    for the endpoint. Later releases may add keys to a response.
 servers: [{url: /}]
 security: [{}, {password: []}, {token: []}, {certificate: []}]
 paths:
@@ -23,13 +23,14 @@ paths:
   /topics:
     get:
       operationId: listTopics
-      summary: Lists the topics, without internal ones
+      summary: Lists the topics, except internal topics
       x-access: any user; shows what it may `describe`
       parameters:
         - name: details
           in: query
           schema: {type: boolean}
-          description: With `true`, it asks all leaders, and adds `records`, `written` and `cleanup_policy`
+          description: >-
+            With `true`, the broker queries all partition leaders and adds `records`, `written` and `cleanup_policy`
       responses:
         '200':
           description: OK
@@ -124,7 +125,8 @@ paths:
                         end: {type: [integer, 'null'], description: The offset after the last record}
                         last_stable:
                           type: [integer, 'null']
-                          description: The first offset of its oldest open transaction, or else `end`
+                          description: >-
+                            The first offset of the partition's oldest open transaction, or `end` if none is open
                         bytes:
                           type: [integer, 'null']
                           description: The size on the leader. Null if unknown, or without `describe` on the cluster
@@ -134,14 +136,20 @@ paths:
                     description: Null without `describe-configs` on the topic
                   link:
                     type: object
-                    description: Only while the topic is linked to another cluster
+                    description: Present only while the topic is linked to another cluster
                     required: [source, records, lag, lag_ms, missed, stopped]
                     properties:
-                      source: {type: string, description: The id of that cluster}
-                      records: {type: integer, description: The offsets that the copy has}
-                      lag: {type: integer, description: The offsets that it lacked when the link last asked}
-                      lag_ms: {type: [integer, 'null'], description: The time since it had all committed records}
-                      missed: {type: integer, description: The offsets that were deleted before they were copied}
+                      source: {type: string, description: The id of the source cluster}
+                      records: {type: integer, description: The number of offsets in the destination topic}
+                      lag:
+                        type: integer
+                        description: How many offsets the topic was behind the source at the link's last check
+                      lag_ms:
+                        type: [integer, 'null']
+                        description: The time since the topic last had all committed records of the source
+                      missed:
+                        type: integer
+                        description: The number of offsets that the source deleted before they were copied
                       stopped:
                         type: array
                         items:
@@ -170,8 +178,8 @@ paths:
                 partitions: {type: integer, description: The new number of partitions}
                 configs:
                   $ref: '#/components/schemas/Configs'
-                  description: The configs to change. Null restores a default
-                dry_run: {type: boolean, description: 'Changes nothing, and responds as if it had'}
+                  description: The configs to change. Null resets a config to its default
+                dry_run: {type: boolean, description: Returns the response without applying the change}
       responses:
         '200':
           description: OK
@@ -184,14 +192,16 @@ paths:
                   name: {type: string}
                   understood: {$ref: '#/components/schemas/Understood'}
                   deletes:
-                    description: What a shorter retention or compaction deletes. Null for other changes, or without `describe`
+                    description: >-
+                      The records that a shorter retention or compaction deletes. Null for other changes, or without
+                      `describe`
                     type: [object, 'null']
                     required: [records, of, uncounted]
                     properties:
-                      records: {type: integer, description: An upper bound}
-                      of: {type: integer, description: All records of the partitions that were counted}
-                      uncounted: {type: integer, description: The partitions whose leaders do not respond}
-                      compacts: {type: boolean, description: Only if the change starts compaction}
+                      records: {type: integer, description: The maximum number of records that are deleted}
+                      of: {type: integer, description: The total number of records in the counted partitions}
+                      uncounted: {type: integer, description: The number of partitions whose leaders do not respond}
+                      compacts: {type: boolean, description: Present only if the change turns on compaction}
         '400': {$ref: '#/components/responses/Invalid'}
         '401': {$ref: '#/components/responses/Unauthenticated'}
         '403': {$ref: '#/components/responses/Forbidden'}
@@ -215,13 +225,15 @@ paths:
     parameters: [{$ref: '#/components/parameters/topic'}]
     post:
       operationId: produce
-      summary: Writes the body as one message, and responds when a majority has it on disk
+      summary: Writes the body as one message, and responds once a majority of the replicas has it on disk
       x-access: '`write` on the topic'
       parameters:
         - name: partition
           in: query
           schema: {type: integer, minimum: 0}
-          description: "Default: the key's partition, or else each in turn; messages that arrive together share a turn. Required with `sequence`"
+          description: >-
+            The partition to write to. Default: the key's partition. Without a key, partitions are chosen round-robin,
+            and messages that arrive together go to the same partition. Required with `sequence`
         - {name: key, in: query, schema: {type: string}, description: 'The key, percent-encoded'}
         - {name: key_base64, in: query, schema: {type: string}, description: The key in base64}
         - name: header
@@ -231,7 +243,7 @@ paths:
         - name: header_base64
           in: query
           schema: {type: array, items: {type: string}}
-          description: The same, with the value in base64
+          description: Like `header`, but with the value in base64
         - name: producer
           in: query
           schema: {type: integer, minimum: 0}
@@ -240,16 +252,20 @@ paths:
           in: query
           schema: {type: integer, minimum: 0, maximum: 2147483647}
           description: >-
-            The producer's number for this message in its partition, from 0. After 2147483647 comes 0. A reused number
-            counts as a retry
+            The producer's sequence number for this message in its partition. It starts at 0, and wraps to 0 after
+            2147483647. A reused number is treated as a retry
         - name: delay_ms
           in: query
           schema: {type: integer, minimum: 0}
-          description: Share groups get the message this much later. The topic needs `share.delivery.delay.ms`
+          description: >-
+            Delays the delivery to share groups by this many milliseconds. Requires the topic config
+            `share.delivery.delay.ms`
         - name: timestamp_ms
           in: query
           schema: {type: integer, minimum: 0}
-          description: The message's timestamp, in milliseconds since 1970. With that config, it schedules the message
+          description: >-
+            The message's timestamp, in milliseconds since 1970. If the topic sets `share.delivery.delay.ms`, the
+            timestamp schedules the message
       requestBody: {description: "The message's value, byte for byte", content: {'*/*': {}}}
       responses:
         '201':
@@ -270,14 +286,14 @@ paths:
         '504': {$ref: '#/components/responses/OutcomeUnknown'}
     get:
       operationId: consume
-      summary: Returns messages from the consumer's position on, and an `ack` for them
+      summary: Returns messages starting at the consumer's position, and an `ack` that commits them
       x-access: '`read` on the topic and the group'
       parameters:
         - {name: consumer, in: query, required: true, schema: {type: string}, description: The consumer's name}
         - name: ack
           in: query
           schema: {type: string}
-          description: The `ack` of the previous response, which commits its messages
+          description: The `ack` of the previous response. Commits the messages of that response
         - name: wait_ms
           in: query
           schema: {type: integer, minimum: 0, maximum: 30000, default: 0}
@@ -286,7 +302,7 @@ paths:
         - name: max
           in: query
           schema: {type: integer, minimum: 1, maximum: 1000, default: 100}
-          description: The most messages to return, up to 1000
+          description: The maximum number of messages to return, up to 1000
         - name: isolation
           in: query
           schema: {type: string, enum: [read_committed, read_uncommitted], default: read_committed}
@@ -301,7 +317,7 @@ paths:
                 required: [messages, ack]
                 properties:
                   messages: {type: array, items: {$ref: '#/components/schemas/Message'}}
-                  ack: {type: string, description: Send it with the next request to commit these messages}
+                  ack: {type: string, description: Send this value with the next request to commit these messages}
         '400': {$ref: '#/components/responses/Invalid'}
         '401': {$ref: '#/components/responses/Unauthenticated'}
         '403': {$ref: '#/components/responses/Forbidden'}
@@ -351,10 +367,13 @@ paths:
                         minimum: 0
                         description: "Default: the key's partition. All messages without a key go to one partition"
                       timestamp_ms: {type: integer, minimum: 0, description: Milliseconds since 1970}
-                      delay_ms: {type: integer, minimum: 0, description: Share groups get the message this much later}
+                      delay_ms:
+                        type: integer
+                        minimum: 0
+                        description: Delays the delivery to share groups by this many milliseconds
       responses:
         '201':
-          description: All messages are written
+          description: All messages were written
           content: {application/json: {schema: {$ref: '#/components/schemas/BatchResults'}}}
         '400':
           description: No message was written. The error is plain text if the path is not UTF-8
@@ -371,7 +390,7 @@ paths:
           description: No message was written. Retry later, preferably on another broker
           content: {application/json: {schema: {$ref: '#/components/schemas/BatchResults'}}}
         '504':
-          description: Some outcomes are unknown, or only some messages are written
+          description: Some outcomes are unknown, or only some messages were written
           content: {application/json: {schema: {$ref: '#/components/schemas/BatchResults'}}}
   /topics/{topic}/size:
     parameters: [{$ref: '#/components/parameters/topic'}]
@@ -384,7 +403,7 @@ paths:
         - name: isolation
           in: query
           schema: {type: string, enum: [read_committed, read_uncommitted], default: read_committed}
-          description: '`read_uncommitted` counts beyond the start of an open transaction'
+          description: '`read_uncommitted` also counts the messages after the start of an open transaction'
       responses:
         '200':
           description: OK
@@ -406,7 +425,7 @@ paths:
         - name: max
           in: query
           schema: {type: integer, minimum: 1, maximum: 1000, default: 1}
-          description: The most messages to lock, up to 1000
+          description: The maximum number of messages to lock, up to 1000
         - name: wait_ms
           in: query
           schema: {type: integer, minimum: 0, maximum: 30000, default: 0}
@@ -426,9 +445,9 @@ paths:
                       allOf: [{$ref: '#/components/schemas/Message'}]
                       required: [receipt, deliveries]
                       properties:
-                        receipt: {type: string, description: Names the lock in an acknowledgement}
+                        receipt: {type: string, description: Identifies the lock in an acknowledgement}
                         deliveries: {type: integer, description: 1 for the first delivery}
-                  lock_ms: {type: integer, description: How long the locks last. Absent without messages}
+                  lock_ms: {type: integer, description: How long the locks last. Absent if no message was leased}
         '400': {$ref: '#/components/responses/Invalid'}
         '401': {$ref: '#/components/responses/Unauthenticated'}
         '403': {$ref: '#/components/responses/Forbidden'}
@@ -440,18 +459,18 @@ paths:
     parameters: [{$ref: '#/components/parameters/topic'}]
     post:
       operationId: acknowledge
-      summary: Accepts, releases, postpones, rejects or renews up to 1000 leased messages. 409 if a lock is lost
+      summary: Accepts, releases, postpones, rejects or renews up to 1000 leased messages. 409 if a lock was lost
       x-access: '`read` on the topic and the group'
       parameters:
         - {name: consumer, in: query, required: true, schema: {type: string}, description: The consumer's name}
         - name: lease
           in: query
           schema: {type: integer, minimum: 0, maximum: 1000}
-          description: Leases up to this many messages afterwards, if all acknowledgements are done
+          description: If all acknowledgements succeed, leases up to this many new messages
         - name: wait_ms
           in: query
           schema: {type: integer, minimum: 0, maximum: 30000, default: 0}
-          description: How long that lease waits if no message is available, up to 30000
+          description: How long `lease` waits if no message is available, up to 30000
       requestBody:
         required: true
         content:
@@ -460,20 +479,35 @@ paths:
               type: object
               additionalProperties: false
               properties:
-                accept: {type: array, items: {type: string}, description: The receipts of messages that are done}
-                release: {type: array, items: {type: string}, description: Those to deliver again}
-                postpone: {type: array, items: {type: string}, description: 'Those to deliver again after `delay_ms`, without a failure'}
-                reject: {type: array, items: {type: string}, description: Those never to deliver again}
-                renew: {type: array, items: {type: string}, description: Those whose locks start anew}
+                accept:
+                  type: array
+                  items: {type: string}
+                  description: The receipts of messages that were processed successfully
+                release: {type: array, items: {type: string}, description: The receipts of messages to deliver again}
+                postpone:
+                  type: array
+                  items: {type: string}
+                  description: The receipts of messages to deliver again after `delay_ms`, without counting a failure
+                reject:
+                  type: array
+                  items: {type: string}
+                  description: The receipts of messages that must not be delivered again
+                renew:
+                  type: array
+                  items: {type: string}
+                  description: The receipts of messages whose locks are to be renewed
                 delay_ms:
                   type: integer
                   minimum: 0
                   maximum: 604800000
-                  description: How long the released and the postponed messages wait, in place of the group's backoff
-                reason: {type: string, description: For the dead letters of the rejected and the released messages. 512 bytes of it are kept}
+                  description: How long released and postponed messages wait. Overrides the group's backoff
+                reason:
+                  type: string
+                  description: >-
+                    The reason to store in the dead letters of rejected and released messages. Truncated to 512 bytes
       responses:
         '200':
-          description: All are done
+          description: All acknowledgements succeeded
           content: {application/json: {schema: {$ref: '#/components/schemas/Acks'}}}
         '400':
           description: The request is invalid. The error is plain text if the path is not UTF-8
@@ -484,20 +518,20 @@ paths:
         '403': {$ref: '#/components/responses/Forbidden'}
         '404': {$ref: '#/components/responses/NotFound'}
         '409':
-          description: Some locks are lost. The other acknowledgements are done
+          description: Some locks were lost. The other acknowledgements succeeded
           content: {application/json: {schema: {$ref: '#/components/schemas/Acks'}}}
         '413': {$ref: '#/components/responses/TooLarge'}
         '503':
           description: Nothing was changed. Retry later, preferably on another broker
           content: {application/json: {schema: {$ref: '#/components/schemas/Acks'}}}
         '504':
-          description: Some outcomes are unknown, or only some acknowledgements are done
+          description: Some outcomes are unknown, or only some acknowledgements succeeded
           content: {application/json: {schema: {$ref: '#/components/schemas/Acks'}}}
   /topics/{topic}/jobs:
     parameters: [{$ref: '#/components/parameters/topic'}]
     get:
       operationId: listJobs
-      summary: Lists the unfinished jobs of a share group, by partition and offset. It locks nothing
+      summary: Lists the unfinished jobs of a share group by partition and offset, without locking them
       x-access: '`read` on the topic and the group'
       parameters:
         - {name: consumer, in: query, required: true, schema: {type: string}, description: The consumer's name}
@@ -508,7 +542,7 @@ paths:
         - name: max
           in: query
           schema: {type: integer, minimum: 1, maximum: 1000, default: 100}
-          description: The most jobs to list, up to 1000
+          description: The maximum number of jobs to list, up to 1000
       responses:
         '200':
           description: OK
@@ -518,7 +552,7 @@ paths:
                 type: object
                 required: [jobs, more]
                 properties:
-                  more: {type: boolean, description: 'Whether the list has ended early, at `max` or after 10 seconds'}
+                  more: {type: boolean, description: 'Whether the list was cut short, at `max` or after 10 seconds'}
                   jobs:
                     type: array
                     items:
@@ -527,8 +561,10 @@ paths:
                         partition: {type: integer}
                         offset: {type: integer}
                         state: {type: string}
-                        attempts: {type: integer, description: The deliveries that count so far}
-                        due_ms: {description: 'When the job is due, or null if it waits for no time'}
+                        attempts:
+                          type: integer
+                          description: The deliveries so far that count towards the delivery limit
+                        due_ms: {description: 'When the job is due, or null if it is not delayed'}
                         timestamp_ms: {type: integer}
                         key: {description: 'The first 200 bytes as text, or null'}
                         value: {description: 'The first 200 bytes as text, or null'}
@@ -563,7 +599,7 @@ paths:
   /queues:
     post:
       operationId: createQueue
-      summary: Creates a job queue, or changes the named settings of an existing queue
+      summary: Creates a job queue, or changes the given settings of an existing queue
       x-access: >-
         `create` on the topics `NAME` and `NAME.dead`, `read` and `describe-configs` on `NAME`, `write` on `NAME.dead`, and
         `read` and `alter-configs` on the group `NAME`
@@ -572,7 +608,7 @@ paths:
         content: {application/json: {schema: {$ref: '#/components/schemas/QueueSettings'}}}
       responses:
         '200':
-          description: The queue existed
+          description: The queue already existed
           content: {application/json: {schema: {$ref: '#/components/schemas/QueueSettings'}}}
         '201':
           description: Created
@@ -595,9 +631,15 @@ paths:
         - name: max
           in: query
           schema: {type: integer, minimum: 1, maximum: 1000}
-          description: 'The most dead letters to list. Default: 100'
-        - {name: partition, in: query, schema: {type: integer}, description: 'Where the list begins: `next.partition`'}
-        - {name: offset, in: query, schema: {type: integer}, description: 'Where the list begins: `next.offset`'}
+          description: 'The maximum number of dead letters to list. Default: 100'
+        - name: partition
+          in: query
+          schema: {type: integer}
+          description: 'The partition at which to continue: `next.partition` of the previous response'
+        - name: offset
+          in: query
+          schema: {type: integer}
+          description: 'The offset at which to continue: `next.offset` of the previous response'
       responses:
         '200':
           description: OK
@@ -621,9 +663,11 @@ paths:
                         timestamp_ms: {type: integer, description: When the dead letter was written}
                         job_partition: {type: integer}
                         job_offset: {type: integer}
-                        attempts: {type: [integer, 'null'], description: How often the job was delivered}
-                        reason: {type: [string, 'null'], description: The reason that the worker has given}
-                        message: {type: [string, 'null'], description: Whether it was rejected or ran out of deliveries}
+                        attempts: {type: [integer, 'null'], description: How many times the job was delivered}
+                        reason: {type: [string, 'null'], description: The reason that the worker gave}
+                        message:
+                          type: [string, 'null']
+                          description: Whether the job was rejected or reached the delivery limit
                         status:
                           type: string
                           enum: [ready, uncertain, missing]
@@ -634,7 +678,7 @@ paths:
                     type: [object, 'null']
                     required: [partition, offset]
                     properties: {partition: {type: integer}, offset: {type: integer}}
-                    description: Where the list continues. Null at its end
+                    description: Where the list continues. Null at the end of the list
         '400': {$ref: '#/components/responses/Invalid'}
         '401': {$ref: '#/components/responses/Unauthenticated'}
         '403': {$ref: '#/components/responses/Forbidden'}
@@ -645,7 +689,7 @@ paths:
     parameters: [{$ref: '#/components/parameters/topic'}]
     post:
       operationId: redrive
-      summary: Sends the jobs of a share group's new dead letters again. Repeat it while `remaining` is not 0
+      summary: Resends the jobs of a share group's new dead letters. Repeat the request until `remaining` is 0
       x-access: >-
         `read` on the topic, the dead-letter topic, the group and the group `GROUP.redrive.TOPIC`, and `write` on the
         topic that gets the jobs
@@ -654,21 +698,28 @@ paths:
         - name: max
           in: query
           schema: {type: integer, minimum: 1, maximum: 1000}
-          description: 'The most dead letters to read. Default: 1000'
-        - {name: to, in: query, schema: {type: string}, description: Another topic for the jobs}
+          description: 'The maximum number of dead letters to read. Default: 1000'
+        - name: to
+          in: query
+          schema: {type: string}
+          description: Sends the jobs to this topic instead of their original topic
         - name: force
           in: query
           schema: {type: boolean}
-          description: Sends them although other groups read the topic, and will get them too
+          description: Sends the jobs even if other groups read the topic and will receive them too
         - name: partition
           in: query
           schema: {type: integer}
-          description: With `offset`, sends only the job of the dead letter in this partition of the dead-letter topic
-        - {name: offset, in: query, schema: {type: integer}, description: The offset of that dead letter}
+          description: 'With `offset`, redrives a single dead letter: its partition in the dead-letter topic'
+        - name: offset
+          in: query
+          schema: {type: integer}
+          description: 'With `partition`, redrives a single dead letter: its offset in the dead-letter topic'
         - name: include_uncertain
           in: query
           schema: {type: boolean}
-          description: Also sends a record that the dead letter cannot prove to be its job
+          description: >-
+            Also sends the record at a job's offset if the dead letter cannot prove that this record is the job
       responses:
         '200':
           description: OK
@@ -678,12 +729,20 @@ paths:
                 type: object
                 required: [redriven, missing, uncertain, skipped, remaining, delay_ms]
                 properties:
-                  redriven: {type: integer, description: The jobs that were sent}
-                  missing: {type: integer, description: 'Dead letters without a copy of their job, which is deleted'}
-                  uncertain: {type: integer, description: 'Dead letters that were kept, because their job is uncertain'}
+                  redriven: {type: integer, description: The number of jobs that were sent}
+                  missing:
+                    type: integer
+                    description: Dead letters whose job was deleted, and that contain no copy of the job
+                  uncertain:
+                    type: integer
+                    description: Dead letters that were kept, because their job cannot be verified
                   delay_ms: {type: integer, description: How long the topic delays the jobs that were sent}
-                  skipped: {type: integer, description: 'Repeated dead letters, and those of other groups or topics'}
-                  remaining: {type: integer, description: The offsets of the dead-letter topic that are not read yet}
+                  skipped:
+                    type: integer
+                    description: Duplicate dead letters, and dead letters of other groups or topics
+                  remaining:
+                    type: integer
+                    description: The number of offsets in the dead-letter topic that have not been read yet
         '400': {$ref: '#/components/responses/Invalid'}
         '401': {$ref: '#/components/responses/Unauthenticated'}
         '403': {$ref: '#/components/responses/Forbidden'}
@@ -696,8 +755,8 @@ paths:
     post:
       operationId: search
       summary: >-
-        Reads and filters committed messages without a consumer group, one short step per request. Repeat it with `next`
-        until that is empty
+        Reads and filters committed messages without a consumer group, one short step per request. Repeat the request
+        with `next` until `next` is empty
       x-access: '`read` on the topic'
       requestBody:
         required: true
@@ -719,13 +778,14 @@ paths:
                 fields:
                   type: boolean
                   description: >-
-                    The filter also finds JSON by its fields, as in `status = PAID and not (total < 100 or gift = true)`
+                    Lets the filter also match JSON fields, for example `status = PAID and not (total < 100 or gift =
+                    true)`
                 max:
                   type: integer
                   minimum: 1
                   maximum: 1000
                   default: 100
-                  description: The most messages to return, up to 1000
+                  description: The maximum number of messages to return, up to 1000
                 next:
                   $ref: '#/components/schemas/Ranges'
                   description: The `next` of the previous response. It replaces `from` and `partition`
@@ -750,39 +810,46 @@ paths:
                         bytes: {type: integer, description: 'The size of the whole key, value and headers'}
                         truncated:
                           type: boolean
-                          description: Whether a key or value was cut at 64 KiB, or longer headers were left out
+                          description: Whether a key or value was truncated at 64 KiB, or longer headers were omitted
                         decoded:
                           type: object
-                          description: With `schema-registry`, the key and the value that name a schema
+                          description: With `schema-registry`, the decoded key and value, if they refer to a schema
                           properties:
                             key: {type: string, description: The key's JSON as text}
-                            key_schema: {type: integer, description: The id of its schema}
-                            key_schema_guid: {type: string, description: "The GUID of its schema, if a header contains one"}
-                            key_error: {type: string, description: Why `key` is missing or cut}
+                            key_schema: {type: integer, description: The id of the key's schema}
+                            key_schema_guid:
+                              type: string
+                              description: The GUID of the key's schema, if a header contains it
+                            key_error: {type: string, description: Why `key` is missing or truncated}
                             value: {type: string, description: The value's JSON as text}
-                            value_schema: {type: integer, description: The id of its schema}
-                            value_schema_guid: {type: string, description: "The GUID of its schema, if a header contains one"}
-                            value_error: {type: string, description: Why `value` is missing or cut}
+                            value_schema: {type: integer, description: The id of the value's schema}
+                            value_schema_guid:
+                              type: string
+                              description: The GUID of the value's schema, if a header contains it
+                            value_error: {type: string, description: Why `value` is missing or truncated}
                     description: Ordered by timestamp
                   next: {$ref: '#/components/schemas/Ranges'}
-                  scanned: {type: integer, description: The offsets that this request has passed}
-                  remaining: {type: integer, description: The offsets that are left in `next`}
-                  skipped: {type: integer, description: The batches that were too large to be read completely}
+                  scanned: {type: integer, description: The number of offsets that this request scanned}
+                  remaining: {type: integer, description: The number of offsets that are left in `next`}
+                  skipped: {type: integer, description: The number of batches that were too large to read completely}
                   undecoded:
                     type: object
                     required: [count, reason]
-                    description: The values that name a schema and were not decoded. The filter saw only their bytes
+                    description: >-
+                      The values that refer to a schema but were not decoded. The filter saw only their raw bytes
                     properties:
-                      count: {type: integer, description: How many this request has passed}
-                      reason: {type: string, description: That of the first}
+                      count: {type: integer, description: The number of such values that this request scanned}
+                      reason: {type: string, description: Why the first of these values was not decoded}
                   unavailable:
                     type: array
                     items: {type: integer}
                     description: The partitions for which no leader responds
-                  understood: {type: string, description: How the filter was read. Absent without a filter}
+                  understood: {type: string, description: How the filter was interpreted. Absent without a filter}
                   held_back:
                     type: [integer, 'null']
-                    description: The offsets behind open transactions, which are not read. Null with `next`
+                    description: >-
+                      The number of offsets that open transactions hold back, and that are not read. Null if the request
+                      contains `next`
         '400': {$ref: '#/components/responses/Invalid'}
         '401': {$ref: '#/components/responses/Unauthenticated'}
         '403': {$ref: '#/components/responses/Forbidden'}
@@ -807,7 +874,8 @@ paths:
   /consumers:
     post:
       operationId: registerConsumer
-      summary: Registers a consumer at the first message of a topic. One that is already registered keeps its position
+      summary: >-
+        Registers a consumer at the first message of a topic. A consumer that is already registered keeps its position
       x-access: '`read` on the topic and the group. The settings of a shared one need `alter-configs` on the group'
       requestBody:
         required: true
@@ -821,17 +889,25 @@ paths:
                 topic: {type: string, description: The topic's name}
                 consumer:
                   type: string
-                  description: "The consumer's name, which is that of its consumer group. Default: a new one"
-                shared: {type: boolean, description: 'Makes it a share group, whose workers lease messages'}
+                  description: >-
+                    The consumer's name, which is also the name of its consumer group. Default: a generated name
+                shared:
+                  type: boolean
+                  description: Registers the consumer as a share group, whose workers lease messages
                 start:
                   type: string
                   enum: [earliest, latest]
                   description: Where a share group starts, `earliest` (the default) or `latest`
-                lock_ms: {type: integer, description: How long its leases last}
-                max_deliveries: {type: integer, description: How often it gets a message at most}
+                lock_ms: {type: integer, description: How long a lease of the share group lasts}
+                max_deliveries:
+                  type: integer
+                  description: The maximum number of times that the share group receives a message
                 backoff_ms: {type: integer, description: 'How long a message waits after a failure, doubling each time'}
-                max_backoff_ms: {type: integer, description: Where the doubling stops}
-                dead_letter_topic: {type: string, description: Gets a copy of each rejected or exhausted message}
+                max_backoff_ms: {type: integer, description: The maximum wait after a failure}
+                dead_letter_topic:
+                  type: string
+                  description: >-
+                    The topic that receives a copy of each message that is rejected or reaches `max_deliveries`
       responses:
         '201':
           description: Created
@@ -860,7 +936,7 @@ paths:
         - name: contains
           in: query
           schema: {type: string}
-          description: Only groups whose names contain this, in any letter case
+          description: Only groups whose names contain this text, in any letter case
       responses:
         '200':
           description: OK
@@ -884,8 +960,9 @@ paths:
                         lag:
                           type: [integer, 'null']
                           description: >-
-                            The records after the committed offsets, and all of a partition without one. For a share
-                            group, those that it has not settled. Null if a leader or the coordinator does not respond
+                            The number of records after the committed offsets. In a partition without a committed
+                            offset, all records count. For a share group, the number of unsettled records. Null if a
+                            leader or the coordinator does not respond
                         topics:
                           type: object
                           additionalProperties: {type: [integer, 'null']}
@@ -924,7 +1001,9 @@ paths:
                   awaiting_redrive:
                     type: [integer, 'null']
                     description: The dead letters that await a redrive. Null if unknown, or for a consumer group
-                  awaiting_redrive_complete: {type: [boolean, 'null'], description: False if there may be more}
+                  awaiting_redrive_complete:
+                    type: [boolean, 'null']
+                    description: False if more dead letters may await a redrive
                   awaiting_redrive_by_topic: {type: object, additionalProperties: {type: [integer, 'null']}}
                   redrive_position:
                     type: boolean
@@ -949,18 +1028,25 @@ paths:
                         partition: {type: integer}
                         member: {type: [string, 'null'], description: Null in a share group}
                         members: {type: array, items: {type: string}}
-                        committed: {type: [integer, 'null'], description: For a share group its start offset}
+                        committed:
+                          type: [integer, 'null']
+                          description: The committed offset, or the start offset of a share group
                         end: {type: [integer, 'null']}
                         lag: {type: [integer, 'null']}
                         records: {$ref: '#/components/schemas/Records'}
                         oldest_waiting_ms: {type: [integer, 'null'], description: How long the first waiting record has been due}
-                        next_due_ms: {type: [integer, 'null'], description: 'When the next delayed record is due, since 1970'}
-                        at_delay_bound: {type: [boolean, 'null'], description: Whether too many are delayed to read new ones}
-                    description: All of the topics in which it has offsets or assignments
+                        next_due_ms:
+                          type: [integer, 'null']
+                          description: When the next delayed record is due, in milliseconds since 1970
+                        at_delay_bound:
+                          type: [boolean, 'null']
+                          description: Whether so many records are delayed that the group reads no new records
+                    description: All partitions of the topics in which the group has offsets or assignments
                   configs:
                     type: [array, 'null']
                     items: {$ref: '#/components/schemas/Config'}
-                    description: Those that apply to its type. Null without `describe-configs` on the group
+                    description: >-
+                      The configs that apply to the group's type. Null without `describe-configs` on the group
         '400': {$ref: '#/components/responses/Invalid'}
         '401': {$ref: '#/components/responses/Unauthenticated'}
         '403': {$ref: '#/components/responses/Forbidden'}
@@ -969,7 +1055,7 @@ paths:
         '504': {$ref: '#/components/responses/OutcomeUnknown'}
     patch:
       operationId: alterGroup
-      summary: Changes the configs of a group, which need not exist
+      summary: Changes the configs of a group. The group does not have to exist yet
       x-access: '`alter-configs` on the group'
       requestBody:
         required: true
@@ -982,7 +1068,7 @@ paths:
               properties:
                 configs:
                   $ref: '#/components/schemas/Configs'
-                  description: The configs to change, under Kafka's names. Null restores a default
+                  description: The configs to change, under Kafka's names. Null resets a config to its default
       responses:
         '200':
           description: OK
@@ -994,7 +1080,7 @@ paths:
                 properties:
                   group: {type: string}
                   understood: {$ref: '#/components/schemas/Understood'}
-                  warning: {type: string, description: Why the dead-letter topic cannot take dead letters yet}
+                  warning: {type: string, description: Why the dead-letter topic cannot accept dead letters yet}
         '400': {$ref: '#/components/responses/Invalid'}
         '401': {$ref: '#/components/responses/Unauthenticated'}
         '403': {$ref: '#/components/responses/Forbidden'}
@@ -1015,7 +1101,7 @@ paths:
                 required: [group]
                 properties:
                   group: {type: string}
-                  warning: {type: string, description: Only if the group was the position of a redrive}
+                  warning: {type: string, description: Present only if the group recorded the position of a redrive}
         '400': {$ref: '#/components/responses/Invalid'}
         '401': {$ref: '#/components/responses/Unauthenticated'}
         '403': {$ref: '#/components/responses/Forbidden'}
@@ -1042,8 +1128,10 @@ paths:
                   description: >-
                     `earliest`, `latest`, an offset, `-N` for N before the end, or a time such as `2026-03-01T14:30Z` or
                     `1h`
-                shift_by: {type: integer, description: 'In place of `to`: moves each committed offset by this number'}
-                topic: {type: string, description: 'Default: all topics in which the group has offsets'}
+                shift_by: {type: integer, description: 'Instead of `to`, moves each committed offset by this number'}
+                topic:
+                  type: string
+                  description: 'Only this topic. Default: all topics in which the group has offsets'
                 partition: {type: integer, description: Only this partition of `topic`}
                 dry_run: {type: boolean, description: Returns the new offsets without committing them}
       responses:
@@ -1098,9 +1186,9 @@ paths:
                         id: {type: integer}
                         disk_bytes:
                           type: [integer, 'null']
-                          description: The size of the file system of its data directory
+                          description: The size of the file system that holds the broker's data directory
                         disk_free_bytes: {type: [integer, 'null']}
-                        log_bytes: {type: integer, description: The size of all its partitions}
+                        log_bytes: {type: integer, description: The total size of the broker's partitions}
                         topics:
                           type: object
                           additionalProperties: {type: integer}
@@ -1125,7 +1213,7 @@ paths:
                 required: [id, version, configs]
                 properties:
                   id: {type: integer}
-                  version: {type: [string, 'null'], description: Null for a broker that is too old to tell}
+                  version: {type: [string, 'null'], description: Null if the broker is too old to report its version}
                   configs: {type: [array, 'null'], items: {$ref: '#/components/schemas/Config'}}
         '400': {$ref: '#/components/responses/Invalid'}
         '401': {$ref: '#/components/responses/Unauthenticated'}
@@ -1142,7 +1230,7 @@ paths:
         - name: start_time_ms
           in: query
           schema: {type: integer}
-          description: Only the transaction that began at this time, and no later one
+          description: Aborts only the transaction that began at this time, and not a later transaction
       responses:
         '200':
           description: OK
@@ -1185,7 +1273,7 @@ paths:
                           type: object
                           additionalProperties: {type: array, items: {type: integer}}
                           description: The partitions of each topic
-                    description: The oldest first
+                    description: Sorted by age, oldest first
                   complete: {type: boolean}
         '400': {$ref: '#/components/responses/Invalid'}
         '401': {$ref: '#/components/responses/Unauthenticated'}
@@ -1248,7 +1336,7 @@ paths:
         '504': {$ref: '#/components/responses/OutcomeUnknown'}
     delete:
       operationId: deleteUser
-      summary: Deletes the password of a user. Its ACLs stay
+      summary: Deletes the password of a user. The user's ACLs are kept
       x-access: '`alter` on the cluster, and superuser rights to change a superuser'
       responses:
         '200':
@@ -1294,8 +1382,11 @@ paths:
                 add:
                   type: array
                   items: {$ref: '#/components/schemas/Acl'}
-                  description: ACLs as `GET /acls` returns them
-                remove: {type: array, items: {$ref: '#/components/schemas/Acl'}, description: The same}
+                  description: The ACLs to add, in the format that `GET /acls` returns
+                remove:
+                  type: array
+                  items: {$ref: '#/components/schemas/Acl'}
+                  description: The ACLs to remove, in the format that `GET /acls` returns
       responses:
         '200':
           description: OK
@@ -1325,7 +1416,7 @@ paths:
   /readyz:
     get:
       operationId: getReadiness
-      summary: The same, but also 503 until all its replicas have caught up
+      summary: Like `/healthz`, but also 503 until all replicas on this broker have caught up
       x-access: anyone
       security: []
       responses:
@@ -1354,7 +1445,7 @@ components:
   securitySchemes:
     password: {type: http, scheme: basic, description: A user and its password. Only over TLS}
     token: {type: http, scheme: bearer, description: 'An OAuth token, if the brokers accept tokens. Only over TLS'}
-    certificate: {type: mutualTLS, description: A certificate of the cluster's authority}
+    certificate: {type: mutualTLS, description: A client certificate signed by the cluster's CA}
   parameters:
     topic: {name: topic, in: path, required: true, schema: {type: string}}
     group: {name: group, in: path, required: true, schema: {type: string}}
@@ -1370,13 +1461,13 @@ components:
       description: The credentials are missing or wrong
       content: {application/json: {schema: {$ref: '#/components/schemas/Error'}}}
     Forbidden:
-      description: No ACL allows this, or the request has a foreign origin or an unknown host name
+      description: No ACL allows the request, or the request is cross-origin or uses an unknown host name
       content: {application/json: {schema: {$ref: '#/components/schemas/Error'}}}
     NotFound:
-      description: What the path or a parameter names does not exist
+      description: The resource in the path or in a parameter does not exist
       content: {application/json: {schema: {$ref: '#/components/schemas/Error'}}}
     Conflict:
-      description: The request conflicts with the present state
+      description: The request conflicts with the current state
       content: {application/json: {schema: {$ref: '#/components/schemas/Error'}}}
     TooLarge:
       description: The body or a message exceeds a limit
@@ -1404,7 +1495,7 @@ components:
       properties:
         results:
           type: array
-          description: One for each message, in the order of the request. Absent if the request is refused as a whole
+          description: One result for each message, in the order of the request. Absent if the whole request was refused
           items:
             type: object
             required: [result, partition]
@@ -1413,7 +1504,7 @@ components:
               partition: {type: integer}
               offset: {type: integer, description: Present if the result is `done`}
               error: {type: string, description: Present for any other result}
-        error: {type: string, description: Present unless all messages are written}
+        error: {type: string, description: Present unless all messages were written}
     Configs: {type: object, additionalProperties: {type: [string, number, boolean, 'null']}}
     Understood:
       description: The durations and sizes among the configs of the request, in words, such as `7 days`
@@ -1433,13 +1524,15 @@ components:
       type: [object, 'null']
       required: [waiting, delayed, locked, retried, archiving, archived, dead_lettered]
       properties:
-        waiting: {type: integer, description: Those that wait for a worker}
-        delayed: {type: integer, description: Those that wait for their time}
-        locked: {type: integer, description: Those that a worker has}
-        retried: {type: integer, description: The unsettled ones of which a delivery has failed}
-        archiving: {type: integer, description: Those that wait to be written to the dead-letter topic}
-        archived: {type: integer, description: Those that were rejected or ran out of deliveries since the last reset}
-        dead_lettered: {type: integer, description: The archived ones that are in the dead-letter topic}
+        waiting: {type: integer, description: Records that are waiting for a worker}
+        delayed: {type: integer, description: Records that are not due yet}
+        locked: {type: integer, description: Records that a worker has locked}
+        retried: {type: integer, description: Unsettled records with at least one failed delivery}
+        archiving: {type: integer, description: Records that are waiting to be written to the dead-letter topic}
+        archived:
+          type: integer
+          description: Records that were rejected or reached the delivery limit since the last reset
+        dead_lettered: {type: integer, description: Archived records that were written to the dead-letter topic}
     Acks:
       type: object
       properties:
@@ -1447,9 +1540,9 @@ components:
           type: object
           additionalProperties: {type: string, enum: [done, lost, refused, unknown]}
           description: >-
-            The outcome for each receipt. `lost` and `refused` have changed nothing. Absent if the request was refused
-            as a whole
-        error: {type: string, description: 'What went wrong, unless all are done'}
+            The outcome for each receipt. `lost` and `refused` mean that nothing was changed. Absent if the whole
+            request was refused
+        error: {type: string, description: What went wrong. Absent if all acknowledgements succeeded}
         messages:
           type: array
           description: With `lease`, the next messages
@@ -1459,24 +1552,27 @@ components:
             properties:
               receipt: {type: string}
               deliveries: {type: integer}
-        lock_ms: {type: integer, description: How long their locks last}
-        lease_error: {type: string, description: Why no message was leased although the acknowledgements are done}
+        lock_ms: {type: integer, description: How long the locks of `messages` last}
+        lease_error: {type: string, description: Why no message was leased although the acknowledgements succeeded}
     QueueSettings:
       type: object
       required: [name]
       properties:
         name: {type: string, description: The name of the topic and of the share group}
-        partitions: {type: integer, description: 'Default: 1'}
+        partitions: {type: integer, description: 'The number of partitions. Default: 1'}
         retention_ms: {type: [integer, 'null'], description: 'How long jobs and dead letters are kept. Default: 14 days'}
         lock_ms: {type: integer, description: 'How long a worker holds a job. Default: 30 seconds'}
-        attempts: {type: integer, description: 'How often a job runs at most. Default: 5'}
+        attempts: {type: integer, description: 'The maximum number of attempts per job. Default: 5'}
         backoff_ms: {type: integer, description: 'The wait after the first failure. Default: 5 seconds'}
-        max_backoff_ms: {type: integer, description: 'Where the doubling of that wait stops. Default: 15 minutes'}
+        max_backoff_ms:
+          type: integer
+          description: 'The maximum wait after a failure. The wait doubles up to this limit. Default: 15 minutes'
         max_fetch: {type: integer, description: 'How many jobs one lease locks at most, or 0 for no limit. Default: 1'}
         replicas: {type: integer, writeOnly: true}
         dead_letter_topic: {type: string, readOnly: true}
     Message:
-      description: A key or value that is not UTF-8 comes as `key_base64` or `value_base64`, also in a header
+      description: >-
+        A key or value that is not UTF-8 is returned as `key_base64` or `value_base64`. The same applies to headers
       type: object
       required: [partition, offset, timestamp_ms]
       properties:
@@ -1496,9 +1592,9 @@ components:
               key_base64: {type: string}
               value: {type: [string, 'null']}
               value_base64: {type: string}
-          description: In their order. Absent if there is none
+          description: The headers in their original order. Absent if the message has no headers
     Ranges:
-      description: For each partition, the next offset to read and the one at which to stop
+      description: For each partition, the next offset to read and the offset at which to stop
       type: object
       additionalProperties: {type: array, items: {type: integer}, minItems: 2, maxItems: 2}
     Acl:
@@ -1513,6 +1609,6 @@ components:
           enum: [all, read, write, create, delete, alter, describe, describe-configs, alter-configs, cluster-action,
             idempotent-write]
         resource: {type: string, enum: [topic, group, transactional-id, cluster]}
-        name: {type: [string, 'null'], description: 'Null for the cluster, and for all names'}
-        is_prefix: {type: boolean, description: Whether `name` is the start of names}
-        from: {type: [string, 'null'], description: The client's IP address. Null for all}
+        name: {type: [string, 'null'], description: 'Null for the cluster, or to match all names'}
+        is_prefix: {type: boolean, description: Whether `name` is a prefix}
+        from: {type: [string, 'null'], description: The client's IP address. Null matches any address}

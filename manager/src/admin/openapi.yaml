@@ -4,9 +4,9 @@ info:
   title: Flotilla manager
   version: '1'
   description: |-
-    Any manager serves these on its `--manager-http` address. Errors and the results of changes are plain text. A change
-    that is refused gets 409, and one that the managers cannot decide now gets 503. Later releases may add keys to a
-    response.
+    Any manager serves these endpoints on its `--manager-http` address. Errors and the results of changes are plain
+    text. The status is 409 if a change is refused, and 503 if the managers cannot reach a decision now. Later releases
+    may add keys to a response.
 
     The admin token permits everything. Send it as `Authorization: Bearer TOKEN`; it is in the manager's `--token-file`,
     by default `admin-token` in its data directory. Users authenticate over TLS, with a certificate or a password
@@ -44,13 +44,13 @@ paths:
                 required: [cluster, manager, problem, leader, term, commit, applied, feature_level, managers, brokers,
                   topics, restore]
                 properties:
-                  cluster: {type: [string, 'null'], description: The cluster's id. Null until it is formed}
+                  cluster: {type: [string, 'null'], description: The cluster's id. Null until the cluster is formed}
                   manager: {type: integer, description: The manager that responds}
                   problem: {type: [string, 'null'], description: The reason that `/healthz` gives}
                   leader: {type: [integer, 'null'], description: The leading manager}
                   term: {type: integer}
                   commit: {type: integer}
-                  applied: {type: integer, description: The log entry after which `brokers` and `topics` show the state}
+                  applied: {type: integer, description: The last log entry that `brokers` and `topics` reflect}
                   feature_level: {type: integer}
                   managers:
                     type: array
@@ -106,8 +106,10 @@ paths:
                       away:
                         type: object
                         additionalProperties: {type: integer}
-                        description: For how many seconds each absent broker has been away
-                      after_seconds: {type: integer, description: When an absent broker loses its replicas}
+                        description: For how many seconds each unreachable broker has been disconnected
+                      after_seconds:
+                        type: integer
+                        description: After how many seconds the replicas of an unreachable broker are reassigned
                       moving: {type: [integer, 'null']}
                       next:
                         type: array
@@ -126,13 +128,15 @@ paths:
   /v1/status:
     get:
       operationId: getStatus
-      summary: Lists the cluster's problems, and says which brokers may stop (`flotilla cluster status`)
+      summary: Lists the cluster's problems, and which brokers can be stopped safely (`flotilla cluster status`)
       x-access: reader
       parameters:
         - name: settled
           in: query
           schema: {type: boolean, default: false}
-          description: Waits up to 2 seconds while a partition whose brokers are all connected lacks its leader or a replica
+          description: >-
+            Waits up to 2 seconds if a partition has no leader or is under-replicated although all its brokers are
+            connected
       responses:
         '200':
           description: OK
@@ -146,16 +150,21 @@ paths:
                   problems:
                     type: array
                     items: {type: string}
-                    description: The worst first. Empty if the cluster is healthy
-                  notices: {type: array, items: {type: string}, description: What needs attention although no work has stopped}
+                    description: Sorted by severity, worst first. Empty if the cluster is healthy
+                  notices:
+                    type: array
+                    items: {type: string}
+                    description: Conditions that need attention although no work has stopped
                   backup:
                     type: [object, 'null']
                     description: Null without a bucket. Its values are null while the recovery point is not known
                     required: [recovery_point_ms, age_seconds]
                     properties:
-                      recovery_point_ms: {type: [integer, 'null'], description: Since 1970}
+                      recovery_point_ms: {type: [integer, 'null'], description: Milliseconds since 1970}
                       age_seconds: {type: [integer, 'null']}
-                      timeline: {type: string, description: "The timeline that the brokers write: first, or 16 hexadecimal digits"}
+                      timeline:
+                        type: string
+                        description: 'The timeline that the brokers write to: `first`, or 16 hexadecimal digits'
                       other_bytes: {type: [integer, 'null'], description: The size of the other timelines and clusters in the bucket}
                   manager: {type: integer, description: The manager that responds}
                   leader: {type: [integer, 'null']}
@@ -165,11 +174,12 @@ paths:
                   partition_count: {type: integer}
                   moving:
                     type: [integer, 'null']
-                    description: The partitions that are being copied. Null if another manager leads
+                    description: >-
+                      The number of partitions that are being reassigned. Null if this manager is not the leader
                   partitions:
                     type: array
                     items: {$ref: '#/components/schemas/Partition'}
-                    description: Up to 1000 that lack a leader or in-sync replicas
+                    description: Up to 1000 partitions that have no leader or are under-replicated
         '400': {$ref: '#/components/responses/Invalid'}
         '401': {$ref: '#/components/responses/Unauthenticated'}
         '403': {$ref: '#/components/responses/Forbidden'}
@@ -215,7 +225,7 @@ paths:
                 type: object
                 required: [count, topics, next]
                 properties:
-                  count: {type: integer, description: The matches on all pages}
+                  count: {type: integer, description: The total number of matches on all pages}
                   topics:
                     type: array
                     items:
@@ -225,7 +235,9 @@ paths:
                         name: {type: string}
                         partitions: {type: integer}
                         replicas: {type: integer}
-                        whole: {type: integer, description: The partitions with a leader and all replicas in sync}
+                        whole:
+                          type: integer
+                          description: The number of partitions with a leader and all replicas in sync
                   next: {type: [string, 'null'], description: Null on the last page}
         '400': {$ref: '#/components/responses/Invalid'}
         '401': {$ref: '#/components/responses/Unauthenticated'}
@@ -250,7 +262,7 @@ paths:
                 type: object
                 required: [count, partitions, next]
                 properties:
-                  count: {type: integer, description: The matches on all pages}
+                  count: {type: integer, description: The total number of matches on all pages}
                   partitions: {type: array, items: {$ref: '#/components/schemas/Partition'}}
                   next: {type: [string, 'null'], description: Null on the last page}
         '400': {$ref: '#/components/responses/Invalid'}
@@ -293,7 +305,9 @@ paths:
                             term: {type: integer}
                             last: {type: integer}
                             commit: {type: integer}
-                            behind: {type: integer, description: The committed entries that it lacks}
+                            behind:
+                              type: integer
+                              description: The number of committed entries that the replica is missing
                             votes: {type: boolean}
                           description: Null if the replica does not respond
                   elections:
@@ -305,7 +319,7 @@ paths:
                         time_us: {type: integer}
                         term: {type: integer}
                         leader: {type: integer}
-                    description: The oldest first
+                    description: Sorted by time, oldest first
         '400': {$ref: '#/components/responses/Invalid'}
         '401': {$ref: '#/components/responses/Unauthenticated'}
         '403': {$ref: '#/components/responses/Forbidden'}
@@ -314,7 +328,8 @@ paths:
   /v1/events:
     get:
       operationId: listEvents
-      summary: Lists what this manager has seen happen. Waits up to 5 s if there is no event (`flotilla cluster events`)
+      summary: >-
+        Lists the events that this manager has observed. Waits up to 5 s if there are none (`flotilla cluster events`)
       x-access: reader
       parameters:
         - name: after
@@ -365,8 +380,8 @@ paths:
                         lag:
                           type: [integer, 'null']
                           description: >-
-                            The records after the committed offsets, or those that a share group has not settled. Null
-                            if a partition has no leader that responds
+                            The number of records after the committed offsets. For a share group, the number of
+                            unsettled records. Null if the leader of a partition does not respond
                         topics:
                           type: object
                           additionalProperties: {type: [integer, 'null']}
@@ -374,7 +389,7 @@ paths:
                         records:
                           type: [object, 'null']
                           additionalProperties: {type: integer}
-                          description: The records of a share group by their state, as in the broker's document
+                          description: The records of a share group by state, as in the broker's OpenAPI document
                         awaiting_redrive:
                           type: [integer, 'null']
                           description: The dead letters that await a redrive. Null if unknown, or for a consumer group
@@ -389,7 +404,9 @@ paths:
   /v1/rebalance:
     get:
       operationId: getRebalance
-      summary: Lists the replicas and leaders that move next, or why none do (`flotilla cluster rebalance --dry-run`)
+      summary: >-
+        Lists the replicas and leaders that will move next, or explains why none will (`flotilla cluster rebalance
+        --dry-run`)
       x-access: reader
       responses:
         '200':
@@ -402,11 +419,11 @@ paths:
                 properties:
                   replicas: {type: array, items: {$ref: '#/components/schemas/Move'}}
                   leaders: {type: array, items: {$ref: '#/components/schemas/Move'}}
-                  copying: {type: integer, description: The partitions that are being copied}
+                  copying: {type: integer, description: The number of partitions that are being reassigned}
                   reasons:
                     type: array
                     items: {type: string}
-                    description: Why nothing moves, or not all that should
+                    description: Why nothing moves, or why some of the needed moves are not made
         '401': {$ref: '#/components/responses/Unauthenticated'}
         '403': {$ref: '#/components/responses/Forbidden'}
         '503': {$ref: '#/components/responses/NotCurrent'}
@@ -436,7 +453,7 @@ paths:
         '503': {$ref: '#/components/responses/Unavailable'}
     delete:
       operationId: undrainBroker
-      summary: Lets the broker take replicas again (`flotilla cluster drain --undo`)
+      summary: Allows replicas on the broker again (`flotilla cluster drain --undo`)
       x-access: operator
       responses:
         '200': {$ref: '#/components/responses/Text'}
@@ -451,7 +468,8 @@ paths:
     delete:
       operationId: decommissionBroker
       summary: >-
-        Removes a broker, whose disk can never return. 409 while a partition needs it (`flotilla cluster decommission`)
+        Removes a broker permanently: its disk can never rejoin. 409 while a partition needs the broker (`flotilla
+        cluster decommission`)
       x-access: operator
       responses:
         '200': {$ref: '#/components/responses/Text'}
@@ -466,8 +484,8 @@ paths:
     put:
       operationId: replaceDisk
       summary: >-
-        Accepts the new disk of a running node in place of its lost one. 421 from a manager that is asked to replace its
-        own (`flotilla cluster replace`)
+        Accepts the new disk of a running node in place of its lost disk. 421 if a manager is asked to replace its own
+        disk (`flotilla cluster replace`)
       x-access: operator
       responses:
         '200': {$ref: '#/components/responses/Text'}
@@ -483,8 +501,8 @@ paths:
     put:
       operationId: addManager
       summary: >-
-        Gives a vote to a running manager that all nodes list. 421 from that manager itself (`flotilla cluster
-        add-manager`)
+        Makes a running manager a voter. All nodes must already list that manager. 421 if the request is sent to the new
+        manager itself (`flotilla cluster add-manager`)
       x-access: operator
       responses:
         '200': {$ref: '#/components/responses/Text'}
@@ -496,7 +514,7 @@ paths:
         '503': {$ref: '#/components/responses/Unavailable'}
     delete:
       operationId: removeManager
-      summary: Takes the vote of a manager away (`flotilla cluster remove-manager`)
+      summary: Removes a manager from the voters (`flotilla cluster remove-manager`)
       x-access: operator
       responses:
         '200': {$ref: '#/components/responses/Text'}
@@ -509,7 +527,7 @@ paths:
   /v1/configs:
     get:
       operationId: listConfigs
-      summary: All cluster configs (`flotilla cluster config`)
+      summary: Lists all cluster configs (`flotilla cluster config`)
       x-access: reader
       responses:
         '200': {$ref: '#/components/responses/Configs'}
@@ -518,12 +536,19 @@ paths:
         '503': {$ref: '#/components/responses/Unavailable'}
     patch:
       operationId: alterConfigs
-      summary: Changes cluster configs, all or none, and returns them (`flotilla cluster config set`, `reset`)
+      summary: Changes cluster configs atomically, and returns them (`flotilla cluster config set`, `reset`)
       x-access: operator
       parameters:
-        - {name: set, in: query, description: '`NAME=VALUE`, once for each config', schema: {type: string}}
-        - {name: reset, in: query, description: 'A name, once for each config', schema: {type: string}}
-        - {name: dry_run, in: query, description: Changes nothing, allowEmptyValue: true, schema: {type: string}}
+        - name: set
+          in: query
+          description: A config to set, as `NAME=VALUE`. May be repeated
+          schema: {type: string}
+        - {name: reset, in: query, description: The name of a config to reset. May be repeated, schema: {type: string}}
+        - name: dry_run
+          in: query
+          description: Returns the response without applying the change
+          allowEmptyValue: true
+          schema: {type: string}
       responses:
         '200': {$ref: '#/components/responses/Configs'}
         '400': {$ref: '#/components/responses/Invalid'}
@@ -534,17 +559,24 @@ paths:
   /v1/configs/confirm:
     post:
       operationId: confirmConfigFiles
-      summary: Applies the config files that wait because they delete records (`flotilla cluster config confirm`)
+      summary: >-
+        Applies the config files that await confirmation because they can delete records (`flotilla cluster config
+        confirm`)
       x-access: operator
       parameters:
-        - {name: dry_run, in: query, description: Changes nothing, allowEmptyValue: true, schema: {type: string}}
+        - name: dry_run
+          in: query
+          description: Returns the response without applying the files
+          allowEmptyValue: true
+          schema: {type: string}
         - name: expect
           in: query
-          description: The `files` of a dry run, as JSON. If other files wait by now, the status is 409
+          description: >-
+            The `files` of a dry run, as JSON. If the pending files have changed since then, the status is 409
           schema: {type: string}
       responses:
         '200':
-          description: The files that have waited
+          description: The config files that awaited confirmation
           content:
             application/json:
               schema:
@@ -552,11 +584,11 @@ paths:
                 required: [files, affected]
                 properties:
                   files:
-                    description: By broker id, the values of its file that can delete records
+                    description: For each broker id, the values in the broker's config file that can delete records
                     type: object
                     additionalProperties: {type: object, additionalProperties: {type: string}}
                   affected:
-                    description: By the name of a topic config, its new default and the topics that inherit it
+                    description: For each topic config, its new default and the topics that inherit that default
                     type: object
                     additionalProperties:
                       type: object
@@ -582,7 +614,7 @@ paths:
         '503': {$ref: '#/components/responses/Unavailable'}
     delete:
       operationId: turnAccessOff
-      summary: Turns them off (`flotilla cluster access off`)
+      summary: Turns off authentication and ACLs (`flotilla cluster access off`)
       x-access: superuser
       responses:
         '200': {$ref: '#/components/responses/Text'}
@@ -705,7 +737,7 @@ paths:
                       acknowledged: {type: integer}
                       lost: {type: integer}
                       longest_wait_ms: {type: integer}
-                    description: Only with `--verify`
+                    description: Present only with `--verify`
         '403': {$ref: '#/components/responses/Forbidden'}
         '503': {$ref: '#/components/responses/Unavailable'}
   /v1/dev/nodes/{id}/{action}:
@@ -735,7 +767,7 @@ paths:
   /readyz:
     get:
       operationId: getReadiness
-      summary: The same, but also 503 until it has caught up
+      summary: Like `/healthz`, but also 503 until this manager has caught up
       x-access: anyone
       security: []
       responses:
@@ -754,12 +786,14 @@ paths:
   /v1/logout:
     get:
       operationId: logOut
-      summary: Makes a browser forget its login, by accepting only the user `logout` with the password `logout`
+      summary: Makes a browser discard its credentials, by accepting only the user `logout` with the password `logout`
       x-access: anyone
       security: []
       responses:
-        '200': {description: The browser has a login that permits nothing, content: {text/plain: {schema: {type: string}}}}
-        '401': {description: Any other login, content: {text/plain: {schema: {type: string}}}}
+        '200':
+          description: The browser now holds credentials that permit nothing
+          content: {text/plain: {schema: {type: string}}}
+        '401': {description: The request has any other credentials, content: {text/plain: {schema: {type: string}}}}
   /openapi.yaml:
     get:
       operationId: getOpenApi
@@ -772,7 +806,7 @@ components:
   securitySchemes:
     password: {type: http, scheme: basic, description: A user and its password. Only over TLS}
     token: {type: http, scheme: bearer, description: The admin token}
-    certificate: {type: mutualTLS, description: A certificate of the cluster's authority}
+    certificate: {type: mutualTLS, description: A client certificate signed by the cluster's CA}
   parameters:
     id: {name: id, in: path, required: true, schema: {type: integer}, description: The node's id}
     topic: {name: topic, in: path, required: true, schema: {type: string}}
@@ -789,7 +823,7 @@ components:
       required: true
       schema: {type: string}
       description: A path of the broker's API, without its first slash. Do not escape the other slashes
-    prefix: {name: prefix, in: query, schema: {type: string}, description: Only topics whose names begin with this}
+    prefix: {name: prefix, in: query, schema: {type: string}, description: Only topics whose names begin with this text}
     limit:
       name: limit
       in: query
@@ -800,16 +834,16 @@ components:
       name: contains
       in: query
       schema: {type: string}
-      description: Only topics whose names contain this, in any letter case
+      description: Only topics whose names contain this text, in any letter case
     literal:
       name: literal
       in: query
       schema: {type: string}
-      description: Without a value. Takes the name as it is, even if it looks like a list or begins with `User:`
+      description: A flag without a value. Uses the name literally, even if it looks like a list or begins with `User:`
   responses:
     Text: {description: Plain text, content: {text/plain: {schema: {type: string}}}}
     Relayed:
-      description: The broker's response as its own document describes it, or the manager's error as text
+      description: The broker's response, as described in the broker's OpenAPI document, or the manager's error as text
       content:
         application/json: {schema: {type: object, additionalProperties: true}}
         text/plain: {schema: {type: string}}
@@ -841,7 +875,8 @@ components:
                         source: {type: string, enum: [dynamic, file]}
               affected:
                 type: object
-                description: After a change, the topic configs whose default is new, with the topics that inherit it
+                description: >-
+                  After a change, the topic configs whose default changed, each with the topics that inherit it
                 additionalProperties:
                   type: object
                   required: [value, topics]
@@ -853,17 +888,17 @@ components:
       description: The credentials are missing or wrong
       content: {text/plain: {schema: {type: string}}}
     Forbidden:
-      description: The user lacks the right, or the request has a foreign origin or an unknown host name
+      description: The user is not authorized, or the request is cross-origin or uses an unknown host name
       content: {text/plain: {schema: {type: string}}}
-    NotFound: {description: What the request names does not exist, content: {text/plain: {schema: {type: string}}}}
-    Conflict: {description: The change is refused, content: {text/plain: {schema: {type: string}}}}
-    Misdirected: {description: Ask another manager, content: {text/plain: {schema: {type: string}}}}
+    NotFound: {description: The requested resource does not exist, content: {text/plain: {schema: {type: string}}}}
+    Conflict: {description: The change was refused, content: {text/plain: {schema: {type: string}}}}
+    Misdirected: {description: Send the request to another manager, content: {text/plain: {schema: {type: string}}}}
     NoBroker: {description: No broker responds, content: {text/plain: {schema: {type: string}}}}
     NotCurrent:
-      description: No leading manager confirms that this one has the present metadata
+      description: This manager cannot confirm with a leading manager that its metadata is current
       content: {text/plain: {schema: {type: string}}}
     Unavailable:
-      description: The managers cannot decide now. A change may still take effect
+      description: The managers cannot reach a decision now. A change may still take effect
       content: {text/plain: {schema: {type: string}}}
   schemas:
     Broker:
@@ -873,9 +908,11 @@ components:
         id: {type: integer}
         state: {type: string, enum: [up, draining, away]}
         away_seconds: {type: [integer, 'null']}
-        partitions: {type: integer, description: The partitions that it should hold}
+        partitions: {type: integer, description: The number of partitions that are assigned to the broker}
         leads: {type: integer}
-        may_stop: {type: boolean, description: 'Whether every partition keeps a majority in sync without it, and it can rejoin'}
+        may_stop:
+          type: boolean
+          description: Whether every partition keeps an in-sync majority without the broker, and the broker can rejoin
     Partition:
       type: object
       required: [topic, partition, leader, replicas, in_sync, is_stopped]
@@ -885,7 +922,7 @@ components:
         leader: {type: [integer, 'null']}
         replicas: {type: array, items: {type: integer}}
         in_sync: {type: array, items: {type: integer}, description: Empty without a leader}
-        is_stopped: {type: boolean, description: Whether too few replicas run to elect a leader}
+        is_stopped: {type: boolean, description: Whether too few replicas are running to elect a leader}
     Move:
       type: object
       required: [partition, from, to]
