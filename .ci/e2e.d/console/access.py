@@ -7,7 +7,7 @@ from until import until
 from .visitor import MARKUP, WITHIN, Visitor
 
 PASSWORD = "correct-horse"
-REFUSED = "You lack the right"
+REFUSED = "Not authorized"
 
 
 def play(stage, browser, report):
@@ -29,7 +29,7 @@ def play(stage, browser, report):
     port = cluster.http_port[101]
     stranger = Visitor(browser, report, f"https://127.0.0.1:{port}")
     stranger.visit("#/topics")
-    stranger.reads("no data without a login or --console-data", ".notice", "only to users who log in")
+    stranger.reads("no data without a login or --console-data", ".notice", "only to authenticated users")
     browser.open("about:blank")
     flotilla("cluster", "access", "on")
 

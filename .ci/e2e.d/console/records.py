@@ -95,7 +95,7 @@ def _fields(visitor, fill):
     visitor.reads("how the filter was read", ".panel .hint", 'status = "UNPAID" or (not (total = 7 or note')
     visitor.check_no_markup("fields")
     search(visitor, filter="status = PAID or NEW")
-    visitor.reads("that a filter is not understood", ".panel .notice", "not understood at character 21")
+    visitor.reads("that a filter is not understood", ".panel .notice", "parse the filter at character 21")
 
 
 def _order(visitor, fill):

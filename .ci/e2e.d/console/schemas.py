@@ -37,7 +37,7 @@ def _failures(visitor, flotilla):
     flotilla.send("notes", long, key=framed(flotilla.registry.register("notes-key", "AVRO", "string"), b"\x06ann"))
     visitor.visit("#/topics/notes/records?from=offset&offset=0&partition=0")
     visitor.sees("a decoded key", lambda: browser.text(".key pre"), '"ann"')
-    visitor.reads("that long JSON is cut", ".value .warning", "Its JSON has 100011 bytes")
+    visitor.reads("that long JSON is cut", ".value .warning", "The decoded JSON is 100011 bytes long")
 
 
 def _progress(visitor, flotilla):

@@ -42,9 +42,9 @@ def play(stage, report):
     console.sees("the next partition when the arrow and Enter are pressed", lambda: "/1" in browser.text("#partition-name"))
     browser.run(f"location.hash = '#{TOPIC}/0'")
     cluster.brokers[old].kill()
-    console.sees("that a broker is away", lambda: f"broker {old} is away" in browser.text("#problems"))
+    console.sees("that a broker is away", lambda: f"broker {old} is unavailable" in browser.text("#problems"))
     console.sees("the next leaders", lambda: console.squares("leads") == PARTITIONS)
-    console.sees("the election as an event", lambda: f"after broker {old}" in browser.text("#events"))
+    console.sees("the election as an event", lambda: f"previously broker {old}" in browser.text("#events"))
     console.sees("the terms of both leaders", lambda: browser.count("#terms i") >= 2)
     cluster.brokers[old].start()
     console.sees("that all is well again", lambda: browser.text("#verdict") == "The cluster is healthy.")
@@ -63,7 +63,7 @@ def play(stage, report):
     others = [process for node, process in cluster.managers.items() if node != manager]
     for process in others:
         process.kill()
-    console.sees("the problem without most managers", lambda: "most managers are away" in browser.text("#problems"))
+    console.sees("the problem without most managers", lambda: "managers have no majority" in browser.text("#problems"))
     console.sees("that the map is old", lambda: "last known state" in browser.text("#note"))
     for process in others:
         process.start()

@@ -10,7 +10,7 @@ const MEANING = {
   leads: "is the leader",
   copy: "is an in-sync replica",
   behind: "is out of sync",
-  away: "is unreachable",
+  away: "is unavailable",
   idle: "is a replica, but the partition has no leader",
 };
 
