@@ -30,7 +30,7 @@ impl fmt::Display for Author {
             Self::AdminToken(address) => {
                 write!(f, "a client with the admin token at {}", address.to_canonical())
             }
-            Self::Node => f.write_str("a client with the rights of a node"),
+            Self::Node => f.write_str("a client with the privileges of a node"),
         }
     }
 }

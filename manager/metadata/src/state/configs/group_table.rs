@@ -62,7 +62,8 @@ pub const CONSUMER_SESSION_TIMEOUT_MS: ConfigDef = config(
     "consumer.session.timeout.ms",
     Some("group.consumer.session.timeout.ms"),
     int(45_000, 2000, 1_800_000),
-    "A member with `group.protocol=consumer` is removed after this time without a heartbeat. It must exceed the heartbeat interval.",
+    "A member with `group.protocol=consumer` is removed from the group after this long without a heartbeat. The timeout \
+     must exceed the heartbeat interval.",
 );
 
 /// `errors.deadletterqueue.copy.record.enable`
@@ -70,7 +71,8 @@ pub const DEAD_LETTER_COPY_ENABLE: ConfigDef = config(
     "errors.deadletterqueue.copy.record.enable",
     None,
     Syntax::Boolean,
-    "Whether a dead letter has the key, the value and the headers of its record. Otherwise it has only the headers that say where the record is.",
+    "Whether a dead letter contains the key, value and headers of the original record. If false, the dead letter contains \
+     only the headers that identify the original record.",
 );
 
 /// `errors.deadletterqueue.topic.name`
@@ -78,7 +80,8 @@ pub const DEAD_LETTER_TOPIC: ConfigDef = config(
     "errors.deadletterqueue.topic.name",
     None,
     Syntax::OrdinaryTopic,
-    "The topic for the records that a share group has rejected, or that have run out of deliveries. That topic needs `errors.deadletterqueue.group.enable=true`.",
+    "The dead-letter topic of a share group. It receives records that were rejected or that reached the delivery count \
+     limit. The topic needs `errors.deadletterqueue.group.enable=true`.",
 );
 
 /// The topic that a group writes to once this config has this value. To set it, a user needs Write on that topic.
@@ -91,7 +94,8 @@ pub const SHARE_AUTO_OFFSET_RESET: ConfigDef = config(
     "share.auto.offset.reset",
     None,
     Syntax::OffsetReset,
-    "Where a share group begins in a partition that it has not read yet. Partitions that are added after it has subscribed are read from their start.",
+    "Where a share group starts in a partition that it has not read yet. Partitions that are added after the group \
+     subscribed are read from the beginning.",
 );
 
 /// `share.delivery.count.limit`
@@ -99,7 +103,7 @@ pub const SHARE_DELIVERY_COUNT_LIMIT: ConfigDef = config(
     "share.delivery.count.limit",
     Some("group.share.delivery.count.limit"),
     int(5, 2, 25),
-    "How often a record is delivered at most.",
+    "The maximum number of times that a share group delivers a record.",
 );
 
 /// `share.fetch.max.records`
@@ -107,7 +111,8 @@ pub const SHARE_FETCH_MAX_RECORDS: ConfigDef = config(
     "share.fetch.max.records",
     None,
     int(0, 0, 10_000),
-    "Not in Kafka. The most records that one fetch or lease locks, also in the middle of a batch and whatever the client asks for. 0 sets no limit.",
+    "Not in Kafka. The maximum number of records that one fetch or lease locks. The limit applies even in the middle of a \
+     batch, and even if the client requests more. 0 means no limit.",
 );
 
 /// `share.heartbeat.interval.ms`
@@ -123,7 +128,8 @@ pub const SHARE_ISOLATION_LEVEL: ConfigDef = config(
     "share.isolation.level",
     None,
     Syntax::OneOf(&["read_uncommitted", "read_committed"]),
-    "With `read_committed`, a share group waits for open transactions and skips aborted ones.",
+    "Whether a share group sees uncommitted records. With `read_committed`, the group waits for open transactions to end \
+     and skips the records of aborted transactions.",
 );
 
 /// `share.partition.max.delayed.records`
@@ -131,7 +137,8 @@ pub const SHARE_MAX_DELAYED_RECORDS: ConfigDef = config(
     "share.partition.max.delayed.records",
     None,
     int(10_000, 1, 50_000),
-    "Not in Kafka. While this many records of one partition are delayed, a share group reads no new one.",
+    "Not in Kafka. The maximum number of delayed records per partition. While a share group is at this limit, it reads no \
+     new records from the partition.",
 );
 
 /// `share.partition.max.record.locks`
@@ -139,7 +146,7 @@ pub const SHARE_MAX_RECORD_LOCKS: ConfigDef = config(
     "share.partition.max.record.locks",
     Some("group.share.partition.max.record.locks"),
     int(2000, 100, 10_000),
-    "How many records of one partition the members of a share group may hold at once.",
+    "The maximum number of records per partition that the members of a share group may have locked at the same time.",
 );
 
 /// `share.record.lock.duration.ms`
@@ -147,19 +154,25 @@ pub const SHARE_LOCK_DURATION_MS: ConfigDef = config(
     "share.record.lock.duration.ms",
     Some("group.share.record.lock.duration.ms"),
     int(30_000, 1000, 3_600_000),
-    "How long a member holds a record unless it renews the lock. Then the record is delivered again.",
+    "How long a delivered record stays locked for the member that received it. If the lock expires before the member \
+     acknowledges the record or renews the lock, the record is delivered again.",
 );
 
 /// `share.renew.acknowledge.enable`
-pub const SHARE_RENEW_ENABLE: ConfigDef =
-    config("share.renew.acknowledge.enable", None, Syntax::Enabled, "Whether members may renew their locks.");
+pub const SHARE_RENEW_ENABLE: ConfigDef = config(
+    "share.renew.acknowledge.enable",
+    None,
+    Syntax::Enabled,
+    "Whether members of a share group may renew their record locks.",
+);
 
 /// `share.retry.backoff.jitter.percent`
 pub const SHARE_RETRY_JITTER_PERCENT: ConfigDef = config(
     "share.retry.backoff.jitter.percent",
     None,
     int(0, 0, 100),
-    "Not in Kafka. Each backoff is extended by a random time of up to this share, so that records which fail together do not return together.",
+    "Not in Kafka. Each retry backoff is extended by a random amount of up to this percentage, so that records that fail \
+     together are not redelivered together.",
 );
 
 /// `share.retry.backoff.max.ms`
@@ -167,7 +180,8 @@ pub const SHARE_RETRY_BACKOFF_MAX_MS: ConfigDef = config(
     "share.retry.backoff.max.ms",
     None,
     int(15 * 60 * 1000, 0, MAX_DELAY_MS),
-    "Not in Kafka. The backoff stops doubling at this time. It is never below `share.retry.backoff.ms`.",
+    "Not in Kafka. The maximum retry backoff: the backoff stops doubling at this value. A value below \
+     `share.retry.backoff.ms` is treated as `share.retry.backoff.ms`.",
 );
 
 /// `share.retry.backoff.ms`
@@ -175,7 +189,8 @@ pub const SHARE_RETRY_BACKOFF_MS: ConfigDef = config(
     "share.retry.backoff.ms",
     None,
     int(0, 0, MAX_DELAY_MS),
-    "Not in Kafka. How long a record waits after its first failed delivery. The time doubles with each further failure.",
+    "Not in Kafka. How long a record waits to be redelivered after its first failed delivery. The backoff doubles with each \
+     further failure.",
 );
 
 /// `share.session.timeout.ms`
@@ -183,13 +198,13 @@ pub const SHARE_SESSION_TIMEOUT_MS: ConfigDef = config(
     "share.session.timeout.ms",
     Some("group.share.session.timeout.ms"),
     int(45_000, 2000, 60_000),
-    "A member of a share group is removed after this time without a heartbeat. It must exceed the heartbeat interval.",
+    "A member of a share group is removed after this long without a heartbeat. The timeout must exceed the heartbeat interval.",
 );
 
 const HEARTBEAT_INTERVAL: Syntax = int(1000, 100, 15_000);
 
 const OWN_PACE: &str = "No effect: the coordinator decides when and where it computes assignments.";
-const NO_STREAMS: &str = "Cannot matter: there are no streams groups.";
+const NO_STREAMS: &str = "No effect: Flotilla does not support streams groups.";
 
 const fn assignment_interval(name: &'static str, synonym: &'static str, why: &'static str) -> ConfigDef {
     config(name, Some(synonym), int(1000, 0, 15_000), why)

@@ -12,7 +12,7 @@ pub const TOPIC_CONFIGS: &[ConfigDef] = &[
         "compression.lz4.level",
         Some("compression.lz4.level"),
         int(9, 1, 17),
-        "No effect: the broker has one level of lz4.",
+        "No effect: the broker always uses the same lz4 compression level.",
     ),
     COMPRESSION_TYPE,
     COMPRESSION_ZSTD_LEVEL,
@@ -22,7 +22,7 @@ pub const TOPIC_CONFIGS: &[ConfigDef] = &[
         "file.delete.delay.ms",
         Some("log.segment.delete.delay.ms"),
         long(60_000, 0),
-        "Cannot matter: a segment that is deleted disturbs no reader.",
+        "No effect: deleting a segment does not disturb its readers, so no delay is needed.",
     ),
     LINK_PROBLEMS,
     LINK_SOURCE,
@@ -43,7 +43,8 @@ pub const TOPIC_CONFIGS: &[ConfigDef] = &[
         "message.timestamp.type",
         Some("log.message.timestamp.type"),
         Syntax::OneOf(&["CreateTime", "LogAppendTime"]),
-        "With `LogAppendTime`, records get the time of the leader's clock when they arrive.",
+        "Which timestamp records carry. `CreateTime` keeps the producer's timestamp. `LogAppendTime` uses the leader's \
+         clock at the time the record arrives.",
     ),
     MIN_CLEANABLE_DIRTY_RATIO,
     MIN_COMPACTION_LAG_MS,
@@ -52,7 +53,7 @@ pub const TOPIC_CONFIGS: &[ConfigDef] = &[
         "preallocate",
         Some("log.preallocate"),
         Syntax::Boolean,
-        "Cannot matter: the log decides how its files grow.",
+        "No effect: the log manages the allocation of its files automatically.",
     ),
     config("remote.copy.lag.bytes", Some("log.remote.copy.lag.bytes"), long(-1, -1), NO_COPY_LAG),
     config("remote.copy.lag.ms", Some("log.remote.copy.lag.ms"), long(0, -1), NO_COPY_LAG),
@@ -72,7 +73,7 @@ pub const TOPIC_CONFIGS: &[ConfigDef] = &[
         "segment.jitter.ms",
         Some("log.roll.jitter.ms"),
         long(0, 0),
-        "Cannot matter: beginning a segment is too cheap to need spreading out.",
+        "No effect: rolling a segment is cheap, so rolls do not need to be spread out.",
     ),
     SEGMENT_MS,
     SHARE_DELIVERY_DELAY_MS,
@@ -80,7 +81,8 @@ pub const TOPIC_CONFIGS: &[ConfigDef] = &[
         "unclean.leader.election.enable",
         Some("unclean.leader.election.enable"),
         Syntax::Boolean,
-        "Cannot matter: an election needs a majority, and its winner has every acknowledged record.",
+        "No effect: electing a leader requires a majority of the replicas, and the new leader always has every acknowledged \
+         record.",
     ),
 ];
 
@@ -92,7 +94,7 @@ pub const BROKER_CONFIGS: &[ConfigDef] = &[
         "replica.alter.log.dirs.io.max.bytes.per.second",
         None,
         long(i64::MAX, 0),
-        "Cannot matter: a broker has one data directory.",
+        "No effect: a broker has only one data directory.",
     ),
 ];
 
@@ -106,7 +108,8 @@ pub const CLEANUP_POLICY: ConfigDef = config(
     "cleanup.policy",
     Some("log.cleanup.policy"),
     Syntax::ListOf(&["delete", "compact"]),
-    "Retention applies if the list has `delete`. With `compact`, each record needs a key, and the cleaner keeps the last one of each key.",
+    "How old records are removed. With `delete`, the retention limits apply. With `compact`, every record needs a key, and \
+     the log cleaner keeps the latest record for each key.",
 );
 
 /// `compression.gzip.level`
@@ -114,7 +117,7 @@ pub const COMPRESSION_GZIP_LEVEL: ConfigDef = config(
     "compression.gzip.level",
     Some("compression.gzip.level"),
     int(-1, 1, 9),
-    "The level for `compression.type=gzip`.",
+    "The compression level for `compression.type=gzip`.",
 );
 
 /// `compression.type`
@@ -122,7 +125,8 @@ pub const COMPRESSION_TYPE: ConfigDef = config(
     "compression.type",
     Some("compression.type"),
     Syntax::OneOf(&["producer", "uncompressed", "gzip", "snappy", "lz4", "zstd"]),
-    "The codec in which the leader stores new batches. With `producer`, each keeps its own.",
+    "The compression codec that the leader uses to store new batches. With `producer`, each batch keeps the codec that its \
+     producer chose.",
 );
 
 /// `compression.zstd.level`
@@ -130,7 +134,7 @@ pub const COMPRESSION_ZSTD_LEVEL: ConfigDef = config(
     "compression.zstd.level",
     Some("compression.zstd.level"),
     int(3, -131_072, 22),
-    "The level for `compression.type=zstd`.",
+    "The compression level for `compression.type=zstd`.",
 );
 
 /// `errors.deadletterqueue.group.enable`
@@ -138,7 +142,7 @@ pub const DEAD_LETTERS_ENABLE: ConfigDef = config(
     "errors.deadletterqueue.group.enable",
     None,
     Syntax::Boolean,
-    "Whether share groups may write their dead letters to this topic.",
+    "Whether share groups may use this topic as their dead-letter topic.",
 );
 
 /// `delete.retention.ms`
@@ -146,7 +150,8 @@ pub const DELETE_RETENTION_MS: ConfigDef = config(
     "delete.retention.ms",
     Some("log.cleaner.delete.retention.ms"),
     long(DAY_MS, 0),
-    "How long a tombstone stays after the end of the first pass of the cleaner that has covered it.",
+    "How long a compacted topic keeps a tombstone, measured from the end of the first compaction pass that covered the \
+     tombstone.",
 );
 
 /// `follower.replication.throttled.replicas`
@@ -154,7 +159,7 @@ pub const FOLLOWER_THROTTLED_REPLICAS: ConfigDef = config(
     "follower.replication.throttled.replicas",
     None,
     Syntax::Replicas,
-    "The new replicas that receive their log at `follower.replication.throttled.rate`.",
+    "The replicas that are throttled to `follower.replication.throttled.rate` while they receive the log as new replicas.",
 );
 
 /// `leader.replication.throttled.replicas`
@@ -162,7 +167,8 @@ pub const LEADER_THROTTLED_REPLICAS: ConfigDef = config(
     "leader.replication.throttled.replicas",
     None,
     Syntax::Replicas,
-    "The replicas that, as leaders, send their log to new replicas at `leader.replication.throttled.rate`.",
+    "The replicas that are throttled to `leader.replication.throttled.rate` while they are leaders and send the log to new \
+     replicas.",
 );
 
 /// `max.compaction.lag.ms`
@@ -170,7 +176,7 @@ pub const MAX_COMPACTION_LAG_MS: ConfigDef = config(
     "max.compaction.lag.ms",
     Some("log.cleaner.max.compaction.lag.ms"),
     long(i64::MAX, 1),
-    "A pass of the cleaner is due once a dirty record is this old, whatever the dirty ratio.",
+    "A partition is due for compaction once an uncompacted record is this old, regardless of the dirty ratio.",
 );
 
 /// `max.decompressed.message.bytes`
@@ -178,7 +184,7 @@ pub const MAX_DECOMPRESSED_MESSAGE_BYTES: ConfigDef = config(
     "max.decompressed.message.bytes",
     Some("max.decompressed.message.bytes"),
     int(i32::MAX - 8, 1, i32::MAX - 8),
-    "A compressed batch with a larger record is refused.",
+    "The maximum size of a record after decompression. A compressed batch that contains a larger record is refused.",
 );
 
 /// `max.message.bytes`
@@ -186,7 +192,8 @@ pub const MAX_MESSAGE_BYTES: ConfigDef = config(
     "max.message.bytes",
     Some("message.max.bytes"),
     int(1_048_588, 0, i32::MAX),
-    "A larger batch is refused. A value above 15 MiB is refused, because the log takes no such batch.",
+    "The maximum size of a record batch. Larger batches are refused. The value cannot exceed 15 MiB, the largest batch that \
+     the log can store.",
 );
 
 /// `message.timestamp.after.max.ms`
@@ -194,7 +201,7 @@ pub const TIMESTAMP_AFTER_MAX_MS: ConfigDef = config(
     "message.timestamp.after.max.ms",
     Some("log.message.timestamp.after.max.ms"),
     long(3_600_000, 0),
-    "A record whose timestamp is further ahead of the leader's clock is refused.",
+    "How far a record's timestamp may be ahead of the leader's clock. Records with a later timestamp are refused.",
 );
 
 /// `message.timestamp.before.max.ms`
@@ -202,7 +209,7 @@ pub const TIMESTAMP_BEFORE_MAX_MS: ConfigDef = config(
     "message.timestamp.before.max.ms",
     Some("log.message.timestamp.before.max.ms"),
     long(i64::MAX, 0),
-    "A record whose timestamp is further behind the leader's clock is refused.",
+    "How far a record's timestamp may be behind the leader's clock. Records with an earlier timestamp are refused.",
 );
 
 /// `min.cleanable.dirty.ratio`
@@ -210,7 +217,7 @@ pub const MIN_CLEANABLE_DIRTY_RATIO: ConfigDef = config(
     "min.cleanable.dirty.ratio",
     Some("log.cleaner.min.cleanable.ratio"),
     Syntax::Ratio,
-    "A pass of the cleaner is due once a larger share of the partition's bytes is dirty.",
+    "A partition is due for compaction once the fraction of its bytes that is uncompacted (dirty) exceeds this ratio.",
 );
 
 /// `min.compaction.lag.ms`
@@ -218,7 +225,7 @@ pub const MIN_COMPACTION_LAG_MS: ConfigDef = config(
     "min.compaction.lag.ms",
     Some("log.cleaner.min.compaction.lag.ms"),
     long(0, 0),
-    "The cleaner leaves a record alone until its timestamp is this old.",
+    "The log cleaner does not compact a record until the record's timestamp is this old.",
 );
 
 /// `min.insync.replicas`
@@ -226,7 +233,9 @@ pub const MIN_INSYNC_REPLICAS: ConfigDef = config(
     "min.insync.replicas",
     Some("min.insync.replicas"),
     int(1, 1, i32::MAX),
-    "A majority always has an acknowledged record, and a topic reports that as its default. A value that demands more, such as 3 of 3 replicas, is refused.",
+    "The minimum number of replicas that must store a record before it is acknowledged. Flotilla always waits for a \
+     majority of the replicas, and a topic reports that majority as its default. A higher value, such as 3 with 3 replicas, \
+     is refused.",
 );
 
 /// `remote.storage.enable`
@@ -234,7 +243,8 @@ pub const REMOTE_STORAGE_ENABLE: ConfigDef = config(
     "remote.storage.enable",
     None,
     Syntax::Boolean,
-    "Lets the disks drop old records that the bucket has. It needs a bucket, and a topic that is not compacted.",
+    "Enables tiered storage: brokers may remove old records from their disks once the records are in the bucket. Requires a \
+     bucket, and a topic that is not compacted.",
 );
 
 /// `remote.log.copy.disable`
@@ -242,7 +252,7 @@ pub const REMOTE_LOG_COPY_DISABLE: ConfigDef = config(
     "remote.log.copy.disable",
     None,
     Syntax::Boolean,
-    "The topic is not backed up. The bucket keeps only the records that the disks have dropped.",
+    "If true, the topic is not backed up. The bucket keeps only the records that are no longer on the brokers' disks.",
 );
 
 /// `remote.log.delete.on.disable`
@@ -250,7 +260,8 @@ pub const REMOTE_LOG_DELETE_ON_DISABLE: ConfigDef = config(
     "remote.log.delete.on.disable",
     None,
     Syntax::Boolean,
-    "Without `remote.storage.enable`, deletes the records that only the bucket has. Otherwise they stay until their retention ends.",
+    "If true while `remote.storage.enable` is false, records that exist only in the bucket are deleted. Otherwise they are \
+     kept until their retention ends.",
 );
 
 /// `local.retention.bytes`
@@ -258,7 +269,8 @@ pub const LOCAL_RETENTION_BYTES: ConfigDef = config(
     "local.retention.bytes",
     Some("log.local.retention.bytes"),
     long(-2, -2),
-    "With `remote.storage.enable`, how much a partition keeps on disk. -1 means no limit, and -2 `retention.bytes`.",
+    "With `remote.storage.enable`, how many bytes a partition keeps on local disk. -1 means no limit, and -2 means the \
+     value of `retention.bytes`.",
 );
 
 /// `local.retention.ms`
@@ -266,7 +278,8 @@ pub const LOCAL_RETENTION_MS: ConfigDef = config(
     "local.retention.ms",
     Some("log.local.retention.ms"),
     long(-2, -2),
-    "With `remote.storage.enable`, how long a record stays on disk. -1 means no limit, and -2 `retention.ms`.",
+    "With `remote.storage.enable`, how long a record is kept on local disk. -1 means no limit, and -2 means the value of \
+     `retention.ms`.",
 );
 
 /// `retention.bytes`
@@ -274,7 +287,7 @@ pub const RETENTION_BYTES: ConfigDef = config(
     "retention.bytes",
     Some("log.retention.bytes"),
     long(-1, i64::MIN),
-    "How much a partition keeps before it deletes its oldest records. A negative value means no limit.",
+    "How many bytes a partition keeps before it deletes its oldest records. A negative value means no limit.",
 );
 
 /// `retention.ms`
@@ -290,7 +303,8 @@ pub const SEGMENT_BYTES: ConfigDef = config(
     "segment.bytes",
     Some("log.segment.bytes"),
     int(64 << 20, 14, i32::MAX),
-    "The size of new segment files. A value outside 1 MiB to 1 GiB counts as the nearest bound. The cleaner waits for this many dirty bytes, 16 MiB at most, or for `segment.ms`.",
+    "The size of new segment files. A value below 1 MiB is treated as 1 MiB, and a value above 1 GiB as 1 GiB. Compaction \
+     waits until this many bytes (at most 16 MiB) are uncompacted, or until `segment.ms` has passed.",
 );
 
 /// `segment.ms`
@@ -298,7 +312,8 @@ pub const SEGMENT_MS: ConfigDef = config(
     "segment.ms",
     Some("log.roll.ms"),
     long(7 * DAY_MS, 1),
-    "A partition begins a new segment file once the current one is this old. The cleaner then takes even a small dirty part.",
+    "A partition rolls a new segment file once the current segment is this old. After this time, the log cleaner also \
+     compacts a small amount of uncompacted data.",
 );
 
 /// `share.delivery.delay.ms`
@@ -306,7 +321,8 @@ pub const SHARE_DELIVERY_DELAY_MS: ConfigDef = config(
     "share.delivery.delay.ms",
     None,
     int(-1, 0, MAX_DELAY_MS),
-    "Not in Kafka. Share groups get a record only this long after its timestamp. With -1, timestamps delay nothing.",
+    "Not in Kafka. Delays delivery to share groups: a record is delivered no earlier than this long after its timestamp. -1 \
+     disables the delay, even for timestamps in the future.",
 );
 
 /// `flotilla.link.problems`
@@ -314,7 +330,8 @@ pub const LINK_PROBLEMS: ConfigDef = config(
     "flotilla.link.problems",
     None,
     Syntax::List,
-    "Not in Kafka. What a link cannot copy, such as a topic that is in the way. The link sets it on one of its topics, so that the status and the metrics show these problems.",
+    "Not in Kafka. Lists what a link cannot copy, for example a topic whose name is already taken in the destination \
+     cluster. The link sets this config on one of its topics, so that the status and the metrics show these problems.",
 );
 
 /// `flotilla.link.source`
@@ -322,7 +339,8 @@ pub const LINK_SOURCE: ConfigDef = config(
     "flotilla.link.source",
     None,
     Syntax::List,
-    "Not in Kafka. The ids of the cluster and the topic that a link copies. While it is set, the topic is read-only and has no retention of its own. Only a new topic can get it.",
+    "Not in Kafka. The ids of the source cluster and the source topic that a link copies into this topic. While this config \
+     is set, the topic is read-only and has no retention of its own. It can be set only when the topic is created.",
 );
 
 /// `flotilla.origin`
@@ -330,7 +348,8 @@ pub const ORIGIN: ConfigDef = config(
     "flotilla.origin",
     None,
     Syntax::List,
-    "Not in Kafka. The cluster or the backup from which a link or a restore has filled the topic. Later links and restores read it to decide whether the topic is already copied.",
+    "Not in Kafka. The cluster or backup from which a link or a restore copied this topic. Later links and restores read \
+     this config to decide whether the topic is already copied.",
 );
 
 /// The configs that record where the records of a topic came from. Only a topic that has such a config lists it, and tools must
@@ -342,7 +361,7 @@ pub const FOLLOWER_THROTTLED_RATE: ConfigDef = config(
     "follower.replication.throttled.rate",
     None,
     long(i64::MAX, 0),
-    "The bytes per second that this broker's throttled new replicas receive from each other broker.",
+    "The maximum rate, in bytes per second, at which this broker's throttled new replicas receive data from each other broker.",
 );
 
 /// `leader.replication.throttled.rate`
@@ -350,7 +369,7 @@ pub const LEADER_THROTTLED_RATE: ConfigDef = config(
     "leader.replication.throttled.rate",
     None,
     long(i64::MAX, 0),
-    "The bytes per second that this broker's throttled leaders send to new replicas, in all.",
+    "The maximum total rate, in bytes per second, at which this broker's throttled leaders send data to new replicas.",
 );
 
 /// The longest delay of a topic, a backoff or a release: 7 days.
@@ -358,9 +377,9 @@ pub const MAX_DELAY_MS: i32 = 7 * DAY_MS as i32;
 
 const DAY_MS: i64 = 24 * 60 * 60 * 1000;
 
-const ALWAYS_SYNCED: &str = "Cannot matter: every record is synced before it is acknowledged.";
-const NO_INDEX_FILES: &str = "Cannot matter: there are no index files.";
-const NO_COPY_LAG: &str = "No effect: the setting `backup-interval` says when records are uploaded.";
+const ALWAYS_SYNCED: &str = "No effect: every record is synced to disk before it is acknowledged.";
+const NO_INDEX_FILES: &str = "No effect: Flotilla has no index files.";
+const NO_COPY_LAG: &str = "No effect: the `backup-interval` setting determines when records are uploaded.";
 
 pub(super) const fn config(
     name: &'static str,

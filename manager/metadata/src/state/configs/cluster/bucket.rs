@@ -13,7 +13,8 @@ pub const ERASURE_DEADLINE_MS: ConfigDef = config(
     "bucket.erasure.deadline.ms",
     None,
     long(7 * 24 * 60 * 60 * 1000, 0),
-    "Not in Kafka. How long after the undo window the bucket may still store a deleted record. A deleted topic can be restored for this long, and the objects of a compacted topic are rewritten once in this time.",
+    "Not in Kafka. How long the bucket may still store a deleted record after the undo window has ended. A deleted topic \
+     can be restored for this long, and the objects of a compacted topic are rewritten once per this period.",
 );
 
 /// `bucket.id`
@@ -21,7 +22,9 @@ pub const BUCKET_ID: ConfigDef = config(
     "bucket.id",
     None,
     long(0, 0),
-    "Not in Kafka. The brokers set it when they first use a bucket, and write only to a bucket with this marker. Reset it after you give them another bucket, or none.",
+    "Not in Kafka. Identifies the cluster's bucket. The brokers set this config when they first use a bucket, and write \
+     only to a bucket that is marked with this id. Reset the config after you switch the brokers to another bucket, or to \
+     no bucket.",
 );
 
 /// `bucket.undo.window.ms`
@@ -29,7 +32,8 @@ pub const UNDO_WINDOW_MS: ConfigDef = config(
     "bucket.undo.window.ms",
     None,
     long(-1, -1),
-    "Not in Kafka. How long `flotilla restore --at` can bring back records after retention, DeleteRecords or compaction has deleted them. -1 means 12 times `backup-interval`.",
+    "Not in Kafka. How long `flotilla restore --at` can recover records after retention, DeleteRecords or compaction \
+     deleted them. -1 means 12 times `backup-interval`.",
 );
 
 /// `restore.sources`

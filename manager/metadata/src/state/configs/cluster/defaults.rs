@@ -109,11 +109,29 @@ fn default_of(config: &ConfigDef) -> Option<ConfigDef> {
 fn bounds_of((bounded, lower, upper): &(&ConfigDef, &'static str, &'static str)) -> [ConfigDef; 2] {
     let Syntax::Int { min, max, .. } = bounded.syntax else { unreachable!("{} is an Int", bounded.name) };
     [
-        config(lower, None, int(min, 1, max), "The lowest value that a group can have."),
-        config(upper, None, int(max, min, i32::MAX), "The highest value that a group can have."),
+        config(
+            lower,
+            None,
+            int(min, 1, max),
+            "The minimum for the corresponding group config. For example, \
+             `group.share.min.session.timeout.ms` limits `share.session.timeout.ms`.",
+        ),
+        config(
+            upper,
+            None,
+            int(max, min, i32::MAX),
+            "The maximum for the corresponding group config. For example, \
+             `group.share.max.session.timeout.ms` limits `share.session.timeout.ms`.",
+        ),
     ]
 }
 
 const fn coarse(name: &'static str, default: i32, min: i32) -> ConfigDef {
-    config(name, None, int(default, min, i32::MAX), "Counts unless the same is set in a smaller unit.")
+    config(
+        name,
+        None,
+        int(default, min, i32::MAX),
+        "The default `retention.ms` (for `log.retention.*`) or `segment.ms` \
+         (for `log.roll.*`) of topics, in a larger unit. Ignored if the same default is also set in a smaller unit.",
+    )
 }

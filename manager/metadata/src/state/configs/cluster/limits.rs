@@ -10,8 +10,8 @@ pub const MAX_METADATA_ENTRIES: ConfigDef = config(
     "max.metadata.entries",
     None,
     int(500_000, 1, i32::MAX),
-    "The most ACLs, passwords, quotas, share groups, start offsets of share groups, and groups with configs. Each kind is counted \
-     by itself. Every node has them all in memory.",
+    "The maximum number of ACLs, passwords, quotas, share groups, start offsets of share groups, and groups with configs. \
+     The limit applies to each kind separately. Every node keeps all these entries in memory.",
 );
 
 /// `max.replicas.per.broker`
@@ -19,5 +19,5 @@ pub const MAX_REPLICAS_PER_BROKER: ConfigDef = config(
     "max.replicas.per.broker",
     None,
     int(12_000, 1, i32::MAX),
-    "New partitions are refused if a broker would get more replicas.",
+    "The maximum number of replicas on one broker. New partitions are refused if a broker would exceed this limit.",
 );

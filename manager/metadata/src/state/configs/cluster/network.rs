@@ -20,7 +20,8 @@ pub const CONNECTIONS_MAX_IDLE_MS: ConfigDef = config(
     "connections.max.idle.ms",
     None,
     long(600_000, -1),
-    "A Kafka connection without a request in flight is closed after this time, but not before 100 ms. -1 means never.",
+    "A Kafka connection with no request in flight is closed after this long, but no sooner than after 100 ms. -1 means that \
+     idle connections stay open.",
 );
 
 /// `fetch.max.bytes`
@@ -28,7 +29,8 @@ pub const FETCH_MAX_BYTES: ConfigDef = config(
     "fetch.max.bytes",
     None,
     int(50 << 20, 1024, i32::MAX),
-    "The most bytes of records in one response, which still has at least one batch. A value above 50 MiB counts as that.",
+    "The maximum number of bytes of records in one fetch response. The first batch is returned even if it is larger. A \
+     value above 50 MiB is treated as 50 MiB.",
 );
 
 /// `group.share.max.share.sessions`
@@ -36,7 +38,7 @@ pub const MAX_SHARE_SESSIONS: ConfigDef = config(
     "group.share.max.share.sessions",
     None,
     int(i32::MAX, 1, i32::MAX),
-    "The share sessions of one broker. Its memory for them applies too.",
+    "The maximum number of share sessions on one broker. The broker's memory for share sessions also limits their number.",
 );
 
 /// `max.connections`
@@ -44,7 +46,8 @@ pub const MAX_CONNECTIONS: ConfigDef = config(
     "max.connections",
     None,
     int(i32::MAX, 0, i32::MAX),
-    "The Kafka connections of one broker, including those from other brokers. Its limit on open files and its memory apply too.",
+    "The maximum number of Kafka connections to one broker, including connections from other brokers. The broker's \
+     open-file limit and its memory also limit the number of connections.",
 );
 
 /// `max.connections.per.ip`
@@ -52,7 +55,8 @@ pub const MAX_CONNECTIONS_PER_IP: ConfigDef = config(
     "max.connections.per.ip",
     None,
     int(i32::MAX, 0, i32::MAX),
-    "The Kafka connections from one IP address to one broker. Brokers also connect to each other.",
+    "The maximum number of Kafka connections from one IP address to one broker. Leave enough for the connections that \
+     brokers open to each other.",
 );
 
 /// `max.connections.per.ip.overrides`
@@ -60,7 +64,8 @@ pub const MAX_CONNECTIONS_PER_IP_OVERRIDES: ConfigDef = config(
     "max.connections.per.ip.overrides",
     None,
     Syntax::HostCounts,
-    "Other values of `max.connections.per.ip` for some hosts. A broker resolves names when it starts, and when this changes.",
+    "Overrides `max.connections.per.ip` for individual hosts. A broker resolves the host names when it starts and when this \
+     config changes.",
 );
 
 /// `socket.request.max.bytes`
@@ -68,7 +73,8 @@ pub const SOCKET_REQUEST_MAX_BYTES: ConfigDef = config(
     "socket.request.max.bytes",
     None,
     int(100 << 20, 1024, i32::MAX),
-    "A larger request closes its connection. A value above 100 MiB, or above a sixteenth of the broker's memory, counts as that.",
+    "The maximum size of a request. The broker closes a connection that sends a larger request. The effective limit is at \
+     most 100 MiB, and at most a sixteenth of the broker's memory.",
 );
 
 impl Metadata {

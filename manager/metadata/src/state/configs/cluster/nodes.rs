@@ -20,7 +20,7 @@ pub const DEFAULT_REPLICATION_FACTOR: ConfigDef = config(
     "default.replication.factor",
     None,
     int(3, 1, MAX_REPLICAS as i32),
-    "Replicas of each partition of a new topic. If set, it overrides each broker's `default-replicas`.",
+    "The default replication factor of new topics. If set, it overrides each broker's `default-replicas`.",
 );
 
 /// `log.level`
@@ -28,7 +28,7 @@ pub const LOG_LEVEL: ConfigDef = config(
     "log.level",
     None,
     Syntax::OneOf(&["info", "error", "warn", "debug", "trace"]),
-    "The least important lines that brokers and managers log. If set, it overrides each node's `log-level`.",
+    "The minimum severity of the messages that brokers and managers log. If set, it overrides each node's `log-level`.",
 );
 
 /// `num.partitions`
@@ -36,5 +36,5 @@ pub const NUM_PARTITIONS: ConfigDef = config(
     "num.partitions",
     None,
     int(1, 1, MAX_PARTITIONS_PER_TOPIC as i32),
-    "Partitions of a new topic. If set, it overrides each broker's `default-partitions`.",
+    "The default number of partitions of new topics. If set, it overrides each broker's `default-partitions`.",
 );

@@ -10,7 +10,8 @@ pub const PRODUCER_ID_EXPIRATION_MS: ConfigDef = config(
     "producer.id.expiration.ms",
     None,
     int(86_400_000, 1, i32::MAX),
-    "A partition forgets a producer that has not written to it for this long, unless it has an open transaction.",
+    "A partition discards the state of a producer that has not written to the partition for this long, unless the producer \
+     has an open transaction.",
 );
 
 /// `max.producers.per.partition`
@@ -18,5 +19,6 @@ pub const MAX_PRODUCERS_PER_PARTITION: ConfigDef = config(
     "max.producers.per.partition",
     None,
     int(100_000, 100, i32::MAX),
-    "With more producers, a partition forgets the one that has been idle longest. Each takes about 200 bytes on each replica.",
+    "The maximum number of producers whose state a partition keeps. Beyond this limit, the partition discards the state of \
+     the producer that has been idle longest. Each producer uses about 200 bytes on each replica.",
 );
