@@ -66,15 +66,15 @@ pub enum RequestError<R> {
     #[error("{0}")]
     Refused(R),
     /// The managers did not decide. Nothing happened, and nothing will.
-    #[error("the managers did not decide: {0}")]
+    #[error("the managers did not process the request: {0}")]
     NotDone(Refusal),
     /// It may have happened, or may still happen.
     #[error("{0}")]
     Unknown(UnknownReason),
     /// Some nodes of the cluster do not know this command yet. Nothing happened.
     #[error(
-        "the cluster cannot {command} yet: this needs feature level {needs}, and the cluster has level {level}. Upgrade \
-         all nodes. A cluster that has just started or been upgraded raises its level within seconds: try again"
+        "the cluster cannot {command} yet: this needs feature level {needs}, but the cluster is at level {level}. Upgrade \
+         all nodes. If the cluster was just started or upgraded, try again in a few seconds"
     )]
     TooNew {
         /// What the command does.
@@ -86,7 +86,7 @@ pub enum RequestError<R> {
     },
     /// The managers decided, but this node cannot read their answer, because they run another version.
     #[error(
-        "unknown outcome: cannot read the managers' answer ({bytes} bytes): run the same version on all nodes"
+        "unknown outcome: cannot read the managers' response ({bytes} bytes): run the same version on all nodes"
     )]
     Unreadable {
         /// The length of the answer.

@@ -37,7 +37,7 @@ where
             Err(RequestError::Refused(refused)) => return Some(Err(refused)),
             Err(RequestError::NotDone(Refusal::Stopping)) => return None,
             Err(other) if attempt % WARN_EVERY == 0 => {
-                tracing::warn!(why = %other, attempt, "join: no answer from the managers yet");
+                tracing::warn!(why = %other, attempt, "join: no response from the managers yet");
             }
             Err(other) => tracing::debug!(why = %other, attempt, "join: no answer yet"),
         }

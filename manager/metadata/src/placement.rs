@@ -105,7 +105,7 @@ pub enum PlacementError {
     },
     /// So many brokers are down that a new partition would have no majority.
     #[error(
-        "{wanted} replicas need {majority} live brokers, found {live} of {registered}: restart the others first"
+        "{wanted} replicas need {majority} live brokers, found {live} of {registered}: restart the other brokers first"
     )]
     TooFewLive {
         /// Replicas of each partition.
@@ -119,7 +119,8 @@ pub enum PlacementError {
     },
     /// The managers were recovered, and a broker has not said yet that it follows them.
     #[error(
-        "the managers were recovered, and broker {broker} may have newer metadata: start it, or see: flotilla cluster status"
+        "the managers were recovered, and broker {broker} may have newer metadata: start the broker, or run: flotilla \
+         cluster status"
     )]
     Unconfirmed {
         /// The first such broker.
@@ -127,7 +128,8 @@ pub enum PlacementError {
     },
     /// A broker would have more than [`Candidate::replicas_max`].
     #[error(
-        "broker {broker} would hold more than max.replicas.per.broker partitions: use fewer, delete topics, add brokers, or raise it"
+        "broker {broker} would hold more than max.replicas.per.broker partitions: use fewer partitions, delete topics, add \
+         brokers, or raise the limit"
     )]
     Crowded {
         /// The first such broker.
@@ -136,8 +138,8 @@ pub enum PlacementError {
     /// A broker no longer follows the metadata. If the managers were restored without its newest topics, new partitions would
     /// get the numbers of these, and share their logs.
     #[error(
-        "broker {broker} no longer follows the metadata, so new partitions could take over its logs: see `flotilla cluster status`, \
-         and repair that first"
+        "broker {broker} no longer follows the metadata, so new partitions could take over its logs: see `flotilla cluster \
+         status`, and repair the broker first"
     )]
     Stopped {
         /// The first such broker.
@@ -497,7 +499,7 @@ mod tests {
         assert_eq!(refused, PlacementError::TooFewLive { wanted: 3, majority: 2, live: 1, registered: 3 });
         assert_eq!(
             refused.to_string(),
-            "3 replicas need 2 live brokers, found 1 of 3: restart the others first"
+            "3 replicas need 2 live brokers, found 1 of 3: restart the other brokers first"
         );
         assert!(place(1, 1, &brokers, 0).is_ok());
     }

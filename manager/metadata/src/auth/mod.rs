@@ -32,13 +32,13 @@ pub enum LoginError {
     #[error("the user name or the password is wrong")]
     Wrong,
     /// The message is not one of this method.
-    #[error("invalid login: {0}")]
+    #[error("authentication failed: {0}")]
     Invalid(&'static str),
     /// The client has not chosen a method, or is logged in already.
-    #[error("choose a mechanism with SaslHandshake first, and log in only once")]
+    #[error("choose a mechanism with SaslHandshake first, and authenticate only once")]
     Unexpected,
     /// This machine does not work.
-    #[error("the broker cannot check logins at the moment")]
+    #[error("the broker cannot authenticate clients at the moment")]
     Unavailable,
 }
 

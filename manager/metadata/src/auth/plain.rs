@@ -23,10 +23,10 @@ impl PlainLogin {
     pub fn parse(message: &[u8]) -> Result<Self, LoginError> {
         let parts: Vec<&str> = text(message)?.splitn(4, '\0').collect();
         let [acts_as, name, password] = parts[..] else {
-            return Err(LoginError::Invalid("the message of PLAIN needs a user and a password"));
+            return Err(LoginError::Invalid("the PLAIN message must contain a user name and a password"));
         };
         if !acts_as.is_empty() && acts_as != name {
-            return Err(LoginError::Invalid("a user can act only for itself"));
+            return Err(LoginError::Invalid("the authorization id must be empty or equal to the user name"));
         }
         let user = UserName::new(name).map_err(|_| LoginError::Invalid("the user name is malformed"))?;
         Ok(Self { user, password: password.to_owned() })

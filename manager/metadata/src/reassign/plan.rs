@@ -222,8 +222,8 @@ impl Plan {
         let homeless = self.homeless.iter().map(|(broker, count)| {
             if is_away(broker) {
                 format!(
-                    "broker {broker} is away, and no other broker can take {count} of its partitions: start a broker with \
-                     a new id, or restart broker {broker}. If its disk is lost, start it with an empty one, and run: \
+                    "broker {broker} is away, and no other broker can take {count} of its partitions: start a broker with a \
+                     new id, or restart broker {broker}. If its disk is lost, start the broker with an empty disk, and run: \
                      flotilla cluster replace {broker}"
                 )
             } else {
@@ -236,14 +236,14 @@ impl Plan {
         let stopped = self.stopped.iter().map(|(broker, count)| {
             let partitions = count_partitions(*count as u64);
             format!(
-                "{partitions} of broker {broker} cannot move, because too few replicas are live: restart \
-                 the brokers that are away"
+                "{partitions} of broker {broker} cannot move, because too few replicas are live: restart the brokers that \
+                 are down"
             )
         });
         let stuck = self.stuck.iter().map(|(broker, count)| {
             let partitions = count_partitions(*count as u64);
             format!(
-                "broker {broker} takes no copy of {partitions}: make room on its disk, or look into its log"
+                "copying {partitions} to broker {broker} is stuck: free up space on the broker's disk, or check its log"
             )
         });
         homeless.chain(stopped).chain(stuck).collect()

@@ -275,7 +275,7 @@ pub enum CommandError {
         needs: FeatureLevel,
     },
     /// The bytes are not exactly one command that this program knows.
-    #[error("this program does not know the command")]
+    #[error("this version does not support the command")]
     Unknown,
 }
 
@@ -300,17 +300,17 @@ impl Command {
             Self::CreateTopic { .. } => ("create a topic", FIRST),
             Self::DeleteTopic { .. } => ("delete a topic", FIRST),
             Self::AddPartitions { .. } => ("add partitions", FIRST),
-            Self::AlterSettings { .. } => ("change settings", FIRST),
+            Self::AlterSettings { .. } => ("change topic configs", FIRST),
             Self::Authored { edit, .. } => {
                 let (name, level) = Self::from(edit.clone()).describe();
                 (name, level.max(FeatureLevel::TIMELINES))
             }
             Self::BeginTimeline { .. } => ("begin a timeline", FeatureLevel::TIMELINES),
             Self::AlterConfigs { changes, .. } if changes.iter().any(ConfigChange::needs_timelines) => {
-                ("use this config of backups", FeatureLevel::TIMELINES)
+                ("use this backup config", FeatureLevel::TIMELINES)
             }
             Self::ReportConfigFile { values, .. } if values.keys().any(|name| came_with_timelines(name)) => {
-                ("use this config of backups", FeatureLevel::TIMELINES)
+                ("use this backup config", FeatureLevel::TIMELINES)
             }
             Self::AlterConfigs { resource: ConfigResource::Broker(_), changes }
                 if changes.iter().any(ConfigChange::is_of_cluster) =>
@@ -350,7 +350,7 @@ impl Command {
             {
                 ("change ACLs for transactional ids", FeatureLevel::TRANSACTIONS)
             }
-            Self::ChangeAccess(_) => ("change users or their rights", FeatureLevel::ACCESS),
+            Self::ChangeAccess(_) => ("change users, ACLs or quotas", FeatureLevel::ACCESS),
             Self::ConfirmRecovery { .. } => ("confirm a recovery", FeatureLevel::RECOVERY),
             Self::ChangeGroup { change: GroupChange::Configs(_), .. } => {
                 ("change the configs of a group", FeatureLevel::SHARE_GROUPS)

@@ -27,7 +27,7 @@ use super::replicas::Replicas;
 pub enum DecodeError {
     /// The cluster has a feature level that this program does not know.
     #[error(
-        "the metadata has feature level {level}, and this program knows levels up to {}: upgrade it",
+        "the metadata has feature level {level}, but this version supports levels only up to {}: upgrade this node",
         FeatureLevel::NEWEST
     )]
     TooNew {
@@ -41,7 +41,7 @@ pub enum DecodeError {
         bytes: usize,
     },
     /// The state breaks a rule, so no commands lead to it.
-    #[error("the metadata breaks a rule: {rule}")]
+    #[error("the metadata violates an invariant: {rule}")]
     Invalid {
         /// The broken rule.
         rule: &'static str,

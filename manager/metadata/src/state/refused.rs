@@ -14,7 +14,9 @@ use super::{MAX_BROKER_ID, MAX_PARTITIONS_PER_TOPIC};
 
 /// The program of a node is older than the metadata.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, thiserror::Error)]
-#[error("node {node} knows feature level {knows}, and the cluster has level {level}: upgrade this node")]
+#[error(
+    "node {node} supports feature levels up to {knows}, but the cluster is at level {level}: upgrade this node"
+)]
 pub struct TooOld {
     /// The node.
     pub node: NodeId,
@@ -43,8 +45,8 @@ pub enum RegisterBrokerRefused {
     },
     /// The broker has a disk that was replaced, or that belonged to a decommissioned broker.
     #[error(
-        "disk {disk} of broker {broker} was replaced or decommissioned, so it cannot return: start the broker with an \
-         empty data directory"
+        "disk {disk} of broker {broker} was replaced or decommissioned, so it cannot be used again: start the broker with \
+         an empty data directory"
     )]
     Retired {
         /// The broker.
@@ -74,7 +76,7 @@ pub enum ReplaceDiskRefused {
         broker: BrokerId,
     },
     /// The broker is registered with a disk other than the one to replace.
-    #[error("broker {broker} is registered with disk {registered}, not with the one to replace")]
+    #[error("broker {broker} is registered with disk {registered}, which is not the disk to be replaced")]
     OtherDisk {
         /// The broker.
         broker: BrokerId,
@@ -83,7 +85,7 @@ pub enum ReplaceDiskRefused {
     },
     /// The new disk was replaced or decommissioned earlier.
     #[error(
-        "disk {disk} was replaced or decommissioned earlier, so it cannot return: use an empty data directory"
+        "disk {disk} was replaced or decommissioned earlier, so it cannot be used again: use an empty data directory"
     )]
     Retired {
         /// The new disk.
@@ -122,7 +124,7 @@ pub enum PlacementRefused {
         broker: BrokerId,
     },
     /// A broker takes no new partitions.
-    #[error("broker {broker} is draining, so it takes no new partitions")]
+    #[error("broker {broker} is draining, so it accepts no new partitions")]
     Draining {
         /// The broker.
         broker: BrokerId,
@@ -144,7 +146,7 @@ pub enum PlacementRefused {
 #[non_exhaustive]
 pub enum CreateTopicRefused {
     /// Another topic has the name.
-    #[error("topic '{name}' exists already, with id {id}")]
+    #[error("topic '{name}' already exists, with id {id}")]
     Exists {
         /// The name.
         name: TopicName,
@@ -152,13 +154,15 @@ pub enum CreateTopicRefused {
         id: TopicId,
     },
     /// The id is nil, or another topic has it.
-    #[error("invalid id {id} for a new topic: it is nil or in use. Draw another one")]
+    #[error("invalid id {id} for a new topic: the id is nil or already in use. Generate another id")]
     BadId {
         /// The id.
         id: TopicId,
     },
     /// Only the topic with the offsets of consumer groups has this name, and it has no other.
-    #[error("topic '{name}' cannot be of this kind: '__consumer_offsets' is the name for consumer offsets")]
+    #[error(
+        "topic '{name}' has the wrong kind: consumer offsets must use the name '__consumer_offsets', and other topics must not"
+    )]
     ReservedName {
         /// The name.
         name: TopicName,
@@ -178,7 +182,7 @@ pub enum CreateTopicRefused {
         why: PlacementRefused,
     },
     /// All group numbers or all incarnations are used up.
-    #[error("the cluster has no group numbers left for {partitions} partitions")]
+    #[error("the cluster has no Raft group numbers left for {partitions} partitions")]
     Exhausted {
         /// The requested number of partitions.
         partitions: usize,
@@ -208,17 +212,17 @@ pub enum AddPartitionsRefused {
         topic: TopicId,
     },
     /// The number of partitions decides which one coordinates a consumer group.
-    #[error("the number of partitions of a topic with consumer offsets never changes")]
+    #[error("the number of partitions of the consumer offsets topic cannot be changed")]
     FixedCount,
     /// The topic has another number of partitions than the command says.
-    #[error("the topic has {partitions} partitions by now: look at it again")]
+    #[error("the topic now has {partitions} partitions: check the topic and try again")]
     OtherCount {
         /// Its partitions.
         partitions: usize,
     },
     /// There would be no new partitions, or the topic would have too many.
     #[error(
-        "the topic would have {partitions} partitions: add at least 1, up to {MAX_PARTITIONS_PER_TOPIC} in all"
+        "the topic would have {partitions} partitions: add at least 1, up to {MAX_PARTITIONS_PER_TOPIC} in total"
     )]
     PartitionCount {
         /// The number that the topic would have.
@@ -233,7 +237,7 @@ pub enum AddPartitionsRefused {
         why: PlacementRefused,
     },
     /// All group numbers are used up.
-    #[error("the cluster has no group numbers left")]
+    #[error("the cluster has no Raft group numbers left")]
     Exhausted,
 }
 
@@ -248,7 +252,7 @@ pub enum AlterSettingsRefused {
         topic: TopicId,
     },
     /// The topic is internal.
-    #[error("this internal topic has no settings")]
+    #[error("this internal topic has no configs")]
     NoSettings,
     /// A setting is invalid.
     #[error(transparent)]
@@ -268,13 +272,15 @@ pub enum AlterSettingsRefused {
 #[non_exhaustive]
 pub enum SetReplicasRefused {
     /// The group belongs to no topic.
-    #[error("no topic has the group {group}")]
+    #[error("Raft group {group} does not belong to any topic")]
     Unknown {
         /// The group.
         group: GroupId,
     },
     /// The replicas were changed meanwhile.
-    #[error("the replicas have epoch {epoch} by now: look at them again")]
+    #[error(
+        "the partition's replicas changed in the meantime (their epoch is now {epoch}): check them and try again"
+    )]
     OtherEpoch {
         /// Their epoch.
         epoch: u64,
@@ -307,7 +313,7 @@ pub enum AllocateProducerIdsRefused {
 #[non_exhaustive]
 pub enum RaiseLevelRefused {
     /// The cluster has a higher level already.
-    #[error("the cluster has feature level {level} already, and it cannot go back")]
+    #[error("the cluster is already at feature level {level}, and the level cannot be lowered")]
     Lower {
         /// The level of the cluster.
         level: FeatureLevel,
@@ -316,13 +322,15 @@ pub enum RaiseLevelRefused {
     #[error("no managers are listed")]
     NoManagers,
     /// A manager has not registered.
-    #[error("manager {manager} has not said yet which feature levels it knows: start it, or upgrade it")]
+    #[error(
+        "manager {manager} has not yet reported which feature levels it supports: start it, or upgrade it"
+    )]
     UnknownManager {
         /// The manager.
         manager: NodeId,
     },
     /// A node does not know the level.
-    #[error("node {node} knows only feature level {knows}: upgrade it first")]
+    #[error("node {node} supports feature levels only up to {knows}: upgrade it first")]
     Behind {
         /// The node.
         node: NodeId,
@@ -344,7 +352,7 @@ pub enum AccessRefused {
         mechanism: Mechanism,
     },
     /// The credential does not fit its mechanism.
-    #[error("the password was encoded wrongly: use another client")]
+    #[error("the client encoded the password incorrectly: use another client")]
     BadCredential,
     /// There are as many passwords and superusers as possible.
     #[error(
@@ -355,7 +363,7 @@ pub enum AccessRefused {
     #[error("there would be too many ACLs: use prefixes and '*', or raise max.metadata.entries")]
     TooManyRules,
     /// No user could undo it.
-    #[error("no superuser would be left: name one first, with `flotilla cluster superuser NAME`")]
+    #[error("no superuser would be left: add a superuser first, with `flotilla cluster superuser NAME`")]
     NoSuperuser,
     /// There are as many quotas as possible.
     #[error("there would be too many quotas: use defaults, or raise max.metadata.entries")]

@@ -21,7 +21,7 @@ pub enum ReplicasError {
     #[error("invalid number of replicas {0}: use 1 to {MAX_REPLICAS}")]
     Count(usize),
     /// A broker would hold two replicas.
-    #[error("broker {0} is listed twice: a partition has one replica on a broker")]
+    #[error("broker {0} is listed twice: a broker can hold only one replica of a partition")]
     Repeated(BrokerId),
 }
 

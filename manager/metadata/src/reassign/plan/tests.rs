@@ -116,7 +116,7 @@ fn a_partition_without_a_majority_stays_as_it_is() {
     let away = away(&[(2, 300), (3, 1)]);
     let plan = plan(&cluster(5, &[&[1, 2, 3], &[2]]), &away);
     assert_eq!((plan.moves.len(), plan.stopped.get(&node(2))), (0, Some(&2)));
-    assert!(plan.advice(&away)[0].contains("restart the brokers that are away"));
+    assert!(plan.advice(&away)[0].contains("restart the brokers that are down"));
 }
 
 /// The only copy of a partition moved from broker 1 to broker 2, which was lost before it had the records. Broker 1 led the
@@ -182,7 +182,7 @@ fn a_partition_moves_on_if_its_new_broker_cannot_take_the_copy() {
     tracker.look(Leader::Me, &metadata, &[1, 2, 4].map(node).into(), second);
     let plan = tracker.plan(&metadata);
     assert_eq!((plan.moves.len(), plan.stuck.get(&node(4))), (0, Some(&1)));
-    assert!(plan.advice(tracker.away()).iter().any(|advice| advice.contains("make room on its disk")));
+    assert!(plan.advice(tracker.away()).iter().any(|advice| advice.contains("free up space")));
 }
 
 /// A copy on broker `to` does not grow until it is stuck.

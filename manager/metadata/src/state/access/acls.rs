@@ -65,7 +65,7 @@ pub struct PatternName(String);
 
 /// The name in a pattern is too long, or empty.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
-#[error("a rule needs a name with 1 to {MAX_RESOURCE_BYTES} bytes")]
+#[error("the resource name of an ACL must be 1 to {MAX_RESOURCE_BYTES} bytes long")]
 pub struct PatternError;
 
 /// What a user does. The order is that of the log: append only.

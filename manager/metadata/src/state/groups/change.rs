@@ -66,7 +66,7 @@ pub enum GroupRefused {
     #[error("there is no such share group")]
     Unknown,
     /// A reset names a partition that does not exist, or one of an internal topic.
-    #[error("there is no partition {partition} in a topic of records with id {topic}")]
+    #[error("there is no partition {partition} in a non-internal topic with id {topic}")]
     UnknownPartition {
         /// The topic.
         topic: TopicId,
@@ -102,9 +102,11 @@ pub enum GroupRefused {
     )]
     TooManyStarts,
     /// As many groups as possible have configs.
-    #[error("too many groups would have configs: delete those of some groups, or raise max.metadata.entries")]
+    #[error(
+        "too many groups would have configs: delete the configs of some groups, or raise max.metadata.entries"
+    )]
     TooManyConfigured,
     /// All 2^64 numbers are used up.
-    #[error("the cluster has no numbers left for share groups")]
+    #[error("the cluster has run out of ids for share groups")]
     Exhausted,
 }
