@@ -21,7 +21,7 @@ pub type Part<N> = (N, Option<N>);
 /// Why a quota is not possible.
 #[derive(Clone, Debug, PartialEq, thiserror::Error)]
 pub(crate) enum ClientQuotaError {
-    #[error("a quota is for a user, a client-id, or both, each named once")]
+    #[error("a quota must specify a user, a client-id, or both, each at most once")]
     Entity,
     #[error("quotas for '{0}' are not supported: use user or client-id")]
     EntityType(String),

@@ -38,9 +38,9 @@ pub(crate) struct Shares {
 pub(crate) enum ConnectionLimit {
     #[error("too many connections: {client} has used up its share, limit={limit}")]
     Share { client: Principal, limit: usize },
-    #[error("too many connections of all clients together, limit={0}")]
+    #[error("too many connections in total, limit={0}")]
     Total(usize),
-    #[error("too many connections of all clients together, max.connections={0}")]
+    #[error("too many connections in total, max.connections={0}")]
     Configured(usize),
     #[error("too many connections from {ip}, max.connections.per.ip={limit}")]
     PerIp { ip: IpAddr, limit: usize },
@@ -139,7 +139,7 @@ impl Clients {
 
     /// The use of the connections: in total, by the largest client, and by the address that is nearest to its limit.
     pub(crate) fn usage(&self) -> Vec<Usage> {
-        const MORE: &str = "look for a client that leaks them, or raise `ulimit -Hn` and the setting memory";
+        const MORE: &str = "look for a client that leaks connections, or raise `ulimit -Hn` and the `memory` setting";
         let table = self.table();
         let usage = |name, what, remedy, used: usize, max: usize| Usage {
             name,
@@ -164,7 +164,7 @@ impl Clients {
         let limited = limited.filter(|(_, limit)| (1..self.limit).contains(limit));
         all.extend(limited.max_by_key(|(count, limit)| count * 1000 / limit).map(|(count, limit)| {
             let remedy =
-                "raise max.connections.per.ip or its overrides; the log names the addresses that are refused";
+                "raise max.connections.per.ip or its overrides; the log lists the addresses that are refused";
             usage("kafka_connections_per_ip", "Kafka connections from one address", remedy, count, limit)
         }));
         all
@@ -459,7 +459,7 @@ mod tests {
         assert_eq!(open.each_ref().map(Vec::len), [2, 3, 0, 1]);
         let refusal = |host| clients.admit(peer(host, 0)).unwrap_err().to_string();
         assert_eq!(refusal(1), "too many connections from 10.0.0.1, max.connections.per.ip=2");
-        assert_eq!(refusal(4), "too many connections of all clients together, max.connections=6");
+        assert_eq!(refusal(4), "too many connections in total, max.connections=6");
         assert_eq!(clients.usage().iter().filter_map(Usage::problem).count(), 2);
 
         clients.configure(ConnectionConfigs { total: 1, ..ConnectionConfigs::default() });

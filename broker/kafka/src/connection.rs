@@ -54,28 +54,28 @@ pub(crate) enum Closed {
     #[error("this broker is stopping")]
     Stopping,
     /// This broker cannot help the client and has told it so.
-    #[error("this broker is cut off from the others, so that the client should use another one")]
+    #[error("this broker is cut off from the other brokers, so the client should use another broker")]
     CutOff,
     /// The client has a wrong password, or sent something else than a login.
-    #[error("the client could not log in")]
+    #[error("the client failed to authenticate")]
     FailedLogin,
     /// The cluster asks for a login, and the client requests something else.
-    #[error("{0:?} needs a login")]
+    #[error("{0:?} requires authentication")]
     NeedsLogin(ApiKey),
     /// The client's token has expired, or the cluster has begun to ask for a login.
-    #[error("the client needs a new login")]
+    #[error("the client must authenticate again")]
     LateLogin,
     /// The client has logged in with a password, and its user has none any more.
-    #[error("the user is deleted")]
+    #[error("the client's user was deleted")]
     DeletedUser,
     /// The client sent no request for this long.
     #[error("no request for {0:?}")]
     Idle(Duration),
     /// The client reads its response too slowly or not at all.
-    #[error("the client read nothing for {0:?}, or less than 64 KiB a second")]
+    #[error("the client read nothing for {0:?}, or read less than 64 KiB per second")]
     WriteStall(Duration),
     /// The client reads its response slowly, and other clients need its memory.
-    #[error("the client reads less than 64 KiB a second, while other clients wait for memory")]
+    #[error("the client reads less than 64 KiB per second, while other clients wait for memory")]
     SlowReader,
     /// The network failed.
     #[error("cannot write a response: {0}")]

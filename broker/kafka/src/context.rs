@@ -111,7 +111,7 @@ impl ServerContext {
 
     /// The pools that can refuse a client, and what that means for it.
     pub(crate) fn refusing(&self) -> impl Iterator<Item = (&Arc<Pool>, Harm)> {
-        let requests = (self.requests.pool(), Harm::Stops("requests, and closes connections"));
+        let requests = (self.requests.pool(), Harm::Stops("requests, so it closes connections"));
         [requests].into_iter().chain(self.responses.refusing())
     }
 }

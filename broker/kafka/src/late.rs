@@ -54,7 +54,7 @@ pub(crate) enum Step {
 /// A request that its client has given up.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 #[error(
-    "a transactional request is late: its producer has closed this connection, or has gone on over a newer one"
+    "a transactional request arrived too late: its producer closed this connection, or continued on a newer connection"
 )]
 pub(crate) struct Late;
 

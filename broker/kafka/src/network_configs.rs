@@ -84,7 +84,7 @@ impl ConnectionConfigs {
         for (host, limit) in metadata.connection_overrides().collect::<Vec<_>>() {
             match timeout(LOOKUP_WITHIN, lookup_host((host, 0))).await {
                 Ok(Ok(found)) => overrides.extend(found.map(|it| (it.ip().to_canonical(), limit as usize))),
-                _ => tracing::warn!(host, "cannot resolve this name of max.connections.per.ip.overrides"),
+                _ => tracing::warn!(host, "cannot resolve a host name in max.connections.per.ip.overrides"),
             }
         }
         let [total, per_ip] =

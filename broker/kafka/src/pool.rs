@@ -322,7 +322,7 @@ impl fmt::Display for Shortage {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::Share(bytes) => write!(f, "this client has used up its share of {bytes} bytes"),
-            Self::Pool(bytes) => write!(f, "all clients together have used up the limit of {bytes} bytes"),
+            Self::Pool(bytes) => write!(f, "all clients combined have used up the limit of {bytes} bytes"),
         }
     }
 }

@@ -76,33 +76,34 @@ impl RequestMetrics {
         };
         page.counter(
             "flotilla_kafka_connections_refused_total",
-            "Kafka clients that were turned away because too many were connected.",
+            "Kafka connections that were refused or closed because a connection limit was reached.",
             of(&self.refused_connections),
         );
         page.counters(
             ("flotilla_kafka_requests_total", "api"),
-            "Requests of Kafka clients.",
+            "Requests from Kafka clients, by API.",
             by_api(|requests| &requests.all),
         );
         page.counters(
             ("flotilla_kafka_request_errors_total", "api"),
-            "Requests of Kafka clients whose response has an error, or that have none because they were invalid.",
+            "Kafka requests whose response contained an error, or that got no response because they were invalid.",
             by_api(|requests| &requests.failed),
         );
         page.counter(
             "flotilla_kafka_requests_throttled_total",
-            "Requests that waited, because their clients had taken more than their quotas.",
+            "Kafka requests that were throttled because the client exceeded its quota.",
             of(&self.throttled_requests),
         );
         let times = || names.iter().map(String::as_str).zip(self.apis.iter().map(|(_, it)| it.times.read()));
         page.histograms(
             ("flotilla_kafka_request_seconds", "api"),
-            "Time from the last byte of a request to its response. A Fetch also waits for records, as its client asks.",
+            "Time from the last byte of a Kafka request to its response. For Fetch, this includes the time that the client \
+             asked the broker to wait for records.",
             times().filter(|(api, _)| ["Produce", "Fetch"].contains(api)).chain([("other", self.other_times.read())]),
         );
         page.histograms(
             ("flotilla_kafka_api_seconds", "api"),
-            "The same as flotilla_kafka_request_seconds, for each API that has had a request.",
+            "Time from the last byte of a Kafka request to its response, for each API that has received a request.",
             times().filter(|(_, times)| times.count() > 0),
         );
         self.traffic.add_totals(page);

@@ -88,10 +88,10 @@ impl ResponseBudget {
     /// The pools that refuse what does not fit. In the others it waits.
     pub(crate) fn refusing(&self) -> [(&Arc<Pool>, Harm); 4] {
         [
-            (self.waiting.pool(), Harm::Stops("large responses, and closes connections")),
+            (self.waiting.pool(), Harm::Stops("large responses, so it closes connections")),
             (
                 self.fetch_sessions.pool(),
-                Harm::Costs("fetch sessions, so some consumers name all partitions in each request"),
+                Harm::Costs("fetch sessions, so some consumers must list all partitions in each request"),
             ),
             (
                 self.share_sessions.pool(),

@@ -98,7 +98,7 @@ impl Port {
         tokio::spawn(task::isolated(async {
             let reason = serving.await;
             if !reason.is_ordinary() {
-                tracing::warn!(%reason, "close: a connection of this broker to itself");
+                tracing::warn!(%reason, "close: a connection from this broker to itself");
             }
         }));
         client
@@ -136,7 +136,7 @@ impl Port {
                 Harm::Costs(what) => (&mut *notices, what),
             };
             texts.push(format!(
-                "has too little memory for {what} ({}): raise the setting memory, or add brokers",
+                "has too little memory for {what} ({}): raise the `memory` setting, or add brokers",
                 pool.name
             ));
         }
@@ -151,17 +151,17 @@ impl Port {
     pub fn add_metrics(&self, page: &mut MetricsText) {
         page.gauge(
             "flotilla_kafka_connections",
-            "Kafka clients that are connected.",
+            "Open connections from Kafka clients.",
             self.clients.connections() as u64,
         );
         page.gauge(
             "flotilla_kafka_connections_limit",
-            "How many Kafka clients may be connected.",
+            "The maximum number of connections from Kafka clients.",
             self.clients.limit() as u64,
         );
         page.counters(
             ("flotilla_queue_refusals_total", "queue"),
-            "How often a memory pool of the Kafka port refused a request, a response, a session or a redirect.",
+            "Requests, responses, sessions and redirects that a memory pool of the Kafka listener refused.",
             self.context.refusing().map(|(pool, _)| (pool.name, pool.refusals.count())),
         );
         let offenders = self.offenders();
@@ -263,7 +263,7 @@ impl Server {
     /// Returns when the socket is closed, so that a flood of connections cannot use up the file descriptors.
     async fn close(&mut self, Evicted { peer, task, reason }: Evicted) {
         self.port.context.request_metrics.refused_connection();
-        tracing::warn!(%peer, %reason, "close: an unused connection makes way for a new one");
+        tracing::warn!(%peer, %reason, "close: an unused connection was evicted to admit a new connection");
         if let Some(task) = task {
             task.abort();
             while !task.is_finished() && self.connections.join_next().await.is_some() {}
@@ -307,8 +307,8 @@ async fn serve_one(
             let accepting = TlsAcceptor::from(certificates.for_clients()).accept(stream);
             let stream = match timeout(context.limits.login, accepting).await {
                 Ok(Ok(stream)) => stream,
-                Ok(Err(why)) => return tracing::info!(%peer, %why, "close: no encryption"),
-                Err(_) => return tracing::info!(%peer, "close: no encryption in time"),
+                Ok(Err(why)) => return tracing::info!(%peer, %why, "close: the TLS handshake failed"),
+                Err(_) => return tracing::info!(%peer, "close: the TLS handshake timed out"),
             };
             let shown = stream.get_ref().1.peer_certificates().and_then(<[_]>::first).and_then(Owner::of);
             let session = Arc::new(session.with_encryption(true).with_certificate(shown));

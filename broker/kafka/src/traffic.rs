@@ -90,22 +90,28 @@ impl Traffic {
 
     pub(crate) fn add_totals(&self, page: &mut MetricsText) {
         let metrics = [
-            ("flotilla_produced_bytes_total", "Size of the batches that were committed."),
-            ("flotilla_produced_records_total", "Records that were committed."),
-            ("flotilla_fetched_bytes_total", "Size of the batches that consumers got."),
-            ("flotilla_fetched_records_total", "Records that consumers got."),
+            (
+                "flotilla_produced_bytes_total",
+                "Bytes of record batches that were produced to this broker and committed.",
+            ),
+            ("flotilla_produced_records_total", "Records that were produced to this broker and committed."),
+            (
+                "flotilla_fetched_bytes_total",
+                "Bytes of record batches that consumers fetched from this broker.",
+            ),
+            ("flotilla_fetched_records_total", "Records that consumers fetched from this broker."),
         ];
         for (position, (name, help)) in metrics.into_iter().enumerate() {
             page.counter(name, help, self.total.read(position));
         }
         page.counter(
             "flotilla_follower_fetched_bytes_total",
-            "Size of the batches that consumers got from this broker as a follower.",
+            "Bytes of record batches that consumers fetched from follower replicas on this broker.",
             self.follower_bytes.load(Ordering::Relaxed),
         );
         page.counter(
             "flotilla_follower_redirects_total",
-            "How often this broker, as a leader, sent a consumer to a follower in its rack.",
+            "Times that this broker, as a leader, redirected a consumer to a follower in the consumer's rack.",
             self.redirects.load(Ordering::Relaxed),
         );
     }
@@ -129,10 +135,22 @@ impl Traffic {
         topics
             .extend(Some((OTHER_TOPICS.into(), read(&self.others))).filter(|(_, counts)| *counts != [0; 4]));
         let metrics = [
-            ("flotilla_topic_produced_bytes_total", "Size of the batches that were committed in a topic."),
-            ("flotilla_topic_produced_records_total", "Records that were committed in a topic."),
-            ("flotilla_topic_fetched_bytes_total", "Size of the batches that consumers got from a topic."),
-            ("flotilla_topic_fetched_records_total", "Records that consumers got from a topic."),
+            (
+                "flotilla_topic_produced_bytes_total",
+                "Bytes of record batches that were produced to this broker and committed, by topic.",
+            ),
+            (
+                "flotilla_topic_produced_records_total",
+                "Records that were produced to this broker and committed, by topic.",
+            ),
+            (
+                "flotilla_topic_fetched_bytes_total",
+                "Bytes of record batches that consumers fetched from this broker, by topic.",
+            ),
+            (
+                "flotilla_topic_fetched_records_total",
+                "Records that consumers fetched from this broker, by topic.",
+            ),
         ];
         for (position, (name, help)) in metrics.into_iter().enumerate() {
             page.counters(

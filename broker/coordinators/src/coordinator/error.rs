@@ -12,7 +12,7 @@ pub enum CoordinatorError {
     #[error("the coordinator is loading")]
     Loading,
     /// Backpressure: see [`COMMANDS_MAX`](super::COMMANDS_MAX).
-    #[error("too many commands wait for the log")]
+    #[error("too many commands are waiting to be replicated")]
     Overloaded,
 }
 
@@ -30,7 +30,7 @@ impl CoordinatorError {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum NotReplicated {
     /// This replica does not lead any more.
-    #[error("this replica does not lead any more")]
+    #[error("this replica is no longer the leader")]
     NotLeader,
     /// The command is larger than an entry of the log may be.
     #[error("the command is too large")]

@@ -129,5 +129,5 @@ impl<S: Store> LogMachine for StoreMachine<S> {
 
 /// The error for an entry or a snapshot that this version cannot decode.
 pub(crate) fn newer_version() -> CannotApply {
-    CannotApply("a newer version wrote it; upgrade this broker".to_owned())
+    CannotApply("a newer version wrote this data; upgrade this broker".to_owned())
 }

@@ -124,7 +124,7 @@ impl<C: Coordinator> Runtime<C> {
                 // would otherwise go on leading a partition that has no coordinator.
                 assert!(
                     !self.shared.state.is_poisoned(),
-                    "a coordinator has panicked while it handled a request"
+                    "a coordinator panicked while handling a request"
                 );
                 return;
             };

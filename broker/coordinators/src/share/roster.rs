@@ -103,7 +103,7 @@ impl Roster {
                 let most = at.metadata.cluster_number(&GROUP_SHARE_MAX_SIZE);
                 if entry.group.size() as u64 >= most.unsigned_abs() {
                     return Err(GroupError::Limit(format!(
-                        "a share group may have {most} members: raise group.share.max.size"
+                        "a share group may have at most {most} members: raise group.share.max.size"
                     )));
                 }
                 if entry.closed.strong_count() > 0 {
@@ -239,7 +239,7 @@ fn check(request: &ShareHeartbeat) -> Result<(), GroupError> {
         if request.group.as_str().trim().is_empty() || request.group.as_str().len() > MAX_GROUP_NAME_BYTES {
             format!("the group.id of a share group must have 1 to {MAX_GROUP_NAME_BYTES} bytes")
         } else if id.trim().is_empty() || id.chars().count() > MEMBER_ID_CHARS_MAX {
-            format!("the id of a member must have 1 to {MEMBER_ID_CHARS_MAX} characters")
+            format!("the member id must have 1 to {MEMBER_ID_CHARS_MAX} characters")
         } else if request.rack.as_ref().is_some_and(|rack| rack.trim().is_empty()) {
             "the rack must not be empty: leave it out instead".to_owned()
         } else if request.epoch < ShareHeartbeat::LEAVE {

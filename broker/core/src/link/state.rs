@@ -63,21 +63,23 @@ pub struct LinkState {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, thiserror::Error)]
 #[allow(missing_docs, reason = "each message says what its fields are")]
 pub enum LinkStop {
-    #[error("the source has lost or replaced records that the copy has, at offset {from} or before it")]
+    #[error(
+        "the source cluster lost or replaced records that were already copied, at or before offset {from}"
+    )]
     Diverged { from: Offset },
     #[error(
-        "the link was behind for longer than delete.retention.ms, so the source may have removed tombstones"
+        "the link was behind for longer than delete.retention.ms, so the source cluster may have removed tombstones"
     )]
     MissedTombstones,
-    #[error("the source does not have the end of the copy: it may have lost records")]
+    #[error("the source cluster does not have the last records that were copied: it may have lost records")]
     SourceBehind,
-    #[error("the topic is gone at the source, or was created again")]
+    #[error("the topic was deleted or recreated in the source cluster")]
     TopicGone,
-    #[error("the link's user may not read the topic at the source")]
+    #[error("the link's user is not authorized to read the topic in the source cluster")]
     Denied,
-    #[error("the records at offset {at} have a format from before Kafka 0.11")]
+    #[error("the records at offset {at} use a format from before Kafka 0.11")]
     OldFormat { at: Offset },
-    #[error("the batch at offset {at} has more than {MAX_BATCH_BYTES} bytes")]
+    #[error("the batch at offset {at} is larger than {MAX_BATCH_BYTES} bytes")]
     TooLarge { at: Offset },
     #[error("a batch at offset {at} or shortly after it is damaged, or decompresses to more than 64 MiB")]
     Unreadable { at: Offset },

@@ -48,7 +48,7 @@ pub enum BatchRefusal {
         found: i32,
     },
     /// A newer instance of the producer, with a higher epoch, has taken over.
-    #[error("producer {producer} sent epoch {found}, but epoch {current} has taken over")]
+    #[error("producer {producer} sent epoch {found}, but is fenced by the newer epoch {current}")]
     StaleProducerEpoch {
         /// The producer's id.
         producer: i64,
@@ -67,7 +67,7 @@ pub enum BatchRefusal {
     #[error("the batch does not belong to its producer's open transaction")]
     OutsideTransaction,
     /// A link's step does not begin at the end of the partition, or the link has ended.
-    #[error("the step does not continue the copy")]
+    #[error("the link's write does not start at the end of the partition, or the link has ended")]
     StaleCopy,
 }
 

@@ -327,7 +327,7 @@ pub fn producers_of(answer: &[u8]) -> Option<Vec<ActiveProducer>> {
 }
 
 fn newer() -> CannotApply {
-    CannotApply("a newer version wrote it; upgrade this broker".to_owned())
+    CannotApply("a newer version wrote this data; upgrade this broker".to_owned())
 }
 
 impl LogMachine for PartitionMachine {

@@ -36,7 +36,7 @@ pub struct WantedEntries {
 
 /// The log lacks committed records. That must never look like a gap that compaction has left.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
-#[error("the log entries do not hold the records from offset {0} on")]
+#[error("the log entries do not contain the records from offset {0} onward")]
 pub struct MissingRecords(Offset);
 
 /// Collects batches until a limit is reached.

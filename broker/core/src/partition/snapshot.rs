@@ -91,7 +91,7 @@ impl Stored {
         if stored.as_ref().is_some_and(|stored| !stored.is_sound()) {
             return Err(io::Error::new(
                 io::ErrorKind::InvalidData,
-                "the partition's state contradicts itself",
+                "the partition's state is inconsistent",
             ));
         }
         Ok(stored)

@@ -53,11 +53,11 @@ pub struct AclFilter {
 pub enum AclError {
     #[error("delegation tokens are not supported: use topics, groups, transactional ids and the cluster")]
     DelegationToken,
-    #[error("unknown type of a resource: use topics, groups, transactional ids and the cluster")]
+    #[error("unknown resource type: use topics, groups, transactional ids and the cluster")]
     ResourceType,
-    #[error("unknown type of a pattern: use literal or prefixed")]
+    #[error("unknown pattern type: use literal or prefixed")]
     PatternType,
-    #[error("invalid name of the cluster: use '{CLUSTER}'")]
+    #[error("invalid cluster name: use '{CLUSTER}'")]
     ClusterName,
     #[error(transparent)]
     ResourceName(#[from] PatternError),
@@ -69,7 +69,7 @@ pub enum AclError {
     Host,
     #[error("unknown operation")]
     Operation,
-    #[error("unknown type of a permission: use allow or deny")]
+    #[error("unknown permission type: use allow or deny")]
     PermissionType,
 }
 

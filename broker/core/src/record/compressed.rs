@@ -46,7 +46,7 @@ pub(super) fn scan(
         Compression::Lz4 if has_linked_blocks(bytes) => Err((
             0,
             Stop::Decompressor(io::Error::other(
-                "Java clients cannot read linked blocks: use independent ones",
+                "Java clients cannot read linked blocks: use independent blocks",
             )),
         )),
         Compression::Lz4 => {
@@ -146,7 +146,7 @@ struct CutOff;
 
 impl Read for CutOff {
     fn read(&mut self, _: &mut [u8]) -> io::Result<usize> {
-        Err(io::Error::new(io::ErrorKind::InvalidData, "the frame is cut off"))
+        Err(io::Error::new(io::ErrorKind::InvalidData, "the frame is truncated"))
     }
 }
 
@@ -334,7 +334,7 @@ impl<'a> Snappy<'a> {
     fn next_block(&mut self) -> io::Result<()> {
         let mut block = std::mem::take(&mut self.rest);
         if self.has_lengths {
-            let cut_off = || io::Error::new(io::ErrorKind::InvalidData, "a snappy block is cut off");
+            let cut_off = || io::Error::new(io::ErrorKind::InvalidData, "a snappy block is truncated");
             let (length, after) = block.split_first_chunk().ok_or_else(cut_off)?;
             let length = u32::from_be_bytes(*length) as usize;
             (block, self.rest) = after.split_at_checked(length).ok_or_else(cut_off)?;

@@ -60,7 +60,7 @@ pub fn contents(
         let Some(found) = records.next_whole().map(|record| content(batch, &record)) else {
             positions = 0..0;
             return Some(Err(match is_cut {
-                true => BatchError::Decompress { compression, why: format!("it has more than {most} bytes") },
+                true => BatchError::Decompress { compression, why: format!("they exceed {most} bytes") },
                 false => BatchError::Records { position },
             }));
         };

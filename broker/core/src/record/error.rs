@@ -10,7 +10,7 @@ pub enum BatchError {
     #[error("the request has no record batch for this partition; send exactly one")]
     Missing,
     /// There are fewer bytes than the header needs, or than it declares.
-    #[error("the record batch is cut off: it needs {needed} bytes and has {found}")]
+    #[error("the record batch is truncated: expected {needed} bytes, found {found}")]
     CutOff {
         /// The number of bytes that the batch needs.
         needed: u64,
@@ -19,7 +19,7 @@ pub enum BatchError {
     },
     /// The length field is smaller than a header.
     #[error(
-        "the record batch declares {declared} bytes after its length field, but a header alone has {least}"
+        "the record batch declares {declared} bytes after its length field, but the header alone needs {least}"
     )]
     Length {
         /// The value of the length field.
@@ -51,8 +51,8 @@ pub enum BatchError {
     },
     /// The record count and the last offset delta do not match, or the count is not positive.
     #[error(
-        "the record batch declares {records} records and the last offset delta {last_offset_delta}: \
-         it must have a record, and the delta must be one less than their number"
+        "the record batch declares {records} records and the last offset delta {last_offset_delta}: a batch needs at least \
+         one record, and the delta must be the record count minus 1"
     )]
     Count {
         /// The record count in the header.
@@ -83,7 +83,7 @@ pub enum BatchError {
     #[error("a transactional batch needs a producer id and an epoch")]
     Transactional,
     /// The attributes have a bit that only brokers set.
-    #[error("the batch's attributes {attributes:#06x} have a bit that only brokers may set")]
+    #[error("the batch's attributes {attributes:#06x} include a bit that only brokers may set")]
     Attributes {
         /// The attributes.
         attributes: i16,
@@ -93,7 +93,7 @@ pub enum BatchError {
     LogAppendTime,
     /// A record's timestamp lies too far in the future.
     #[error(
-        "a record has the timestamp {timestamp}, but it is {now} now: use milliseconds since 1970, and check the clock"
+        "a record has the timestamp {timestamp}, but the current time is {now}: use milliseconds since 1970, and check the clock"
     )]
     Future {
         /// The largest timestamp of the batch, in milliseconds since 1970.
@@ -127,7 +127,7 @@ pub enum BatchError {
         codec: u8,
     },
     /// The client uses a protocol version that does not know zstd (KIP-110).
-    #[error("zstd needs version 7 of Produce or later")]
+    #[error("zstd requires Produce version 7 or later")]
     ZstdTooEarly,
     /// The batch has a producer id, but no valid epoch and sequence.
     #[error("producer {producer_id} sent epoch {epoch} and sequence {sequence}, but neither may be negative")]
@@ -153,7 +153,7 @@ pub enum BatchError {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum RecordError {
     /// The topic is compacted, and the record has no key.
-    #[error("a compacted topic accepts no record without a key")]
+    #[error("a compacted topic does not accept records without a key")]
     NoKey,
     /// The timestamp is too far from the broker's clock.
     #[error("{}", refusal(*.timestamp, *.now, *.limit_ms))]

@@ -30,7 +30,7 @@ impl FromStr for Isolation {
         match text.trim().to_ascii_lowercase().replace('-', "_").as_str() {
             "read_committed" => Ok(Self::ReadCommitted),
             "read_uncommitted" => Ok(Self::ReadUncommitted),
-            _ => Err("invalid isolation: use read_committed or read_uncommitted".to_owned()),
+            _ => Err("invalid isolation level: use read_committed or read_uncommitted".to_owned()),
         }
     }
 }

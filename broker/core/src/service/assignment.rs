@@ -19,7 +19,7 @@ pub enum AssignmentError {
     #[error("the partitions must be numbered from 0, without gaps or repetitions")]
     Numbering,
     /// A request for more partitions does not have one assignment for each.
-    #[error("{added} new partitions need as many assignments, found {assigned}")]
+    #[error("{added} new partitions need {added} assignments, found {assigned}")]
     Count {
         /// The number of new partitions.
         added: usize,
@@ -36,7 +36,7 @@ pub enum AssignmentError {
     },
     /// A new partition could not elect a leader.
     #[error(
-        "a partition with {replicas} replicas needs {majority} live brokers, and only {live} of its brokers are"
+        "a partition with {replicas} replicas needs {majority} live brokers, but only {live} of its brokers are live"
     )]
     TooFewLive {
         /// Its replicas.

@@ -87,9 +87,9 @@ impl From<GroupRefused> for TopicError {
         const _: () = assert!(MAX_GROUP_NAME_BYTES == 255);
         let feature = match refused {
             GroupRefused::Setting(error) => return Self::Setting(error),
-            GroupRefused::BadName => "a config of a group whose name has more than 255 bytes",
+            GroupRefused::BadName => "setting configs for a group whose name is longer than 255 bytes",
             GroupRefused::TooManyConfigured => "setting configs for more groups than max.metadata.entries",
-            _ => "this change of a group",
+            _ => "this change to a group",
         };
         Self::Unsupported { feature }
     }

@@ -202,7 +202,7 @@ pub enum PartitionError {
     #[error("the topic is internal: clients cannot change it")]
     Internal,
     /// The topic is only compacted, so its records must not be deleted by offset.
-    #[error("the topic's cleanup.policy is compact: add delete to it before you delete records")]
+    #[error("the topic's cleanup.policy is compact: add 'delete' to the policy before you delete records")]
     Compacted,
     /// The topic follows another cluster, so only its link may change it.
     #[error("the topic is linked to another cluster, so it is read-only until `flotilla link promote`")]
@@ -211,7 +211,7 @@ pub enum PartitionError {
     #[error("the topic is not linked to another cluster")]
     NotLinked,
     /// A link's step is repeated or late, another link was faster, or the link has ended.
-    #[error("the step does not continue the copy")]
+    #[error("the link's write does not start at the end of the partition, or the link has ended")]
     StaleCopy,
     /// Another broker leads the partition, or there is no leader.
     #[error("this broker does not lead the partition")]
@@ -226,7 +226,7 @@ pub enum PartitionError {
     #[error("too many batches are in flight on this broker; try again")]
     Overloaded,
     /// No majority of the replicas answers.
-    #[error("no majority of the partition's replicas answers; nothing was appended")]
+    #[error("the leader cannot reach a majority of the partition's replicas; nothing was appended")]
     NoMajority,
     /// The batch was appended, but the timeout passed or the leader changed before it was committed. It may still be
     /// committed. An idempotent producer can safely send it again.
@@ -295,7 +295,7 @@ pub enum PartitionError {
         found: i32,
     },
     /// This broker cannot read or write the partition's log, cannot read its objects, or has fenced its replica. Its log says why.
-    #[error("this broker cannot use its copy of the partition; see the broker's log")]
+    #[error("this broker cannot use its replica of the partition; see the broker's log")]
     Storage,
     /// This broker is shutting down.
     #[error("this broker is stopping")]

@@ -23,7 +23,9 @@ pub enum SecurityError {
     #[error("the managers cannot be reached: try again")]
     NoManagers,
     /// It may have changed, or may still change.
-    #[error("no answer within {waited:?}: it may have changed. The same request can be repeated")]
+    #[error(
+        "no response within {waited:?}, so the change may or may not have been applied. It is safe to repeat the request"
+    )]
     Unknown {
         /// How long the broker waited.
         waited: Duration,
@@ -34,16 +36,16 @@ pub enum SecurityError {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, serde::Serialize, serde::Deserialize, thiserror::Error)]
 pub enum Denied {
     /// A right for a topic, which may not even exist.
-    #[error("you lack the right to do this with the topic")]
+    #[error("not authorized to perform this operation on the topic")]
     Topic,
     /// A right for a group, which may not even exist.
-    #[error("you lack the right to do this with the group")]
+    #[error("not authorized to perform this operation on the group")]
     Group,
     /// A right for the cluster.
-    #[error("you lack the right to do this with the cluster")]
+    #[error("not authorized to perform this operation on the cluster")]
     Cluster,
     /// A right for a transactional id.
-    #[error("you lack the right to do this with the transactional id")]
+    #[error("not authorized to perform this operation on the transactional id")]
     TransactionalId,
 }
 

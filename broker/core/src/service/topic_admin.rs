@@ -46,8 +46,8 @@ impl CreatedTopic {
     /// not.
     pub fn warning(&self) -> Option<&'static str> {
         (self.replicas == 2).then_some(
-            "a topic with 2 replicas survives no failure: a partition needs a majority of its replicas, so it is \
-             unavailable while either broker is down. Use 3 replicas",
+            "a topic with 2 replicas cannot tolerate a broker failure: a partition needs a majority of its replicas, so it \
+             is unavailable while either broker is down. Use 3 replicas",
         )
     }
 }
@@ -110,7 +110,7 @@ pub enum TopicError {
     #[error(transparent)]
     Unplaced(manager_metadata::placement::PlacementError),
     /// The topic has as many partitions already, or more.
-    #[error("the topic has {partitions} partitions; choose a higher number than that")]
+    #[error("the topic has {partitions} partitions; choose a higher number")]
     NotMore {
         /// Its partitions.
         partitions: usize,
@@ -124,7 +124,7 @@ pub enum TopicError {
         limit: usize,
     },
     /// A partition has one replica on a broker.
-    #[error("broker {broker} is listed twice: a partition has one replica on a broker")]
+    #[error("broker {broker} is listed twice: a broker can hold only one replica of a partition")]
     RepeatedBroker {
         /// The broker.
         broker: NodeId,
@@ -156,7 +156,7 @@ pub enum TopicError {
     },
     /// So many brokers are down that a new partition would have no majority.
     #[error(
-        "{replicas} replicas need {majority} live brokers, found {live} of {registered}; restart the others first"
+        "{replicas} replicas need {majority} live brokers, found {live} of {registered}; restart the other brokers first"
     )]
     TooFewLive {
         /// Replicas of each partition.
@@ -180,17 +180,17 @@ pub enum TopicError {
     /// This broker no longer follows the metadata.
     #[error(
         "this broker has stopped following the cluster's metadata, and its log says why; use another broker. If a newer \
-         version wrote the metadata, upgrade this one"
+         version wrote the metadata, upgrade this broker"
     )]
     OutdatedBroker,
     /// Some nodes do not know the command that this broker sent.
     #[error("some nodes of the cluster are older than this broker; upgrade them")]
     OutdatedNodes,
     /// This broker is shutting down.
-    #[error("this broker is stopping; use another one")]
+    #[error("this broker is stopping; use another broker")]
     Stopping,
     /// The managers may have made the change, or may still make it.
-    #[error("no answer within {waited:?}, and the change may have been made; check before you try again")]
+    #[error("no response within {waited:?}, but the change may have been made; check before you try again")]
     Unknown {
         /// How long the broker waited.
         waited: Duration,

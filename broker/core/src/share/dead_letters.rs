@@ -50,7 +50,7 @@ impl ShareRuntime {
         };
         let (topic, copies) = configs
             .and_then(|configs| Some((configs.dead_letter_topic?, configs.copies_dead_letters)))
-            .ok_or("the managers do not confirm that it has no dead-letter topic")?;
+            .ok_or("the managers have not confirmed that the group has no dead-letter topic")?;
         self.host.write_letters(&topic, copies.then_some(&*self.partition), archiving).await.map(|()| true)
     }
 }

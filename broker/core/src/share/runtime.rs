@@ -194,7 +194,7 @@ impl ShareRuntime {
             let (number, confirmed) = (question.number, self.host.confirm(&question.groups).await);
             let is_answered = confirmed.is_some();
             let outcome =
-                if is_answered { Ok(()) } else { Err("the managers do not confirm the group configs") };
+                if is_answered { Ok(()) } else { Err("the managers have not confirmed the group configs") };
             self.host.report(Work::Question, outcome);
             let policies = confirmed
                 .map(|all| question.groups.iter().copied().zip(all.iter().map(|it| it.policy)).collect());

@@ -49,7 +49,9 @@ const UPSERTION: &[Field] = &[
 /// Why a user keeps its passwords.
 #[derive(Clone, Debug, thiserror::Error)]
 enum Refused {
-    #[error("it is a superuser: end that first, with `flotilla cluster superuser NAME --undo`")]
+    #[error(
+        "cannot delete the last password of a superuser: first run `flotilla cluster superuser NAME --undo`"
+    )]
     LastPassword,
     #[error(transparent)]
     Name(#[from] UserNameError),
@@ -111,7 +113,7 @@ pub async fn set_password(
         let change = match password {
             Some(password) => {
                 let random = generate(&SystemRandom::new())
-                    .map_err(|_| ("the system has no random numbers".to_owned(), None))?;
+                    .map_err(|_| ("the operating system cannot provide random numbers".to_owned(), None))?;
                 let salt = salt(random.expose());
                 let salted = SaltedPassword::new(mechanism, password, &salt, DEFAULT_ITERATIONS);
                 salted

@@ -51,10 +51,12 @@ pub(crate) enum CallError {
     #[error(transparent)]
     Late(#[from] Late),
     /// The response is large, and cannot even wait for memory.
-    #[error("too many large responses wait for clients that do not read theirs")]
+    #[error(
+        "too many large responses are waiting for memory, because clients are not reading their responses"
+    )]
     NoMemory,
     /// The request would take too much of this broker's memory.
-    #[error("a request has {0} elements, but the memory of this broker allows {1}")]
+    #[error("a request has {0} elements, but this broker's memory allows at most {1}")]
     TooManyElements(usize, usize),
     /// ApiVersions does not list the API yet.
     #[error("{api:?} needs feature level {needs}: finish the upgrade of the cluster")]

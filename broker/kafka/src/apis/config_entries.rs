@@ -183,18 +183,18 @@ pub(super) fn of_broker(settings: &BrokerSettings, needs_sasl: bool) -> Vec<Entr
     let own = [
         ("broker.id", Kind::Int, "The id of the broker.", settings.id.to_string()),
         ("node.id", Kind::Int, "The id of the broker.", settings.id.to_string()),
-        ("process.roles", Kind::List, "The managers are other processes.", "broker".to_owned()),
+        ("process.roles", Kind::List, "Always `broker`: managers are separate nodes.", "broker".to_owned()),
         ("log.dirs", Kind::List, "The data directory.", settings.data.clone()),
         (
             "listeners",
             Kind::List,
-            "Where the broker accepts clients.",
+            "The addresses on which the broker accepts client connections.",
             listeners(&|name, it| format!("{name}://{}", it.bound)),
         ),
         (
             "advertised.listeners",
             Kind::List,
-            "The addresses that clients are given.",
+            "The addresses that the broker advertises to clients.",
             listeners(&|name, it| format!("{name}://{}", it.advertised)),
         ),
         (
@@ -208,7 +208,7 @@ pub(super) fn of_broker(settings: &BrokerSettings, needs_sasl: bool) -> Vec<Entr
     let rack = settings
         .rack
         .as_ref()
-        .map(|rack| ("broker.rack", Kind::String, "Where the broker runs.", rack.to_string()));
+        .map(|rack| ("broker.rack", Kind::String, "The rack or availability zone of the broker.", rack.to_string()));
     let own = own.into_iter().chain(rack).map(|(name, kind, documentation, value)| {
         let source = ConfigSource::StaticBroker;
         let synonyms = vec![Synonym { source, name, value: value.clone() }];

@@ -43,7 +43,7 @@ pub fn check_promise(change: &ConfigChange) -> Result<(), SettingError> {
         && batches.normalize(value)?.parse().is_ok_and(|bytes: usize| bytes > MAX_BATCH_BYTES)
     {
         return Err(batches
-            .invalid(value, format!("at most {MAX_BATCH_BYTES}, the largest batch that the log takes")));
+            .invalid(value, format!("at most {MAX_BATCH_BYTES}, the largest batch that the log can store")));
     }
     Ok(())
 }
@@ -54,21 +54,21 @@ pub(super) fn broker_named(backend: &dyn Backend, name: &str) -> Result<Option<N
     match name {
         "" => Ok(None),
         _ if name.parse() == Ok(id.as_u64()) => Ok(Some(id)),
-        _ => Err(TopicError::Unsupported { feature: "asking one broker about the configs of another" }),
+        _ => Err(TopicError::Unsupported { feature: "asking one broker for the configs of another broker" }),
     }
 }
 
 /// The group that a resource names.
 pub(super) fn group_named(name: &str) -> Result<&str, TopicError> {
     match name {
-        "" => Err(TopicError::Unsupported { feature: "a default config of all groups" }),
+        "" => Err(TopicError::Unsupported { feature: "a default config for all groups" }),
         _ => Ok(name),
     }
 }
 
 /// The value of a change that needs one.
 pub(super) fn required(value: Option<&str>) -> Result<String, TopicError> {
-    value.map(str::to_owned).ok_or(TopicError::Unsupported { feature: "a null value of a config" })
+    value.map(str::to_owned).ok_or(TopicError::Unsupported { feature: "a null config value" })
 }
 
 /// A request to change the configs of one resource.
@@ -106,7 +106,7 @@ impl Alteration<'_> {
         }
         let (target, known) = match self.kind {
             TOPIC if self.name.is_empty() => {
-                return Err(TopicError::Unsupported { feature: "a default config of all topics" });
+                return Err(TopicError::Unsupported { feature: "a default config for all topics" });
             }
             TOPIC => {
                 // No topic has an invalid name.

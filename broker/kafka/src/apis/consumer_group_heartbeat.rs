@@ -115,7 +115,7 @@ fn presence(request: &ConsumerGroupHeartbeatRequest) -> Result<Presence, String>
     ];
     for (what, name) in names {
         if name.is_some_and(|name| name.trim().is_empty() || name.len() > NAME_BYTES_MAX) {
-            return Err(format!("{what} needs 1 to {NAME_BYTES_MAX} bytes, and must not be blank"));
+            return Err(format!("{what} must be 1 to {NAME_BYTES_MAX} bytes long, and must not be blank"));
         }
     }
     let subscribes = request.subscribed_topic_names.is_some() || request.subscribed_topic_regex.is_some();
@@ -128,7 +128,7 @@ fn presence(request: &ConsumerGroupHeartbeatRequest) -> Result<Presence, String>
         LEAVES => Ok(Presence::Leaves),
         STEPS_AWAY if request.instance_id.is_none() => Err("epoch -2 needs a group.instance.id"),
         STEPS_AWAY => Ok(Presence::StepsAway),
-        epoch => Generation::from_wire(epoch).map(Presence::Stays).ok_or("no member epoch is below -2"),
+        epoch => Generation::from_wire(epoch).map(Presence::Stays).ok_or("the member epoch must be -2 or higher"),
     };
     presence.map_err(str::to_owned)
 }

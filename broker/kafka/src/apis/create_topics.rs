@@ -129,7 +129,7 @@ async fn create(
     }
     if topic.name.as_str() == KAFKA_METADATA_TOPIC {
         let message = format!(
-            "the name '{KAFKA_METADATA_TOPIC}' is reserved: Kafka's tools take it for the metadata log"
+            "the name '{KAFKA_METADATA_TOPIC}' is reserved: Kafka's tools treat it as the metadata log"
         );
         return Err(Refused { code: ResponseError::InvalidRequest, message });
     }

@@ -27,7 +27,7 @@ const COMPONENT: &[Field] = &[
     Field::new("match", Shape::Text),
 ];
 
-const TWO_TYPES: &str = "invalid filter: name at most a user and a client id";
+const TWO_TYPES: &str = "invalid filter: specify at most one user and one client id";
 
 pub(super) async fn answer(mut call: Call<'_>) -> Result<Response, CallError> {
     let request: DescribeClientQuotasRequest = call.decode().await?;

@@ -31,7 +31,7 @@ pub(super) async fn answer(mut call: Call<'_>) -> Result<Response, CallError> {
     let refused = match request.endpoint_type {
         BROKERS => None,
         CONTROLLERS => {
-            Some((ResponseError::MismatchedEndpointType, "this is a broker, and it knows only the brokers"))
+            Some((ResponseError::MismatchedEndpointType, "this endpoint is a broker, and can describe only brokers"))
         }
         _ => Some((ResponseError::UnsupportedEndpointType, "unknown endpoint type: use 1 for brokers")),
     };

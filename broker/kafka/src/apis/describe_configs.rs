@@ -127,7 +127,7 @@ fn entries(
             Ok(entries)
         }
         _ => Err(TopicError::Unsupported {
-            feature: "a description of anything but topics, brokers and groups",
+            feature: "describing the configs of anything but topics, brokers and groups",
         }),
     }
 }

@@ -148,16 +148,16 @@ fn result(partition: i32, before: Lead, now: Lead, is_preferred: bool) -> Partit
         (_, Lead::Absent) => Some((ResponseError::UnknownTopicOrPartition, "there is no such partition")),
         (_, Lead::None) if !is_preferred => Some((
             ResponseError::EligibleLeadersNotAvailable,
-            "only a majority of the replicas elects a leader: restart their brokers",
+            "electing a leader requires a majority of the replicas: restart their brokers",
         )),
         (Lead::Preferred, Lead::Preferred) => {
-            Some((ResponseError::ElectionNotNeeded, "the preferred broker leads already"))
+            Some((ResponseError::ElectionNotNeeded, "the preferred replica is already the leader"))
         }
         (_, Lead::Preferred) => None,
-        _ if !is_preferred => Some((ResponseError::ElectionNotNeeded, "the partition has a leader")),
+        _ if !is_preferred => Some((ResponseError::ElectionNotNeeded, "the partition already has a leader")),
         _ => Some((
             ResponseError::PreferredLeaderNotAvailable,
-            "the preferred broker is away, draining or lacks records: it leads as soon as it can",
+            "the preferred replica is down, draining or not in sync: it becomes the leader as soon as it can",
         )),
     };
     let result = PartitionResult::default().with_partition_id(partition).with_error_message(None);

@@ -109,7 +109,7 @@ impl ShareConsumer {
         call.authorizer().group(Operation::Read, group).map_err(error_code::of_denied)?;
         let longest = if epoch == NO_SESSION { LEASE_NAME_MAX } else { MEMBER_ID_MAX };
         let member = member.filter(|id| (1..=longest).contains(&id.chars().count()));
-        let member = member.ok_or_else(|| Failure::invalid("a member id has 1 to 36 characters"))?;
+        let member = member.ok_or_else(|| Failure::invalid("a member id must have 1 to 36 characters"))?;
         let (context, names) = (call.context, (group.as_str(), member.as_str()));
         let session = match epoch {
             NO_SESSION => None,
@@ -241,7 +241,7 @@ fn ranges(batches: &[AcknowledgementBatch<'_>]) -> Result<Vec<(Range<Offset>, Ac
         }
         next = last + 1;
         if types.len() != 1 && types.len() as i64 != next - first {
-            return Err(Failure::invalid("an acknowledgement batch has one type, or one for each offset"));
+            return Err(Failure::invalid("an acknowledgement batch must have either one type, or one type per offset"));
         }
         let mut start = first;
         for same in types.chunk_by(|one, other| one == other) {

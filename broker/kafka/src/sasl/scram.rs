@@ -51,7 +51,7 @@ impl ClientFirst {
     /// [`LoginError::Invalid`]
     pub(crate) fn parse(message: &[u8]) -> Result<Self, LoginError> {
         let text = text(message)?;
-        let invalid = LoginError::Invalid("the first message of SCRAM is malformed");
+        let invalid = LoginError::Invalid("the first SCRAM message is malformed");
         let (binding, rest) = text.split_once(',').ok_or(invalid)?;
         if binding != "n" && binding != "y" {
             return Err(LoginError::Invalid("channel binding is not supported"));
@@ -70,7 +70,7 @@ impl ClientFirst {
             }
         }
         if !acts_as.is_empty() && acts_as.strip_prefix("a=") != Some(name) {
-            return Err(LoginError::Invalid("a user can act only for itself"));
+            return Err(LoginError::Invalid("the authorization id must be empty or equal to the user name"));
         }
         let user = unescape_name(name).ok_or(invalid)?;
         let user = UserName::new(&user).map_err(|_| LoginError::Invalid("the user name is malformed"))?;
@@ -122,7 +122,7 @@ impl Exchange {
     /// # Errors
     /// [`LoginError::Invalid`], [`LoginError::Wrong`].
     pub(crate) fn finish(self, message: &[u8]) -> Result<(UserName, String), LoginError> {
-        let invalid = LoginError::Invalid("the last message of SCRAM is malformed");
+        let invalid = LoginError::Invalid("the final SCRAM message is malformed");
         let (unsigned, proof) = text(message)?.rsplit_once(",p=").ok_or(invalid)?;
         let mut attributes = unsigned.split(',');
         let (binding, nonce) = attributes.next().zip(attributes.next()).ok_or(invalid)?;
@@ -135,7 +135,7 @@ impl Exchange {
         // Before version 2.6.1, librdkafka repeats its own nonce in front.
         let repeated = nonce.strip_prefix("r=").and_then(|nonce| nonce.strip_suffix(&self.nonce));
         if !repeated.is_some_and(|repeated| self.nonce.starts_with(repeated)) {
-            return Err(LoginError::Invalid("the nonce is not that of this login"));
+            return Err(LoginError::Invalid("the nonce does not belong to this SCRAM exchange"));
         }
         let proof = from_base64(proof).filter(|proof| proof.len() == self.mechanism.key_bytes());
         let proof = proof.ok_or(LoginError::Invalid("the proof is malformed"))?;

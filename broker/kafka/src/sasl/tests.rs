@@ -80,7 +80,7 @@ fn a_recorded_login_cannot_be_replayed() {
     let (exchange, _) = Exchange::begin(SHA256, first, credential(SHA256), &nonce);
     assert_eq!(
         exchange.finish(FINAL.as_bytes()),
-        Err(LoginError::Invalid("the nonce is not that of this login"))
+        Err(LoginError::Invalid("the nonce does not belong to this SCRAM exchange"))
     );
 }
 

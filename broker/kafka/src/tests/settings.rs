@@ -286,7 +286,7 @@ async fn a_change_that_is_refused_says_what_is_allowed() {
             "invalid value 'true' for remote.storage.enable: use false",
         ),
         (vec![change("retention.ms", APPEND, Some("1"))], 40, "cannot append to retention.ms"),
-        (vec![change("retention.ms", SET, None)], 42, "a null value of a config"),
+        (vec![change("retention.ms", SET, None)], 42, "a null config value"),
         (vec![change("retention.ms", DELETE, None); 2], 42, "the same config twice"),
     ];
     for (configs, code, message) in cases {

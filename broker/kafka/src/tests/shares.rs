@@ -269,5 +269,5 @@ async fn a_request_with_more_elements_than_the_memory_allows_closes_its_connecti
     assert_eq!(connection.client.call(9, &metadata(5_000, 8)).await.topics.len(), 5_000);
     connection.client.send(9, &metadata(5_001, 8)).await;
     let closed = connection.served.await.unwrap().to_string();
-    assert_eq!(closed, "a request has 5001 elements, but the memory of this broker allows 5000");
+    assert_eq!(closed, "a request has 5001 elements, but this broker's memory allows at most 5000");
 }

@@ -244,7 +244,7 @@ async fn a_topic_with_two_replicas_is_created_with_a_warning() {
     let request = CreateTopicsRequest::default().with_topics(vec![topic("fragile", 1, 2)]);
     let created = server.client().await.call(7, &request).await.topics.remove(0);
     assert_eq!(created.error_code, 0);
-    assert!(created.error_message.is_some_and(|message| message.contains("survives no failure")));
+    assert!(created.error_message.is_some_and(|message| message.contains("cannot tolerate")));
 }
 
 #[tokio::test]

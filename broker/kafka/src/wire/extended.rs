@@ -73,7 +73,7 @@ impl<T: Extension> Decodable for Extended<T> {
         let (mut body, mut added) = (buf.get_bytes(buf.remaining()), [0; 4]);
         if let count @ 1.. = Self::added_bytes(version) {
             let (before, rest) = body.split_at(Self::position(&body)?);
-            let (found, after) = rest.split_at_checked(count).context("the message ends early")?;
+            let (found, after) = rest.split_at_checked(count).context("the message is truncated")?;
             added[..count].copy_from_slice(found);
             body = [before, after].concat().into();
         }

@@ -41,10 +41,10 @@ pub(crate) enum FrameError {
     #[error("closed by the client")]
     Closed,
     /// The client closed the connection inside a frame.
-    #[error("closed by the client inside a request")]
+    #[error("closed by the client in the middle of a request")]
     ClosedInside,
     /// The declared length is invalid.
-    #[error("a request declares {declared} bytes, but the limits are 8 and {limit}")]
+    #[error("a request declares {declared} bytes, but the size must be 8 to {limit} bytes")]
     Length {
         /// The declared length.
         declared: i32,
@@ -52,7 +52,7 @@ pub(crate) enum FrameError {
         limit: usize,
     },
     /// The frame was not complete in time.
-    #[error("a request was not complete within {after:?}, or arrived at less than 64 KiB a second")]
+    #[error("a request was not complete within {after:?}, or arrived at less than 64 KiB per second")]
     Unfinished {
         /// The time that it had.
         after: Duration,
@@ -61,7 +61,7 @@ pub(crate) enum FrameError {
     #[error("no memory for a request: {0}")]
     NoMemory(Shortage),
     /// The frame stalled, and other clients need its memory.
-    #[error("a request arrives at less than 64 KiB a second, while other clients wait for memory")]
+    #[error("a request arrives at less than 64 KiB per second, while other clients wait for memory")]
     Stalled,
     /// The network failed.
     #[error(transparent)]

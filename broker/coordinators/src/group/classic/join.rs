@@ -116,7 +116,7 @@ impl Group {
             Phase::Stable { .. } if is_unchanged && !is_leader => {
                 self.repeat_answer(turn, ticket, id, Vec::new());
             }
-            _ => self.rejoin(turn, ticket, id, request, "a member joins again"),
+            _ => self.rejoin(turn, ticket, id, request, "a member rejoins"),
         }
     }
 
@@ -166,13 +166,13 @@ impl Group {
         let level = request.level;
         let Phase::Stable { .. } = self.phase else {
             // The leader may already be assigning work to the old id, so the group starts again.
-            return self.rejoin(turn, ticket, &id, request, "a static member joins again");
+            return self.rejoin(turn, ticket, &id, request, "a static member rejoins");
         };
         if let Some(member) = self.members.get_mut(&id) {
             member.rejoin(request, ticket, turn.settings, turn.out);
         }
         if self.members.choose_protocol() != self.protocol {
-            return self.prepare_rebalance(turn, "a static member brings another protocol");
+            return self.prepare_rebalance(turn, "a static member changed the group's protocol");
         }
         let place = self.static_place(&id, level, old_leader);
         let command = Command::StoreGeneration { group: self.name.clone(), generation: self.stored() };

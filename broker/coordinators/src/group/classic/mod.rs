@@ -259,7 +259,7 @@ impl ClassicGroups {
         match group.phase {
             Phase::Empty => Ok(Some(group.stored())),
             Phase::Deleting => Err(GroupError::Unavailable),
-            _ if !has_consumers => Err(GroupError::NotConvertible("they are not consumers")),
+            _ if !has_consumers => Err(GroupError::NotConvertible("the members are not consumers")),
             Phase::Stable { .. } => Ok(Some(group.stored())),
             Phase::Preparing(_) | Phase::Completing { .. } => Err(GroupError::Loading),
         }

@@ -85,7 +85,7 @@ impl Group {
         let is_silent = |end: Option<Time>| end.is_some_and(|end| end <= turn.now);
         let silent = self.members.iter().filter(|(_, member)| is_silent(member.expires_at()));
         let silent: Vec<MemberId> = silent.map(|(id, _)| id.clone()).collect();
-        self.remove_members(turn, &silent, "members were silent for too long");
+        self.remove_members(turn, &silent, "the session of one or more members timed out");
     }
 
     /// Removes members, and starts a rebalance if there were any.
@@ -134,7 +134,7 @@ impl Group {
         // A static member keeps its place until its session ends.
         let missing = self.members.iter().filter(|(_, m)| !m.is_joining() && m.instance.is_none());
         let missing: Vec<MemberId> = missing.map(|(id, _)| id.clone()).collect();
-        self.remove_members(turn, &missing, "members did not join again in time");
+        self.remove_members(turn, &missing, "members did not rejoin in time");
         if self.members.is_empty() {
             self.become_empty(turn);
         } else if self.members.elect_joined_leader() {
@@ -184,6 +184,6 @@ impl Group {
         if let Phase::Completing { sync_by, .. } | Phase::Stable { sync_by } = &mut self.phase {
             *sync_by = None;
         }
-        self.remove_members(turn, &missing, "members did not ask for their assignment in time");
+        self.remove_members(turn, &missing, "members did not request their assignment in time");
     }
 }

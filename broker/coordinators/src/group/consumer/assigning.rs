@@ -102,7 +102,7 @@ impl Group {
             && partitions.saturating_sub(before) * TARGET_BYTES <= turn.room;
         if !fits {
             turn.out.memory_full.note(turn.now);
-            tracing::warn!(group = ?self.name, partitions, "no room for the assignment of a group");
+            tracing::warn!(group = ?self.name, partitions, "the group's assignment is too large for the coordinator");
         }
         fits
     }

@@ -166,7 +166,7 @@ impl Group {
         let by_name = || self.members.instance(leaving.instance.as_ref()?);
         let id = leaving.member.as_ref().or_else(by_name).ok_or(GroupError::UnknownMember)?.clone();
         self.members.check(&id, leaving.instance.as_ref())?;
-        self.remove(turn, &id, leaving.reason.as_deref().unwrap_or("it leaves"));
+        self.remove(turn, &id, leaving.reason.as_deref().unwrap_or("the member left the group"));
         Ok(())
     }
 }

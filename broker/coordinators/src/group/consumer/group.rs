@@ -101,7 +101,7 @@ impl Group {
     pub(super) fn rename(&mut self, turn: &mut Turn<'_>, old: &MemberId, new: &MemberId) {
         // The target stays right, unless the new client was a member, too.
         let is_stale = self.assigning.is_stale || self.members.get(new).is_some();
-        if let Some(member) = self.remove(turn, old, "another client is this static member") {
+        if let Some(member) = self.remove(turn, old, "another client took over this static member") {
             self.journal.change(new, GroupError::Unavailable, turn.out);
             self.members.insert(new, member);
             self.assigning.is_stale = is_stale;
@@ -144,7 +144,7 @@ impl Group {
         let overdue: Vec<_> = overdue.map(|(id, it)| (id.clone(), it.session_end() <= turn.now)).collect();
         for (id, is_silent) in overdue {
             let reason =
-                if is_silent { "it was silent for too long" } else { "it kept partitions for too long" };
+                if is_silent { "the member's session timed out" } else { "the member did not revoke its partitions in time" };
             self.remove(turn, &id, reason);
         }
         self.replicate(turn);

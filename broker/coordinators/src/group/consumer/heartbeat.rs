@@ -31,7 +31,7 @@ impl Group {
             Presence::Stays(epoch) => Some(self.stay(turn, request, epoch)?),
             Presence::Leaves => {
                 self.sender(&request)?;
-                self.remove(turn, &id, "it leaves");
+                self.remove(turn, &id, "the member left the group");
                 None
             }
             Presence::StepsAway => {

@@ -17,7 +17,7 @@ impl Pattern {
     /// [`GroupError::InvalidPattern`]
     pub(in crate::group) fn new(text: &str) -> Result<Self, GroupError> {
         if text.len() > PATTERN_BYTES_MAX {
-            return Err(GroupError::InvalidPattern(format!("it has more than {PATTERN_BYTES_MAX} bytes")));
+            return Err(GroupError::InvalidPattern(format!("the pattern is longer than {PATTERN_BYTES_MAX} bytes")));
         }
         // RE2 has neither flag. With `u`, folding the case of Unicode's classes can take seconds, and `x` lets spaces hide it.
         if text
@@ -110,7 +110,7 @@ mod tests {
             ("(?x)( ?iu)\\pL", "unrecognized flag"),
             ("a\\", "incomplete escape"),
             ("(a{1000}){1000}", "size limit"),
-            (&long, "more than 4096 bytes"),
+            (&long, "longer than 4096 bytes"),
         ] {
             let error = Pattern::new(pattern).expect_err("invalid").to_string();
             assert!(error.contains(cause) && !error.contains('\n'), "{error}");

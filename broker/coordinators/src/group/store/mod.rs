@@ -189,7 +189,7 @@ impl Store for GroupStore {
     fn restore(bytes: &[u8]) -> Result<Self, CannotApply> {
         let store = Self::read(bytes).map_err(|_| newer_version())?;
         if !store.is_sound() {
-            return Err(CannotApply("the state of the groups contradicts itself".to_owned()));
+            return Err(CannotApply("the state of the groups is inconsistent".to_owned()));
         }
         Ok(store)
     }

@@ -18,14 +18,15 @@ pub enum GroupError {
     #[error("this broker does not coordinate the group")]
     NotCoordinator,
     /// This broker has just become the coordinator.
-    #[error("this broker still loads the group")]
+    #[error("this broker is still loading the group")]
     Loading,
     /// The change could not be replicated in time, the group is being deleted, or the coordinator has no memory for it.
     #[error("the coordinator is not available; try again")]
     Unavailable,
     /// A group that has members needs a name, and no name may be too long.
     #[error(
-        "invalid name: group.id needs 1 to {NAME_BYTES_MAX} bytes; group.instance.id and protocols may have as many"
+        "invalid name: group.id must be 1 to {NAME_BYTES_MAX} bytes long, and the same maximum applies to group.instance.id \
+         and protocol names"
     )]
     InvalidName,
     /// The session timeout is too short or too long.
@@ -48,7 +49,7 @@ pub enum GroupError {
     #[error("the group has no such member")]
     UnknownMember,
     /// The member names a generation that is not the current one.
-    #[error("the group has another generation")]
+    #[error("the member's generation is not the group's current generation")]
     IllegalGeneration,
     /// Another client has taken over this static member (KIP-345).
     #[error("another client has joined with the same group.instance.id")]
@@ -81,13 +82,13 @@ pub enum GroupError {
     #[error("the classic group cannot change to the consumer protocol while it has members: {0}")]
     NotConvertible(&'static str),
     /// A heartbeat has an epoch that the member does not have. The member must give up its partitions.
-    #[error("the member has another epoch; give up all partitions, and join again")]
+    #[error("the member epoch is fenced; give up all partitions, and join again")]
     FencedMemberEpoch,
     /// A request about offsets has an epoch that the member does not have. The next heartbeat brings the right one.
-    #[error("the member has another epoch; try again after the next heartbeat")]
+    #[error("the member epoch is stale; try again after the next heartbeat")]
     StaleMemberEpoch,
     /// A static member has not left yet.
-    #[error("another member still has this group.instance.id")]
+    #[error("another member still uses this group.instance.id")]
     UnreleasedInstance,
     /// The coordinator has no assignor with this name.
     #[error("unknown assignor: group.remote.assignor must be uniform or range")]

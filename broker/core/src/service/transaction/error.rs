@@ -25,21 +25,22 @@ pub enum TransactionError {
     Concurrent,
     /// The epoch is not the current one.
     #[error(
-        "the producer is fenced: another instance has its transactional.id, or its transaction has timed out"
+        "the producer is fenced: another instance uses the same transactional.id, or the transaction timed out"
     )]
     Fenced,
     /// The producer id does not belong to the transactional id, which may have expired.
     #[error("the producer id does not belong to this transactional.id")]
     UnknownProducer,
     /// There is no such open transaction, or it has ended in the other way.
-    #[error("the producer has no open transaction that allows this")]
+    #[error("the producer has no open transaction that allows this operation")]
     InvalidState,
     /// The transactional id is empty or too long.
-    #[error("a transactional.id needs 1 to {NAME_BYTES_MAX} bytes")]
+    #[error("a transactional.id must be 1 to {NAME_BYTES_MAX} bytes long")]
     InvalidId,
     /// The timeout is zero, or longer than the broker allows.
     #[error(
-        "transaction.timeout.ms must be positive, and at most the cluster's transaction.max.timeout.ms or, without that, the broker's --transaction-max-timeout"
+        "transaction.timeout.ms must be positive, and at most the cluster's transaction.max.timeout.ms or, if that is not \
+         set, the broker's --transaction-max-timeout"
     )]
     InvalidTimeout,
     /// The cluster's feature level is too low.

@@ -67,23 +67,23 @@ impl Queue {
             return refusal("a worker is running the job");
         }
         if self.is_changing(offset) {
-            return refusal("the job is changing its state: try again");
+            return refusal("the job is changing state: try again");
         }
         if self.exhausted.contains_key(&offset) || self.archiving.contains_key(&offset) {
-            return refusal("the job has failed, and is on its way to the dead-letter topic");
+            return refusal("the job has failed, and is being moved to the dead-letter topic");
         }
         if offset >= self.unseen
             && self.available.overlapping(&(self.unseen..END)).count() >= UNREAD_RANGES_MAX
         {
             return refusal(
-                "too many jobs were cancelled that no worker has reached yet: run a worker first",
+                "too many cancelled jobs lie ahead of the workers' position: run a worker first",
             );
         }
 
         if self.available.contains_key(&offset) {
             self.available.remove(offsets.clone());
         } else if !self.delayed.remove(offset) {
-            return refusal("the job is finished or cancelled already");
+            return refusal("the job is already finished or cancelled");
         }
         self.remember(offsets.clone(), None);
         self.outcomes.push((offsets, Outcome::Cancelled));

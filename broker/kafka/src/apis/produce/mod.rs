@@ -307,7 +307,7 @@ async fn validate(
     let failed = |why: String| BatchError::Decompress { compression, why };
     match working.await.map_err(|why| failed(why.to_string()))?? {
         Validated::Ready(batch) => Ok(batch),
-        Validated::TooLong(_) => Err(failed("it is too long".to_owned())),
+        Validated::TooLong(_) => Err(failed("they are too large".to_owned())),
     }
 }
 

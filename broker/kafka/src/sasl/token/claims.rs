@@ -48,10 +48,10 @@ impl TokenRules {
         }
         let algorithm = text(&header, "alg").ok_or(malformed)?;
         if !keys.have_signed(algorithm, text(&header, "kid"), signed.as_bytes(), &signature) {
-            return Err(LoginError::Invalid("no key of the provider has signed the token"));
+            return Err(LoginError::Invalid("the token is not signed by any key of the identity provider"));
         }
         if text(&claims, "iss") != Some(&self.issuer) {
-            return Err(LoginError::Invalid("the token is of another issuer"));
+            return Err(LoginError::Invalid("the token is from another issuer"));
         }
         let is_for_us = match claims.get("aud") {
             Some(Value::Array(all)) => all.iter().any(|one| one.as_str() == Some(&self.audience)),
@@ -65,13 +65,13 @@ impl TokenRules {
         if time("nbf")?.is_some_and(|begin| begin > now + skew) {
             return Err(LoginError::Invalid("the token is not valid yet"));
         }
-        let end = time("exp")?.ok_or(LoginError::Invalid("the token never ends"))?;
+        let end = time("exp")?.ok_or(LoginError::Invalid("the token has no expiration time"))?;
         let left = end + skew - now;
         if left <= 0.0 {
             return Err(LoginError::Invalid("the token has expired"));
         }
         let user = text(&claims, &self.user_claim).and_then(|name| UserName::new(name).ok());
-        let user = user.ok_or(LoginError::Invalid("the token does not name a user"))?;
+        let user = user.ok_or(LoginError::Invalid("the token does not contain a valid user name"))?;
         Ok((user, Duration::from_secs_f64(left.min(MAX_LIFETIME.as_secs_f64()))))
     }
 }

@@ -63,7 +63,7 @@ impl Tokens {
         let (acts_as, token) = parse(message)?;
         let (user, end) = self.check_token(token).await?;
         if acts_as.is_some_and(|name| name != user.as_str()) {
-            return Err(LoginError::Invalid("a user can act only for itself"));
+            return Err(LoginError::Invalid("the authorization id must be empty or equal to the user name"));
         }
         Ok((user, end))
     }
@@ -91,10 +91,10 @@ impl Tokens {
         match read {
             Ok((content, keys)) if content != current.content => {
                 (current.content, current.keys) = (content, Arc::new(keys));
-                tracing::info!("the new keys of the identity provider are in use");
+                tracing::info!("loaded the new keys of the identity provider");
             }
             Ok(_) => {}
-            Err(why) => tracing::error!(%why, "the old keys of the identity provider stay in use"),
+            Err(why) => tracing::error!(%why, "cannot reload the keys of the identity provider, so the old keys stay in use"),
         }
         Ok(current.keys.clone())
     }
@@ -129,7 +129,7 @@ fn read(file: &Path) -> io::Result<(Arc<[u8]>, KeySet)> {
     let opened = std::fs::File::open(file).map_err(|why| failed(why.to_string()))?;
     opened.take(MAX_FILE_BYTES + 1).read_to_end(&mut content).map_err(|why| failed(why.to_string()))?;
     if content.len() as u64 > MAX_FILE_BYTES {
-        return Err(failed("it is larger than 1 MiB".to_owned()));
+        return Err(failed("the file is larger than 1 MiB".to_owned()));
     }
     let keys = KeySet::parse(&content).map_err(failed)?;
     Ok((content.into(), keys))
@@ -137,7 +137,7 @@ fn read(file: &Path) -> io::Result<(Arc<[u8]>, KeySet)> {
 
 /// The user that the client wants to act as, if it names one, and the token (RFC 7628, section 3.1).
 fn parse(message: &[u8]) -> Result<(Option<&str>, &str), LoginError> {
-    let malformed = LoginError::Invalid("the message of OAUTHBEARER is malformed");
+    let malformed = LoginError::Invalid("the OAUTHBEARER message is malformed");
     if message.len() > MAX_BYTES {
         return Err(LoginError::Invalid("the token is too long"));
     }

@@ -156,7 +156,10 @@ fn a_key_set_without_a_usable_key_is_refused() {
         assert!(KeySet::parse(set.to_string().as_bytes()).is_err(), "{set}");
     }
     let many = json!({"keys": vec![provider.jwk(); 101]});
-    assert_eq!(KeySet::parse(many.to_string().as_bytes()).unwrap_err(), "it has more than 100 keys");
+    assert_eq!(
+        KeySet::parse(many.to_string().as_bytes()).unwrap_err(),
+        "the file contains more than 100 keys"
+    );
 }
 
 #[tokio::test(start_paused = true)]

@@ -82,7 +82,7 @@ async fn an_invalid_heartbeat_gets_an_error_that_names_the_cause_and_creates_no_
         (valid().with_topic_partitions(None), 42, "list of partitions"),
         (valid().with_subscribed_topic_names(None), 42, "topic names or a pattern"),
         (valid().with_member_epoch(-2), 42, "group.instance.id"),
-        (valid().with_member_epoch(-3), 42, "below -2"),
+        (valid().with_member_epoch(-3), 42, "-2 or higher"),
         (valid().with_member_epoch(1), 69, "no such group"),
         (valid().with_server_assignor(Some(text("sticky"))), 112, "uniform or range"),
         (valid().with_subscribed_topic_regex(Some(text("("))), 128, "unclosed group"),

@@ -120,7 +120,7 @@ fn a_group_that_the_coordinator_cannot_serve_is_not_converted() {
     let all = encoded(&[0, 1, 2, 3]);
     let with_data = [&all[..all.len() - 4], b"\0\0\0\x01x"].concat();
     for (request, assignment, cause) in [
-        (using(&[]), with_data.into(), "data of its own"),
+        (using(&[]), with_data.into(), "custom user data"),
         (using(&[]), "all".into(), "cannot be read"),
         (JoinGroup { protocol_type: ProtocolType::new("connect"), ..using(&[]) }, all, "not consumers"),
     ] {

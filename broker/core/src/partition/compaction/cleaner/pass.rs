@@ -73,7 +73,7 @@ pub enum CleanerError {
     },
     /// The survivors of a batch compress so much worse than before that no log entry holds them.
     #[error(
-        "the records up to offset {offset} take {bytes} bytes once they are rewritten, which no log entry holds"
+        "the records up to offset {offset} need {bytes} bytes after compaction, which is too large for one log entry"
     )]
     TooLarge {
         /// The last offset of the batch.
@@ -82,7 +82,7 @@ pub enum CleanerError {
         bytes: usize,
     },
     /// This replica cannot read records that the partition has.
-    #[error("this replica's log lacks the records from offset {offset} on")]
+    #[error("this replica's log is missing the records from offset {offset} onward")]
     Missing {
         /// The first of them.
         offset: Offset,

@@ -275,5 +275,5 @@ fn a_snapshot_ends_with_tagged_sections_and_a_reader_stops_at_an_unknown_one() {
     let last_tag = snapshot.len() - ages.len();
     snapshot[last_tag] = 99;
     let refusal = PartitionMachine::new(1).restore(&mut &snapshot[..]).unwrap_err();
-    assert!(refusal.0.contains("a newer version wrote it"), "{refusal:?}");
+    assert!(refusal.0.contains("a newer version wrote this data"), "{refusal:?}");
 }
