@@ -42,14 +42,14 @@ static ALLOCATOR: broker::allocator::Allocator = broker::allocator::Allocator;
 
 const EXAMPLES: &str = "\
 Examples:
-  flotilla dev                                     a cluster to try things out, and to kill nodes in
-  flotilla serve                                   a durable single node on 127.0.0.1:9092
-  flotilla serve --config flotilla.toml            a node of a cluster
+  flotilla dev                                     run a local test cluster
+  flotilla serve                                   run a durable single node on 127.0.0.1:9092
+  flotilla serve --config flotilla.toml            run a node of a cluster
   flotilla topic create orders -p 6 -c retention.ms=7d
   echo 'ann:paid' | flotilla produce orders -K :
   flotilla consume orders --last 10 -f '%D %k=%v\\n'
-  flotilla group list                              consumer groups and their lag
-  flotilla cluster status                          whether the cluster is healthy, and what to do";
+  flotilla group list                              list consumer groups and their lag
+  flotilla cluster status                          show the cluster's health, and how to fix problems";
 
 /// The exit code for wrong usage, as in clap.
 const USAGE: u8 = 2;
@@ -58,8 +58,8 @@ const USAGE: u8 = 2;
 #[derive(Parser)]
 #[command(name = "flotilla", version, before_help = EXAMPLES)]
 struct Cli {
-    /// Take the addresses and credentials of a cluster from this table of ~/.config/flotilla/profiles.toml. Default:
-    /// FLOTILLA_PROFILE, or else the table `default`.
+    /// Use the cluster addresses and credentials from this profile in ~/.config/flotilla/profiles.toml. Default:
+    /// FLOTILLA_PROFILE, or else the profile `default`.
     #[arg(long, value_name = "NAME", global = true, display_order = 1000)]
     profile: Option<String>,
     #[command(subcommand)]
@@ -68,20 +68,22 @@ struct Cli {
 
 #[derive(Subcommand)]
 enum Command {
-    /// Run a broker, a manager or both, until SIGTERM or Ctrl-C. Without settings: a single node on this machine.
+    /// Run a broker, a manager or both, until SIGTERM or Ctrl-C. Without any settings, run a single-node cluster on this
+    /// machine.
     ///
-    /// Each flag is also a key of the config file and a variable: --default-replicas is default-replicas and
-    /// FLOTILLA_DEFAULT_REPLICAS. A variable overrides the file, and a flag overrides both.
+    /// Each flag can also be set in the config file or as an environment variable. For example, --default-replicas is the
+    /// key default-replicas and the variable FLOTILLA_DEFAULT_REPLICAS. A variable overrides the file, and a flag overrides
+    /// both.
     ///
-    /// The file and the variables also take cluster configs, such as log.retention.ms and FLOTILLA_NUM_PARTITIONS: see
-    /// `flotilla cluster config`. SIGHUP reads the file again.
+    /// The config file and the environment can also set cluster configs, such as log.retention.ms or
+    /// FLOTILLA_NUM_PARTITIONS: see `flotilla cluster config`. SIGHUP reloads the config file.
     Serve(ConfigArgs),
     /// Check the settings of `serve`.
     #[command(subcommand)]
     Config(ConfigCommand),
     #[command(flatten)]
     Queue(Box<QueueCommand>),
-    /// Show the health of the cluster, and add, replace and remove its nodes, through any manager.
+    /// Show the health of the cluster, and add, replace and remove nodes. These commands connect to any manager.
     #[command(subcommand)]
     Cluster(Cluster),
     #[command(subcommand)]
@@ -92,7 +94,7 @@ enum Command {
 
 #[derive(Subcommand)]
 enum ConfigCommand {
-    /// Print the settings that `serve` would use with the same flags, and where each comes from. Starts nothing.
+    /// Print the settings that `serve` would use with the same flags, and the source of each value. No node is started.
     ///
     /// Exit codes: 0 valid, 2 not valid.
     Check(Check),

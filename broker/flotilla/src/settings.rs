@@ -29,22 +29,24 @@ pub(crate) enum Role {
 
 #[derive(Clone, Debug, Args)]
 pub(crate) struct Settings {
-    /// The id of this node, unique over brokers and managers. It belongs to the data directory and never changes. In a process
-    /// with both, it is the broker's id, and the manager's is 100 higher.
+    /// The id of this node, which must be unique among all brokers and managers. The id is tied to the data directory and
+    /// cannot be changed. If the process runs both roles, this is the broker's id, and the manager's id is 100 higher.
     #[arg(long, value_name = "ID", default_value_t = 1,
           value_parser = clap::value_parser!(u64).range(..=manager_metadata::MAX_BROKER_ID))]
     pub(crate) id: u64,
-    /// What this process runs. Default: manager if --managers lists the id, both if it lists the id plus 100, or else broker.
+    /// Which nodes this process runs. Default: manager if --managers lists --id, both if --managers lists --id plus 100, or
+    /// else broker.
     #[arg(long, value_name = "ROLE", ignore_case = true)]
     pub(crate) role: Option<Role>,
-    /// All managers of the cluster, the same on every node. The port is 7101 unless you name one. Default: only this node's.
+    /// All managers of the cluster. Use the same list on every node. The port is 7101 unless you specify another. Default:
+    /// only this node's manager.
     #[arg(long, value_name = "ID=HOST,...", value_parser = address::nodes::<Founders, MANAGER_PEER_PORT>)]
     pub(crate) managers: Option<Founders>,
     /// The data directory. It is created if it does not exist.
     #[arg(long, value_name = "DIR", default_value = "flotilla-data", value_parser = data_dir::parse)]
     pub(crate) data: PathBuf,
-    /// The name or IP address at which clients and other nodes reach this machine. Default: that of its manager in --managers,
-    /// or 127.0.0.1 if all managers are on this machine.
+    /// The host name or IP address at which clients and other nodes reach this machine. Default: the host of this node's
+    /// manager in --managers, or 127.0.0.1 if all managers are on this machine.
     #[arg(long, value_name = "HOST", value_parser = host)]
     pub(crate) host: Option<String>,
     /// The IP address to listen on. Default: --host if that is a loopback address, or else all interfaces.
@@ -67,42 +69,42 @@ pub(crate) struct Settings {
     /// The address at which other nodes connect to the broker. Default: --host with the port of --listen.
     #[arg(long, value_name = "HOST:PORT", value_parser = address::advertised::<BROKER_PEER_PORT>)]
     pub(crate) advertise_peer: Option<HostPort>,
-    /// Where the manager listens for other nodes. Default: --bind with its port in --managers.
+    /// Where the manager listens for other nodes. Default: --bind with this manager's port from --managers.
     #[arg(long, value_name = "HOST:PORT", value_parser = listen::<MANAGER_PEER_PORT>)]
     pub(crate) manager_listen: Option<Listen>,
     /// Where the manager serves the console, the admin API and its metrics. Default: port 8101 of --bind.
     #[arg(long, value_name = "HOST:PORT", value_parser = listen::<MANAGER_HTTP_PORT>)]
     pub(crate) manager_http: Option<Listen>,
-    /// Create a topic when a client first asks for it, as Kafka does.
+    /// Create a topic automatically when a client first requests it, as Kafka does.
     #[arg(long, value_name = "BOOL", default_value_t = true, action = clap::ArgAction::Set, num_args = 0..=1,
           default_missing_value = "true", value_parser = boolean)]
     pub(crate) auto_create_topics: bool,
-    /// Replicas of each partition of a topic whose creator does not choose a number. Default: 3, or 1 if --managers has only
-    /// this node's manager.
+    /// The default replication factor for new topics. Default: 3, or 1 if --managers lists only this node's manager.
     #[arg(long, value_name = "N", value_parser = clap::value_parser!(u16).range(1..=7))]
     pub(crate) default_replicas: Option<u16>,
     #[command(flatten)]
     pub(crate) broker: BrokerOptions,
-    /// A broker that is away for this long, in seconds or as in 5m, loses its replicas to other brokers. Use the same on all
-    /// managers.
+    /// How long a broker may be down before its replicas are reassigned to other brokers, in seconds or with a unit, such
+    /// as 5m. Use the same value on all managers.
     #[arg(long, value_name = "SECONDS", default_value = DEFAULT_RESTORE_AFTER.as_secs().to_string(),
           value_parser = units::seconds)]
     pub(crate) restore_after: Duration,
-    /// The file with the token that changes over the admin API need. It is created if it does not exist. Default: admin-token
-    /// in the manager's directory.
+    /// The file with the admin token, which authorizes changes through the admin API. The file is created if it does not
+    /// exist. Default: admin-token in the manager's directory.
     #[arg(long, value_name = "FILE")]
     pub(crate) token_file: Option<PathBuf>,
-    /// The HTTP addresses of brokers, through which the console reaches topics and groups. Default: the brokers beside the
-    /// managers, if this process runs both.
+    /// The HTTP addresses of the brokers that the console uses to access topics and groups. Default: the brokers on the
+    /// managers' hosts, if this process runs both roles.
     #[arg(long, value_name = "HOST:PORT,...", value_delimiter = ',', value_parser = address::remote::<BROKER_HTTP_PORT>)]
     pub(crate) broker_http: Vec<HostPort>,
-    /// Let anyone who reaches the console read, send and delete data while clients need not log in, as they can on the broker's
-    /// ports. Once they must log in, the console acts with the ACLs of its user.
+    /// While the cluster does not require authentication, let anyone who can reach the console read, send and delete data,
+    /// as they already can on the broker's ports. Once authentication is required, the console applies the ACLs of the
+    /// logged-in user.
     #[arg(long, value_name = "BOOL", default_value_t = true, action = clap::ArgAction::Set, num_args = 0..=1,
           default_missing_value = "true", value_parser = boolean)]
     pub(crate) console_data: bool,
-    /// Accept a data directory that was copied to another place. Use it only for the newest copy, and never start the original
-    /// again.
+    /// Accept a data directory that was copied from another location. Use this setting only for the newest copy, and never
+    /// start a node on the original again.
     #[arg(long)]
     pub(crate) moved: bool,
     /// These are keys and variables, but no flags.
@@ -132,7 +134,7 @@ fn host(text: &str) -> Result<String, String> {
         |parser: fn(&str) -> Result<HostPort, AddressError>| parser(text).map_err(|why| why.to_string());
     // Only a text without a port takes both defaults.
     match (parse(address::advertised::<1>)?, parse(address::advertised::<2>)?) {
-        (one, other) if one == other => Err("name the host without a port: see --advertise".to_owned()),
+        (one, other) if one == other => Err("specify the host without a port: see --advertise".to_owned()),
         (address, _) => Ok(address.host().to_owned()),
     }
 }

@@ -14,13 +14,14 @@ use super::Bootstrap;
 /// The commands of `flotilla acl`.
 #[derive(Debug, Subcommand)]
 pub enum AclCommand {
-    /// List the rules.
+    /// List the ACLs.
     List {
         /// The broker to connect to.
         #[command(flatten)]
         at: Bootstrap,
     },
-    /// Let a user do something. A consumer needs `read` on its topic and its group, a producer `write` on its topic.
+    /// Allow a user to perform operations. A consumer needs `read` on its topic and its group, and a producer needs `write`
+    /// on its topic.
     Allow {
         /// What it is about.
         #[command(flatten)]
@@ -29,7 +30,7 @@ pub enum AclCommand {
         #[command(flatten)]
         at: Bootstrap,
     },
-    /// Deny a user something, whatever other rules allow.
+    /// Deny operations to a user. A deny ACL overrides all allow ACLs.
     Deny {
         /// What it is about.
         #[command(flatten)]
@@ -38,7 +39,7 @@ pub enum AclCommand {
         #[command(flatten)]
         at: Bootstrap,
     },
-    /// Remove the rules that allow or deny exactly this.
+    /// Remove the allow and deny ACLs that match these arguments exactly.
     Remove {
         /// What it is about.
         #[command(flatten)]
@@ -55,27 +56,27 @@ pub struct RightArgs {
     /// The user, as NAME or User:NAME, or '*' for everyone.
     #[arg(value_name = "USER", value_parser = who)]
     pub who: Who,
-    /// What the user does. Separate several by commas.
+    /// The operations, separated by commas.
     #[arg(value_name = "OPERATION,...", required = true, value_delimiter = ',', value_parser = OperationParser)]
     pub operations: Vec<Operation>,
-    /// A topic. 'team-*' stands for all whose names begin like that, and '*' for all. May be repeated, or be a
-    /// list with commas.
+    /// A topic name, a prefix such as 'team-*', or '*' for all topics. May be repeated, or be a comma-separated list.
     #[arg(long, value_name = "NAME", value_parser = pattern, required_unless_present_any = ["group", "transactional_id", "cluster"])]
     pub topic: Vec<Pattern>,
-    /// A consumer group, or several with '*' as for --topic. May be repeated.
+    /// A group name, a prefix such as 'team-*', or '*' for all groups. May be repeated.
     #[arg(long, value_name = "NAME", value_parser = pattern)]
     pub group: Vec<Pattern>,
-    /// A transactional id, or several with '*' as for --topic. A transactional producer needs `write`. May be repeated.
+    /// A transactional id, a prefix such as 'team-*', or '*' for all ids. A transactional producer needs `write`. May be
+    /// repeated.
     #[arg(long, value_name = "NAME", value_parser = pattern)]
     pub transactional_id: Vec<Pattern>,
-    /// The cluster itself.
+    /// The cluster resource.
     #[arg(long)]
     pub cluster: bool,
-    /// Only for clients with this IP address. Default: all.
+    /// Apply the ACL only to clients with this IP address. Default: all addresses.
     #[arg(long, value_name = "ADDRESS", value_parser = address)]
     pub from: Option<IpAddr>,
-    /// Take the names of the user and the groups exactly as typed, even if they look like lists or patterns. A '*' at the end
-    /// of a group's name is still a wildcard.
+    /// Use the user name and the group names exactly as typed, even if they look like lists or patterns. A '*' at the end
+    /// of a group name is still a wildcard.
     #[arg(long)]
     pub literal: bool,
 }

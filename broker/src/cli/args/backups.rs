@@ -16,11 +16,11 @@ use super::topics::setting;
 /// The bucket that a command reads.
 #[derive(Debug, Args)]
 pub struct BackupLocation {
-    /// The bucket or the directory, as the brokers had it.
+    /// The URL of the bucket or the directory, as it was configured on the brokers.
     #[arg(long, value_name = "URL")]
     pub bucket: BucketUrl,
-    /// The file with the keys of the bucket, as for the brokers. Default: the cloud's variables, such as AWS_ACCESS_KEY_ID and
-    /// AWS_SECRET_ACCESS_KEY.
+    /// The file with the credentials for the bucket, in the same format as on the brokers. Default: the cloud provider's
+    /// environment variables, such as AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY.
     #[arg(long, value_name = "FILE")]
     pub bucket_keys: Option<PathBuf>,
 }
@@ -31,20 +31,21 @@ pub struct RestoreArgs {
     /// The bucket.
     #[command(flatten)]
     pub location: BackupLocation,
-    /// The id of the cluster whose backup to read, if the bucket has several.
+    /// The id of the cluster whose backup to read, if the bucket contains backups of several clusters.
     #[arg(long, value_name = "ID")]
     pub cluster: Option<String>,
     /// The timeline to read, if the cluster was rolled back or cloned. Default: the timeline that has replaced all others.
     #[arg(long, value_name = "ID")]
     pub timeline: Option<TimelineId>,
-    /// Restore only this topic, even if it was deleted, and the offsets of groups in it.
+    /// Restore only this topic, even if it was deleted, together with the group offsets for the topic.
     #[arg(long, value_name = "NAME")]
     pub topic: Option<String>,
-    /// Give that topic another name, and no offsets of groups.
+    /// Restore the topic given by --topic under this name. Group offsets are then not restored.
     #[arg(long = "as", value_name = "NAME", requires = "topic")]
     pub new_name: Option<String>,
-    /// Restore the topics, configs and offsets of groups as they were at this time, such as 2026-03-01T14:30 (UTC) or 1h for an
-    /// hour ago. Within the undo window, this brings back the records that were deleted since. Later records are restored too.
+    /// Restore the topics, configs and group offsets as they were at this time, such as 2026-03-01T14:30 (UTC) or 1h for an
+    /// hour ago. If the time is within the undo window, records that were deleted since then are recovered. Records that
+    /// were written later are restored too.
     #[arg(long = "at", value_name = "TIME", value_parser = time::parse, allow_hyphen_values = true)]
     pub at_ms: Option<i64>,
     /// Like --at, but leave out the records that were written after this time.
@@ -53,13 +54,14 @@ pub struct RestoreArgs {
     /// A config for every restored topic, such as retention.ms=-1. May be repeated.
     #[arg(long, value_name = "NAME=VALUE", value_parser = setting, conflicts_with = "check")]
     pub config: Vec<(String, String)>,
-    /// Continue past missing or damaged files, name each gap, and exit with 0.
+    /// Continue past missing or damaged files, report each gap, and exit with 0.
     #[arg(long)]
     pub allow_gaps: bool,
-    /// Apply the ACLs, quotas and configs of the backup even if this cluster has had them before.
+    /// Apply the ACLs, quotas, cluster configs and group configs from the backup, even if an earlier restore already
+    /// applied them or the backup is this cluster's own.
     #[arg(long, conflicts_with_all = ["topic", "check"])]
     pub with_settings: bool,
-    /// Only read the backup and verify it. This needs no cluster.
+    /// Verify the backup without restoring it. Needs no running cluster.
     #[arg(long, conflicts_with = "new_name")]
     pub check: bool,
     /// The cluster to fill.
@@ -75,15 +77,15 @@ pub enum BackupCommand {
         /// The bucket.
         #[command(flatten)]
         location: BackupLocation,
-        /// Only the backup of the cluster with this id.
+        /// List only the backup of the cluster with this id.
         #[arg(long, value_name = "ID")]
         cluster: Option<String>,
         /// Print JSON.
         #[arg(long)]
         json: bool,
     },
-    /// Delete the backup of a cluster, or one of its timelines, for good. Refuses while a broker still writes there, and keeps the
-    /// objects that another timeline needs. Asks for confirmation.
+    /// Permanently delete the backup of a cluster, or one of its timelines. The command fails while a broker still writes
+    /// to the backup, and keeps the objects that another timeline needs. Asks for confirmation.
     Prune {
         /// The bucket.
         #[command(flatten)]

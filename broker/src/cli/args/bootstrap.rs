@@ -18,17 +18,17 @@ const MAX_TOKEN_BYTES: u64 = 64 << 10;
 /// The broker to connect to, and the output format.
 #[derive(Clone, Debug, Args)]
 pub struct Bootstrap {
-    /// Kafka address of any broker. If you give several, separated by commas, the first that answers is used.
+    /// The Kafka address of any broker. If you give several, separated by commas, the first broker that responds is used.
     #[arg(long, short, visible_aliases = ["bootstrap-server", "brokers"], value_name = "HOST:PORT,...",
           default_value = "127.0.0.1:9092", value_parser = addresses)]
     pub bootstrap: String,
     /// The user, or the client certificate.
     #[command(flatten)]
     pub login: login::Login<UserName>,
-    /// Log in with the OAuth token in this file. Each new connection reads it again.
+    /// Authenticate with the OAuth token in this file. The file is read again for each new connection.
     #[arg(long, value_name = "FILE", conflicts_with = "user", value_parser = token_file)]
     pub oauth_token_file: Option<PathBuf>,
-    /// The folder with the certificate of the brokers' authority (ca.pem), if they were started with --certs.
+    /// Use TLS, and trust the CA certificate ca.pem in this directory. Needed if the brokers were started with --certs.
     #[arg(long, value_name = "DIR", value_parser = authority)]
     pub certs: Option<Arc<ClientConfig>>,
     /// Print JSON instead of text.
@@ -73,7 +73,7 @@ fn read_token(file: &Path) -> io::Result<String> {
     let text = input::read_text(file, MAX_TOKEN_BYTES)?;
     let token = text.trim().trim_start_matches("Bearer ");
     if token.is_empty() || !token.bytes().all(|byte| byte.is_ascii_graphic() && byte != b'"') {
-        return Err(io::Error::other("the file must hold only the token, on one line"));
+        return Err(io::Error::other("the file must contain only the token, on one line"));
     }
     Ok(token.to_owned())
 }

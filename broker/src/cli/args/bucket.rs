@@ -14,17 +14,18 @@ use flotilla_ops::input::units;
 /// Where brokers keep their backups.
 #[derive(Clone, Debug, Args)]
 pub struct BucketArgs {
-    /// Back up all topics in this bucket: https://HOST/NAME/PREFIX for S3 or Azure, gs://NAME/PREFIX for Google, or
-    /// file:///PATH for a directory that all brokers share. Give every broker the same URL. For cloud roles and encryption, see
-    /// docs/reference/object-stores.md.
+    /// Back up all topics to this bucket: https://HOST/NAME/PREFIX for S3 or Azure, gs://NAME/PREFIX for Google, or
+    /// file:///PATH for a directory that all brokers share. Give every broker the same URL. For cloud roles and encryption,
+    /// see docs/reference/object-stores.md.
     #[arg(long, value_name = "URL")]
     pub bucket: Option<BucketUrl>,
-    /// The file with the keys of the bucket: a file like ~/.aws/credentials, the JSON key of a Google service account, or an
-    /// Azure connection string. Default: the cloud's variables, such as AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY.
+    /// The file with the credentials for the bucket: a file like ~/.aws/credentials, the JSON key of a Google service
+    /// account, or an Azure connection string. Default: the cloud provider's environment variables, such as
+    /// AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY.
     #[arg(long, value_name = "FILE", requires = "bucket")]
     pub bucket_keys: Option<PathBuf>,
-    /// How long a record waits for its backup, in seconds or as in 5m. A shorter time loses less in a disaster, and makes more
-    /// requests.
+    /// How long a new record may wait before it is backed up, in seconds or with a unit, such as 5m. A shorter interval
+    /// loses fewer records in a disaster, but sends more requests to the bucket.
     #[arg(long, value_name = "SECONDS", value_parser = interval,
           default_value = DEFAULT_BACKUP_INTERVAL.as_secs().to_string())]
     pub backup_interval: Duration,
@@ -62,5 +63,5 @@ pub(super) fn open(url: &BucketUrl, keys: Option<&Path>) -> Result<Arc<dyn Store
 
 fn interval(text: &str) -> Result<Duration, String> {
     let interval = units::seconds(text).map_err(|why| why.to_string())?;
-    if (1..=86_400).contains(&interval.as_secs()) { Ok(interval) } else { Err("use 1s to 24h".to_owned()) }
+    if (1..=86_400).contains(&interval.as_secs()) { Ok(interval) } else { Err("use a duration from 1s to 24h".to_owned()) }
 }

@@ -24,7 +24,8 @@ pub struct DevArgs {
     /// The cluster to run.
     #[command(flatten)]
     pub cluster: ClusterArgs,
-    /// Also send numbered records and read them, and say at the end whether one was lost. Kill nodes meanwhile.
+    /// Also send numbered records and read them back, and report at the end whether any were lost. You can kill nodes while
+    /// the test runs.
     #[arg(long)]
     pub verify: bool,
     /// A command for a cluster that runs already.
@@ -37,20 +38,20 @@ pub struct DevArgs {
 pub enum DevCommand {
     /// Kill a broker or manager with SIGKILL.
     Kill(DevNodeArgs),
-    /// Start a killed one again, with the data that it has.
+    /// Restart a killed node with its existing data.
     Start(DevNodeArgs),
-    /// Let one hang, with SIGSTOP.
+    /// Freeze a node with SIGSTOP.
     Pause(DevNodeArgs),
-    /// Let a paused one continue.
+    /// Resume a paused node.
     Resume(DevNodeArgs),
-    /// Cut one off from all other brokers and managers. Clients still reach it.
+    /// Disconnect a node from all other brokers and managers. Clients can still reach the node.
     Cut(DevNodeArgs),
-    /// Connect it again.
+    /// Reconnect a node that was cut off.
     Heal(DevNodeArgs),
     /// Run one node. `flotilla dev` starts each of its nodes in this way.
     #[command(hide = true)]
     Node {
-        /// Its id.
+        /// The node's id.
         id: u64,
         /// The cluster to which it belongs.
         #[command(flatten)]
@@ -61,9 +62,9 @@ pub enum DevCommand {
 /// One node of a running `flotilla dev`.
 #[derive(Clone, Debug, Args)]
 pub struct DevNodeArgs {
-    /// Brokers have the ids 1, 2 and so on, managers 101 to 103.
+    /// The node's id: 1, 2 and so on for brokers, and 101 to 103 for managers.
     pub id: u64,
-    /// The HTTP addresses of the managers, if `flotilla dev` does not use its usual ports.
+    /// The HTTP addresses of the managers, if `flotilla dev` does not use its default ports.
     #[arg(long, value_name = "HOST:PORT,...", value_delimiter = ',', value_parser = address::remote::<MANAGER_HTTP_PORT>, default_value = DEFAULT_HTTP)]
     pub http: Vec<HostPort>,
 }
@@ -71,11 +72,11 @@ pub struct DevNodeArgs {
 /// The flags of `flotilla dev`.
 #[derive(Clone, Debug, Args)]
 pub struct ClusterArgs {
-    /// Keep the data in this directory. Without it, the data is in a temporary directory, which is removed at the end.
-    /// A later run on the same directory may have more brokers, but not fewer.
+    /// Keep the data in this directory. Without this flag, the data is stored in a temporary directory that is removed on
+    /// exit. A later run on the same directory may have more brokers, but not fewer.
     #[arg(long, value_name = "DIR", value_parser = data_dir::parse)]
     pub data: Option<PathBuf>,
-    /// Number of brokers. With one broker, topics have one replica unless you choose another number; otherwise three.
+    /// The number of brokers. The default replication factor is 1 with a single broker, and 3 otherwise.
     #[arg(long, value_name = "N", default_value_t = 3,
           value_parser = clap::value_parser!(u16).range(1..=i64::from(MAX_BROKERS)))]
     pub brokers: u16,
@@ -94,16 +95,16 @@ pub struct ClusterArgs {
     /// HTTP port of the first broker; the others get the next ports.
     #[arg(long, value_name = "PORT", default_value_t = 8001, value_parser = first_port())]
     pub queue_port: u16,
-    /// Use consecutive ports from this one on instead: first Kafka, then brokers, managers, HTTP of managers and of
-    /// brokers. Three brokers need 15.
+    /// Use consecutive ports starting at this port, in this order: Kafka ports, peer ports of the brokers, peer ports of
+    /// the managers, HTTP ports of the managers, HTTP ports of the brokers. A cluster with three brokers needs 15 ports.
     #[arg(long, value_name = "PORT", value_parser = first_port(),
           conflicts_with_all = ["kafka_port", "peer_port", "manager_port", "http_port", "queue_port"])]
     pub base_port: Option<u16>,
-    /// Partitions of a topic whose creator does not choose a number.
+    /// The default number of partitions for new topics.
     #[arg(long, value_name = "N", default_value_t = 6, value_parser = clap::value_parser!(u32).range(1..=10_000))]
     pub default_partitions: u32,
-    /// Also accept HTTP requests for these host names, or for all names in a domain, as in *.example.com: for a proxy or a
-    /// tunnel to this machine. Anyone who reaches the console through it can kill nodes.
+    /// Also accept HTTP requests for these host names, for example behind a proxy or a tunnel. A pattern such as
+    /// *.example.com matches all names in a domain. Anyone who can reach the console under such a name can kill nodes.
     #[arg(long, value_name = "NAME,...", value_delimiter = ',')]
     pub allow_host: Vec<AllowedHost>,
     /// Backups and tiered storage.

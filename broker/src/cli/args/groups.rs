@@ -18,9 +18,8 @@ pub enum GroupCommand {
         #[command(flatten)]
         at: Bootstrap,
     },
-    /// Show how far a group has read each partition, how many records are left, and which member reads it. For a share
-    /// group, show how many records are waiting, delayed, locked, retried and dead-lettered, and how many dead letters
-    /// await a redrive.
+    /// Show a group's committed offset, lag and assigned member for each partition. For a share group, show how many
+    /// records are waiting, delayed, locked, retried and dead-lettered, and how many dead letters await a redrive.
     Describe {
         /// The group's name: the `group.id` of its consumers.
         name: String,
@@ -28,12 +27,14 @@ pub enum GroupCommand {
         #[command(flatten)]
         at: Bootstrap,
     },
-    /// Let a group continue elsewhere: at the earliest or latest record, at an offset or a time. Stop its consumers first.
+    /// Reset the offsets of a group to the earliest or latest record, an offset or a time. Stop the group's consumers
+    /// first.
     #[command(visible_alias = "seek")]
     ResetOffsets(ResetArgs),
-    /// Send the jobs of a share group's dead letters again, as new records. It continues where the last redrive has stopped.
+    /// Send the failed jobs in a share group's dead-letter topic again, as new records. Each redrive continues where the
+    /// last redrive stopped.
     Redrive(RedriveArgs),
-    /// Delete a group and its offsets for good. Stop its consumers first. Asks for confirmation in a terminal.
+    /// Permanently delete a group and its offsets. Stop the group's consumers first. Asks for confirmation in a terminal.
     Delete {
         /// The group's name.
         name: String,
@@ -44,7 +45,7 @@ pub enum GroupCommand {
         #[command(flatten)]
         at: Bootstrap,
     },
-    /// Delete the offsets of a group in one topic. Stop its consumers first. Asks for confirmation in a terminal.
+    /// Delete a group's offsets for one topic. Stop the group's consumers first. Asks for confirmation in a terminal.
     DeleteOffsets {
         /// The group's name.
         name: String,
@@ -58,9 +59,9 @@ pub enum GroupCommand {
         #[command(flatten)]
         at: Bootstrap,
     },
-    /// Show the configs of a group, and which of them are set.
+    /// Show the configs of a group, and whether each is set or has its default value.
     Configs {
-        /// The group's name. It need not exist yet.
+        /// The group's name. The group does not have to exist yet.
         name: String,
         /// The broker to connect to.
         #[command(flatten)]
@@ -68,12 +69,12 @@ pub enum GroupCommand {
     },
     /// Change the configs of a group.
     Alter {
-        /// The group's name. It need not exist yet.
+        /// The group's name. The group does not have to exist yet.
         name: String,
-        /// A group config under Kafka's name, such as share.record.lock.duration.ms=45s. May be repeated.
+        /// A group config to set, by its Kafka name, such as share.record.lock.duration.ms=45s. May be repeated.
         #[arg(long, short, value_name = "NAME=VALUE", value_parser = setting, required_unless_present = "reset")]
         config: Vec<(String, String)>,
-        /// A config that should have its default again. May be repeated.
+        /// A group config to reset to its default. May be repeated.
         #[arg(long, value_name = "NAME")]
         reset: Vec<String>,
         /// The broker to connect to.
@@ -87,7 +88,7 @@ pub enum GroupCommand {
 pub struct RedriveArgs {
     /// The share group's name.
     pub name: String,
-    /// Send only the jobs of this topic. Default: those of all topics that the group reads.
+    /// Redrive only the jobs from this topic. Default: all topics that the group reads.
     #[arg(long)]
     pub topic: Option<String>,
     /// Which jobs to send where.
@@ -101,10 +102,10 @@ pub struct RedriveArgs {
 /// The flags that `flotilla group redrive` and `flotilla queue redrive` share.
 #[derive(Debug, Args)]
 pub struct RedriveOptions {
-    /// Send them to this topic, and not to the one that they were in.
+    /// Send the jobs to this topic instead of their original topic.
     #[arg(long, value_name = "TOPIC")]
     pub to: Option<String>,
-    /// Send them although other groups read the topic, and will get them too.
+    /// Send the jobs even if other groups read the topic. Those groups receive the jobs too.
     #[arg(long)]
     pub force: bool,
     /// Read at most this many dead letters for each topic. A dry run lists 100 by default.
@@ -113,13 +114,15 @@ pub struct RedriveOptions {
     /// Send nothing, and list the failed jobs that await a redrive, with their reasons and attempts.
     #[arg(long)]
     pub dry_run: bool,
-    /// Send only the job whose dead letter has this offset in the dead-letter topic. A later redrive does not repeat the job.
+    /// Redrive only the job whose dead letter is at this offset in the dead-letter topic. A later redrive does not repeat
+    /// the job.
     #[arg(long, value_parser = clap::value_parser!(i64).range(0..))]
     pub offset: Option<i64>,
     /// The partition of the dead-letter topic to which --offset refers. Default: 0.
     #[arg(long, short, value_name = "N", requires = "offset", value_parser = clap::value_parser!(i32).range(0..))]
     pub partition: Option<i32>,
-    /// Also send the record at a job's offset if its dead letter cannot prove that the record is that job.
+    /// Also redrive uncertain jobs. A job is uncertain if its topic may have been deleted and recreated, so that the record
+    /// at the job's offset may be a different record.
     #[arg(long)]
     pub include_uncertain: bool,
 }
@@ -135,13 +138,15 @@ impl RedriveOptions {
 #[derive(Debug, Args)]
 #[command(group = ArgGroup::new("target").required(true))]
 pub struct ResetArgs {
-    /// The group's name. It need not exist yet.
+    /// The group's name. The group does not have to exist yet.
     pub name: String,
-    /// Where to continue: also at a time such as 2026-03-01T14:30 (UTC), or 1h for an hour ago. An offset that a partition does
-    /// not have becomes its nearest one. Takes effect at once, unless you add --dry-run.
+    /// The new position: earliest, latest, an offset, or a time such as 2026-03-01T14:30 (UTC) or 1h for an hour ago. An
+    /// offset outside a partition's range becomes the nearest valid offset. Takes effect immediately, unless you add
+    /// --dry-run.
     #[arg(long, value_name = "earliest|latest|OFFSET", group = "target", value_parser = target)]
     to: Option<Target>,
-    /// Move by this many records, as in -100. As in Kafka, this and the next flags change nothing without --execute.
+    /// Shift the offsets by this many records, such as -100. As in Kafka, --shift-by and the flags that begin with --to-
+    /// change nothing without --execute.
     #[arg(long, value_name = "N", group = "target", allow_negative_numbers = true)]
     shift_by: Option<i64>,
     /// Kafka's spelling of --to earliest.
@@ -156,7 +161,7 @@ pub struct ResetArgs {
     /// Kafka's spelling of --to TIME.
     #[arg(long, value_name = "TIME", group = "target", value_parser = time::parse)]
     to_datetime: Option<i64>,
-    /// Only show the new offsets.
+    /// Show the new offsets without committing them.
     #[arg(long)]
     dry_run: bool,
     /// Commit the new offsets.

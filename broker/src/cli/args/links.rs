@@ -13,23 +13,26 @@ use crate::cli::Password;
 /// The commands of `flotilla link`.
 #[derive(Debug, Subcommand)]
 pub enum LinkCommand {
-    /// Copy topics, configs, records and group offsets of another cluster at the same offsets, and follow them until Ctrl-C.
+    /// Copy the topics, configs, records and group offsets of a source cluster with their offsets preserved, and keep them
+    /// up to date until Ctrl-C.
     ///
-    /// The copies can be read, and not written. The link keeps no state: you can kill it, and run two. It waits for a cluster
-    /// that is down.
+    /// Linked topics are read-only in the destination cluster. The link process keeps no state, so you can kill it at any
+    /// time or run two instances. If a cluster is down, the link waits for it.
     #[command(mut_arg("from", |from| from.required(true)))]
     Run {
         /// What to copy.
         #[command(flatten)]
         link: LinkArgs,
-        /// Only say what would be copied, and what cannot move. Reads up to 1 GiB of the source's records.
+        /// Only report what would be copied and what cannot be copied. Reads up to 1 GiB of records from the source
+        /// cluster.
         #[arg(long)]
         dry_run: bool,
-        /// Let the dry run read all records, to find every batch that cannot be copied.
+        /// Read all records in the dry run, to find every batch that cannot be copied.
         #[arg(long, requires = "dry_run")]
         scan_all: bool,
     },
-    /// Show how far the linked topics are behind their source. Exits with 1 if a partition has stopped, or a link has reported a problem.
+    /// Show how far the linked topics lag behind the source cluster. Exits with 1 if copying has stopped in a partition, or
+    /// if a link has reported a problem.
     Status {
         /// Which topics.
         #[command(flatten)]
@@ -38,9 +41,10 @@ pub enum LinkCommand {
         #[command(flatten)]
         at: Bootstrap,
     },
-    /// Compare both clusters: topics, offsets, records and the positions of groups. Exits with 1 if they differ.
+    /// Compare the topics, offsets, records and group offsets of the source and destination clusters. Exits with 1 if they
+    /// differ.
     ///
-    /// It changes nothing, and producers may go on writing while a link runs.
+    /// The command changes nothing. While a link is running, producers may keep writing during the comparison.
     #[command(mut_arg("from", |from| from.required(true)))]
     Verify {
         /// What to compare.
@@ -53,7 +57,8 @@ pub enum LinkCommand {
         #[command(flatten)]
         accepted: Accepted,
     },
-    /// Make linked topics writable, if a comparison finds no difference. Stop the source's producers first.
+    /// Make the linked topics writable, if a comparison with the source cluster finds no difference. Stop the producers of
+    /// the source cluster first.
     #[command(mut_arg("from", |from| from.required_unless_present("force")))]
     Promote {
         /// What must be complete.
@@ -62,16 +67,18 @@ pub enum LinkCommand {
         /// The differences to accept.
         #[command(flatten)]
         accepted: Accepted,
-        /// Do not compare, and lose what was not copied. With --from, promote only the copies of that source.
+        /// Promote without a comparison. Records that were not copied yet are lost. With --from, promote only the topics
+        /// that are linked to that source cluster.
         #[arg(long)]
         force: bool,
-        /// With --force, promote only the copies of the cluster with this id.
+        /// With --force, promote only the topics that are linked to the source cluster with this id.
         #[arg(long, value_name = "ID", requires = "force", conflicts_with = "from")]
         from_cluster: Option<String>,
     },
-    /// Append the records that were written after the promotion to the source, and move the groups back.
+    /// Copy the records that were written after the promotion back to the source cluster, together with the group offsets.
     ///
-    /// Takes the flags of `link run`, so --from names the cluster that receives the records. You can repeat the command.
+    /// The command accepts the same flags as `link run`, so --from is the original source cluster, which now receives the
+    /// records. The command is safe to repeat.
     #[command(mut_arg("from", |from| from.required(true)))]
     CopyBack {
         /// What goes back.
@@ -89,7 +96,7 @@ pub enum LinkCommand {
 /// The differences that do not make a command fail.
 #[derive(Debug, Args)]
 pub struct Accepted {
-    /// Accept a difference, such as missed:orders, or all differences of a kind, such as missed. Can be repeated.
+    /// Accept a difference, such as missed:orders, or all differences of a kind, such as missed. May be repeated.
     #[arg(long, value_name = "KIND:NAME")]
     pub accept: Vec<Accept>,
 }
@@ -103,21 +110,23 @@ pub struct LinkArgs {
     /// The topics.
     #[command(flatten)]
     pub topics: TopicPatterns,
-    /// Only the groups whose whole name matches. Can be repeated.
+    /// Include only the groups whose entire name matches this regular expression. May be repeated.
     #[arg(long, value_name = "REGEX")]
     pub groups: Vec<Pattern>,
-    /// Not the groups whose whole name matches. Can be repeated.
+    /// Exclude the groups whose entire name matches this regular expression. May be repeated.
     #[arg(long, value_name = "REGEX")]
     pub exclude_groups: Vec<Pattern>,
-    /// Also add the ACLs of the source. None is ever removed.
+    /// Also copy the ACLs of the source cluster. The link never removes an ACL.
     #[arg(long)]
     pub acls: bool,
-    /// Begin the copy of a topic at an offset or a time, as in orders=1000, orders/3=1000 or orders=2026-03-01T14:30.
+    /// Start copying a topic or a partition at an offset or a time, such as orders=1000, orders/3=1000 or
+    /// orders=2026-03-01T14:30.
     ///
-    /// Applies to a partition whose copy is empty, or has stopped at a batch that cannot be copied. Can be repeated.
+    /// Applies only to partitions that are still empty in the destination cluster, or that have stopped at a batch that
+    /// cannot be copied. May be repeated.
     #[arg(long, value_name = "TOPIC=WHERE")]
     pub start: Vec<Start>,
-    /// Read at most this many bytes per second from the source, such as 10M.
+    /// Read at most this many bytes per second from the source cluster, such as 10M.
     #[arg(long, value_name = "RATE", value_parser = rate)]
     pub rate: Option<NonZeroU64>,
     /// The cluster that gets the copy.
@@ -128,10 +137,10 @@ pub struct LinkArgs {
 /// Chooses among the topics that are not internal.
 #[derive(Debug, Args)]
 pub struct TopicPatterns {
-    /// Only the topics whose whole name matches. Can be repeated.
+    /// Include only the topics whose entire name matches this regular expression. May be repeated.
     #[arg(long, value_name = "REGEX")]
     pub topics: Vec<Pattern>,
-    /// Not the topics whose whole name matches. Can be repeated.
+    /// Exclude the topics whose entire name matches this regular expression. May be repeated.
     #[arg(long, value_name = "REGEX")]
     pub exclude_topics: Vec<Pattern>,
 }
@@ -139,31 +148,33 @@ pub struct TopicPatterns {
 /// How to reach the source.
 #[derive(Debug, Args)]
 pub struct SourceArgs {
-    /// The cluster to copy, of Apache Kafka or Flotilla: HOST:PORT of any brokers, or for `flotilla` the name of a profile.
+    /// The source cluster, Apache Kafka or Flotilla: the HOST:PORT of one or more brokers. The `flotilla` program also
+    /// accepts the name of a profile.
     #[arg(long, value_name = "SOURCE", value_parser = addresses)]
     pub from: Option<String>,
-    /// Use TLS with the source, and trust the authorities of this system.
+    /// Connect to the source cluster with TLS, and trust the system's CA certificates.
     #[arg(long)]
     pub from_tls: bool,
-    /// Use TLS with the source, and trust the authority in ca.pem of this folder.
+    /// Connect to the source cluster with TLS, and trust the CA certificate ca.pem in this directory.
     #[arg(long, value_name = "DIR")]
     pub from_certs: Option<PathBuf>,
-    /// Use TLS with the source, and show it this certificate, in PEM.
+    /// Connect to the source cluster with TLS, and present this client certificate, in PEM format.
     #[arg(long, value_name = "FILE", requires = "from_key")]
     pub from_cert: Option<PathBuf>,
-    /// The private key of that certificate, in PEM.
+    /// The private key for --from-cert, in PEM format.
     #[arg(long, value_name = "FILE", requires = "from_cert")]
     pub from_key: Option<PathBuf>,
-    /// Log in to the source as this user.
+    /// Authenticate to the source cluster as this user.
     #[arg(long, value_name = "NAME", requires = "from_password_file")]
     pub from_user: Option<String>,
-    /// The file with that user's password.
+    /// The file with the password for --from-user.
     #[arg(long, value_name = "FILE", requires = "from_user", value_parser = Password::from_file)]
     pub from_password_file: Option<Password>,
-    /// Log in to the source with the OAuth token in this file. Each new connection reads it again.
+    /// Authenticate to the source cluster with the OAuth token in this file. The file is read again for each new
+    /// connection.
     #[arg(long, value_name = "FILE", conflicts_with = "from_user", value_parser = token_file)]
     pub from_oauth_token_file: Option<PathBuf>,
-    /// The SASL mechanism of a login with a password.
+    /// The SASL mechanism for --from-user.
     #[arg(long, value_name = "MECHANISM", value_enum, default_value = "scram", ignore_case = true)]
     pub from_sasl: SaslMechanism,
 }
@@ -171,7 +182,7 @@ pub struct SourceArgs {
 /// How a user logs in.
 #[derive(Clone, Copy, Debug, ValueEnum)]
 pub enum SaslMechanism {
-    /// SCRAM-SHA-512, or else SCRAM-SHA-256.
+    /// SCRAM-SHA-512, with SCRAM-SHA-256 as the fallback.
     Scram,
     /// PLAIN, which sends the password itself.
     Plain,

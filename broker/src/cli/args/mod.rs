@@ -70,47 +70,48 @@ pub enum Command {
 /// The commands for the queue and its files.
 #[derive(Debug, Subcommand)]
 pub enum QueueCommand {
-    /// Run a whole cluster on this machine, to try things out: three managers and three brokers. Kill some of them.
+    /// Run a local test cluster of three managers and three brokers. Its subcommands kill, pause or disconnect nodes.
     Dev(Box<DevArgs>),
-    /// Send records to a topic: each line of standard input is one.
+    /// Send records to a topic. Each line of standard input becomes a record.
     Produce(ProduceArgs),
-    /// Print the records of a topic, one on each line.
+    /// Print the records of a topic, one per line.
     Consume(ConsumeArgs),
-    /// Send numbered records and read them, while you kill brokers. Exits with 0 only if no record was lost, duplicated
-    /// or reordered.
+    /// Check a cluster for data loss: send numbered records and read them back, for example while you kill brokers. Exits
+    /// with 0 only if no record was lost, duplicated or reordered.
     Verify(VerifyArgs),
-    /// Measure how many records the cluster acknowledges in a second, and how long each takes.
+    /// Measure the throughput and the latency of producing records.
     Bench(BenchArgs),
-    /// Create, alter, list, describe and delete topics, through any broker.
+    /// Create, alter, list, describe and delete topics.
     #[command(subcommand)]
     Topic(TopicCommand),
-    /// List, describe, configure, reset and delete consumer groups and share groups, through any broker.
+    /// List, describe, configure, reset and delete consumer groups and share groups.
     #[command(subcommand)]
     Group(GroupCommand),
-    /// Create job queues, send jobs, and run a command for each job, through any broker.
+    /// Create job queues, send jobs, and run a command for each job.
     #[command(subcommand)]
     Queue(Box<JobQueueCommand>),
-    /// List, describe and abort transactions, through any broker.
+    /// List, describe and abort transactions.
     #[command(subcommand)]
     Transaction(TransactionCommand),
-    /// Copy a cluster of Apache Kafka or Flotilla at the same offsets, to move in or to keep a standby.
+    /// Replicate an Apache Kafka or Flotilla cluster with its offsets preserved, to migrate or to keep a standby cluster.
     #[command(subcommand)]
     Link(Box<LinkCommand>),
-    /// Fill a cluster from the backup in a bucket, at the original offsets. It only reads the bucket, and can be repeated.
+    /// Restore the backup in a bucket into a cluster, with the original offsets. The command only reads from the bucket,
+    /// and is safe to repeat.
     Restore(Box<RestoreArgs>),
-    /// List the backups in a bucket, and prune old ones. This needs no cluster.
+    /// List the backups in a bucket, and prune old backups. Needs no running cluster.
     #[command(subcommand)]
     Backup(Box<BackupCommand>),
-    /// Create, list and delete users that can log in, through any broker.
+    /// Create, list and delete users that authenticate with a password.
     #[command(subcommand)]
     User(UserCommand),
-    /// List, add and remove the rules that say what users may do, through any broker.
+    /// List, add and remove ACLs, which define what each user may do.
     #[command(subcommand)]
     Acl(AclCommand),
-    /// List, set and remove limits on what users write and read in a second, through any broker.
+    /// List, set and remove quotas, which limit how many bytes per second clients may produce and consume.
     #[command(subcommand)]
     Quota(QuotaCommand),
-    /// Print the log of a partition, or check the files of all logs.
+    /// Dump, verify, recover or migrate the logs in a broker's data directory.
     #[command(subcommand)]
     Log(LogCommand),
 }
@@ -118,8 +119,8 @@ pub enum QueueCommand {
 /// The commands of `flotilla log`.
 #[derive(Debug, Subcommand)]
 pub enum LogCommand {
-    /// Print the log of a partition as text, one line for each entry. Only reads, so the broker may be running.
-    /// All replicas of a partition print the same.
+    /// Print the log of a partition as text, one line per entry. The command only reads, so the broker may be running. The
+    /// output is the same for all replicas of a partition.
     Dump {
         /// The data directory of a broker.
         data_dir: PathBuf,
@@ -130,8 +131,8 @@ pub enum LogCommand {
         #[arg(long, value_name = "N")]
         partition: u32,
     },
-    /// Check all files in a data directory. Only reads, so the broker may be running. Exit codes: 0 sound, 1 damaged, 2
-    /// the directory cannot be checked.
+    /// Check all files in a data directory for damage. The command only reads, so the broker may be running. Exit codes: 0
+    /// intact, 1 damaged, 2 the directory cannot be checked.
     Verify {
         /// The data directory of a broker.
         data_dir: PathBuf,
@@ -139,32 +140,33 @@ pub enum LogCommand {
         #[arg(long)]
         json: bool,
     },
-    /// Let partitions go on with the copy on this disk, after most of their disks are lost for good.
+    /// Recover partitions from the replicas on this disk, after a majority of their disks is permanently lost.
     ///
-    /// What only the lost disks had is lost. Stop the broker first. Without --yes, the command changes nothing. Exit codes: 0
-    /// done or shown, 1 nothing needs this disk, 2 the directory cannot be used.
+    /// Any data that was only on the lost disks is lost. Stop the broker first. Without --yes, the command changes nothing.
+    /// Exit codes: 0 recovered or previewed, 1 nothing needs to be recovered from this disk, 2 the directory cannot be
+    /// used.
     Recover(RecoverArgs),
     /// Convert a data directory of an earlier version to the current format.
     ///
     /// Stop all nodes of the cluster first, and migrate each directory. If the command is interrupted, run it again. Exit
     /// codes: 0 converted or already current, 1 damaged, 2 the directory cannot be migrated.
     Migrate {
-        /// The data directory of a stopped broker, or that of `flotilla dev --data`.
+        /// The data directory of a stopped broker, or the directory that was given to `flotilla dev --data`.
         data_dir: PathBuf,
     },
 }
 
 const EXAMPLES: &str = "\
 Examples:
-  broker dev                                       a cluster to play with
+  broker dev                                       run a local test cluster
   broker dev --brokers 1                           the same with a single broker
   broker dev kill 2                                kill a broker of that cluster; `start 2` starts it again
-  broker topic create lines --partitions 6         a topic, by way of 127.0.0.1:9092
-  seq 1000 | broker produce lines                  a record for each line
+  broker topic create lines --partitions 6         create a topic through 127.0.0.1:9092
+  seq 1000 | broker produce lines                  send each line as a record
   broker consume lines --from-beginning
   broker topic describe lines --json
-  broker group describe readers                    how far a consumer group has read
-  broker user create ann                           a user that can log in
+  broker group describe readers                    show the offsets and the lag of a consumer group
+  broker user create ann                           create a user with a password
   broker acl allow ann read --topic lines --group readers
   broker log dump DATA_DIR --topic lines --partition 0
   broker log verify DATA_DIR";

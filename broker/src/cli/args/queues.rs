@@ -15,19 +15,19 @@ use super::{Bootstrap, ProduceArgs};
 /// The commands of `flotilla queue`.
 #[derive(Debug, Subcommand)]
 pub enum JobQueueCommand {
-    /// Create a queue: the topic NAME, the share group NAME and the dead-letter topic NAME.dead. For an existing queue, change
-    /// the settings that you name.
+    /// Create a queue, which consists of the topic NAME, the share group NAME and the dead-letter topic NAME.dead. If the
+    /// queue exists, change only the settings that you specify.
     Create(CreateQueueArgs),
-    /// Send jobs to a queue: each argument or each line of standard input is a job.
+    /// Send jobs to a queue. Each argument, or each line of standard input, becomes a job.
     #[command(
         mut_arg("topic", |arg| arg.value_name("NAME").help("The queue's name")),
-        mut_arg("records", |arg| arg.value_name("JOB").help("The jobs. Without any, each line of standard input is a job"))
+        mut_arg("records", |arg| arg.value_name("JOB").help("The jobs. If none are given, each line of standard input is a job"))
     )]
     Send(ProduceArgs),
-    /// Run a command for each job, with the job on its standard input. Exit status 0 finishes the job, and any other status
-    /// fails the attempt. After SIGTERM or Ctrl-C, the running jobs finish first.
+    /// Run a command for each job, with the job on its standard input. Exit status 0 completes the job, and any other
+    /// status fails the attempt. After SIGTERM or Ctrl-C, the worker lets the running jobs finish before it exits.
     Work(WorkArgs),
-    /// List the queues, with their numbers of jobs.
+    /// List the queues with their job counts.
     List {
         /// The broker to connect to.
         #[command(flatten)]
@@ -41,7 +41,7 @@ pub enum JobQueueCommand {
         #[command(flatten)]
         at: Bootstrap,
     },
-    /// List the unfinished jobs of a queue, with their ids and their times.
+    /// List the unfinished jobs of a queue, with their ids, states and due times.
     Jobs {
         /// The queue's name.
         name: String,
@@ -65,7 +65,7 @@ pub enum JobQueueCommand {
         #[command(flatten)]
         at: Bootstrap,
     },
-    /// Send the failed jobs of a queue again. Each redrive continues where the last one has stopped.
+    /// Send the failed jobs of a queue again. Each redrive continues where the last redrive stopped.
     Redrive {
         /// The queue's name.
         name: String,
@@ -94,19 +94,19 @@ pub enum JobQueueCommand {
 pub struct CreateQueueArgs {
     /// The queue's name.
     pub name: String,
-    /// How often a job runs before it becomes a dead letter, from 2 to 25. Default: 5.
+    /// How many attempts a job gets before it becomes a dead letter, from 2 to 25. Default: 5.
     #[arg(long, value_name = "N")]
     pub attempts: Option<u64>,
     /// How long a job waits after its first failure. The wait doubles with each further failure. Default: 5s.
     #[arg(long, value_name = "DURATION", value_parser = millis)]
     pub backoff: Option<u64>,
-    /// Where the doubling of the backoff stops. Default: 15m.
+    /// The longest wait between two attempts. Default: 15m.
     #[arg(long, value_name = "DURATION", value_parser = millis)]
     pub max_backoff: Option<u64>,
-    /// How long a worker holds a job unless it renews the lock. Default: 30s.
+    /// How long a job stays locked to a worker, unless the worker renews the lock. Default: 30s.
     #[arg(long, value_name = "DURATION", value_parser = millis)]
     pub lock: Option<u64>,
-    /// How many jobs a worker locks with one fetch, or 0 for as many as it asks for. Default: 1.
+    /// The maximum number of jobs that a worker locks with one fetch, or 0 for as many as the worker requests. Default: 1.
     #[arg(long, value_name = "N")]
     pub max_fetch: Option<u64>,
     /// How long jobs and dead letters are kept. Default: 14d.
@@ -115,7 +115,7 @@ pub struct CreateQueueArgs {
     /// The number of partitions. Default: 1.
     #[arg(long, short, value_name = "N", value_parser = value_parser!(u16).range(1..))]
     pub partitions: Option<u16>,
-    /// The number of copies of each partition. Default: that of the cluster.
+    /// The replication factor. Default: the cluster's default replication factor.
     #[arg(long, short, value_name = "N", value_parser = value_parser!(u8).range(1..))]
     pub replicas: Option<u8>,
     /// The broker to connect to.
@@ -128,22 +128,23 @@ pub struct CreateQueueArgs {
 pub struct WorkArgs {
     /// The queue's name.
     pub name: String,
-    /// The program and its arguments, after `--`. Its environment has JOB_QUEUE, JOB_ID, JOB_ATTEMPT and JOB_KEY.
+    /// The program and its arguments, after `--`. The program gets the environment variables JOB_QUEUE, JOB_ID, JOB_ATTEMPT
+    /// and JOB_KEY.
     #[arg(last = true, required = true, value_name = "COMMAND")]
     pub command: Vec<OsString>,
     /// How many jobs run at the same time.
     #[arg(long, short, value_name = "N", default_value_t = 1, value_parser = value_parser!(u16).range(1..=256))]
     pub concurrency: u16,
-    /// End after this many attempts.
+    /// Exit after running this many attempts in total.
     #[arg(long, short = 'n', value_name = "N", value_parser = value_parser!(u64).range(1..))]
     pub count: Option<u64>,
-    /// Kill a command that runs for longer, which fails the attempt. Default: no limit.
+    /// Kill the command if it runs longer than this, and count the attempt as failed. Default: no limit.
     #[arg(long, value_name = "DURATION", value_parser = units::seconds)]
     pub timeout: Option<Duration>,
-    /// This exit status makes the job a dead letter at once, without further attempts.
+    /// The exit status that sends the job to the dead-letter topic immediately, without further attempts.
     #[arg(long, value_name = "STATUS", value_parser = value_parser!(i32).range(1..=255))]
     pub reject_status: Option<i32>,
-    /// This exit status postpones the job without using up an attempt.
+    /// The exit status that postpones the job without using up an attempt.
     #[arg(long, value_name = "STATUS", value_parser = value_parser!(i32).range(1..=255))]
     pub postpone_status: Option<i32>,
     /// How long a postponed job waits, up to 7d.

@@ -17,22 +17,22 @@ pub enum QuotaCommand {
         #[command(flatten)]
         at: Bootstrap,
     },
-    /// Limit how many bytes a second a user may write to each broker, or read from it.
+    /// Limit how many bytes per second a user or a client id may write to or read from each broker.
     Set {
         /// Whom it limits.
         #[command(flatten)]
         whose: WhoseArgs,
-        /// The most bytes a second to write, such as 500k, 10M or 1G.
+        /// The write limit in bytes per second, such as 500k, 10M or 1G.
         #[arg(long, value_name = "BYTES", value_parser = rate, required_unless_present = "read")]
         write: Option<ByteRate>,
-        /// The most bytes a second to read.
+        /// The read limit in bytes per second, such as 500k, 10M or 1G.
         #[arg(long, value_name = "BYTES", value_parser = rate)]
         read: Option<ByteRate>,
         /// The broker to connect to.
         #[command(flatten)]
         at: Bootstrap,
     },
-    /// Remove the limits of a user.
+    /// Remove the quota of a user or a client id.
     Remove {
         /// Whom they limit.
         #[command(flatten)]
@@ -46,14 +46,14 @@ pub enum QuotaCommand {
 /// Whom a quota limits.
 #[derive(Clone, Debug, Args)]
 pub struct WhoseArgs {
-    /// The user, as NAME or User:NAME, or '*' for each one without a quota of its own.
+    /// The user, as NAME or User:NAME, or '*' for the default quota, which applies to each user without a quota.
     #[arg(value_name = "USER", value_parser = user, required_unless_present = "client_id")]
     limited: Option<EntityName<UserName>>,
-    /// Only clients that give themselves this id, or '*' for each id without a quota of its own. Without USER, their user does
-    /// not matter.
+    /// The client.id that the quota applies to, or '*' for each client id without a quota. Without USER, the quota applies
+    /// regardless of the user.
     #[arg(long, value_name = "NAME", value_parser = client_id)]
     client_id: Option<EntityName<ClientId>>,
-    /// Take the names exactly as typed, even if they look like lists or patterns.
+    /// Use the names exactly as typed, even if they look like lists or patterns.
     #[arg(long)]
     pub(in crate::cli) literal: bool,
 }

@@ -15,46 +15,49 @@ use crate::cli::format::{Format, unescape};
 /// The flags of `flotilla produce`.
 #[derive(Clone, Debug, Args)]
 pub struct ProduceArgs {
-    /// The topic. If it does not exist, the broker creates it, unless automatic creation is turned off.
+    /// The topic. A missing topic is created if automatic topic creation is enabled, which is the default for `flotilla
+    /// serve` and `flotilla dev`.
     pub topic: String,
-    /// The records. Without any, each line of standard input is a record. A byte order mark, the carriage returns of CRLF and empty
-    /// lines are dropped.
+    /// The records. If none are given, each line of standard input is a record. Byte order marks, the carriage returns of
+    /// CRLF line endings, and empty lines are dropped from the input.
     #[arg(value_name = "RECORD")]
     pub records: Vec<String>,
-    /// The key of all records. Records with the same key go to the same partition.
+    /// The key for all records. Records with the same key go to the same partition.
     #[arg(long, short)]
     pub key: Option<String>,
-    /// Each line is a key, this separator and a value. \t stands for a tab.
+    /// Split each line into a key and a value at the first occurrence of this separator. \t stands for a tab.
     #[arg(long, short = 'K', value_name = "TEXT", conflicts_with = "key", value_parser = separator)]
     pub key_separator: Option<String>,
-    /// A header of all records. May be repeated.
+    /// A header to add to all records. May be repeated.
     #[arg(long, short = 'H', value_name = "NAME=VALUE", value_parser = header)]
     pub header: Vec<Header>,
-    /// Each line is an object as `consume --json` prints it: {"key": "k", "value": "v", "headers": {"a": "b"}}. It may also have
-    /// a partition and a timestamp in milliseconds. A null value is a tombstone, a list holds bytes, and an object is sent as its
-    /// JSON. Downloads of the console and responses of the HTTP API are read too.
+    /// Read each line as a JSON object in the format of `consume --json`: {"key": "k", "value": "v", "headers": {"a":
+    /// "b"}}. The object may also contain a partition and a timestamp in milliseconds. A null value is a tombstone, an
+    /// array is a list of bytes, and an object is sent as JSON text. Downloads from the console and responses from the HTTP
+    /// API are accepted too.
     #[arg(long, conflicts_with_all = ["key_separator", "raw"])]
     pub json_lines: bool,
-    /// Ignore the partitions that the lines name, so that each record goes to that of its key.
+    /// Ignore the partition field of JSON lines, and choose each record's partition by its key.
     #[arg(long, requires = "json_lines", conflicts_with = "partition")]
     pub by_key: bool,
-    /// Send each line byte for byte, also an empty one.
+    /// Send each line byte for byte, including empty lines.
     #[arg(long)]
     pub raw: bool,
-    /// The partition. Default: that of the key. Records without a key all go to one partition, so they keep their order.
+    /// The partition to send to. By default, the key determines the partition. Records without a key all go to one
+    /// partition, so they keep their order.
     #[arg(long, short, value_name = "N", value_parser = clap::value_parser!(i32).range(0..))]
     pub partition: Option<i32>,
-    /// Workers of share groups get the records only after this delay, such as 30s or 2h. The topic needs the config
+    /// Deliver the records to share groups only after this delay, such as 30s or 2h. The topic needs the config
     /// share.delivery.delay.ms, which `flotilla queue create` sets.
     #[arg(long, value_name = "DURATION", value_parser = |text: &str| units::duration(text, None))]
     pub delay: Option<Duration>,
-    /// Like --delay, but until this time: 2026-03-01T14:30 (UTC), 2026-03-01T14:30+01:00, or a Unix time.
+    /// Like --delay, but deliver the records at this time: 2026-03-01T14:30 (UTC), 2026-03-01T14:30+01:00, or a Unix time.
     #[arg(long = "at", value_name = "TIME", conflicts_with = "delay", value_parser = due_time)]
     pub due_ms: Option<i64>,
-    /// Each value is JSON, and is encoded in the latest schema of this subject, such as TOPIC-value.
+    /// Read each value as JSON, and encode it with the latest schema of this subject, such as TOPIC-value.
     #[arg(long, value_name = "SUBJECT", conflicts_with = "raw")]
     pub schema: Option<String>,
-    /// The message of a Protobuf schema. Default: the first.
+    /// The message type to use from a Protobuf schema. Default: the first message in the schema.
     #[arg(long, value_name = "NAME", requires = "schema")]
     pub message: Option<String>,
     /// Like --schema, for the keys.
@@ -76,11 +79,12 @@ pub struct ProduceArgs {
 pub struct ConsumeArgs {
     /// The topic.
     pub topic: String,
-    /// Print all records that the topic has, and end. With --group, this applies only to partitions in which the group has no
-    /// offset; `flotilla group reset-offsets` moves a group back.
+    /// Print all records in the topic, and then exit. With --group, this applies only to partitions in which the group has
+    /// no committed offset. To rewind a group, use `flotilla group reset-offsets`.
     #[arg(long, group = "start")]
     pub from_beginning: bool,
-    /// Print each partition from this offset on, and end: a number, start, end, or -N for N offsets before the end.
+    /// Print the records from this offset in each partition, and then exit. The value is a number, start, end, or -N for N
+    /// offsets before the end.
     #[arg(
         long,
         short,
@@ -90,11 +94,11 @@ pub struct ConsumeArgs {
         allow_negative_numbers = true
     , value_parser = start)]
     pub offset: Option<Target>,
-    /// Print the records from this time on, and end: 2026-03-01T14:30 (UTC), or 1h for an hour ago.
+    /// Print the records since this time, and then exit. For example: 2026-03-01T14:30 (UTC), or 1h for an hour ago.
     #[arg(long, value_name = "TIME", group = "start", conflicts_with = "group", allow_hyphen_values = true,
           value_parser = time::parse)]
     pub since: Option<i64>,
-    /// Print the newest N records of all partitions together, and end.
+    /// Print the newest N records across all partitions, and then exit.
     #[arg(long, value_name = "N", group = "start", conflicts_with = "group",
           value_parser = clap::value_parser!(u32).range(1..=1_000_000))]
     pub last: Option<u32>,
@@ -102,29 +106,30 @@ pub struct ConsumeArgs {
     #[arg(long, short, visible_alias = "partitions", value_name = "N,...", value_delimiter = ',', conflicts_with = "group",
           value_parser = |text: &str| trim(text).parse::<i32>())]
     pub partition: Vec<i32>,
-    /// Share the partitions with the other consumers of this group, and continue where the group has stopped. A new
-    /// group begins with the first record.
+    /// Consume as a member of this consumer group, starting at the group's committed offsets. A new group starts at the
+    /// first record.
     #[arg(long, short)]
     pub group: Option<String>,
-    /// Work as a member of this share group: take records that no other member gets, and accept each once it is printed. A new
-    /// group begins with the first record.
+    /// Consume as a member of this share group, in which each record is delivered to one member. Each record is accepted
+    /// once it is printed. A new group starts at the first record.
     #[arg(long, value_name = "GROUP", conflicts_with_all = ["group", "start", "partition", "isolation"])]
     pub share: Option<String>,
-    /// Wait for new records after the last one. This is the default if no flag says where to begin.
+    /// Keep waiting for new records instead of exiting at the end of the topic. This is the default if no flag sets a start
+    /// position.
     #[arg(long)]
     pub follow: bool,
-    /// End after this many records.
+    /// Exit after this many records.
     #[arg(long, short = 'n', visible_aliases = ["num", "max-messages"], value_name = "N",
           value_parser = clap::value_parser!(u64).range(1..))]
     pub count: Option<u64>,
-    /// How to print a record, as in '%p:%o %k=%v\n'. %k key, %v value, %h headers, %K and %V their lengths, %t topic, %p
-    /// partition, %o offset, %T timestamp in milliseconds, %D the same as a date.
+    /// The output format of a record, such as '%p:%o %k=%v\n'. Placeholders: %k key, %v value, %h headers, %K key length,
+    /// %V value length, %t topic, %p partition, %o offset, %T timestamp in milliseconds, %D timestamp as a date.
     #[arg(long, short, value_name = "FORMAT", conflicts_with = "json")]
     pub format: Option<Format>,
-    /// read_committed, or read_uncommitted to print the records of open and aborted transactions, too.
+    /// The isolation level: read_committed, or read_uncommitted to also print the records of open and aborted transactions.
     #[arg(long, visible_alias = "isolation-level", value_name = "LEVEL", default_value = "read_committed")]
     pub isolation: broker_core::record::Isolation,
-    /// Print the bytes of keys and values, although there is a schema registry.
+    /// Print keys and values as raw bytes, even if a schema registry is configured.
     #[arg(long)]
     pub raw: bool,
     /// The schemas of records.
@@ -167,5 +172,5 @@ fn header(text: &str) -> Result<Header, &'static str> {
 fn separator(text: &str) -> Result<String, &'static str> {
     Some(unescape(text))
         .filter(|text| !text.is_empty() && !text.contains('\n'))
-        .ok_or("use some text within a line")
+        .ok_or("the separator must not be empty or contain a newline")
 }

@@ -18,11 +18,11 @@ const MAX_LOGIN_BYTES: u64 = 4 << 10;
 /// Where the schemas of records are.
 #[derive(Clone, Debug, Args)]
 pub struct SchemaArgs {
-    /// A schema registry with Confluent's API, as in http://HOST:8081, or several of its instances. With it, Avro, Protobuf and
-    /// JSON Schema records are shown as JSON.
+    /// The URL of a Confluent-compatible schema registry, such as http://HOST:8081, or the URLs of several instances. With
+    /// a registry, Avro, Protobuf and JSON Schema records are shown as JSON.
     #[arg(long, value_name = "URL,...")]
     pub schema_registry: Option<RegistryUrls>,
-    /// The file with USER:PASSWORD for the schema registry. Its URL must begin with https.
+    /// The file with USER:PASSWORD for the schema registry. The registry's URL must begin with https.
     #[arg(long, value_name = "FILE")]
     pub schema_registry_login_file: Option<PathBuf>,
 }
@@ -61,7 +61,7 @@ fn read_login(file: &Path) -> Result<String, String> {
     let text = text.map_err(|why| format!("cannot read {}: {why}", file.display()))?;
     let login = input::trim(&text);
     if !login.contains(':') || login.contains('\n') {
-        return Err(format!("{} must hold USER:PASSWORD, on one line", file.display()));
+        return Err(format!("{} must contain USER:PASSWORD on one line", file.display()));
     }
     Ok(login.to_owned())
 }

@@ -28,7 +28,8 @@ const OUTSIDE_PORT: u16 = 19092;
 /// The flags of `broker serve`.
 #[derive(Clone, Debug, Args)]
 pub struct ServeArgs {
-    /// This broker's id: a number unique over managers and brokers. It belongs to the data directory and never changes.
+    /// This broker's id, which must be unique among all managers and brokers. The id is tied to the data directory and
+    /// cannot be changed.
     #[arg(long, value_name = "ID", value_parser = clap::value_parser!(u64).range(..=manager_metadata::MAX_BROKER_ID))]
     pub id: u64,
     /// Where to listen for other nodes of the cluster.
@@ -37,14 +38,14 @@ pub struct ServeArgs {
     /// Where to listen for Kafka clients.
     #[arg(long, value_name = "HOST:PORT", value_parser = address::listen::<KAFKA_PORT>)]
     pub kafka: SocketAddr,
-    /// Where to listen for HTTP: the queue for clients such as curl, and /metrics and /healthz for operators. Default:
-    /// nowhere. Without --certs, use a loopback address unless you trust the network.
+    /// Where to serve the HTTP API for clients such as curl, and the endpoints /metrics and /healthz. Default: no HTTP
+    /// listener. Without --certs, use a loopback address unless you trust the network.
     #[arg(long, value_name = "HOST:PORT", value_parser = address::listen::<BROKER_HTTP_PORT>)]
     pub http: Option<SocketAddr>,
-    /// The address that Kafka clients should connect to, if it is not the one of --kafka.
+    /// The address that Kafka clients should connect to, if it differs from --kafka.
     #[arg(long, value_name = "HOST:PORT", value_parser = address::advertised::<KAFKA_PORT>)]
     pub advertise: Option<HostPort>,
-    /// The address that other nodes should connect to, if it is not the one of --listen.
+    /// The address that other nodes should connect to, if it differs from --listen.
     #[arg(long, value_name = "HOST:PORT", value_parser = address::advertised::<BROKER_PEER_PORT>)]
     pub advertise_peer: Option<HostPort>,
     /// The managers of the cluster and their peer addresses.
@@ -53,14 +54,14 @@ pub struct ServeArgs {
     /// The data directory; created if it does not exist.
     #[arg(long, value_name = "DIR", value_parser = data_dir::parse)]
     pub data: PathBuf,
-    /// Accept a data directory that was copied to another place. Use it only for the newest copy, and never start the
-    /// original again.
+    /// Accept a data directory that was copied from another location. Use this flag only for the newest copy, and never
+    /// start a node on the original again.
     #[arg(long)]
     pub moved: bool,
-    /// Create topics when a client first asks for them.
+    /// Create a topic automatically when a client first requests it. This is off by default, unlike in `flotilla serve`.
     #[arg(long)]
     pub auto_create_topics: bool,
-    /// Replicas of each partition of a topic whose creator does not choose a number.
+    /// The default replication factor for new topics.
     #[arg(long, value_name = "N", default_value_t = DEFAULT_REPLICAS, value_parser = clap::value_parser!(u16).range(1..=7))]
     pub default_replicas: u16,
     /// The certificate of this broker.
@@ -80,45 +81,48 @@ pub struct ServeArgs {
 /// The flags that mean the same for `broker serve` and `flotilla serve`, with the same defaults.
 #[derive(Clone, Debug, Args)]
 pub struct BrokerOptions {
-    /// Also accept HTTP requests for these host names, or for all names in a domain, as in *.example.com. IP addresses, names
-    /// without a dot and the names in the certificate are always accepted.
+    /// Also accept HTTP requests for these host names. A pattern such as *.example.com matches all names in a domain. IP
+    /// addresses, names without a dot and the names in the certificate are always accepted.
     #[arg(long, value_name = "NAME,...", value_delimiter = ',')]
     pub allow_host: Vec<AllowedHost>,
-    /// Where to listen for Kafka clients that cannot reach the advertised addresses, such as those outside of a container
+    /// Where to listen for Kafka clients that cannot reach the advertised addresses, such as clients outside a container
     /// network.
     #[arg(long, value_name = "HOST:PORT", requires = "outside_brokers", value_parser = address::listen::<OUTSIDE_PORT>)]
     pub outside: Option<SocketAddr>,
-    /// The addresses of all brokers for the clients of --outside. Give every broker the same list.
+    /// The addresses of all brokers that are advertised to clients of the --outside listener. Give every broker the same
+    /// list.
     #[arg(long, value_name = "ID=HOST:PORT,...", requires = "outside", value_parser = address::nodes::<OutsideAddresses, OUTSIDE_PORT>)]
     pub outside_brokers: Option<OutsideAddresses>,
-    /// Where this broker runs, such as eu-west-1a. The copies of a partition are in different racks if possible. Kafka
-    /// clients see it, too.
+    /// The rack or zone of this broker, such as eu-west-1a. The replicas of a partition are placed in different racks if
+    /// possible. The rack is also reported to Kafka clients.
     #[arg(long, value_name = "NAME")]
     pub rack: Option<Rack>,
-    /// Partitions of a topic whose creator does not choose a number.
+    /// The default number of partitions for new topics.
     #[arg(long, value_name = "N", default_value_t = 1, value_parser = clap::value_parser!(u32).range(1..=10_000))]
     pub default_partitions: u32,
-    /// The memory of this process, as in 512MiB or 4G. It sizes the broker's pools, at which clients are slowed down. Default: the
-    /// limit of its cgroup, or else the machine's memory.
+    /// The memory available to this process, such as 512MiB or 4G. The broker sizes its memory pools from this value, and
+    /// slows clients down when a pool is full. Default: the memory limit of the cgroup, or else the machine's memory.
     #[arg(long, value_name = "SIZE", value_parser = flotilla_ops::memory::parse)]
     pub memory: Option<u64>,
-    /// Threads that read, write and encrypt the connections to other nodes, so that the Raft thread need not. Default: a quarter of
-    /// the cores, at most 8.
+    /// The number of threads that read, write and encrypt the connections to other nodes, to take this work off the Raft
+    /// thread. Default: a quarter of the cores, at most 8.
     #[arg(long, value_name = "N", value_parser = clap::value_parser!(u8).range(0..=64))]
     pub io_threads: Option<u8>,
-    /// How much the log cleaner copies in a second at most, in MiB or as in 50MB. It reads four times as fast. 0 means no limit.
+    /// The maximum amount of data that the log cleaner copies per second, in MiB or with a unit, such as 50MB. The cleaner
+    /// may read at four times this rate. 0 means no limit.
     #[arg(long, value_name = "MIB", default_value = (DEFAULT_CLEANER_RATE >> 20).to_string(),
           value_parser = |text: &str| units::rate(text, 1 << 20))]
     pub cleaner_rate: u64,
-    /// How far each of the two journal files may grow when many partitions are busy, as in 1GiB. A larger journal needs fewer
-    /// disk requests, and makes a start after a crash slower. Default: a two-hundredth of the disk, at most 512 MiB.
+    /// The size to which each of the two journal files may grow when many partitions are busy, such as 1GiB. A larger
+    /// journal needs fewer disk operations, but slows down the restart after a crash. Default: 0.5% of the disk, at most
+    /// 512 MiB.
     #[arg(long, value_name = "SIZE", value_parser = journal_limit)]
     pub journal_limit: Option<u64>,
-    /// The longest transaction.timeout.ms that a producer may choose, in seconds or as in 15m.
+    /// The maximum transaction.timeout.ms that a producer may request, in seconds or with a unit, such as 15m.
     #[arg(long, value_name = "SECONDS", value_parser = units::seconds,
           default_value = transaction::Settings::default().timeout_max.as_secs().to_string())]
     pub transaction_max_timeout: Duration,
-    /// Do not encrypt the Kafka port, although the broker has a certificate.
+    /// Do not use TLS on the Kafka port, even though the broker has a certificate.
     #[arg(long, requires = "certs")]
     pub plain_kafka: bool,
     /// Backups and tiered storage.
@@ -130,10 +134,10 @@ pub struct BrokerOptions {
     /// Logins with tokens.
     #[command(flatten)]
     pub tokens: TokenArgs,
-    /// The format of the log.
+    /// The format of log messages.
     #[arg(long, value_name = "FORMAT", default_value = "text", ignore_case = true)]
     pub log_format: LogFormat,
-    /// The least important lines to log. Default: what RUST_LOG says, or else info.
+    /// The minimum level of log messages. Default: the value of RUST_LOG, or else info.
     #[arg(long, value_name = "LEVEL", ignore_case = true)]
     pub log_level: Option<LogLevel>,
 }

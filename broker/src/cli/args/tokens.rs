@@ -10,17 +10,17 @@ use clap::Args;
 /// Whose tokens clients may show in place of a password (OAUTHBEARER).
 #[derive(Args, Clone, Debug, Default)]
 pub struct TokenArgs {
-    /// The public keys of an identity provider (a JWK set). Clients can then log in with its tokens. The broker reads the
-    /// file again when it changes.
+    /// The file with the public keys of an identity provider (a JWK set). Clients can then authenticate with that
+    /// provider's OAuth tokens. The broker reloads the file when it changes.
     #[arg(long, value_name = "FILE", requires_all = ["certs", "token_issuer", "token_audience"], conflicts_with = "plain_kafka")]
     pub token_keys: Option<PathBuf>,
-    /// What the provider calls itself in its tokens (`iss`).
+    /// The issuer (`iss` claim) that an OAuth token must have.
     #[arg(long, value_name = "NAME", requires = "token_keys")]
     pub token_issuer: Option<String>,
-    /// What the provider calls this cluster in its tokens (`aud`).
+    /// The audience (`aud` claim) that an OAuth token must have.
     #[arg(long, value_name = "NAME", requires = "token_keys")]
     pub token_audience: Option<String>,
-    /// The claim of a token that names the user. Default: sub.
+    /// The claim of an OAuth token that contains the user name. Default: sub.
     #[arg(long, value_name = "CLAIM", requires = "token_keys")]
     pub token_user: Option<String>,
 }

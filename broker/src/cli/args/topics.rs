@@ -15,16 +15,16 @@ pub enum TopicCommand {
         /// The topics' names.
         #[arg(required = true)]
         name: Vec<String>,
-        /// A topic that exists is no error, and stays as it is.
+        /// Do not fail if a topic already exists. The existing topic is left unchanged.
         #[arg(long)]
         if_not_exists: bool,
         /// Number of partitions. Default: the broker's --default-partitions.
         #[arg(long, short, value_name = "N", value_parser = clap::value_parser!(u32).range(1..=10_000))]
         partitions: Option<u32>,
-        /// Replicas of each partition. Default: the broker's --default-replicas.
+        /// The replication factor. Default: the broker's --default-replicas.
         #[arg(long, short, visible_alias = "replication-factor", value_name = "N", value_parser = clap::value_parser!(u16).range(1..=7))]
         replicas: Option<u16>,
-        /// A topic config under Kafka's name, such as retention.ms=7d or retention.bytes=1G. May be repeated.
+        /// A topic config, by its Kafka name, such as retention.ms=7d or retention.bytes=1G. May be repeated.
         #[arg(long, short, visible_alias = "topic-config", value_name = "NAME=VALUE", value_parser = setting)]
         config: Vec<(String, String)>,
         /// The broker to connect to.
@@ -36,24 +36,25 @@ pub enum TopicCommand {
         /// The topics' names.
         #[arg(required = true)]
         name: Vec<String>,
-        /// How many partitions it should have. Records with the same key may go to another partition afterwards.
+        /// The new total number of partitions. Afterwards, records with the same key may go to a different partition.
         #[arg(long, short, value_name = "N", value_parser = clap::value_parser!(u32).range(1..=10_000),
               required_unless_present_any = ["config", "reset", "replicas"], conflicts_with_all = ["config", "reset", "replicas"])]
         partitions: Option<u32>,
-        /// Its new replication factor. The partitions copy their records in the background, and are pinned to their brokers.
+        /// The new replication factor. New replicas are filled in the background. The changed partitions are pinned to
+        /// their brokers, so automatic balancing no longer moves them.
         #[arg(long, short, visible_alias = "replication-factor", value_name = "N",
               value_parser = clap::value_parser!(u16).range(1..=7), conflicts_with_all = ["config", "reset"])]
         replicas: Option<u16>,
         /// A topic config to change, such as retention.ms=7d. May be repeated.
         #[arg(long, short, visible_alias = "topic-config", value_name = "NAME=VALUE", value_parser = setting)]
         config: Vec<(String, String)>,
-        /// A setting that should have its default again. May be repeated.
+        /// A topic config to reset to its default. May be repeated.
         #[arg(long, value_name = "NAME")]
         reset: Vec<String>,
-        /// Change no config, and only say how many records a shorter retention or compaction would delete.
+        /// Change nothing, and only report how many records a shorter retention or compaction would delete.
         #[arg(long, conflicts_with_all = ["partitions", "replicas"])]
         dry_run: bool,
-        /// Do not ask in a terminal before a shorter retention or compaction deletes records.
+        /// Do not ask for confirmation before a shorter retention or compaction deletes records.
         #[arg(long)]
         yes: bool,
         /// The broker to connect to.
@@ -69,27 +70,27 @@ pub enum TopicCommand {
         #[command(flatten)]
         at: Bootstrap,
     },
-    /// Show the configs and the partitions of topics: their offsets, sizes and leaders, and which replicas are behind, away or
-    /// damaged.
+    /// Show the configs and the partitions of topics: offsets, sizes, leaders, and which replicas are lagging (BEHIND),
+    /// unreachable (AWAY) or damaged.
     Describe {
         /// The topics' names.
         #[arg(required = true)]
         name: Vec<String>,
-        /// Also show the configs that have their defaults.
+        /// Also show the configs that have their default values.
         #[arg(long, short)]
         all: bool,
         /// The broker to connect to.
         #[command(flatten)]
         at: Bootstrap,
     },
-    /// Delete the oldest records of topics for good. Asks for confirmation in a terminal.
+    /// Permanently delete the oldest records of topics. Asks for confirmation in a terminal.
     Trim(TrimArgs),
-    /// Delete topics and all their records for good. Asks for confirmation in a terminal.
+    /// Permanently delete topics and all their records. Asks for confirmation in a terminal.
     Delete {
         /// The topics' names.
         #[arg(required = true)]
         name: Vec<String>,
-        /// A topic that does not exist is no error.
+        /// Do not fail if a topic does not exist.
         #[arg(long)]
         if_exists: bool,
         /// Delete without confirmation.
@@ -111,15 +112,15 @@ pub struct TrimArgs {
     /// The topics' names.
     #[arg(required = true)]
     pub name: Vec<String>,
-    /// The first record that stays: an offset, a time such as 2026-03-01T14:30 (UTC) or 7d for a week ago, or end to delete all
-    /// records.
+    /// The first record to keep: an offset, or a time such as 2026-03-01T14:30 (UTC) or 7d for a week ago. The value end
+    /// deletes all records.
     #[arg(long, visible_alias = "offset", value_name = "OFFSET|TIME", value_parser = first_kept)]
     pub to: Target,
     /// Trim only these partitions.
     #[arg(long, short, visible_alias = "partitions", value_name = "N,...", value_delimiter = ',',
           value_parser = |text: &str| trim(text).parse::<i32>())]
     pub partition: Vec<i32>,
-    /// Delete nothing, and only say what would be deleted.
+    /// Delete nothing, and only report what would be deleted.
     #[arg(long)]
     pub dry_run: bool,
     /// Delete without confirmation.

@@ -9,7 +9,7 @@ use super::Bootstrap;
 pub enum TransactionCommand {
     /// List the transactional ids with their states.
     List {
-        /// Only those with a transaction that is open, or whose markers are on their way.
+        /// List only the ids whose transaction is open, or is still writing its commit or abort markers.
         #[arg(long)]
         open: bool,
         /// The broker to connect to.

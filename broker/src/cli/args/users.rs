@@ -9,8 +9,8 @@ use crate::cli::Password;
 /// The commands of `flotilla user`.
 #[derive(Debug, Subcommand)]
 pub enum UserCommand {
-    /// Create a user that can log in, or give it another password. Asks for the password in a terminal, and reads it from
-    /// standard input otherwise.
+    /// Create a user, or change a user's password. The command prompts for the password in a terminal, and otherwise reads
+    /// it from standard input.
     Create {
         /// The user's name.
         name: UserName,
@@ -27,7 +27,8 @@ pub enum UserCommand {
         #[command(flatten)]
         at: Bootstrap,
     },
-    /// Take a user's password away. Logins with it end within 10 seconds, if the cluster requires logins. Asks for confirmation in a terminal.
+    /// Delete a user's password. If the cluster requires authentication, sessions that used the password end within 10
+    /// seconds. Asks for confirmation in a terminal.
     Delete {
         /// The user's name.
         name: UserName,
