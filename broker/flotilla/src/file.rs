@@ -61,7 +61,7 @@ impl Entry {
     /// The error for a key that is not known.
     pub(crate) fn unknown(&self, nearest: Option<(&str, usize)>) -> String {
         let nearest = nearest.map_or("", |(key, _)| key);
-        format!("{}: unknown key '{}'. The nearest one is '{nearest}'", self.place, self.key.escape_debug())
+        format!("{}: unknown key '{}'. The closest known key is '{nearest}'", self.place, self.key.escape_debug())
     }
 
     /// The value, unless it is a table.
@@ -146,7 +146,7 @@ impl Source<'_> {
         match value.get_ref() {
             DeValue::String(text) => Ok(text.to_string()),
             DeValue::Table(_) | DeValue::Array(_) => {
-                Err(format!("{}: a list holds strings or numbers", self.place(value.span().start)))
+                Err(format!("{}: a list may contain only strings or numbers", self.place(value.span().start)))
             }
             _ => Ok(self.text.get(value.span()).unwrap_or_default().replace('_', "")),
         }

@@ -151,7 +151,7 @@ impl Layers {
                     unknown::nearest(key, keys.keys().copied()).filter(|(_, distance)| *distance <= 2);
                 let hint = nearest.map(|(nearest, _)| format!(" Did you mean {}?", variable(nearest)));
                 let hint = kafka_keys::explain(&key.replace('-', ".")).map(|why| format!(" {why}.")).or(hint);
-                note!("Warning: {} is no setting.{}", variable(key).escape_debug(), hint.unwrap_or_default());
+                note!("Warning: {} is not a known setting.{}", variable(key).escape_debug(), hint.unwrap_or_default());
             }
         }
         for (key, arg) in keys {
@@ -214,7 +214,7 @@ impl Layers {
         let set = invalid.first().and_then(|key| Some((key, self.values.get(key)?)));
         match (error.kind(), set) {
             (ErrorKind::MissingRequiredArgument, _) => {
-                format!("other settings need {}", invalid.join(" and "))
+                format!("another setting requires that you also set {}", invalid.join(" and "))
             }
             (ErrorKind::ArgumentConflict, Some((key, (_, source)))) => {
                 format!("{source}: {key} cannot be used with {}", prior.join(" or "))
@@ -378,7 +378,7 @@ pub(crate) mod tests {
     #[test]
     fn an_error_names_its_line() {
         for (file, expected) in [
-            ("id = 1\n\nmangers = []", "line 3: unknown key 'mangers'. The nearest one is 'managers'"),
+            ("id = 1\n\nmangers = []", "line 3: unknown key 'mangers'. The closest known key is 'managers'"),
             ("\nrestore-after = '5x'", "line 2: invalid restore-after \"5x\": use a duration"),
             ("role = 'all'", "line 1: invalid role \"all\": use one of: broker, manager, both"),
             ("moved = 'perhaps'", "line 1: invalid moved \"perhaps\": use true or false"),
@@ -388,17 +388,17 @@ pub(crate) mod tests {
             ("id = 1\nhost = a.example", "line 2: "),
             (
                 "log.retension.ms = 1",
-                "line 1: unknown key 'log.retension.ms'. The nearest one is 'log.retention.ms'",
+                "line 1: unknown key 'log.retension.ms'. The closest known key is 'log.retention.ms'",
             ),
-            ("advertised.listeners = 'a'", "The nearest one is 'advertise'"),
+            ("advertised.listeners = 'a'", "the node setting 'advertise'"),
             (
                 "num.network.threads = 3",
-                "line 1: unknown key: 'num.network.threads' is a key of Apache Kafka, and",
+                "line 1: unknown key: 'num.network.threads' is an Apache Kafka config, and",
             ),
-            ("\nlog.dirs=kafka-logs", "'log.dirs' is a key of Apache Kafka. The nearest one is 'data'"),
+            ("\nlog.dirs=kafka-logs", "The closest equivalent in Flotilla is the node setting 'data'"),
             ("\nnum.partitions = 0", "line 2: invalid value '0' for num.partitions: use 1 to 10000"),
             ("num.partitions = 2\nNUM_PARTITIONS = 3", "line 2: 'num-partitions' is also set in"),
-            ("plain-kafka = true", "other settings need certs"),
+            ("plain-kafka = true", "requires that you also set certs"),
         ] {
             assert!(error(file).contains(expected), "{file}: {}", error(file));
         }

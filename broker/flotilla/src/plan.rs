@@ -83,7 +83,7 @@ impl Plan {
             plan.broker = Some(plan.plan_broker(&settings, role, local_manager)?);
         } else if !settings.cluster_configs.is_empty() {
             note!(
-                "This process runs no broker, and only brokers take cluster configs from their files and variables."
+                "This process runs no broker, so it ignores the cluster configs in its config file and environment."
             );
         }
         if role != Role::Broker {
@@ -209,7 +209,7 @@ fn role(settings: &Settings) -> Result<(Role, NodeId), String> {
     let (id, beside) = (NodeId::new(settings.id), NodeId::new(settings.id + MANAGER_OFFSET));
     let Some(managers) = &settings.managers else {
         return match settings.role.unwrap_or(Role::Both) {
-            Role::Broker => Err("a broker needs the managers of its cluster: set managers".to_owned()),
+            Role::Broker => Err("a broker needs the addresses of its cluster's managers: set managers".to_owned()),
             Role::Manager => Ok((Role::Manager, id)),
             Role::Both => Ok((Role::Both, beside)),
         };
@@ -218,12 +218,13 @@ fn role(settings: &Settings) -> Result<(Role, NodeId), String> {
         (None | Some(Role::Manager), true, _) => Ok((Role::Manager, id)),
         (None | Some(Role::Both), false, true) => Ok((Role::Both, beside)),
         (None | Some(Role::Broker), false, _) => Ok((Role::Broker, beside)),
-        (Some(Role::Manager), false, _) => Err(format!("managers does not list this manager: add {id}=HOST")),
+        (Some(Role::Manager), false, _) => Err(format!("the setting managers does not list this manager: add {id}=HOST")),
         (Some(Role::Both), false, false) => {
-            Err(format!("managers does not list the manager of node {id}: add {beside}=HOST"))
+            Err(format!("the setting managers does not list the manager of node {id}: add {beside}=HOST"))
         }
         (Some(Role::Broker | Role::Both), true, _) => Err(format!(
-            "managers lists {id}, which is the id of this broker. A manager needs an id of its own: beside this broker, {beside}"
+            "the setting managers lists {id}, which is the id of this broker. A manager needs an id of its own: use {beside} \
+             for the manager in this process"
         )),
     }
 }
@@ -236,8 +237,8 @@ fn host(settings: &Settings, role: Role, manager: NodeId) -> Result<String, Stri
     let local = is_local.then(|| Ipv4Addr::LOCALHOST.to_string());
     settings.host.clone().or(named).or(local).ok_or_else(|| {
         format!(
-            "node {} runs no manager, so its address is not known: set host to the name at which others reach this machine. To \
-             run a manager, add {manager}=HOST to managers",
+            "node {} runs no manager, so its address is unknown: set host to the name at which clients and other nodes reach \
+             this machine. To run a manager, add {manager}=HOST to managers",
             settings.id
         )
     })
@@ -267,8 +268,8 @@ fn check_trust(settings: &Settings, id: NodeId, listeners: &[SocketAddr]) -> Res
     let trust = settings.trust.load(id)?;
     match listeners.iter().find(|address| !trust.allows(**address)) {
         Some(address) => Err(format!(
-            "anyone who reaches {address} could change everything: set certs (see `flotilla certs --help`). On a network that \
-             you trust, set insecure-listen instead"
+            "anyone who can reach {address} would have full control of the cluster: set certs (see `flotilla certs --help`). \
+             On a network that you trust, set insecure-listen instead"
         )),
         None => Ok(trust),
     }
@@ -279,8 +280,8 @@ fn node_dir(data: &Path, role: Role, folder: &str) -> Result<PathBuf, String> {
     match (data_dir::holds_node(data), role) {
         (false, _) => Ok(data.join(folder)),
         (true, Role::Both) => Err(format!(
-            "{} holds a single broker or manager, and this process runs both: set role. Or rename it to broker or manager \
-             within a new directory, and use that one",
+            "{} contains the data of a single broker or manager, but this process runs both: set role. Alternatively, move \
+             the directory into a new directory under the name broker or manager, and set data to the new directory",
             data.display()
         )),
         (true, _) => Ok(data.to_owned()),

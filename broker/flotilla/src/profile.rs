@@ -82,7 +82,7 @@ pub(crate) fn of_source(mut args: Vec<OsString>, environment: &Environment) -> R
         return Ok(args);
     };
     let values =
-        read(Some(name), environment).map_err(|why| format!("--from takes HOST:PORT or a profile: {why}"))?;
+        read(Some(name), environment).map_err(|why| format!("--from must be HOST:PORT or the name of a profile: {why}"))?;
     let addresses =
         values.get("bootstrap").ok_or_else(|| format!("the profile '{name}' has no key 'bootstrap'"))?;
     let flag_of = |key: &str| format!("--from-{}", key.trim_start_matches("client-"));
@@ -140,7 +140,7 @@ fn read(name: Option<&str>, environment: &Environment) -> Result<Values, String>
     match (profiles.remove(name.unwrap_or("default")), name) {
         (None, Some(name)) => {
             let known = profiles.into_keys().collect::<Vec<_>>().join(", ");
-            Err(format!("{} has no profile '{name}'. It has: {known}", path.display()))
+            Err(format!("{} has no profile '{name}'. Available profiles: {known}", path.display()))
         }
         (values, _) => Ok(values.unwrap_or_default()),
     }
@@ -225,7 +225,7 @@ mod tests {
             [("bootstrap", "f topic list --profile prod"), ("http", "f cluster status --profile prod")]
         {
             assert!(
-                flag(id, file, &local, line).unwrap_err().contains("another address than --profile prod")
+                flag(id, file, &local, line).unwrap_err().contains("override the address from --profile prod")
             );
         }
         assert_eq!(flag("bootstrap", file, &local, "f topic list --profile prod -b x").unwrap(), "x");
@@ -239,14 +239,14 @@ mod tests {
         assert_eq!(flag("token_file", file, &[("token-file", "/t")], "f cluster status").unwrap(), "");
         assert_eq!(flag("client_key", file, &[("user", "bob")], "f cluster status").unwrap(), "");
         let typed = flag("user", file, &[("user", "bob")], "f cluster status --profile default");
-        assert!(typed.unwrap_err().contains("FLOTILLA_USER would give this command another login"));
+        assert!(typed.unwrap_err().contains("FLOTILLA_USER would override the login"));
         assert_eq!(flag("no_local_token", file, &[], "f cluster status --profile sso").unwrap(), "true");
     }
 
     #[test]
     fn a_mistake_in_a_profile_stops_only_client_commands() {
         let error = |file, line| flag("bootstrap", file, &[], line).unwrap_err();
-        assert!(error(PROFILES, "f topic list --profile test").ends_with("It has: default, prod"));
+        assert!(error(PROFILES, "f topic list --profile test").ends_with("Available profiles: default, prod"));
         assert!(error("[a]\nbootsrap = 'x'", "f topic list").contains("line 2: unknown key 'bootsrap'"));
         assert_eq!(flag("id", "nonsense", &[], "f serve").unwrap(), "1");
     }

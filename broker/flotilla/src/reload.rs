@@ -23,11 +23,11 @@ impl Reloader<'_> {
         loop {
             signal.next().await;
             match self.reload(broker) {
-                Ok(waiting) if waiting.is_empty() => note!("The settings are reloaded."),
+                Ok(waiting) if waiting.is_empty() => note!("Reloaded the settings."),
                 Ok(waiting) => {
-                    note!("The settings are reloaded. These change only at a restart: {}", waiting.join(", "))
+                    note!("Reloaded the settings. These changes require a restart: {}", waiting.join(", "))
                 }
-                Err(why) => note!("Warning: the settings are not reloaded, and stay as they were: {why}"),
+                Err(why) => note!("Warning: cannot reload the settings, so the previous settings remain in effect: {why}"),
             }
         }
     }

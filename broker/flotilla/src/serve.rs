@@ -41,7 +41,7 @@ pub(crate) fn run(plan: Plan, reloader: &Reloader<'_>) -> ExitCode {
         };
         tokio::select! {
             ended = stopping => ended,
-            () = stop.next() => Err(Failure::new("a second signal ended the process before it had stopped")),
+            () = stop.next() => Err(Failure::new("a second signal ended the process before the shutdown was complete")),
         }
     })
 }
@@ -86,7 +86,10 @@ async fn serve(
         // The broker was decommissioned. A manager beside it still votes.
         if let Some(retired) = broker.take_if(|_| manager.is_some()) {
             retired.stop().await;
-            note!("The manager goes on alone. Set its id and the role manager before the next start.");
+            note!(
+                "The broker was decommissioned, and the manager keeps running. Before the next start, set id to the \
+                 manager's id and role to manager."
+            );
             reloader.run(&mut hangup, None).await;
         }
         Ok(())
@@ -94,7 +97,7 @@ async fn serve(
     let manager_ends = async {
         let Some(manager) = &manager else { return pending().await };
         manager.ended().await;
-        Err(Failure::new("the manager stopped by itself").hint("its log says why"))
+        Err(Failure::new("the manager stopped unexpectedly").hint("see the manager's log for the cause"))
     };
     tokio::select! {
         ended = broker_ends => ended,

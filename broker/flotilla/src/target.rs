@@ -87,7 +87,7 @@ impl Doubts {
     /// The doubts of a command that reads no profile, although the person has named one.
     pub(crate) fn of_unread(profile: &str) -> Self {
         let text = format!(
-            "this command reads no profile, so it would not reach '{profile}': name the managers with --http"
+            "this command reads no profile, so it would not connect to '{profile}': specify the managers with --http"
         );
         Self(vec![Doubt { id: MANAGERS.id, text, is_fatal: true }])
     }
@@ -153,11 +153,10 @@ fn overridden(choice: &Choice, key: &str, id: &'static str, what: &str) -> Optio
     let text = match choice {
         Choice::Default => return None,
         Choice::Variable(name) => {
-            format!("{variable} gives this command another {what} than the profile '{name}'")
+            format!("{variable} overrides the {what} from the profile '{name}'")
         }
         Choice::Flag(name) => format!(
-            "{variable} would give this command another {what} than --profile {name}: unset the variable, or give the {what} \
-             as a flag"
+            "{variable} would override the {what} from --profile {name}: unset the variable, or pass the {what} as a flag"
         ),
     };
     Some(Doubt { id, text, is_fatal: matches!(choice, Choice::Flag(_)) })
@@ -180,14 +179,14 @@ fn missing_address(choice: &Choice, profile: &Values, variables: &Values) -> Opt
     let is_fatal = profile.contains_key(given.key);
     let text = if is_fatal {
         format!(
-            "the profile '{}' has the key '{}' but not '{key}', so this command would reach the cluster on this machine: add \
-             '{key}' to the profile, or use {flag}",
+            "the profile '{}' has the key '{}' but not '{key}', so this command would connect to the cluster on this \
+             machine: add '{key}' to the profile, or use {flag}",
             choice.name().unwrap_or("default"),
             given.key
         )
     } else {
         format!(
-            "{} is set but {} is not, so this command asks the cluster on this machine",
+            "{} is set but {} is not, so this command connects to the cluster on this machine",
             variable(given.key),
             variable(key)
         )

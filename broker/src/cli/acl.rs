@@ -63,7 +63,7 @@ fn text(text: String) -> StrBytes {
 
 /// A rule of a response.
 fn understood(acl: &Acl) -> Result<AclBinding, Failure> {
-    let unknown = |why: AclError| Failure::new(format!("cannot read a rule of the broker: {why}"));
+    let unknown = |why: AclError| Failure::new(format!("cannot parse an ACL in the broker's response: {why}"));
     AclBinding::try_from(acl).map_err(|why| unknown(why).hint("use a newer version of this program"))
 }
 
@@ -71,7 +71,7 @@ fn understood(acl: &Acl) -> Result<AclBinding, Failure> {
 pub(super) fn describe(who: Option<&Who>, client: &Client) -> Result<Vec<AclBinding>, Failure> {
     let principal = who.map(Who::to_string);
     let acls = client.describe_acls(principal.as_deref()).wait();
-    let acls = acls.map_err(|error| failed("cannot list the rules", error))?;
+    let acls = acls.map_err(|error| failed("cannot list the ACLs", error))?;
 
     let mut rules = acls.iter().map(understood).collect::<Result<Vec<_>, _>>()?;
     rules.sort();
@@ -87,7 +87,7 @@ fn list(at: &Bootstrap, out: &mut impl Write) -> Result<(), Failure> {
         return print_json(&rules, out);
     }
     if rules.is_empty() {
-        note!("There are no rules yet.");
+        note!("There are no ACLs yet.");
         return Ok(());
     }
     write!(out, "{}", table(&rules))?;
@@ -107,7 +107,7 @@ fn add(rights: &RightArgs, effect: Effect, at: &Bootstrap, out: &mut impl Write)
     rules.retain(|rule| seen.insert(rule.clone()));
     let acls: Vec<Acl> = rules.iter().map(Acl::from).collect();
     for outcome in client.create_acls(&acls).wait()? {
-        outcome.map_err(|error| failed("cannot add the rules", error))?;
+        outcome.map_err(|error| failed("cannot add the ACLs", error))?;
     }
     print_changed("added", &rules, at, out)
 }
@@ -117,16 +117,16 @@ fn check_matches(rights: &RightArgs, resources: &[Resource<Pattern>], effect: Ef
     resources.iter().try_for_each(|resource| acl_names::check(resource, rights.literal))?;
     if let Some(from) = rights.from.filter(|from| from.to_canonical().is_unspecified()) {
         return Err(Failure::new(format!("no client has the address {from}"))
-            .hint("leave out --from for all addresses"));
+            .hint("to match all addresses, leave out --from"));
     }
     let is_idle =
         |operation: &&Operation| !resources.iter().any(|resource| acl_names::applies(**operation, resource));
     let idle: Vec<_> =
         rights.operations.iter().filter(is_idle).map(|operation| operation_name(*operation)).collect();
-    let why = format!("no request needs {} on this type of resource", idle.join(" or "));
+    let why = format!("no request requires the operation {} on this type of resource", idle.join(" or "));
     if effect == Effect::Deny && idle.len() == rights.operations.len() {
         return Err(Failure::new(format!("this would deny nothing: {why}"))
-            .hint("an ACL on the cluster does not cover topics and groups: use --topic '*' or --group '*' for those"));
+            .hint("an ACL on the cluster does not cover topics and groups: use --topic '*' or --group '*' to cover them"));
     }
     if !idle.is_empty() {
         note!("Warning: {why}");
@@ -154,7 +154,7 @@ fn remove(rights: &RightArgs, at: &Bootstrap, out: &mut impl Write) -> Result<()
             let found = delete(&typed, &client)?;
             if !found.is_empty() {
                 note!(
-                    "Note: an ACL was stored with these names exactly as typed, and only that one is removed."
+                    "Note: an ACL was stored with these names exactly as typed, so only that ACL was removed."
                 );
                 removed.extend(found);
                 meant.clear();
@@ -171,8 +171,8 @@ fn remove(rights: &RightArgs, at: &Bootstrap, out: &mut impl Write) -> Result<()
         }
     }
     if removed.is_empty() {
-        return Err(Failure::new("there is no such rule, so nothing was removed")
-            .hint("`flotilla acl list` shows all rules"));
+        return Err(Failure::new("there is no such ACL, so nothing was removed")
+            .hint("`flotilla acl list` shows all ACLs"));
     }
     for Shown { user, operation, resource, name, .. } in absent.iter().map(Shown::of) {
         let name = name.map_or_else(String::new, |name| format!(" '{name}'"));
@@ -195,7 +195,7 @@ fn delete(rule: &AclBinding, client: &Client) -> Result<Vec<AclBinding>, Failure
     let request = DeleteAclsRequest::default().with_filters(vec![filter]);
     let mut removed = Vec::new();
     for result in client.call_any(&request).wait()?.filter_results {
-        check("cannot remove the rules", result.error_code, result.error_message.as_deref())?;
+        check("cannot remove the ACLs", result.error_code, result.error_message.as_deref())?;
         for acl in result.matching_acls {
             removed.push(understood(&Acl {
                 resource_type: acl.resource_type,
@@ -262,7 +262,7 @@ fn print_changed(
     if at.json {
         return print_json(rules, out);
     }
-    let rule_count = count(i32::try_from(rules.len()).unwrap_or(i32::MAX), "rule");
+    let rule_count = count(i32::try_from(rules.len()).unwrap_or(i32::MAX), "ACL");
     write!(out, "{how} {rule_count}:\n{}", table(rules))?;
     Ok(())
 }

@@ -70,7 +70,7 @@ async fn clusters(location: &BackupLocation, id: Option<&str>) -> Result<Vec<Clu
     found.retain(|folder| id.is_none_or(|id| folder.cluster.eq_ignore_ascii_case(trim(id))));
 
     if id.is_some() && found.is_empty() {
-        return Err(Failure::new(format!("{} has no backup of that cluster", location.bucket))
+        return Err(Failure::new(format!("{} contains no backup of that cluster", location.bucket))
             .hint("`flotilla backup list` shows the ids of the clusters"));
     }
     Ok(found)
@@ -102,7 +102,7 @@ async fn list(location: &BackupLocation, cluster: Option<&str>, json: bool) -> R
         return Ok(writeln!(stdout(), "{}", json!({"backups": backups}))?);
     }
     if backups.is_empty() {
-        note!("{} has no backup.", location.bucket);
+        note!("{} contains no backup.", location.bucket);
     }
     Ok(print(&backups)?)
 }
@@ -189,7 +189,7 @@ impl Pruning {
         if !self.dry_run && prune.files() > 0 {
             self.confirm(&format!("{what} ({size})"))?;
             note!(
-                "Watching the bucket for {} s, to check that no broker still writes there.",
+                "Watching the bucket for {} s, to check that no broker still writes to this backup.",
                 prune.quiet_time().as_secs()
             );
             tokio::time::sleep_until(planned_at + prune.quiet_time()).await;
@@ -209,7 +209,7 @@ impl Pruning {
         if prune.spared_bytes > 0 {
             writeln!(
                 out,
-                "Objects of {} remain, because another timeline still needs them.",
+                "Kept {} of objects, because another timeline still needs them.",
                 units::show_size(prune.spared_bytes)
             )?;
         }
@@ -223,11 +223,11 @@ impl Pruning {
         }
         if !stdin().is_terminal() {
             return Err(
-                Failure::new(format!("nothing was deleted: {what} needs a confirmation")).hint("add --yes")
+                Failure::new(format!("nothing was deleted: deleting {what} requires confirmation")).hint("add --yes")
             );
         }
 
-        note!("A stopped cluster or a cold copy that uses this backup loses its tiered records.");
+        note!("If a stopped cluster or a cold copy still uses this backup, it will lose its tiered records.");
         if confirmed(what)? { Ok(()) } else { Err(Failure::new("nothing was deleted")) }
     }
 }

@@ -105,7 +105,7 @@ pub(super) fn check_partition(topic: &Topic, partition: i32) -> Result<(), Failu
         return Ok(());
     }
     Err(Failure::new(format!("topic '{}' has no partition {partition}", topic.name()))
-        .hint(format!("choose one from 0 to {}", topic.partitions().last().unwrap_or(0))))
+        .hint(format!("choose a partition from 0 to {}", topic.partitions().last().unwrap_or(0))))
 }
 
 /// Fails if a response has an error: with the broker's message, or else with the name of the error.
@@ -160,22 +160,25 @@ impl From<Error> for Failure {
         let failure = Failure::new(error.to_string());
         match error.kind {
             ErrorKind::Unreachable { .. } => {
-                failure.hint("start a broker with `flotilla dev`, or choose another one with --bootstrap HOST:PORT")
+                failure.hint("start a broker with `flotilla dev`, or specify another broker with --bootstrap HOST:PORT")
             }
             ErrorKind::Broken { .. } => {
-                failure.hint("choose another broker with --bootstrap. If this was a change, it may have been made: check first")
+                failure.hint("choose another broker with --bootstrap. If the command requested a change, check whether the \
+                    change was applied before you retry")
             }
             ErrorKind::LoginRequired { .. } => failure.hint("add --user NAME, --client-cert FILE or --oauth-token-file FILE"),
-            ErrorKind::Login { .. } => failure.hint("`flotilla user create NAME` gives a user another password"),
+            ErrorKind::Login { .. } => failure.hint("to set a new password for a user, run `flotilla user create NAME`"),
             ErrorKind::InvalidResponse { .. } => {
                 failure.hint("--bootstrap must be the Kafka port of a broker, not its peer or HTTP port")
             }
             ErrorKind::Unsupported { .. } => failure.hint("upgrade all managers and brokers"),
             ErrorKind::UnknownTopic { topic } => failure.hint(format!("create it with `flotilla topic create {topic}`")),
-            ErrorKind::NoLeader { .. } => failure.hint("start the missing brokers: a majority of its replicas must run"),
+            ErrorKind::NoLeader { .. } => {
+                failure.hint("start the missing brokers: a majority of the partition's replicas must be running")
+            }
             ErrorKind::TopicRefused { topic, error: ResponseError::TopicAuthorizationFailed } => {
-                Failure::new(format!("you lack the right to do this with topic '{topic}'"))
-                    .hint("a superuser gives it to you with `flotilla acl allow`")
+                Failure::new(format!("this user is not authorized for this operation on topic '{topic}'"))
+                    .hint("a superuser can grant access with `flotilla acl allow`")
             }
             ErrorKind::TopicRefused { topic, error } => Failure::new(format!("topic '{topic}': {}", reason(error, None))),
             _ => failure,

@@ -72,7 +72,7 @@ fn read(args: &ConsumeArgs, is_stopping: &AtomicBool, out: impl Write) -> Result
         None => None,
     };
     if is_follower && io::stderr().is_terminal() {
-        note!("Waiting for new records. Ctrl-C ends.");
+        note!("Waiting for new records. Press Ctrl-C to stop.");
     }
     let mut left = args.count.unwrap_or(u64::MAX);
     let mut consumer = Consumer::new(topic, positions).with_isolation(args.isolation);
@@ -94,7 +94,7 @@ fn read(args: &ConsumeArgs, is_stopping: &AtomicBool, out: impl Write) -> Result
                 Fetched::Batch(batch) => batch,
                 Fetched::Deleted { partition, offsets } => {
                     let last = offsets.end - 1;
-                    note!("Partition {partition}: the records from {} to {last} are deleted.", offsets.start);
+                    note!("Partition {partition}: the records at offsets {} to {last} were deleted.", offsets.start);
                     continue;
                 }
             };

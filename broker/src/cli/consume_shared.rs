@@ -34,13 +34,13 @@ pub(super) fn read(
 ) -> Result<(), Failure> {
     let known = topic.client().describe_group(group).wait().map_err(|error| refusal(group, error))?;
     if known.is_some_and(|known| known.group_type != GroupType::Share) {
-        return Err(Failure::new(format!("group '{group}' is no share group"))
+        return Err(Failure::new(format!("group '{group}' is not a share group"))
             .hint("use --group, or choose another name"));
     }
     // For brokers below feature level 11. Newer ones do the same at the consumer's first heartbeat, with a worker's rights.
     let _ = start_at_earliest(&topic, group).wait();
     if io::stderr().is_terminal() {
-        note!("Waiting for records. Ctrl-C ends.");
+        note!("Waiting for records. Press Ctrl-C to stop.");
     }
     let mut consumer = ShareConsumer::new(topic, group);
     let printed = print(args, group, &mut consumer, printer, is_stopping, out);
@@ -86,7 +86,7 @@ fn print(
             if !consumer.accept(lease).wait() {
                 let records = count(lease.records.len(), "record");
                 note!(
-                    "Partition {}: the lock on {records} may be lost, so they may come again.",
+                    "Partition {}: the lock on {records} may have been lost, so the records may be delivered again.",
                     lease.partition
                 );
             }

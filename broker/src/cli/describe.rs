@@ -95,7 +95,8 @@ pub(super) fn run(name: &str, all: bool, at: &Bootstrap, out: &mut impl Write) -
     }
     if !reports.damaged.is_empty() {
         note!(
-            "Hint: the log of that broker says what is wrong, and whether the partition's leader can repair it"
+            "Hint: the log of each broker under DAMAGED describes the damage, and says whether the partition's leader can \
+             repair the replica"
         );
     }
     Ok(())

@@ -28,7 +28,7 @@ pub(super) fn run(data_dir: &Path, topic: &str, partition: u32, out: &mut impl W
     let entries = dump(&fs, data_dir, group).map_err(|error| match error {
         InspectError::UnknownGroup { .. } => {
             Failure::new(format!("this broker holds no replica of partition {partition} of topic '{topic}'"))
-                .hint(format!("`flotilla topic describe {topic}` shows which brokers do"))
+                .hint(format!("`flotilla topic describe {topic}` shows which brokers have a replica"))
         }
         other => unreadable(other),
     })?;
@@ -51,8 +51,8 @@ fn unreadable(error: InspectError) -> Failure {
 
 /// Replays the managers' log in this directory, including entries at its end that may not be committed.
 fn replay(fs: &RealFs, data_dir: &Path) -> Result<Metadata, Failure> {
-    let hint = "use the directory of `flotilla serve --data`; \
-                under `flotilla dev --data DIR` it is one of DIR's";
+    let hint = "use the directory that was given to `flotilla serve --data`. For `flotilla dev --data DIR`, use a broker's \
+        subdirectory, such as DIR/broker-1";
     let entries = dump(fs, data_dir, GroupId::ROOT).map_err(|error| match error {
         InspectError::UnknownGroup { .. } => {
             Failure::new("this broker has never joined a cluster").hint(hint)
@@ -77,7 +77,7 @@ fn replay(fs: &RealFs, data_dir: &Path) -> Result<Metadata, Failure> {
         {
             metadata.apply_encoded(entry.index, &command).map_err(|why| {
                 let what = format!("cannot read entry {} of the managers' log: {why}", entry.index);
-                Failure::new(what).hint("use the `broker` binary of that version")
+                Failure::new(what).hint("use the version of this program that wrote the log")
             })?;
         }
         if entry.index > included.index {

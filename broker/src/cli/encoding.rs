@@ -25,8 +25,9 @@ impl Encoding {
         let subject = |name: &Option<String>, message: &Option<String>| {
             let Some(name) = name.clone() else { return Ok(None) };
             let registry = args.schemas.load_for_command().map_err(Failure::new)?.ok_or_else(|| {
-                Failure::new("a schema needs a schema registry")
-                    .hint("name it with --schema-registry URL, FLOTILLA_SCHEMA_REGISTRY, or schema-registry in a profile")
+                Failure::new("--schema and --key-schema require a schema registry")
+                    .hint("specify the registry with --schema-registry URL, FLOTILLA_SCHEMA_REGISTRY, or schema-registry in \
+                        a profile")
             })?;
             let encoder = Encoder::latest(&registry, &name, message.as_deref());
             let encoder = encoder.map_err(|why| Failure::new(why.to_string()))?;
@@ -52,7 +53,7 @@ impl Encoding {
         for ((part, header, bytes), subject) in parts.into_iter().zip(&self.0) {
             if let (Some(bytes), Some(Subject { name, encoder })) = (bytes, subject) {
                 let misfit =
-                    |why| format!("its {part} does not fit schema {} of '{name}': {why}", encoder.id());
+                    |why| format!("the {part} does not match schema {} of '{name}': {why}", encoder.id());
                 *bytes = encoder.encode(bytes).map_err(misfit)?.into();
 
                 // A deserializer would prefer the id in a copied header to the one before the payload.

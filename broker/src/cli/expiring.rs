@@ -24,15 +24,15 @@ pub(super) fn warning(timestamp_ms: i64, retention_ms: Option<u64>, now_ms: i64)
     if limit.is_none() && !is_in_seconds {
         return None;
     }
-    let mut warning = format!("is from {}.", time::show(timestamp_ms));
+    let mut warning = format!("has the timestamp {}.", time::show(timestamp_ms));
     if is_in_seconds {
-        warning += " Timestamps are in milliseconds, and this one looks like seconds.";
+        warning += " Timestamps are in milliseconds, but this value looks like seconds.";
     }
     if let Some(limit) = limit {
         let limit =
             config_in_words("retention.ms", &limit.to_string()).unwrap_or_else(|| format!("{limit} ms"));
         warning += &format!(
-            " The topic keeps records for {limit}, so retention is about to delete it. To keep such records, raise \
+            " The topic keeps records for {limit}, so retention is about to delete this record. To keep such records, raise \
              retention.ms or leave out their timestamps."
         );
     }

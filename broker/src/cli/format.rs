@@ -59,7 +59,7 @@ impl FromStr for Format {
             rest = letters.as_str();
         }
         if parts.is_empty() {
-            return Err(r"name a part of the record, as in '%k=%v\n'. For JSON, use --json".to_owned());
+            return Err(r"include at least one placeholder, as in '%k=%v\n'. For JSON, use --json".to_owned());
         }
         parts.push(Part::Text(unescape(rest)));
         Ok(Self(parts))

@@ -86,7 +86,7 @@ impl Record<'_> {
     fn place(self, common: &NewRecord) -> Result<Placed, String> {
         if self.truncated {
             return Err(
-                "it has only the start of its record: copy large records with `flotilla consume --json`"
+                "the line contains only the start of a truncated record: copy large records with `flotilla consume --json`"
                     .into(),
             );
         }
@@ -126,7 +126,7 @@ fn either(name: &str, plain: Option<&RawValue>, base64: Option<String>) -> Resul
         (None, Some(text)) => {
             STANDARD.decode(text).map(Some).map_err(|why| format!("invalid {name}_base64: {why}"))
         }
-        (Some(_), Some(_)) => Err(format!("it has both {name} and {name}_base64")),
+        (Some(_), Some(_)) => Err(format!("the record has both {name} and {name}_base64")),
     }
 }
 
@@ -138,7 +138,7 @@ fn bytes(value: &RawValue) -> Result<Option<Vec<u8>>, String> {
         Some(b'"') => Some(serde_json::from_str::<String>(text).map_err(|why| why.to_string())?.into()),
         Some(b'[') => Some(
             serde_json::from_str(text)
-                .map_err(|_| "a list holds bytes, from 0 to 255: put any other list in a string")?,
+                .map_err(|_| "a list must contain bytes, from 0 to 255: to send any other list, put it in a string")?,
         ),
         _ => Some(text.into()),
     })
@@ -178,7 +178,7 @@ mod tests {
             (r#"{"key": "k"}"#, "missing field `value`"),
             (r#"{"name": "ann"}"#, "unknown field `name`"),
             (r#"{"messages": [{"name": "ann"}]}"#, "unknown field `name`"),
-            (r#"{"value": ["a"]}"#, "a list holds bytes"),
+            (r#"{"value": ["a"]}"#, "a list must contain bytes"),
             (r#"{"value": "a", "truncated": true}"#, "only the start"),
             (r#"{"value": "a", "value_base64": "YQ=="}"#, "both value and value_base64"),
             (r#"{"value_base64": "?"}"#, "invalid value_base64"),

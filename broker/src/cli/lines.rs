@@ -77,7 +77,7 @@ impl Syntax {
         if let Some(separator) = &self.separator {
             let at = text.windows(separator.len()).position(|part| part == separator.as_bytes());
             let at =
-                at.ok_or_else(|| LineError::Invalid(format!("it has no key separator {separator:?}")))?;
+                at.ok_or_else(|| LineError::Invalid(format!("the line has no key separator {separator:?}")))?;
             (line.record.key, line.record.value) =
                 (Some(text.slice(..at)), Some(text.slice(at + separator.len()..)));
         } else {

@@ -116,8 +116,8 @@ fn recover(args: flotilla_ops::flags::recover::RecoverArgs) -> ExitCode {
         // The reader of a pipe may have gone.
         let _ = writeln!(
             std::io::stdout(),
-            "\nLost entries can tear a transaction, or leave it hanging. If producers use transactions, run\n\
-             `kafka-transactions.sh find-hanging` afterwards, and `abort` for each one that it finds."
+            "\nLost entries can leave a transaction partially applied or hanging. If producers use transactions, run\n\
+             `kafka-transactions.sh find-hanging` afterwards, and `abort` for each transaction that it finds."
         );
     }
     code

@@ -200,8 +200,8 @@ impl Sender<'_> {
             if !(0..self.partitions as i32).contains(&partition) {
                 let (line, topic) = (line.number, &self.args.topic);
                 ended = Err(Failure::new(format!(
-                    "line {line}: topic '{topic}' has no partition {partition}. Add partitions with `flotilla topic alter`, or \
-                     place the records with --by-key"
+                    "line {line}: topic '{topic}' has no partition {partition}. Add partitions with `flotilla topic alter`, \
+                     or partition the records by key with --by-key"
                 )));
                 break;
             }
@@ -234,7 +234,8 @@ impl Sender<'_> {
                 Outcome::Unknown => {
                     let records = count(delivery.records, "record");
                     let unknown = Failure::new(format!(
-                        "no leader has acknowledged the last {records}, from line {first} on: they may be stored or not"
+                        "no leader acknowledged the last {records}, starting at line {first}: the write may or may not have \
+                         succeeded"
                     ));
                     let cause = self.producer.topic().leader_failure(delivery.partition);
                     failure = Some(cause.into_iter().fold(unknown, Failure::hint));
@@ -251,7 +252,7 @@ impl Sender<'_> {
         if self.args.partition.is_none() && (self.args.json_lines || self.args.key_separator.is_some()) {
             return format!("{records} {are} stored, in the order of their lines within each partition");
         }
-        format!("{records} before it {are} stored")
+        format!("{records} before that line {are} stored")
     }
 }
 
@@ -273,12 +274,12 @@ fn refusal(why: ResponseError, message: Option<&str>, line: u64, args: &ProduceA
         ResponseError::TopicAuthorizationFailed | ResponseError::ClusterAuthorizationFailed => {
             let user = args.at.login.user.as_ref().map_or("USER", |(user, _)| user.as_str());
             format!(
-                "this user is not authorized to write to topic '{topic}'. An admin can give it the right: \
+                "this user is not authorized to write to topic '{topic}'. An admin can grant access: \
                  flotilla acl allow {user} write --topic {topic}"
             )
         }
         _ => format!(
-            "the brokers refuse line {line} for topic '{topic}': {}",
+            "the brokers rejected line {line} for topic '{topic}': {}",
             with_topic_name(&reason(why, message), topic)
         ),
     };
@@ -330,7 +331,7 @@ fn read(records: Vec<String>, syntax: Syntax) -> Chunks {
     std::thread::spawn(move || {
         if records.is_empty() {
             if io::stdin().is_terminal() {
-                note!("Each line becomes a record. Ctrl-D ends.");
+                note!("Each line becomes a record. Press Ctrl-D to finish.");
             }
             return split(Lines::new(io::stdin().lock(), syntax), &sender);
         }

@@ -38,7 +38,7 @@ pub(super) fn run(command: QuotaCommand, out: &mut impl Write) -> Result<(), Fai
 }
 
 fn typed(whose: WhoseArgs) -> Result<QuotaEntity, Failure> {
-    whose.entity().ok_or_else(|| Failure::new("name a user or a client id"))
+    whose.entity().ok_or_else(|| Failure::new("specify a user or a client id"))
 }
 
 /// The entity of a new quota. Refuses names that would limit no one.
@@ -118,7 +118,7 @@ fn change(
 
     let quotas = quotas_of(entity, client)?;
     if quotas.is_empty() && !at.json {
-        note!("The quota is removed.");
+        note!("Removed the quota.");
         return Ok(());
     }
     print(&quotas, at, out)
@@ -184,7 +184,7 @@ fn print(quotas: &[Quota], at: &Bootstrap, out: &mut impl Write) -> Result<(), F
         return Ok(());
     }
     if quotas.is_empty() {
-        note!("There is no quota.");
+        note!("There are no quotas.");
         return Ok(());
     }
     let mut table = Table::new(["USER", "CLIENT ID", "WRITES/S", "READS/S"]);

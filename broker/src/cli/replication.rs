@@ -46,7 +46,7 @@ pub(super) fn set_factor(
     if locations.len() < factor {
         let (replicas, live) = (count(factor, "replica"), locations.len());
         return Err(Failure::new(format!(
-            "{replicas} need as many live brokers, and the cluster has {live}"
+            "cannot place {replicas}: each replica needs its own live broker, and the cluster has {live}"
         )));
     }
     let partitions: Vec<_> = known.topics.iter().flat_map(|topic| topic.partitions.clone()).collect();
@@ -65,7 +65,7 @@ pub(super) fn set_factor(
     } else {
         writeln!(
             out,
-            "altered topic {name}: {}. `topic describe` shows when they are in sync",
+            "altered topic {name}: {}. `topic describe` shows when the replicas are in sync",
             count(factor, "replica")
         )?;
     }

@@ -117,10 +117,12 @@ async fn find(args: &RestoreArgs, target: Option<&Target>) -> Result<(Backup, Ve
     let Chosen { timeline, others } = selection.choose(&store, target).await.map_err(|why| {
         let hint = match why {
             ChoiceError::Store(_) | ChoiceError::Read(_) => return Failure::new(format!("cannot read {url}: {why}")),
-            ChoiceError::NoBackup | ChoiceError::NoSuchCluster => "use the URL that the brokers had, with its prefix",
-            ChoiceError::SeveralClusters(_) => "choose one with --cluster. `flotilla backup list` shows their topics",
+            ChoiceError::NoBackup | ChoiceError::NoSuchCluster => {
+                "use the URL that was configured on the brokers, including its prefix"
+            }
+            ChoiceError::SeveralClusters(_) => "choose a cluster with --cluster. `flotilla backup list` shows their topics",
             ChoiceError::NoSuchTimeline(_) | ChoiceError::SeveralTimelines(_) => {
-                "choose one with --timeline. `flotilla cluster status` shows the timeline of a running cluster"
+                "choose a timeline with --timeline. `flotilla cluster status` shows the timeline of a running cluster"
             }
         };
         Failure::new(format!("{url} {why}")).hint(hint)
@@ -132,7 +134,7 @@ async fn find(args: &RestoreArgs, target: Option<&Target>) -> Result<(Backup, Ve
             choice.topic.map_or("list of topics".to_owned(), |name| format!("topic '{}'", printable(&name)));
         let when = choice.at_ms.map(|ms| format!(" from before {}", time::show(ms))).unwrap_or_default();
         let hint = match others.is_empty() {
-            true => "the backup knows the topics of the last 7 days. `flotilla backup list` shows the current topics".to_owned(),
+            true => "the backup covers the topics of the last 7 days. `flotilla backup list` shows the current topics".to_owned(),
             false => format!("try --timeline with another timeline:{}", lines(&others)),
         };
         return Err(Failure::new(format!("the backup has no {what}{when}")).hint(hint));
@@ -147,13 +149,13 @@ fn lines(timelines: &[Timeline]) -> String {
 fn introduce(backup: &Backup, others: &[Timeline]) {
     let point = time::show(backup.point_ms - backup.point_ms % 1_000);
     note!(
-        "The backup of cluster {} has {}, up to {point}.",
+        "The backup of cluster {} contains {}, up to {point}.",
         backup.folder.cluster,
         count(backup.catalog.topics.len(), "topic")
     );
     if !others.is_empty() {
         note!(
-            "That is timeline {}. The cluster also has these, which --timeline chooses:{}",
+            "Using timeline {}. You can choose one of the cluster's other timelines with --timeline:{}",
             backup.folder.timeline,
             lines(others)
         );
@@ -200,7 +202,7 @@ fn print(args: &RestoreArgs, report: &Report, bytes: u64) -> std::io::Result<()>
     if !report.skipped.is_empty() {
         writeln!(
             out,
-            "Left {} alone that had been restored from this backup before.",
+            "Skipped {} that had already been restored from this backup.",
             count(report.skipped.len(), "topic")
         )?;
     }
@@ -209,7 +211,7 @@ fn print(args: &RestoreArgs, report: &Report, bytes: u64) -> std::io::Result<()>
         writeln!(out, "Gap: {}", printable(gap))?;
     }
     for (topic, due) in &report.due {
-        writeln!(out, "Due under retention: up to {} of topic '{}'", count(due, "record"), printable(topic))?;
+        writeln!(out, "Retention will delete up to {} of topic '{}'", count(due, "record"), printable(topic))?;
     }
     report.left_behind.iter().try_for_each(|what| writeln!(out, "Not restored: {}", printable(what)))
 }
@@ -220,19 +222,19 @@ fn failure(args: &RestoreArgs, report: Report) -> Failure {
         failures.splice(NAMED.., [format!("and {more} more")]);
     }
     let what = match (args.check, report.is_refused) {
-        (true, _) => "the backup is not sound",
-        (false, true) => "the restore has changed nothing",
+        (true, _) => "the backup failed verification",
+        (false, true) => "the restore changed nothing",
         (false, false) => "the restore is not complete",
     };
     let failure = Failure::new(format!("{what}:\n  {}", failures.join("\n  ")));
 
     match !report.gaps.is_empty() && !args.allow_gaps {
         true => failure.hint(
-            "put the missing files back if you can, and run it again. --allow-gaps restores everything else",
+            "put the missing files back if you can, and run the command again. --allow-gaps restores everything else",
         ),
         false if args.check || report.is_refused => failure,
         false => {
-            failure.hint("remove the cause and run it again. Unfinished topics are read-only until then")
+            failure.hint("fix the cause and run the command again. Unfinished topics are read-only until then")
         }
     }
 }

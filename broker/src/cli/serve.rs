@@ -68,7 +68,7 @@ pub async fn start(args: ServeArgs, wal: raft_wal::Options) -> Result<Broker, Fa
 pub async fn ended(broker: &Broker) -> Result<(), Failure> {
     tokio::select! {
         refused = broker.refused() => failure_of(broker, &refused).map_or(Ok(()), Err),
-        () = broker.ended() => Err(Failure::new("the broker stopped by itself").hint("its log says why")),
+        () = broker.ended() => Err(Failure::new("the broker stopped unexpectedly").hint("see the broker's log for the cause")),
     }
 }
 
@@ -150,17 +150,17 @@ impl From<StartBrokerError> for Failure {
         let failure = Failure::new(error.to_string());
         match error {
             StartBrokerError::Kafka { .. } => {
-                failure.hint("choose another address with --kafka or --outside, or stop the process that uses this one")
+                failure.hint("choose another address with --kafka or --outside, or stop the process that uses this address")
             }
             StartBrokerError::Http { .. } => {
-                failure.hint("choose another address with --http, or stop the process that uses this one")
+                failure.hint("choose another address with --http, or stop the process that uses this address")
             }
             StartBrokerError::Unreachable { .. } => failure.hint(
-                "listen on an address that others can connect to, or give them another one: Kafka clients with \
-                 --advertise HOST:PORT, other nodes with --advertise-peer HOST:PORT",
+                "listen on an address that clients and other nodes can connect to, or advertise such an address: --advertise \
+                 HOST:PORT for Kafka clients, and --advertise-peer HOST:PORT for other nodes",
             ),
             StartBrokerError::Node(raft_net::StartError::Bind { .. }) => {
-                failure.hint("choose another address with --listen, or stop the process that uses this one")
+                failure.hint("choose another address with --listen, or stop the process that uses this address")
             }
             _ => failure,
         }

@@ -85,7 +85,7 @@ pub(super) fn refusal(what: &str, code: i16, message: Option<&str>) -> Option<Fa
     let failure = Failure::new(format!("{what}: {}", reason(error, message)));
     Some(match error {
         ResponseError::TopicAlreadyExists => {
-            failure.hint("choose another name, or keep it with --if-not-exists")
+            failure.hint("choose another name, or keep the existing topic with --if-not-exists")
         }
         ResponseError::UnknownTopicOrPartition => {
             failure.hint("`flotilla topic list` shows all topics")
@@ -157,13 +157,13 @@ fn create(
         if at.json {
             return Ok(writeln!(out, "{}", json!({"topic": name, "created": false}))?);
         }
-        return Ok(writeln!(out, "topic {name} exists, and stays as it is")?);
+        return Ok(writeln!(out, "topic {name} already exists, and was left unchanged")?);
     };
     let (partitions, replicas) = (result.num_partitions, result.replication_factor);
     if replicas == 2 {
         note!(
-            "Warning: a topic with 2 replicas survives no failure, because each write needs a majority, which is both. \
-             Use 3 replicas to survive the loss of a broker."
+            "Warning: a topic with 2 replicas survives no failure, because each write needs a majority, which means both \
+             replicas. Use 3 replicas to survive the loss of a broker."
         );
     }
     if at.json {
@@ -260,13 +260,14 @@ fn delete(
 ) -> Result<(), Failure> {
     if name == CONSUMER_OFFSETS {
         note!(
-            "Warning: {name} is internal, and holds the committed offsets of all consumer groups. Without it, each group reads \
-             records again or skips them."
+            "Warning: {name} is internal, and holds the committed offsets of all consumer groups. Without this topic, each \
+             group reads records again or skips them."
         );
     }
     if name == TRANSACTION_STATE {
         note!(
-            "Warning: the internal topic {name} holds all transactions. Without it, the open ones hang in their partitions."
+            "Warning: the internal topic {name} holds all transactions. Without this topic, open transactions hang in their \
+             partitions."
         );
     }
     if !yes && std::io::stdin().is_terminal() && !confirmed(&format!("topic {name} and all its records"))? {

@@ -48,7 +48,7 @@ impl Alteration<'_> {
                 } else {
                     note!("Warning: the shorter retention deletes up to {deletion}.");
                 }
-                if !dry_run && !yes && std::io::stdin().is_terminal() && !confirmed("them")? {
+                if !dry_run && !yes && std::io::stdin().is_terminal() && !confirmed("these records")? {
                     return Err(Failure::new("nothing was changed"));
                 }
             }
@@ -63,7 +63,7 @@ impl Alteration<'_> {
             return Ok(writeln!(out, "{shown}")?);
         }
         let chosen = config.iter().map(|(name, value)| format!("{name}={value}"));
-        let all: Vec<_> = chosen.chain(reset.iter().map(|name| format!("{name} has its default"))).collect();
+        let all: Vec<_> = chosen.chain(reset.iter().map(|name| format!("{name} reset to its default"))).collect();
         Ok(writeln!(
             out,
             "{} topic {name}: {}",

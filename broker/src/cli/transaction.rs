@@ -32,7 +32,7 @@ pub(super) fn run(command: TransactionCommand, out: &mut impl Write) -> Result<(
 fn list(only_open: bool, at: &Bootstrap, out: &mut impl Write) -> Result<(), Failure> {
     let unknown = |why: String| {
         Failure::new(format!("cannot list all transactions: {why}"))
-            .hint("try again in a moment. `flotilla cluster status` says whether brokers must be started")
+            .hint("try again in a moment. `flotilla cluster status` shows whether any brokers are down")
     };
     let request = ListTransactionsRequest::default().with_state_filters(if only_open {
         open_states()
@@ -42,12 +42,12 @@ fn list(only_open: bool, at: &Bootstrap, out: &mut impl Write) -> Result<(), Fai
     let (client, mut rows) = (connect(at)?, BTreeMap::new());
     let (brokers, coordinators) = (client.brokers(), client.leaders(TRANSACTION_STATE).unwrap_or_default());
     if coordinators.iter().any(|leader| leader.is_none_or(|id| !brokers.contains(&id))) {
-        return Err(unknown("some have no coordinator".to_owned()));
+        return Err(unknown("some transactional ids have no coordinator".to_owned()));
     }
     for id in brokers {
         match client.call(id, &request).wait() {
             Ok(answer) if answer.error_code != 0 => {
-                return Err(unknown(format!("broker {} still loads some", id.0)));
+                return Err(unknown(format!("broker {} is still loading its transactions", id.0)));
             }
             Ok(answer) => rows.extend(
                 answer.transaction_states.into_iter().map(|it| (it.transactional_id.to_string(), it)),
@@ -57,7 +57,7 @@ fn list(only_open: bool, at: &Bootstrap, out: &mut impl Write) -> Result<(), Fai
             }
             Err(why) => {
                 let why = super::failure::printable(&why.to_string());
-                note!("Hint: broker {} does not answer, so transactions may be missing: {why}", id.0);
+                note!("Hint: broker {} did not respond, so transactions may be missing: {why}", id.0);
             }
         }
     }
@@ -143,13 +143,18 @@ fn refusal(id: &str, error: Error) -> Failure {
     let Some(error) = error.code() else { return at_coordinator(error) };
     match error {
         ResponseError::TransactionalIdNotFound => {
-            Failure::new(format!("transactional id '{id}' does not exist")).hint("`flotilla transaction list` shows all of them")
+            Failure::new(format!("transactional id '{id}' does not exist"))
+                .hint("`flotilla transaction list` shows all transactional ids")
         }
-        ResponseError::TransactionalIdAuthorizationFailed => Failure::new(format!("this user has no right to transactional id '{id}'"))
-            .hint(format!("an admin can give it: flotilla acl allow USER write --transactional-id '{id}'. The cluster also needs feature level 7")),
-        ResponseError::ProducerFenced => Failure::new(format!("the transaction of '{id}' has ended meanwhile")),
+        ResponseError::TransactionalIdAuthorizationFailed => {
+            Failure::new(format!("this user is not authorized for transactional id '{id}'")).hint(format!(
+                "an admin can grant access: flotilla acl allow USER write --transactional-id '{id}'. The cluster also \
+                 needs feature level 7"
+            ))
+        }
+        ResponseError::ProducerFenced => Failure::new(format!("the transaction of '{id}' has already ended")),
         ResponseError::ConcurrentTransactions => Failure::new(format!("the transaction of '{id}' has ended, but some partitions lack its marker"))
-            .hint("they get it once they have a leader: see `flotilla cluster status`"),
+            .hint("the marker is written once these partitions have a leader: see `flotilla cluster status`"),
         error => Failure::new(format!("transactional id '{id}': {}", reason(error, None))),
     }
 }

@@ -34,7 +34,7 @@ pub(super) fn run(name: &str, args: &TrimArgs, out: &mut impl Write) -> Result<(
         }
         client.delete_records(&starts).wait().complete().map_err(|error| match error.kind {
             ErrorKind::TopicRefused { error: ResponseError::PolicyViolation, .. } => Failure::new(format!(
-                "cannot trim topic '{name}': it is linked, or its cleanup.policy lacks delete"
+                "cannot trim topic '{name}': the topic is linked, or its cleanup.policy does not include delete"
             )),
             _ => error.into(),
         })?;
@@ -57,5 +57,5 @@ fn check_offset(to: Target, bounds: &BTreeMap<TopicPartition, Bounds>) -> Result
     Err(Failure::new(format!(
         "partition {partition} of topic '{topic}' ends at offset {end}, so nothing was deleted"
     ))
-    .hint("each partition has its own offsets: choose one with --partition, or trim to a time"))
+    .hint("each partition has its own offsets: choose a partition with --partition, or trim to a time"))
 }

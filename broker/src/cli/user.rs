@@ -101,8 +101,8 @@ fn left_behind(name: &UserName, client: &Client) -> Vec<String> {
         quota::exists(&QuotaEntity::User(EntityName::Exactly(name.clone())), client).unwrap_or(false);
     let acls = (acls > 0).then(|| {
         format!(
-            "{name} still has {} (rules), which a new user, certificate or token with this name gets: see `flotilla acl list` \
-             and `flotilla acl remove`",
+            "{name} still has {}, which would apply to a new user, certificate or token with this name: see \
+             `flotilla acl list` and `flotilla acl remove`",
             count(acls, "ACL")
         )
     });
@@ -114,7 +114,7 @@ fn left_behind(name: &UserName, client: &Client) -> Vec<String> {
 fn one_user(typed: &UserName, client: &Client) -> Result<UserName, Failure> {
     match principal::resolve(typed, client)? {
         Who::User(name) => Ok(name),
-        Who::Everyone => Err(Failure::new("'*' stands for everyone: name one user")),
+        Who::Everyone => Err(Failure::new("'*' stands for everyone: specify a single user")),
     }
 }
 

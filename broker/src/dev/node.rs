@@ -140,7 +140,7 @@ impl Supervised<'_> {
                     let _ = self.reports.try_send(Report::Ready);
                 }
                 () = self.node.handle().ended() => {
-                    return Err(DevError::Ended("the node cannot continue: its log says why".to_owned()));
+                    return Err(DevError::Ended("the node cannot continue: see its log for the cause".to_owned()));
                 }
                 () = stop.next() => {
                     self.node.hand_over().await;

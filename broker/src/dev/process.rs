@@ -84,7 +84,7 @@ impl NodeProcess {
     pub(super) fn pause(&self) -> io::Result<()> {
         if !self.has_begun {
             // A paused process cannot ask the system to be killed with this one.
-            return Err(io::Error::other("it has only just started: try again"));
+            return Err(io::Error::other("the node has only just started: try again"));
         }
         self.signal(Signal::STOP)
     }

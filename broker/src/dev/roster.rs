@@ -48,30 +48,30 @@ impl Roster {
         };
         let (state, cut, what) = match (node.state, action) {
             (NodeState::Stopped, Action::Start) => (NodeState::Running, false, "starts"),
-            (NodeState::Stopped, Action::Kill) => return refuse(node, "is stopped already"),
+            (NodeState::Stopped, Action::Kill) => return refuse(node, "is already stopped"),
             (NodeState::Stopped, _) => return refuse(node, "is stopped: start it first"),
             (NodeState::Running | NodeState::Paused, Action::Kill) => {
                 (NodeState::Stopped, false, "is killed")
             }
             (NodeState::Paused, Action::Resume) => (NodeState::Running, node.cut, "continues"),
-            (NodeState::Paused, Action::Pause) => return refuse(node, "is paused already"),
+            (NodeState::Paused, Action::Pause) => return refuse(node, "is already paused"),
             (NodeState::Paused, _) => return refuse(node, "is paused: resume it first"),
-            (NodeState::Running, Action::Start) => return refuse(node, "runs already"),
+            (NodeState::Running, Action::Start) => return refuse(node, "is already running"),
             (NodeState::Running, Action::Resume) => return refuse(node, "is not paused"),
             (NodeState::Running, Action::Pause) => (NodeState::Paused, node.cut, "is paused"),
-            (NodeState::Running, Action::Cut) if node.cut => return refuse(node, "is cut off already"),
+            (NodeState::Running, Action::Cut) if node.cut => return refuse(node, "is already cut off"),
             (NodeState::Running, Action::Cut) => {
                 (NodeState::Running, true, "is cut off from all other nodes")
             }
             (NodeState::Running, Action::Heal) if node.cut => {
-                (NodeState::Running, false, "reaches the other nodes again")
+                (NodeState::Running, false, "is reconnected to the other nodes")
             }
             (NodeState::Running, Action::Heal) => return refuse(node, "is not cut off"),
         };
         let mut next = self.clone();
         next.0.iter_mut().filter(|node| node.id == id).for_each(|node| (node.state, node.cut) = (state, cut));
         if self.has_manager() && !next.has_manager() {
-            return refuse(node, "is the only manager that runs, and you need one to start the others again");
+            return refuse(node, "is the only running manager, and a manager is needed to restart the other nodes");
         }
         *self = next;
         DevAnswer::Done(format!("{node} {what}"))
@@ -120,19 +120,19 @@ mod tests {
     fn each_action_is_done_only_when_it_makes_sense() {
         play(
             &mut running(),
-            "1 start: refused broker 1 runs already
+            "1 start: refused broker 1 is already running
              1 resume: refused broker 1 is not paused
              1 heal: refused broker 1 is not cut off
              1 cut: done broker 1 is cut off from all other nodes
-             1 cut: refused broker 1 is cut off already
+             1 cut: refused broker 1 is already cut off
              1 pause: done broker 1 is paused
-             1 pause: refused broker 1 is paused already
+             1 pause: refused broker 1 is already paused
              1 heal: refused broker 1 is paused: resume it first
              1 start: refused broker 1 is paused: resume it first
              1 resume: done broker 1 continues
-             1 heal: done broker 1 reaches the other nodes again
+             1 heal: done broker 1 is reconnected to the other nodes
              1 kill: done broker 1 is killed
-             1 kill: refused broker 1 is stopped already
+             1 kill: refused broker 1 is already stopped
              1 pause: refused broker 1 is stopped: start it first
              1 start: done broker 1 starts
              2 pause: done broker 2 is paused
@@ -144,7 +144,7 @@ mod tests {
     /// Managers take the commands. Without one, a person could not start anything again.
     #[test]
     fn the_last_manager_that_runs_keeps_running() {
-        let only = "is the only manager that runs, and you need one to start the others again";
+        let only = "is the only running manager, and a manager is needed to restart the other nodes";
         let mut roster = running();
         play(
             &mut roster,

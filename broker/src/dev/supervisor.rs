@@ -82,9 +82,9 @@ impl<F: Fn(NodeId) -> Command> Supervisor<F> {
         loop {
             let Some(ended) = self.step().await else { continue };
             if !self.roster.has_manager() {
-                return DevError::Ended(format!("{ended}. No other manager runs"));
+                return DevError::Ended(format!("{ended}. No other manager is running"));
             }
-            say(&format!("{ended}. The others go on."));
+            say(&format!("{ended}. The other nodes keep running."));
         }
     }
 
@@ -195,7 +195,7 @@ impl<F: Fn(NodeId) -> Command> Supervisor<F> {
             let deadline = Instant::now() + STOP_WITHIN;
             for (node, mut process) in stopping {
                 if timeout_at(deadline, process.ended()).await.is_err() {
-                    say(&format!("{node} does not stop within {STOP_WITHIN:?}, and is killed"));
+                    say(&format!("{node} did not stop within {STOP_WITHIN:?}, and is being killed"));
                     let _ = process.kill();
                 }
             }
@@ -210,8 +210,8 @@ fn obituary(node: DevNode, ended: Ended) -> String {
         Err(why) => format!("its status is unknown: {why}"),
     };
     match ended.last_line {
-        Some(line) => format!("{node} has ended by itself ({how}). Its last line was: {line}"),
-        None => format!("{node} has ended by itself ({how})"),
+        Some(line) => format!("{node} exited unexpectedly ({how}). Its last line was: {line}"),
+        None => format!("{node} exited unexpectedly ({how})"),
     }
 }
 

@@ -155,12 +155,12 @@ impl Sender {
         match self.producer.send(batch).wait().first().map(|delivery| delivery.outcome) {
             Some(Outcome::Acknowledged { .. }) => Ok((self.batch.len() as u64, began.elapsed())),
             Some(Outcome::Refused(why)) => Err(Failure::new(format!(
-                "the brokers refuse the records: {}",
+                "the brokers rejected the records: {}",
                 reason(why, self.producer.refusal())
             ))),
             Some(Outcome::Unknown) | None => {
                 let failure =
-                    Failure::new(format!("partition {} has no leader that answers", self.partition));
+                    Failure::new(format!("partition {} has no reachable leader", self.partition));
                 Err(self
                     .producer
                     .topic()

@@ -34,7 +34,7 @@ fn answering(managers: &[HostPort], node: u64) -> Result<HostPort, Failure> {
     }
     drop(sender);
     let mut itself = None;
-    let mut failure = Failure::new("no manager is named").hint("use --http HOST:PORT");
+    let mut failure = Failure::new("no manager address was given").hint("use --http HOST:PORT");
     for answer in answers {
         failure = match answer {
             Ok((false, manager)) => return Ok(manager),
@@ -43,7 +43,7 @@ fn answering(managers: &[HostPort], node: u64) -> Result<HostPort, Failure> {
                 continue;
             }
             Err(why @ AskError::NoAnswer { .. }) => Failure::new(why.to_string())
-                .hint("start `flotilla dev` first. If it uses other ports, name its managers with --http HOST:PORT,..."),
+                .hint("start `flotilla dev` first. If it uses other ports, specify its managers with --http HOST:PORT,..."),
             Err(_) => Failure::new("this cluster was not started with `flotilla dev`").hint("kill its processes yourself"),
         };
     }

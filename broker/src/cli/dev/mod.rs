@@ -147,7 +147,7 @@ impl From<DevError> for Failure {
             DevError::Refused(_) => {
                 failure.hint("use a --data directory that only `flotilla dev` has written to")
             }
-            DevError::Ended(_) => failure.hint("the lines above may say more"),
+            DevError::Ended(_) => failure.hint("see the log lines above for details"),
             DevError::NotReady(_) => failure.hint("run `RUST_LOG=info flotilla dev` to see why"),
             _ => failure,
         }

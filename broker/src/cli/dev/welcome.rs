@@ -49,7 +49,7 @@ pub(super) fn text(config: &DevConfig, is_kept: bool) -> String {
     if brokers < replicas {
         let _ = writeln!(
             text,
-            "But {replicas} replicas need {replicas} brokers, and there are {brokers}. Create topics yourself: \
+            "But {replicas} replicas need {replicas} brokers, and this cluster has only {brokers}. Create topics explicitly: \
              `{broker} topic create NAME --replicas {brokers}`."
         );
     }

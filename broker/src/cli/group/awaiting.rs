@@ -65,8 +65,8 @@ impl AwaitingCounts {
         let Some(failure) = &self.failure else { return };
         let why = failure.code().map_or_else(|| failure.to_string(), |code| reason(code, None));
         note!(
-            "Hint: cannot count the dead letters that await a redrive: {}. The count needs describe-configs on the group, read on \
-             its dead-letter topic, and describe on the group NAME.redrive.TOPIC",
+            "Hint: cannot count the dead letters that await a redrive: {}. Counting requires the permissions \
+             describe-configs on the group, read on its dead-letter topic, and describe on the group NAME.redrive.TOPIC",
             printable(&why)
         );
     }

@@ -60,7 +60,7 @@ pub(super) fn alter(
     }
     let changes = changes.iter().map(|(name, value)| match value {
         Some(value) => format!("{name}={value}"),
-        None => format!("{name} has its default"),
+        None => format!("{name} reset to its default"),
     });
     let changes = changes.collect::<Vec<_>>().join(", ");
     Ok(writeln!(out, "altered group {}: {}", printable(name), printable(&changes))?)
@@ -70,9 +70,9 @@ fn refusal(verb: &str, name: &str, error: Error) -> Failure {
     let what = format!("cannot {verb} the configs of group '{name}'");
     match error.kind {
         ErrorKind::Response { error: ResponseError::GroupAuthorizationFailed, .. } => Failure::new(format!(
-            "{what}: this user has no right to do that"
+            "{what}: this user is not authorized"
         ))
-        .hint(format!("an admin can give it: flotilla acl allow USER {verb}-configs --group '{name}'")),
+        .hint(format!("an admin can grant access: flotilla acl allow USER {verb}-configs --group '{name}'")),
         ErrorKind::Response { error, message } => refused(&what, error, message.as_deref()),
         _ => error.into(),
     }

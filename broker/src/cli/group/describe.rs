@@ -82,13 +82,13 @@ pub(super) fn run(name: &str, at: &Bootstrap, out: &mut impl Write) -> Result<()
         awaiting.hint();
     }
     if group.is_redrive_position() {
-        note!("This group is no consumer, so it has no lag. It records which dead letters were redriven.");
+        note!("This group is not a consumer, so it has no lag. The group only records which dead letters were redriven.");
     }
     let uncommitted =
         partitions.iter().filter(|it| !is_share && it.committed.is_none() && it.lag > Some(0)).count();
     if uncommitted > 0 {
         note!(
-            "Hint: the group has committed nothing in {}, so all records there count as lag",
+            "Hint: the group has no committed offset in {}, so all their records count as lag",
             count(uncommitted, "partition")
         );
     }
@@ -102,14 +102,15 @@ pub(super) fn run(name: &str, at: &Bootstrap, out: &mut impl Write) -> Result<()
     }
     if is_at_delay_bound {
         note!(
-            "Hint: a partition has share.partition.max.delayed.records, so the group reads no new record there until some are due"
+            "Hint: a partition has reached share.partition.max.delayed.records, so the group reads no new records from that \
+             partition until some delayed records are due"
         );
     }
     if archiving > 0 {
         note!(
-            "Hint: {} not in the dead-letter topic yet. If that lasts, check that the topic exists and has \
-             errors.deadletterqueue.group.enable=true. A compacted topic refuses letters without a key. \
-             `flotilla cluster status` names the cause",
+            "Hint: {} not in the dead-letter topic yet. If this persists, check that the topic exists and has \
+             errors.deadletterqueue.group.enable=true. A compacted topic rejects dead letters without a key. \
+             `flotilla cluster status` shows the cause",
             count(archiving, "record") + if archiving == 1 { " is" } else { " are" }
         );
     }

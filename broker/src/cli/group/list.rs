@@ -24,10 +24,10 @@ pub(super) fn run(at: &Bootstrap, out: &mut impl Write) -> Result<(), Failure> {
         client.list_groups(|_| true, usize::MAX, Instant::now() + LIST_TIMEOUT).wait()?;
     if let Some(gap) = gaps.first() {
         return Err(Failure::new(format!("cannot list all groups: {gap}"))
-            .hint("try again in a moment. `flotilla cluster status` says whether brokers must be started"));
+            .hint("try again in a moment. `flotilla cluster status` shows whether any brokers are down"));
     }
     for broker in silent {
-        note!("Hint: broker {} does not answer, so groups may be missing", broker.0);
+        note!("Hint: broker {} did not respond, so groups may be missing", broker.0);
     }
     let lags = for_display(&client).lags(&groups).wait();
     if at.json {

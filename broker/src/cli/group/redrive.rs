@@ -97,12 +97,12 @@ fn report(wanted: RedriveRequest<'_>, counts: RedriveCounts, out: &mut impl Writ
     writeln!(out, "redrove {} of {topic}{to}{left}", count(redriven, "job"))?;
 
     if let Some(delay) = config_in_words(DELAY, &delay_ms.to_string()).filter(|_| delay_ms > 0) {
-        note!("Workers get the redriven jobs in {delay}, because topic '{target}' has {DELAY}.");
+        note!("Workers receive the redriven jobs in {delay}, because topic '{target}' sets {DELAY}.");
     }
     if missing > 0 {
         note!(
-            "Warning: {} could not be redriven: the job is deleted from topic '{topic}', and the dead letter has no copy. To \
-             keep copies, set the group's errors.deadletterqueue.copy.record.enable",
+            "Warning: {} could not be redriven: the job was deleted from topic '{topic}', and the dead letter contains no \
+             copy of the job. To keep copies, set the group's errors.deadletterqueue.copy.record.enable",
             count(missing, "dead letter")
         );
     }
@@ -119,13 +119,13 @@ fn report(wanted: RedriveRequest<'_>, counts: RedriveCounts, out: &mut impl Writ
 fn topics_of(client: &Client, group: &str) -> Result<BTreeSet<String>, Failure> {
     let described = client.describe_group(group).wait().map_err(|error| refusal(group, error))?;
     if described.ok_or_else(|| absent(group))?.group_type != GroupType::Share {
-        return Err(Failure::new(format!("group '{group}' is no share group, so it has no dead letters")));
+        return Err(Failure::new(format!("group '{group}' is not a share group, so it has no dead letters")));
     }
     let offsets =
         client.group_offsets(group, GroupType::Share).wait().map_err(|error| refusal(group, error))?;
     let topics: BTreeSet<_> = offsets.positions().into_keys().map(|(topic, _)| topic).collect();
     if topics.is_empty() {
-        return Err(Failure::new(format!("group '{group}' reads no topic")).hint("name one with --topic"));
+        return Err(Failure::new(format!("group '{group}' reads no topic")).hint("specify a topic with --topic"));
     }
     Ok(topics)
 }
@@ -138,7 +138,7 @@ fn redrive(mut redrive: Redrive, wanted: RedriveRequest<'_>, most: u64) -> Resul
             Err(error) if redrive.may_have_sent() => {
                 let sent = count(redrive.counts().redriven, "job");
                 return Err(failure(wanted, error)
-                    .hint(format!("it has sent at least {sent}. The next redrive goes on from there")));
+                    .hint(format!("the redrive sent at least {sent}. The next redrive continues where this one stopped")));
             }
             Err(error) => return Err(failure(wanted, error)),
         }
@@ -153,7 +153,7 @@ fn failure(wanted: RedriveRequest<'_>, error: RedriveError) -> Failure {
         {
             let (group, position) = (wanted.group, wanted.position_group());
             what.hint(format!(
-                "this needs describe-configs on group '{group}', and read on group '{position}'"
+                "a redrive requires the permissions describe-configs on group '{group}', and read on group '{position}'"
             ))
         }
         RedriveError::OtherReaders { .. } => what.hint("add --to TOPIC, or --force"),

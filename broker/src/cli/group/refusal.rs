@@ -15,26 +15,30 @@ pub(in crate::cli) fn refusal(group: &str, error: Error) -> Failure {
     let Some(error) = error.code() else { return at_coordinator(error) };
     match error {
         ResponseError::GroupIdNotFound => absent(group),
-        ResponseError::InvalidRequest => Failure::new(format!("group '{group}': the coordinator refuses the request"))
-            .hint("a share group cannot be reset or deleted while records wait for its dead-letter topic: see `flotilla group describe NAME`"),
+        ResponseError::InvalidRequest => Failure::new(format!("group '{group}': the coordinator rejected the request"))
+            .hint("a share group cannot be reset or deleted while records are waiting to be written to its dead-letter \
+                topic: see `flotilla group describe NAME`"),
         ResponseError::GroupSubscribedToTopic => {
-            Failure::new(format!("members of group '{group}' read this topic")).hint("stop them first")
+            Failure::new(format!("members of group '{group}' are subscribed to this topic")).hint("stop these consumers first")
         }
-        ResponseError::RequestTimedOut => Failure::new(format!("group '{group}': the request has timed out"))
-            .hint("if this was a change, it may have been made: check with `flotilla group describe NAME`"),
+        ResponseError::RequestTimedOut => Failure::new(format!("group '{group}': the request timed out"))
+            .hint("if the command requested a change, the change may have been applied: check with \
+                `flotilla group describe NAME`"),
         ResponseError::NonEmptyGroup | ResponseError::UnknownMemberId => {
             Failure::new(format!("group '{group}' has members")).hint("stop its consumers first")
         }
         ResponseError::CoordinatorNotAvailable => Failure::new(format!("group '{group}' has no coordinator"))
-            .hint("its partition of __consumer_offsets needs a majority of its brokers, and the first group needs the managers: see `flotilla cluster status`"),
+            .hint("the group's partition of __consumer_offsets needs a majority of its replicas, and creating the first \
+                group also needs the managers: see `flotilla cluster status`"),
         ResponseError::InconsistentGroupProtocol => {
-            Failure::new(format!("the members of group '{group}' share partitions in another way")).hint(
-                "set partition.assignment.strategy=range for its other consumers. If it is a share group, choose another one",
+            Failure::new(format!("the members of group '{group}' use an incompatible protocol or assignment strategy")).hint(
+                "set partition.assignment.strategy=range for the group's other consumers. If the group is a share group, \
+                 choose another group",
             )
         }
         ResponseError::GroupAuthorizationFailed => {
-            Failure::new(format!("this user has no right to group '{group}'"))
-                .hint(format!("an admin can give it: flotilla acl allow USER read --group '{group}'"))
+            Failure::new(format!("this user is not authorized for group '{group}'"))
+                .hint(format!("an admin can grant access: flotilla acl allow USER read --group '{group}'"))
         }
         _ => Failure::new(format!("group '{group}': {}", reason(error, None))),
     }

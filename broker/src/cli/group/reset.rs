@@ -25,11 +25,11 @@ pub(super) fn run(args: &ResetArgs, out: &mut impl Write) -> Result<(), Failure>
     let wanted_type = if args.share { GroupType::Share } else { GroupType::Classic };
     let group_type = group.map_or(wanted_type, |group| group.group_type);
     if args.share && group_type != GroupType::Share {
-        return Err(Failure::new(format!("group '{name}' is no share group")).hint("leave out --share"));
+        return Err(Failure::new(format!("group '{name}' is not a share group")).hint("leave out --share"));
     }
     let offsets = client.group_offsets(name, group_type).wait().map_err(|error| match error.kind {
         ErrorKind::Unsupported { .. } if args.share => {
-            Failure::new("this cluster has no share groups").hint("upgrade all managers and brokers")
+            Failure::new("this cluster does not support share groups").hint("upgrade all managers and brokers")
         }
         _ => refused(error),
     })?;
@@ -85,15 +85,15 @@ fn unplanned(args: &ResetArgs, error: ResetError) -> Failure {
         ResetError::NoOffsets if args.topic.is_none() && matches!(args.to(), Move::To(_)) => {
             Failure::new(format!("group '{name}' has no offsets")).hint("choose a topic with --topic NAME")
         }
-        ResetError::NoOffsets => Failure::new(format!("group '{name}' has no offsets to shift there"))
-            .hint("choose them with --to"),
+        ResetError::NoOffsets => Failure::new(format!("group '{name}' has no offsets to shift in the selected partitions"))
+            .hint("set the offsets with --to"),
         ResetError::Client(error) => match &error.kind {
             ErrorKind::NoLeader { topic, partition }
             | ErrorKind::LeaderUnreachable { topic, partition, .. } => {
-                let what = format!("no leader answers for partition {partition} of topic '{topic}'");
+                let what = format!("no leader is reachable for partition {partition} of topic '{topic}'");
                 hint_at_gap(Some(error));
                 Failure::new(what)
-                    .hint("nothing was changed; `flotilla topic describe` shows what is missing")
+                    .hint("nothing was changed; `flotilla topic describe` shows which replicas are unavailable")
             }
             _ => error.into(),
         },

@@ -98,8 +98,8 @@ fn filter(patterns: &TopicPatterns) -> Filter {
 
 fn security(source: &SourceArgs) -> Result<Security, Failure> {
     if let Some(file) = source.from_certs.as_ref().filter(|given| given.is_file()) {
-        let failure = Failure::new(format!("{} is a file, but --from-certs takes a folder", file.display()));
-        return Err(failure.hint("give the folder that contains ca.pem"));
+        let failure = Failure::new(format!("{} is a file, but --from-certs requires a directory", file.display()));
+        return Err(failure.hint("specify the directory that contains ca.pem"));
     }
     let authorities = source.from_certs.as_ref().map(|dir| dir.join("ca.pem"));
     let identity = source.from_cert.clone().zip(source.from_key.clone());
@@ -122,11 +122,18 @@ impl From<Error> for Failure {
         match error {
             Error::Destination(error) => error.into(),
             Error::Source(_) => failure.hint(
-                "check --from. For TLS add --from-tls or --from-certs. For a login add --from-user and --from-password-file, or --from-oauth-token-file",
+                "check --from. For TLS, add --from-tls or --from-certs. For authentication, add --from-user and \
+                 --from-password-file, or --from-oauth-token-file",
             ),
-            Error::SameCluster => failure.hint("name the source cluster with --from, and the destination cluster with --bootstrap"),
-            Error::UnknownSource(_) => failure.hint("nothing was promoted. Name one of these ids with --from-cluster in place of --from"),
-            Error::NotCreated { .. } => failure.hint("create the topic at the source by hand, or leave it out with --exclude-topics"),
+            Error::SameCluster => {
+                failure.hint("specify the source cluster with --from, and the destination cluster with --bootstrap")
+            }
+            Error::UnknownSource(_) => {
+                failure.hint("nothing was promoted. Pass one of these ids to --from-cluster instead of using --from")
+            }
+            Error::NotCreated { .. } => {
+                failure.hint("create the topic in the source cluster manually, or leave it out with --exclude-topics")
+            }
         }
     }
 }

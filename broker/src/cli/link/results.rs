@@ -62,11 +62,11 @@ pub(super) fn show_verification(result: &Verification, depth: Depth, as_json: bo
 pub(super) fn show_promotion(Promotion { topics, report }: &Promotion, as_json: bool) -> Result<(), Failure> {
     let summary = match topics.len() {
         0 => "No linked topic is left to promote.".to_owned(),
-        promoted => format!("Promoted {}. Producers can write here now.", count(promoted, "topic")),
+        promoted => format!("Promoted {}. Producers can now write to the destination cluster.", count(promoted, "topic")),
     };
     let refusal = match topics.len() {
         0 => "nothing was promoted, because the copy is not complete",
-        _ => "the topics are promoted, but the copy may not be complete",
+        _ => "the topics were promoted, but the copy may not be complete",
     };
     finish(report, as_json.then(|| json!({"promoted": topics})), &summary, refusal)
 }
@@ -87,9 +87,9 @@ pub(super) fn show_copied_back(result: &CopiedBack, is_dry_run: bool, as_json: b
     );
     let summary = match is_dry_run {
         true => format!("{table}The command would copy back {what}."),
-        false => format!("{table}Copied back {what}. The source has every record, and clients can return."),
+        false => format!("{table}Copied back {what}. The source cluster has every record, and clients can switch back to it."),
     };
-    finish(report, as_json.then_some(fields), &summary, "the way back is not complete")
+    finish(report, as_json.then_some(fields), &summary, "the copy back to the source cluster is not complete")
 }
 
 /// Prints the report, and then the `summary` or the `refusal`. With `fields`, it prints these and the report as JSON.
@@ -126,7 +126,7 @@ fn accept_hint(report: &Report) -> String {
         flags.push("...".to_owned());
     }
     format!(
-        "remove the causes, and run the command again. To go on in spite of a difference, add its flag: {}",
+        "fix the causes, and run the command again. To accept a difference, add its flag: {}",
         flags.join(" ")
     )
 }

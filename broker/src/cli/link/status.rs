@@ -62,7 +62,8 @@ pub(super) async fn show(filter: &Filter, at: &Bootstrap) -> Result<(), Failure>
         (0, None) => Ok(()),
         (0, Some((topic, _))) => Err(Failure::new(format!("the link has reported {}", count(problems.len(), "problem"))).hint(
             format!(
-                "a running link withdraws a problem once it is solved. If the link is gone for good: flotilla topic alter {topic} --reset {}",
+                "a running link withdraws a problem once it is solved. If the link will not run again, clear the problem \
+                 with: flotilla topic alter {topic} --reset {}",
                 LINK_PROBLEMS.name
             ),
         )),

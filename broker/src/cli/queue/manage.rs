@@ -34,7 +34,7 @@ pub(super) fn create(args: CreateQueueArgs, out: &mut impl Write) -> Result<(), 
     }
     match is_new {
         true => writeln!(out, "created queue {}", wanted.name)?,
-        false => writeln!(out, "queue {} existed, and now has these settings", wanted.name)?,
+        false => writeln!(out, "queue {} already existed, and now has these settings", wanted.name)?,
     }
     Ok(write!(out, "{}", settings_table(&queue.settings))?)
 }
@@ -75,7 +75,7 @@ pub(super) fn delete(name: &str, yes: bool, at: &Bootstrap, out: &mut impl Write
 
     let deleted = client.delete_queue(name, &topics).wait();
     deleted
-        .map_err(|error| refused(error).hint("the queue may be deleted in part: run the command again"))?;
+        .map_err(|error| refused(error).hint("the queue may be partially deleted: run the command again"))?;
     if at.json {
         return Ok(writeln!(out, "{}", json!({"queue": name, "deleted": true, "topics": topics}))?);
     }

@@ -56,7 +56,7 @@ fn failure(verb: &str, name: &str, error: QueueError) -> Failure {
     let what = format!("cannot {verb} queue '{name:.300}'");
     match error {
         QueueError::Absent(_) => Failure::new(error.to_string())
-            .hint("`flotilla queue list` shows the queues, and `flotilla queue create` makes one"),
+            .hint("`flotilla queue list` shows the queues, and `flotilla queue create` creates a queue"),
         QueueError::Client(error) => failed(&what, error),
         other => Failure::new(format!("{what}: {other}")),
     }

@@ -92,7 +92,7 @@ async fn take_jobs(
                 return Err(refusal(&args.name, error));
             }
             Err(error) => {
-                note!("Warning: cannot take jobs, and will try again: {}", printable(&error.to_string()));
+                note!("Warning: cannot fetch jobs, and will try again: {}", printable(&error.to_string()));
                 sleep(PAUSE).await;
                 continue;
             }
@@ -125,7 +125,7 @@ async fn wait_for_one(consumer: &mut ShareConsumer, jobs: &mut Jobs) -> Result<(
 }
 
 fn task_failure() -> Failure {
-    Failure::new("the task of a job has failed")
+    Failure::new("the task that runs a job failed")
 }
 
 /// Runs one job. An error means that no job can run.

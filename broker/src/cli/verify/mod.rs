@@ -75,7 +75,7 @@ pub(super) async fn run(args: VerifyArgs) -> Result<(), Failure> {
     let threads = starting.await.unwrap_or_else(|_| Err(Failure::new(THREAD_FAILED)))?;
     let run = threads.run.clone();
     note!(
-        "Sending to {name} and reading it: {}. Break things now. The test ends {}.",
+        "Producing to and consuming from topic {name}: {}. You can now kill brokers or inject other faults. The test ends {}.",
         count(i32::try_from(run.ledgers().len()).unwrap_or(i32::MAX), "partition"),
         args.seconds
             .map_or_else(|| "with Ctrl-C".to_owned(), |time| format!("after {} s", time.as_secs_f64())),
@@ -122,7 +122,7 @@ async fn watch(threads: &Threads, longest: Option<Duration>, stop: &mut StopSign
 fn verdict(report: &Report, problems: &[String]) -> Result<(), Failure> {
     match problems.first() {
         _ if !report.is_sound() => {
-            Err(Failure::new("the log does not hold each acknowledged record once and in order"))
+            Err(Failure::new("the log does not contain each acknowledged record exactly once and in order"))
         }
         Some(problem) => Err(Failure::new(problem)),
         None if report.acknowledged == 0 => Err(Failure::new("no record was acknowledged")),
@@ -171,7 +171,7 @@ impl Run {
                     self.with(partition, |ledger| ledger.acknowledge(BATCH, offset, now));
                 }
                 Some(Outcome::Refused(why)) => {
-                    return Some(format!("partition {partition} refuses records: {why}"));
+                    return Some(format!("partition {partition} rejected records: {why}"));
                 }
                 // The run has ended. Such a batch may be in the log or not.
                 Some(Outcome::Unknown) | None => return None,
