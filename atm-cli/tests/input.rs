@@ -45,7 +45,7 @@ fn a_restarted_atm_without_a_majority_does_not_deny_an_account() {
     atms.spawn(1);
     support::until("the ATM answers", || atms.status(1));
     let ended = atms.exec(1, "balance alice --local");
-    assert!(ended.code == 1 && ended.out.contains("cannot tell the balance of alice"), "{ended:?}");
+    assert!(ended.code == 1 && ended.out.contains("cannot determine the balance of alice"), "{ended:?}");
 }
 
 #[test]

@@ -222,7 +222,7 @@ fn exec_reports_that_no_atm_runs() {
     let mut atms = Atms::prepare();
     let ended = atms.exec(1, "deposit alice 50.00");
     assert_eq!(ended.code, 1);
-    assert!(ended.out.starts_with("no ATM runs at 127.0.0.1:"), "{ended:?}");
+    assert!(ended.out.starts_with("no ATM is running at 127.0.0.1:"), "{ended:?}");
 
     atms.spawn(1);
     until("the ATM takes commands", || atms.status(1));

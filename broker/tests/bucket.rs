@@ -204,14 +204,14 @@ fn a_repeated_restore_skips_its_own_result_after_the_cluster_has_backed_that_up(
     shell.ok("topic create orders -p 1");
     node.upload_each("orders", &["a"]);
     node.wait_backed_up();
-    shell.fails(&node.restore("--topic orders"), "exists here");
+    shell.fails(&node.restore("--topic orders"), "already exists");
 
     shell.ok("topic delete orders --yes");
     shell.ok(&node.restore("--topic orders"));
     node.wait_backed_up();
 
     assert_eq!(shell.json(&node.restore("--topic orders"))["skipped"], json!(["orders"]));
-    shell.fails(&node.restore("--topic orders --timeline first"), "exists here");
+    shell.fails(&node.restore("--topic orders --timeline first"), "already exists");
     assert_eq!(node.records("orders"), "a");
 }
 
@@ -236,7 +236,7 @@ fn a_prune_refuses_the_backup_of_a_running_cluster() {
         (listed["backups"][0]["timelines"][0]["topics"][0]["bytes"].as_u64()? > 0).then_some(listed)
     });
     let cluster = listed["backups"][0]["cluster"].as_str().unwrap();
-    for (flags, refusal) in [(&[][..], "--yes"), (&["--yes"], "still writes the timeline first")] {
+    for (flags, refusal) in [(&[][..], "--yes"), (&["--yes"], "is still writing to timeline first")] {
         let refused = backup(&[&["prune", "--cluster", cluster], flags].concat());
         assert!(String::from_utf8_lossy(&refused.stderr).contains(refusal), "{refused:?}");
         assert_eq!((refused.status.code(), node.objects("orders").len()), (Some(1), 1));

@@ -129,7 +129,7 @@ fn partitions_without_a_commit_count_as_lag() {
     let group = shell.json("group describe g");
     assert_eq!((&group["lag"], group["partitions"].as_array().map(Vec::len)), (&json!(4), Some(3)));
     assert_eq!(shell.json("group list")[0]["lag"], 4);
-    shell.warns("group describe g", "committed nothing in 1 partition,");
+    shell.warns("group describe g", "has no committed offset in 1 partition,");
 }
 
 #[test]
@@ -271,7 +271,8 @@ fn a_start_script_can_run_twice_with_several_topics() {
     shell.ok("topic create a -p 2");
     shell.fails("topic create a b", "1 of 2 topics failed: a");
     let again = shell.ok("topic create a b c c -p 3 --if-not-exists");
-    let kept = "topic a exists, and stays as it is\ntopic b exists, and stays as it is";
+    let kept =
+        "topic a already exists, and was left unchanged\ntopic b already exists, and was left unchanged";
     assert_eq!(again, format!("{kept}\ncreated topic c: 3 partitions of 1 replica\n"));
     assert_eq!(shell.json("topic list")[0]["partitions"], 2);
     shell.ok("topic alter a b -c retention.ms=1h");
@@ -310,7 +311,7 @@ fn a_topic_is_trimmed_to_an_offset_or_a_time() {
     shell.ok("topic trim t --to end");
     assert_eq!(left(), "");
     shell.ok("topic create table -c cleanup.policy=compact");
-    shell.fails("topic trim table --to end", "its cleanup.policy lacks delete");
+    shell.fails("topic trim table --to end", "its cleanup.policy does not include delete");
 }
 
 #[test]
@@ -338,5 +339,8 @@ fn records_survive_a_pipe() {
     let line = json!({"value": "v", "timestamp": broker_core::record::now_ms() / 1000});
     let (_, warnings) = shell.ok_with("produce old --json-lines", format!("{line}\n{line}").as_bytes());
     assert_eq!(warnings.lines().count(), 1);
-    assert!(warnings.contains("looks like seconds") && warnings.contains("about to delete it"), "{warnings}");
+    assert!(
+        warnings.contains("looks like seconds") && warnings.contains("about to delete this record"),
+        "{warnings}"
+    );
 }

@@ -114,8 +114,11 @@ fn a_link_stops_when_its_source_has_replaced_copied_records() {
     let status =
         until("the link stops", || Some(destination.run("link status")).filter(|it| !it.status.success()));
     let said = [status.stdout, status.stderr].concat();
-    assert!(String::from_utf8_lossy(&said).contains("the source has lost or replaced records"), "{said:?}");
-    destination.fails(&promote(&source), "the source has lost or replaced records");
+    assert!(
+        String::from_utf8_lossy(&said).contains("the source cluster lost or replaced records"),
+        "{said:?}"
+    );
+    destination.fails(&promote(&source), "the source cluster lost or replaced records");
     assert_eq!(destination.ok("consume orders --from-beginning"), "kept\nlost\n");
 }
 
@@ -127,7 +130,8 @@ fn a_topic_from_a_rehearsal_is_skipped_only_while_its_source_has_nothing_new() {
     assert_eq!(destination.json(&link("verify", &source))["records"], 3);
 
     source.ok("produce orders d");
-    destination.warns(&link("run --dry-run", &source), "has records from offset 3 on that were never copied");
+    destination
+        .warns(&link("run --dry-run", &source), "has records that were never copied, starting at offset 3");
     assert_eq!(refusal(&destination, &promote(&source)), ["missing:orders"]);
 
     let _link = Link::run(&source, &destination);
@@ -157,7 +161,7 @@ fn groups_follow_resets_at_the_source_until_they_have_moved() {
 
     commit(&source, "billing", 1);
     commit(&destination, "early", 2);
-    destination.warns(&promote(&source), "group 'early' has moved already");
+    destination.warns(&promote(&source), "group 'early' has already moved");
     assert_eq!(positions(), [Some(1), Some(2), Some(2)]);
 
     commit(&source, "billing", 2);
@@ -196,7 +200,7 @@ fn a_comparison_names_the_record_that_neither_epochs_nor_the_last_batch_reveal()
     });
     source.ok("produce orders -K : ann:3");
 
-    destination.fails(&link("verify", &source), "offset 2 with other contents");
+    destination.fails(&link("verify", &source), "offset 2 with different contents");
     assert!(refusal(&destination, &promote(&source)).iter().all(|it| it == "contents:orders"));
     destination.fails("produce orders -K : x:y", "link");
 }

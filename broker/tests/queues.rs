@@ -43,7 +43,7 @@ fn a_job_fails_with_its_reason_is_redriven_and_leaves_with_its_queue() {
     let again = shell.json("queue create mail --lock 1s");
     let settings = ["attempts", "backoff_ms", "lock_ms", "max_fetch"].map(|name| &again["settings"][name]);
     assert_eq!(json!([again["created"], settings]), json!([false, [2, 0, 1_000, 1]]));
-    shell.fails("queue create mail --retention 1s", "exists with another retention");
+    shell.fails("queue create mail --retention 1s", "already exists with a different retention");
 
     shell.ok("queue send mail good bad");
     let script = r#"job=$(cat); echo "$job $JOB_ID $JOB_ATTEMPT"; [ "$job" = good ] || { printf 'first\nno such user\n' >&2; exit 3; }"#;
@@ -81,7 +81,7 @@ fn names_that_are_taken_and_dead_letter_topics_that_cannot_work_are_refused() {
     let alter = |topic| format!("group alter mail -c errors.deadletterqueue.topic.name={topic}");
     shell.fails(&alter("absent"), "topic 'absent' does not exist");
     shell.fails(&alter("mail"), "would come back as a job");
-    shell.fails(&alter("orders"), "takes no dead letters");
+    shell.fails(&alter("orders"), "does not accept dead letters");
 
     shell.ok("queue send mail job");
     let mut missing = shell.command("queue work mail", b"");
@@ -101,7 +101,7 @@ fn a_scheduled_job_can_be_seen_and_cancelled_and_a_postponed_one_keeps_its_attem
     assert_eq!(jobs(&shell, "mail --state scheduled"), ["1 scheduled later"]);
 
     shell.ok("queue cancel mail 0:2");
-    shell.fails("queue cancel mail 0:2", "finished or cancelled already");
+    shell.fails("queue cancel mail 0:2", "already finished or cancelled");
     shell.fails("queue cancel mail 0:3", "no such record");
     let postponing = "mail -n 3 --postpone-status 75 --postpone-for 1ms";
     assert_eq!(text(&work(&shell, postponing, "cat; echo $JOB_ATTEMPT; exit 75").stdout), "now1\n".repeat(3));

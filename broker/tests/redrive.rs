@@ -100,11 +100,11 @@ fn a_job_that_is_newer_than_its_letter_is_not_passed_over() {
     assert_eq!(awaiting(&shell, "mail"), 1);
 
     shell.ok("topic alter mail -c share.delivery.delay.ms=1h");
-    shell.warns("group redrive mail --include-uncertain", "Workers get the redriven jobs in 1 hour");
+    shell.warns("group redrive mail --include-uncertain", "Workers receive the redriven jobs in 1 hour");
     assert_eq!(jobs(&shell, "mail"), "old new innocent new old ");
 
     shell.ok("group reset-offsets auditor --topic mail --to earliest");
     shell.fails("group redrive mail", "other groups read topic 'mail' ('auditor')");
-    shell.fails(&format!("group redrive {}", "g".repeat(100_000)), "the group's name has 100000 bytes");
-    shell.fails(&format!("group delete {}", "g".repeat(100_000)), "the name has 100000 bytes");
+    shell.fails(&format!("group redrive {}", "g".repeat(100_000)), "the group's name is 100000 bytes long");
+    shell.fails(&format!("group delete {}", "g".repeat(100_000)), "the name is 100000 bytes long");
 }

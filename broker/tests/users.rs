@@ -91,11 +91,14 @@ fn a_user_logs_in_at_every_broker_once_the_cluster_asks_for_it() {
     // These once reported a broken connection.
     for command in ["topic list", "group list", "consume lines"] {
         let said = complaint(&run(&cluster.kafka(2), command));
-        assert!(said.contains("asks for a login\nHint: add --user"), "{command}: {said}");
+        assert!(said.contains("requires authentication\nHint: add --user"), "{command}: {said}");
     }
     let delete = format!("user delete ann --yes --user ann --password-file {good}");
     // The last superuser once deleted itself, and no one could change the rules any more.
-    assert!(complaint(&run(&cluster.kafka(3), &delete)).contains("it is a superuser"));
+    assert!(
+        complaint(&run(&cluster.kafka(3), &delete))
+            .contains("cannot delete the last password of a superuser")
+    );
     printed(&run(
         &cluster.kafka(3),
         &format!("acl allow ann alter --cluster --user ann --password-file {good}"),

@@ -148,7 +148,7 @@ fn a_certificate_does_not_get_the_name_of_another_node() {
     assert!(manager(&["certs", "init", "--dir", dir]).status.success());
     for host in ["node-2.Flotilla.internal", "*.flotilla.internal"] {
         let output = manager(&["certs", "node", "1", "--dir", dir, "--host", host]);
-        assert!(stderr(&output).contains(&format!("cannot hold the name '{host}'")), "{output:?}");
+        assert!(stderr(&output).contains(&format!("cannot contain the name '{host}'")), "{output:?}");
     }
 }
 

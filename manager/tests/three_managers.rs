@@ -451,7 +451,7 @@ async fn a_manager_that_has_lost_its_disk_votes_again_when_an_operator_says_so()
     let itself = replace_disk(returned.http_addr, 103).await.unwrap_err();
     assert!(itself.contains("use the HTTP address of another manager"), "{itself}");
     let done = replace_disk(other.http_addr, 103).await.unwrap();
-    assert!(done.contains("votes again"), "{done}");
+    assert!(done.contains("is a voter again"), "{done}");
     assert!(replace_disk(other.http_addr, 103).await.unwrap().contains("already"));
     until(&returned.handle, |_| returned.view.current().broker(NodeId::new(1)).map(|_| ())).await;
 
@@ -482,7 +482,7 @@ async fn an_operator_drains_and_decommissions_a_broker() {
 
     assert!(asked("PUT /v1/brokers/1/draining").await.unwrap().contains("is draining"));
     assert_eq!(client.read_current().await.unwrap().broker(id).unwrap().state, BrokerState::Draining);
-    assert!(asked("DELETE /v1/brokers/1/draining").await.unwrap().contains("takes partitions again"));
+    assert!(asked("DELETE /v1/brokers/1/draining").await.unwrap().contains("accepts partitions again"));
     assert!(asked("PUT /v1/brokers/7/draining").await.unwrap_err().contains("broker 7 is not registered"));
 
     assert_eq!(asked("GET /v1/brokers/1/draining").await.unwrap(), "0");
@@ -524,7 +524,7 @@ async fn any_manager_tells_what_has_happened_and_how_far_replicas_are() {
         texts
     });
     let events = within(events).await.unwrap();
-    assert!(events[0].contains("watches the cluster from now on"), "{events:?}");
+    assert!(events[0].contains("started recording events"), "{events:?}");
 
     let answer = http_get(manager.http_addr, "/v1/topics/lines/partitions/1").await;
     let silent = r#""replicas":[{"broker":1,"progress":null}]"#;

@@ -204,7 +204,8 @@ fn a_missing_or_wrong_file_is_named() {
     let dir = certificates.path();
     let error = |node| Certificates::load(dir, id(node)).unwrap_err().to_string();
     assert!(
-        error(3).contains("node-3.pem: No such file") && error(3).contains("`Authority` makes it"),
+        error(3).contains("node-3.pem: No such file")
+            && error(3).contains("Use `Authority` to create the file"),
         "{}",
         error(3)
     );
@@ -212,17 +213,17 @@ fn a_missing_or_wrong_file_is_named() {
     std::fs::copy(dir.join(key_2), dir.join(&key_1)).unwrap();
     assert!(error(1).contains("cannot use the certificate of node 1"), "{}", error(1));
     std::fs::copy(dir.join(certificate_1), dir.join(certificate_2)).unwrap();
-    assert!(error(2).contains("it is not for node-2."), "{}", error(2));
+    assert!(error(2).contains("it was not issued for node-2."), "{}", error(2));
     std::fs::write(dir.join(key_1), "").unwrap();
-    assert!(error(1).contains("node-1.key does not hold a private key"), "{}", error(1));
+    assert!(error(1).contains("node-1.key does not contain a private key"), "{}", error(1));
 }
 
 #[test]
 fn an_authority_replaces_no_file_and_its_keys_are_for_their_owner_only() {
     use std::os::unix::fs::PermissionsExt;
     let (certificates, authority) = authority([1]);
-    assert!(Authority::create(certificates.path()).unwrap_err().to_string().contains("exists already"));
-    assert!(authority.node(id(1), &[], YEAR).unwrap_err().to_string().contains("exists already"));
+    assert!(Authority::create(certificates.path()).unwrap_err().to_string().contains("already exists"));
+    assert!(authority.node(id(1), &[], YEAR).unwrap_err().to_string().contains("already exists"));
     for name in ["ca.key", "node-1.key"] {
         let mode = std::fs::metadata(certificates.path().join(name)).unwrap().permissions().mode();
         assert_eq!(mode & 0o077, 0, "{name}");
@@ -284,7 +285,7 @@ fn a_certificate_must_allow_calling_and_answering_at_start_and_at_reload() {
 fn unsupported_certificates_are_named() {
     let (v1, p521) = (include_str!("fixtures/v1.pem"), include_str!("fixtures/p521.pem"));
     for (file, content, cause) in [
-        ("node-1.pem", v1, "it is of X.509 version 1"),
+        ("node-1.pem", v1, "it uses X.509 version 1"),
         ("node-1.pem", p521, "it has a P-521 key"),
         ("ca.pem", p521, "the certificate of an authority has a P-521 key"),
     ] {

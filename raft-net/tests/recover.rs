@@ -111,7 +111,7 @@ fn disks_that_were_given_up_end_their_nodes_when_they_return() {
     for id in [2, 3] {
         let end = net.node(id).older_copy().expect("its process ends");
         assert_eq!(end.by, NodeId::new(1));
-        assert!(end.to_string().contains("said that this disk is lost"), "{end}");
+        assert!(end.to_string().contains("declared this disk lost"), "{end}");
         assert!(!leads(&mut net, id));
     }
 }

@@ -242,7 +242,10 @@ fn a_journal_that_was_zeroed_cut_short_or_exchanged_is_refused() {
             let refused = open(&fs, small()).err();
             assert!(matches!(refused, Some(OpenError::Journal { .. })), "{what}: {refused:?}");
             // It once advised to restore the file. An older journal opens, and lacks acknowledged entries.
-            assert!(refused.is_some_and(|error| error.to_string().contains("Do not take it from a backup")));
+            assert!(
+                refused
+                    .is_some_and(|error| error.to_string().contains("Do not restore the file from a backup"))
+            );
         }
     }
 }

@@ -137,8 +137,8 @@ fn swarm(seeds: Range<u64>, options: &RunOptions, args: &TierArgs, needs_marks: 
         print_verdict(&json::line(&totals));
     } else {
         print_verdict(&format!(
-            "seeds {}..{}: no law was broken; {events} events in {seconds:.1} s ({:.0}/s), at least {fewest} steps a \
-             seed (the floor is {MIN_STEPS})",
+            "seeds {}..{}: no invariant was violated; {events} events in {seconds:.1} s ({:.0}/s), at least {fewest} \
+             steps a seed (the floor is {MIN_STEPS})",
             seeds.start,
             seeds.end,
             events as f64 / seconds.max(1e-9),
@@ -170,7 +170,7 @@ fn report_violation(summary: &Summary, args: &TierArgs) {
     }
     print_verdict(summary.to_string().trim_end());
     let mutant = args.mutant.map(|m| format!(" --mutant m{m:02}")).unwrap_or_default();
-    print_verdict(&format!("seed {} breaks a law. Run it again:", summary.seed));
+    print_verdict(&format!("seed {} violates an invariant. Run it again:", summary.seed));
     print_verdict(&format!("  sim run --seed {} --nodes {}{mutant} --trace", summary.seed, args.hosts()));
 }
 

@@ -187,10 +187,7 @@ fn wrong_words_are_wrong_usage() {
 fn help_says_what_the_exit_codes_mean() {
     let (code, out) = sim(&["--help"]);
     assert_eq!(code, Some(0));
-    assert!(
-        out.contains("Exit codes:") && out.contains("  3  no law was broken where one should have been"),
-        "{out}"
-    );
+    assert!(out.contains("Exit codes:") && out.contains("  3  an expected violation did not occur"), "{out}");
 }
 
 #[test]

@@ -24,7 +24,7 @@ fn scratch(name: &str) -> PathBuf {
 fn a_swarm_breaks_no_invariant_and_says_what_it_has_seen() {
     let (code, out) = sim(&["swarm", "--tier", "core", "--seeds", "0..30"]);
     assert_eq!(code, Some(0), "{out}");
-    assert!(out.contains("no law was broken") && out.contains("a snapshot was installed"), "{out}");
+    assert!(out.contains("no invariant was violated") && out.contains("a snapshot was installed"), "{out}");
 }
 
 #[test]
@@ -60,7 +60,7 @@ fn a_known_bug_is_found_shrunk_replayed_and_drawn() {
     assert_eq!(code, Some(0), "{out}");
     let (code, out) = sim(&["replay", script, "--html", page]);
     assert_eq!(code, Some(1), "{out}");
-    assert!(out.contains("BREACH"), "{out}");
+    assert!(out.contains("VIOLATION"), "{out}");
     assert!(std::fs::read_to_string(page).unwrap().contains("</svg>"));
 }
 
@@ -86,10 +86,10 @@ fn a_swarm_runs_the_bug_that_it_is_given() {
     let seeds = ["swarm", "--tier", "core", "--seeds", "0..40", "--mutant", "m06"];
     let (code, out) = sim(&seeds);
     assert_eq!(code, Some(1), "{out}");
-    assert!(out.contains("BREACH") && out.contains("--mutant m06 --trace"), "{out}");
+    assert!(out.contains("VIOLATION") && out.contains("--mutant m06 --trace"), "{out}");
     let (code, out) = sim(&[&seeds[..], &["--all"]].concat());
     assert_eq!(code, Some(1), "{out}");
-    assert!(out.contains("with m06: laws were broken in"), "{out}");
+    assert!(out.contains("with m06: invariants were violated in"), "{out}");
 }
 
 #[test]
@@ -102,7 +102,11 @@ fn a_swarm_and_a_run_speak_json_to_programs() {
     assert_eq!((code, out.lines().count()), (Some(1), 1), "{out}");
     assert!(out.contains("\"breach\":{\"law\":\"L4\",\"at_us\":"), "{out}");
     let (code, out) = sim(&[&words[..], &["--all"]].concat());
-    assert_eq!((code, out.lines().count()), (Some(1), 3), "a line for each breach, and one for all: {out}");
+    assert_eq!(
+        (code, out.lines().count()),
+        (Some(1), 3),
+        "a line for each violation, and one for all: {out}"
+    );
     let (code, out) = sim(&["run", "--tier", "core", "--seed", "7", "--json"]);
     assert_eq!(code, Some(0), "{out}");
     assert!(out.starts_with("{\"seed\":7,") && out.ends_with("\"breach\":null}\n"), "{out}");
@@ -133,7 +137,7 @@ fn a_seed_that_breaks_no_invariant_cannot_be_shrunk() {
     let out = scratch("clean.txt");
     let (code, text) = sim(&["shrink", "--seed", "3", "--out", out.to_str().unwrap()]);
     assert_eq!(code, Some(3), "{text}");
-    assert!(text.contains("seed 3 breaks no law") && !out.exists(), "{text}");
+    assert!(text.contains("seed 3 violates no invariant") && !out.exists(), "{text}");
 }
 
 #[test]

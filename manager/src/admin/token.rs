@@ -140,7 +140,10 @@ mod tests {
 
     #[test]
     fn an_endless_file_is_refused() {
-        assert_eq!(read(Path::new("/dev/zero")).unwrap_err().to_string(), "it has more than 4096 bytes");
+        assert_eq!(
+            read(Path::new("/dev/zero")).unwrap_err().to_string(),
+            "the file is larger than 4096 bytes"
+        );
     }
 
     #[test]

@@ -82,7 +82,7 @@ struct Kept {
 }
 
 impl fmt::Display for Event {
-    /// For example `2026-05-01 09:30:07  broker 2 is away`, in UTC.
+    /// For example `2026-05-01 09:30:07  broker 2 is unavailable`, in UTC.
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let seconds = self.time_us / 1_000_000;
         let (year, month, day) = date(seconds / 86_400);
@@ -219,10 +219,14 @@ mod tests {
     #[test]
     fn events_are_printed_with_their_time() {
         let print = |seconds: u64| {
-            Event { time_us: seconds * 1_000_000, kind: Kind::Away, text: "broker 2 is away".to_owned() }
-                .to_string()
+            Event {
+                time_us: seconds * 1_000_000,
+                kind: Kind::Away,
+                text: "broker 2 is unavailable".to_owned(),
+            }
+            .to_string()
         };
-        assert_eq!(print(0), "1970-01-01 00:00:00  broker 2 is away");
+        assert_eq!(print(0), "1970-01-01 00:00:00  broker 2 is unavailable");
         assert!(print(951_782_400).starts_with("2000-02-29 00:00:00"));
         assert!(print(1_798_761_599).starts_with("2026-12-31 23:59:59"));
         assert!(print(4_107_542_400).starts_with("2100-03-01 00:00:00"));

@@ -49,7 +49,7 @@ pub(super) fn problems(
     let is_settled = partitions.iter().all(|(_, _, copies)| copies.leader.is_some() && !copies.is_copying());
     let mut advice: Vec<&String> = view.restore.iter().flat_map(|restore| &restore.advice).collect();
     for broker in away {
-        let subject = format!("broker {} is away", broker.id);
+        let subject = format!("broker {} is unavailable", broker.id);
         let own = advice.extract_if(.., |line| line.starts_with(&subject)).next();
         problems.push(broker_away(view, broker, is_settled, own.map(|line| &line[subject.len()..])));
     }
@@ -300,8 +300,11 @@ fn of_managers(view: &ClusterView, managers_down: &[NodeId]) -> Vec<String> {
             either(&managers_down)
         ));
     } else {
-        let away =
-            |id| format!("manager {id} is unavailable: start or reconnect it. Keep the other managers running until then");
+        let away = |id| {
+            format!(
+                "manager {id} is unavailable: start or reconnect it. Keep the other managers running until then"
+            )
+        };
         problems.extend(managers_down.iter().map(away));
     }
     problems

@@ -237,10 +237,10 @@ fn a_broker_that_stops_during_a_move_may_have_the_only_copy() {
     view.live.remove(&NodeId::new(1));
     let status = Status::of(&view);
     assert!(status.problems.iter().any(|problem| problem.contains("keep its disk")), "{status}");
-    assert!(!status.to_string().contains("holds no partition"), "{status}");
+    assert!(!status.to_string().contains("holds no partitions"), "{status}");
     assert_eq!(status.partitions[0].in_sync, [0; 0]);
     view.leaders.insert(GroupId::new(1, 1), (Term::new(3), NodeId::new(2)));
-    assert!(Status::of(&view).to_string().contains("holds no partition"));
+    assert!(Status::of(&view).to_string().contains("holds no partitions"));
 }
 
 /// The next broker had nothing, and was in sync. So the operator emptied the disk with the only copy.
@@ -294,14 +294,17 @@ fn a_running_broker_with_a_new_disk_and_no_partition_needs_no_start() {
 
 #[test]
 fn a_broker_whose_partitions_cannot_move_is_named_once() {
-    let advice = vec!["broker 2 is away, and no other broker can take 1 of its partitions".to_owned()];
+    let advice = vec!["broker 2 is unavailable, and no other broker can take 1 of its partitions".to_owned()];
     let restore =
         super::reassignments::ReassignmentReport { away: [(2, 7)].into(), advice, ..Default::default() };
     let mut view = ClusterView { restore: Some(restore), ..cluster_view() };
     view.live.remove(&NodeId::new(2));
     let mut problems = Status::of(&view).problems;
     problems.retain(|problem| problem.starts_with("broker 2"));
-    assert_eq!(problems, ["broker 2 is unavailable (for 7 s), and no other broker can take 1 of its partitions"]);
+    assert_eq!(
+        problems,
+        ["broker 2 is unavailable (for 7 s), and no other broker can take 1 of its partitions"]
+    );
 }
 
 /// All disks were full and took no record, and the cluster was "healthy".
@@ -364,7 +367,10 @@ fn a_full_disk_is_no_part_of_the_majority_that_remains() {
     let may_stop = |full| status(full).brokers.iter().map(|broker| broker.may_stop).collect::<Vec<_>>();
     assert_eq!(may_stop(&[3]), [false, false, true]);
     assert_eq!(may_stop(&[2, 3]), [true; 3], "they take no records as it is");
-    assert!(status(&[2, 3]).problems[0].starts_with("2 partitions have no majority of replicas with free disk space"));
+    assert!(
+        status(&[2, 3]).problems[0]
+            .starts_with("2 partitions have no majority of replicas with free disk space")
+    );
 }
 
 /// One broker was away, and one was full and behind. No record was taken, and the status said to wait.
@@ -374,7 +380,10 @@ fn partitions_without_a_majority_with_room_are_counted() {
     view.live.remove(&NodeId::new(2));
     view.full.insert(NodeId::new(3));
     view.behind.insert(GroupId::new(1, 1), vec![NodeId::new(3)]);
-    assert!(Status::of(&view).problems[0].starts_with("2 partitions have no majority of replicas with free disk space"));
+    assert!(
+        Status::of(&view).problems[0]
+            .starts_with("2 partitions have no majority of replicas with free disk space")
+    );
 }
 
 #[test]
@@ -453,10 +462,7 @@ fn replicas_on_one_host_are_a_notice_only_if_another_host_could_take_one() {
     };
 
     let found = notices(["a", "a", "b", "c"], &[]);
-    assert!(
-        matches!(&found[..], [only] if only.contains("another host is available: lines.")),
-        "{found:?}"
-    );
+    assert!(matches!(&found[..], [only] if only.contains("another host is available: lines.")), "{found:?}");
     assert_eq!(notices(["a", "a", "b", "c"], &[4]), [""; 0]);
     assert_eq!(notices(["a", "a", "b", "b"], &[]), [""; 0]);
     assert_eq!(notices(["a"; 4], &[]), [""; 0]);

@@ -213,7 +213,7 @@ async fn a_founder_with_another_first_state_than_the_leader_is_fenced() {
 
     two.submit(()).await.unwrap();
     let why = until_fenced(&three, ROOT).await;
-    assert!(why.contains("another first state than the leader"), "{why}");
+    assert!(why.contains("a different first state than the leader"), "{why}");
     assert_eq!(odd.read_local(|_| ()), Err(Refusal::Fenced(ROOT).into()));
 
     three.stop().await;
@@ -233,6 +233,6 @@ async fn founders_on_disk_compare_their_canonical_snapshots() {
 
     assert_eq!(nodes[1].with_timeout(DEADLINE).submit(1).await, Ok(1_001));
     let why = until_fenced(nodes[2].node(), ROOT).await;
-    assert!(why.contains("another first state than the leader"), "{why}");
+    assert!(why.contains("a different first state than the leader"), "{why}");
     stop(nodes.iter().map(DiskGroup::node)).await;
 }

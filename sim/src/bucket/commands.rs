@@ -65,7 +65,7 @@ pub fn swarm(swarm: &Swarm, say: &mut dyn FnMut(&str)) -> Ending {
         say(&show(&summary, swarm.form));
         if is_text {
             let mutant = swarm.mutant.map(|it| format!(" --mutant m{}", it as u8)).unwrap_or_default();
-            say(&format!("seed {seed} breaks a law. Run it again:"));
+            say(&format!("seed {seed} violates an invariant. Run it again:"));
             say(&format!("  sim run --tier bucket --seed {seed}{mutant} --trace"));
         }
         if !swarm.goes_on {
@@ -79,7 +79,7 @@ pub fn swarm(swarm: &Swarm, say: &mut dyn FnMut(&str)) -> Ending {
     let Range { start, end } = swarm.seeds;
     let seconds = json::seconds(began.elapsed().as_secs_f64());
     if is_text {
-        say(&format!("seeds {start}..{end}: no law was broken; {events} events in {seconds:.1} s"));
+        say(&format!("seeds {start}..{end}: no invariant was violated; {events} events in {seconds:.1} s"));
     } else {
         say(&json::line(&SwarmJson { seeds: end - start, events, seconds, breach: () }));
     }

@@ -58,8 +58,8 @@ impl fmt::Display for Summary {
         let Self { seed, histories, events, seconds, hash, .. } = self;
         writeln!(f, "seed {seed}: {histories} histories, {seconds} simulated seconds, {events} events")?;
         match &self.violation {
-            Some(violation) => writeln!(f, "BREACH at {seconds}: {violation}")?,
-            None => writeln!(f, "no law was broken")?,
+            Some(violation) => writeln!(f, "VIOLATION at {seconds}: {violation}")?,
+            None => writeln!(f, "no invariant was violated")?,
         }
         write!(f, "history {hash:016x}")
     }

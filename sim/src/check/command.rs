@@ -158,7 +158,7 @@ pub fn check(args: &CheckArgs, out: &mut impl Write) -> io::Result<bool> {
         }
     }
     if !args.json {
-        let verdict = if holds { "no law broke" } else { "a law broke" };
+        let verdict = if holds { "no invariant was violated" } else { "an invariant was violated" };
         let rate = per_second(states, seconds);
         writeln!(out, "\n{states} distinct states in {seconds:.1} s ({rate:.0}/s): {verdict}")?;
     }
@@ -174,7 +174,7 @@ fn write_row(found: &Found, out: &mut impl Write) -> io::Result<()> {
     let end = match found.end {
         End::Complete => "complete",
         End::Stopped => "stopped at the limit",
-        End::Broke(_) => "A LAW BROKE",
+        End::Broke(_) => "VIOLATION",
     };
     let Found { scope, states, depth, steps, parts, .. } = found;
     writeln!(

@@ -57,7 +57,9 @@ pub fn shrink(
     be_quiet();
     let Some(shrinker) = Shrinker::new(&Setup::draw(seed), mutant, max_runs) else {
         let words = words_of(mutant);
-        say(&format!("seed {seed}{words} breaks no law, so there is nothing to shrink. Find one that does:"));
+        say(&format!(
+            "seed {seed}{words} violates no invariant, so there is nothing to shrink. Find a seed that does:"
+        ));
         say(&format!("  sim swarm --tier core --seeds 0..2000{words}"));
         return Ok(Ending::NotReached);
     };
@@ -156,9 +158,9 @@ fn summarize(seed: u64, outcome: &Outcome, say: Say<'_>) {
     match &outcome.violation {
         Some(violation) => {
             let at = outcome.ended_at;
-            say(&format!("BREACH at {}.{:06}: {violation}", at / 1_000_000, at % 1_000_000));
+            say(&format!("VIOLATION at {}.{:06}: {violation}", at / 1_000_000, at % 1_000_000));
         }
-        None => say("no law was broken"),
+        None => say("no invariant was violated"),
     }
     say(&format!("history {:016x}", outcome.hash));
 }
@@ -308,8 +310,8 @@ fn sum_up(swarm: &Swarm, seen: &Seen, seconds: f64, say: Say<'_>) {
         swarm.seeds.end,
         swarm.mutant.map_or(String::new(), |number| format!(" with m{number:02}")),
         match seen.violations {
-            0 => format!("no law was broken in {}", seen.seeds),
-            violations => format!("laws were broken in {violations} of {}", seen.seeds),
+            0 => format!("no invariant was violated in {}", seen.seeds),
+            violations => format!("invariants were violated in {violations} of {}", seen.seeds),
         },
         steps as f64 / seconds.max(1e-9),
         seen.fewest.map_or(String::new(), |fewest| format!(", at least {fewest} a seed")),

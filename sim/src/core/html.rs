@@ -55,7 +55,7 @@ pub fn page(title: &str, nodes: usize, outcome: &Outcome) -> String {
     };
     let verdict = match &outcome.violation {
         Some(violation) => format!("<p class=breach>{}</p>", escape(&violation.to_string())),
-        None => "<p>No law was broken.</p>".into(),
+        None => "<p>No invariant was violated.</p>".into(),
     };
     format!(
         "<!doctype html><html lang=en><meta charset=utf-8><title>{title}</title><style>{STYLE}</style><h1>{title}</h1>\

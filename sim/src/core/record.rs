@@ -116,7 +116,7 @@ impl fmt::Display for Record {
             Self::Action(what) => write!(f, "ACTION {what}"),
             Self::Note(text) => write!(f, "note   {text}"),
             Self::Healed => f.write_str("HEALED"),
-            Self::Violation(text) => write!(f, "BREACH {text}"),
+            Self::Violation(text) => write!(f, "VIOLATION {text}"),
         }
     }
 }

@@ -139,8 +139,8 @@ impl fmt::Display for Summary {
             self.committed, self.elections, self.ended[0], self.ended[1], self.ended[2]
         )?;
         match &self.violation {
-            Some((at, violation)) => writeln!(f, "BREACH at {}: {violation}", Seconds(*at))?,
-            None => writeln!(f, "no law was broken")?,
+            Some((at, violation)) => writeln!(f, "VIOLATION at {}: {violation}", Seconds(*at))?,
+            None => writeln!(f, "no invariant was violated")?,
         }
         write!(f, "history {:016x}", self.hash)
     }

@@ -17,7 +17,7 @@ event       send>N / recv<N  a frame to or from node N     disk   a round of wri
             tick   a deadline with work to do              ask / answer   a client's request and its end
             boot, kill, power, pause, resume, stall        conn+N / conn-N   a connection to N begins or ends
             cut / mend   a partition begins or ends        heal   all faults end; then the cluster must recover
-            lead   the node leads a term                   BREACH a law is broken
+            lead   the node leads a term                   VIOLATION   an invariant is violated
             coord+ / coord-   the node coordinates a group of consumers, or not any more
             call / reply   a client's request and its answer; entry   a change for the log of the group
             mark   the marker of a transaction arrives at a participant

@@ -334,7 +334,10 @@ async fn only_a_numbered_message_is_sent_again_after_an_unknown_outcome() {
     server.broker.fail_one(PartitionError::Unknown);
     let (status, answer) = plain.await.expect("an answer");
     assert_eq!(status, 504);
-    assert!(answer["error"].as_str().is_some_and(|error| error.contains("may be written")), "{answer}");
+    assert!(
+        answer["error"].as_str().is_some_and(|error| error.contains("may have been written")),
+        "{answer}"
+    );
 
     let numbered = post("/topics/lines/messages?partition=0&producer=1&sequence=0");
     server.broker.until_started(2).await;
@@ -366,7 +369,7 @@ async fn errors_say_what_to_do() {
     let too_large = "x".repeat(2 << 20);
     let cases = [
         ("GET", "/nothing", "", 404, "no such endpoint"),
-        ("PUT", "/topics", "", 405, "GET / lists them"),
+        ("PUT", "/topics", "", 405, "GET / lists the endpoints and their methods"),
         ("POST", "/topics", "name=lines", 400, r#"Send JSON such as {"name""#),
         ("POST", "/topics", r#"{"name": "a b"}"#, 400, "' '"),
         ("POST", "/topics/none/messages", "x", 404, "create it with POST /topics"),
@@ -378,7 +381,13 @@ async fn errors_say_what_to_do() {
         ("GET", "/topics/lines/messages?consumer=x", "", 404, "register it with POST /consumers"),
         ("GET", "/topics/lines/messages?consumer=reader&ack=0:1@1f", "", 400, "invalid ack '0:1@1f'"),
         ("GET", "/topics/lines/messages?consumer=reader&ack=5", "", 400, "invalid ack '5'"),
-        ("GET", "/topics/lines/messages?consumer=reader&ack=0:1", "", 400, "no message before 1"),
+        (
+            "GET",
+            "/topics/lines/messages?consumer=reader&ack=0:1",
+            "",
+            400,
+            "offset 1 is beyond the end of partition 0",
+        ),
         ("GET", "/topics/lines/messages?consumer=reader&ack=7:1", "", 400, "no partition 7"),
     ];
     for (method, path, body, status, message) in cases {

@@ -222,9 +222,9 @@ impl Plan {
         let homeless = self.homeless.iter().map(|(broker, count)| {
             if is_away(broker) {
                 format!(
-                    "broker {broker} is away, and no other broker can take {count} of its partitions: start a broker with a \
-                     new id, or restart broker {broker}. If its disk is lost, start the broker with an empty disk, and run: \
-                     flotilla cluster replace {broker}"
+                    "broker {broker} is unavailable, and no other broker can take {count} of its partitions: start a broker \
+                     with a new id, or restart broker {broker}. If its disk is lost, start the broker with an empty disk, and \
+                     run: flotilla cluster replace {broker}"
                 )
             } else {
                 format!(

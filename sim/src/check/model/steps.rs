@@ -380,7 +380,7 @@ mod tests {
         let mut scope = Scope::named(name).into_iter().next().expect("a scope has that name");
         scope.bounds = bounds.iter().fold(Bounds::default(), |made, budget| made.with(*budget, 1));
         let mut model = Model::new(scope);
-        let start = model.start().expect("no law breaks on the way to the start");
+        let start = model.start().expect("no invariant is violated on the way to the start");
         (model, start)
     }
 
@@ -397,7 +397,7 @@ mod tests {
             |action: &&Action| action.input == input && action.at == at && action.connections == kind;
         let action = actions.iter().find(is_meant).copied().expect("it may happen");
         let mut state = before.clone();
-        model.take(&mut state, action, false).expect("no law breaks");
+        model.take(&mut state, action, false).expect("no invariant is violated");
         let ends = |message: &u32| {
             let packet = model.packet(*message);
             [packet.from, packet.to]
@@ -409,7 +409,7 @@ mod tests {
     fn a_process_that_dies_may_take_what_is_on_its_connections_with_it() {
         let (mut model, mut state) = model("election", &[Budget::Timeouts, Budget::Crashes]);
         let campaign = Action::new(0, Input::Tick { is_late: false }, Some(Budget::Timeouts));
-        model.take(&mut state, campaign, false).expect("no law breaks");
+        model.take(&mut state, campaign, false).expect("no invariant is violated");
         let crash = Input::Crash { writes: 0, steps: 0 };
         let both = [[1, 2], [1, 3]];
         assert_eq!(in_flight(&mut model, &state, crash, 0, Connections::Kept), both);
@@ -421,7 +421,7 @@ mod tests {
     fn a_lost_connection_may_take_its_own_messages_with_it() {
         let (mut model, mut state) = model("reconnection", &[Budget::Proposals, Budget::Cuts]);
         let propose = Action::new(0, Input::Propose, Some(Budget::Proposals));
-        model.take(&mut state, propose, false).expect("no law breaks");
+        model.take(&mut state, propose, false).expect("no invariant is violated");
         let lost = Input::Unreachable { peer: 1 };
         assert_eq!(in_flight(&mut model, &state, lost, 1, Connections::Kept), [[1, 2], [1, 3]]);
         assert_eq!(in_flight(&mut model, &state, lost, 1, Connections::Reset), [[1, 3]]);

@@ -330,7 +330,7 @@ impl Cluster {
         }
         if let Err(violation) = checked {
             let node = violation.node.map_or(0, NodeId::as_u64);
-            self.trace.event(self.now, node, "BREACH", violation.group, 0, || violation.to_string());
+            self.trace.event(self.now, node, "VIOLATION", violation.group, 0, || violation.to_string());
             self.summary.violation = Some((self.now, *violation));
         }
         self.summary.simulated = self.now;
