@@ -1,13 +1,14 @@
 """Types the commands of README.md and of the guides into an empty clone, as a newcomer would, and compares what they print.
 
 A `console` block shows a terminal: "$ " begins a command, "atm 1 ...> " a line typed at ATM 1, the rest is output. In
-the output "..." stands for any text. An `sh` block is pasted as a whole, and its output is not compared. `text`, `json`,
-`rust` and `java` blocks, and those without a language, are not run.
+the output "..." stands for any text, and a first line "..." also for no line at all. An `sh` block is pasted as a whole,
+and its output is not compared. `text`, `json`, `rust` and `java` blocks, and those without a language, are not run.
 
 A server keeps its terminal, so the next command goes to a new one. At the end of a guide, and of each section of the
 README, Ctrl-C stops the servers.
 
-Only --cold compiles. Otherwise `cargo run` starts the programs that these commands have built:
+Only --cold compiles. Otherwise the programs come from the directory E2E_BIN, by default target/release, whichever
+profile a page uses. These commands build the programs and the examples:
 cargo build --workspace --release; cargo build --workspace --examples
 """
 
@@ -19,6 +20,7 @@ import signal
 import subprocess
 import sys
 import time
+from pathlib import Path
 
 sys.dont_write_bytecode = True
 
@@ -42,7 +44,7 @@ GUIDES = (
     "docs/testing.md",
 )
 NOT_RUN = ("text", "json", "rust", "java", "")
-SERVERS = ("--release -- dev", "--release -- serve", "--bin atm -- 1", "--bin atm -- 2", "--bin atm -- 3")
+SERVERS = (" -- dev", " -- serve", "--bin atm -- 1", "--bin atm -- 2", "--bin atm -- 3")
 SERVERS += ("--id 9 --host 127.0.1.9", "link run --from 127.0.1.9:9092", "--backup-interval 1s")
 # These take minutes, and a step of .ci/run or .ci/long runs each of them.
 STEPS = {
@@ -54,6 +56,8 @@ STEPS = {
     "cargo run -p raft-net --example seats": "examples",
     "cargo test -p raft-net --example seats": "cargo test --workspace",
 }
+# A link in the clone to the directory of the programs, so that commands need not quote its path.
+PROGRAMS = "prebuilt"
 COMMAND_SECONDS = 400
 STOP_SECONDS = 20
 COLD_BUILD_GOAL_SECONDS = 120
@@ -78,6 +82,7 @@ def main():
             build(report, clone)
         else:
             (clone / "target").symlink_to(target_directory())
+            (clone / PROGRAMS).symlink_to(Path(os.environ.get("E2E_BIN") or target_directory() / "release").resolve())
         guides = [(guide, pages.blocks(pages.read(guide))) for guide in GUIDES]
         for title, blocks in [*sections(pages.read("README.md")), *guides]:
             report.point = title
@@ -100,10 +105,11 @@ def make_clone(clone):
 def build(report, clone):
     begin = time.monotonic()
     environment = {name: value for name, value in os.environ.items() if name != "CARGO_TARGET_DIR"}
-    first = ["cargo", "build", "--release", "--bin", "flotilla"]
+    first = ["cargo", "build", "--bin", "flotilla"]
     subprocess.run(first, cwd=clone, env=environment, check=True)
     report.figure("the build for the README's first command", time.monotonic() - begin, COLD_BUILD_GOAL_SECONDS)
-    subprocess.run(["cargo", "build", "--release"], cwd=clone, env=environment, check=True)
+    for rest in (["--bin", "atm"], ["--release", "--bin", "sim"]):
+        subprocess.run(["cargo", "build", *rest], cwd=clone, env=environment, check=True)
 
 
 def sections(readme):
@@ -130,11 +136,12 @@ def prebuilt(command: str) -> str:
     """Replaces each call of cargo by the program that it would run, or by a check that its programs exist."""
 
     def exist(build: re.Match[str]) -> str:
-        return "; ".join(f"ls target/release/{name} > /dev/null" for name in build[1].split()[1::2])
+        return "; ".join(f"ls {PROGRAMS}/{name} > /dev/null" for name in build[1].split()[1::2])
 
-    command = re.sub(r"cargo build --release((?: --bin \w+)+)", exist, command)
-    command = re.sub(r"cargo run --release --bin (\w+) --", r"target/release/\1", command)
-    command = command.replace("cargo run --release --", "target/release/flotilla")
+    command = re.sub(r"\btarget/(?:debug|release)\b(?!/examples)", PROGRAMS, command)
+    command = re.sub(r"cargo build(?: --release)?((?: --bin \w+)+)", exist, command)
+    command = re.sub(r"cargo run(?: --release)? --bin (\w+) --(?!\S)", rf"{PROGRAMS}/\1", command)
+    command = re.sub(r"cargo run(?: --release)? --(?!\S)", f"{PROGRAMS}/flotilla", command)
     command = re.sub(r"cargo run -p [\w-]+ --example (\w+)(?: --)?", r"target/debug/examples/\1", command)
     if re.search(r"\bcargo ", command):
         raise ValueError(f"`{command}` would compile: add it to STEPS, or to prebuilt()")
@@ -145,7 +152,11 @@ def matches(shown, printed):
     pattern = ".*".join(re.escape(part) for part in shown.split("..."))
     # The ATMs read from a pipe here, so they number the lines that fail. They do not at a prompt.
     printed = re.sub(r"(?m)^Line \d+ was refused\.\n", "", printed)
-    return re.fullmatch(pattern, printed.strip("\n"), re.DOTALL)
+    printed = printed.strip("\n")
+    if shown.startswith("...\n"):
+        # That line may stand for the note of a development build, which optimised programs do not print.
+        printed = "\n" + printed
+    return re.fullmatch(pattern, printed, re.DOTALL)
 
 
 class Section:

@@ -16,6 +16,7 @@ import book  # noqa: E402
 import flow  # noqa: E402
 import frames  # noqa: E402
 import pages  # noqa: E402
+import readme  # noqa: E402
 import replicas  # noqa: E402
 import strace  # noqa: E402
 import text  # noqa: E402
@@ -401,6 +402,37 @@ class Documents(unittest.TestCase):
         with Stage("links") as stage:
             (stage.dir / "a.html").write_text('<h1 id="x"><a href="#x"><a href="a.html#y"><img src="b.svg">')
             self.assertEqual(list(book.broken_links(stage.dir)), ["a.html: a.html#y", "a.html: b.svg"])
+
+
+class Guides(unittest.TestCase):
+    def test_both_profiles_use_the_prebuilt_programs(self):
+        for command, typed in {
+            "cargo run -- dev kill 2": "prebuilt/flotilla dev kill 2",
+            "cargo run --release -- serve": "prebuilt/flotilla serve",
+            "cargo run --bin atm -- 1": "prebuilt/atm 1",
+            "cargo run --release --bin sim -- check": "prebuilt/sim check",
+            "cargo build --bin flotilla --bin atm": "ls prebuilt/flotilla > /dev/null; ls prebuilt/atm > /dev/null",
+            'export PATH="$PWD/target/debug:$PATH"': 'export PATH="$PWD/prebuilt:$PATH"',
+            "target/release/atm 1": "prebuilt/atm 1",
+            "cargo run -p raft-net --example sqlite -- 1": "target/debug/examples/sqlite 1",
+            "list=target/debug/examples/udp_list": "list=target/debug/examples/udp_list",
+        }.items():
+            self.assertEqual(readme.prebuilt(command), typed)
+
+    def test_a_command_that_would_compile_is_refused(self):
+        for command in ("cargo build", "cargo run --profile dist -- dev"):
+            with self.assertRaisesRegex(ValueError, "would compile"):
+                readme.prebuilt(command)
+
+    def test_dev_is_a_server_but_its_subcommands_are_not(self):
+        self.assertTrue("cargo run -- dev".endswith(readme.SERVERS))
+        self.assertFalse("cargo run -- dev kill 2".endswith(readme.SERVERS))
+
+    def test_a_first_line_of_dots_matches_any_number_of_lines(self):
+        for printed in ("ready\n", "Note\nready\n", "Note\nWarning\nready\n"):
+            self.assertTrue(readme.matches("...\nready", printed), printed)
+        self.assertFalse(readme.matches("...\nready", "not ready\n"))
+        self.assertFalse(readme.matches("ready", "Note\nready\n"))
 
 
 class Commands(unittest.TestCase):
