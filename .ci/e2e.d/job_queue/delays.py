@@ -109,7 +109,8 @@ def _bound(report, operator):
     )
     soon(report, "and the status says so", lambda: "share.partition.max.delayed.records" in _notices(operator), True)
     queue.send("PATCH", f"/topics/{queue.topic}", configs={"retention.bytes": 0})
-    soon(report, "retention ends the delays", lambda: "retention or a trim deleted them" in _notices(operator), True)
+    notice = "retention or a trim deleted the records"
+    soon(report, "retention ends the delays", lambda: notice in _notices(operator), True)
 
 
 def _dropped(report, operator):

@@ -161,7 +161,7 @@ def _refusals(report, cluster):
     refused("a topic that takes no dead letters", queue.register(dead_letter_topic="spread"), 409, "group.enable")
     same(report, "these have made no group", queue.send("GET", f"/groups/{queue.consumer}")[0], 404)
     queue.send("POST", "/consumers", topic=queue.topic, consumer="plain")
-    refused("sharing a plain consumer", Queue(cluster, queue.topic, "plain").register(), 409, "not shared")
+    refused("sharing a plain consumer", Queue(cluster, queue.topic, "plain").register(), 409, "not a share group")
     queue.register()
     plain = queue.send("POST", "/consumers", topic=queue.topic, consumer=queue.consumer)
     refused("a plain consumer with the name of a shared one", plain, 409, "another type")

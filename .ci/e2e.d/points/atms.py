@@ -160,7 +160,7 @@ def _type_ahead(bank, report):
             until("it logs the stranger", lambda: shows(b"WARN") and shows_line(), FAILOVER_WITHIN, every=0.02)
         report.check("a line of the log does not garble the prompt", shows_line().endswith(b"\r\n"), str(shows_line()))
         os.write(keyboard, b"deposit Alice 5\r")
-        until("it asks", lambda: shows(b"There is an account alice already"), FAILOVER_WITHIN, every=0.02)
+        until("it asks", lambda: shows(b"Account alice already exists"), FAILOVER_WITHIN, every=0.02)
         os.write(keyboard, b"no\r")
         until("it deposits nothing", lambda: shows(b"Nothing was deposited"), FAILOVER_WITHIN, every=0.02)
         os.write(keyboard, b"zero; balance alice\r")

@@ -70,7 +70,8 @@ def play(stage: Stage, report: Report) -> None:
     linked.commit(here, "billing", "orders", 35)
     again = bucket.restore("--bootstrap", here)
     is_kept = linked.position(here, "billing", "orders")[0] == 35
-    report.check("a repetition changes nothing", again.returncode == 0 and "Left 7 topics" in again.stdout and is_kept)
+    is_skipped = again.returncode == 0 and "Skipped 7 topics" in again.stdout
+    report.check("a repetition changes nothing", is_skipped and is_kept)
     report.check("a restore only reads", _digests(folder) == before)
     report.check("a check asks which cluster is meant", "--cluster" in bucket.restore("--check").stderr)
     stores.wait_backed_up(new)
@@ -161,7 +162,10 @@ def _shown(cluster: Cluster, report: Report) -> None:
 def _misconfigured(cluster: Cluster, report: Report) -> None:
     broker, own = cluster.brokers[2], cluster.stage.dir / "own-bucket"
     right, at = broker.argv, broker.argv.index("--bucket")
-    for flags, problem in ((["--bucket", f"file://{own}"], "not the one of the other brokers"), ([], "has no bucket")):
+    for flags, problem in (
+        (["--bucket", f"file://{own}"], "not the bucket that the other brokers use"),
+        ([], "has no bucket"),
+    ):
         broker.terminate(WITHIN)
         broker.argv = right[:at] + flags
         broker.start()

@@ -42,7 +42,7 @@ def _verify(stage, report, cluster, at):
     """Kills each broker in turn. Then Ctrl-C ends the test."""
     cluster.create_topic("watched", 6)
     verify = stage.process("verify", [binary("broker"), "verify", "--topic", "watched", "--json", *at]).start()
-    until("`broker verify` sends", lambda: "Break things now" in verify.log_since(), 60)
+    until("`broker verify` sends", lambda: "You can now kill brokers" in verify.log_since(), 60)
     for node, broker in list(cluster.brokers.items())[:KILLS]:
         sent = _end(cluster, "watched")
         until("records arrive", lambda sent=sent: _end(cluster, "watched") > sent, 60, ignoring=NOT_YET)

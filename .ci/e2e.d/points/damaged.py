@@ -49,7 +49,7 @@ def play(stage, report):
 
     for broker in (2, 3):
         cluster.brokers[broker].start()
-    log = until("the log is mended", lambda: _mended(cluster.brokers[BROKER].log_since(begin)), 60)
+    log = until("the log is repaired", lambda: _mended(cluster.brokers[BROKER].log_since(begin)), 60)
     report.check("its log names the damaged file", str(file) in log, str(file))
     repaired = until("no copy is damaged", lambda: _repaired(cluster, hurt), 60, ignoring=NOT_YET)
     report.check("the copy is whole again", True, str(repaired))
@@ -103,7 +103,7 @@ def _verify(cluster, broker):
 
 
 def _mended(log):
-    return log if "the log is mended" in log else None
+    return log if "the log is repaired" in log else None
 
 
 def _describe(cluster, topic):

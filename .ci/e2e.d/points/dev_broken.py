@@ -119,7 +119,7 @@ def _verify(dev, report):
 def _kill_without_asking(dev, report):
     os.kill(dev.nodes()[3], signal.SIGKILL)
     until("a broker that died by itself is shown as stopped", lambda: dev.shown(3)["state"] == "stopped", 10)
-    report.check("the log says how it died", "broker 3 has ended by itself (signal: 9 (SIGKILL))" in dev.printed())
+    report.check("the log says how it died", "broker 3 exited unexpectedly (signal: 9 (SIGKILL))" in dev.printed())
     report.check("the others go on, and it can be started again", dev.act(3, "start")[0] == 200)
     dev.wait_healthy("after the last start")
 

@@ -20,7 +20,7 @@ TITLE = "full disks refuse records and get room again"
 SECONDS = 300
 DISK_MIB = 64
 FULL = "the disk is nearly full"
-ROOM = "the disk has room for records again"
+ROOM = "the disk has enough space for records again"
 
 
 def play(stage, report):

@@ -108,7 +108,7 @@ def _no_room(cluster: Cluster, report: Report) -> None:
 
 def _full_follower(cluster: Cluster, report: Report) -> None:
     full = cluster.brokers[1]
-    lines = "no room for a snapshot", "install a snapshot", "the snapshot did not arrive"
+    lines = "too little free space for a snapshot", "installing a snapshot", "the snapshot did not arrive"
 
     def counts() -> list[int]:
         return [full.log_since().count(line) for line in lines]

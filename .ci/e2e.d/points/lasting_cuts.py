@@ -126,9 +126,12 @@ def nothing_gets_through(report: Report, cluster: Switchboard) -> None:
     jobs.add(["late"])
     jobs.ack(reject=jobs.lease(wait_ms=10_000))
 
-    for broker, work, topic in ((COORDINATOR, "markers", "alone"), (THIRD, "dead letters", "unreachable")):
+    for broker, work, in_status, topic in (
+        (COORDINATOR, "markers", "transaction markers", "alone"),
+        (THIRD, "dead letters", "dead letters", "unreachable"),
+    ):
 
-        def is_named(start: str = f"broker {broker} has {work}", topic: str = topic) -> bool:
+        def is_named(start: str = f"broker {broker} has {in_status}", topic: str = topic) -> bool:
             problems = map(str, json.loads(cluster.manager("status", "--json").stdout)["problems"])
             return any(start in it and f"'{topic}'" in it and f"broker {LEADER}" in it for it in problems)
 

@@ -71,7 +71,7 @@ def _lose_brokers(cluster, report):
     for node in LOST:
         until("a disk that was given up ends its broker", lambda node=node: not cluster.brokers[node].alive, 60)
         said = cluster.brokers[node].log_since().strip().splitlines()[-1]
-        refused = cluster.brokers[node].child.returncode == 74 and "disk is lost" in said
+        refused = cluster.brokers[node].child.returncode == 74 and "declared this disk lost" in said
         report.check(f"the old disk of broker {node} cannot return", refused, said[:300])
         shutil.rmtree(cluster.data(node))
     for node in LOST:
@@ -113,7 +113,7 @@ def _lose_managers(cluster, report):
     for process in (cluster.managers[left], *cluster.brokers.values()):
         process.terminate(30)
     done = _recover("manager", cluster.data(left), lost, "--metadata-of", cluster.data(LEFT), "--yes")
-    report.require("a second recovery takes over what the first has left out", "left that out" in done.stdout, done.stdout)
+    report.require("a second recovery takes over what the first has left out", "omitted that metadata" in done.stdout, done.stdout)
     # Its metadata is outdated now. An empty disk was once the only way out, and its partitions were lost with it.
     for copy in (cluster.data(stale) / "groups").glob("0000000000000000.*"):
         shutil.rmtree(copy)

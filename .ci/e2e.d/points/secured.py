@@ -66,12 +66,12 @@ def play(stage, report):
     done = broker("topic", "create", NAME, "--partitions", "2", user="ann", check=False)
     report.check("a user with a right creates a topic", done.returncode == 0, done.stderr)
     refused = broker("topic", "create", "other", user="ann", check=False)
-    report.check("and no other one", "lack the right" in refused.stderr, refused.stderr)
+    report.check("and no other one", "not authorized to perform this operation" in refused.stderr, refused.stderr)
 
     broker("topic", "create", "outbox", user="root")
     broker("acl", "allow", "bob", "write", "--topic", "outbox", user="root")
     refused = broker("consume", "outbox", "--follow", user="bob", check=False)
-    report.check("who may only write is told so at once", "lack the right" in refused.stderr, refused.stderr)
+    report.check("who may only write is told so at once", "not authorized for this operation" in refused.stderr, refused.stderr)
 
     _librdkafka(report, cluster, certs)
     _kafka_python(report, cluster, certs)

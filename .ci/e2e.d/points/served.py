@@ -9,6 +9,7 @@ import random
 import ssl
 import urllib.error
 import urllib.request
+from pathlib import Path
 
 from cluster import NOT_YET
 from stage import binary, run
@@ -18,6 +19,9 @@ TITLE = "flotilla serve: a single node from a config file, which grows to three"
 SECONDS = 300
 WITHIN = 90
 MOST_BYTES = 100_000_000
+# Whether the program prints BUILD_NOTE, by the name of its directory.
+HAS_BUILD_NOTE = {"debug": True, "release": False, "dist": False}
+BUILD_NOTE = "Note: this program is not fully optimised"
 RECORDS = [f"record {number}" for number in range(100)]
 
 
@@ -113,6 +117,10 @@ def alone(nodes, report):
     report.check("SIGTERM ends it with 0", nodes.processes[1].terminate(30) == 0)
     lines = [line for line in nodes.processes[1].log_since().splitlines() if not line.startswith("--- start")]
     report.check_none("each line of its log is JSON", [line for line in lines if not _is_object(line)])
+    profile = Path(binary("flotilla")).parent.name
+    if profile in HAS_BUILD_NOTE:
+        has_note = any(BUILD_NOTE in line for line in lines)
+        report.check("only a debug build says that it is not optimised", has_note == HAS_BUILD_NOTE[profile], profile)
 
 
 def grow(nodes, report):
@@ -124,7 +132,7 @@ def grow(nodes, report):
     nodes.use(nodes.hosts[1], more='certs = "certs"')
     for manager in (102, 103):
         said = nodes.run("cluster", "add-manager", manager).stdout
-        report.check(f"manager {manager} gets a vote", f"manager {manager} has a vote" in said, said.strip())
+        report.check(f"manager {manager} gets a vote", f"manager {manager} is now a voter" in said, said.strip())
     nodes.run("topic", "alter", "orders", "--replicas", 3)
     for topic in ("orders", "__consumer_offsets"):
         until(f"{topic} has three replicas", lambda t=topic: nodes.replicas(t) == {3}, WITHIN, 0.3, NOT_YET)
@@ -182,7 +190,7 @@ def lose_the_first(nodes, report):
     nodes.wait_ready(nodes.start(1))
     nodes.wait_healthy()
     said = nodes.run("cluster", "remove-manager", 101).stdout
-    report.check("a manager can be removed", "manager 101 has no vote" in said, said.strip())
+    report.check("a manager can be removed", "manager 101 is no longer a voter" in said, said.strip())
     for node in (1, 2, 3):
         nodes.processes[node].terminate(30)
         nodes.configure_cluster(node, (2, 3))

@@ -21,7 +21,7 @@ class Cluster(Nodes):
         listed = ", ".join(f'"{100 + other}={host}"' for other, host in self.hosts.items())
         self.configure(node, f"id = {node}\nmanagers = [{listed}]\n{more}")
 
-    def reload(self, node, expected="The settings are reloaded"):
+    def reload(self, node, expected="Reloaded the settings"):
         process = self.processes[node]
         position = process.log_size()
         process.child.send_signal(signal.SIGHUP)
@@ -64,7 +64,7 @@ def from_files(cluster, report):
     found = partitions, retention.value, ConfigSource(retention.source)
     expected = 4, str(2 * HOUR_MS), ConfigSource.STATIC_BROKER_CONFIG
     report.check("a topic that is created on first use has the defaults of the brokers", found == expected, found)
-    warned = "FLOTILLA_NUM_IO_THREADS is no setting" in cluster.processes[1].log_since(0)
+    warned = "FLOTILLA_NUM_IO_THREADS is not a known setting" in cluster.processes[1].log_since(0)
     report.check("an unknown variable gets a warning", warned)
 
 
@@ -100,11 +100,11 @@ def reloaded(cluster, report):
         return [notice for notice in cluster.json("cluster", "status")["notices"] if "disagree" in notice]
 
     cluster.configure_node(1, 'log.retention.hours = 1\nmax.connections = 900\nmax.connections.x = 1\nrack = "a"')
-    said = cluster.reload(1, "not reloaded")
+    said = cluster.reload(1, "cannot reload the settings")
     report.check("SIGHUP with a wrong file changes nothing, and names the line", "line 6" in said, said)
     cluster.configure_node(1, 'log.retention.hours = 1\nrack = "a"')
     said = cluster.reload(1)
-    report.check("SIGHUP names the settings that need a restart", "at a restart: rack" in said, said)
+    report.check("SIGHUP names the settings that need a restart", "require a restart: rack" in said, said)
     notice = until("the status has a notice", notices, WITHIN, ignoring=NOT_YET)
     value = cluster.run("cluster", "config", "get", "log.retention.ms").stdout
     report.check("while the files disagree, the value stays", value == f"{2 * HOUR_MS}\n", notice)

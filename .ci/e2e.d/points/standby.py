@@ -147,7 +147,7 @@ def _secured(plain: str, report: Report) -> None:
         running = Link(stage, plain, cluster.bootstrap, "--topics", "orders", *login).start("writer")
         until(
             "a link that may not delete is refused",
-            lambda: "destination cluster has failed" in running.log_since(),
+            lambda: "Warning: a request to the destination cluster failed" in running.log_since(),
             WITHIN,
         )
         report.check("a step needs the right to delete", secured("consume", "orders", "--from-beginning") == "")
@@ -226,7 +226,7 @@ def _losses(cluster: Cluster, link: Link, node: Process, running: Process, repor
     running.start()
     flotilla(link.source, "topic", "delete", "replaced", "--yes")
     create(link.source, "replaced", 1)
-    report.check("a topic that is created again stops", "created again" in link.wait_stopped("replaced"))
+    report.check("a topic that is created again stops", "deleted or recreated" in link.wait_stopped("replaced"))
     cause = link.wait_stopped("lossy")
     report.check("so does one that has lost records", "lost" in cause, cause)
     report.check("its copy stays as it was", linked.read(link.here, "lossy") == copy)

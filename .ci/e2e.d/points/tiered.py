@@ -133,9 +133,8 @@ def _outage(cluster: Cluster, bucket: Rclone, report: Report) -> None:
             flotilla(here, "produce", "warm", "--partition", warm, number)
             until("a fetch returns its local partition", partial(has, number + 1), 8, every=0)
         report.check("the bounds need no bucket", reader.get_watermark_offsets(TopicPartition("cold", 0), 8) == (0, 1))
-        report.check(
-            "the status names the store", "has not answered" in stores.wait_problem(cluster, "cannot use the bucket")
-        )
+        problem = stores.wait_problem(cluster, "cannot use the bucket")
+        report.check("the status names the store", "did not respond within" in problem)
         bucket.process.resume()
         until("the same consumer gets the old record when it is back", partial(has, 21), WITHIN, every=0)
     report.check("it has skipped nothing", values == [*(b"%d" % it for it in range(20)), b"frozen"], str(values))
@@ -151,11 +150,11 @@ def _ends(cluster: Cluster, bucket: Rclone, report: Report) -> None:
     reading = cluster.stage.process(
         "late", [binary("flotilla"), "consume", "large", "--share", "late", "-b", here]
     ).start()
-    stores.wait_problem(cluster, f"{largest.name}: it is missing")
+    stores.wait_problem(cluster, f"{largest.name}: the object does not exist")
     report.check("a lost object is an error, and no gap", "xxx" not in reading.log_since())
     reading.kill()
     report.check(
-        "the status says what to do", f"before offset {end}" in stores.wait_problem(cluster, "the bucket has lost")
+        "the status says what to do", f"before offset {end}" in stores.wait_problem(cluster, "cannot find the object")
     )
     admin = AdminClient({"bootstrap.servers": here, "log_level": 0})
     next(iter(admin.delete_records([TopicPartition("large", 0, end)]).values())).result(WITHIN)

@@ -123,7 +123,7 @@ def grow(site, report):
         site.run("cluster", "add-manager", manager)
     until("the groups have three replicas", lambda: site.replicas("__consumer_offsets") == {3}, WITHIN, 1, NOT_YET)
     site.wait_healthy()
-    site.wait_said("notices", "one replica, so one lost disk loses their records: forgotten.")
+    site.wait_said("notices", "one replica, so a single disk failure loses their records: forgotten.")
     counted = site.series("cluster_topics_with_one_replica", MANAGER)
     report.check("a topic with one replica has a notice and a metric", counted == [1], counted)
     site.run("topic", "alter", "forgotten", "--replicas", 3)
@@ -212,7 +212,7 @@ def lose_the_majority(site, report):
     site.wait_said("problems", "no leader is known")
     for words in (["partitions", "--problems"], ["partitions"], ["brokers"], ["rebalance", "--dry-run"]):
         done = site.run("cluster", *words, check=False)
-        is_refused = done.returncode == 1 and not done.stdout and "does not know the present state" in done.stderr
+        is_refused = done.returncode == 1 and not done.stdout and "does not know the current state" in done.stderr
         report.check(f"without a majority, `cluster {' '.join(words)}` fails", is_refused, done.stdout + done.stderr)
     site.wait_ready(site.start(2, 3))
     site.wait_healthy()

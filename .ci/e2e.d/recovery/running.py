@@ -86,7 +86,7 @@ class Running:
             self.load.wait_rounds(1)
 
         def backup() -> dict[str, Any]:
-            if may_lack_objects and any("has lost" in problem for problem in self.site.status()["problems"]):
+            if may_lack_objects and any("cannot find the object" in it for it in self.site.status()["problems"]):
                 for number in range(PARTITIONS):
                     self.trim((EVENTS, number), self.site.bounds(EVENTS, number)[1])
             return self.site.backup_after(begun_ms)

@@ -193,5 +193,5 @@ def rights(report: Report, cluster: Cluster) -> None:
     report.check("`broker transaction list` shows the user only its own ids", is_filtered, seen["ann"].strip()[:300])
     for verb in ("describe", "abort"):
         done = broker("transaction", verb, "gateway")
-        is_refused = done.returncode == 1 and "has no right" in done.stderr
+        is_refused = done.returncode == 1 and "is not authorized for transactional id" in done.stderr
         report.check(f"it may not {verb} another one", is_refused, done.stderr.partition("\n")[0])
