@@ -9,22 +9,23 @@ INTRODUCTION = """\
 # Metrics
 
 Each broker and each manager serves `GET /metrics` on its HTTP port, in Prometheus's text format. Only the leading
-manager reports the `flotilla_cluster_` metrics, so a sum over all nodes is correct, and they are absent while no
-manager leads. A process that runs a broker and a manager reports the same `process_` metrics on both ports.
+manager reports the `flotilla_cluster_` metrics, so a sum over all nodes is correct. While no manager leads, these
+metrics are absent. A process that runs a broker and a manager reports the same `process_` metrics on both ports.
 
-A scrape needs no login, except for the series that name a topic or a group. These need an
-[accepted host name](../operate/security.md#host-names) and, once clients must log in, a user that may `describe` the
-topic or the group. `flotilla_named_series_hidden` is 1 if a scrape lacks them for its host name or its login.
+A scrape needs no login, except for the series of a topic or a group. To get these series, scrape an IP address or an
+[accepted host name](../operate/security.md#host-names). If authentication is required, also log in as a user that may
+`describe` the topic or the group. `flotilla_named_series_hidden` is 1 if the series are hidden because the host name is
+not accepted or the login is missing.
 
-No label names a partition, and each broker bounds the number of series:
+There are no series per partition, and each broker limits the number of its series:
 
-| series | at most | beyond that |
+| series | limit per broker | beyond the limit |
 |---|---|---|
-| bytes and records of a topic | the first 1,000 topics with traffic | summed up as `topic="(other)"` |
+| bytes and records of a topic | the first 1,000 topics with traffic. Deleted topics do not count | summed up as `topic="(other)"` |
 | `flotilla_topic_log_bytes` | the 1,000 largest topics | summed up as `topic="(other)"` |
-| `flotilla_consumer_group_lag` | the 100,000 largest lags | left out, and counted in `flotilla_groups_omitted` |
-| `flotilla_consumer_group_members` | the groups that have a series of lag | the same |
-| `flotilla_share_group_*` | the 20,000 largest lags of a share group in a topic | the same |"""
+| `flotilla_consumer_group_lag` | the 100,000 pairs of group and topic with the largest lags | omitted, and counted in `flotilla_groups_omitted`. `flotilla group list` still shows the groups |
+| `flotilla_consumer_group_members` | the groups that have a lag series | omitted, and counted in `flotilla_groups_omitted` |
+| `flotilla_share_group_*` | the 20,000 pairs of share group and topic with the largest lags | omitted, and counted in `flotilla_groups_omitted`. `flotilla group describe` still shows the counts |"""  # noqa: E501
 SECTIONS = {"All nodes": {"broker", "manager"}, "Brokers": {"broker"}, "Managers": {"manager"}}
 MAX_VALUES_SHOWN = 12
 
