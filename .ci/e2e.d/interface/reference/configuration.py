@@ -9,14 +9,16 @@ from .markdown import code, prose, table
 INTRODUCTION = """\
 # Configuration
 
-`flotilla serve` takes each setting from a config file, a variable or a flag. A variable overrides the file, and a flag
-overrides both. The key `default-replicas` is the variable `FLOTILLA_DEFAULT_REPLICAS` and the flag
-`--default-replicas`. Without any setting, it runs a single node on 127.0.0.1.
+`flotilla serve` reads each setting from a config file, an environment variable or a flag. A variable overrides the
+file, and a flag overrides both. For example, the key `default-replicas` is also the variable
+`FLOTILLA_DEFAULT_REPLICAS` and the flag `--default-replicas`. Without any settings, the command runs a single node on
+127.0.0.1.
 
 ## The config file
 
-`--config FILE` or `FLOTILLA_CONFIG` names the file; none is read by default. It is TOML without tables. This one, with
-the ids 1, 2 and 3 on three machines, makes a cluster in which each process runs a broker and a manager:
+Pass the file with `--config FILE` or `FLOTILLA_CONFIG`. By default, no file is read. The format is TOML without
+tables. For example, this file with the ids 1, 2 and 3 on three machines forms a cluster in which each process runs a
+broker and a manager:
 
 ```toml
 id = 1
@@ -25,28 +27,30 @@ data = "/var/lib/flotilla"
 certs = "/etc/flotilla/certs"
 ```
 
-A relative path starts at the file's directory, and `~/` at the home directory. An unknown key is an error that names
-its line and the nearest key. An empty variable counts as unset. `flotilla config check` takes the same file, variables
-and flags, and prints each effective value with its source. [Deploy](../operate/deploy.md) has the steps around it.
+Paths are relative to the file's directory, and `~/` is the home directory. An unknown key causes an error that shows
+the line and the most similar key. An empty variable is treated as unset. `flotilla config check` accepts the same file,
+variables and flags, and prints each effective value with its source. [Deploy a cluster](../operate/deploy.md) shows a
+complete setup.
 
-The file and the variables also take [cluster configs](cluster-configs.md), under Kafka's names: `log.retention.ms` and
-`FLOTILLA_LOG_RETENTION_MS`. An unknown variable gets a warning, and quotes around its value are dropped.
+The file and the variables also accept [cluster configs](cluster-configs.md) under Kafka's names, such as
+`log.retention.ms` or `FLOTILLA_LOG_RETENTION_MS`. An unknown variable causes a warning. Quotes around a variable's
+value are removed.
 
-SIGHUP reads the file again. It applies the cluster configs, `log-level` and `cleaner-rate`, and logs which other
-changed settings need a restart. If the file has an error, the node logs it and changes nothing. A change that
-would delete records [waits for a confirmation](cluster-configs.md#a-config-file-that-deletes-records).
+On SIGHUP, the node reloads the file. The node applies the cluster configs, `log-level` and `cleaner-rate`, and logs
+which other changed settings need a restart. If the file is invalid, the node logs the error and changes nothing. A
+change that would delete records [waits for a confirmation](cluster-configs.md#a-config-file-that-deletes-records).
 
 ## Settings"""
 VALUES = """\
 ## Values
 
-The other commands read their flags and topic configs in the same way.
+These formats apply to settings, and also to the flags and topic configs of the other commands.
 
 | kind | examples | rules |
 |---|---|---|
-| duration | `500ms`, `30s`, `5m`, `1h30m`, `7d`, `2w`, `6mo`, `1y`, `1.5 hours` | A number alone counts in the unit that the setting names. `mo` is 30 days and `y` 365; `M` is refused |
-| size | `500k`, `10MB`, `1MiB`, `1.5G` | `k`, `M`, `G` and `T` are powers of 1000, and `Ki`, `Mi`, `Gi` and `Ti` powers of 1024. A number alone counts in the unit that the setting names |
-| address | `node1:9092`, `node1`, `9092`, `[::1]:9092`, `http://node1:8001/` | A host alone gets the default port. A port alone is on 127.0.0.1, or on `bind` if `flotilla serve` listens on it. To listen on all interfaces, write `:9092`. A scheme is ignored: `https://` does not turn TLS on |
+| duration | `500ms`, `30s`, `5m`, `1h30m`, `7d`, `2w`, `6mo`, `1y`, `1.5 hours` | A number without a unit uses the unit in the setting's description. `mo` is 30 days, and `y` is 365 days. `M` is refused |
+| size | `500k`, `10MB`, `1MiB`, `1.5G` | `k`, `M`, `G` and `T` are powers of 1000, and `Ki`, `Mi`, `Gi` and `Ti` powers of 1024. A number without a unit uses the unit in the setting's description |
+| address | `node1:9092`, `node1`, `9092`, `[::1]:9092`, `http://node1:8001/` | A host without a port gets the default port. A port without a host means 127.0.0.1, or `bind` for a port on which `flotilla serve` listens. To listen on all interfaces, write `:9092`. A scheme is ignored: `https://` does not turn TLS on |
 | list | `["a", "b"]`, `a,b`, `a, b` | The first form is for the file. In `managers`, Kafka's `ID@HOST` also works |
 | boolean | `true`, `false`, `yes`, `no`, `on`, `off`, `1`, `0` | A setting of the kind `switch` takes no value as a flag |
 
@@ -54,9 +58,9 @@ Units may have any letter case. Numbers may have a decimal point, but no comma.
 
 ## Profiles
 
-The commands that talk to a cluster take their addresses and credentials from a profile. Profiles are the tables of
-`~/.config/flotilla/profiles.toml`, or of the file that `FLOTILLA_PROFILES` names. `XDG_CONFIG_HOME` replaces
-`~/.config`.
+A profile stores the addresses and credentials of a cluster for the commands. Each profile is a table in
+`~/.config/flotilla/profiles.toml`, or in the file that you set in `FLOTILLA_PROFILES`. If `XDG_CONFIG_HOME` is set,
+that directory replaces `~/.config`.
 
 ```toml
 [production]
@@ -67,16 +71,17 @@ user = "ann"
 password-file = "~/flotilla/ann.password"
 ```
 
-`--profile production` or `FLOTILLA_PROFILE=production` selects this one. Otherwise the table `default` applies, if
-there is one. The programs `broker` and `manager` read neither profiles nor these variables.
+`--profile production` or `FLOTILLA_PROFILE=production` selects this profile. Otherwise the commands use the table
+`default`, if the file has that table. The programs `broker` and `manager` read neither profiles nor these variables.
 
-A flag overrides the variables and the profile, and a variable overrides the profile. But a profile stands for one
-cluster and one identity, so these rules apply:
+A flag overrides the variables and the profile, and a variable overrides the profile. These rules keep a command from
+mixing two clusters or two identities:
 
-- If a profile has `bootstrap` but not `admin`, `flotilla cluster` exits with 2 instead of asking 127.0.0.1. If it has
-  only `admin`, the other commands do the same. A profile for the default port on 127.0.0.1 needs only one of the keys.
-- If a variable would give a command another address or another login than `--profile NAME`, the command exits with 2.
-  With `FLOTILLA_PROFILE`, the variable applies, and the command prints a warning.
+- If a profile has `bootstrap` but not `admin`, `flotilla cluster` exits with 2 instead of connecting to 127.0.0.1. If a
+  profile has only `admin`, the other commands exit with 2. A profile for the default port on 127.0.0.1 needs only one
+  of the two keys.
+- If a variable specifies a different address or login than `--profile NAME`, the command exits with 2. If you select
+  the profile with `FLOTILLA_PROFILE` instead, the variable applies, and the command prints a warning.
 - A login from a flag or a variable replaces the whole login of the profile.
 - If a profile has a login, commands ignore `FLOTILLA_TOKEN_FILE`, and do not look for the admin token on this machine.
   If that profile also has `token-file`, `flotilla cluster` uses this token, and the other commands use the login."""  # noqa: E501
