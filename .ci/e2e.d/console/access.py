@@ -7,7 +7,7 @@ from until import until
 from .visitor import MARKUP, WITHIN, Visitor
 
 PASSWORD = "correct-horse"
-REFUSED = "You lack the right"
+REFUSED = "Not authorized"
 
 
 def play(stage, browser, report):
@@ -29,7 +29,7 @@ def play(stage, browser, report):
     port = cluster.http_port[101]
     stranger = Visitor(browser, report, f"https://127.0.0.1:{port}")
     stranger.visit("#/topics")
-    stranger.reads("no data without a login or --console-data", ".notice", "only to users who log in")
+    stranger.reads("no data without a login or --console-data", ".notice", "only to authenticated users")
     browser.open("about:blank")
     flotilla("cluster", "access", "on")
 
@@ -56,8 +56,8 @@ def _grant(root):
     root.sees("the users", lambda: root.rows(0, 1), [[MARKUP, ""], ["ann", ""], ["root", "yousuperuser"]])
     root.check_no_markup("the names of users")
     root.click("Create user")
-    root.is_refused("that a user exists already", "exists already", name="ann", password="x", again="x")
-    root.is_refused("that passwords differ", "differ", name="bob", again="y")
+    root.is_refused("that a user exists already", "already exists", name="ann", password="x", again="x")
+    root.is_refused("that passwords differ", "do not match", name="bob", again="y")
     root.click("Cancel", "dialog button")
 
     root.click("ACLs", "nav a")
@@ -111,10 +111,10 @@ def _revoke(root):
     root.click("Remove")
     root.reads("a question before an ACL is removed", "dialog .warning", "allows read on topics that begin with shop-")
     root.completes("that it is removed", "was removed")
-    root.reads("no such ACL", ".card .hint", "No ACL has this")
+    root.reads("no such ACL", ".card .hint", "No ACLs match")
     root.visit("#/users?q=onerror")
     root.click("Set password")
     root.completes("that a password is changed", "has a new password", password="other", again="other")
     root.click("Delete")
     root.completes("that a user is deleted", "was deleted")
-    root.reads("no such user", ".card .hint", "No user has this")
+    root.reads("no such user", ".card .hint", "No users match")

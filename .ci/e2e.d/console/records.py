@@ -95,7 +95,7 @@ def _fields(visitor, fill):
     visitor.reads("how the filter was read", ".panel .hint", 'status = "UNPAID" or (not (total = 7 or note')
     visitor.check_no_markup("fields")
     search(visitor, filter="status = PAID or NEW")
-    visitor.reads("that a filter is not understood", ".panel .notice", "not understood at character 21")
+    visitor.reads("that a filter is not understood", ".panel .notice", "parse the filter at character 21")
 
 
 def _order(visitor, fill):
@@ -136,10 +136,10 @@ def _send_and_tail(visitor, api, fill):
     visitor.click("Send a record")
     visitor.is_refused("that a value is not JSON", "not JSON", format="json", value="{")
     fields = {"key": "a&b +" + MARKUP, "partition": 1, "value": JSON, "headers": f"h={MARKUP}\nsum = 1+1=2"}
-    visitor.completes("where a record was stored", "in partition 1", **fields)
+    visitor.completes("where a record was stored", "to partition 1", **fields)
     visitor.sees("the record that it has sent", visitor.values, [JSON, "before"])
     visitor.click("Send a record")
-    visitor.completes("that bytes were sent", "in partition 1", partition=1, format="hex", value="00 ff")
+    visitor.completes("that bytes were sent", "to partition 1", partition=1, format="hex", value="00 ff")
     text, binary = api("POST", "/topics/live/search", partition=1, **{"from": "-2"})["messages"]
     headers = [{"key": "h", "value": MARKUP}, {"key": "sum", "value": "1+1=2"}]
     stored = [text["key"], text["value"], text["headers"], binary["key"], binary["value_base64"]]

@@ -40,7 +40,7 @@ pub(super) async fn confirm(
 }
 
 async fn try_confirm(client: &ManagerClient, author: Author, uri: &Uri) -> Result<WaitingFiles, Refusal> {
-    let wanted = Wanted::parse(uri).map_err(|why| (StatusCode::BAD_REQUEST, why))?;
+    let wanted = ConfirmQuery::parse(uri).map_err(|why| (StatusCode::BAD_REQUEST, why))?;
     let metadata = current(client).await?;
     let waiting = waiting(&metadata, Alerts::received(client.handle()));
 
@@ -49,7 +49,7 @@ async fn try_confirm(client: &ManagerClient, author: Author, uri: &Uri) -> Resul
     let files: BTreeMap<_, _> = waiting.iter().map(deleting).collect();
     if wanted.expected.is_some_and(|expected| expected != files) {
         let why =
-            "the config files that wait have changed since the dry run, so nothing was confirmed: try again";
+            "the config files that await confirmation have changed since the dry run, so nothing was confirmed: try again";
         return Err((StatusCode::CONFLICT, why.to_owned()));
     }
 
@@ -87,12 +87,12 @@ fn outcome(metadata: &Metadata, files: &BTreeMap<BrokerId, ConfigValues>) -> Clu
 }
 
 #[derive(Default)]
-struct Wanted {
+struct ConfirmQuery {
     is_dry_run: bool,
     expected: Option<BTreeMap<u64, ConfigValues>>,
 }
 
-impl Wanted {
+impl ConfirmQuery {
     fn parse(uri: &Uri) -> Result<Self, String> {
         let mut wanted = Self::default();
         for (name, value) in query::pairs(uri) {
@@ -102,7 +102,8 @@ impl Wanted {
                 "expect" => {
                     let files = serde_json::from_slice(&value);
                     wanted.expected =
-                        Some(files.map_err(|why| format!("expect takes the files of a dry run: {why}"))?);
+                        Some(files.map_err(|why| format!("invalid value for expect: use the `files` field of a dry run's \
+                            response: {why}"))?);
                 }
                 _ => return Err(format!("unknown parameter '{}': use dry_run, expect", name.escape_debug())),
             }

@@ -119,11 +119,11 @@ impl Acl {
                 // A prefix such as `.` is no name, but the start of one.
                 let name = if self.is_prefix && name.len() <= 2 { format!("{name}x") } else { name.clone() };
                 TopicName::new(name)
-                    .map_err(|why| HttpError::invalid(format!("no topic can match this: {why}")))?;
+                    .map_err(|why| HttpError::invalid(format!("no topic can match this ACL: {why}")))?;
             }
             Some(name) if name.contains(['*', ',']) || name.trim() != name => {
                 return Err(HttpError::invalid(
-                    "name one resource, or the start of names with is_prefix, or null for all",
+                    "name must be a single resource name, a prefix (with is_prefix), or null for all resources",
                 ));
             }
             _ => {}
@@ -133,7 +133,7 @@ impl Acl {
 }
 
 fn single_user(name: &str) -> Result<UserName, HttpError> {
-    check_user(name).map_err(|_| HttpError::invalid("name one user, as NAME or User:NAME"))?;
+    check_user(name).map_err(|_| HttpError::invalid("specify a single user, as NAME or User:NAME"))?;
     UserName::new(name).map_err(HttpError::invalid)
 }
 
@@ -196,15 +196,16 @@ pub(crate) async fn put_user(
 ) -> Result<Response, HttpError> {
     #[derive(Deserialize)]
     #[serde(deny_unknown_fields)]
-    struct Wanted {
+    struct PutUserBody {
         password: String,
     }
     Query::parse(&uri, &[])?;
-    let Wanted { password } = gateway.receive_json(&principal, request, r#"{"password": "..."}"#).await?;
+    let PutUserBody { password } =
+        gateway.receive_json(&principal, request, r#"{"password": "..."}"#).await?;
     gateway.check_admin(&principal).await?;
     if !(1..=MAX_PASSWORD_BYTES).contains(&password.len()) || password.contains(char::is_control) {
         return Err(HttpError::invalid(format!(
-            "a password has 1 to {MAX_PASSWORD_BYTES} bytes without control characters"
+            "a password must be 1 to {MAX_PASSWORD_BYTES} bytes long, without control characters"
         )));
     }
     gateway.set_password(&principal, &single_user(user_of(&name))?, Some(&password)).await
@@ -221,7 +222,7 @@ pub(crate) async fn delete_user(
     let access = gateway.backend.access();
     let user = access.credentials().map(|(user, ..)| user).find(|user| user.as_str() == name).cloned();
     let user = user
-        .ok_or_else(|| HttpError::new(StatusCode::NOT_FOUND, format!("no user '{name}' has a password")))?;
+        .ok_or_else(|| HttpError::new(StatusCode::NOT_FOUND, format!("user '{name}' has no password")))?;
     gateway.set_password(&principal, &user, None).await
 }
 
@@ -244,13 +245,13 @@ pub(crate) async fn alter_acls(
 ) -> Result<Response, HttpError> {
     #[derive(Default, Deserialize)]
     #[serde(default, deny_unknown_fields)]
-    struct Wanted {
+    struct AlterAclsBody {
         add: Vec<Acl>,
         remove: Vec<Acl>,
     }
     Query::parse(&uri, &[])?;
     let example = r#"{"add": [{"user": "ann", "effect": "allow", "operation": "read", "resource": "topic", "name": "lines"}]}"#;
-    let wanted: Wanted = gateway.receive_json(&principal, request, example).await?;
+    let wanted: AlterAclsBody = gateway.receive_json(&principal, request, example).await?;
     gateway.check_admin(&principal).await?;
     let add = wanted.add.into_iter().map(Acl::new_binding).collect::<Result<Vec<_>, _>>()?;
     let remove = wanted.remove.iter().map(Acl::binding).collect::<Result<Vec<_>, _>>()?;

@@ -61,23 +61,23 @@ impl Node {
         self.adapt_trimming(now, space.free, is_enough != was_enough);
         if is_enough && !was_enough {
             self.host.rooms.has_declined_state = false;
-            tracing::info!("the disk has room for records again: {free} MiB are free");
+            tracing::info!("the disk has enough space for records again: {free} MiB are free");
         } else if !is_enough && was_enough {
             tracing::error!(
-                "the disk is nearly full: {free} MiB are free. This node takes no records until {reserve} MiB are"
+                "the disk is nearly full: {free} MiB are free. This node rejects records until {reserve} MiB are free"
             );
         }
         if is_enough {
             return;
         }
-        if now >= self.offer_to_room_at {
-            self.offer_to_room_at = now.after(TO_ROOM_INTERVAL);
+        if now >= self.transfer_to_free_space_at {
+            self.transfer_to_free_space_at = now.after(TO_ROOM_INTERVAL);
             self.hand_over_to_room(now);
         }
-        if now < self.hand_over_at {
+        if now < self.full_disk_transfer_at {
             return;
         }
-        self.hand_over_at = now.after(HAND_OVER_INTERVAL);
+        self.full_disk_transfer_at = now.after(HAND_OVER_INTERVAL);
         for (id, group) in &mut self.groups {
             if group.core.transfer_leadership(now, None).is_ok() {
                 group.drain(&mut self.host, now, Vec::new());
