@@ -26,7 +26,7 @@ def command_lines(page):
         line = re.sub(r"'[^']*'|\"[^\"]*\"|\$\(\(.*?\)\)", "TEXT", line)
         line = re.sub(r"(^| )#.*", "", line)
         line = re.sub(rf"cargo run .*?(?:--bin|-p) {PROGRAM} --(?= )", r"\1", line)
-        line = line.replace("cargo run --release -- ", "flotilla ")
+        line = re.sub(r"cargo run(?: --release)? -- ", "flotilla ", line)
         for command in re.split(r" [\\|]+ | \d?[<>]|[;&()]", line):
             command = re.sub(r"^.*\bkubectl .*?( -- |$)", "", command)
             found = re.search(rf"(?:^|\s){PROGRAM} (.+)", command)

@@ -297,7 +297,9 @@ impl Terminal {
             for command in self.commands(line) {
                 let twin = command.as_ref().ok().and_then(|command| session.twin(command));
                 if let (Some((twin, confirmed)), TerminalKind::Prompt) = (twin, self.kind) {
-                    note!("Account {twin} already exists. Open a second account with a similar name? Type yes or no.");
+                    note!(
+                        "Account {twin} already exists. Open a second account with a similar name? Type yes or no."
+                    );
                     self.asked = Some(confirmed);
                     break;
                 }

@@ -72,7 +72,9 @@ fn measure(seconds: u64) -> Result<()> {
     let start = |id: u64| Member::start(id, &founders, home.path().join(id.to_string()));
     let mut members = [start(1)?, start(2)?, start(3)?];
 
-    outln!("Three ATMs, with the clients running inside their processes. {ACCOUNTS} accounts, {seconds} s for each row.");
+    outln!(
+        "Three ATMs, with the clients running inside their processes. {ACCOUNTS} accounts, {seconds} s for each row."
+    );
     outln!("{:>9}  {:>7}  {:>8}  {:>8}  {:>8}", "", "CLIENTS", "PER s", "p50 ms", "p99 ms");
     for (name, work) in [("transfers", Work::Transfers), ("balances", Work::Balances)] {
         for clients in CLIENTS {

@@ -36,8 +36,7 @@ impl News {
             sentences.push(format!("This ATM has lost its data. Type \"replace {id}\" at another ATM."));
         }
         if before.majority && !view.majority {
-            sentences
-                .push("This ATM sees no majority, so it cannot move money or show balances.".to_owned());
+            sentences.push("This ATM sees no majority, so it cannot move money or show balances.".to_owned());
         }
         let is_led = |view: &View| view.leader.is_some_and(|id| id == view.id || view.live.contains(&id));
         if before.leader.is_some_and(|id| before.live.contains(&id) && !view.live.contains(&id)) {

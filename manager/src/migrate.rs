@@ -99,7 +99,9 @@ impl Converter {
 
     fn name(&self, old: TopicName) -> Result<TopicName, String> {
         match old.as_str() {
-            RENAMED => Err(format!("it contains a topic named {RENAMED}, and the migration reserves that name")),
+            RENAMED => {
+                Err(format!("it contains a topic named {RENAMED}, and the migration reserves that name"))
+            }
             CONSUMER_OFFSETS => {
                 self.has_renamed.set(true);
                 TopicName::new(RENAMED).map_err(|why| why.to_string())
@@ -126,7 +128,9 @@ impl Convert for Converter {
         }
         // The root group sorts first.
         if !self.has_root.get() {
-            return Err("it is damaged: it contains partitions, but the log of the metadata is missing".to_owned());
+            return Err(
+                "it is damaged: it contains partitions, but the log of the metadata is missing".to_owned()
+            );
         }
         // The note of a partition is "TOPIC NUMBER", and a broker chooses the state machine by it.
         Ok(match note.strip_prefix(CONSUMER_OFFSETS.as_bytes()) {

@@ -210,8 +210,9 @@ impl<M: StateMachine> Inspect for Local<M> {
 /// late to find out.
 pub(crate) fn encode_state<M: StateMachine>(state: M, is_downgraded: bool) -> io::Result<Bytes> {
     let bytes = if is_downgraded {
-        let waits =
-            || format!("not all members support version {} yet, and downgrade_state returns None", M::VERSION);
+        let waits = || {
+            format!("not all members support version {} yet, and downgrade_state returns None", M::VERSION)
+        };
         state.downgrade_state().ok_or_else(|| io::Error::other(waits()))?.0
     } else {
         states::<M>().encode(&state).map_err(io::Error::other)?

@@ -132,7 +132,7 @@ def failures(flotilla):
     flotilla.check_refused("an unknown subject", "has no subject 'none'", "produce", "typo", "--schema=none", "{}")
     report.check("it creates no topic", b"typo" not in flotilla("topic", "list").stdout)
     wrong = f"--schema-registry={flotilla.registry.url}/wrong"
-    flotilla.check_refused("a wrong path", "/wrong: it answers 404", "produce", "avro", "--schema=a", wrong, "{}")
+    flotilla.check_refused("a wrong path", "/wrong: the server returned 404", "produce", "avro", "--schema=a", wrong, "{}")
 
 
 def behind_a_proxy(flotilla, stage, form):

@@ -143,7 +143,12 @@ impl Deadline {
 
     /// Waits a moment before the next attempt.
     pub(super) async fn wait(&mut self) -> Result<()> {
-        ensure!(self.began.elapsed() < Self::LIMIT, "timed out after {:?} while waiting until {}", Self::LIMIT, self.what);
+        ensure!(
+            self.began.elapsed() < Self::LIMIT,
+            "timed out after {:?} while waiting until {}",
+            Self::LIMIT,
+            self.what
+        );
         tokio::time::sleep(Duration::from_millis(20)).await;
         Ok(())
     }

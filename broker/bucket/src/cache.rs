@@ -217,7 +217,10 @@ impl Cache {
         senders: Vec<watch::Sender<Option<Piece>>>,
     ) {
         let late = || {
-            let why = StoreError::Unavailable(format!("the read did not complete within {} s", LOAD_TIME.as_secs()));
+            let why = StoreError::Unavailable(format!(
+                "the read did not complete within {} s",
+                LOAD_TIME.as_secs()
+            ));
             ReadError::Store { key: format!("the object {group}/{name}"), why }
         };
         let loading = async {

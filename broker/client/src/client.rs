@@ -122,8 +122,10 @@ impl Client {
     pub async fn find_coordinator(&self, of: CoordinatorType, key: &str) -> Result<BrokerId, Error> {
         // A broker closes the connection at a longer text, which would look like a reason to try again.
         if key.len() > MAX_TEXT_BYTES {
-            let why =
-                format!("the name is {} bytes long, but Kafka's protocol allows at most {MAX_TEXT_BYTES}", key.len());
+            let why = format!(
+                "the name is {} bytes long, but Kafka's protocol allows at most {MAX_TEXT_BYTES}",
+                key.len()
+            );
             return Err(ErrorKind::InvalidRequest(why).into());
         }
 

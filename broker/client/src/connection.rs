@@ -139,7 +139,9 @@ impl Connection {
             // A record of TLS.
             ([20..=23, 3, ..], _) => Err(self.endpoint.invalid("the server expects TLS: use --certs")),
             (_, length @ ..=MAX_RESPONSE_BYTES) => Ok(length),
-            (_, length) => Err(self.endpoint.invalid(format!("the server announced a response of {length} bytes"))),
+            (_, length) => {
+                Err(self.endpoint.invalid(format!("the server announced a response of {length} bytes")))
+            }
         }
     }
 
@@ -168,7 +170,8 @@ impl Connection {
 
 /// Limits the time for one step on a socket.
 pub(crate) async fn in_time<T>(within: Duration, step: impl Future<Output = io::Result<T>>) -> io::Result<T> {
-    let silent =
-        |_| io::Error::new(io::ErrorKind::TimedOut, format!("the broker did not respond within {within:.1?}"));
+    let silent = |_| {
+        io::Error::new(io::ErrorKind::TimedOut, format!("the broker did not respond within {within:.1?}"))
+    };
     timeout(within, step).await.map_err(silent)?
 }

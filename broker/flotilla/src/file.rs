@@ -61,7 +61,11 @@ impl Entry {
     /// The error for a key that is not known.
     pub(crate) fn unknown(&self, nearest: Option<(&str, usize)>) -> String {
         let nearest = nearest.map_or("", |(key, _)| key);
-        format!("{}: unknown key '{}'. The closest known key is '{nearest}'", self.place, self.key.escape_debug())
+        format!(
+            "{}: unknown key '{}'. The closest known key is '{nearest}'",
+            self.place,
+            self.key.escape_debug()
+        )
     }
 
     /// The value, unless it is a table.

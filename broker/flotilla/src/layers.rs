@@ -151,7 +151,11 @@ impl Layers {
                     unknown::nearest(key, keys.keys().copied()).filter(|(_, distance)| *distance <= 2);
                 let hint = nearest.map(|(nearest, _)| format!(" Did you mean {}?", variable(nearest)));
                 let hint = kafka_keys::explain(&key.replace('-', ".")).map(|why| format!(" {why}.")).or(hint);
-                note!("Warning: {} is not a known setting.{}", variable(key).escape_debug(), hint.unwrap_or_default());
+                note!(
+                    "Warning: {} is not a known setting.{}",
+                    variable(key).escape_debug(),
+                    hint.unwrap_or_default()
+                );
             }
         }
         for (key, arg) in keys {

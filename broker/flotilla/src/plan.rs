@@ -209,7 +209,9 @@ fn role(settings: &Settings) -> Result<(Role, NodeId), String> {
     let (id, beside) = (NodeId::new(settings.id), NodeId::new(settings.id + MANAGER_OFFSET));
     let Some(managers) = &settings.managers else {
         return match settings.role.unwrap_or(Role::Both) {
-            Role::Broker => Err("a broker needs the addresses of its cluster's managers: set managers".to_owned()),
+            Role::Broker => {
+                Err("a broker needs the addresses of its cluster's managers: set managers".to_owned())
+            }
             Role::Manager => Ok((Role::Manager, id)),
             Role::Both => Ok((Role::Both, beside)),
         };
@@ -218,7 +220,9 @@ fn role(settings: &Settings) -> Result<(Role, NodeId), String> {
         (None | Some(Role::Manager), true, _) => Ok((Role::Manager, id)),
         (None | Some(Role::Both), false, true) => Ok((Role::Both, beside)),
         (None | Some(Role::Broker), false, _) => Ok((Role::Broker, beside)),
-        (Some(Role::Manager), false, _) => Err(format!("the setting managers does not list this manager: add {id}=HOST")),
+        (Some(Role::Manager), false, _) => {
+            Err(format!("the setting managers does not list this manager: add {id}=HOST"))
+        }
         (Some(Role::Both), false, false) => {
             Err(format!("the setting managers does not list the manager of node {id}: add {beside}=HOST"))
         }

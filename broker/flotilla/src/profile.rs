@@ -81,8 +81,8 @@ pub(crate) fn of_source(mut args: Vec<OsString>, environment: &Environment) -> R
     let Some((name, last)) = name.filter(|(name, _)| !name.contains(':') && !name.starts_with('-')) else {
         return Ok(args);
     };
-    let values =
-        read(Some(name), environment).map_err(|why| format!("--from must be HOST:PORT or the name of a profile: {why}"))?;
+    let values = read(Some(name), environment)
+        .map_err(|why| format!("--from must be HOST:PORT or the name of a profile: {why}"))?;
     let addresses =
         values.get("bootstrap").ok_or_else(|| format!("the profile '{name}' has no key 'bootstrap'"))?;
     let flag_of = |key: &str| format!("--from-{}", key.trim_start_matches("client-"));
@@ -225,7 +225,9 @@ mod tests {
             [("bootstrap", "f topic list --profile prod"), ("http", "f cluster status --profile prod")]
         {
             assert!(
-                flag(id, file, &local, line).unwrap_err().contains("override the address from --profile prod")
+                flag(id, file, &local, line)
+                    .unwrap_err()
+                    .contains("override the address from --profile prod")
             );
         }
         assert_eq!(flag("bootstrap", file, &local, "f topic list --profile prod -b x").unwrap(), "x");
@@ -246,7 +248,9 @@ mod tests {
     #[test]
     fn a_mistake_in_a_profile_stops_only_client_commands() {
         let error = |file, line| flag("bootstrap", file, &[], line).unwrap_err();
-        assert!(error(PROFILES, "f topic list --profile test").ends_with("Available profiles: default, prod"));
+        assert!(
+            error(PROFILES, "f topic list --profile test").ends_with("Available profiles: default, prod")
+        );
         assert!(error("[a]\nbootsrap = 'x'", "f topic list").contains("line 2: unknown key 'bootsrap'"));
         assert_eq!(flag("id", "nonsense", &[], "f serve").unwrap(), "1");
     }

@@ -27,7 +27,9 @@ impl Reloader<'_> {
                 Ok(waiting) => {
                     note!("Reloaded the settings. These changes require a restart: {}", waiting.join(", "))
                 }
-                Err(why) => note!("Warning: cannot reload the settings, so the previous settings remain in effect: {why}"),
+                Err(why) => note!(
+                    "Warning: cannot reload the settings, so the previous settings remain in effect: {why}"
+                ),
             }
         }
     }

@@ -152,8 +152,8 @@ impl Gateway {
                 None => Target { topic: topic.into(), partition, leader: self.leader(topic, partition)? },
             };
             let outcome = self.appends.run(self, target, Append(record.clone())).await;
-            if let Some(outcome) =
-                outcome.ok_or_else(|| Failed::Unknown("the batch that contained the message failed".to_owned()))?
+            if let Some(outcome) = outcome
+                .ok_or_else(|| Failed::Unknown("the batch that contained the message failed".to_owned()))?
             {
                 return outcome;
             }

@@ -196,7 +196,8 @@ impl Gateway {
     /// The use of the limits on requests.
     pub fn usage(&self) -> [Usage; 4] {
         let usage = |name, what, (used, max): (usize, usize)| {
-            let remedy = "spread the clients over more brokers, or raise `ulimit -Hn` and the `memory` setting";
+            let remedy =
+                "spread the clients over more brokers, or raise `ulimit -Hn` and the `memory` setting";
             Usage { name, what, remedy, used: used as u64, max: max as u64 }
         };
         [
@@ -241,7 +242,8 @@ impl Gateway {
     /// Lets a request wait for messages while it keeps the result.
     pub(crate) fn permit_to_wait(&self, client: &ClientKey) -> Result<Permit, HttpError> {
         self.waiting.try_acquire(client, 1).ok_or_else(|| {
-            let message = "too many consumers are waiting on this broker: use another broker, or set wait_ms=0";
+            let message =
+                "too many consumers are waiting on this broker: use another broker, or set wait_ms=0";
             HttpError::new(StatusCode::SERVICE_UNAVAILABLE, message)
         })
     }

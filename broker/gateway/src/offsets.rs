@@ -34,7 +34,9 @@ pub fn target(text: &str) -> Result<Target, HttpError> {
 pub fn consumer(name: Option<&str>) -> Result<&str, HttpError> {
     match name {
         Some(name) if (1..=NAME_BYTES_MAX).contains(&name.len()) => Ok(name),
-        Some(_) => Err(HttpError::invalid(format!("a consumer name must be 1 to {NAME_BYTES_MAX} bytes long"))),
+        Some(_) => {
+            Err(HttpError::invalid(format!("a consumer name must be 1 to {NAME_BYTES_MAX} bytes long")))
+        }
         None => Err(HttpError::invalid("add ?consumer=NAME. To register a consumer, use POST /consumers")),
     }
 }

@@ -59,9 +59,7 @@ impl Options {
             (Some(producer), Some(sequence)) => Some(Numbered { producer, sequence }),
             (None, None) => None,
             _ => {
-                return Err(HttpError::invalid(
-                    "use both producer and sequence, or neither",
-                ));
+                return Err(HttpError::invalid("use both producer and sequence, or neither"));
             }
         };
         let key = match (query.bytes("key"), query.bytes("key_base64")) {
@@ -135,9 +133,7 @@ pub(crate) async fn produce(
         (Some(partition), ..) => partition,
         // Only the partition that has a message knows its sequence. A default could change when the topic grows.
         (None, Some(_), _) => {
-            return Err(HttpError::invalid(
-                "a producer's sequence numbers are per partition: add partition",
-            ));
+            return Err(HttpError::invalid("a producer's sequence numbers are per partition: add partition"));
         }
         (None, None, Some(key)) => partition_of(key, count as u32),
         (None, None, None) => gateway.next_partition(&topic),
@@ -164,7 +160,10 @@ fn explained(error: HttpError, numbered: Option<Numbered>) -> HttpError {
     match (error.status, numbered) {
         (StatusCode::GATEWAY_TIMEOUT, Some(_)) => HttpError::new(
             error.status,
-            format!("{}. The message may have been written: send it again with the same sequence", error.message),
+            format!(
+                "{}. The message may have been written: send it again with the same sequence",
+                error.message
+            ),
         ),
         (StatusCode::GATEWAY_TIMEOUT, None) => HttpError::new(
             error.status,

@@ -27,7 +27,9 @@ impl Query {
             let (name, value) = (String::from_utf8_lossy(&decode(name)).into_owned(), decode(encoded));
             if !known.contains(&name.as_str()) {
                 let known = if known.is_empty() { "none".to_owned() } else { known.join(", ") };
-                return Err(HttpError::invalid(format!("unknown parameter '{name}': this endpoint accepts {known}")));
+                return Err(HttpError::invalid(format!(
+                    "unknown parameter '{name}': this endpoint accepts {known}"
+                )));
             }
             if !BINARY.contains(&name.as_str()) && std::str::from_utf8(&value).is_err() {
                 return Err(HttpError::invalid(format!("'{encoded}' is not UTF-8")));

@@ -39,9 +39,10 @@ impl Shown {
         for (name, part) in record.parts() {
             let json = part.json.as_ref().ok().map(|json| String::from_utf8_lossy(start(json.as_bytes())));
             let error = match &part.json {
-                Ok(json) if json.len() > FIELD_BYTES => {
-                    Some(format!("the decoded JSON is {} bytes long, and only the start is shown", json.len()))
-                }
+                Ok(json) if json.len() > FIELD_BYTES => Some(format!(
+                    "the decoded JSON is {} bytes long, and only the start is shown",
+                    json.len()
+                )),
                 json => json.as_ref().err().map(ToString::to_string),
             };
             decoded.extend(part.schema_field(name));

@@ -37,7 +37,8 @@ pub(crate) async fn count(
         return built;
     }
     let Some(permit) = gateway.listed.try_acquire(&ClientKey::of_address(from.ip()), length) else {
-        return unavailable("too many large responses are waiting for their clients to read them").into_response();
+        return unavailable("too many large responses are waiting for their clients to read them")
+            .into_response();
     };
     let (head, body) = built.into_parts();
     match to_bytes(body, usize::MAX).await {

@@ -139,7 +139,8 @@ impl Clients {
 
     /// The use of the connections: in total, by the largest client, and by the address that is nearest to its limit.
     pub(crate) fn usage(&self) -> Vec<Usage> {
-        const MORE: &str = "look for a client that leaks connections, or raise `ulimit -Hn` and the `memory` setting";
+        const MORE: &str =
+            "look for a client that leaks connections, or raise `ulimit -Hn` and the `memory` setting";
         let table = self.table();
         let usage = |name, what, remedy, used: usize, max: usize| Usage {
             name,

@@ -64,7 +64,8 @@ impl TopicDiff {
     pub(crate) fn differences(&self) -> Vec<Difference> {
         let mut found = Vec::new();
         for name in self.absent.keys() {
-            let text = format!("topic '{name}' has no copy in the destination cluster: start `flotilla link run`");
+            let text =
+                format!("topic '{name}' has no copy in the destination cluster: start `flotilla link run`");
             found.push(Difference::new(Kind::Missing, name, text));
         }
         for (name, text) in self.conflicts.iter().chain(&self.unknown) {

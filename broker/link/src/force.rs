@@ -130,9 +130,10 @@ fn accepted(difference: Difference) -> Difference {
 }
 
 fn general_warning(lacks_topics: bool) -> String {
-    let mut warning = "a transaction may have been copied to only some of its partitions, and groups may read records \
+    let mut warning =
+        "a transaction may have been copied to only some of its partitions, and groups may read records \
         again. A group that was created just before the link stopped copying has no offsets"
-        .to_owned();
+            .to_owned();
     if lacks_topics {
         warning.push_str(". A program whose output topic or offsets were not copied may skip work");
     }

@@ -24,10 +24,9 @@ impl FromStr for Start {
         let (subject, value) =
             text.split_once('=').ok_or("use TOPIC=OFFSET, TOPIC/PARTITION=OFFSET or TOPIC=TIME")?;
         let (topic, partition) = match subject.trim().split_once('/') {
-            Some((topic, number)) => (
-                topic,
-                Some(number.parse().map_err(|_| format!("'{number}' is not a partition number"))?),
-            ),
+            Some((topic, number)) => {
+                (topic, Some(number.parse().map_err(|_| format!("'{number}' is not a partition number"))?))
+            }
             None => (subject.trim(), None),
         };
 

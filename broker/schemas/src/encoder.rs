@@ -45,7 +45,7 @@ impl Encoder {
             (Format::JsonSchema, None) => Schema::Json(Validator::compile(source)?),
         };
 
-        let id = source.id.ok_or_else(|| Error::schema("the registry gives it no id"))?;
+        let id = source.id.ok_or_else(|| Error::schema("the registry did not return its id"))?;
         Ok(Self { id, schema })
     }
 

@@ -63,7 +63,8 @@ fn text(text: String) -> StrBytes {
 
 /// A rule of a response.
 fn understood(acl: &Acl) -> Result<AclBinding, Failure> {
-    let unknown = |why: AclError| Failure::new(format!("cannot parse an ACL in the broker's response: {why}"));
+    let unknown =
+        |why: AclError| Failure::new(format!("cannot parse an ACL in the broker's response: {why}"));
     AclBinding::try_from(acl).map_err(|why| unknown(why).hint("use a newer version of this program"))
 }
 

@@ -222,9 +222,8 @@ impl Pruning {
             return Ok(());
         }
         if !stdin().is_terminal() {
-            return Err(
-                Failure::new(format!("nothing was deleted: deleting {what} requires confirmation")).hint("add --yes")
-            );
+            return Err(Failure::new(format!("nothing was deleted: deleting {what} requires confirmation"))
+                .hint("add --yes"));
         }
 
         note!("If a stopped cluster or a cold copy still uses this backup, it will lose its tiered records.");

@@ -94,7 +94,10 @@ fn read(args: &ConsumeArgs, is_stopping: &AtomicBool, out: impl Write) -> Result
                 Fetched::Batch(batch) => batch,
                 Fetched::Deleted { partition, offsets } => {
                     let last = offsets.end - 1;
-                    note!("Partition {partition}: the records at offsets {} to {last} were deleted.", offsets.start);
+                    note!(
+                        "Partition {partition}: the records at offsets {} to {last} were deleted.",
+                        offsets.start
+                    );
                     continue;
                 }
             };

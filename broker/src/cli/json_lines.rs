@@ -136,10 +136,9 @@ fn bytes(value: &RawValue) -> Result<Option<Vec<u8>>, String> {
     Ok(match text.as_bytes().first() {
         Some(b'n') => None,
         Some(b'"') => Some(serde_json::from_str::<String>(text).map_err(|why| why.to_string())?.into()),
-        Some(b'[') => Some(
-            serde_json::from_str(text)
-                .map_err(|_| "a list must contain bytes, from 0 to 255: to send any other list, put it in a string")?,
-        ),
+        Some(b'[') => Some(serde_json::from_str(text).map_err(
+            |_| "a list must contain bytes, from 0 to 255: to send any other list, put it in a string",
+        )?),
         _ => Some(text.into()),
     })
 }

@@ -54,7 +54,9 @@ impl<'a> Printer<'a> {
                     "Warning: partition {partition}, offset {offset}: the {part} is printed as bytes, because {why}"
                 );
                 if self.warned.len() == MAX_WARNINGS {
-                    note!("Warning: further decoding errors are not shown. With --json, each record includes its error.");
+                    note!(
+                        "Warning: further decoding errors are not shown. With --json, each record includes its error."
+                    );
                 }
             }
         }

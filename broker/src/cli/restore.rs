@@ -211,7 +211,12 @@ fn print(args: &RestoreArgs, report: &Report, bytes: u64) -> std::io::Result<()>
         writeln!(out, "Gap: {}", printable(gap))?;
     }
     for (topic, due) in &report.due {
-        writeln!(out, "Retention will delete up to {} of topic '{}'", count(due, "record"), printable(topic))?;
+        writeln!(
+            out,
+            "Retention will delete up to {} of topic '{}'",
+            count(due, "record"),
+            printable(topic)
+        )?;
     }
     report.left_behind.iter().try_for_each(|what| writeln!(out, "Not restored: {}", printable(what)))
 }

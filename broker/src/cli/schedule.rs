@@ -43,7 +43,10 @@ impl Schedule {
         };
 
         if config("message.timestamp.type") == Some("LogAppendTime") {
-            return Err(refusal("the topic overwrites their timestamps", "message.timestamp.type=CreateTime"));
+            return Err(refusal(
+                "the topic overwrites their timestamps",
+                "message.timestamp.type=CreateTime",
+            ));
         }
 
         let topic_delay_ms = match delivery_delay_ms(config(DELAY_CONFIG)) {

@@ -36,7 +36,9 @@ impl Range {
         if let (None, Target::Offset(offset)) = (args.last, start)
             && let Some(end) = ends.values().max().filter(|end| **end < offset)
         {
-            note!("No partition has reached offset {offset} yet, so reading starts at the end. The highest end offset is {end}.");
+            note!(
+                "No partition has reached offset {offset} yet, so reading starts at the end. The highest end offset is {end}."
+            );
         }
         let bounds = ends.iter().map(|(&number, &end)| {
             (

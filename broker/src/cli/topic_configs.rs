@@ -63,7 +63,8 @@ impl Alteration<'_> {
             return Ok(writeln!(out, "{shown}")?);
         }
         let chosen = config.iter().map(|(name, value)| format!("{name}={value}"));
-        let all: Vec<_> = chosen.chain(reset.iter().map(|name| format!("{name} reset to its default"))).collect();
+        let all: Vec<_> =
+            chosen.chain(reset.iter().map(|name| format!("{name} reset to its default"))).collect();
         Ok(writeln!(
             out,
             "{} topic {name}: {}",

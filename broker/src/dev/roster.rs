@@ -71,7 +71,10 @@ impl Roster {
         let mut next = self.clone();
         next.0.iter_mut().filter(|node| node.id == id).for_each(|node| (node.state, node.cut) = (state, cut));
         if self.has_manager() && !next.has_manager() {
-            return refuse(node, "is the only running manager, and a manager is needed to restart the other nodes");
+            return refuse(
+                node,
+                "is the only running manager, and a manager is needed to restart the other nodes",
+            );
         }
         *self = next;
         DevAnswer::Done(format!("{node} {what}"))

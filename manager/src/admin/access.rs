@@ -65,7 +65,9 @@ fn user_to_promote<'a>(access: &Access, typed: &'a str, is_literal: bool) -> Res
 fn promoted(access: &Access, name: &str) -> String {
     let hint = match has_password(access, name) {
         true => "",
-        false => ", but has no password. If the user needs a password, or the name is wrong, run this command with --undo first",
+        false => {
+            ", but has no password. If the user needs a password, or the name is wrong, run this command with --undo first"
+        }
     };
     format!("user {name} is now a superuser{hint}\n")
 }
@@ -86,7 +88,13 @@ pub(super) async fn demote(
         let why = format!("{name:?} is not a superuser, so nothing was changed. Superusers: {all}\n");
         return (StatusCode::NOT_FOUND, why).into_response();
     }
-    superuser(&client, name, false, format!("user {name} is no longer a superuser, and may do only what ACLs allow\n")).await
+    superuser(
+        &client,
+        name,
+        false,
+        format!("user {name} is no longer a superuser, and may do only what ACLs allow\n"),
+    )
+    .await
 }
 
 async fn superuser(client: &ManagerClient, name: &str, is_superuser: bool, text: String) -> Response {

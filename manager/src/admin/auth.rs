@@ -262,7 +262,9 @@ pub(crate) async fn check(
                 Need::Change => "an ACL that allows alter on the cluster",
                 Need::AclBinding => "a superuser",
             };
-            let why = format!("user {user} is not authorized: this request requires {needed}, or the manager's token\n");
+            let why = format!(
+                "user {user} is not authorized: this request requires {needed}, or the manager's token\n"
+            );
             (StatusCode::FORBIDDEN, why).into_response()
         }
     }

@@ -48,8 +48,7 @@ async fn try_confirm(client: &ManagerClient, author: Author, uri: &Uri) -> Resul
         |(broker, file): (&BrokerId, _)| (broker.as_u64(), with_deleting_configs(&ConfigValues::new(), file));
     let files: BTreeMap<_, _> = waiting.iter().map(deleting).collect();
     if wanted.expected.is_some_and(|expected| expected != files) {
-        let why =
-            "the config files that await confirmation have changed since the dry run, so nothing was confirmed: try again";
+        let why = "the config files that await confirmation have changed since the dry run, so nothing was confirmed: try again";
         return Err((StatusCode::CONFLICT, why.to_owned()));
     }
 
@@ -101,9 +100,12 @@ impl ConfirmQuery {
                 "dry_run" if value.is_empty() || *value == *b"true" => wanted.is_dry_run = true,
                 "expect" => {
                     let files = serde_json::from_slice(&value);
-                    wanted.expected =
-                        Some(files.map_err(|why| format!("invalid value for expect: use the `files` field of a dry run's \
-                            response: {why}"))?);
+                    wanted.expected = Some(files.map_err(|why| {
+                        format!(
+                            "invalid value for expect: use the `files` field of a dry run's \
+                            response: {why}"
+                        )
+                    })?);
                 }
                 _ => return Err(format!("unknown parameter '{}': use dry_run, expect", name.escape_debug())),
             }

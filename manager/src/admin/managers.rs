@@ -21,7 +21,9 @@ const CONNECT_TIME: Duration = Duration::from_secs(4);
 /// Why the voters were not changed.
 #[derive(Debug, thiserror::Error)]
 enum ChangeError {
-    #[error("this manager does not list manager {0}: add it to `managers` on every node, and restart the nodes")]
+    #[error(
+        "this manager does not list manager {0}: add it to `managers` on every node, and restart the nodes"
+    )]
     NotListed(NodeId),
     #[error("manager {0} cannot make this change for itself: use the HTTP address of another manager")]
     Itself(NodeId),
@@ -33,7 +35,9 @@ enum ChangeError {
         "manager {0} has not joined: start it with the same `managers` and the same version, and see its log"
     )]
     Absent(NodeId),
-    #[error("node {1} is not connected to manager {0}: add manager {0} to `managers` on node {1}, and restart node {1}")]
+    #[error(
+        "node {1} is not connected to manager {0}: add manager {0} to `managers` on node {1}, and restart node {1}"
+    )]
     Unconnected(NodeId, NodeId),
     #[error("no manager has the id {0}: flotilla cluster status lists the managers")]
     Unknown(NodeId),
@@ -68,7 +72,9 @@ pub(super) async fn remove(State(client): State<ManagerClient>, Path(id): Path<u
     }
     let removed = handle.remove_voter(GroupId::ROOT, node, client.timeout()).await.map_err(ChangeError::from);
     let next = "stop it, and delete it from `managers` on every node";
-    removed.map(|()| format!("manager {id} is no longer a voter: {next}. {}\n", quorum(handle))).into_response()
+    removed
+        .map(|()| format!("manager {id} is no longer a voter: {next}. {}\n", quorum(handle)))
+        .into_response()
 }
 
 async fn add_voter(client: &ManagerClient, node: NodeId) -> Result<(), ChangeError> {
@@ -111,6 +117,7 @@ fn check_joined(client: &ManagerClient, node: NodeId) -> Result<(), ChangeError>
 
 fn quorum(handle: &NodeHandle) -> String {
     let voters: Vec<String> = voters(handle).iter().map(NodeId::to_string).collect();
-    let warning = if voters.len() == 2 { " Two managers cannot tolerate a failure: add a third." } else { "" };
+    let warning =
+        if voters.len() == 2 { " Two managers cannot tolerate a failure: add a third." } else { "" };
     format!("Voters: {}.{warning}", voters.join(", "))
 }

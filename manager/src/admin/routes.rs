@@ -80,7 +80,8 @@ async fn not_found() -> Response {
 }
 
 async fn method_not_allowed() -> Response {
-    (StatusCode::METHOD_NOT_ALLOWED, "method not allowed for this endpoint: GET / lists the endpoints\n").into_response()
+    (StatusCode::METHOD_NOT_ALLOWED, "method not allowed for this endpoint: GET / lists the endpoints\n")
+        .into_response()
 }
 
 #[cfg(test)]

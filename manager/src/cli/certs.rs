@@ -90,7 +90,10 @@ impl CertsCommand {
             Self::Init(Place { dir }) => {
                 Authority::create(&dir)?;
                 let next = "Next, for each node: flotilla certs node ID";
-                output::print(format_args!("Created a certificate authority in {}. {next}\n", dir.display()))?;
+                output::print(format_args!(
+                    "Created a certificate authority in {}. {next}\n",
+                    dir.display()
+                ))?;
             }
             Self::Node { id, host, validity } => {
                 let authority = Authority::open(&validity.place.dir)?;

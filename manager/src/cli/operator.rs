@@ -26,8 +26,10 @@ const STATUS: &str = "/v1/status?settled=true";
 
 fn get<T: DeserializeOwned>(managers: &Managers, page: &str) -> anyhow::Result<T> {
     let answer = managers.ask(&format!("GET {page}"))?;
-    serde_json::from_str(&answer).context("the manager runs a different version of Flotilla: run this command with the same \
-        version")
+    serde_json::from_str(&answer).context(
+        "the manager runs a different version of Flotilla: run this command with the same \
+        version",
+    )
 }
 
 /// The status, as the first manager tells it that knows a leader, and that manager. Another one may be cut off, and take all
@@ -160,8 +162,10 @@ pub(crate) fn wait_until_drained(managers: &Managers, broker: NodeId) -> anyhow:
     let page = format!("/v1/brokers/{broker}/draining");
     let (mut all, mut last_problem) = (0, String::new());
     loop {
-        let left: u64 =
-            managers.ask(&format!("GET {page}"))?.parse().context("the manager runs a different version of Flotilla")?;
+        let left: u64 = managers
+            .ask(&format!("GET {page}"))?
+            .parse()
+            .context("the manager runs a different version of Flotilla")?;
         all = left.max(all);
         show(all - left, all);
         if left == 0 {

@@ -54,7 +54,9 @@ pub(crate) async fn run(client: ManagerClient) {
         let reaches_one =
             handle.read_status(|status| status.live.iter().any(|id| metadata.broker(*id).is_some()));
         if timer.ends(leads, metadata.brokers().len() > 0 && !reaches_one) {
-            tracing::warn!("this manager is the leader but cannot reach any broker, so it offers leadership to another manager");
+            tracing::warn!(
+                "this manager is the leader but cannot reach any broker, so it offers leadership to another manager"
+            );
             let _ = handle.transfer_leadership(GroupId::ROOT, successor(handle), HANDING_OVER).await;
         }
     }

@@ -153,7 +153,9 @@ impl Reassigner {
             let Move { group, epoch, from, to, ref replicas } = next;
             let taken = self.client.set_replicas(group, epoch, replicas.clone()).await;
             match &taken {
-                Ok(_) => tracing::info!(%group, %from, %to, "restore: moving a replica of the partition to another broker"),
+                Ok(_) => {
+                    tracing::info!(%group, %from, %to, "restore: moving a replica of the partition to another broker")
+                }
                 Err(why) => tracing::debug!(%group, %why, "restore: the partition stays where it is"),
             }
             self.tracker.ended(&next, taken.is_ok());

@@ -43,8 +43,10 @@ async fn raise(client: &ManagerClient) {
     let managers: Vec<NodeId> = members.voters().voters().iter().map(|voter| voter.node).collect();
     let Some(level) = next_level(&client.view().current(), &managers) else { return };
     match client.raise_level(level, managers).await {
-        Ok(()) => tracing::info!(feature_level = %level, "upgrade: raised the feature level, because all nodes support the \
-            new level"),
+        Ok(()) => {
+            tracing::info!(feature_level = %level, "upgrade: raised the feature level, because all nodes support the \
+            new level")
+        }
         Err(why) => tracing::debug!(feature_level = %level, %why, "upgrade: the feature level stays"),
     }
 }

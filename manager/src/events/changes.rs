@@ -107,9 +107,11 @@ impl Seen {
 
     /// What a manager says when it begins to look.
     pub fn opening(&self) -> (Kind, String) {
-        let leader = self.leader.map_or(String::new(), |(_, leader)| format!(". The leader is manager {leader}"));
+        let leader =
+            self.leader.map_or(String::new(), |(_, leader)| format!(". The leader is manager {leader}"));
         let away: Vec<String> = self.away.iter().map(NodeId::to_string).collect();
-        let away = if away.is_empty() { String::new() } else { format!(". Unavailable nodes: {}", away.join(", ")) };
+        let away =
+            if away.is_empty() { String::new() } else { format!(". Unavailable nodes: {}", away.join(", ")) };
         (Kind::Start, format!("manager {} started recording events{leader}{away}", self.manager))
     }
 
@@ -159,7 +161,10 @@ impl Changes {
             (before, Some((term, leader))) if before != Some((term, leader)) => {
                 let last = before.filter(|(_, last)| *last != leader);
                 let last = last.map_or(String::new(), |(_, last)| format!(" (previously manager {last})"));
-                self.say(Kind::Leader, format!("manager {leader} was elected leader of the managers in term {term}{last}"));
+                self.say(
+                    Kind::Leader,
+                    format!("manager {leader} was elected leader of the managers in term {term}{last}"),
+                );
             }
             _ => {}
         }
@@ -185,7 +190,10 @@ impl Changes {
     fn broker(&mut self, before: &Broker, after: &Broker) {
         let id = after.id();
         if before.replica.disk != after.replica.disk {
-            self.say(Kind::Broker, format!("broker {id} has a new disk: its partitions are copied to that disk"));
+            self.say(
+                Kind::Broker,
+                format!("broker {id} has a new disk: its partitions are copied to that disk"),
+            );
         }
         match (before.state, after.state) {
             (BrokerState::InService, BrokerState::Draining) => {
@@ -195,7 +203,10 @@ impl Changes {
                 );
             }
             (BrokerState::Draining, BrokerState::InService) => {
-                self.say(Kind::Broker, format!("broker {id} is no longer draining and accepts partitions again"));
+                self.say(
+                    Kind::Broker,
+                    format!("broker {id} is no longer draining and accepts partitions again"),
+                );
             }
             _ => {}
         }
@@ -224,9 +235,12 @@ impl Changes {
         let grown = after.topics().filter_map(|topic| {
             let last = before.topic_by_id(topic.id)?.partitions.len();
             let now = topic.partitions.len();
-            (last != now).then(|| format!("topic {} now has {now} partitions (previously {last})", topic.name))
+            (last != now)
+                .then(|| format!("topic {} now has {now} partitions (previously {last})", topic.name))
         });
-        self.one_by_one(Kind::Topic, grown.collect(), |count| format!("partitions were added to {count} topics"));
+        self.one_by_one(Kind::Topic, grown.collect(), |count| {
+            format!("partitions were added to {count} topics")
+        });
     }
 
     /// The moves of replicas, with their reasons.
@@ -268,7 +282,9 @@ impl Changes {
             let (names, verb) = (list(&names), if names.len() == 1 { "moves" } else { "move" });
             format!("{names} {verb} from broker {from} to broker {to}, because {reason}")
         });
-        self.one_by_one(Kind::Replicas, moves.collect(), |_| format!("{partitions} partitions move to other brokers"));
+        self.one_by_one(Kind::Replicas, moves.collect(), |_| {
+            format!("{partitions} partitions move to other brokers")
+        });
     }
 
     /// The first leader of a partition is no news: its topic is.
@@ -287,7 +303,8 @@ impl Changes {
         }
         let partitions = moved.len();
         let leaders = by_pair(moved).into_iter().map(|((last, leader), names)| {
-            let last = if last == leader { "re-elected".to_owned() } else { format!("previously broker {last}") };
+            let last =
+                if last == leader { "re-elected".to_owned() } else { format!("previously broker {last}") };
             format!("broker {leader} now leads {} ({last})", list(&names))
         });
         self.one_by_one(Kind::Leader, leaders.collect(), |_| {

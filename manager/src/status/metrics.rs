@@ -38,12 +38,24 @@ fn add_cluster(page: &mut MetricsText, view: &ClusterView, handle: &NodeHandle) 
         "Partitions with a replica that is moving to another broker.",
         moving as u64,
     );
-    page.gauge("flotilla_cluster_replicas", "Replicas assigned to all partitions, whether in sync or not.", counts.replicas);
+    page.gauge(
+        "flotilla_cluster_replicas",
+        "Replicas assigned to all partitions, whether in sync or not.",
+        counts.replicas,
+    );
     page.gauge("flotilla_cluster_replicas_in_sync", "In-sync replicas of all partitions.", counts.in_sync);
     page.gauge("flotilla_cluster_brokers", "Registered brokers.", counts.brokers);
-    page.gauge("flotilla_cluster_brokers_away", "Registered brokers that are unavailable.", counts.brokers_away);
+    page.gauge(
+        "flotilla_cluster_brokers_away",
+        "Registered brokers that are unavailable.",
+        counts.brokers_away,
+    );
     page.gauge("flotilla_cluster_managers", "Managers configured for the cluster.", counts.managers);
-    page.gauge("flotilla_cluster_managers_away", "Managers that are not connected to the leading manager.", counts.managers_away);
+    page.gauge(
+        "flotilla_cluster_managers_away",
+        "Managers that are not connected to the leading manager.",
+        counts.managers_away,
+    );
     page.gauge(
         "flotilla_cluster_topics_with_one_replica",
         "Topics with a partition that has only one replica, although more brokers are in service.",

@@ -42,7 +42,12 @@ impl Preview {
         let (restore, metadata) = match (&view.restore, view.health()) {
             (Some(restore), Ok(())) => (restore, &view.metadata),
             (_, Err(why)) => return Self { reasons: vec![why.to_string()], ..Self::default() },
-            _ => return Self { reasons: vec!["the managers have not elected a leader yet".to_owned()], ..Self::default() },
+            _ => {
+                return Self {
+                    reasons: vec!["the managers have not elected a leader yet".to_owned()],
+                    ..Self::default()
+                };
+            }
         };
         let restore_after = Duration::from_secs(restore.after_seconds);
         let away = restore.away.iter().map(|(id, time)| (NodeId::new(*id), Duration::from_secs(*time)));
@@ -68,9 +73,9 @@ impl Preview {
         let mut preview = Self { replicas, leaders, copying: moving.len(), reasons: plan.advice(&away) };
         preview.reasons.extend(waits_for(&away, restore_after));
         let full = view.full.iter().filter(|id| metadata.broker(**id).is_some());
-        preview
-            .reasons
-            .extend(full.map(|id| format!("the disk of broker {id} is nearly full, so no replicas move to it")));
+        preview.reasons.extend(
+            full.map(|id| format!("the disk of broker {id} is nearly full, so no replicas move to it")),
+        );
         preview.explain(metadata, &away, moving);
         preview
     }
@@ -84,11 +89,15 @@ impl Preview {
     ) {
         let copies = |to: &BrokerId| moving.values().filter(|other| *other == to).count();
         if let Some(busy) = moving.values().find(|to| copies(to) >= COPIES_AT_ONCE) {
-            self.reasons.push(format!("broker {busy} receives at most {COPIES_AT_ONCE} replicas at a time, so further moves \
-                are waiting"));
+            self.reasons.push(format!(
+                "broker {busy} receives at most {COPIES_AT_ONCE} replicas at a time, so further moves \
+                are waiting"
+            ));
         } else if !moving.is_empty() && self.replicas.is_empty() {
             let partitions = count(moving.len() as i32, "partition");
-            self.reasons.push(format!("leaders are rebalanced after the replicas have moved: {partitions} remaining"));
+            self.reasons.push(format!(
+                "leaders are rebalanced after the replicas have moved: {partitions} remaining"
+            ));
         }
         if self.is_empty() && self.reasons.is_empty() {
             let is_draining = metadata.brokers().any(|broker| broker.state == BrokerState::Draining);
@@ -206,7 +215,10 @@ mod tests {
         let text =
             Preview::of(&ClusterView { metadata, restore, full: [NodeId::new(4)].into(), ..cluster_view() })
                 .to_string();
-        assert_eq!(text, "Nothing moves now.\n- the disk of broker 4 is nearly full, so no replicas move to it\n");
+        assert_eq!(
+            text,
+            "Nothing moves now.\n- the disk of broker 4 is nearly full, so no replicas move to it\n"
+        );
     }
 
     #[test]
@@ -215,7 +227,9 @@ mod tests {
         assert_eq!(even, "Nothing moves now.\n- replicas and leaders are spread evenly\n");
         let waits = preview(4, &[(3, 41)], &[&[1, 2, 3]]);
         assert!(
-            waits.contains("broker 3 has been unavailable for 41 s: its replicas move to other brokers after 300 s"),
+            waits.contains(
+                "broker 3 has been unavailable for 41 s: its replicas move to other brokers after 300 s"
+            ),
             "{waits}"
         );
         assert!(
@@ -223,7 +237,9 @@ mod tests {
                 .contains("lines/0: a replica moves from broker 3 to broker 4")
         );
         assert!(preview(3, &[(3, 300)], &[&[1, 2, 3]]).contains("start a broker with a new id"));
-        assert!(preview(4, &[(4, 300)], &[&[1, 2, 3]]).contains("while no broker is unavailable or draining"));
+        assert!(
+            preview(4, &[(4, 300)], &[&[1, 2, 3]]).contains("while no broker is unavailable or draining")
+        );
     }
 
     #[test]

@@ -59,7 +59,7 @@ impl fmt::Display for Partitions<'_> {
                 _ if partition.is_stopped => "no majority",
                 PartitionStatus { leader: None, .. } => "no leader",
                 _ if partition.in_sync.len() == partition.replicas.len() => "-",
-                _ => "too few copies",
+                _ => "under-replicated",
             };
             table.row([
                 partition.topic.clone(),

@@ -42,9 +42,9 @@ impl CertificateFindings {
         }
         let signed = format!("has a certificate whose authority in {AUTHORITY_FILE}");
         if now > authority {
-            findings
-                .problems
-                .push(format!("{signed} expired at {authority_ends}, so many clients reject the certificate: {RENEW}"));
+            findings.problems.push(format!(
+                "{signed} expired at {authority_ends}, so many clients reject the certificate: {RENEW}"
+            ));
         } else if now + WARNING > authority {
             findings.notices.push(format!("{signed} expires at {authority_ends}: {RENEW}"));
         }

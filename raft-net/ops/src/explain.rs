@@ -43,7 +43,10 @@ pub fn certificates(error: &CertificateError) -> String {
                 given.display()
             ),
             _ if why.kind() == ErrorKind::NotFound => {
-                format!("cannot read {}: {why}. `flotilla certs --help` explains how to create the file", file.display())
+                format!(
+                    "cannot read {}: {why}. `flotilla certs --help` explains how to create the file",
+                    file.display()
+                )
             }
             _ => format!("cannot read {}: {why}", file.display()),
         },
@@ -96,7 +99,10 @@ fn log(error: &OpenError) -> String {
 fn recovery(error: &RecoverError) -> String {
     match error {
         RecoverError::Copied(dir) => {
-            format!("{} is a copy or a backup: if the original is permanently lost, add --moved", dir.display())
+            format!(
+                "{} is a copy or a backup: if the original is permanently lost, add --moved",
+                dir.display()
+            )
         }
         RecoverError::NoSnapshot(group) => format!(
             "all snapshots of group {group} are damaged, so its replica could not start: nothing was changed. `log verify` \

@@ -15,7 +15,9 @@ pub enum EncodeError {
         bytes: usize,
     },
     /// There are too many entries.
-    #[error("{count} entries are too many for one frame, which holds at most {MAX_ENTRIES}: send fewer at a time")]
+    #[error(
+        "{count} entries are too many for one frame, which holds at most {MAX_ENTRIES}: send fewer at a time"
+    )]
     Entries {
         /// The number of entries.
         count: usize,

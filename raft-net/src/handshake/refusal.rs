@@ -107,7 +107,9 @@ fn older_copy(node: NodeId, marks: u64, remembered: u64) -> String {
 #[non_exhaustive]
 pub enum RefusalReason {
     /// The peer speaks another version of the protocol.
-    #[error("the caller speaks protocol version {theirs}, but this node speaks {VERSION}: run the same release on both")]
+    #[error(
+        "the caller speaks protocol version {theirs}, but this node speaks {VERSION}: run the same release on both"
+    )]
     OtherVersion {
         /// The peer's version.
         theirs: u16,

@@ -198,7 +198,9 @@ impl Runner {
 
     /// Makes all applied entries durable, if the machine is on disk.
     pub(crate) fn sync(&mut self) -> Result<(), CannotApply> {
-        catch_panic(|| self.worker.sync().map_err(|error| CannotApply(format!("cannot sync the state machine: {error}"))))
+        catch_panic(|| {
+            self.worker.sync().map_err(|error| CannotApply(format!("cannot sync the state machine: {error}")))
+        })
     }
 
     /// The content of a snapshot of the applied entries, perhaps in the format of the previous version.

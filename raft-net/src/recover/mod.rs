@@ -106,7 +106,9 @@ pub enum RecoverError {
     #[error("this is the disk of node {0}, so that node is not lost: list only the other nodes")]
     NotLost(NodeId),
     /// The group was named, and does not need this copy.
-    #[error("group {0} still has a majority without the lost nodes, or has no usable replica on this disk: nothing was changed")]
+    #[error(
+        "group {0} still has a majority without the lost nodes, or has no usable replica on this disk: nothing was changed"
+    )]
     NotNeeded(GroupId),
     /// All snapshots of the group are damaged, and its log no longer has the entries that they include.
     #[error(

@@ -294,7 +294,9 @@ impl Check<'_> {
         });
         match read {
             Ok(()) => Ok(Ok(())),
-            Err(StateError::Damaged { offset, .. }) => Ok(Err((offset, "the snapshot is damaged".to_owned()))),
+            Err(StateError::Damaged { offset, .. }) => {
+                Ok(Err((offset, "the snapshot is damaged".to_owned())))
+            }
             Err(StateError::Io { source, .. }) => Ok(Err((0, scan::damage_of(source)?.to_string()))),
         }
     }

@@ -97,7 +97,8 @@ fn read_segment(
                 return Ok(Err(Damage::Sequence { expected: segment.sequence, found: header.sequence }));
             }
             Ok(header) if header.next_index != segment.first => {
-                let (index, expected) = (header.next_index, "a segment that begins at the index that the journal records");
+                let (index, expected) =
+                    (header.next_index, "a segment that begins at the index that the journal records");
                 return Ok(Err(Damage::Impossible { expected, index, term: Term::ZERO }));
             }
             Ok(header) => (header.link(), read_marked(header.link())?),

@@ -291,9 +291,11 @@ impl Publisher {
         self.note_other_history(cluster.timeline);
         host.save(self.checkpoint).await?;
         if !cluster.has_timelines {
-            return Err("the cluster may have been rolled back or cloned, so it needs a new timeline in the bucket. \
+            return Err(
+                "the cluster may have been rolled back or cloned, so it needs a new timeline in the bucket. \
                 Timelines require feature level 11: upgrade all nodes"
-                .to_owned());
+                    .to_owned(),
+            );
         }
 
         let id = TimelineId(host.random().max(1));

@@ -91,7 +91,9 @@ impl Session {
             }
             // The publisher deletes a head two rounds later.
             if self.head() == head {
-                return Err(StoreError::Unavailable("the bucket changed unexpectedly while this broker was using it".to_owned()));
+                return Err(StoreError::Unavailable(
+                    "the bucket changed unexpectedly while this broker was using it".to_owned(),
+                ));
             }
         }
     }

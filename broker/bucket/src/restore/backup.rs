@@ -432,7 +432,9 @@ fn usable_files(timeline: &Timeline, now_ms: Option<i64>) -> (Vec<StateFile>, Ve
     let last_tick = files.first().and_then(|file| file.stamp.tick);
     let written_tick = timeline.heads.iter().filter(|head| head.has_file).map(|head| head.tick).max();
     if written_tick > last_tick {
-        gaps.push(format!("the listing of {folder} lacks the newest state files. The listing may be truncated"));
+        gaps.push(format!(
+            "the listing of {folder} lacks the newest state files. The listing may be truncated"
+        ));
     }
 
     // Only the time orders the files of feature level 10.

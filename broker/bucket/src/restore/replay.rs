@@ -24,7 +24,9 @@ pub enum ReplayError {
     Read(#[from] ReadError),
     #[error("{0}")]
     Gap(Gap),
-    #[error("the objects were compacted during the restore, so the partition must be restored again from the start")]
+    #[error(
+        "the objects were compacted during the restore, so the partition must be restored again from the start"
+    )]
     Overtaken,
 }
 
@@ -57,18 +59,22 @@ impl fmt::Display for Gap {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let offsets = format!("the offsets {} to {}", self.from, self.to.as_i64() - 1);
         match &self.cause {
-            Cause::Missing(folder) => write!(f, "an object is missing: no object in {folder} contains {offsets}"),
+            Cause::Missing(folder) => {
+                write!(f, "an object is missing: no object in {folder} contains {offsets}")
+            }
             Cause::Expired => {
-                write!(f, "{offsets} were deleted before they were uploaded, or their undo window has expired")
+                write!(
+                    f,
+                    "{offsets} were deleted before they were uploaded, or their undo window has expired"
+                )
             }
             Cause::Damaged(why) => write!(f, "{why}, so {offsets} are lost"),
             Cause::Uncopied => {
                 write!(f, "the backup of this compacted partition is not complete: it lacks {offsets}")
             }
-            Cause::Compacted => write!(
-                f,
-                "{offsets} were compacted after the chosen time, and their undo window has expired"
-            ),
+            Cause::Compacted => {
+                write!(f, "{offsets} were compacted after the chosen time, and their undo window has expired")
+            }
         }?;
         if self.has_dropped_earlier {
             write!(

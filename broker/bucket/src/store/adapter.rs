@@ -124,7 +124,10 @@ pub(super) fn not_a_list(bucket: &Bucket) -> StoreError {
         Cloud::Google => "Google Cloud Storage",
         Cloud::Azure => "Azure Blob Storage",
     };
-    StoreError::Refused(format!("the server does not respond like {api}: check the URL{}", style_hint(bucket)))
+    StoreError::Refused(format!(
+        "the server does not respond like {api}: check the URL{}",
+        style_hint(bucket)
+    ))
 }
 
 /// Adds what the operation needs to the request. Returns the most bytes that its response may have.

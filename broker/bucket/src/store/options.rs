@@ -6,7 +6,8 @@ use url::Url;
 
 /// The parameters that carry the signature of a presigned URL or of a shared access signature.
 const SIGNATURES: [&str; 3] = ["sig", "x-amz-signature", "x-goog-signature"];
-pub(super) const NO_KEYS: &str = "the URL must not contain keys: put them in a file, and specify that file with bucket-keys";
+pub(super) const NO_KEYS: &str =
+    "the URL must not contain keys: put them in a file, and specify that file with bucket-keys";
 
 /// Where a broker without keys gets temporary credentials.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -96,7 +97,9 @@ impl Options {
             (None, None) => return Ok(HeaderMap::new()),
             (None, Some(_)) => "aws:kms",
             (Some("AES256"), Some(_)) => {
-                return Err("encryption=AES256 does not accept an encryption-key: use encryption=aws:kms".to_owned());
+                return Err(
+                    "encryption=AES256 does not accept an encryption-key: use encryption=aws:kms".to_owned()
+                );
             }
             (Some(kind), _) => kind,
         };

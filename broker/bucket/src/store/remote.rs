@@ -79,9 +79,7 @@ impl Remote {
 
         // The parser drops a slash at either end, which would address another object.
         let path = Path::parse(&key).ok().filter(|path| path.as_ref() == key && !key.is_empty());
-        path.ok_or_else(|| {
-            StoreError::Refused(format!("'{}' is not a valid object key", printable(&key)))
-        })
+        path.ok_or_else(|| StoreError::Refused(format!("'{}' is not a valid object key", printable(&key))))
     }
 
     /// Sends a request without a body to an object. The adapter sets its method and its range.

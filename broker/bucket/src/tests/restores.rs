@@ -31,7 +31,9 @@ fn a_missing_or_damaged_object_is_named_and_never_skipped() {
     }
     leader.lose(1);
     for entry in [leader.entry(), PartitionEntry::default()] {
-        assert!(leader.restored(entry).unwrap_err().to_string().ends_with("7.1/ contains the offsets 1 to 2"));
+        assert!(
+            leader.restored(entry).unwrap_err().to_string().ends_with("7.1/ contains the offsets 1 to 2")
+        );
     }
     leader.lose(2);
     assert!(leader.restored(leader.entry()).unwrap_err().to_string().ends_with("the offsets 1 to 3"));

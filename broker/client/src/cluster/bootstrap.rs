@@ -84,8 +84,9 @@ impl Cluster for Bootstrapped {
 
     fn pool(&self, broker: BrokerId) -> Result<Arc<Pool>, Error> {
         let address = self.known().addresses.get(&broker).cloned();
-        let address =
-            address.ok_or_else(|| Endpoint::Broker(broker).unreachable("the broker is not in the cluster's metadata"))?;
+        let address = address.ok_or_else(|| {
+            Endpoint::Broker(broker).unreachable("the broker is not in the cluster's metadata")
+        })?;
         Ok(self.pool_at(&address))
     }
 

@@ -136,7 +136,8 @@ struct Peer {
 impl Peer {
     async fn stream(&self) -> io::Result<Box<dyn Stream>> {
         if self.broker == broker_id(self.own.id) {
-            let connect = self.own.connect.as_ref().ok_or_else(|| io::Error::other("it is the local broker"))?;
+            let connect =
+                self.own.connect.as_ref().ok_or_else(|| io::Error::other("it is the local broker"))?;
             return Ok(Box::new(connect()));
         }
         let brokers = self.own.backend.upgrade().map(|backend| backend.cluster().brokers);

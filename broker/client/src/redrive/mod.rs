@@ -145,7 +145,9 @@ pub enum RedriveError {
     Compacted { topic: String },
     #[error("other groups read topic '{topic}'{}, and would get the jobs too", in_brackets(.groups))]
     OtherReaders { topic: String, groups: Vec<String> },
-    #[error("cannot tell whether other groups read topic '{topic}', because a coordinator did not report its groups: try again")]
+    #[error(
+        "cannot tell whether other groups read topic '{topic}', because a coordinator did not report its groups: try again"
+    )]
     UnknownReaders { topic: String },
     #[error("topic '{topic}' did not accept some jobs: {why}")]
     NotTaken { topic: String, why: String },

@@ -122,10 +122,7 @@ impl<C: Coordinator> Runtime<C> {
             let Some(deadline) = self.next_deadline() else {
                 // The panic of a client's task only closes its connection. That of this task ends the broker, which
                 // would otherwise go on leading a partition that has no coordinator.
-                assert!(
-                    !self.shared.state.is_poisoned(),
-                    "a coordinator panicked while handling a request"
-                );
+                assert!(!self.shared.state.is_poisoned(), "a coordinator panicked while handling a request");
                 return;
             };
             tokio::select! {

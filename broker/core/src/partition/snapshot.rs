@@ -89,10 +89,7 @@ impl Stored {
             None => None,
         };
         if stored.as_ref().is_some_and(|stored| !stored.is_sound()) {
-            return Err(io::Error::new(
-                io::ErrorKind::InvalidData,
-                "the partition's state is inconsistent",
-            ));
+            return Err(io::Error::new(io::ErrorKind::InvalidData, "the partition's state is inconsistent"));
         }
         Ok(stored)
     }

@@ -221,8 +221,8 @@ pub(crate) async fn delete_user(
     gateway.check_admin(&principal).await?;
     let access = gateway.backend.access();
     let user = access.credentials().map(|(user, ..)| user).find(|user| user.as_str() == name).cloned();
-    let user = user
-        .ok_or_else(|| HttpError::new(StatusCode::NOT_FOUND, format!("user '{name}' has no password")))?;
+    let user =
+        user.ok_or_else(|| HttpError::new(StatusCode::NOT_FOUND, format!("user '{name}' has no password")))?;
     gateway.set_password(&principal, &user, None).await
 }
 

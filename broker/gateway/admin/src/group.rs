@@ -170,7 +170,9 @@ impl ResetOffsetsBody {
         match (self.to.as_deref().map(target).transpose()?, self.shift_by) {
             (Some(target), None) if is_whole => Ok(Reset { to: Move::To(target), topic, partition }),
             (None, Some(count)) if is_whole => Ok(Reset { to: Move::By(count), topic, partition }),
-            _ => Err(HttpError::invalid("specify either 'to' or 'shift_by'. 'partition' also requires 'topic'")),
+            _ => Err(HttpError::invalid(
+                "specify either 'to' or 'shift_by'. 'partition' also requires 'topic'",
+            )),
         }
     }
 }
@@ -216,7 +218,10 @@ pub(crate) async fn reset(
             0 => error,
             _ => HttpError::new(
                 StatusCode::GATEWAY_TIMEOUT,
-                format!("the reset is confirmed only for the topics before '{}': {}", topic.name, error.message),
+                format!(
+                    "the reset is confirmed only for the topics before '{}': {}",
+                    topic.name, error.message
+                ),
             ),
         })?;
     }

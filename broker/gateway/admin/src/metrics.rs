@@ -65,9 +65,11 @@ const SHARE_GAUGES: [ShareGauge; 9] = [
         "Records that workers of a share group have acquired and not yet acknowledged.",
         |it| it.locked,
     ),
-    ("flotilla_share_group_retried_records", "Unfinished records of a share group with at least one failed delivery.", |it| {
-        it.retried
-    }),
+    (
+        "flotilla_share_group_retried_records",
+        "Unfinished records of a share group with at least one failed delivery.",
+        |it| it.retried,
+    ),
     (
         "flotilla_share_group_archiving_records",
         "Records that are waiting to be written to a share group's dead-letter topic.",

@@ -64,7 +64,9 @@ pub(crate) async fn redrive(
             Ok(true) => {}
             Ok(false) => break,
             Err(error) if redrive.may_have_sent() => {
-                let why = format!("some jobs may have been sent, and the next request continues the redrive: {error}");
+                let why = format!(
+                    "some jobs may have been sent, and the next request continues the redrive: {error}"
+                );
                 return Err(HttpError::new(StatusCode::GATEWAY_TIMEOUT, why));
             }
             Err(error) => return Err(refusal(error)),

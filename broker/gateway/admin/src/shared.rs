@@ -103,7 +103,9 @@ impl Admin {
     ) -> Result<(), HttpError> {
         self.check(principal, Operation::Write, Resource::Topic(name))?;
         if self.topic(name).await?.id == jobs.id {
-            return Err(HttpError::invalid("the dead-letter topic must be different from the topic of the jobs"));
+            return Err(HttpError::invalid(
+                "the dead-letter topic must be different from the topic of the jobs",
+            ));
         }
         if self.backend.topic_configs(name).is_some_and(|configs| configs.set.takes_dead_letters()) {
             return Ok(());

@@ -141,7 +141,10 @@ pub(super) fn error_of(outcomes: &[Outcome], trouble: Option<HttpError>) -> Opti
     let has = |outcome| outcomes.contains(&outcome);
     let trouble = trouble.unwrap_or_else(|| unavailable("the leaders did not respond in time"));
     if has(Outcome::Unknown) || has(Outcome::Refused) && has(Outcome::Done) {
-        let why = format!("some acknowledgements may not have been applied, so check each result: {}", trouble.message);
+        let why = format!(
+            "some acknowledgements may not have been applied, so check each result: {}",
+            trouble.message
+        );
         Some(HttpError::new(StatusCode::GATEWAY_TIMEOUT, why))
     } else if has(Outcome::Refused) {
         Some(trouble)

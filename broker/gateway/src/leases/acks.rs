@@ -75,7 +75,9 @@ impl Acks {
             lists.iter().flat_map(|(list, ack_type)| list.iter().map(|it| (it, *ack_type)))
         {
             let receipt = Receipt::parse(text).ok_or_else(|| {
-                HttpError::invalid(format!("invalid receipt '{text:.100}': use the receipt of a leased message"))
+                HttpError::invalid(format!(
+                    "invalid receipt '{text:.100}': use the receipt of a leased message"
+                ))
             })?;
             if acks.insert(receipt, ack_type).is_some() {
                 return Err(HttpError::invalid(format!("receipt '{text}' appears twice: list it only once")));

@@ -32,8 +32,9 @@ impl Gateway {
                 queue.topic.id,
                 from_earliest,
             );
-            let subscribed =
-                subscribing.await.ok_or_else(|| Failed::Again("the managers are not responding".to_owned()))?;
+            let subscribed = subscribing
+                .await
+                .ok_or_else(|| Failed::Again("the managers are not responding".to_owned()))?;
             subscribed.map_err(|refused| Failed::Refused(HttpError::invalid(refused.to_string())))?;
         }
         for (leader, partitions) in self.leaders(&queue.topic.name, 0..queue.topic.partitions.len() as i32)? {

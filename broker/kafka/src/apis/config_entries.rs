@@ -205,10 +205,9 @@ pub(super) fn of_broker(settings: &BrokerSettings, needs_sasl: bool) -> Vec<Entr
         ),
         ("delete.topic.enable", Kind::Boolean, "Whether clients can delete topics.", "true".to_owned()),
     ];
-    let rack = settings
-        .rack
-        .as_ref()
-        .map(|rack| ("broker.rack", Kind::String, "The rack or availability zone of the broker.", rack.to_string()));
+    let rack = settings.rack.as_ref().map(|rack| {
+        ("broker.rack", Kind::String, "The rack or availability zone of the broker.", rack.to_string())
+    });
     let own = own.into_iter().chain(rack).map(|(name, kind, documentation, value)| {
         let source = ConfigSource::StaticBroker;
         let synonyms = vec![Synonym { source, name, value: value.clone() }];

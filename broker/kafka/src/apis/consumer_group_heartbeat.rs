@@ -128,7 +128,9 @@ fn presence(request: &ConsumerGroupHeartbeatRequest) -> Result<Presence, String>
         LEAVES => Ok(Presence::Leaves),
         STEPS_AWAY if request.instance_id.is_none() => Err("epoch -2 needs a group.instance.id"),
         STEPS_AWAY => Ok(Presence::StepsAway),
-        epoch => Generation::from_wire(epoch).map(Presence::Stays).ok_or("the member epoch must be -2 or higher"),
+        epoch => {
+            Generation::from_wire(epoch).map(Presence::Stays).ok_or("the member epoch must be -2 or higher")
+        }
     };
     presence.map_err(str::to_owned)
 }

@@ -30,9 +30,10 @@ pub(super) async fn answer(mut call: Call<'_>) -> Result<Response, CallError> {
     let request: DescribeClusterRequest = call.decode().await?;
     let refused = match request.endpoint_type {
         BROKERS => None,
-        CONTROLLERS => {
-            Some((ResponseError::MismatchedEndpointType, "this endpoint is a broker, and can describe only brokers"))
-        }
+        CONTROLLERS => Some((
+            ResponseError::MismatchedEndpointType,
+            "this endpoint is a broker, and can describe only brokers",
+        )),
         _ => Some((ResponseError::UnsupportedEndpointType, "unknown endpoint type: use 1 for brokers")),
     };
     let response = DescribeClusterResponse::default().with_endpoint_type(BROKERS);

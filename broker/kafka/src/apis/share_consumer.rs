@@ -241,7 +241,9 @@ fn ranges(batches: &[AcknowledgementBatch<'_>]) -> Result<Vec<(Range<Offset>, Ac
         }
         next = last + 1;
         if types.len() != 1 && types.len() as i64 != next - first {
-            return Err(Failure::invalid("an acknowledgement batch must have either one type, or one type per offset"));
+            return Err(Failure::invalid(
+                "an acknowledgement batch must have either one type, or one type per offset",
+            ));
         }
         let mut start = first;
         for same in types.chunk_by(|one, other| one == other) {

@@ -97,7 +97,9 @@ impl Link {
             let (name, number) = partition;
             match outcome {
                 Ok(found) => drop(matched.insert(partition.clone(), found)),
-                Err(why) => report.add(Kind::Records, name, format!("{name}/{number} cannot be copied back: {why}")),
+                Err(why) => {
+                    report.add(Kind::Records, name, format!("{name}/{number} cannot be copied back: {why}"))
+                }
             }
         }
         matched

@@ -104,8 +104,10 @@ impl Follower {
                 let why = outcome
                     .err()
                     .map_or("a linked topic is hidden from the link".to_owned(), |it| it.to_string());
-                problems.push(format!("copying of group offsets is held back, because an end offset of the source is \
-                    unknown: {why}"));
+                problems.push(format!(
+                    "copying of group offsets is held back, because an end offset of the source is \
+                    unknown: {why}"
+                ));
                 problems.extend(self.copy(link, diff, &groups, &copied, None).await);
                 return problems;
             }
@@ -130,7 +132,8 @@ impl Follower {
         if let Some(older) = self.waiting.as_ref().filter(|older| older.taken_at.elapsed() > HELD_NOTICE)
             && let Some((topic, number)) = older.first_behind(&fresh, diff, &copied)
         {
-            link.notes.warn(&format!("copying of group offsets is held back until {topic}/{number} has caught up"));
+            link.notes
+                .warn(&format!("copying of group offsets is held back until {topic}/{number} has caught up"));
         }
         self.waiting.get_or_insert(fresh);
         problems

@@ -161,7 +161,9 @@ fn listed(summary: &GroupSummary, positions: Result<Positions, Error>) -> (Strin
 fn reason(error: &Error) -> String {
     use kafka_protocol::ResponseError::{GroupAuthorizationFailed, UnstableOffsetCommit};
     match error.code() {
-        Some(GroupAuthorizationFailed) => "the link's user is not authorized to describe the group".to_owned(),
+        Some(GroupAuthorizationFailed) => {
+            "the link's user is not authorized to describe the group".to_owned()
+        }
         Some(UnstableOffsetCommit) => {
             "an open transaction is about to change the offsets. Stop the application".to_owned()
         }

@@ -95,7 +95,9 @@ impl Link {
 fn listed(what: &str, outcome: Result<Vec<String>, Error>, warnings: &mut Vec<String>) -> Vec<String> {
     let mut names = outcome.unwrap_or_else(|error| {
         let why = match (&error.kind, error.code()) {
-            (ErrorKind::Unsupported { .. }, _) => "the source's version does not support listing them".to_owned(),
+            (ErrorKind::Unsupported { .. }, _) => {
+                "the source's version does not support listing them".to_owned()
+            }
             (_, Some(ResponseError::ClusterAuthorizationFailed)) => {
                 "the link's user lacks Describe or DescribeConfigs on the cluster".to_owned()
             }

@@ -122,8 +122,11 @@ fn config_warnings(topic: &Topic) -> Vec<String> {
         ));
     }
     if topic.config(&REMOTE_STORAGE_ENABLE) == Some("true") {
-        warnings.push("remote.storage.enable=true. Without a bucket, the destination cluster needs disk space for all \
-            records of the topic".to_owned());
+        warnings.push(
+            "remote.storage.enable=true. Without a bucket, the destination cluster needs disk space for all \
+            records of the topic"
+                .to_owned(),
+        );
     }
     warnings
 }

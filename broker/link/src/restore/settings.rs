@@ -119,9 +119,14 @@ pub(super) async fn restore_positions(
     let failures = outcomes.iter().filter_map(|(group, outcome)| {
         let why = match outcome {
             Ok(true) => return None,
-            Ok(false) => "the offsets differ when they are read back. Stop the clients that commit offsets for the \
-                group".to_owned(),
-            Err(error) if has_moved(error) => "the group has active members in this cluster. Stop them".to_owned(),
+            Ok(false) => {
+                "the offsets differ when they are read back. Stop the clients that commit offsets for the \
+                group"
+                    .to_owned()
+            }
+            Err(error) if has_moved(error) => {
+                "the group has active members in this cluster. Stop them".to_owned()
+            }
             Err(error) => error.to_string(),
         };
         Some(format!("cannot set the offsets of group '{group}': {why}"))

@@ -114,7 +114,8 @@ async fn staleness(
                 Ok(Some((step, _))) if step.to > copy.end => return Ok(grown()),
                 Ok(Some((step, _))) if starts.get(partition) > Some(&step.start.max(copy.start).as_i64()) => {
                     return Ok(Some(
-                        "was restored earlier, and some of the restored records have since been deleted".to_owned(),
+                        "was restored earlier, and some of the restored records have since been deleted"
+                            .to_owned(),
                     ));
                 }
                 Ok(Some(_)) => {}

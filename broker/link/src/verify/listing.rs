@@ -189,8 +189,9 @@ where
 fn hidden(probe: &Probe, noun: &str, kind: Kind) -> Difference {
     let prefix = &probe.prefix;
     if probe.is_literal {
-        let text =
-            format!("the link's user is not authorized to describe {noun} '{prefix}' at the source: grant Describe");
+        let text = format!(
+            "the link's user is not authorized to describe {noun} '{prefix}' at the source: grant Describe"
+        );
         return Difference::new(kind, prefix, text);
     }
 

@@ -187,7 +187,9 @@ pub(super) fn unknown(partition: &TopicPartition, cluster: &str, error: &Error) 
     located(
         Kind::Records,
         partition,
-        &format!("the partition cannot be compared, because a request to the {cluster} cluster failed: {error}"),
+        &format!(
+            "the partition cannot be compared, because a request to the {cluster} cluster failed: {error}"
+        ),
     )
 }
 

@@ -79,10 +79,8 @@ impl<'a, 's> FromJson<'a, 's> {
 
     fn record(&self, record: &'s RecordSchema, given: &Map<String, Json>) -> Result<Value, Error> {
         if let Some(name) = given.keys().find(|name| record.fields.iter().all(|field| field.name != **name)) {
-            let record = record.name.to_string();
-            return Err(
-                Error::mismatch(format!("{} has no such field", names::shown(&record))).in_field(name)
-            );
+            let record = names::shown(record.name.as_ref());
+            return Err(Error::mismatch(format!("{record} has no such field")).in_field(name));
         }
         let mut values = Vec::with_capacity(record.fields.len());
         for field in &record.fields {
@@ -213,7 +211,7 @@ fn stored_decimal(unscaled: Vec<u8>, typ: &DecimalSchema) -> Option<Value> {
 /// What Avro's own JSON calls a branch of a union.
 pub(super) fn branch_name(typ: &Type) -> String {
     match (typ.name(), typ) {
-        (Some(name), _) => names::shown(&name.to_string()).to_owned(),
+        (Some(name), _) => names::shown(name.as_ref()).to_owned(),
         (_, Type::Date | Type::TimeMillis) => "int".to_owned(),
         (_, Type::Decimal(_) | Type::BigDecimal) => "bytes".to_owned(),
         _ if Clock::of(typ).is_some() => "long".to_owned(),

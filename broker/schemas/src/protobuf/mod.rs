@@ -41,7 +41,8 @@ impl Schema {
             Some(mut in_header) => self.indexes.read(&mut in_header),
             None => self.indexes.read(&mut payload),
         };
-        let descriptor = descriptor.ok_or_else(|| Error::record("it names no message of its schema"))?;
+        let descriptor =
+            descriptor.ok_or_else(|| Error::record("its indexes select no message of the schema"))?;
 
         let typ = self.type_of(&descriptor)?;
         let message = DynamicMessage::decode(descriptor, payload).map_err(Error::record)?;

@@ -60,7 +60,8 @@ impl Instance {
         }
         if !url.username().is_empty() || url.password().is_some() {
             return Err(
-                "the URL must have no login: put it into the file of schema-registry-login-file".to_owned()
+                "the URL must contain no login: put the login into the file of schema-registry-login-file"
+                    .to_owned(),
             );
         }
         let host = url.host_str().unwrap_or_default().trim_matches(['[', ']']);
@@ -80,7 +81,7 @@ impl Instance {
             // A registry without GUIDs lacks the whole route, and still serves the other schemas.
             404 if is_absent(&response.body) || path.starts_with(super::GUID_PATH) => Ok(response),
             401 | 403 => Err(format!("{}: check schema-registry-login-file", response.status)),
-            _ => Err(format!("it answers {}", response.status)),
+            _ => Err(format!("the server returned {}", response.status)),
         }
     }
 }

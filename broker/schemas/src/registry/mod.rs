@@ -150,7 +150,7 @@ impl Fetch<'_> {
     fn schema(&mut self, path: &str) -> Result<Option<Response>, Error> {
         let Some(body) = (self.get)(path, self.deadline)? else { return Ok(None) };
         let mut response: Response = serde_json::from_str(&body)
-            .map_err(|why| Error::Unavailable(brief(format!("its response is no schema: {why}"))))?;
+            .map_err(|why| Error::Unavailable(brief(format!("its response is not a schema: {why}"))))?;
         self.bytes += response.schema.len();
         if self.bytes > MAX_SCHEMA_BYTES {
             return Err(http::too_large());

@@ -61,7 +61,7 @@ fn indexes_choose_the_message() {
     for indexes in [&b""[..], b"\x01", b"\x02\x04", b"\xfe\xff\xff\xff\x0f\0\0\0"] {
         assert_eq!(
             orders().decode(indexes),
-            "the record cannot be decoded: it names no message of its schema"
+            "the record cannot be decoded: its indexes select no message of the schema"
         );
     }
     let unknown = orders().encode_as(Some("Customer"), "{}").unwrap_err();

@@ -79,5 +79,5 @@ fn a_schema_that_cannot_be_used_has_a_reason() {
         assert_eq!(fixture.decode(b"\0"), format!("the schema cannot be used: {why}"));
     }
     let page = Fixture::serving(|_| Ok(Some("<html>".to_owned()))).decode(b"");
-    assert!(page.starts_with("the schema registry is unavailable: its response is no schema"), "{page}");
+    assert!(page.starts_with("the schema registry is unavailable: its response is not a schema"), "{page}");
 }

@@ -109,7 +109,10 @@ pub(super) fn request_error<R: std::fmt::Debug>(error: RequestError<R>, timeout:
     match error {
         RequestError::NotDone(refusal) => refusal_error(&refusal),
         RequestError::Refused(refused) => {
-            tracing::warn!(?refused, "the managers refused the request for a reason that this broker does not recognise");
+            tracing::warn!(
+                ?refused,
+                "the managers refused the request for a reason that this broker does not recognise"
+            );
             TopicError::NoManagers
         }
         RequestError::TooNew { .. } => TopicError::OutdatedNodes,

@@ -342,7 +342,11 @@ impl Cleaner {
             "Duration of the log cleaner's last finished compaction pass, in seconds.",
             report.last_pass_took.as_secs_f64(),
         );
-        page.counter("flotilla_cleaner_passes_total", "Compaction passes that the log cleaner has finished.", report.passes);
+        page.counter(
+            "flotilla_cleaner_passes_total",
+            "Compaction passes that the log cleaner has finished.",
+            report.passes,
+        );
         let Work { read, written, saved } = report.work;
         page.counter(
             "flotilla_cleaner_read_bytes_total",

@@ -44,8 +44,10 @@ impl Cause {
                 "the retained records of a batch do not fit into a log entry: look for `the cleaner stops` in the \
                  broker's log, and see docs/operate/compaction.md"
             }
-            Self::Missing => "records are missing from the replica: look for `damaged` in the broker's log, and wait \
-                              for the repair",
+            Self::Missing => {
+                "records are missing from the replica: look for `damaged` in the broker's log, and wait \
+                              for the repair"
+            }
             Self::NoRoom => {
                 "there is no disk space for a copy of the live records: free up space on the partition's brokers, or move \
                  partitions to other brokers"

@@ -66,8 +66,9 @@ impl ShareHost for Host {
     ) -> Result<(), String> {
         let backend = self.backend.upgrade().ok_or_else(|| PartitionError::Stopping.to_string())?;
         let metadata = backend.metadata();
-        let group =
-            metadata.share_group_by_number(archiving.of.group).ok_or("the share group is not in this broker's metadata")?;
+        let group = metadata
+            .share_group_by_number(archiving.of.group)
+            .ok_or("the share group is not in this broker's metadata")?;
         let (source, partition) = metadata.partition_of(self.group).ok_or("the partition was deleted")?;
         let target = target(&metadata, topic)?;
         let originals = match originals {

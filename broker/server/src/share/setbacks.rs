@@ -164,7 +164,8 @@ impl Setbacks {
             )
         });
 
-        let dropped = first_of(dropped, |others| format!("has dropped records of {others}: see the broker's log"));
+        let dropped =
+            first_of(dropped, |others| format!("has dropped records of {others}: see the broker's log"));
         let endangered =
             first_of(endangered, |others| format!("will soon delete unfinished jobs of {others}"));
         [dropped, endangered, state.held_back.iter().cloned().collect()].concat()

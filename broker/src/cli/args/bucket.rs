@@ -63,5 +63,9 @@ pub(super) fn open(url: &BucketUrl, keys: Option<&Path>) -> Result<Arc<dyn Store
 
 fn interval(text: &str) -> Result<Duration, String> {
     let interval = units::seconds(text).map_err(|why| why.to_string())?;
-    if (1..=86_400).contains(&interval.as_secs()) { Ok(interval) } else { Err("use a duration from 1s to 24h".to_owned()) }
+    if (1..=86_400).contains(&interval.as_secs()) {
+        Ok(interval)
+    } else {
+        Err("use a duration from 1s to 24h".to_owned())
+    }
 }

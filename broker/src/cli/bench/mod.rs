@@ -159,8 +159,7 @@ impl Sender {
                 reason(why, self.producer.refusal())
             ))),
             Some(Outcome::Unknown) | None => {
-                let failure =
-                    Failure::new(format!("partition {} has no reachable leader", self.partition));
+                let failure = Failure::new(format!("partition {} has no reachable leader", self.partition));
                 Err(self
                     .producer
                     .topic()

@@ -82,7 +82,9 @@ pub(super) fn run(name: &str, at: &Bootstrap, out: &mut impl Write) -> Result<()
         awaiting.hint();
     }
     if group.is_redrive_position() {
-        note!("This group is not a consumer, so it has no lag. The group only records which dead letters were redriven.");
+        note!(
+            "This group is not a consumer, so it has no lag. The group only records which dead letters were redriven."
+        );
     }
     let uncommitted =
         partitions.iter().filter(|it| !is_share && it.committed.is_none() && it.lag > Some(0)).count();

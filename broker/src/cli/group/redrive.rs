@@ -125,7 +125,9 @@ fn topics_of(client: &Client, group: &str) -> Result<BTreeSet<String>, Failure> 
         client.group_offsets(group, GroupType::Share).wait().map_err(|error| refusal(group, error))?;
     let topics: BTreeSet<_> = offsets.positions().into_keys().map(|(topic, _)| topic).collect();
     if topics.is_empty() {
-        return Err(Failure::new(format!("group '{group}' reads no topic")).hint("specify a topic with --topic"));
+        return Err(
+            Failure::new(format!("group '{group}' reads no topic")).hint("specify a topic with --topic")
+        );
     }
     Ok(topics)
 }
@@ -137,8 +139,9 @@ fn redrive(mut redrive: Redrive, wanted: RedriveRequest<'_>, most: u64) -> Resul
             Ok(false) => return Ok(redrive.counts()),
             Err(error) if redrive.may_have_sent() => {
                 let sent = count(redrive.counts().redriven, "job");
-                return Err(failure(wanted, error)
-                    .hint(format!("the redrive sent at least {sent}. The next redrive continues where this one stopped")));
+                return Err(failure(wanted, error).hint(format!(
+                    "the redrive sent at least {sent}. The next redrive continues where this one stopped"
+                )));
             }
             Err(error) => return Err(failure(wanted, error)),
         }

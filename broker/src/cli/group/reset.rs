@@ -29,7 +29,8 @@ pub(super) fn run(args: &ResetArgs, out: &mut impl Write) -> Result<(), Failure>
     }
     let offsets = client.group_offsets(name, group_type).wait().map_err(|error| match error.kind {
         ErrorKind::Unsupported { .. } if args.share => {
-            Failure::new("this cluster does not support share groups").hint("upgrade all managers and brokers")
+            Failure::new("this cluster does not support share groups")
+                .hint("upgrade all managers and brokers")
         }
         _ => refused(error),
     })?;
@@ -85,15 +86,18 @@ fn unplanned(args: &ResetArgs, error: ResetError) -> Failure {
         ResetError::NoOffsets if args.topic.is_none() && matches!(args.to(), Move::To(_)) => {
             Failure::new(format!("group '{name}' has no offsets")).hint("choose a topic with --topic NAME")
         }
-        ResetError::NoOffsets => Failure::new(format!("group '{name}' has no offsets to shift in the selected partitions"))
-            .hint("set the offsets with --to"),
+        ResetError::NoOffsets => {
+            Failure::new(format!("group '{name}' has no offsets to shift in the selected partitions"))
+                .hint("set the offsets with --to")
+        }
         ResetError::Client(error) => match &error.kind {
             ErrorKind::NoLeader { topic, partition }
             | ErrorKind::LeaderUnreachable { topic, partition, .. } => {
                 let what = format!("no leader is reachable for partition {partition} of topic '{topic}'");
                 hint_at_gap(Some(error));
-                Failure::new(what)
-                    .hint("nothing was changed; `flotilla topic describe` shows which replicas are unavailable")
+                Failure::new(what).hint(
+                    "nothing was changed; `flotilla topic describe` shows which replicas are unavailable",
+                )
             }
             _ => error.into(),
         },

@@ -98,7 +98,8 @@ fn filter(patterns: &TopicPatterns) -> Filter {
 
 fn security(source: &SourceArgs) -> Result<Security, Failure> {
     if let Some(file) = source.from_certs.as_ref().filter(|given| given.is_file()) {
-        let failure = Failure::new(format!("{} is a file, but --from-certs requires a directory", file.display()));
+        let failure =
+            Failure::new(format!("{} is a file, but --from-certs requires a directory", file.display()));
         return Err(failure.hint("specify the directory that contains ca.pem"));
     }
     let authorities = source.from_certs.as_ref().map(|dir| dir.join("ca.pem"));

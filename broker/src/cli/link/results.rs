@@ -62,7 +62,10 @@ pub(super) fn show_verification(result: &Verification, depth: Depth, as_json: bo
 pub(super) fn show_promotion(Promotion { topics, report }: &Promotion, as_json: bool) -> Result<(), Failure> {
     let summary = match topics.len() {
         0 => "No linked topic is left to promote.".to_owned(),
-        promoted => format!("Promoted {}. Producers can now write to the destination cluster.", count(promoted, "topic")),
+        promoted => format!(
+            "Promoted {}. Producers can now write to the destination cluster.",
+            count(promoted, "topic")
+        ),
     };
     let refusal = match topics.len() {
         0 => "nothing was promoted, because the copy is not complete",
@@ -87,7 +90,9 @@ pub(super) fn show_copied_back(result: &CopiedBack, is_dry_run: bool, as_json: b
     );
     let summary = match is_dry_run {
         true => format!("{table}The command would copy back {what}."),
-        false => format!("{table}Copied back {what}. The source cluster has every record, and clients can switch back to it."),
+        false => format!(
+            "{table}Copied back {what}. The source cluster has every record, and clients can switch back to it."
+        ),
     };
     finish(report, as_json.then_some(fields), &summary, "the copy back to the source cluster is not complete")
 }

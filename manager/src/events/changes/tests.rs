@@ -44,7 +44,10 @@ fn a_broker_leaves_and_its_partitions_get_another_leader() {
     let (before, mut after) = (cluster(&[]), cluster(&[]));
     after.live.remove(&node(1));
     after.leaders.insert(group(1), (Term::new(3), node(2)));
-    assert_eq!(said(&before, &after), ["broker 1 is unavailable", "broker 2 now leads lines/0 (previously broker 1)"]);
+    assert_eq!(
+        said(&before, &after),
+        ["broker 1 is unavailable", "broker 2 now leads lines/0 (previously broker 1)"]
+    );
     assert_eq!(said(&after, &before)[0], "broker 1 is back");
 }
 
@@ -101,7 +104,8 @@ fn topics_and_brokers_change() {
 fn replicas_move_for_a_reason() {
     let moves = Command::SetReplicas { group: group(1), epoch: 0, replicas: replicas(&[1, 2, 4]) };
     let (before, mut after) = (cluster(&[]), cluster(&[moves]));
-    let text = "lines/0 moves from broker 3 to broker 4, because broker 3 has more replicas than other brokers";
+    let text =
+        "lines/0 moves from broker 3 to broker 4, because broker 3 has more replicas than other brokers";
     assert_eq!(said(&before, &after), [text]);
     after.restore = Some(ReassignmentReport { away: [(3, 300)].into(), ..ReassignmentReport::default() });
     assert!(said(&before, &after)[0].ends_with("because broker 3 is lost"));

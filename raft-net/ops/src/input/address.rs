@@ -110,7 +110,11 @@ fn items(text: &str) -> impl Iterator<Item = &str> {
 /// [`AddressError::Syntax`], or [`AddressError::List`] if it is empty.
 pub fn list<const PORT: u16>(text: &str) -> Result<Vec<HostPort>, AddressError> {
     let all = items(text).map(remote::<PORT>).collect::<Result<Vec<_>, _>>()?;
-    if all.is_empty() { Err(AddressError::List("specify at least one HOST:PORT".to_owned())) } else { Ok(all) }
+    if all.is_empty() {
+        Err(AddressError::List("specify at least one HOST:PORT".to_owned()))
+    } else {
+        Ok(all)
+    }
 }
 
 /// Parses `ID=HOST:PORT,...`, or Kafka's `ID@HOST:PORT,...`, into a type that reads the first form.

@@ -115,8 +115,10 @@ pub fn config_value(name: &str, value: &str) -> Result<String, UnitError> {
     }
     if let Some(unit) = time_unit(name) {
         let nanos = duration(value, None)?.as_nanos();
-        let inexact = UnitError::Range("a whole number of the unit in the config's name, such as whole hours for \
-            log.retention.hours");
+        let inexact = UnitError::Range(
+            "a whole number of the unit in the config's name, such as whole hours for \
+            log.retention.hours",
+        );
         return nanos.is_multiple_of(unit).then(|| (nanos / unit).to_string()).ok_or(inexact);
     }
     Ok(match name.rsplit('.').next() {

@@ -58,8 +58,12 @@ fn add_replicas(page: &mut MetricsText, counts: &Counts) {
         "Size of each of the two journal files.",
         counts.journal.file_bytes,
     );
-    page.gauge("flotilla_journal_wanted_bytes", "Journal file size that the current number of busy replicas needs. While it \
-        exceeds flotilla_journal_file_bytes, the node issues more disk requests.", counts.journal.wanted_bytes);
+    page.gauge(
+        "flotilla_journal_wanted_bytes",
+        "Journal file size that the current number of busy replicas needs. While it \
+        exceeds flotilla_journal_file_bytes, the node issues more disk requests.",
+        counts.journal.wanted_bytes,
+    );
     page.float(
         "flotilla_node_busy_seconds_total",
         "Time that the Raft thread of this node was busy. At a rate near 1, more cores do not make the node faster.",
@@ -110,7 +114,11 @@ fn add_load(page: &mut MetricsText, load: &Load) {
     page.gauge("flotilla_groups_led", "Raft groups that this node leads.", load.led as u64);
     if let Some(space) = load.space {
         page.gauge("flotilla_disk_size_bytes", "Size of the disk that stores this node's logs.", space.total);
-        page.gauge("flotilla_disk_free_bytes", "Free space on the disk that stores this node's logs.", space.free);
+        page.gauge(
+            "flotilla_disk_free_bytes",
+            "Free space on the disk that stores this node's logs.",
+            space.free,
+        );
         page.gauge(
             "flotilla_disk_reserve_bytes",
             "Free disk space below which this node rejects new records.",

@@ -31,7 +31,10 @@ pub(super) fn read(
 
     let keys = credential(|name| values.get(name).cloned()).ok_or_else(|| {
         let profile = profile.as_deref().unwrap_or("default");
-        format!("{} must contain aws_access_key_id and aws_secret_access_key under [{profile}]", file.display())
+        format!(
+            "{} must contain aws_access_key_id and aws_secret_access_key under [{profile}]",
+            file.display()
+        )
     })?;
     Ok((keys, values.get("region").cloned()))
 }

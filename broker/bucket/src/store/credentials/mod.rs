@@ -28,7 +28,8 @@ impl Credentials {
     pub(super) fn load(source: Source) -> Result<Self, String> {
         if source.bucket.role.is_some() && source.file.is_some() {
             return Err(
-                "the bucket has both a role and keys: remove role= from its URL, or remove bucket-keys".to_owned()
+                "the bucket has both a role and keys: remove role= from its URL, or remove bucket-keys"
+                    .to_owned(),
             );
         }
 

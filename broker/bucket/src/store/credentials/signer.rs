@@ -101,8 +101,9 @@ impl Signer {
     /// Explains a failure within `object_store`, whose own text could quote a secret.
     fn diagnose(&self) -> StoreError {
         let unreadable = self.token_file.as_deref().and_then(|file| read_token(file).err());
-        let why = unreadable
-            .unwrap_or_else(|| "the endpoint's response contains no credentials: check its address".to_owned());
+        let why = unreadable.unwrap_or_else(|| {
+            "the endpoint's response contains no credentials: check its address".to_owned()
+        });
         StoreError::Refused(format!("cannot get credentials for the bucket: {why}"))
     }
 }

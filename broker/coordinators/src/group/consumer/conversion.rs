@@ -32,7 +32,9 @@ pub(super) fn members(
             assigned = subscription::assigned(&member.assignment).ok_or(UNREADABLE)?;
             let user_data = subscription::user_data(&member.assignment).ok_or(UNREADABLE)?;
             if !user_data.is_empty() && membership.protocol.as_str() != COOPERATIVE_STICKY {
-                return Err(GroupError::NotConvertible("the group's assignor sends custom user data to the members"));
+                return Err(GroupError::NotConvertible(
+                    "the group's assignor sends custom user data to the members",
+                ));
             }
         }
         if assigned.iter().any(|(topic, numbers)| !numbers.is_empty() && view.topic_named(topic).is_none()) {
@@ -40,7 +42,9 @@ pub(super) fn members(
         }
         let assigned = with_ids(&assigned, view);
         if !assigned.iter().all(|partition| held.insert(*partition)) {
-            return Err(GroupError::NotConvertible("the group's assignor assigns a partition to several members"));
+            return Err(GroupError::NotConvertible(
+                "the group's assignor assigns a partition to several members",
+            ));
         }
         let topics = subscribed.topics.iter().map(|topic| (*topic).to_owned()).collect();
         let stored = StoredConsumer {

@@ -143,8 +143,11 @@ impl Group {
         let overdue = self.members.iter().filter(|(_, member)| member.deadline() <= turn.now);
         let overdue: Vec<_> = overdue.map(|(id, it)| (id.clone(), it.session_end() <= turn.now)).collect();
         for (id, is_silent) in overdue {
-            let reason =
-                if is_silent { "the member's session timed out" } else { "the member did not revoke its partitions in time" };
+            let reason = if is_silent {
+                "the member's session timed out"
+            } else {
+                "the member did not revoke its partitions in time"
+            };
             self.remove(turn, &id, reason);
         }
         self.replicate(turn);

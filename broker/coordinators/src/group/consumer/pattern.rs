@@ -17,7 +17,9 @@ impl Pattern {
     /// [`GroupError::InvalidPattern`]
     pub(in crate::group) fn new(text: &str) -> Result<Self, GroupError> {
         if text.len() > PATTERN_BYTES_MAX {
-            return Err(GroupError::InvalidPattern(format!("the pattern is longer than {PATTERN_BYTES_MAX} bytes")));
+            return Err(GroupError::InvalidPattern(format!(
+                "the pattern is longer than {PATTERN_BYTES_MAX} bytes"
+            )));
         }
         // RE2 has neither flag. With `u`, folding the case of Unicode's classes can take seconds, and `x` lets spaces hide it.
         if text

@@ -75,9 +75,7 @@ impl Queue {
         if offset >= self.unseen
             && self.available.overlapping(&(self.unseen..END)).count() >= UNREAD_RANGES_MAX
         {
-            return refusal(
-                "too many cancelled jobs lie ahead of the workers' position: run a worker first",
-            );
+            return refusal("too many cancelled jobs lie ahead of the workers' position: run a worker first");
         }
 
         if self.available.contains_key(&offset) {

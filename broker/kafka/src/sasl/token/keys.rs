@@ -58,8 +58,10 @@ impl KeySet {
     /// # Errors
     /// A sentence about what is wrong.
     pub(super) fn parse(json: &[u8]) -> Result<Self, String> {
-        let json = flotilla_ops::input::decode(json).map_err(|why| format!("the file is not a JWK set: {why}"))?;
-        let set: JwkSet = serde_json::from_str(&json).map_err(|why| format!("the file is not a JWK set: {why}"))?;
+        let json =
+            flotilla_ops::input::decode(json).map_err(|why| format!("the file is not a JWK set: {why}"))?;
+        let set: JwkSet =
+            serde_json::from_str(&json).map_err(|why| format!("the file is not a JWK set: {why}"))?;
         let signing = set.keys.iter().filter(|key| key.purpose.as_deref().is_none_or(|it| it == "sig"));
         let keys: Vec<Key> = signing.filter_map(Key::new).take(MAX_KEYS + 1).collect();
         match keys.len() {

@@ -94,7 +94,9 @@ impl Tokens {
                 tracing::info!("loaded the new keys of the identity provider");
             }
             Ok(_) => {}
-            Err(why) => tracing::error!(%why, "cannot reload the keys of the identity provider, so the old keys stay in use"),
+            Err(why) => {
+                tracing::error!(%why, "cannot reload the keys of the identity provider, so the old keys stay in use")
+            }
         }
         Ok(current.keys.clone())
     }

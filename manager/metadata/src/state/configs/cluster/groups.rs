@@ -52,8 +52,12 @@ pub const GROUP_MAX_SESSION_TIMEOUT_MS: ConfigDef = config(
 );
 
 /// `group.max.size`
-pub const GROUP_MAX_SIZE: ConfigDef =
-    config("group.max.size", None, int(10_000, 1, i32::MAX), "The maximum number of members in a classic group.");
+pub const GROUP_MAX_SIZE: ConfigDef = config(
+    "group.max.size",
+    None,
+    int(10_000, 1, i32::MAX),
+    "The maximum number of members in a classic group.",
+);
 
 /// `group.min.session.timeout.ms`
 pub const GROUP_MIN_SESSION_TIMEOUT_MS: ConfigDef = config(
@@ -73,8 +77,12 @@ pub const GROUP_SHARE_EXPIRATION_MS: ConfigDef = config(
 );
 
 /// `group.share.max.size`
-pub const GROUP_SHARE_MAX_SIZE: ConfigDef =
-    config("group.share.max.size", None, int(10_000, 1, i32::MAX), "The maximum number of members in a share group.");
+pub const GROUP_SHARE_MAX_SIZE: ConfigDef = config(
+    "group.share.max.size",
+    None,
+    int(10_000, 1, i32::MAX),
+    "The maximum number of members in a share group.",
+);
 
 /// `offset.metadata.max.bytes`
 pub const OFFSET_METADATA_MAX_BYTES: ConfigDef = config(
