@@ -132,7 +132,8 @@ def failures(flotilla):
     flotilla.check_refused("an unknown subject", "has no subject 'none'", "produce", "typo", "--schema=none", "{}")
     report.check("it creates no topic", b"typo" not in flotilla("topic", "list").stdout)
     wrong = f"--schema-registry={flotilla.registry.url}/wrong"
-    flotilla.check_refused("a wrong path", "/wrong: the server returned 404", "produce", "avro", "--schema=a", wrong, "{}")
+    not_found = "/wrong: the server returned 404"
+    flotilla.check_refused("a wrong path", not_found, "produce", "avro", "--schema=a", wrong, "{}")
 
 
 def behind_a_proxy(flotilla, stage, form):

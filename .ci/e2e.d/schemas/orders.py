@@ -94,8 +94,8 @@ KNOWN = {
     "Quaternion": {"x": 1.5, "y": 2.5, "z": 3.5, "w": 4.5},
     "TimeOfDay": {"hours": 1, "minutes": 2, "seconds": 3, "nanos": 4},
 }
-FILES = """calendar_period color date datetime dayofweek decimal expr fraction interval latlng localized_text money month
-    phone_number postal_address quaternion timeofday""".split()
+FILES = """calendar_period color date datetime dayofweek decimal expr fraction interval latlng localized_text money
+    month phone_number postal_address quaternion timeofday""".split()
 IMPORTS = ["customer.proto", *(f"google/type/{name}.proto" for name in FILES)]
 FIELDS = {"id": "int64", "status": "string", "to": "Customer"} | {name.lower(): f"google.type.{name}" for name in KNOWN}
 
