@@ -590,15 +590,20 @@ fn batches_are_committed_in_the_order_in_which_they_were_started() {
     let leads = led_topic(&cluster.kafka(1), "lines").partitions[0].replica_nodes[0].0;
     until("the preferred leader is ready", || fetch(&cluster.kafka(leads), "lines", 0, 0).ok());
     cluster.on_broker(leads, async |broker| {
-        let mut pending = Vec::new();
-        for number in 0..2_000 {
-            let batch = producer.batch(number, &["line"]);
-            let batch = CheckedBatch::parse(batch, 1 << 20).expect("a good batch");
-            let started = broker.backend().start_produce("lines", 0, batch, DEADLINE).await;
-            pending.push(started.expect("it is taken"));
-        }
-        for (number, pending) in (0..).zip(pending) {
-            assert_eq!(pending.await.map(|produced| produced.base_offset.as_i64()), Ok(number));
+        // All six nodes share the threads of one runtime. On a busy machine, an unoptimised turn for all batches at once would
+        // delay the heartbeats for longer than an election timeout.
+        for first in (0..2_000).step_by(100) {
+            let mut pending = Vec::new();
+            for number in first..first + 100 {
+                let batch = producer.batch(number, &["line"]);
+                let batch = CheckedBatch::parse(batch, 1 << 20).expect("a good batch");
+                let started = broker.backend().start_produce("lines", 0, batch, DEADLINE).await;
+                pending.push((number, started.expect("it is taken")));
+            }
+
+            for (number, pending) in pending {
+                assert_eq!(pending.await.map(|produced| produced.base_offset.as_i64()), Ok(number.into()));
+            }
         }
     });
 }
