@@ -155,7 +155,7 @@ fn a_restore_continues_after_a_failure_and_skips_only_what_came_from_the_same_ba
     let hidden = node.bucket.with_file_name("hidden");
     fs::rename(&object, &hidden).unwrap();
     for name in ["resumed", "forced", "gappy"] {
-        shell.fails(&restore(&format!("--topic orders --as {name}")), "has the offsets 1 to 1");
+        shell.fails(&restore(&format!("--topic orders --as {name}")), "contains the offsets 1 to 1");
     }
     shell.fails("produce resumed x", "link");
     let report = shell.json(&restore("--topic orders --as gappy --allow-gaps"));

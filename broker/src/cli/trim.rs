@@ -35,7 +35,8 @@ pub(super) fn run(name: &str, args: &TrimArgs, out: &mut impl Write) -> Result<(
         client.delete_records(&starts).wait().complete().map_err(|error| match error.kind {
             ErrorKind::TopicRefused { error: ResponseError::PolicyViolation, .. } => Failure::new(format!(
                 "cannot trim topic '{name}': the topic is linked, or its cleanup.policy does not include delete"
-            )),
+            ))
+            .hint("promote a linked topic first. For a compacted topic, set cleanup.policy=compact,delete"),
             _ => error.into(),
         })?;
     }

@@ -91,8 +91,6 @@ pub(super) fn serve(flags: Serve) -> ExitCode {
 }
 
 async fn run(flags: Serve) -> anyhow::Result<()> {
-    flotilla_ops::optimisation::note_if_missing();
-
     let mut stop = StopSignals::listen()?;
     // There is no file to reload, but the signal must not end the process.
     ReloadSignal::listen()?;
@@ -136,6 +134,8 @@ async fn run(flags: Serve) -> anyhow::Result<()> {
     };
     let Manager { peer_addr, http_addr, .. } = &manager;
     note!("manager {id} is ready: peers on {peer_addr}, {scheme}://{http_addr}, data in {}", data.display());
+    flotilla_ops::optimisation::note_if_missing();
+
     tokio::select! {
         () = stop.next() => {}
         () = manager.ended() => anyhow::bail!("manager {id} stopped unexpectedly: see the log above for the reason"),

@@ -58,7 +58,7 @@ pub(super) fn offsets(
     let partitions: Vec<i32> = known.filter(|(known, _)| known == topic).map(|(_, number)| number).collect();
     if partitions.is_empty() {
         return Err(Failure::new(format!("group '{name}' has no offsets in topic '{topic}'"))
-            .hint("`flotilla group describe NAME` shows its topics"));
+            .hint("`flotilla group describe` lists the topics of a group"));
     }
     let what = format!("the offsets of group {name} in topic {topic}");
     warn_of_redrive_position(&group);
