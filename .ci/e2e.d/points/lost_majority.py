@@ -3,6 +3,7 @@
 The last copy cannot elect a leader, so the groups used to stay stopped. Now an operator lets that copy go on.
 """
 
+import json
 import re
 import shutil
 import time
@@ -141,7 +142,9 @@ def _wait_for_a_stopped_broker(cluster, report, stopped):
         return said if said and f"broker {stopped} " in said else None
 
     def has_deleted():
-        return "kind=command" in cluster.dump(LEFT, SHORT, 0)
+        describe = ["topic", "describe", SHORT, "--json", "--bootstrap", cluster.kafka(LEFT)]
+        (partition,) = json.loads(run([binary("broker"), *describe], within=60).stdout)["partitions"]
+        return partition["start"] > 0
 
     said = until("the other brokers confirm the recovery", waits_for_it_alone, 60)
     report.check("`manager status` names the broker that has not confirmed it", bool(said), said)
@@ -152,7 +155,7 @@ def _wait_for_a_stopped_broker(cluster, report, stopped):
     time.sleep(RETENTION_RUNS)
     report.check("retention waits for it, too", not has_deleted())
     cluster.brokers[stopped].start()
-    report.check("retention goes on when it follows", until("the records are deleted", has_deleted, 60))
+    report.check("retention goes on when it follows", until("the records are deleted", has_deleted, 60, ignoring=TypeError))
 
 
 def _lose_all_managers(cluster, report):
