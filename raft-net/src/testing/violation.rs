@@ -102,6 +102,14 @@ pub enum Violation {
         /// What it does.
         role: &'static str,
     },
+    /// The node itself has panicked. This is a bug of the library.
+    #[error("node {node} has ended: {why}")]
+    NodeEnded {
+        /// The node.
+        node: u64,
+        /// The message of the panic.
+        why: String,
+    },
     /// A command has another effect after [`downgrade_command`](crate::StateMachine::downgrade_command) and
     /// [`upgrade_command`](crate::StateMachine::upgrade_command).
     #[error("downgrade_command changes the effect of entry {index}: {difference}")]
@@ -135,13 +143,5 @@ pub enum Violation {
         node: u64,
         /// What it does.
         what: String,
-    },
-    /// The node itself has panicked. This is a bug of the library.
-    #[error("node {node} has ended: {why}")]
-    NodeEnded {
-        /// The node.
-        node: u64,
-        /// The message of the panic.
-        why: String,
     },
 }
