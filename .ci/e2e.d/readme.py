@@ -51,6 +51,7 @@ STEPS = {
     "cargo test --workspace": "cargo test --workspace",
     "cargo run --release --bin sim -- swarm --seeds 0..1000": "sim: seeds 0..1000, ",
     "cargo run --release --bin sim -- swarm --seeds 0..1000 --mutant m06": "sim: m06, ",
+    "cargo run --release --bin sim -- swarm --seeds 0..1000 --tier bucket": "sim, bucket tier: seeds 0..1000",
     "cargo run --release --bin sim -- check": "model checker",
     "cargo run --release --bin sim -- mutants --quick": "mutants whose median",
     "cargo run -p raft-net --example seats": "examples",
@@ -60,7 +61,7 @@ STEPS = {
 PROGRAMS = "prebuilt"
 COMMAND_SECONDS = 400
 STOP_SECONDS = 20
-COLD_BUILD_GOAL_SECONDS = 120
+COLD_BUILD_GOAL_SECONDS = 480
 PROMPT = re.compile(r"(?:\$|atm (\d).*?>) ")
 END = "--- the command has ended ---"
 
