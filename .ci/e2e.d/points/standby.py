@@ -52,10 +52,11 @@ def play(stage: Stage, report: Report) -> None:
     report.check("a dry run takes a profile, and names a topic that is in the way", "'taken'" in str(shown["warnings"]))
 
     links = [link.start(f"link-{number}") for number in (1, 2)]
+    # An open transaction holds the offsets of all groups back, so it begins only after this one is copied.
+    until("an offset is copied", lambda: linked.position(here, "billing", "orders") == (30, "note", None), WITHIN)
     teller = linked.transact(source, "ledger", "caco")
     report.check("two links copy records in all codecs", link.wait_same("orders") == 500)
     report.check("of transactions, only committed records arrive", link.wait_same("ledger") == 20)
-    until("an offset is copied", lambda: linked.position(here, "billing", "orders") == (30, "note", None), WITHIN)
     until("an ACL is copied", lambda: "ann" in flotilla(here, "acl", "list"), WITHIN, every=0.5)
     report.check("a topic that exists here gets nothing", flotilla(here, "consume", "taken", "--from-beginning") == "")
     _read_only(cluster, report)
