@@ -111,7 +111,7 @@ pub(crate) enum Command {
         /// The maximum number of seeds for a bug [default: 2000, or 20000 for bugs in membership changes]
         #[arg(long, value_parser = clap::value_parser!(u64).range(1..=1_000_000))]
         max_seeds: Option<u64>,
-        /// Searches only for bugs that were previously found in fewer than 100 seeds, and tries at most 500 seeds
+        /// Searches only for bugs whose median in the table is below 100 seeds, and tries at most 500 seeds
         #[arg(long)]
         quick: bool,
         /// The table with the median number of seeds needed to find each bug
