@@ -5,17 +5,20 @@ async function readRange(kafka, topic, from, end) {
     await consumer.connect();
     await consumer.subscribe({ topic });
     const lines = [];
+    let next = from;
+    // When the group's coordinator moves, a commit can fail. KafkaJS then joins again, and would repeat the uncommitted records.
+    consumer.on(consumer.events.GROUP_JOIN, () => consumer.seek({ topic, partition: 0, offset: next }));
     await new Promise((resolve, reject) => {
         consumer.on(consumer.events.CRASH, ({ payload }) => reject(payload.error));
         const eachMessage = async ({ message: { offset, timestamp, key, value, headers } }) => {
             const named = Object.entries(headers).map(([name, text]) => `${name}=${text}`);
             lines.push(`${topic} ${offset} ${timestamp} ${key ?? "NULL"} ${value ?? "NULL"} ${named.join(",")}`);
-            if (Number(offset) + 1 >= Number(end)) {
+            next = String(Number(offset) + 1);
+            if (Number(next) >= Number(end)) {
                 resolve();
             }
         };
         consumer.run({ eachMessage }).catch(reject);
-        consumer.seek({ topic, partition: 0, offset: from });
     });
     await consumer.disconnect();
     return lines;
