@@ -27,6 +27,7 @@ from clients import KcatProducer, PythonProducer, read_all, read_all_with_kcat  
 from confluent_kafka import Producer  # noqa: E402
 from interface.tests import Interface  # noqa: E402, F401
 from jobs.tests import JobEvidence  # noqa: E402, F401
+from long_parts import LongParts  # noqa: E402, F401
 from moving.tests import LinkDrillChecker  # noqa: E402, F401
 from paired.tests import PairedBenchmarks  # noqa: E402, F401
 from points.faults import lost_commits  # noqa: E402
