@@ -68,7 +68,7 @@ impl Replica {
             let _ = (state.locate(offset), state.bytes_from(offset), state.epoch_at(offset));
         }
         state.with(|inner| {
-            inner.transactions.as_ref().map(|it| it.aborted.listed(inner.start, inner.stable()))
+            inner.sections.transactions.as_ref().map(|it| it.aborted.listed(inner.start, inner.stable()))
         });
         let epoch = LeaderEpoch::from_wire(1).expect("positive");
         let _ = (state.compaction(), state.latest(), state.search_hint(1000), state.end_of_epoch(epoch));

@@ -32,7 +32,7 @@ use super::producers::early::{EarlyBatches, INSISTS, UNKNOWN_INSISTS};
 use super::producers::table::{
     NO_EPOCH, ProducerId, ProducerSequence, ProducerTable, Remembered, Verdict, WINDOW, Window,
 };
-use super::snapshot::{Sections, Stored};
+use super::snapshot::Stored;
 use super::state::{Inner, PartitionState};
 use super::step::{Step, is_step};
 use super::summary::{BatchKind, BatchSummary, Placed};
@@ -275,7 +275,7 @@ impl PartitionMachine {
     /// The producers that have written last, and all others with an open transaction.
     fn active_producers(&self) -> Vec<ActiveProducer> {
         let mut open: BTreeMap<i64, OpenTransaction> = self.state.with(|inner| {
-            let open = inner.transactions.iter().flat_map(|transactions| transactions.open.open());
+            let open = inner.sections.transactions.iter().flat_map(|transactions| transactions.open.open());
             open.filter_map(|(txn, written)| Some((txn.producer.id, (*written)?))).collect()
         });
         let table = &self.state.producers.lock().table;
@@ -335,7 +335,7 @@ impl LogMachine for PartitionMachine {
         let refused = |why| Prepared::Answer(Answer::Refused(why).to_bytes());
         let Some(summary) = BatchSummary::of(&batch) else {
             return match Step::decode(&batch) {
-                Some((Step::Keep(_), _)) if self.state.with(|inner| inner.base.is_some()) => {
+                Some((Step::Keep(_), _)) if self.state.with(|inner| inner.sections.base.is_some()) => {
                     Prepared::Append(batch)
                 }
                 Some((Step::Begin(begin), _)) => self.validator.prepare_begin(begin),
@@ -482,46 +482,22 @@ impl LogMachine for PartitionMachine {
     }
 
     fn snapshot(&self) -> Option<WriteState> {
-        let Inner {
-            index,
-            epochs,
-            start,
-            end,
-            seals,
-            base,
-            transactions,
-            deliveries,
-            link,
-            link_heard: _,
-            remote,
-        } = self.state.with(Inner::clone);
+        let Inner { index, epochs, start, end, sections, link_heard: _ } = self.state.with(Inner::clone);
         let shared = self.state.producers.lock();
         let (applied, producers, ages) = (self.applied, shared.table.store(), shared.ages.clone());
-        let sections = Sections { seals, base, transactions, deliveries, ages, link, remote };
 
         Some(Box::new(move |out| {
-            Stored { applied, start, end, epochs, producers, index: index.store(), sections }.write(out)
+            Stored { applied, start, end, epochs, producers, index: index.store(), sections, ages }.write(out)
         }))
     }
 
     fn restore(&mut self, state: &mut dyn io::Read) -> Result<(), CannotApply> {
         let stored = Stored::read(state).map_err(|error| CannotApply(error.to_string()))?;
-        let Stored { applied, start, end, epochs, producers, index, sections } = stored.ok_or_else(newer)?;
-        let Sections { seals, base, transactions, deliveries, ages, link, remote } = sections;
+        let Stored { applied, start, end, epochs, producers, index, sections, ages } =
+            stored.ok_or_else(newer)?;
 
-        let inner = Inner {
-            index: BatchIndex::restore(index),
-            epochs,
-            start,
-            end,
-            seals,
-            base,
-            transactions,
-            deliveries,
-            link,
-            link_heard: None,
-            remote,
-        };
+        let inner =
+            Inner { index: BatchIndex::restore(index), epochs, start, end, sections, link_heard: None };
         (self.first_needed, self.stable) = (inner.first_needed(), inner.stable());
         (self.applied, self.start, self.committed_end) = (applied, start, end);
         let mut shared = self.state.producers.lock();

@@ -145,7 +145,7 @@ impl<'a> BatchRead<'a> {
         let aborted = match (self.end, self.batches.first().and_then(|first| BatchHeader::parse(first).ok()))
         {
             (Some(end), Some(first)) => self.state.with(|inner| {
-                let Some(transactions) = &inner.transactions else { return Some(Vec::new()) };
+                let Some(transactions) = &inner.sections.transactions else { return Some(Vec::new()) };
                 let from = Offset::new(first.base_offset).max(self.asked_from);
                 // Retention moves the end of the base too, but the caller checks the log start.
                 (inner.base_end() <= from.max(inner.start))

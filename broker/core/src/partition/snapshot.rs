@@ -48,29 +48,31 @@ pub(super) struct Stored {
     pub(super) index: StoredIndex,
     #[serde(skip)]
     pub(super) sections: Sections,
+    /// This section is apart, because a running partition keeps it under the lock of its producers.
+    #[serde(skip)]
+    pub(super) ages: Option<Ages>,
 }
 
 /// The state of each feature that a partition uses. Every function that handles all sections destructures this struct, so that
 /// the compiler finds a new section that is not written, read or checked.
-#[derive(Debug, Default)]
-pub(super) struct Sections {
-    pub(super) seals: Option<Seals>,
-    pub(super) base: Option<Base>,
-    pub(super) transactions: Option<Transactions>,
-    pub(super) deliveries: Option<Deliveries>,
-    pub(super) ages: Option<Ages>,
-    pub(super) link: Option<LinkState>,
-    pub(super) remote: Option<Remote>,
+#[derive(Clone, Debug, Default)]
+pub(crate) struct Sections {
+    pub(crate) seals: Option<Seals>,
+    pub(crate) base: Option<Base>,
+    pub(crate) transactions: Option<Transactions>,
+    pub(crate) deliveries: Option<Deliveries>,
+    pub(crate) link: Option<LinkState>,
+    pub(crate) remote: Option<Remote>,
 }
 
 impl Stored {
     pub(super) fn write(&self, out: &mut dyn io::Write) -> io::Result<()> {
-        let written = match &self.sections {
-            Sections { seals, base, transactions, deliveries, ages: None, link: None, remote: None } => {
+        let written = match (&self.sections, &self.ages) {
+            (Sections { seals, base, transactions, deliveries, link: None, remote: None }, None) => {
                 self.write_for_level_9((seals, base, transactions, deliveries), out)
             }
-            sections => sections
-                .encode()
+            _ => self
+                .encode_sections()
                 .and_then(|tagged| postcard::to_io(&(FORMAT_WITH_SECTIONS, self, tagged), out).map(drop)),
         };
         written.map_err(io::Error::other)
@@ -96,7 +98,7 @@ impl Stored {
 
     fn read_sections(content: &[u8]) -> Option<Self> {
         let (stored, tagged): (Self, Vec<Tagged<&[u8]>>) = decode(content)?;
-        Some(Self { sections: Sections::decode(tagged)?, ..stored })
+        stored.with_sections(tagged)
     }
 
     fn write_for_level_9(&self, sections: OfLevel9<'_>, out: &mut dyn io::Write) -> postcard::Result<()> {
@@ -136,19 +138,17 @@ impl Stored {
             && self.epochs.is_sound()
             && table::are_sound(&self.producers)
             && self.index.is_sound()
-            && self.sections.fit(&(self.start..self.end))
+            && self.sections_fit()
     }
-}
 
-impl Sections {
-    fn encode(&self) -> postcard::Result<Vec<Tagged<Bytes>>> {
-        let Self { seals, base, transactions, deliveries, ages, link, remote } = self;
+    fn encode_sections(&self) -> postcard::Result<Vec<Tagged<Bytes>>> {
+        let Sections { seals, base, transactions, deliveries, link, remote } = &self.sections;
         let sections = [
             tagged(seals),
             tagged(base),
             tagged(transactions),
             tagged(deliveries),
-            tagged(ages),
+            tagged(&self.ages),
             tagged(link),
             tagged(remote),
             tagged(&remote.as_ref().and_then(Remote::timelines)),
@@ -158,9 +158,8 @@ impl Sections {
     }
 
     /// Fails at an unknown section: a replica without that state would differ from the others.
-    fn decode(tagged: Vec<Tagged<&[u8]>>) -> Option<Self> {
-        let mut sections = Self::default();
-        let Self { seals, base, transactions, deliveries, ages, link, remote } = &mut sections;
+    fn with_sections(mut self, tagged: Vec<Tagged<&[u8]>>) -> Option<Self> {
+        let Sections { seals, base, transactions, deliveries, link, remote } = &mut self.sections;
 
         for (tag, bytes) in tagged {
             match tag {
@@ -168,24 +167,25 @@ impl Sections {
                 Base::TAG => *base = Some(decode(bytes)?),
                 Transactions::TAG => *transactions = Some(decode(bytes)?),
                 Deliveries::TAG => *deliveries = Some(decode(bytes)?),
-                Ages::TAG => *ages = Some(decode(bytes)?),
+                Ages::TAG => self.ages = Some(decode(bytes)?),
                 LinkState::TAG => *link = Some(decode(bytes)?),
                 Remote::TAG => *remote = Some(decode(bytes)?),
                 RowTimelines::TAG => *remote = Some(remote.take()?.with_timelines(decode(bytes)?)?),
                 _ => return None,
             }
         }
-        Some(sections)
+        Some(self)
     }
 
-    fn fit(&self, offsets: &Range<Offset>) -> bool {
-        let Self { seals, base, transactions, deliveries, ages, link, remote } = self;
+    fn sections_fit(&self) -> bool {
+        let Sections { seals, base, transactions, deliveries, link, remote } = &self.sections;
+        let offsets = &(self.start..self.end);
 
         fits(seals, offsets)
             && fits(base, offsets)
             && fits(transactions, offsets)
             && fits(deliveries, offsets)
-            && fits(ages, offsets)
+            && fits(&self.ages, offsets)
             && fits(link, offsets)
             && fits(remote, offsets)
     }

@@ -14,9 +14,8 @@ use super::ends::ReadEnds;
 use super::epochs::EpochTable;
 use super::index::{BatchIndex, BatchPosition, Latest};
 use super::producers::table::SharedProducers;
-use super::remote::table::Remote;
-use super::retention::seals::Seals;
 use super::share::deliveries::Deliveries;
+use super::snapshot::Sections;
 use super::summary::Placed;
 use super::transactions::open::{OpenTxns, Transactions, TxnEvent};
 use crate::link::LinkState;
@@ -45,35 +44,30 @@ pub(crate) struct Inner {
     pub(crate) start: Offset,
     /// The high watermark.
     pub(crate) end: Offset,
-    pub(crate) seals: Option<Seals>,
-    pub(crate) base: Option<Base>,
-    pub(crate) transactions: Option<Transactions>,
-    pub(crate) deliveries: Option<Deliveries>,
-    pub(crate) link: Option<LinkState>,
-    /// The same after a step that is not in the log. Not replicated.
+    pub(crate) sections: Sections,
+    /// The state of the link after a step that is not in the log. Not replicated.
     pub(crate) link_heard: Option<LinkState>,
-    pub(crate) remote: Option<Remote>,
 }
 
 impl Inner {
     /// The last stable offset.
     pub(crate) fn stable(&self) -> Offset {
-        let unstable = self.transactions.as_ref().and_then(Transactions::first_unstable);
+        let unstable = self.sections.transactions.as_ref().and_then(Transactions::first_unstable);
         unstable.map_or(self.end, |first| first.max(self.start))
     }
 
     /// The first offset that no pass has covered.
     pub(crate) fn dirty_from(&self) -> Offset {
-        self.base.as_ref().map_or(self.start, |base| base.end)
+        self.sections.base.as_ref().map_or(self.start, |base| base.end)
     }
 
     /// The end of the base, or 0. The first block of the index may begin before it.
     pub(crate) fn base_end(&self) -> Offset {
-        self.base.as_ref().map_or(Offset::ZERO, |base| base.end)
+        self.sections.base.as_ref().map_or(Offset::ZERO, |base| base.end)
     }
 
     pub(crate) fn rows_from(&self, offset: Offset) -> impl Iterator<Item = &Row> {
-        self.base.iter().flat_map(move |base| base.rows_from(offset))
+        self.sections.base.iter().flat_map(move |base| base.rows_from(offset))
     }
 
     /// See [`PartitionState::bytes_from`].
@@ -85,7 +79,7 @@ impl Inner {
     pub(crate) fn local_bytes_from(&self, offset: Offset) -> u64 {
         let dirty_from = offset.max(self.base_end());
         let dirty = if dirty_from < self.end { self.index.bytes_from(dirty_from) } else { 0 };
-        self.base.as_ref().map_or(0, |base| base.bytes_from(offset)).saturating_add(dirty)
+        self.sections.base.as_ref().map_or(0, |base| base.bytes_from(offset)).saturating_add(dirty)
     }
 
     /// The first object, chunk or block with a record at `from` or later whose largest timestamp is at least `timestamp`.
@@ -103,7 +97,7 @@ impl Inner {
 
     /// Forgets the dirty batches before the one that contains `offset`, and the aborted transactions that end there.
     pub(crate) fn forget_dirty(&mut self, offset: Offset) {
-        if let Some(transactions) = &mut self.transactions {
+        if let Some(transactions) = &mut self.sections.transactions {
             transactions.aborted.start_at(offset);
         }
         if offset < self.end { self.index.start_at(offset) } else { self.index.clear() }
@@ -112,10 +106,10 @@ impl Inner {
     /// Forgets where the log has the records before `offset`.
     pub(crate) fn forget_local(&mut self, offset: Offset) {
         self.forget_dirty(offset);
-        if let Some(base) = &mut self.base {
+        if let Some(base) = &mut self.sections.base {
             base.start_at(offset);
         }
-        if let Some(seals) = &mut self.seals {
+        if let Some(seals) = &mut self.sections.seals {
             seals.start_at(offset);
         }
     }
@@ -123,7 +117,7 @@ impl Inner {
     /// The oldest log entry that readers need.
     pub(crate) fn first_needed(&self) -> Option<LogIndex> {
         let dirty = self.index.first().map(|place| place.index);
-        dirty.into_iter().chain(self.base.as_ref().and_then(Base::first_index)).min()
+        dirty.into_iter().chain(self.sections.base.as_ref().and_then(Base::first_index)).min()
     }
 }
 
@@ -172,14 +166,17 @@ impl PartitionState {
     /// Adds a committed batch. Returns the last stable offset.
     pub(crate) fn note_batch(&self, batch: &Placed) -> Offset {
         let mut inner = self.lock();
-        if let (Some(transactions), Some(event)) = (&mut inner.transactions, TxnEvent::of(&batch.summary)) {
+        if let (Some(transactions), Some(event)) =
+            (&mut inner.sections.transactions, TxnEvent::of(&batch.summary))
+        {
             transactions.apply(event);
         }
         let place = BatchPosition { base_offset: batch.summary.base_offset, index: batch.index };
-        let follows_seal = inner.seals.as_ref().is_some_and(|seals| seals.last == place.base_offset);
+        let follows_seal = inner.sections.seals.as_ref().is_some_and(|seals| seals.last == place.base_offset);
         // A block that spanned chunks would pin them, and readers would scan them.
-        let follows_step = inner.base.as_ref().is_some_and(|base| base.stepped_at == place.base_offset);
-        let follows_settles = inner.deliveries.as_mut().is_some_and(Deliveries::take_mark);
+        let follows_step =
+            inner.sections.base.as_ref().is_some_and(|base| base.stepped_at == place.base_offset);
+        let follows_settles = inner.sections.deliveries.as_mut().is_some_and(Deliveries::take_mark);
         inner.index.note(
             place,
             batch.summary.bytes,

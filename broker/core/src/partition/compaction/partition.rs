@@ -13,7 +13,7 @@ impl PartitionState {
         let inner = &mut *self.lock();
         let stable = inner.stable();
         if !inner.is_tiered() {
-            inner.base.get_or_insert_default().begin(pass, inner.start, stable);
+            inner.sections.base.get_or_insert_default().begin(pass, inner.start, stable);
         }
     }
 
@@ -21,7 +21,7 @@ impl PartitionState {
     pub(crate) fn keep(&self, keep: Keep, chunk: &[u8], index: LogIndex) -> Option<LogIndex> {
         let inner = &mut *self.lock();
         let is_tiered = inner.is_tiered();
-        if let Some(base) = &mut inner.base {
+        if let Some(base) = &mut inner.sections.base {
             base.stepped_at = inner.end;
             if !is_tiered {
                 base.keep(keep, chunk, index);
@@ -34,7 +34,7 @@ impl PartitionState {
     /// How far compaction has come.
     pub fn compaction(&self) -> CompactionStatus {
         let inner = self.lock();
-        let base = inner.base.as_ref();
+        let base = inner.sections.base.as_ref();
         let totals = base.map(|base| base.totals).unwrap_or_default();
         CompactionStatus {
             dirty_bytes: inner.bytes_from(inner.dirty_from()),

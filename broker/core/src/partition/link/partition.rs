@@ -22,14 +22,15 @@ impl PartitionState {
     /// How far a link has come. `None` if none has written here. A leader adds what it has heard since the last committed step.
     pub fn link(&self) -> Option<LinkState> {
         let inner = self.lock();
-        inner.link_heard.or(inner.link)
+        inner.link_heard.or(inner.sections.link)
     }
 
     /// On the leader, takes a step that only reports the time and the end of the source. Those of thousands of idle partitions
     /// must not fill their logs. Returns `false` if the step must be proposed.
     pub fn hear(&self, step: &CopyStep) -> bool {
         let mut inner = self.lock();
-        let Some(stored) = inner.link.filter(|stored| [step.from, step.to, inner.end] == [stored.end; 3])
+        let Some(stored) =
+            inner.sections.link.filter(|stored| [step.from, step.to, inner.end] == [stored.end; 3])
         else {
             return false;
         };
@@ -47,14 +48,15 @@ impl PartitionState {
     /// Whether all committed records came from a link, and that may go on.
     pub(crate) fn takes_copies(&self) -> bool {
         let inner = self.lock();
-        let link = inner.link.unwrap_or_default();
+        let link = inner.sections.link.unwrap_or_default();
         link.end == inner.end && !link.is_final()
     }
 
     /// Applies a step, apart from its records.
     pub(crate) fn note_copy(&self, step: &CopyStep) {
         let mut inner = self.lock();
-        (inner.link, inner.link_heard) = (Some(inner.link.unwrap_or_default().after(step)), None);
+        (inner.sections.link, inner.link_heard) =
+            (Some(inner.sections.link.unwrap_or_default().after(step)), None);
         inner.end = step.to;
     }
 }

@@ -16,7 +16,7 @@ use crate::record::{LeaderEpoch, Offset};
 impl Inner {
     /// The first offset that the log has.
     pub(crate) fn local_start(&self) -> Offset {
-        self.remote.as_ref().map_or(self.start, |remote| remote.local_start.max(self.start))
+        self.sections.remote.as_ref().map_or(self.start, |remote| remote.local_start.max(self.start))
     }
 
     /// Whether some records are only in the bucket. The cleaner cannot reach those, so it must remove no tombstone.
@@ -25,7 +25,10 @@ impl Inner {
     }
 
     fn only_remote(&self, from: Offset) -> impl Iterator<Item = (&Remote, &Uploaded)> {
-        self.remote.iter().flat_map(move |remote| remote.only_here(from).map(move |row| (remote, row)))
+        self.sections
+            .remote
+            .iter()
+            .flat_map(move |remote| remote.only_here(from).map(move |row| (remote, row)))
     }
 
     /// The size of the batches from the object with `offset` to the local start.
@@ -72,14 +75,14 @@ impl PartitionState {
     /// Applies an [`Uploaded`] that the leader of `epoch` has appended.
     pub(crate) fn note_upload(&self, object: Uploaded, epoch: LeaderEpoch) {
         let (inner, id) = (&mut *self.lock(), object.name.id);
-        if id.epoch == epoch && inner.remote.as_ref().is_none_or(|remote| remote.last < id) {
-            inner.remote.get_or_insert(Remote::new(id)).add(object, inner.start..inner.end);
+        if id.epoch == epoch && inner.sections.remote.as_ref().is_none_or(|remote| remote.last < id) {
+            inner.sections.remote.get_or_insert(Remote::new(id)).add(object, inner.start..inner.end);
         }
     }
 
     /// Applies a [`ForgetUploads`] that the leader of `epoch` has appended.
     pub(crate) fn forget_uploads(&self, command: ForgetUploads, epoch: LeaderEpoch) {
-        if let Some(remote) = self.lock().remote.as_mut().filter(|_| command.epoch == epoch) {
+        if let Some(remote) = self.lock().sections.remote.as_mut().filter(|_| command.epoch == epoch) {
             let from = command.from.max(remote.local_start);
             remote.objects.retain(|row| row.from < from);
         }
@@ -90,7 +93,7 @@ impl PartitionState {
         let inner = &mut *self.lock();
         let offset = offset.min(Tiers(inner).replaceable_end());
         if offset > inner.local_start()
-            && let Some(remote) = &mut inner.remote
+            && let Some(remote) = &mut inner.sections.remote
         {
             remote.local_start = offset;
             inner.forget_local(offset);

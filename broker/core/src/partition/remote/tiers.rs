@@ -12,12 +12,12 @@ pub struct Tiers<'a>(pub(super) &'a Inner);
 impl<'a> Tiers<'a> {
     /// The table, in the order of offsets.
     pub fn objects(self) -> impl DoubleEndedIterator<Item = &'a Uploaded> {
-        self.0.remote.iter().flat_map(|remote| &remote.objects)
+        self.0.sections.remote.iter().flat_map(|remote| &remote.objects)
     }
 
     /// The greatest id that was applied. An object with at most this id will never enter the table.
     pub fn last_id(self) -> Option<ObjectId> {
-        self.0.remote.as_ref().map(|remote| remote.last)
+        self.0.sections.remote.as_ref().map(|remote| remote.last)
     }
 
     /// The log start offset.
@@ -66,6 +66,7 @@ impl<'a> Tiers<'a> {
     /// Rises with each step of the cleaner.
     pub fn version(self) -> u64 {
         self.0
+            .sections
             .base
             .as_ref()
             .map_or(0, |base| base.totals.written_bytes.saturating_add(base.totals.saved_bytes))
@@ -73,12 +74,16 @@ impl<'a> Tiers<'a> {
 
     /// The cleaner may have removed a record before this offset, in favour of another one before it.
     pub fn cleaned_end(self) -> Offset {
-        self.0.base.as_ref().map_or(Offset::ZERO, |base| base.running.map_or(base.end, |it| it.begun.limit))
+        self.0
+            .sections
+            .base
+            .as_ref()
+            .map_or(Offset::ZERO, |base| base.running.map_or(base.end, |it| it.begun.limit))
     }
 
     /// Whether a pass of the cleaner has begun and is not finished.
     pub fn is_cleaning(self) -> bool {
-        self.0.base.as_ref().is_some_and(|base| base.running.is_some())
+        self.0.sections.base.as_ref().is_some_and(|base| base.running.is_some())
     }
 
     /// Where the first row begins that may have records that the cleaner has removed. Cleaned records must not follow it in a

@@ -25,8 +25,8 @@ impl Inner {
             if block.max_timestamp >= 0 {
                 return block;
             }
-            let sealed = self.seals.as_ref().and_then(|seals| seals.arrival(block.end));
-            let arrival = sealed.or_else(|| self.base.as_ref()?.arrival(block.end));
+            let sealed = self.sections.seals.as_ref().and_then(|seals| seals.arrival(block.end));
+            let arrival = sealed.or_else(|| self.sections.base.as_ref()?.arrival(block.end));
             Block { max_timestamp: arrival.unwrap_or(block.max_timestamp), ..block }
         })
     }
@@ -41,8 +41,9 @@ impl PartitionState {
     pub(crate) fn seal(&self, time_ms: i64) {
         let mut inner = self.lock();
         let end = inner.end;
-        let has_undated = inner.has_undated(inner.seals.as_ref().map_or(Offset::ZERO, |seals| seals.last));
-        let seals = inner.seals.get_or_insert_with(|| Seals::new(end));
+        let has_undated =
+            inner.has_undated(inner.sections.seals.as_ref().map_or(Offset::ZERO, |seals| seals.last));
+        let seals = inner.sections.seals.get_or_insert_with(|| Seals::new(end));
         seals.last = end;
         if has_undated {
             seals.note_arrival(end, time_ms);
@@ -51,7 +52,7 @@ impl PartitionState {
 
     /// The high watermark at the last [`Seal`](crate::partition::Seal); `None` if there was none.
     pub fn last_seal(&self) -> Option<Offset> {
-        self.lock().seals.as_ref().map(|seals| seals.last)
+        self.lock().sections.seals.as_ref().map(|seals| seals.last)
     }
 
     /// Whether a block with a record at `from` or later has no timestamp.
@@ -65,7 +66,7 @@ impl PartitionState {
         let mut inner = self.lock();
         inner.start = offset;
         inner.forget_local(offset);
-        if let Some(remote) = &mut inner.remote {
+        if let Some(remote) = &mut inner.sections.remote {
             remote.start_at(offset);
         }
         inner.first_needed()
@@ -90,7 +91,7 @@ impl PartitionState {
             // Retention must go on while the bucket is away, so it believes the headers there.
             certain: start_for(Retention { ms: None, ..retention }).max(until.min(inner.local_start())),
             until,
-            unchecked_until: inner.seals.as_ref().map_or(inner.end, |seals| seals.checked_from),
+            unchecked_until: inner.sections.seals.as_ref().map_or(inner.end, |seals| seals.checked_from),
             oldest_ms: now.saturating_sub_unsigned(retention.ms.unwrap_or(u64::MAX)),
         }
     }

@@ -15,13 +15,13 @@ impl PartitionState {
     /// Applies a [`Settle`] that the leader of `epoch` has appended. It counts only if that leader has made it.
     pub(crate) fn settle(&self, settle: &Settle, epoch: LeaderEpoch) -> Bytes {
         let counts = settle.epoch == epoch;
-        self.lock().deliveries.get_or_insert_default().note(settle, counts);
+        self.lock().sections.deliveries.get_or_insert_default().note(settle, counts);
         Bytes::from_static(if counts { Settle::APPLIED } else { b"" })
     }
 
     /// Looks at the committed delivery state of the share groups.
     pub fn ledger<T>(&self, look: impl FnOnce(&Ledger) -> T) -> T {
-        match &self.lock().deliveries {
+        match &self.lock().sections.deliveries {
             Some(deliveries) => look(&deliveries.ledger),
             None => look(&Ledger::default()),
         }

@@ -29,7 +29,7 @@ impl TransactionValidator {
     }
 
     pub(crate) fn rebuild(&self) {
-        let mut open = self.state.with(|inner| Some(inner.transactions.as_ref()?.open.clone()));
+        let mut open = self.state.with(|inner| Some(inner.sections.transactions.as_ref()?.open.clone()));
         if let Some(open) = &mut open {
             for (_, event) in &self.unapplied {
                 open.take(*event);

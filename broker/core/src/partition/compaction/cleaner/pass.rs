@@ -145,17 +145,21 @@ impl Pass {
     /// Prepares a pass. It may use `free_bytes` of the leader's disk, and `secret` is random.
     pub fn new(job: Job, state: &PartitionState, tuning: Tuning, free_bytes: u64, secret: [u8; 16]) -> Self {
         let (from, dirty_from, aborted) = state.with(|inner| {
-            let running = inner.base.as_ref().and_then(|base| base.running);
+            let running = inner.sections.base.as_ref().and_then(|base| base.running);
             (
                 running.map_or(inner.start, |running| running.next),
                 inner.dirty_from(),
-                inner.transactions.as_ref().map(|it| it.aborted.clone()),
+                inner.sections.transactions.as_ref().map(|it| it.aborted.clone()),
             )
         });
         let limit = job.pass.limit;
         // Dirty records that have arrived before the last step keep the chunks in the log, until those are all copied.
         let (stepped_at, clean_bytes) = state.with(|inner| {
-            inner.base.as_ref().map_or((from, 0), |base| (base.stepped_at, base.bytes_from(Offset::ZERO)))
+            inner
+                .sections
+                .base
+                .as_ref()
+                .map_or((from, 0), |base| (base.stepped_at, base.bytes_from(Offset::ZERO)))
         });
         let pinned_until = if stepped_at > dirty_from { dirty_from } else { from };
         let lag = u32::try_from(limit.since(from.min(limit)) / LAG_PARTS).unwrap_or(u32::MAX);
@@ -231,7 +235,7 @@ impl Pass {
     /// See [`CleanerError`].
     pub fn advance(&mut self, state: &PartitionState, now: i64) -> Result<Action, CleanerError> {
         let (start, number, running) = state.with(|inner| {
-            let base = inner.base.as_ref();
+            let base = inner.sections.base.as_ref();
             (inner.start, base.map_or(0, |base| base.number), base.and_then(|base| base.running))
         });
         let (pass, slice_end) = (self.job.pass, self.work.read + SLICE_BYTES);

@@ -99,8 +99,9 @@ struct Skipped {
 impl Schedule {
     /// Looks at the replica. Call it about once a second, on followers too.
     pub fn observe(&mut self, state: &PartitionState, tuning: &Tuning, now: i64) {
-        let (start, dirty_from, end, number) = state
-            .with(|it| (it.start, it.dirty_from(), it.end, it.base.as_ref().map_or(0, |base| base.number)));
+        let (start, dirty_from, end, number) = state.with(|it| {
+            (it.start, it.dirty_from(), it.end, it.sections.base.as_ref().map_or(0, |base| base.number))
+        });
         let (settling, since) = *self.settling.get_or_insert((end, now));
         if now.abs_diff(since) >= tuning.settle_ms {
             // The replica may have been removed and added again.
@@ -144,7 +145,7 @@ impl Schedule {
             return None;
         }
         let none = Base::default();
-        let base = inner.base.as_ref().unwrap_or(&none);
+        let base = inner.sections.base.as_ref().unwrap_or(&none);
         let ago = |ms: u64| now.saturating_sub_unsigned(ms);
         let expired = || base.finished_before(ago(policy.delete_retention_ms));
         let horizon = expired().last().map_or(Offset::ZERO, |pass| pass.limit);
