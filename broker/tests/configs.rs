@@ -1,6 +1,8 @@
 //! Configs and the managers' quorum, as the clients of a whole cluster see them.
 
-use crate::support::{Cluster, Shell, client, until};
+use std::time::Duration;
+
+use crate::support::{Cluster, Shell, client, create_assigned, until};
 use kafka_protocol::messages::create_topics_request::{CreatableTopic, CreatableTopicConfig};
 use kafka_protocol::messages::describe_configs_request::DescribeConfigsResource;
 use kafka_protocol::messages::describe_quorum_request::{PartitionData, TopicData};
@@ -130,4 +132,42 @@ fn a_restart_does_not_apply_a_config_file_that_deletes_records() {
     let _broker = shell.0.start_with_config(config);
     await_text(&shell.0, "/v1/status", "which deletes up to 3 records in 1 topic.");
     assert_eq!(shell.ok("consume audit --from-beginning"), "a\nb\nc\n");
+}
+
+#[test]
+fn a_config_file_that_deletes_records_applies_when_its_delay_ends() {
+    let mut shell = Shell::start();
+    shell.ok("topic create audit -p 1");
+    shell.ok("produce audit a b c");
+    shell.0.stop_broker(1);
+
+    let cluster_configs = file(&[("log.retention.ms", "30")]);
+    let config_file_delay = Duration::from_secs(2);
+    let config =
+        broker_server::BrokerConfig { cluster_configs, config_file_delay, ..shell.0.broker_config(1) };
+    let _broker = shell.0.start_with_config(config);
+
+    let retention = || described(&shell.0.kafka(2), 2, "audit", "retention.ms");
+    until("the retention applies", || retention().filter(|value| value == "30"));
+    until("the records are deleted", || shell.ok("consume audit --from-beginning").is_empty().then_some(()));
+    until("the notice ends", || ask(&shell.0, "GET /v1/status").ok().filter(|it| it["notices"] == json!([])));
+}
+
+#[test]
+fn a_broker_is_not_decommissioned_while_only_its_config_file_keeps_records() {
+    let shell = Shell::start();
+    let cluster = &shell.0;
+    assert_eq!(create_assigned(&cluster.kafka(1), &[&[1]]), 0);
+    cluster.on_broker(3, async |broker| broker.set_config_file(file(&[("log.retention.ms", "-1")])));
+    let retention = || described(&cluster.kafka(1), 4, "1", "log.retention.ms");
+    until("the file applies", || retention().filter(|value| value == "-1"));
+
+    let decommission = || Managers::from(cluster.manager_http()).ask("DELETE /v1/brokers/3");
+    let refusal = decommission().expect_err("the topic would keep a week of records").to_string();
+    assert!(refusal.contains("1 topic would keep fewer records"), "{refusal}");
+    assert!(refusal.contains("flotilla cluster config set log.retention.ms=-1"), "{refusal}");
+
+    cluster.on_broker(1, async |broker| broker.set_config_file(file(&[("log.retention.ms", "-1")])));
+    until("the broker is decommissioned", || decommission().ok());
+    assert_eq!(retention().as_deref(), Some("-1"));
 }

@@ -118,6 +118,7 @@ impl Broker {
             brokers: gateway.display.clone(),
             is_serving: is_serving.clone(),
             unconfirmed: watch::Sender::new(None),
+            delay: config.config_file_delay,
         };
         let unconfirmed = reporter.unconfirmed.subscribe();
         let groups = Arc::new(GroupMonitor::new(gateway.clone()));

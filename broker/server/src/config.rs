@@ -3,6 +3,7 @@
 use std::net::SocketAddr;
 use std::path::PathBuf;
 use std::sync::Arc;
+use std::time::Duration;
 
 use broker_coordinators::group::Settings;
 use broker_core::service::{BrokerSettings, Listener};
@@ -45,6 +46,8 @@ pub struct BrokerConfig {
     ///
     /// [`ClusterConfigs::check_file`]: manager_metadata::configs::ClusterConfigs::check_file
     pub cluster_configs: ConfigValues,
+    /// How long those that would delete records wait for a confirmation, before they apply anyway.
+    pub config_file_delay: Duration,
     /// The data directory; created if it does not exist.
     pub data: PathBuf,
     /// Partitions and replicas of a topic whose creator does not choose them.

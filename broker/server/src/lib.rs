@@ -34,5 +34,6 @@ pub use backend::topic_defaults::{DEFAULT_COORDINATORS, DEFAULT_REPLICAS, TopicD
 pub use backup::backups::{BackupConfig, DEFAULT_BACKUP_INTERVAL};
 pub use broker::Broker;
 pub use config::{BrokerConfig, OutsideListener, StartBrokerError};
+pub use config_file::CONFIG_FILE_DELAY;
 pub use replicas::cleaner::DEFAULT_CLEANER_RATE;
 pub use replicas::registry::Registry;

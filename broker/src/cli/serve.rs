@@ -117,6 +117,7 @@ fn config(
         managers: args.managers,
         local_manager: args.local_manager,
         cluster_configs: args.cluster_configs,
+        config_file_delay: broker_server::CONFIG_FILE_DELAY,
         data: args.data,
         defaults: TopicDefaults {
             partitions: options.default_partitions,

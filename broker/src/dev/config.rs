@@ -107,6 +107,7 @@ impl DevConfig {
             rack: None,
             local_manager: None,
             cluster_configs: Default::default(),
+            config_file_delay: broker_server::CONFIG_FILE_DELAY,
             managers: self.manager_list()?,
             data: broker_data(&self.data, position),
             defaults: TopicDefaults {

@@ -224,6 +224,7 @@ impl Cluster {
             rack: None,
             local_manager: None,
             cluster_configs: Default::default(),
+            config_file_delay: broker_server::CONFIG_FILE_DELAY,
             managers: self.manager_list().parse().expect("a list of managers"),
             data: self.data(id),
             defaults: TopicDefaults {

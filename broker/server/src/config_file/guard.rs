@@ -21,8 +21,6 @@ use tokio::time::{Instant, timeout_at};
 
 use super::Reporter;
 
-/// How long values wait for a confirmation before they apply anyway.
-const DELAY: Duration = Duration::from_secs(3600);
 /// Records that the new retention deletes this soon count as deleted, so that a retention of seconds does not pass as harmless.
 const SOON_MS: i64 = 10 * 60_000;
 /// The topics that are not counted in this time stay uncounted.
@@ -90,7 +88,7 @@ impl<'a> Guard<'a> {
 
     /// Whether `wanted` may be reported now. If not, this returns when the question is worth asking again.
     pub(super) async fn permits(&mut self, metadata: &Metadata, wanted: &ConfigValues) -> bool {
-        let Reporter { managers, brokers, is_serving, unconfirmed } = self.reporter;
+        let Reporter { managers, brokers, is_serving, unconfirmed, delay } = self.reporter;
         let me = managers.handle().id();
         let values = with_deleting_configs(&ConfigValues::new(), wanted);
         let change = describe(&metadata.cluster_configs().file_of(me), &values);
@@ -104,7 +102,7 @@ impl<'a> Guard<'a> {
             return true;
         }
 
-        let applies_at = self.delay.end(&values, Instant::now());
+        let applies_at = self.delay.end(&values, Instant::now() + *delay);
         if Instant::now() >= applies_at {
             tracing::warn!(%change, "config file: the delay has ended, and the new retention deletes up to {loss}");
             return true;
@@ -129,10 +127,11 @@ impl<'a> Guard<'a> {
 struct Delay(Option<(ConfigValues, Instant)>);
 
 impl Delay {
-    /// When these values apply. Another reload of the same values neither shortens nor restarts their delay.
-    fn end(&mut self, values: &ConfigValues, now: Instant) -> Instant {
+    /// When these values apply, which is `if_new` unless they wait already. So another reload of the same values neither shortens
+    /// nor restarts their delay.
+    fn end(&mut self, values: &ConfigValues, if_new: Instant) -> Instant {
         self.0.take_if(|(waiting, _)| waiting != values);
-        self.0.get_or_insert_with(|| (values.clone(), now + DELAY)).1
+        self.0.get_or_insert_with(|| (values.clone(), if_new)).1
     }
 }
 
@@ -225,13 +224,13 @@ mod tests {
 
     #[test]
     fn only_other_values_restart_the_delay() {
-        let start = Instant::now();
-        let later = start + DELAY / 2;
+        let first = Instant::now();
+        let later = first + Duration::from_secs(1);
         let mut delay = Delay::default();
 
-        assert_eq!(delay.end(&file("log.retention.ms", "30"), start), start + DELAY);
-        assert_eq!(delay.end(&file("log.retention.ms", "30"), later), start + DELAY);
-        assert_eq!(delay.end(&file("log.retention.ms", "31"), later), later + DELAY);
+        assert_eq!(delay.end(&file("log.retention.ms", "30"), first), first);
+        assert_eq!(delay.end(&file("log.retention.ms", "30"), later), first);
+        assert_eq!(delay.end(&file("log.retention.ms", "31"), later), later);
     }
 
     #[test]

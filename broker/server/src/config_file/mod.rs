@@ -17,6 +17,9 @@ use tokio::time::sleep;
 use self::guard::Guard;
 pub(crate) use self::guard::Unconfirmed;
 
+/// How long a config file that would delete records waits for a confirmation, as the manual promises.
+pub const CONFIG_FILE_DELAY: Duration = Duration::from_secs(3600);
+
 /// How long a starting broker keeps its clients waiting for the report.
 const FIRST_REPORT: Duration = Duration::from_secs(3);
 /// The pause before the managers are asked again for the current metadata.
@@ -30,6 +33,8 @@ pub(crate) struct Reporter {
     pub(crate) is_serving: watch::Receiver<bool>,
     /// Tells the status about values that wait.
     pub(crate) unconfirmed: watch::Sender<Option<Unconfirmed>>,
+    /// How long values wait for a confirmation before they apply anyway.
+    pub(crate) delay: Duration,
 }
 
 impl Reporter {
