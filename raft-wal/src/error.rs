@@ -273,8 +273,8 @@ pub enum OpenError {
     #[error(
         "{} is a copy: its LOCK file is not the one that was last in use. An older copy lacks entries and votes, so starting \
          it can lose acknowledged data. If this is the newest copy and the original will never run again, start once with \
-         `Options::moved`. A single node has no other data, so never remove its directory. If other nodes hold the same data, \
-         and only then, you can move an older copy aside, start the node, and restore its voting rights with `add_voter`",
+         `Options::moved`. A single node has no other data, so never remove its directory. Only if other nodes hold the same \
+         data can you move an older copy aside, start the node, and restore its voting rights with `add_voter`",
         .dir.display()
     )]
     Copied {

@@ -93,7 +93,7 @@ def _break_managers(dev, report):
     started = run([binary("broker"), "dev", "start", 101, "--http", managers])
     report.check(
         "`broker dev start` asks a manager that runs",
-        (started.returncode, started.stdout) == (0, "manager 101 starts\n"),
+        (started.returncode, started.stdout) == (0, "manager 101 is starting\n"),
         started.stdout + started.stderr,
     )
     dev.wait_healthy("with three managers again")

@@ -47,7 +47,7 @@ impl Roster {
             return DevAnswer::Unknown(format!("there is no node {id}: use one of{ids}"));
         };
         let (state, cut, what) = match (node.state, action) {
-            (NodeState::Stopped, Action::Start) => (NodeState::Running, false, "starts"),
+            (NodeState::Stopped, Action::Start) => (NodeState::Running, false, "is starting"),
             (NodeState::Stopped, Action::Kill) => return refuse(node, "is already stopped"),
             (NodeState::Stopped, _) => return refuse(node, "is stopped: start it first"),
             (NodeState::Running | NodeState::Paused, Action::Kill) => {
@@ -137,7 +137,7 @@ mod tests {
              1 kill: done broker 1 is killed
              1 kill: refused broker 1 is already stopped
              1 pause: refused broker 1 is stopped: start it first
-             1 start: done broker 1 starts
+             1 start: done broker 1 is starting
              2 pause: done broker 2 is paused
              2 kill: done broker 2 is killed
              7 kill: refused there is no node 7: use one of 1 2 101 102",
@@ -172,7 +172,7 @@ mod tests {
             &mut roster,
             "1 cut: done broker 1 is cut off from all other nodes
              1 kill: done broker 1 is killed
-             1 start: done broker 1 starts
+             1 start: done broker 1 is starting
              1 heal: refused broker 1 is not cut off",
         );
     }

@@ -81,8 +81,8 @@ fn log(error: &OpenError) -> String {
         OpenError::Copied { dir } => format!(
             "{} is a copy: its LOCK file is not the one that was last in use. An older copy lacks entries and votes, so \
              starting it can lose acknowledged data. If this is the newest copy and the original will never run again, start \
-             once with --moved. A single node has no other data, so never remove its directory. If other nodes hold the same \
-             data, and only then, you can move an older copy aside, start the node, and restore its voting rights with `replace`",
+             once with --moved. A single node has no other data, so never remove its directory. Only if other nodes hold the \
+             same data can you move an older copy aside, start the node, and restore its voting rights with `replace`",
             dir.display()
         ),
         OpenError::OnlyCopy { group, file, offset } => format!(

@@ -49,8 +49,8 @@ impl Bootstrap {
     /// What to say about an empty list. Users see only what rules allow.
     pub(in crate::cli) fn none(&self, things: &str) -> String {
         let has_login = self.login.is_some() || self.oauth_token_file.is_some();
-        let which = if has_login { "that you may see" } else { "yet" };
-        format!("There are no {things} {which}.")
+        let which = if has_login { " that you may see" } else { "" };
+        format!("There are no {things}{which}.")
     }
 }
 
