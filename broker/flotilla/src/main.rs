@@ -56,7 +56,7 @@ const USAGE: u8 = 2;
 
 /// A durable, replicated queue for Kafka clients.
 #[derive(Parser)]
-#[command(name = "flotilla", version, before_help = EXAMPLES)]
+#[command(name = "flotilla", version = env!("VERSION_WITH_COMMIT"), before_help = EXAMPLES)]
 struct Cli {
     /// Use the cluster addresses and credentials from this profile in ~/.config/flotilla/profiles.toml. Default:
     /// FLOTILLA_PROFILE, or else the profile `default`.
