@@ -6,6 +6,7 @@ use std::os::unix::fs::MetadataExt;
 use std::path::Path;
 
 use crate::disk::fs::Birth;
+use crate::disk::space::Space;
 
 /// Whether syncfs(2) on this directory makes all writes durable, and reports every one that has failed.
 #[cfg(target_os = "linux")]
@@ -58,6 +59,22 @@ pub(super) fn overwrite_in_place(file: &File) {
 
 #[cfg(not(target_os = "linux"))]
 pub(super) fn overwrite_in_place(_file: &File) {}
+
+/// The size and the free space of the file system that contains `dir`.
+#[cfg(not(target_os = "macos"))]
+pub(super) fn space(dir: &Path) -> io::Result<Space> {
+    let found = rustix::fs::statvfs(dir)?;
+    let bytes = |blocks: u64| blocks.saturating_mul(found.f_frsize);
+    Ok(Space { free: bytes(found.f_bavail), total: bytes(found.f_blocks) })
+}
+
+/// On macOS, statvfs(3) truncates block counts to 32 bits, so a large volume could look full. statfs(2) reports 64 bits.
+#[cfg(target_os = "macos")]
+pub(super) fn space(dir: &Path) -> io::Result<Space> {
+    let found = rustix::fs::statfs(dir)?;
+    let bytes = |blocks: u64| blocks.saturating_mul(found.f_bsize.into());
+    Ok(Space { free: bytes(found.f_bavail), total: bytes(found.f_blocks) })
+}
 
 /// The inode of a file, and its creation time if the system reports one.
 pub(super) fn birth(path: &Path) -> io::Result<Birth> {

@@ -8,6 +8,9 @@
 //!
 //! The kernel may forget that a write has failed once the file is closed. Where syncfs(2) is reliable, it still reports
 //! that. Elsewhere a file is synced before it is closed, and syncfs(2) is never called.
+//!
+//! Every sync of a file or a directory must be [`File::sync_data`] or [`File::sync_all`]. On macOS these use `F_FULLFSYNC`,
+//! whereas fsync(2) leaves the data in the drive's cache.
 
 use std::collections::HashMap;
 use std::fs::{self, File, OpenOptions};
@@ -260,6 +263,7 @@ fn uncache(file: &File, offset: u64) {
 #[cfg(not(target_os = "linux"))]
 fn uncache(_file: &File, _offset: u64) {}
 
+/// Reserves nothing. On macOS, rustix's `fallocate` ends with ftruncate(2), which would cut off the end of a longer file.
 #[cfg(not(target_os = "linux"))]
 fn allocate(_file: &File, _bytes: u64) -> io::Result<()> {
     Ok(())
@@ -412,14 +416,13 @@ impl Fs for RealFs {
     }
 
     fn space(&self, dir: &Path) -> io::Result<Option<Space>> {
-        let found = rustix::fs::statvfs(dir)?;
-        let bytes = |blocks: u64| blocks.saturating_mul(found.f_frsize);
+        let space = platform::space(dir)?;
         // A file system without a size, such as ramfs, reports zeros.
-        Ok((found.f_blocks > 0).then(|| Space { free: bytes(found.f_bavail), total: bytes(found.f_blocks) }))
+        Ok((space.total > 0).then_some(space))
     }
 
     fn boot(&self) -> io::Result<Option<u128>> {
-        // Only Linux has this file.
+        // Only Linux has this file. Without a boot id, an opening assumes that any crash may have been a power cut.
         let id = fs::read_to_string("/proc/sys/kernel/random/boot_id").unwrap_or_default();
         Ok(u128::from_str_radix(&id.trim().replace('-', ""), 16).ok())
     }
