@@ -30,8 +30,12 @@ impl Ledger {
     /// Opens or creates the file. Each commit is durable, so the machine needs no `sync`.
     pub(crate) fn open(path: &Path) -> rusqlite::Result<Self> {
         let connection = Connection::open(path)?;
+
+        // Without this, SQLite's syncs on macOS leave a commit in the drive's cache. Other systems ignore the setting.
+        connection.execute_batch("PRAGMA fullfsync = ON")?;
         connection
             .execute_batch(&format!("PRAGMA journal_mode = WAL; PRAGMA synchronous = FULL; {TABLES}"))?;
+
         Ok(Self { connection, path: path.to_owned() })
     }
 
