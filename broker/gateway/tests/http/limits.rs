@@ -36,6 +36,7 @@ async fn a_message_may_be_as_large_as_its_topic_allows() {
 }
 
 #[tokio::test]
+#[cfg_attr(target_os = "macos", ignore = "needs the loopback address 127.0.0.2")]
 async fn a_client_that_does_not_read_its_responses_delays_only_itself() {
     let server = Server::with_lines().await;
     server.register("reader").await;
@@ -61,6 +62,7 @@ async fn a_client_that_does_not_read_its_responses_delays_only_itself() {
 }
 
 #[tokio::test]
+#[cfg_attr(target_os = "macos", ignore = "needs the loopback address 127.0.0.2")]
 async fn a_client_that_does_not_send_its_bodies_delays_only_itself() {
     let server = Server::with_lines().await;
     server.broker.choose(Setting::MaxMessageBytes(8_000_000)).await;
@@ -73,6 +75,7 @@ async fn a_client_that_does_not_send_its_bodies_delays_only_itself() {
 }
 
 #[tokio::test]
+#[cfg_attr(target_os = "macos", ignore = "needs the loopback address 127.0.0.2")]
 async fn waiting_consumers_leave_room_for_other_requests_and_all_get_the_next_message() {
     let server = Server::with_lines().await;
     server.register("reader").await;
@@ -103,6 +106,7 @@ async fn waiting_consumers_leave_room_for_other_requests_and_all_get_the_next_me
 }
 
 #[tokio::test]
+#[cfg_attr(target_os = "macos", ignore = "needs the loopback addresses 127.0.0.2 and 127.0.0.3")]
 async fn an_address_that_does_not_read_a_large_list_gets_no_further_one() {
     let server = Server::with_lines().await;
     let request = b"GET /large HTTP/1.1\r\nHost: h\r\n\r\n";

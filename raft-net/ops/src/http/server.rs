@@ -302,6 +302,7 @@ mod tests {
     }
 
     #[tokio::test]
+    #[cfg_attr(target_os = "macos", ignore = "needs the loopback address 127.0.0.2")]
     async fn one_address_leaves_room_for_others() {
         let limits = ConnectionLimits { connections: 4, per_address: 2, ..ConnectionLimits::default() };
         let routes = routes();
