@@ -9,7 +9,7 @@ use raft_wal::{DiskRequest, Fs, JournalGrowth, OpenError, Options, Space, Wal, v
 
 use crate::support::turns::{Turns, maintain};
 use crate::support::watched::Watched;
-use crate::support::{DIR, Rng, close, open, small};
+use crate::support::{DIR, Rng, open, small};
 
 const KIB: u64 = 1024;
 const MIB: u64 = 1024 * KIB;
@@ -115,7 +115,7 @@ fn real_files_grow_without_losing_a_round_and_the_ballast_keeps_its_size() {
         turns.flush(&mut wal, &*fs);
         maintain(&mut wal, &*fs);
     }
-    close(wal, &*fs);
+    crate::support::close(wal, &*fs);
 
     let (wal, _) = Wal::open(fs, dir.path(), small()).unwrap();
     assert!(turns.are_in(&wal));

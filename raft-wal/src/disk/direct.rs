@@ -65,7 +65,7 @@ impl DirectFile {
         Some(file)
     }
 
-    #[cfg(test)]
+    #[cfg(all(test, target_os = "linux"))]
     pub(super) fn is_untried(&self) -> bool {
         self.file.get().is_none() && !self.is_refused.load(Ordering::Relaxed)
     }
