@@ -8,6 +8,7 @@ island, where a test can cut it off from the other nodes. Or each node has a mac
 import json
 from pathlib import Path
 
+from dumps import difference
 from stage import CommandFailed, binary, http_get, run
 from until import until
 
@@ -264,11 +265,13 @@ class Cluster:
         ).stdout
 
     def wait_same_logs(self, topic, partition, within=60):
-        """Waits until all replicas of a partition have the same log. Returns it as text."""
+        """Waits until all replicas of a partition have the same entries. Returns the longest log as text."""
 
         def same():
-            texts = {self.dump(broker, topic, partition) for broker in self.brokers}
-            return texts.pop() if len(texts) == 1 else None
+            texts = {broker: self.dump(broker, topic, partition) for broker in self.brokers}
+            if found := difference(texts):
+                raise ValueError(found)
+            return max(texts.values(), key=len)
 
         return until(
             f"the logs of {topic}/{partition} are the same on all brokers",
