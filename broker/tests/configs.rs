@@ -147,7 +147,7 @@ fn a_config_file_that_deletes_records_applies_when_its_delay_ends() {
         broker_server::BrokerConfig { cluster_configs, config_file_delay, ..shell.0.broker_config(1) };
     let _broker = shell.0.start_with_config(config);
 
-    let retention = || described(&shell.0.kafka(2), 2, "audit", "retention.ms");
+    let retention = || described(&shell.0.kafka(1), 2, "audit", "retention.ms");
     until("the retention applies", || retention().filter(|value| value == "30"));
     until("the records are deleted", || shell.ok("consume audit --from-beginning").is_empty().then_some(()));
     until("the notice ends", || ask(&shell.0, "GET /v1/status").ok().filter(|it| it["notices"] == json!([])));
@@ -155,7 +155,7 @@ fn a_config_file_that_deletes_records_applies_when_its_delay_ends() {
 
 #[test]
 fn a_broker_is_not_decommissioned_while_only_its_config_file_keeps_records() {
-    let shell = Shell::start();
+    let shell = Shell::ready(Cluster::start());
     let cluster = &shell.0;
     assert_eq!(create_assigned(&cluster.kafka(1), &[&[1]]), 0);
     cluster.on_broker(3, async |broker| broker.set_config_file(file(&[("log.retention.ms", "-1")])));
