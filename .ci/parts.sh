@@ -2,7 +2,7 @@
 # Runs the parts of .ci/long, and records which part has passed on which commit. It needs lib.sh.
 #
 # part GROUP NAME COMMAND...   declares a part. COMMAND calls `step` or `counted`, once or several times.
-# run_parts ARGUMENT...        runs the parts that the command line selects. It calls `prepare` before the first part.
+# run_parts ARGUMENT...        runs the parts that the command line selects. It calls `prepare` once for each commit.
 
 records=${target:?}/long
 names=()
@@ -42,9 +42,8 @@ has_passed() { # PART SINCE
 }
 
 # The first line stays the last result if the part is interrupted.
-run_part() { # PART
-    local commit begin=$SECONDS passed_before=${passed:?} failed_before=${failed:?} verdict=passed
-    commit=$(tested_commit)
+run_part() { # PART BUILT_COMMIT
+    local commit=$2 begin=$SECONDS passed_before=${passed:?} failed_before=${failed:?} verdict=passed
     printf '%s\t%s\tunfinished\n' "$1" "$commit" >>"$records/results.tsv"
 
     eval "${command_of[$1]}" > >(tee "$records/$1.log")
@@ -87,7 +86,7 @@ refuse() { # MESSAGE
 }
 
 run_parts() {
-    local since=HEAD is_status='' is_prepared='' words=() selected=() word name
+    local since=HEAD is_status='' prepared='' words=() selected=() word name failed_before
     while [ $# -gt 0 ]; do
         case $1 in
         --since)
@@ -120,10 +119,13 @@ run_parts() {
             continue
         fi
         # With an old program, a part would pass for a commit that it has not tested.
-        [ -n "$is_prepared" ] || prepare
-        [ -n "$is_prepared" ] || [ "$failed" -eq 0 ] || break
-        is_prepared=1
-        run_part "$name"
+        if [ "$prepared" != "$(tested_commit)" ]; then
+            prepared=$(tested_commit)
+            failed_before=$failed
+            prepare
+            [ "$failed" -eq "$failed_before" ] || break
+        fi
+        run_part "$name" "$prepared"
     done
     [ $((passed + failed)) -eq 0 ] || finish
 }

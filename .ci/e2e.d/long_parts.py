@@ -12,10 +12,11 @@ set -euo pipefail
 target=target
 . ./lib.sh
 . ./parts.sh
-prepare() { step build test ! -e target/break-build; }
+prepare() { git rev-parse HEAD >>target/built && step build test ! -e target/break-build; }
 work() { echo "$1" >>target/ran && test ! -e "target/break-$1"; }
 interrupted() { test ! -e target/interrupt || exit 9; step c work c; }
-part one a step a work a
+committing() { step a work a; test ! -e target/commit || git commit --allow-empty --message "During a run"; }
+part one a committing
 part one b step b work b
 part two c interrupted
 run_parts "$@"
@@ -32,10 +33,12 @@ class LongParts(unittest.TestCase):
         (self.dir / "target").mkdir()
 
         self.git("init")
+        self.git("config", "user.name", "test")
+        self.git("config", "user.email", "test@localhost")
         self.commit()
 
     def git(self, *words):
-        command = ["git", "-c", "user.name=test", "-c", "user.email=test@localhost", *words]
+        command = ["git", *words]
         return subprocess.run(command, cwd=self.dir, check=True, capture_output=True, text=True).stdout.strip()
 
     def commit(self):
@@ -85,6 +88,14 @@ class LongParts(unittest.TestCase):
         self.assertEqual(self.long(), (0, "abc"))
         (self.dir / "change").unlink()
         self.assertEqual(self.long(), (0, "abc"))
+
+    def test_a_commit_during_a_run_is_built_before_the_next_part(self):
+        first = self.git("rev-parse", "HEAD")
+        self.assertEqual(self.long(flags=["commit"]), (0, "abc"))
+
+        built = (self.dir / "target/built").read_text().split()
+        self.assertEqual(built, [first, self.git("rev-parse", "HEAD")])
+        self.assertEqual(self.long("--since", first), (0, "a"))
 
     def test_no_part_runs_after_a_failed_build_or_a_wrong_argument(self):
         self.assertEqual(self.long(flags=["break-build"]), (1, ""))
