@@ -76,6 +76,11 @@ impl<'a> BatchRead<'a> {
         })
     }
 
+    /// The offset of the next record to return.
+    pub(super) fn position(&self) -> Offset {
+        self.from
+    }
+
     /// Takes batches from the entries that it has asked for.
     ///
     /// # Errors

@@ -85,9 +85,11 @@ impl PartitionReader {
         Ok(view)
     }
 
+    /// Reads entries of the log, for a consumer whose next record is at `position`.
     async fn entries(
+        &self,
         log: &LogReader,
-        cold_reads: Option<&ColdReads>,
+        position: Offset,
         WantedEntries { first, last, bytes }: WantedEntries,
     ) -> Result<Entries, ReadError> {
         // The way to another thread and back would cost a consumer a fifth of its rate.
@@ -95,8 +97,9 @@ impl PartitionReader {
             return Ok(Entries { entries, is_from_disk: false });
         }
 
-        let permit = match cold_reads {
-            Some(cold_reads) => cold_reads.admit().await,
+        // The log returns the first entry whatever its size, and a block contains that entry.
+        let permit = match &self.cold_reads {
+            Some(cold_reads) => cold_reads.admit(bytes.max(self.state.block_bytes(position))).await,
             None => None,
         };
         let group = log.group();
@@ -120,8 +123,9 @@ impl PartitionReader {
         let Some(wanted) = read.next(PIECE_BYTES) else { return };
 
         let log = log.clone();
-        let cold_reads = self.cold_reads.clone();
-        let reading = async move { Self::entries(&log, cold_reads.as_deref(), wanted).await };
+        let reader = self.clone();
+        let position = read.position();
+        let reading = async move { reader.entries(&log, position, wanted).await };
         ahead.begin(&self.state, wanted.first, is_on_disk, reading);
     }
 
@@ -152,7 +156,7 @@ impl PartitionReader {
             let entries = if let Some(entries) = ready {
                 Ok(entries)
             } else {
-                Self::entries(log, self.cold_reads.as_deref(), wanted).await
+                self.entries(log, read.position(), wanted).await
             };
             let Entries { entries, is_from_disk } = match entries {
                 Ok(entries) => entries,
@@ -503,7 +507,7 @@ mod tests {
 
             let mut running = Vec::new();
             for _ in 0..32 {
-                running.push(cold_reads.admit().await);
+                running.push(cold_reads.admit(1).await);
             }
             // The paused clock moves only when no thread reads.
             let outcome = tokio::time::timeout(std::time::Duration::from_secs(1), read()).await;
@@ -511,6 +515,22 @@ mod tests {
 
             running.pop();
             assert_eq!(read().await, Ok(vec![committed[0].1.clone()]));
+        }
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_small_read_waits_for_the_memory_of_the_whole_batch() {
+        let dir = tempfile::tempdir().expect("a directory");
+        let entries = [(1, 90_000), (1, 3 << 20), (1, 90_000)];
+        let (partition, _, _machine) = partition_on(Counting::new(), dir.path(), &entries, 0, 0);
+        let cold_reads = Arc::new(ColdReads::default());
+        let partition = partition.with_cold_reads(cold_reads.clone());
+        let _running = cold_reads.admit(30 << 20).await;
+
+        for (offset, waits) in [(0, false), (1, true), (2, false)] {
+            let read = partition.read(Offset::new(offset), ReadLimit::AtMost(1));
+            let outcome = tokio::time::timeout(std::time::Duration::from_secs(1), read).await;
+            assert_eq!(outcome.is_err(), waits, "at offset {offset}");
         }
     }
 

@@ -235,6 +235,15 @@ impl PartitionState {
         self.lock().bytes_from(offset)
     }
 
+    /// Size of the batches from the one that contains `offset` to the end of its block or chunk. The result may also include the
+    /// earlier batches of that block or chunk.
+    pub(crate) fn block_bytes(&self, offset: Offset) -> u64 {
+        let inner = self.lock();
+        let Some(block) = inner.block_from(offset, i64::MIN) else { return 0 };
+
+        inner.local_bytes_from(offset).saturating_sub(inner.local_bytes_from(block.end))
+    }
+
     /// Base offset of the batch with the largest timestamp, or of the first of several. `None` also if a pass has rewritten
     /// that batch, and not yet the rest of its block or chunk.
     pub(crate) fn latest(&self) -> Option<Offset> {
