@@ -49,6 +49,9 @@ run_part() { # PART BUILT_COMMIT
     eval "${command_of[$1]}" > >(tee "$records/$1.log")
     wait $!
 
+    # A test that this machine cannot run has proved nothing about the commit.
+    if grep -E '^ *[0-9.]+ +SKIP ' "$records/$1.log" >"${logs:?}/step"; then record "$1: no test is skipped" 0 1; fi
+
     [ "$failed" -eq "$failed_before" ] && [ "$passed" -gt "$passed_before" ] || verdict=FAILED
     [ "$commit" = "$(tested_commit)" ] || commit=${commit%+changes}+changes
     printf '%s\t%s\t%s\t%d\t%d\t%d\n' "$1" "$commit" "$verdict" $((passed - passed_before)) $((failed - failed_before)) \

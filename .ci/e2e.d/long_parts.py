@@ -13,7 +13,8 @@ target=target
 . ./lib.sh
 . ./parts.sh
 prepare() { git rev-parse HEAD >>target/built && step build test ! -e target/break-build; }
-work() { echo "$1" >>target/ran && test ! -e "target/break-$1"; }
+skip() { test ! -e "target/skip-$1" || echo "    0.01  SKIP  $1: java is missing"; }
+work() { echo "$1" >>target/ran && skip "$1" && test ! -e "target/break-$1"; }
 interrupted() { test ! -e target/interrupt || exit 9; step c work c; }
 committing() { step a work a; test ! -e target/commit || git commit --allow-empty --message "During a run"; }
 part one a committing
@@ -72,6 +73,11 @@ class LongParts(unittest.TestCase):
         self.assertEqual(self.long("one"), (0, "ab"))
         self.assertEqual(self.long("a", flags=["break-a"]), (1, "a"))
         self.assertEqual(self.long("one"), (0, "a"))
+
+    def test_a_part_with_a_skipped_test_has_not_passed(self):
+        self.assertEqual(self.long(flags=["skip-b"]), (1, "abc"))
+        self.assertRegex(self.said, "b: no test is skipped\n.*java is missing")
+        self.assertEqual(self.long(), (0, "b"))
 
     def test_results_of_an_earlier_commit_count_only_with_since(self):
         first = self.git("rev-parse", "HEAD")
