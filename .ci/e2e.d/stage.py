@@ -145,13 +145,15 @@ class Stage:
         self.dir = Path(tempfile.mkdtemp(prefix=f"{name}-", dir=top))
         self.processes = []
         self.keep = bool(os.environ.get("E2E_KEEP"))
-        self._ports = set()
+        self._claims = []
 
     def __enter__(self):
         return self
 
     def __exit__(self, kind, error, trace):
         self.kill_all()
+        for claim in self._claims:
+            claim.close()
         if not self.keep:
             shutil.rmtree(self.dir, ignore_errors=True)
 
@@ -171,14 +173,25 @@ class Stage:
                 process.child.wait()
 
     def port(self):
-        """A free port on the loopback address. No two calls return the same one."""
+        """A free port on the loopback address. No other test gets the same port until this stage has ended."""
         first_outgoing = int(Path("/proc/sys/net/ipv4/ip_local_port_range").read_text().split()[0])
         for _ in range(1000):
             port = random.randrange(10_000, max(first_outgoing, 11_000))
-            if port not in self._ports and self.is_free(port):
-                self._ports.add(port)
+            if self._claim(port) and self.is_free(port):
                 return port
         raise OSError("no free port found")
+
+    def _claim(self, port):
+        """A port looks free while its server is down. So tests that run side by side each bind an abstract socket for it."""
+        claim = socket.socket(socket.AF_UNIX)
+        try:
+            claim.bind(f"\0flotilla-e2e-port-{port}")
+        except OSError:
+            claim.close()
+            return False
+
+        self._claims.append(claim)
+        return True
 
     @staticmethod
     def is_free(port):
