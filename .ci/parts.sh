@@ -41,6 +41,11 @@ has_passed() { # PART SINCE
         git merge-base --is-ancestor "$2" "$commit" 2>/dev/null && git merge-base --is-ancestor "$commit" HEAD
 }
 
+# A test that this machine cannot run has proved nothing about the commit.
+has_no_skips() { # PART
+    ! grep -E '^ *[0-9.]+ +SKIP ' "$records/$1.log"
+}
+
 # The first line stays the last result if the part is interrupted.
 run_part() { # PART BUILT_COMMIT
     local commit=$2 begin=$SECONDS passed_before=${passed:?} failed_before=${failed:?} verdict=passed
@@ -49,8 +54,7 @@ run_part() { # PART BUILT_COMMIT
     eval "${command_of[$1]}" > >(tee "$records/$1.log")
     wait $!
 
-    # A test that this machine cannot run has proved nothing about the commit.
-    if grep -E '^ *[0-9.]+ +SKIP ' "$records/$1.log" >"${logs:?}/step"; then record "$1: no test is skipped" 0 1; fi
+    has_no_skips "$1" >/dev/null || step "$1: no test is skipped" has_no_skips "$1"
 
     [ "$failed" -eq "$failed_before" ] && [ "$passed" -gt "$passed_before" ] || verdict=FAILED
     [ "$commit" = "$(tested_commit)" ] || commit=${commit%+changes}+changes
