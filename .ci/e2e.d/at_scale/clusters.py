@@ -94,8 +94,8 @@ class Clusters:
             # A volume cannot be unmounted while its broker runs.
             stack.callback(stage.kill_all)
 
-            latency = slow_disk.environment(stage.dir, disks.sync_ms) if disks.sync_ms else {}
-            yield side.flotilla(name, stage, programs, {**latency, **(env or {})}, is_encrypted)
+            slowing = slow_disk.wrapper(stage.dir, disks.sync_ms) if disks.sync_ms else []
+            yield side.flotilla(name, stage, programs, env, is_encrypted, slowing)
 
     def warm_up(self, each: Sequence[loads.Load], notes: list[str]) -> None:
         """Runs Kafka until its CPU per record stops falling, and the other sides until their journals stop growing."""

@@ -1,7 +1,7 @@
 """The floor: three processes that replicate and sync a request, and do nothing else. See floor/main.rs."""
 
 import functools
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Iterator, Sequence
 from contextlib import contextmanager
 from pathlib import Path
 
@@ -23,24 +23,22 @@ def program() -> Path:
 
 
 @contextmanager
-def started(mode: str, env: dict[str, str] | None = None) -> Iterator[tuple[Servers, flow.Topic]]:
+def started(mode: str, wrapper: Sequence[str] = ()) -> Iterator[tuple[Servers, flow.Topic]]:
     """Starts the followers and then the leader. The topic has one partition."""
     with Stage("bench-floor") as stage:
         *followers, leader = (stage.port() for _ in range(3))
         for port in (*followers, leader):
-            argv = [program(), port, stage.dir, mode, *(followers if port == leader else [])]
-            _await_listening(stage.process(f"floor-{port}", argv, env=env).start())
+            argv = [*wrapper, program(), port, stage.dir, mode, *(followers if port == leader else [])]
+            _await_listening(stage.process(f"floor-{port}", argv).start())
         yield Servers("the floor", stage), flow.Topic("floor", lambda: {f"127.0.0.1:{leader}": [0]})
 
 
-def least(
-    measure: Callable[[Servers, flow.Topic], dict[str, float]], env: dict[str, str] | None = None
-) -> dict[str, float]:
+def least(measure: Callable[[Servers, flow.Topic], dict[str, float]], wrapper: Sequence[str] = ()) -> dict[str, float]:
     """Measures costs under each mode that the file system supports, and returns the least of each."""
     found: dict[str, float] = {}
     for mode in MODES:
         try:
-            with started(mode, env) as (servers, topic):
+            with started(mode, wrapper) as (servers, topic):
                 costs = measure(servers, topic)
         except UnsupportedError:
             continue

@@ -102,13 +102,19 @@ class Side(Servers):
 
 
 def flotilla(
-    name: str, stage: Stage, programs: Path | None = None, env: dict[str, str] | None = None, is_encrypted: bool = False
+    name: str,
+    stage: Stage,
+    programs: Path | None = None,
+    env: dict[str, str] | None = None,
+    is_encrypted: bool = False,
+    wrapper: Sequence[str] = (),
 ) -> Side:
-    """Starts our programs, or those in the folder `programs`. `env` adds variables."""
+    """Starts our programs, or those in the folder `programs`. `env` adds variables, and `wrapper` runs each node."""
     cluster = Cluster(stage)
     for node in cluster.nodes:
         cluster.install(node, programs)
         cluster.nodes[node].env.update(env or {})
+        cluster.nodes[node].argv[:0] = wrapper
     if is_encrypted:
         certs = cluster.encrypt()
         side = Side(name, stage, cluster.start().wait_healthy(certs).bootstrap, certs / "ca.pem")

@@ -58,11 +58,11 @@ class TwoInEach(loads.Produce):
         return done
 
 
-def environment(directory: Path, sync_ms: int = SYNC_MS) -> dict[str, str]:
-    """The variables with which a process has the slow disk."""
-    library = directory / "slow_disk.so"
-    run(["cc", "-O2", "-shared", "-fPIC", "-o", library, Path(__file__).with_suffix(".c"), "-ldl"], check=True)
-    return {"LD_PRELOAD": str(library), "SLOW_DISK_SYNC_MS": str(sync_ms)}
+def wrapper(directory: Path, sync_ms: int = SYNC_MS) -> list[str]:
+    """The start of a command line that runs a program with the slow disk."""
+    program = directory / "slow_disk"
+    run(["cc", "-O2", "-o", program, Path(__file__).with_suffix(".c")], check=True)
+    return [str(program), str(sync_ms)]
 
 
 def measure(seconds: float, rounds: int) -> str:
@@ -70,15 +70,15 @@ def measure(seconds: float, rounds: int) -> str:
     lines[0] += " single records beside half of it: p99 | times their p50 alone |"
     lines.append("|---|---|---|---|---|---|---|---|")
     with Stage("bench") as local, Stage("bench-slow") as slow:
-        env = environment(slow.dir)
-        sides = [side.flotilla("local", local), side.flotilla("slow", slow, env=env)]
+        slowing = wrapper(slow.dir)
+        sides = [side.flotilla("local", local), side.flotilla("slow", slow, wrapper=slowing)]
         singly = loads.ProduceSingly(sides[1])
         alone = median(median(singly.sample(seconds / rounds).latencies) for _ in range(rounds)) * 1e3
 
         def p50(_servers: side.Servers, topic: flow.Topic) -> dict[str, float]:
             return {loads.P50: median(singly.run_floor(topic, seconds / 2).latencies) * 1e3}
 
-        least = floor.least(p50, env)[loads.P50]
+        least = floor.least(p50, slowing)[loads.P50]
         for partitions, records in SHAPES:
             both = [TwoInEach(one, partitions, loads.batch(records)) for one in sides]
             samples = turns.take(both, seconds, rounds)
