@@ -36,7 +36,7 @@ def play(stage, report):
         node = SingleNode(stage, f"echo $$ > {cgroup}/cgroup.procs")
         node.start()
         _tells_its_memory(node, report)
-        for load in (_producers, _consumers, _benchmark, _greedy_clients):
+        for load in (_producers, _consumers, _benchmark, _lagging_consumers, _greedy_clients):
             try:
                 load(node, report)
             finally:
@@ -135,11 +135,23 @@ def _benchmark(node, _report):
     node.command("bench", "--seconds", "5", "--partitions", "64")
 
 
-def _greedy_clients(node, report):
+def _lagging_consumers(node, report):
+    """Each partition of each request is a short read on a blocking thread, and each such thread keeps a heap."""
     node.command("topic", "create", "wide", "-p", str(WIDE))
-    node.command("topic", "create", "empty")
     node.command("produce", "wide", "first", "-p", str(WIDE - 1))
     _all_at_once(node, _produce(_batch(1000), range(WIDE), "wide"), 4, 20)
+    # These batches push the small batches out of the log's cache.
+    _all_at_once(node, _produce(_batch(1_000_000)), 4, 8)
+
+    before = node.process.status("Threads")
+    responses = _all_at_once(node, fetch("wide", WIDE, 1100, session=True), 100, 3)
+    started = node.process.status("Threads") - before
+    report.check(f"100 consumers of {WIDE} partitions all get responses", all(responses))
+    report.check("their reads share few threads", started <= 64 + 2 * os.cpu_count(), f"{started} new threads")
+
+
+def _greedy_clients(node, report):
+    node.command("topic", "create", "empty")
     node.post("/consumers", json.dumps({"topic": TOPIC, "consumer": "reader"}).encode())
     posted = f"POST /topics/{TOPIC}/messages HTTP/1.1\r\nHost: h\r\nContent-Length: 4000000\r\n\r\n".encode()
     read = f"GET /topics/{TOPIC}/messages?consumer=reader&partition=0 HTTP/1.1\r\nHost: h\r\n\r\n".encode()

@@ -4,25 +4,30 @@ use std::fs::{self, File};
 use std::io::{self, BufWriter, Read, Seek, SeekFrom, Write};
 use std::ops::Range;
 use std::path::{Path, PathBuf};
+use std::sync::Arc;
 use std::time::Duration;
 
 use async_trait::async_trait;
 use bytes::Bytes;
+use tokio::sync::Semaphore;
 
 use super::{Listed, Store, StoreError};
 
 /// The folder of the files that are being written, and the age at which one was left by a crash.
 const UNFINISHED: &str = ".unfinished";
 const ABANDONED: Duration = Duration::from_secs(24 * 3600);
+/// The most requests at a time. A mount that hangs must not occupy all the threads that consumers need for their reads.
+const MAX_REQUESTS: usize = 16;
 
 #[derive(Debug)]
 pub(super) struct Directory {
     root: PathBuf,
+    requests: Arc<Semaphore>,
 }
 
 impl Directory {
     pub(super) fn new(root: PathBuf) -> Self {
-        Self { root }
+        Self { root, requests: Arc::new(Semaphore::new(MAX_REQUESTS)) }
     }
 
     /// Works on the path of a key, on a thread that may block.
@@ -32,8 +37,14 @@ impl Directory {
         work: impl FnOnce(&Path) -> io::Result<T> + Send + 'static,
     ) -> Result<T, StoreError> {
         let path = self.root.join(key);
-        let done =
-            tokio::task::spawn_blocking(move || work(&path)).await.unwrap_or_else(|why| Err(why.into()));
+        let permit = self.requests.clone().acquire_owned().await;
+        let working = tokio::task::spawn_blocking(move || {
+            // The work continues after its caller has timed out, so the thread holds the permit.
+            let _permit = permit;
+            work(&path)
+        });
+
+        let done = working.await.unwrap_or_else(|why| Err(why.into()));
         done.map_err(|why| match why.kind() {
             io::ErrorKind::NotFound => StoreError::Absent,
             _ => StoreError::Refused(format!("cannot use {}: {why}", self.root.display())),
@@ -133,5 +144,38 @@ fn remove_abandoned(folder: &Path) {
         if age > Some(ABANDONED) {
             let _ = fs::remove_file(entry.path());
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::pin::pin;
+    use std::sync::Mutex;
+    use std::sync::atomic::{AtomicUsize, Ordering};
+    use std::task::{Context, Waker};
+
+    use super::*;
+
+    #[test]
+    fn abandoned_requests_to_a_hanging_mount_occupy_few_threads() {
+        static MOUNT: Mutex<()> = Mutex::new(());
+        static STARTED: AtomicUsize = AtomicUsize::new(0);
+        let runtime = tokio::runtime::Builder::new_current_thread().build().unwrap();
+        let _context = runtime.enter();
+        let directory = Directory::new(PathBuf::new());
+
+        let hanging = MOUNT.lock().unwrap();
+        for _ in 0..3 * MAX_REQUESTS {
+            let request = directory.at("key", |_| {
+                STARTED.fetch_add(1, Ordering::SeqCst);
+                drop(MOUNT.lock());
+                Ok(())
+            });
+            assert!(pin!(request).poll(&mut Context::from_waker(Waker::noop())).is_pending());
+        }
+        drop(hanging);
+
+        let _all_ended = runtime.block_on(directory.requests.acquire_many(MAX_REQUESTS as u32));
+        assert_eq!(STARTED.load(Ordering::SeqCst), MAX_REQUESTS);
     }
 }

@@ -22,6 +22,11 @@ const WORKER_THREAD: &str = "server-worker";
 const BLOCKING_THREAD: &str = "server-blocking";
 /// How long a thread for blocking work stays idle before it ends and gives back its share of the heap.
 const KEEP_ALIVE: Duration = Duration::from_millis(500);
+/// The threads for work that waits for a disk. Work that computes, such as decompression, adds two threads for each core.
+///
+/// Limiting the running tasks is not enough. On a busy machine, a thread is often preempted between the end of its task and
+/// becoming idle, so tokio starts another thread, up to 512 by default. Each thread keeps about 1 MB of heap.
+const WAITING_THREADS: usize = 48;
 /// Unoptimised, the Avro decoder needs 3 MB for a record at its limit of depth.
 const UNOPTIMISED_STACK_BYTES: usize = 8 << 20;
 
@@ -72,6 +77,7 @@ impl ServerRuntime {
         if cfg!(debug_assertions) {
             builder.thread_stack_size(UNOPTIMISED_STACK_BYTES);
         }
+        builder.max_blocking_threads(max_blocking_threads());
         let runtime = builder.enable_all().thread_name_fn(name).thread_keep_alive(KEEP_ALIVE).build()?;
         // Both kinds of thread take their work from one queue. So blocking work must not begin before each worker has its thread.
         let metrics = runtime.metrics();
@@ -109,6 +115,10 @@ impl ServerRuntime {
     }
 }
 
+fn max_blocking_threads() -> usize {
+    WAITING_THREADS + 2 * std::thread::available_parallelism().map_or(1, usize::from)
+}
+
 fn exit_unless_isolated(panic: &PanicHookInfo<'_>) {
     let task = match KIND.try_with(|kind| *kind) {
         Ok(Kind::Isolated) => return,
@@ -120,4 +130,29 @@ fn exit_unless_isolated(panic: &PanicHookInfo<'_>) {
     let _stderr = io::stderr().lock();
     note!("error: {task} panicked{location}, so the process exits. Start it again, and report this as a bug");
     std::process::exit(PANIC_EXIT_CODE);
+}
+
+#[cfg(test)]
+mod tests {
+    use std::collections::HashSet;
+    use std::sync::Mutex;
+
+    use super::*;
+
+    #[test]
+    fn a_burst_of_blocking_work_shares_a_limited_number_of_threads() {
+        let ServerRuntime(runtime) = ServerRuntime::new().unwrap();
+        let gate = Arc::new(Mutex::new(()));
+
+        let closed = gate.lock().unwrap();
+        let start = |_| {
+            let gate = gate.clone();
+            runtime.spawn_blocking(move || gate.lock().map(|_| std::thread::current().id()).unwrap())
+        };
+        let tasks: Vec<_> = (0..4 * max_blocking_threads()).map(start).collect();
+        drop(closed);
+
+        let threads: HashSet<_> = tasks.into_iter().map(|task| runtime.block_on(task).unwrap()).collect();
+        assert!(threads.len() <= max_blocking_threads(), "{} threads", threads.len());
+    }
 }
