@@ -36,7 +36,7 @@ AWKWARD = [
 
 
 def play(stage: Stage, report: Report) -> None:
-    play_with_kafka(stage, report, (every_field, killed, foreign_records))
+    play_with_kafka(stage, report, (every_field, killed, overlapping_runs, foreign_records))
 
 
 def every_field(case: Case) -> None:
@@ -121,6 +121,19 @@ def killed(case: Case) -> None:
     _check_returned(move, "orders")
     position = linked.position(kafka.bootstrap, "billing", "orders")[0]
     case.same("the group continues at the same record", position, committed(kafka.bootstrap, "orders")[-1].offset)
+
+
+def overlapping_runs(case: Case) -> None:
+    """A run cannot see another run's first batch yet, as after a kill while the source replicates that batch."""
+    kafka = Kafka4(case).start()
+    create(kafka.bootstrap, "wide", 40)
+    move = _cut_over(case, kafka, "wide")
+    send(move.destination.bootstrap, "wide", [Record(b"new", partition=number % 40) for number in range(200)])
+
+    runs = [case.stage.process(f"{case.name}-{number}", move.link.argv("copy-back")).start() for number in range(3)]
+    for run in runs:
+        case.check("each run succeeds", run.child.wait(WITHIN) == 0, run.log_since()[-300:])
+    _check_returned(move, "wide")
 
 
 def foreign_records(case: Case) -> None:

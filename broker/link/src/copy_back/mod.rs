@@ -4,9 +4,11 @@
 //! of an earlier run by their contents, and so it can be repeated after an interruption.
 //!
 //! - `topics`: which partitions go back, and from which offset on.
-//! - `records`: matches the records of both clusters, and appends the rest.
+//! - `records`: matches the records of both clusters.
+//! - `append`: appends the records that the source lacks.
 //! - `groups`: translates and sets the positions.
 
+mod append;
 mod groups;
 mod records;
 mod topics;

@@ -1,14 +1,13 @@
-//! Finds out which records of a partition the source has already, and appends the others.
+//! Finds out which records of a partition the source has already.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::ops::Range;
 
-use broker_client::producer::{Outcome, Producer};
-use broker_client::{Error, IfAbsent};
+use broker_client::Error;
 use broker_core::link::RecordDigest;
 use broker_core::record::builder::Sequence;
-use broker_core::record::{DEFAULT_MAX_BATCH_BYTES, DecodedBatch, HEADER_BYTES, Isolation, Offset, Repacker};
-use manager_metadata::configs::table::MAX_MESSAGE_BYTES;
+use broker_core::record::{Isolation, Offset};
+use kafka_protocol::ResponseError;
 
 use super::topics::Returning;
 use crate::link::Link;
@@ -31,7 +30,7 @@ pub(super) enum Failure {
     #[error("a transaction is open at the source, starting at offset {0}")]
     OpenTransaction(i64),
     #[error("the source rejected the records after offset {at}: {why}")]
-    Refused { at: Offset, why: String },
+    Refused { at: Offset, error: ResponseError, why: String },
     #[error("the leader at the source did not acknowledge the records after offset {at}")]
     Unanswered { at: Offset },
 }
@@ -41,7 +40,9 @@ pub(super) struct Matched {
     /// The offset of the destination after the last record that the source has.
     pub(super) next: Offset,
     /// The sequence with which an earlier run would have sent the record at `next`.
-    sequence: Option<Sequence>,
+    pub(super) sequence: Option<Sequence>,
+    /// The end offset of the partition at the source.
+    pub(super) source_end: i64,
     /// Whether the source has all records.
     pub(super) is_complete: bool,
     /// The first offset and the number of the records that only the source has.
@@ -121,6 +122,7 @@ impl Link {
         let mut matched = Matched {
             next: ours.unread.start,
             sequence: None,
+            source_end: it.cutover,
             is_complete: false,
             foreign: None,
             translated: BTreeMap::new(),
@@ -156,9 +158,9 @@ impl Link {
                     later.pop_first();
                 }
             }
-            expected = end;
+            matched.source_end = end;
         }
-        matched.translated.extend(later.into_iter().map(|offset| (offset, expected)));
+        matched.translated.extend(later.into_iter().map(|offset| (offset, matched.source_end)));
 
         // The destination's cleaner may remove a record after it has gone back. Its producer id shows that this command wrote it.
         if it.topic.is_compacted() {
@@ -174,85 +176,7 @@ impl Link {
         Ok(matched)
     }
 
-    /// Appends the committed records that the source lacks. Returns their number.
-    ///
-    /// A batch of an interrupted run can still arrive, for example after a quota has delayed it. This run therefore continues with
-    /// the producer id and the sequence of that run, so that the source refuses whichever batch comes second.
-    pub(super) async fn append(
-        &self,
-        it: &Returning,
-        matched: &Matched,
-        is_dry_run: bool,
-    ) -> Result<u64, Failure> {
-        let outcome = self.append_from(it, matched.next, matched.sequence, is_dry_run).await;
-        if matched.sequence.is_none() || !matches!(outcome, Err(Failure::Refused { .. })) {
-            return outcome;
-        }
-
-        // Either that batch has arrived, or the source has forgotten the producer. No batch of that producer can follow now.
-        let matched = self.match_records(it, BTreeSet::new()).await?;
-        self.append_from(it, matched.next, None, is_dry_run).await
-    }
-
-    async fn append_from(
-        &self,
-        it: &Returning,
-        mut from: Offset,
-        sequence: Option<Sequence>,
-        is_dry_run: bool,
-    ) -> Result<u64, Failure> {
-        let (name, number) = &it.partition;
-        let reader = self.destination_reader(it);
-        let mut repacker = Repacker::new(batch_bytes(it));
-        let mut producer = None;
-        let mut records = 0;
-
-        while from.as_i64() < it.offsets.end {
-            let (batches, end) = reader.batches(from).await?;
-            let repacked = batches
-                .iter()
-                .filter(|batch| batch.base_offset().as_i64() < it.offsets.end)
-                .try_for_each(|batch| repacker.add(&DecodedBatch::new(batch)?))
-                .and_then(|()| repacker.take());
-
-            for batch in repacked.map_err(|why| reader.damaged(from, why))? {
-                records += batch.records() as u64;
-                if is_dry_run {
-                    continue;
-                }
-                let producer = match &mut producer {
-                    Some(producer) => producer,
-                    None => {
-                        let new = Producer::new(
-                            self.source.with_retry(LEADER_RETRY).topic(name, IfAbsent::Fail).await?,
-                        );
-                        producer.insert(match sequence {
-                            Some(sequence) => new.continuing(*number, sequence),
-                            None => new,
-                        })
-                    }
-                };
-
-                let why = match producer
-                    .send_repacked([(*number, batch)].into())
-                    .await
-                    .pop()
-                    .map(|it| it.outcome)
-                {
-                    Some(Outcome::Acknowledged { .. }) => continue,
-                    Some(Outcome::Refused(error)) => {
-                        producer.refusal().map_or_else(|| error.to_string(), str::to_owned)
-                    }
-                    _ => return Err(Failure::Unanswered { at: from }),
-                };
-                return Err(Failure::Refused { at: from, why });
-            }
-            from = end;
-        }
-        Ok(records)
-    }
-
-    fn destination_reader(&self, it: &Returning) -> Reader {
+    pub(super) fn destination_reader(&self, it: &Returning) -> Reader {
         Reader::new(&self.destination, &Pacer::default(), &it.partition, it.topic.id)
     }
 
@@ -290,10 +214,4 @@ impl Link {
         let reader = Reader::new(&self.source, &self.pacer, &it.partition, topic.id);
         Ok(Some(Records::new(reader, it.cutover.max(stable.start)..stable.end)))
     }
-}
-
-/// The size of a batch before compression. A codec can add a little to records that do not compress.
-fn batch_bytes(it: &Returning) -> usize {
-    let limit = it.at_source.as_ref().and_then(|topic| topic.config(&MAX_MESSAGE_BYTES)?.parse().ok());
-    limit.unwrap_or(DEFAULT_MAX_BATCH_BYTES).min(DEFAULT_MAX_BATCH_BYTES).saturating_sub(HEADER_BYTES) / 4 * 3
 }
