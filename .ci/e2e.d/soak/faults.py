@@ -1,6 +1,7 @@
 """The faults. Each is a context manager: it begins the fault on a node, and ends it as an operator would."""
 
 import os
+import re
 import shutil
 import time
 from contextlib import contextmanager
@@ -108,7 +109,15 @@ def damaged_file(site, node, chance):
             at = chance.randrange(file.stat().st_size)
             print(f"          {how} {file.relative_to(site.data(node))} at {at} of {file.stat().st_size}", flush=True)
             _damage(file, how, at)
+        position = site.nodes[node].log_size()
         yield
+
+    # A node repairs only its logs. For a damaged snapshot, the manual tells the operator to replace the disk.
+    if files and file.suffix == ".state":
+        started = re.compile("role changed|cannot load a snapshot")
+        until(f"node {node} starts", lambda: started.search(site.nodes[node].log_since(position)), HEALED_WITHIN)
+        with lost_disk(site, node, chance):
+            print(f"          the disk of node {node} is replaced", flush=True)
     site.wait_sound(node)
 
 
