@@ -5,11 +5,12 @@ import shutil
 from collections.abc import Sequence
 from pathlib import Path
 
-from stage import run, target_directory
+from stage import installing, run, target_directory
 
 WITHIN = 600
 
 
+@installing("apt")
 def unpacked(name: str, packages: Sequence[str]) -> Path | None:
     """Unpacks the packages into target/e2e/NAME once, and returns that directory. None if apt-get is missing."""
     home = target_directory() / "e2e" / name

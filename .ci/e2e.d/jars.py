@@ -3,9 +3,10 @@
 import shutil
 from pathlib import Path
 
-from stage import repository, run, target_directory
+from stage import installing, repository, run, target_directory
 
 
+@installing("maven")
 def classpath(source):
     """The classpath for `source`, a directory beside this file with a pom.xml. None if java or mvn is missing."""
     pom = repository() / ".ci/e2e.d" / source / "pom.xml"

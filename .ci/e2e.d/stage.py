@@ -6,6 +6,7 @@ server while that is down.
 """
 
 import ctypes
+import fcntl
 import os
 import random
 import shutil
@@ -15,6 +16,7 @@ import subprocess
 import tempfile
 import urllib.error
 import urllib.request
+from contextlib import contextmanager
 from pathlib import Path
 
 from until import until
@@ -30,6 +32,16 @@ def repository():
 
 def target_directory():
     return Path(os.environ.get("CARGO_TARGET_DIR") or repository() / "target").resolve()
+
+
+@contextmanager
+def installing(tool):
+    """Lets one test at a time use a package manager. Tests that run side by side need the same files."""
+    top = target_directory() / "e2e"
+    top.mkdir(parents=True, exist_ok=True)
+    with open(top / f"{tool}.lock", "wb") as lock:
+        fcntl.flock(lock, fcntl.LOCK_EX)
+        yield
 
 
 def binary(name):

@@ -11,7 +11,7 @@ from pathlib import Path
 from typing import Any
 
 from cluster import NOT_YET, Cluster
-from stage import Process, Stage, binary, http_get, run, target_directory
+from stage import Process, Stage, binary, http_get, installing, run, target_directory
 from until import until
 
 WITHIN = 120
@@ -19,6 +19,7 @@ KEY, SECRET = "AKIAFLOTILLATEST", "a/secret+that/no/log/may/have"
 PROGRAMS = target_directory() / "e2e/stores/bin"
 
 
+@installing("micromamba")
 def install() -> bool:
     """Gets rclone, SeaweedFS and MinIO from conda-forge, unless that was done before. Returns whether they exist."""
     if not (PROGRAMS / "minio").exists() and shutil.which("micromamba"):
