@@ -54,7 +54,10 @@ pub async fn start(args: ServeArgs, wal: raft_wal::Options) -> Result<Broker, Fa
     let tokens = args.options.tokens.load().map_err(|why| Failure::new(why.to_string()))?;
     let backup = args.options.bucket.load().map_err(Failure::new)?;
     let schemas = args.options.schemas.load().map_err(Failure::new)?;
-    let broker = Broker::start(BrokerConfig { backup, schemas, ..config(args, trust, tokens, wal) }).await?;
+    let config = BrokerConfig { backup, schemas, ..config(args, trust, tokens, wal) };
+    flotilla_ops::task::spawn("allocator", crate::allocator::purge_under_pressure(config.memory));
+
+    let broker = Broker::start(config).await?;
     tracing::info!(
         id = %broker.handle().id(), kafka = %broker.kafka(), peer = %broker.peer(), data, "serve: started, joining"
     );
