@@ -67,13 +67,13 @@ def installed(report: Report) -> dict[str, Reader]:
     }
     for name, (command, tool) in CLIENTS.items():
         if not shutil.which(tool):
-            report.note("skipped", f"{name}, because {tool} is missing")
+            report.skip(f"{name}, because {tool} is missing")
         elif name not in readers:
             readers[name] = program(command)
     if tools := classpath("java-tools"):
         readers["Apache Kafka's client"] = program(short_lived(tools, SCRIPTS / "java/Ranges.java"))
     else:
-        report.note("skipped", "the client and the tools of Apache Kafka, because java or mvn is missing")
+        report.skip("the client and the tools of Apache Kafka, because java or mvn is missing")
     return readers
 
 

@@ -57,9 +57,9 @@ def start(stage: Stage, report: Report, bootstrap: str) -> list[Library]:
     if shutil.which("go"):
         commands["franz-go"] = [BUILT / "go/franz-go-groups"]
     else:
-        report.note("skipped", "franz-go, because go is missing")
+        report.skip("franz-go, because go is missing")
     if jars := java():
         commands["Java"] = short_lived(compiled(jars, SCRIPTS / "java/Groups.java", stage.dir), "Groups")
     else:
-        report.note("skipped", "the client and the tools of Apache Kafka, because java or mvn is missing")
+        report.skip("the client and the tools of Apache Kafka, because java or mvn is missing")
     return [Library(stage, name, command, bootstrap) for name, command in commands.items()]

@@ -40,7 +40,7 @@ def play(stage, report):
     if tools := classpath("java-tools"):
         _kafkas_tools(stage, report, cluster, tools)
     else:
-        report.note("skipped", "the tools of Apache Kafka, because java or mvn is missing")
+        report.skip("the tools of Apache Kafka, because java or mvn is missing")
 
 
 def _librdkafka(report, cluster):

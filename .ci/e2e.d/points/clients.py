@@ -34,7 +34,7 @@ def play(stage, report):
     cluster = Cluster(stage).start().wait_ready()
     present = {name: program for name, (program, tool) in CLIENTS.items() if shutil.which(tool)}
     for name in CLIENTS.keys() - present.keys():
-        report.note("skipped", f"{name}, because {CLIENTS[name][1]} is missing")
+        report.skip(f"{name}, because {CLIENTS[name][1]} is missing")
     env = {"NODE_PATH": str(BUILT / "kafkajs/node_modules")}
 
     def finished(name):

@@ -48,7 +48,7 @@ def play(stage: Stage, report: Report) -> None:
         with Stage("azure") as own:
             _azure(own, issuers, certs, report)
     else:
-        report.note("skipped", "Azurite, because npm is missing")
+        report.skip("Azurite, because npm is missing")
     issuers.shutdown()
 
 

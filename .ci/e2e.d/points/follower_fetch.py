@@ -166,11 +166,11 @@ def _programs(report: Report) -> dict[str, list[object]]:
     if libraries := classpath("kafka"):
         programs["java"] = short_lived(libraries, SCRIPTS / "java/Rack.java")
     else:
-        report.note("skipped", "Apache Kafka's client, because java or mvn is missing")
+        report.skip("Apache Kafka's client, because java or mvn is missing")
     if shutil.which("go"):
         programs["franz-go"] = [BUILT / "go/franz-go-rack"]
     else:
-        report.note("skipped", "franz-go, because go is missing")
+        report.skip("franz-go, because go is missing")
     return programs
 
 

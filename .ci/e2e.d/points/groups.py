@@ -33,7 +33,7 @@ def play(stage, report):
     producer.start()
     clients = group_clients()
     if "java" not in clients:
-        report.note("skipped", "the Java client, because java or mvn is missing")
+        report.skip("the Java client, because java or mvn is missing")
     groups = [_Group(stage, report, cluster, client) for client in clients]
     for group in groups:
         group.share_and_lose_a_member()

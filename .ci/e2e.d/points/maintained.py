@@ -51,7 +51,7 @@ def play(stage, report):
         sent, failed = (said.count(f"producer_send_{how}") for how in ("success", "error"))
         report.check("nor did the producer in Java", sent > 100 and failed == 0, f"{sent} sent, {failed} failed")
     else:
-        report.note("skipped", "the producer in Java, because java or mvn is missing")
+        report.skip("the producer in Java, because java or mvn is missing")
 
     report.check("the producer saw no error", client.failed == [], str(client.failed[:3]))
     sent = [ack.line for ack in client.acknowledged]

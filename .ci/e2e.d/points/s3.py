@@ -19,7 +19,7 @@ def play(stage: Stage, report: Report) -> None:
     stores.forget_variables()
     _mock(stage, report)
     if not stores.install():
-        report.note("skipped", "rclone, SeaweedFS and MinIO, because micromamba is missing")
+        report.skip("rclone, SeaweedFS and MinIO, because micromamba is missing")
         return
     with Stage("tls") as own:
         bucket = stores.Rclone(own, tls=True)

@@ -79,12 +79,12 @@ def play(stage, report):
     if tools := classpath("java-tools"):
         _java(stage, report, cluster, certs, tools)
     else:
-        report.note("skipped", "Apache Kafka's own clients, because java or mvn is missing")
+        report.skip("Apache Kafka's own clients, because java or mvn is missing")
     env = {"KAFKA_CA": str(certs / "ca.pem"), "KAFKA_USER": "ann", "KAFKA_PASSWORD": PASSWORD}
     for name in ("franz-go", "KafkaJS"):
         program, tool = CLIENTS[name]
         if shutil.which(tool) is None:
-            report.note("skipped", f"{name}, because {tool} is missing")
+            report.skip(f"{name}, because {tool} is missing")
             continue
         env["NODE_PATH"] = str(BUILT / "kafkajs/node_modules")
         done = run([*program, cluster.bootstrap, f"{NAME}-{name}"], within=WITHIN, env=env)

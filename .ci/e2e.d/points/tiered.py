@@ -180,7 +180,7 @@ def _ends(cluster: Cluster, bucket: Rclone, report: Report) -> None:
 
 def _full_disk(stage: Stage, bucket: Rclone, report: Report) -> None:
     if run(["unshare", "-rm", "true"]).returncode != 0:
-        report.note("skipped", "a full disk, because there are no user namespaces")
+        report.skip("a full disk, because there are no user namespaces")
         return
     (stage.dir / "data").mkdir()
     node = SingleNode(stage, f"mount -t tmpfs -o size=400m tmpfs {stage.dir / 'data'}")

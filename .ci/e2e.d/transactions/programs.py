@@ -28,13 +28,13 @@ def installed(stage: Stage, report: Report) -> dict[str, list[object]]:
     if shutil.which("go"):
         found["franz-go"] = [BUILT / "go/franz-go-transactions"]
     else:
-        report.note("skipped", "franz-go, because go is missing")
+        report.skip("franz-go, because go is missing")
     if (old := classpath("java-tools")) and (new := classpath("clients/java")):
         compiled(old, SCRIPTS / "java/Transactions.java", stage.dir)
         for name, libraries in {"Java 3": old, "Java 4": new}.items():
             found[name] = short_lived(f"{stage.dir}:{libraries}", "Transactions")
     else:
-        report.note("skipped", "the clients and the tools of Apache Kafka, because java or mvn is missing")
+        report.skip("the clients and the tools of Apache Kafka, because java or mvn is missing")
     return found
 
 
