@@ -1,5 +1,8 @@
 """The check that every kind of bucket must pass."""
 
+import json
+import time
+
 import linked
 from report import Report
 from single_node import SingleNode
@@ -17,12 +20,20 @@ def round_trip(stage: Stage, bucket: Bucket, name: str, report: Report) -> Singl
     tiered = ("remote.storage.enable=true", "local.retention.bytes=0")
     linked.create(node.bootstrap, "orders", 2, *tiered)
     linked.write(node.bootstrap, "orders", 3_000, size=2_000)
+    written_ms = time.time() * 1000
     before = linked.read(node.bootstrap, "orders")
 
     until("the disk drops the records", lambda: node.metric("flotilla_log_bytes") == 0, WITHIN, every=0.3)
     report.check(f"{name} serves old records", linked.read(node.bootstrap, "orders") == before)
 
+    # The objects can be in the bucket before the state file that lists them.
+    until("the recovery point passes", lambda: _recovery_point_ms(node) >= written_ms, WITHIN, every=0.3)
     done = bucket.restore("--topic", "orders", "--as", "again", "--bootstrap", node.bootstrap)
     report.require("and a restore", done.returncode == 0, done.stderr)
     report.check("which has them all", linked.read(node.bootstrap, "again") == before)
     return node
+
+
+def _recovery_point_ms(node: SingleNode) -> int:
+    backup = json.loads(node.status("backup")) or {}
+    return backup.get("recovery_point_ms") or 0

@@ -94,10 +94,9 @@ def _mock(stage: Stage, report: Report) -> None:
     until("all have a recovery point", lambda: node.metric("flotilla_backup_waiting_partitions") == 0, WITHIN, every=1)
     until("the restored copy is uploaded", lambda: node.metric("flotilla_log_bytes") == 0, WITHIN, every=0.3)
     before = len(mock.puts)
-    until("ten state files follow", lambda: len(mock.puts) >= before + 10, WITHIN)
-    report.check_none(
-        "1,000 idle partitions PUT nothing else", [key for key in mock.puts[before:] if "/state/" not in key]
-    )
+    until("ten state files and heads follow", lambda: len(mock.puts) >= before + 10, WITHIN)
+    others = [key for key in mock.puts[before:] if "/state/" not in key and "/heads/" not in key]
+    report.check_none("1,000 idle partitions PUT nothing else", others)
     node.process.kill()
     refused = run([word for word in node.process.argv if word not in bucket.flags[2:]])
     report.check("without keys the node does not start", refused.returncode == 1 and "needs keys" in refused.stderr)
