@@ -206,6 +206,8 @@ def due_records(case: Case) -> None:
     site.create("orders", f"retention.ms={HOUR_MS}")
     site.send("orders", *((None, value) for value in "abc"), timestamps=[now_ms() - 2 * HOUR_MS] * 3)
     site.wait_backed_up()
+    # Group offsets come from a round before the recovery point. If the topic is in no such round, a restore warns.
+    site.wait_backed_up()
     site.delete("orders")
 
     said = case.restore(case.spare(), "--topic", "orders", "--config", KEPT)
