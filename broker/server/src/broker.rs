@@ -23,7 +23,8 @@ use manager_metadata::{
     BrokerRegistration, FeatureLevel, ManagerClient, MetadataMachine, MetadataView, RegisterBrokerRefused,
 };
 use raft_core::ReplicaId;
-use raft_net::{Certificates, HostPort, NodeBuilder, NodeConfig, NodeHandle, open_files};
+use raft_net::{Certificates, DiskHooks, HostPort, NodeBuilder, NodeConfig, NodeHandle, open_files};
+use raft_wal::RealFs;
 use tokio::net::TcpListener;
 use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
@@ -342,6 +343,8 @@ async fn start_node(
     let node =
         node.address_book(false).max_command_bytes(MAX_STEP_BYTES).queue_bytes(capacity.node_queue_bytes());
     let node = node.io_threads(config.io_threads).journal_growth(config.journal_growth);
+    let fs = Arc::new(RealFs::with_descriptors(capacity.segment_files()));
+    let node = node.disk(DiskHooks { fs, ..DiskHooks::default() });
     let handle = node.start_log_machine(Box::new(machine)).await?;
     let (replica, peer, rack) = (handle.replica(), peer(handle.address())?, config.rack.clone());
     let registration = BrokerRegistration { replica, kafka, peer, rack, knows: FeatureLevel::NEWEST };

@@ -11,9 +11,12 @@ use flotilla_ops::metrics::MetricsText;
 
 const KIB: usize = 1 << 10;
 const MIB: usize = 1 << 20;
-/// The descriptors of direct writes, of other nodes, and of short calls to other brokers. The log's cache of open segments
-/// takes an eighth of all descriptors besides. A low limit keeps 5/16 for both together.
-const RESERVED_FILES: usize = 2_048;
+/// The descriptors that no client can take: those of open segments, and [`OTHER_FILES`]. A low limit reserves 5/16 instead.
+const RESERVED_FILES: usize = 2_560;
+/// The descriptors of direct writes, of other nodes, and of short calls to other brokers. A low limit needs 3/16 instead.
+const OTHER_FILES: usize = 1_024;
+/// The most segments that the log keeps open.
+const SEGMENT_FILES_MAX: usize = 16_384;
 /// From this `memory` setting on, the log's cache gets an eighth of the memory.
 const LARGE_CACHE_FROM_BYTES: u64 = 8 << 30;
 /// From this share of the memory on, the status has a notice.
@@ -34,7 +37,7 @@ impl Capacity {
 
     pub(crate) fn kafka(&self) -> Limits {
         let full = Limits::default();
-        let reserved = (RESERVED_FILES + self.files / 8).min(self.files * 5 / 16);
+        let reserved = RESERVED_FILES.min(self.files * 5 / 16);
         let of_others = reserved + self.http_files() + self.watch_files();
         Limits {
             connections: self.part(128 * KIB, self.files - of_others).max(1),
@@ -66,6 +69,14 @@ impl Capacity {
             listed_bytes: self.part(64, 128 * MIB),
             unsent_bytes: self.part(16, 256 * MIB),
         }
+    }
+
+    /// How many segments the log keeps open. Connections come first, because the log can reopen a segment at any time.
+    pub(crate) fn segment_files(&self) -> usize {
+        let connections = self.kafka().connections + self.http().connections + self.watch_files();
+        let left = self.files.saturating_sub(connections + OTHER_FILES.min(self.files * 3 / 16));
+
+        left.min(self.files / 8).min(SEGMENT_FILES_MAX)
     }
 
     /// See [`raft_net::NodeBuilder::queue_bytes`].
@@ -216,12 +227,23 @@ mod tests {
     }
 
     #[test]
+    fn the_log_keeps_as_many_segments_open_as_the_connections_leave() {
+        let segments = |mib, files| capacity(mib, files).segment_files();
+
+        assert_eq!(
+            [1024, 20_000, 65_536, 131_072].map(|files| segments(8192, files)),
+            [128, 1_536, 1_536, 16_384]
+        );
+        assert_eq!(segments(2048, 65_536), 8_192);
+    }
+
+    #[test]
     fn connections_follow_the_open_files_and_the_memory() {
         let connections =
             |mib, files| (capacity(mib, files).kafka().connections, capacity(mib, files).http().connections);
         assert_eq!(connections(8192, 1024), (470, 170));
-        assert_eq!(connections(8192, 20_000), (10_869, 3_333));
-        assert_eq!(connections(8192, 65_536), (40_278, 10_922));
+        assert_eq!(connections(8192, 20_000), (12_857, 3_333));
+        assert_eq!(connections(8192, 65_536), (47_958, 10_922));
         assert_eq!(connections(8192, u64::MAX), (65_536, 16_384));
         assert_eq!(connections(512, 65_536), (4_096, 1_024));
         assert_eq!(connections(8192, 0), (1, 16));
