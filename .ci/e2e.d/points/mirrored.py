@@ -34,7 +34,9 @@ TOPICS = {
     "archive": (2, {"retention.ms": "-1", "compression.type": "lz4", "max.message.bytes": "10485760"}),
 }
 RECORDS = 1000
-GROUP, COMMITTED = "billing", 700
+GROUP = "billing"
+# A busy MirrorMaker may keep only a partition's last sample, and it cannot translate an offset before its first sample.
+COMMITTED = RECORDS
 SET_FOR_TOPIC = 1
 
 
