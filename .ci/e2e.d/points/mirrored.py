@@ -6,6 +6,7 @@ translates. It copies configs at its start and then every ten minutes, so the te
 
 import signal
 import struct
+from contextlib import closing
 
 from confluent_kafka import OFFSET_BEGINNING, ConsumerGroupTopicPartitions, KafkaException, Producer, TopicPartition
 from confluent_kafka.admin import AdminClient, AlterConfigOpType, ConfigEntry, ConfigResource, NewTopic
@@ -52,11 +53,13 @@ def play(stage, report):
     _produce(kafka.bootstrap, range(RECORDS))
     positions = [TopicPartition("plain", partition, COMMITTED) for partition in range(3)]
 
-    def committed():
-        (altered,) = _done(source.alter_consumer_group_offsets([ConsumerGroupTopicPartitions(GROUP, positions)]))
-        return not any(it.error for it in altered.topic_partitions)
+    # librdkafka's admin client can abort the process while the group has no coordinator, so a consumer commits.
+    with closing(consumer(kafka.bootstrap, {"group.id": GROUP})) as member:
 
-    until("Kafka has a coordinator for the group", committed, WITHIN, every=1, ignoring=KafkaException)
+        def committed():
+            return not any(it.error for it in member.commit(offsets=positions, asynchronous=False))
+
+        until("Kafka has a coordinator for the group", committed, WITHIN, every=1, ignoring=KafkaException)
 
     settings = stage.dir / "mirror.properties"
     settings.write_text(SETTINGS.format(source=kafka.bootstrap, target=cluster.bootstrap))
