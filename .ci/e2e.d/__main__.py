@@ -41,6 +41,7 @@ POINTS = {
     "old-bucket": "old_bucket",
     "upgrade": "upgraded",
     "managers": "managers_killed",
+    "manager-stalled": "manager_stalled",
     "behind": "managers_behind",
     "greedy": "greedy",
     "small-memory": "small_memory",

@@ -389,6 +389,27 @@ fn a_group_sleeps_without_a_dead_learner_which_catches_up_when_it_returns() {
     assert_eq!(c.committed(9), c.committed(1));
 }
 
+#[test]
+fn a_learner_finds_its_sleeping_leader_again_after_the_leaders_node_seemed_silent() {
+    for voters in [1, 3] {
+        let mut c = Cluster::watched(voters);
+        c.add_learner(9);
+        c.tell_liveness();
+        let leader = node(c.elect());
+        fall_asleep(&mut c);
+
+        let now = c.now;
+        c.raft(9).peer_unreachable(now, leader);
+        c.raft(9).node_liveness(now, leader, Liveness::Silent);
+        assert_eq!(c.raft(9).soft_state().leader, None);
+
+        c.tell_liveness();
+        c.run(ms(500));
+        assert_eq!(c.raft(9).soft_state().leader, Some(leader), "with {voters} voters");
+        fall_asleep(&mut c);
+    }
+}
+
 fn fall_asleep_but(c: &mut Cluster, learner: u64) {
     let sleeps = |c: &mut Cluster, n: u64| n == learner || c.raft(n).is_asleep();
     c.run_until("all voters sleep", |c| c.nodes().into_iter().all(|n| sleeps(c, n)));

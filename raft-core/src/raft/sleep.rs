@@ -58,6 +58,12 @@ impl Raft {
         if self.concerns(node) {
             self.wake_leader();
         }
+
+        // A standing learner may know no membership, and then has kept no earlier report about its leader's node.
+        let may_have_been_silent = before == Some(Liveness::Silent) || !self.concerns(node);
+        if liveness != Liveness::Silent && may_have_been_silent {
+            self.look_for_leader(node);
+        }
     }
 
     /// Reports that `node` no longer leads this group in `term`, as its host has said ([`Effect::Withdraw`]).
@@ -215,6 +221,17 @@ impl Raft {
         follower.is_asleep = asleep;
         let reply = SleepReply { term: m.term, last: m.last, round: follower.round, asleep };
         self.send(from.node, Message::SleepReply(reply));
+    }
+
+    /// Makes a learner without a leader wake the replica on a node that has come back. That replica may have led and slept all along,
+    /// unaware that its node seemed silent. A voter would wake it with a pre-vote, but a learner never campaigns.
+    fn look_for_leader(&mut self, node: NodeId) {
+        let has_no_leader = matches!(&self.role, Role::Follower(follower) if follower.leader().is_none());
+        let term = self.hard_state.term;
+
+        if has_no_leader && !self.is_voter() && term > Term::ZERO {
+            self.send(node, Message::Wake(Wake { term }));
+        }
     }
 
     /// Whether this leader has spoken since it sent this request. Then it is awake again, and would not notice if we
