@@ -222,12 +222,7 @@ impl Restore {
                 if round < ROUNDS && is_overtaken {
                     topics::delete(&self.client, &name).await?;
                     wanted.insert(name, copy.topic);
-                } else if report.add_topic(
-                    &name,
-                    has_point(&self.backup, copy.topic),
-                    &outcomes,
-                    self.allows_gaps,
-                ) {
+                } else if report.add_topic(&name, &self.backup, copy.topic, &outcomes, self.allows_gaps) {
                     copied.outcomes.insert(name.clone(), outcomes);
                     copied.copies.insert(name, copy);
                 }
@@ -269,7 +264,7 @@ impl Restore {
             let outcomes = &copied.outcomes[name];
             let mut origin = Origin::new(&self.backup, copy.topic);
             origin.is_complete = true;
-            origin.has_gaps = !has_point(&self.backup, copy.topic)
+            origin.has_gaps = self.backup.point_of(copy.topic).is_none()
                 || outcomes.values().flatten().any(|it| !it.gaps.is_empty());
 
             let origin = origin.to_string();
@@ -282,10 +277,6 @@ impl Restore {
         await_unlinked(&self.client, &report.topics).await;
         Ok(())
     }
-}
-
-fn has_point(backup: &Backup, topic: &CatalogTopic) -> bool {
-    backup.point_of(topic).is_some()
 }
 
 fn ranges_of(copied: &Copied<'_>) -> Ranges {
@@ -307,7 +298,7 @@ pub async fn check(backup: &Backup, is_whole: bool, allows_gaps: bool, progress:
     let mut all = records::check(backup, allows_gaps, progress).await;
     for topic in &backup.catalog.topics {
         let outcomes = all.remove(&topic.name).unwrap_or_default();
-        if report.add_topic(&topic.name, has_point(backup, topic), &outcomes, allows_gaps) {
+        if report.add_topic(&topic.name, backup, topic, &outcomes, allows_gaps) {
             report.add_complete(&topic.name, &outcomes);
         }
     }

@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 
 use broker_bucket::restore::Backup;
+use broker_bucket::state::CatalogTopic;
 use flotilla_ops::table::count;
 use manager_metadata::configs::table::MIN_INSYNC_REPLICAS;
 
@@ -67,18 +68,19 @@ impl Report {
         }
     }
 
-    /// Adds the partitions of one topic. Returns whether the topic may become writable.
+    /// Adds the partitions of one topic. Returns whether the topic may become writable. `name` is the name of the restored topic.
     pub(super) fn add_topic(
         &mut self,
         name: &str,
-        has_point: bool,
+        backup: &Backup,
+        topic: &CatalogTopic,
         outcomes: &Outcomes,
         allows_gaps: bool,
     ) -> bool {
         let failures = self.failures.len();
-        if !has_point {
+        if backup.point_of(topic).is_none() {
             self.add_gap(
-                format!("the first backup of topic '{name}' is not complete: it may lack records"),
+                format!("the first backup of topic '{}' is not complete: it may lack records", topic.name),
                 allows_gaps,
             );
         }
