@@ -1,5 +1,6 @@
 """Single nodes of Apache Kafka, small enough that each case can have its own."""
 
+from pathlib import Path
 from types import SimpleNamespace
 
 from cluster import NOT_YET
@@ -14,6 +15,7 @@ from until import until
 ONE_NODE = """\
 auto.create.topics.enable=false
 log.retention.hours=-1
+replica.lag.time.max.ms=900000
 log.cleaner.dedupe.buffer.size=4000000
 group.initial.rebalance.delay.ms=0
 offsets.topic.num.partitions=1
@@ -24,6 +26,17 @@ transaction.state.log.min.isr=1
 share.coordinator.state.topic.num.partitions=1
 share.coordinator.state.topic.replication.factor=1
 share.coordinator.state.topic.min.isr=1
+"""
+# The leader holds each fetch of the follower for ten minutes, and keeps the follower in the ISR meanwhile.
+SLOW_FOLLOWER = """\
+process.roles=broker
+node.id=2
+listeners=PLAINTEXT://127.0.0.1:{port}
+log.dirs={data}
+replica.fetch.min.bytes=1000000
+replica.fetch.wait.max.ms=600000
+replica.socket.timeout.ms=900000
+request.timeout.ms=900000
 """
 WITH_ZOOKEEPER = """\
 broker.id=1
@@ -88,7 +101,20 @@ class Kafka4(Source):
         voters = f"1@127.0.0.1:{controller}"
         own = SETTINGS.format(node=1, voters=voters, port=self.port, controller=controller, data=self.data)
         self.settings.write_text(own + ONE_NODE)
-        run([*self.java, "kafka.tools.StorageTool", "format", "-t", CLUSTER, "-c", self.settings], WITHIN, check=True)
+        self._format(self.settings)
+
+    def start_slow_follower(self) -> Process:
+        """Starts broker 2. A partition that it follows commits no record until that broker is killed."""
+        settings = self.case.dir / "follower.properties"
+        own = SLOW_FOLLOWER.format(port=self.case.stage.port(), data=self.case.dir / "follower")
+        settings.write_text(self.settings.read_text() + own)
+        self._format(settings)
+
+        follower: Process = self.case.stage.process(f"{self.case.name}-follower", [*self.java, "kafka.Kafka", settings])
+        return follower.start()
+
+    def _format(self, settings: Path) -> None:
+        run([*self.java, "kafka.tools.StorageTool", "format", "-t", CLUSTER, "-c", settings], WITHIN, check=True)
 
 
 class Kafka2(Source):

@@ -5,6 +5,7 @@ import os
 from contextlib import closing
 
 from confluent_kafka import TopicPartition
+from confluent_kafka.admin import AdminClient, NewTopic
 
 import linked
 from clients import consumer
@@ -36,7 +37,7 @@ AWKWARD = [
 
 
 def play(stage: Stage, report: Report) -> None:
-    play_with_kafka(stage, report, (every_field, killed, overlapping_runs, foreign_records))
+    play_with_kafka(stage, report, (every_field, killed, overlapping_runs, uncommitted_batch, foreign_records))
 
 
 def every_field(case: Case) -> None:
@@ -134,6 +135,31 @@ def overlapping_runs(case: Case) -> None:
     for run in runs:
         case.check("each run succeeds", run.child.wait(WITHIN) == 0, run.log_since()[-300:])
     _check_returned(move, "wide")
+
+
+def uncommitted_batch(case: Case) -> None:
+    """The source commits a killed run's batch only after the next run has stopped waiting for it."""
+    kafka = Kafka4(case).start()
+    move = _cut_over(case, kafka)
+    follower = kafka.start_slow_follower()
+    admin = AdminClient({"bootstrap.servers": kafka.bootstrap})
+    until("the follower joins", lambda: 2 in admin.list_topics(timeout=WITHIN).brokers, WITHIN, every=0.5)
+    admin.create_topics([NewTopic("slow", 1, replica_assignment=[[1, 2]])])["slow"].result(WITHIN)
+
+    move.destination.create("slow", partitions=1)
+    send(move.destination.bootstrap, "slow", [Record(b"one")])
+    copying = case.stage.process(f"{case.name}-copy-back", move.link.argv("copy-back")).start()
+    until("the leader has the batch", lambda: any(it.stat().st_size for it in kafka.data.glob("slow-0/*.log")), WITHIN)
+    copying.kill()
+
+    send(move.destination.bootstrap, "slow", [Record(b"two")])
+    differences = move.refuse("copy-back")
+    case.check("the command names the cause", "has not yet committed" in str(differences), differences)
+
+    follower.kill()
+    until("the leader commits the batch", lambda: _end(kafka, "slow") > 0, WITHIN, every=0.5)
+    move.succeed("copy-back")
+    _check_returned(move, "slow")
 
 
 def foreign_records(case: Case) -> None:

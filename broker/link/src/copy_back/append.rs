@@ -20,7 +20,7 @@ use crate::link::Link;
 use crate::reader::LEADER_RETRY;
 
 /// No cluster hands out producer ids from here on: Kafka counts from 0, and Flotilla from less than 2^52.
-const FIRST_DERIVED_ID: i64 = 1 << 62;
+pub(super) const FIRST_DERIVED_ID: i64 = 1 << 62;
 
 impl Link {
     /// Appends the committed records that the source lacks. Returns their number.
@@ -34,13 +34,17 @@ impl Link {
         let mut sequence = Some(matched.sequence.unwrap_or_else(|| first_sequence(it, matched)));
 
         loop {
-            let error = match self.append_from(it, from, sequence, is_dry_run).await {
-                Err(Failure::Refused { error, .. }) if sequence.is_some() => error,
-                outcome => return outcome,
+            let outcome = self.append_from(it, from, sequence, is_dry_run).await;
+            let (&Err(Failure::Refused { error, .. }), Some(refused)) = (&outcome, sequence) else {
+                return outcome;
             };
 
-            // If no other batch has arrived, the source does not accept this producer, and must assign a new id.
             let matched = self.match_after_refusal(it, from, error).await?;
+            if matched.next <= from && is_used_by_other_run(refused, error) {
+                return Err(Failure::Uncommitted { at: from });
+            }
+
+            // If no other batch has arrived, the source does not accept this producer, and must assign a new id.
             sequence = matched.sequence.filter(|_| matched.next > from);
             from = matched.next;
         }
@@ -128,6 +132,11 @@ fn first_sequence(it: &Returning, matched: &Matched) -> Sequence {
     (it.topic.id, &it.partition, matched.next.as_i64(), matched.source_end).hash(&mut hasher);
 
     Sequence { producer: FIRST_DERIVED_ID + (hasher.finish() >> 3) as i64, epoch: 0, first: 0 }
+}
+
+/// Whether the refusal shows that the source has another run's batch with this sequence. A new id would duplicate that batch.
+fn is_used_by_other_run(refused: Sequence, error: ResponseError) -> bool {
+    error == ResponseError::OutOfOrderSequenceNumber && refused.producer >= FIRST_DERIVED_ID
 }
 
 /// The size of a batch before compression. A codec can add a little to records that do not compress.

@@ -9,6 +9,7 @@ use broker_core::record::builder::Sequence;
 use broker_core::record::{Isolation, Offset};
 use kafka_protocol::ResponseError;
 
+use super::append::FIRST_DERIVED_ID;
 use super::topics::Returning;
 use crate::link::Link;
 use crate::origin::Origin;
@@ -33,6 +34,8 @@ pub(super) enum Failure {
     Refused { at: Offset, error: ResponseError, why: String },
     #[error("the leader at the source did not acknowledge the records after offset {at}")]
     Unanswered { at: Offset },
+    #[error("the source has not yet committed the records after offset {at}, which another run has sent")]
+    Uncommitted { at: Offset },
 }
 
 /// How the records since the cutover correspond.
@@ -146,6 +149,13 @@ impl Link {
 
                 let Some(Written { record: same, .. }) = ours.find(1 + removed, is_same).await? else {
                     unmatched.entry(sequence.producer).or_insert((record.offset.as_i64(), 0)).1 += 1;
+
+                    // The destination's cleaner may have removed the last records that went back. Their sequences stay used.
+                    let is_last_producer =
+                        matched.sequence.is_some_and(|last| last.producer == sequence.producer);
+                    if is_last_producer && sequence.producer >= FIRST_DERIVED_ID {
+                        matched.sequence = Some(sequence);
+                    }
                     continue;
                 };
                 own_producers.insert(sequence.producer);
