@@ -81,6 +81,9 @@ def read(bootstrap: str, topic: str) -> list[tuple[Any, ...]]:
                     found.append((it.partition(), it.offset(), it.timestamp(), it.key(), it.value(), it.headers()))
                 elif it.error().code() == KafkaError._PARTITION_EOF:
                     unread.discard(it.partition())
+                elif it.error().code() == KafkaError._AUTO_OFFSET_RESET:
+                    # The log start has passed the reader, which now stops fetching.
+                    raise KafkaException(it.error())
             return not unread
 
         until(f"{topic} is read", is_read, WITHIN, every=0)
