@@ -91,3 +91,9 @@ fn a_tick_that_is_too_low_after_a_partial_list_makes_no_group_skip_work() {
 fn a_copy_without_a_sign_does_not_continue_a_pruned_timeline() {
     assert_healthy(&[482, 691]);
 }
+
+/// In this seed the disks are copied after the cluster has begun a timeline, and before its broker has joined that timeline.
+#[test]
+fn a_copy_does_not_join_the_timeline_that_its_original_has_asked_for() {
+    assert_healthy(&[315_409_069]);
+}

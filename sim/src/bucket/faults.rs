@@ -161,7 +161,9 @@ impl State {
         copy.origin = Some((sign, timeline));
         copy.cluster.is_recovered |= sign == Sign::Recovered;
         for machine in &mut copy.machines {
-            machine.checkpoint.is_copy |= sign == Sign::Copied;
+            if sign == Sign::Copied {
+                machine.checkpoint.mark_copied();
+            }
             machine.starts_ms = self.now_ms + self.rng.below(6) as i64 * STEP_MS;
         }
 

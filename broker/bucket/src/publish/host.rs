@@ -37,6 +37,17 @@ pub struct Checkpoint {
     pub written_ms: Option<i64>,
 }
 
+impl Checkpoint {
+    /// Records that this checkpoint was read from a copy of the file that the broker has written.
+    pub fn mark_copied(&mut self) {
+        // The original has asked for a new timeline, and may have received it. The copy must not take that timeline for its own.
+        if self.is_copy {
+            self.timeline = None;
+        }
+        self.is_copy = true;
+    }
+}
+
 /// What the metadata says about the bucket.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct ClusterState {

@@ -41,7 +41,9 @@ impl CheckpointFile {
         let is_same = |(stored, found): (Birth, Birth)| {
             stored.inode == found.inode && (stored.nanos == found.nanos || stored.nanos.min(found.nanos) == 0)
         };
-        checkpoint.is_copy |= !stored.zip(self.birth()).is_none_or(is_same);
+        if !stored.zip(self.birth()).is_none_or(is_same) {
+            checkpoint.mark_copied();
+        }
         checkpoint
     }
 
