@@ -34,7 +34,7 @@ from points.faults import lost_commits  # noqa: E402
 from recovery.tests import DrillChecker, TimelineCustody  # noqa: E402, F401
 from report import Report  # noqa: E402
 from soak.tests import WriteCache  # noqa: E402, F401
-from soak.usage import is_flat  # noqa: E402
+from soak.usage import cached_descriptors, is_flat  # noqa: E402
 from stage import Stage, run  # noqa: E402
 from steady import Stream  # noqa: E402
 from until import TimedOut, until  # noqa: E402
@@ -372,6 +372,9 @@ class Soak(unittest.TestCase):
     def test_a_leak_is_not_flat_but_a_cache_that_fills_is(self):
         self.assertFalse(is_flat(list(range(100, 190)), "MiB"))
         self.assertTrue(is_flat([min(minute * 10, 150) for minute in range(90)], "MiB"))
+
+    def test_only_two_descriptors_of_a_live_file_count_as_cached(self):
+        self.assertEqual(cached_descriptors(["/1.seg"] * 5 + ["/2.state", "/3.seg (deleted)", "socket:[7]"]), 3)
 
 
 class Documents(unittest.TestCase):

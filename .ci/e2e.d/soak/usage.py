@@ -1,28 +1,55 @@
 """The memory and the file descriptors of a process, over time."""
 
 import os
+from collections import Counter
+from contextlib import suppress
+from pathlib import Path
 from statistics import median
 
 # Caches fill during the first third of a run. The last third may use this much more than the second.
 GROWTH = 1.1
 SLACK = {"MiB": 8, "descriptors": 16}
+# A file that is written with direct I/O is open twice.
+DESCRIPTORS_PER_FILE = 2
 
 
 class Usage:
     def __init__(self, process):
         self.process = process
         self.samples = {unit: [] for unit in SLACK}
+        self.cached = 0
 
     def sample(self):
         self.samples["MiB"].append(self.process.status("RssAnon") // 1024)
-        self.samples["descriptors"].append(len(os.listdir(f"/proc/{self.process.pid}/fd")))
+
+        paths = open_paths(self.process.pid)
+        self.cached = cached_descriptors(paths)
+        self.samples["descriptors"].append(len(paths) - self.cached)
 
     def __str__(self):
-        return f"{self.process.name}: " + ", ".join(f"{values[-1]} {unit}" for unit, values in self.samples.items())
+        latest = ", ".join(f"{values[-1]} {unit}" for unit, values in self.samples.items())
+        return f"{self.process.name}: {latest}, and {self.cached} more for its logs"
 
     def check(self, report):
         for unit, values in self.samples.items():
             report.check(f"{self.process.name} stays flat", is_flat(values, unit), f"{unit} by thirds: {thirds(values)}")
+
+
+def open_paths(pid):
+    paths = []
+    for link in Path(f"/proc/{pid}/fd").iterdir():
+        with suppress(FileNotFoundError):
+            paths.append(os.readlink(link))
+    return paths
+
+
+def cached_descriptors(paths):
+    """Counts the descriptors of live segments and snapshots. Their cache is too large to fill in one run.
+
+    Linux appends " (deleted)" to the path of a deleted file, so its descriptors still count as a leak.
+    """
+    files = Counter(path for path in paths if path.endswith((".seg", ".state")))
+    return sum(min(count, DESCRIPTORS_PER_FILE) for count in files.values())
 
 
 def thirds(values):
