@@ -10,7 +10,7 @@ import os
 import tarfile
 from pathlib import Path
 
-from confluent_kafka import Consumer, KafkaException, Producer, TopicPartition
+from confluent_kafka import Consumer, KafkaError, KafkaException, Producer, TopicPartition
 
 import migration
 import replicas
@@ -107,7 +107,7 @@ def _read_queue(stage, report):
         report.check_none("it takes more", stream.check(cluster.bootstrap, [count + 1] * stream.partitions))
         replicas.wait_equal(cluster, stream.topic)
     asked = [TopicPartition("small", 0), TopicPartition("wide", 19)]
-    found = {(each.offset, each.metadata) for each in _group(cluster).committed(asked, timeout=60)}
+    found = {(each.offset, each.metadata) for each in _committed(_group(cluster), asked)}
     report.check("the group has its offsets", found == {(70, "a note"), (219, "n" * 4000)}, str(found)[:60])
     report.check("a deleted topic stays deleted", "deleted" not in cluster.broker("topic", "list"))
     report.check("a topic has its settings", "1500000" in cluster.broker("topic", "describe", "large", "--json"))
@@ -131,6 +131,20 @@ def _send(cluster, stream, offsets):
 
 def _group(cluster):
     return Consumer({"bootstrap.servers": cluster.bootstrap, "group.id": GROUP, "log_level": 0})
+
+
+def _committed(group, partitions):
+    """Follows the coordinator, which can move when the brokers balance their leaders ten seconds after their start."""
+
+    def fetch():
+        try:
+            return group.committed(partitions, timeout=60)
+        except KafkaException as error:
+            if error.args[0].code() != KafkaError.NOT_COORDINATOR:
+                raise
+            return None
+
+    return until("the group's coordinator responds", fetch, 60)
 
 
 def _commit(group, offsets):
