@@ -12,7 +12,7 @@ use crate::full::mutant::Mutant;
 use crate::full::plan::Micros;
 use crate::rng::{Rng, Stream};
 
-const WEEK: Duration = Duration::from_secs(7 * 24 * 3_600);
+pub(super) const WEEK: Duration = Duration::from_secs(7 * 24 * 3_600);
 
 pub(super) struct Delays {
     rng: Rng,

@@ -29,6 +29,8 @@ const LETTER: Micros = 30_000;
 /// How long a read takes, and one in twenty. Other workers, resets, retention and passes overtake it meanwhile.
 const READ: Micros = 2_000;
 const SLOW_READ: Micros = 200_000;
+/// How long all reads of a host can stall. The host may lose its leadership meanwhile.
+const READ_STALL: Micros = 2_000_000;
 
 /// The leader of the partition in one epoch.
 #[derive(Clone)]
@@ -168,8 +170,7 @@ impl Leader {
         let (ReadLimit::AtMost(bytes) | ReadLimit::AtLeastOneBatch(bytes)) = limit;
         let reading = self.io.ask(move |it, respond| {
             let read = it.read_shared(host, isolation, from, bytes)?;
-            let longest = if it.healing.is_none() && it.shares.rng.chance(50) { SLOW_READ } else { READ };
-            let delay = it.shares.rng.below(longest);
+            let delay = it.read_time(host);
             it.after(it.place(host), delay, |it| respond(it, read));
             Ok(())
         });
@@ -178,6 +179,22 @@ impl Leader {
 }
 
 impl Cluster {
+    /// How long the next read of a host takes.
+    fn read_time(&mut self, host: usize) -> Micros {
+        let rng = &mut self.shares.rng;
+        if self.healing.is_some() {
+            return rng.below(READ);
+        }
+
+        let stall_end = self.shares.read_stalls.entry(host).or_default();
+        if *stall_end < self.now && rng.chance(10) {
+            *stall_end = self.now + rng.below(READ_STALL);
+        }
+
+        let longest = if rng.chance(50) { SLOW_READ } else { READ };
+        stall_end.saturating_sub(self.now) + rng.below(longest)
+    }
+
     /// One read in a hundred fails.
     fn read_shared(
         &mut self,

@@ -6,6 +6,7 @@ use broker_core::record::Offset;
 use broker_core::service::share::{AcknowledgeType, Acknowledgements, AcquireLimit, LockOwner, Remarks};
 
 use super::Cluster;
+use super::share_delays::WEEK;
 use super::share_steps::Lease;
 use super::tasks::{Call, Place};
 use crate::full::app::shares::each;
@@ -110,7 +111,10 @@ impl Cluster {
         let time = self.shares.rng.below(longest);
         self.after(Place::Client, time, move |it| {
             let postpones = worker.session.is_none() && it.shares.delays.postpones();
+            // This continues after the faults have ended, so that some groups end at their bound of delayed records.
+            let postpones_all = held.remarks.delay == Some(WEEK);
             let ranges = ranges(jobs.into_iter().map(|offset| match it.verdict_on(offset) {
+                _ if postpones_all => (offset, AcknowledgeType::Postpone),
                 AcknowledgeType::Release if postpones => (offset, AcknowledgeType::Postpone),
                 verdict => (offset, verdict),
             }));

@@ -41,6 +41,8 @@ pub(super) struct Shares {
     /// The host that is cut off from the managers for good, and the configs that it has last heard of.
     cut_off: (usize, Vec<SharePolicy>),
     pub(super) leaders: BTreeMap<usize, Running>,
+    /// For each host, when the last stall of its reads ends.
+    pub(super) read_stalls: BTreeMap<usize, Micros>,
     /// The commands of all leaders.
     pub(super) settles: Vec<Settle>,
     /// When the last one was submitted.
@@ -84,6 +86,7 @@ impl Shares {
             cut_off: (rng.below(plan.nodes as u64) as usize, policies.clone()),
             book: Rc::new(RefCell::new(Book::new(policies, delays.of_topic()))),
             leaders: BTreeMap::new(),
+            read_stalls: BTreeMap::new(),
             settles: Vec::new(),
             submitted_at: 0,
             mishaps: rng.between(10, 120),
