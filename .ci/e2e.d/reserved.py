@@ -94,8 +94,14 @@ class ReservedName:
         self._written += compacted.write(self._cluster.bootstrap, TOPIC, updates(200, 30, seed))
 
     def _producer(self, name: str) -> Producer:
-        silent = {"logger": logging.Logger("librdkafka", logging.CRITICAL + 1)}
-        producer = Producer({"bootstrap.servers": self._cluster.bootstrap, "transactional.id": name, **silent})
+        config = {
+            "bootstrap.servers": self._cluster.bootstrap,
+            "transactional.id": name,
+            "logger": logging.Logger("librdkafka", logging.CRITICAL + 1),
+            # After a re-bootstrap, librdkafka can wait for a coordinator that it has discarded: see docs/clients.md.
+            "metadata.recovery.strategy": "none",
+        }
+        producer = Producer(config)
         producer.init_transactions(WITHIN)
         return producer
 
