@@ -77,6 +77,17 @@ def free_address() -> str:
                 return f"127.0.0.1:{port}"
 
 
+def refuses_damaged(program: Path, backup: Path, founder: str) -> bool:
+    content = bytearray(backup.read_bytes())
+    content[len(content) // 2] ^= 1
+    damaged = backup.with_name("damaged.backup")
+    damaged.write_bytes(content)
+
+    argv = [str(program), "1", str(backup.with_name("refused")), founder, str(damaged)]
+    ended = subprocess.run(argv, input="", capture_output=True, text=True, timeout=DEADLINE, check=False)
+    return ended.returncode == 1 and "Damaged" in ended.stderr
+
+
 def ledger(program: Path, home: Path, luck: random.Random) -> Iterator[tuple[str, bool]]:
     (home / "1").mkdir()
     with closing(sqlite3.connect(home / "1/ledger.db")) as existing:
@@ -99,8 +110,7 @@ def ledger(program: Path, home: Path, luck: random.Random) -> Iterator[tuple[str
         yield "each node has the first row, and each payment once", all(it.insist("total") == total for it in nodes)
         nodes[1].insist(f"backup {backup}")
         nodes[1].insist(f"pay {paid + 1} 1")
-    with closing(sqlite3.connect(backup)) as copy:
-        yield "the backup is a SQLite file", copy.execute("SELECT count(*) FROM payments").fetchone() == (paid + 1,)
+    yield "a damaged backup is refused", refuses_damaged(program, backup, founder)
     for number in (1, 2, 3):
         shutil.rmtree(home / str(number))
     with ExitStack() as stack:
