@@ -104,3 +104,8 @@ fn a_no_op_with_a_payload_is_damaged() {
 fn a_log_without_a_segment_for_its_first_entry_is_refused() {
     edited::checkpoint(&[101, 0, 2, 64, 65]);
 }
+
+#[test]
+fn a_wrong_number_in_the_second_copy_of_a_round_loses_nothing() {
+    edited::journal(&[8, 16, 1, 11]);
+}

@@ -80,11 +80,22 @@ fn number(bytes: &[u8], at: usize, len: usize) -> usize {
 }
 
 /// Puts right CRCs into all rounds of a file: see `docs/formats/journal.md`.
+///
+/// A second copy with a higher number than its first copy keeps its wrong CRC. An opening skips the second copy of an
+/// intact round, so only the next opening would find the forged header, and rightly refuse a journal that has lost rounds.
 fn seal_rounds(file: u64, bytes: &mut [u8]) {
+    let mut first_copy = None;
     for start in (0..bytes.len()).step_by(BLOCK) {
         if bytes.len() < start + BLOCK || bytes[start..start + 4] != *b"FLj\x93" {
             continue;
         }
+
+        let round = number(bytes, start + 8, 8);
+        if first_copy.take().is_some_and(|first| first < round) {
+            continue;
+        }
+        first_copy = (bytes[start + 6] & 1 == 0).then_some(round);
+
         let first = bytes[start + ROUND_HEADER..start + BLOCK].iter();
         let later = bytes[start + BLOCK..].chunks(BLOCK).flat_map(|block| &block[block.len().min(4)..]);
         let changes: Vec<u8> = first.chain(later).copied().take(number(bytes, start + 40, 8)).collect();
