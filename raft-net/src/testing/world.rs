@@ -286,7 +286,11 @@ impl<V> World<V> {
                 }
             }
             Event::Network(E::Late { to, life, frame }) if self.network.on_late(to, life) => {
-                self.input(to, |node, now| node.receive(now, *frame));
+                // The receiver would attribute a frame of a lost disk to its replacement. The runtime drops such frames.
+                let first_disk = replica_id(frame.from.as_u64(), 0);
+                if self.hosts.iter().any(|host| host.id == first_disk) {
+                    self.input(to, |node, now| node.receive(now, *frame));
+                }
             }
             Event::Network(E::Late { .. }) => {}
         }

@@ -177,6 +177,15 @@ fn a_voter_that_removes_its_replica_in_an_idle_group_gets_the_state_again() {
     assert_eq!(cluster.state(follower), Some(1_001));
 }
 
+/// The ping has more marks than the new disk, which would then take itself for an older copy.
+#[test]
+fn a_late_ping_of_a_lost_disk_does_not_count_for_its_replacement() {
+    use Step::*;
+    let steps = [SlowLoad(1, 0), NewGroup, Run(1_266), Isolate(1), Run(10), Run(316), Run(10), FoundAgain(1)];
+
+    assert_eq!(run(in_memory::<false>, 1_358_878_983_915_931_550, 3, &steps, None), Ok(1_000));
+}
+
 #[test]
 fn health_shows_the_age_of_a_state() {
     let mut cluster = testing::Cluster::new(1, 3, Sum::default);
