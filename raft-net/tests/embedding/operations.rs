@@ -187,6 +187,18 @@ fn a_late_ping_of_a_lost_disk_does_not_count_for_its_replacement() {
 }
 
 #[test]
+fn a_voter_that_has_missed_its_removal_can_observe() {
+    use Step::*;
+    let steps = [
+        &[Priority(2, 0), SlowApply(2, 2_250), PowerCut(5), SubmitRemote(3, 0), LoseDisk(3), Read(2)][..],
+        &[Upgrade(3), Run(1), LoseDisk(1), NewGroup, Run(0), Run(2_082), Submit(5, 0), Run(2_389)],
+        &[Read(1), RemoveVoter(1), Submit(3, 0)],
+    ];
+
+    assert_eq!(run(upgraded_on_disk, 3_997_530_180_275_425_326, 5, &steps.concat(), None), Ok(1_000));
+}
+
+#[test]
 fn health_shows_the_age_of_a_state() {
     let mut cluster = testing::Cluster::new(1, 3, Sum::default);
     let follower = cluster.leader().unwrap() % 3 + 1;

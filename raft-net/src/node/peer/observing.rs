@@ -34,6 +34,8 @@ impl Group {
             Observing::Asked if self.standings.freshness.is_reached_by(self.core.commit()) => {
                 Observing::Confirmed
             }
+            // The leader's last message came before the removal, so the log still lists this replica as a member.
+            Observing::Confirmed if self.is_told_of_removal => Observing::Asked,
             Observing::Stopped if self.is_certainly_member() => Observing::Unasked,
             unchanged => unchanged,
         };
