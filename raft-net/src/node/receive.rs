@@ -183,13 +183,16 @@ impl Node {
         let knew_leader = group.core.soft_state().leader == Some(from.node);
         let is_reply = matches!(message, Message::AppendReply(_) | Message::SleepReply(_));
         let told = Told::by(&message);
+        // A deposed leader still sends other messages, for example to refuse a read.
+        let is_contact = is_reply || told.is_some() || matches!(message, Message::Sleep(_));
         if group.core.is_asleep() {
             // It knows from pings that its state was current until now.
             group.standings.freshness = group.freshness(&self.host, now);
         }
         group.check_for_twin(&mut self.host, now, from, &message);
         group.core.receive(now, from, message);
-        if group.core.soft_state().leader == Some(if is_reply { self.me.node } else { from.node }) {
+        let leader = if is_reply { self.me.node } else { from.node };
+        if is_contact && group.core.soft_state().leader == Some(leader) {
             group.standings.contact = Some(now);
         }
         if !knew_leader {
