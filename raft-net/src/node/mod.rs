@@ -120,7 +120,7 @@ pub struct NodeOptions {
 ///   [worker](crate::LogMachine::worker). If it fails, end the process.
 /// - **Maintenance** is run and reported. If one fails, end the process.
 /// - **Frames** may be dropped, but not changed. Hand in a frame only if it came from the node that it names as its
-///   sender, and from the disk with which that node has last [connected](Self::connected).
+///   sender, and from the process with which that node has last [connected](Self::connected).
 /// - **An older copy** of the data directory ends the process: see [`older_copy`](Self::older_copy).
 ///
 /// # What the node promises

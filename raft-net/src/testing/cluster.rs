@@ -371,7 +371,9 @@ impl<C: Serialize + DeserializeOwned, A: Serialize + DeserializeOwned, V: Partia
                 self.world.finish_upgrade(host);
                 self.world.deploy(host, true);
             }
-            if self.world.hosts[host].priority == 0 {
+            // A higher priority would take the leadership away from the voter that can write a snapshot.
+            let priority = self.world.hosts[host].priority;
+            if priority == 0 || lacks_snapshot && priority > 1 {
                 self.world.set_priority(host, 1);
             }
             if group != GroupId::ROOT && self.world.node(host).is_some_and(|node| !node.is_observer(group)) {

@@ -53,6 +53,7 @@ impl<V> World<V> {
         let checked = plan.check(&host_state.disk, &stored)?;
         let process = host_state.process.as_mut().ok_or(OpenGroupError::Stopping)?;
         process.is_adopting = checked.adopts;
+        process.handed_over_in = None;
         process.node.set_priority(group, host_state.priority);
         process.node.expect_state(group, checked.given);
         process.node.open_group(

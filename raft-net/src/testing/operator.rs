@@ -5,11 +5,7 @@
 use raft_core::{Learner, Membership, MembershipChange, ReplicaId};
 
 use super::host::{Host, replica_id};
-use super::world::{TIMEOUT, World};
-use crate::simulation::Micros;
-
-/// How long after its end a call may still reach a leader.
-const STRAGGLING: Micros = 1_000_000;
+use super::world::{STRAGGLING, TIMEOUT, World};
 
 impl<V> World<V> {
     fn membership(&self) -> Option<&Membership> {
@@ -28,9 +24,10 @@ impl<V> World<V> {
             > voters.count()
     }
 
+    /// Whether no voter that still has its state runs the first program.
     pub(super) fn are_voters_upgraded(&self) -> bool {
-        self.membership()
-            .is_some_and(|it| self.hosts.iter().all(|host| host.is_upgraded || !it.is_voter(host.id)))
+        let mut old = self.hosts.iter().filter(|host| !host.is_upgraded && !host.has_lost_state);
+        self.membership().is_some_and(|it| old.all(|host| !it.is_voter(host.id)))
     }
 
     fn change(&mut self, change: MembershipChange) {

@@ -17,6 +17,8 @@ use crate::simulation::network::{self, Network, NetworkPlan};
 use crate::simulation::{Agenda, Micros, Rng};
 
 pub(super) const TIMEOUT: Duration = Duration::from_secs(5);
+/// How long a frame can still arrive after its connection has broken.
+pub(super) const STRAGGLING: Micros = 1_000_000;
 /// Numbers the requests whose answers no client waits for.
 const UNTRACKED: u64 = 1 << 32;
 
@@ -286,9 +288,9 @@ impl<V> World<V> {
                 }
             }
             Event::Network(E::Late { to, life, frame }) if self.network.on_late(to, life) => {
-                // The receiver would attribute a frame of a lost disk to its replacement. The runtime drops such frames.
-                let first_disk = replica_id(frame.from.as_u64(), 0);
-                if self.hosts.iter().any(|host| host.id == first_disk) {
+                // The receiver would attribute a frame of an earlier process to the new one. The runtime drops such frames.
+                let sender = self.hosts[frame.from.as_u64() as usize - 1].process.as_ref();
+                if sender.is_none_or(|process| process.began + STRAGGLING < now) {
                     self.input(to, |node, now| node.receive(now, *frame));
                 }
             }

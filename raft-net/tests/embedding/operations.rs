@@ -198,6 +198,30 @@ fn a_voter_that_has_missed_its_removal_can_observe() {
     assert_eq!(run(upgraded_on_disk, 3_997_530_180_275_425_326, 5, &steps.concat(), None), Ok(1_000));
 }
 
+/// Node 2 cannot hear the new leader and never campaigns, so it keeps sending its read to node 1.
+#[test]
+fn a_read_that_a_deposed_leader_refuses_does_not_make_a_state_fresh() {
+    use Step::*;
+    let mut cluster = testing::Cluster::new(1, 3, Sum::default);
+    cluster.run([TransferLeadership(1), Run(500), Priority(2, 0), Cut(3, 2), Submit(1, 1), Run(50)]);
+
+    cluster.run([TransferLeadership(3), Run(2_000), Read(2), Run(1_000)]);
+
+    assert_eq!(cluster.leader(), Some(3));
+    assert!(cluster.health(2).unwrap().staleness.unwrap() > Duration::from_secs(2));
+}
+
+#[test]
+fn the_kit_accepts_a_replica_that_is_hosted_again_after_an_upgrade_or_a_handover() {
+    use Step::*;
+    let upgrade = [Upgrade(3), NewGroup, Upgrade(2), Run(262), RemoveReplica(1)];
+    let handover = [NewGroup, Priority(2, 2), Run(0), HandOver(2), Run(500), RemoveReplica(2), Run(500)];
+
+    for steps in [&upgrade[..], &handover] {
+        assert_eq!(run(in_memory::<false>, 0, 3, steps, None), Ok(1_000));
+    }
+}
+
 #[test]
 fn health_shows_the_age_of_a_state() {
     let mut cluster = testing::Cluster::new(1, 3, Sum::default);
