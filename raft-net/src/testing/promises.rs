@@ -75,6 +75,11 @@ impl<V> World<V> {
             return;
         };
 
+        // The leader may not have noticed yet that the successor has restarted.
+        if health.last_contact.is_none() {
+            return;
+        }
+
         let long_ago = process.began.max(self.now.saturating_sub(OUTDATED_FOR));
         let needed = self.history.era().committed_before(long_ago).min(core.commit());
         if health.applied < needed {

@@ -202,13 +202,21 @@ fn a_voter_that_has_missed_its_removal_can_observe() {
 #[test]
 fn a_read_that_a_deposed_leader_refuses_does_not_make_a_state_fresh() {
     use Step::*;
-    let mut cluster = testing::Cluster::new(1, 3, Sum::default);
-    cluster.run([TransferLeadership(1), Run(500), Priority(2, 0), Cut(3, 2), Submit(1, 1), Run(50)]);
+    let steps = [
+        &[Read(1), Read(1), Priority(3, 2), Priority(2, 0), Submit(1, 0), NewGroup, Cut(3, 2)][..],
+        &[Run(3_904), Read(2), Run(1_402), Read(2)],
+    ];
 
-    cluster.run([TransferLeadership(3), Run(2_000), Read(2), Run(1_000)]);
+    assert_eq!(run(in_memory::<true>, 1_988_968_913_332_573_007, 4, &steps.concat(), None), Ok(1_000));
+}
 
-    assert_eq!(cluster.leader(), Some(3));
-    assert!(cluster.health(2).unwrap().staleness.unwrap() > Duration::from_secs(2));
+#[test]
+fn a_former_observer_of_a_sleeping_group_does_not_call_its_state_fresh() {
+    use Step::*;
+    let steps =
+        [Backup(1), Restore(3), Run(500), RemoveObserver(2), Run(100), Submit(3, 1), Run(6_000), Read(2)];
+
+    assert_eq!(run(in_memory::<false>, 0, 5, &steps, None), Ok(1_001));
 }
 
 #[test]

@@ -15,7 +15,7 @@ use crate::node::host::Host;
 use crate::node::mutant::Mutant;
 use crate::node::peer::freshness::Freshness;
 use crate::node::peer::note::Note;
-use crate::node::peer::standing_state::{DEFAULT_PRIORITY, Standing};
+use crate::node::peer::standing_state::{DEFAULT_PRIORITY, Observing, Standing};
 use crate::node::{Node, limits};
 
 /// How long a replica's word counts.
@@ -162,7 +162,8 @@ impl Group {
         if self.is_leader() && self.core.membership().voters().voters().len() == 1 {
             return Some(now);
         }
-        if !self.core.is_asleep() {
+        // No leader wakes a former observer, so pings prove nothing about its state.
+        if !self.core.is_asleep() || self.standings.observing == Observing::Stopped {
             return self.standings.contact;
         }
         let pinged = |node: NodeId| {
