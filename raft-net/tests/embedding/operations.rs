@@ -231,6 +231,19 @@ fn the_kit_accepts_a_replica_that_is_hosted_again_after_an_upgrade_or_a_handover
 }
 
 #[test]
+fn the_low_commit_index_of_a_restarted_leader_does_not_make_a_state_fresh() {
+    use Step::*;
+    let steps = [
+        &[LoseState(4), Read(4), Submit(1, 0), Submit(1, 0), SlowApply(4, 1_214), Submit(1, 0)][..],
+        &[SubmitRemote(3, 0), Submit(4, 0), Submit(2, 0), Submit(2, 0), Cut(4, 1), Submit(2, 0), Read(1)],
+        &[Run(2_623), PowerCut(1), Backup(2), Submit(2, 0), Run(2_799), Priority(1, 1), Heal],
+        &[RestoreInPlace(2), Run(643), RemoveVoter(4), Run(500), Read(4)],
+    ];
+
+    assert_eq!(run(in_memory::<false>, 9_499_119_553_938_412_951, 4, &steps.concat(), None), Ok(1_000));
+}
+
+#[test]
 fn health_shows_the_age_of_a_state() {
     let mut cluster = testing::Cluster::new(1, 3, Sum::default);
     let follower = cluster.leader().unwrap() % 3 + 1;

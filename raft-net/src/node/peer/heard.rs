@@ -38,7 +38,12 @@ impl Group {
         }
         freshness.has_gap &= !freshness.is_reached_by(self.core.commit());
 
-        freshness.advance(self.applier.applied(), self.contact(host, now));
+        // The commit index of a new leader can be too low. Only an entry of its own term follows all earlier commits.
+        let applied = self.applier.applied();
+        let is_of_this_term = self.core.log().term_at(applied) == Some(self.core.hard_state().term);
+        let proven = if is_of_this_term { applied } else { LogIndex::ZERO };
+
+        freshness.advance(proven, self.contact(host, now));
         freshness
     }
 
