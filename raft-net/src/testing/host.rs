@@ -9,7 +9,7 @@ use raft_wal::memory_disk::{MemoryDisk, Survival};
 use raft_wal::{Fs, Wal};
 
 use super::program::Replica;
-use crate::node::{Limits, Node, NodeOptions, Output};
+use crate::node::{Limits, Node, NodeOptions, Output, Ticket};
 use crate::request::Origin;
 use crate::simulation::{Micros, Rng, interrupt_round};
 
@@ -47,6 +47,8 @@ pub(super) struct Process {
     pub(super) origin: Origin,
     /// The outputs that take time, by number.
     pub(super) work: BTreeMap<u64, Output>,
+    /// The tickets of its membership changes that have no answer yet. A change can wait before it enters the log.
+    pub(super) changes: Vec<Ticket>,
     /// Since when it leads while it loads, although another voter could take over.
     pub(super) blocks_since: Option<Micros>,
     pub(super) began: Micros,
@@ -121,6 +123,7 @@ impl<V> Host<V> {
             node: Node::new(options, wal, recovered),
             origin,
             work: BTreeMap::new(),
+            changes: Vec::new(),
             blocks_since: None,
             began: now,
             is_adopting: false,

@@ -32,7 +32,11 @@ impl<V> World<V> {
 
     fn change(&mut self, change: MembershipChange) {
         let group = self.group();
-        self.ask_leader(|node, now, ticket| node.change_membership(now, ticket, group, change, TIMEOUT));
+        let ticket = self.untracked();
+        let Some(leader) = self.leader() else { return };
+
+        self.hosts[leader].process.iter_mut().for_each(|process| process.changes.push(ticket));
+        self.input(leader, |node, now| node.change_membership(now, ticket, group, change, TIMEOUT));
     }
 
     /// Whether the group still counts on an earlier disk of a node. Its present one gets no entries until it replaces that.
@@ -70,6 +74,7 @@ impl<V> World<V> {
             let agrees =
                 |host: &Host<V>| host.membership == *membership || host.membership == Membership::none();
             is_committed
+                && self.hosts.iter().flat_map(|host| &host.process).all(|it| it.changes.is_empty())
                 && membership.learners().is_empty()
                 && self.hosts.iter().all(|host| agrees(host) && !host.is_in_doubt)
                 && self.can_spare(membership, self.hosts[host].id, true)

@@ -328,7 +328,7 @@ impl<V> World<V> {
             slow_apply,
             ..
         } = &mut self.hosts[host];
-        let Some(Process { node, work, is_adopting, .. }) = process else { return downgraded };
+        let Some(Process { node, work, changes, is_adopting, .. }) = process else { return downgraded };
         input(node, now);
         *is_adopting = *is_adopting && node.continue_adoption(now, group) != Ok(true);
         // Before the pump, which may lend the worker again.
@@ -353,7 +353,9 @@ impl<V> World<V> {
                 Output::Send(frame) => {
                     self.network.send(self.now, host, frame.to.as_u64() as usize - 1, frame)
                 }
-                Output::Answer { ticket: Ticket(UNTRACKED..), .. } => {}
+                Output::Answer { ticket: ticket @ Ticket(UNTRACKED..), .. } => {
+                    changes.retain(|it| *it != ticket)
+                }
                 Output::Answer { ticket, outcome } => {
                     let (number, call) = (ticket.0 as usize, &mut self.history.calls[ticket.0 as usize]);
                     let view = matches!(call.request, Request::Read).then(|| replica.view()).flatten();

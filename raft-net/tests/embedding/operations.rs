@@ -244,6 +244,17 @@ fn the_low_commit_index_of_a_restarted_leader_does_not_make_a_state_fresh() {
 }
 
 #[test]
+fn the_kit_loses_no_disk_while_a_removal_waits_for_a_transfer() {
+    use Step::*;
+    let steps = [
+        &[Submit(2, 2), Submit(3, 2), PowerCut(3), Run(773), TransferLeadership(3), Heal][..],
+        &[RemoveVoter(3), Run(58), PowerCut(2), LoseDisk(2), Run(691)],
+    ];
+
+    assert_eq!(run(on_disk, 1, 3, &steps.concat(), None).err(), None);
+}
+
+#[test]
 fn health_shows_the_age_of_a_state() {
     let mut cluster = testing::Cluster::new(1, 3, Sum::default);
     let follower = cluster.leader().unwrap() % 3 + 1;
