@@ -10,7 +10,7 @@ from pathlib import Path
 
 import flow
 from cluster import NOT_YET, Cluster
-from confluent_kafka import KafkaException
+from confluent_kafka import KafkaError, KafkaException
 from confluent_kafka.admin import AdminClient, AlterConfigOpType, ConfigEntry, ConfigResource, NewTopic
 from kafka_nodes import NODES, KafkaNodes
 from stage import Process, Stage, binary, run
@@ -88,7 +88,14 @@ class Side(Servers):
     def delete_topic(self, topic: flow.Topic, written_bytes: float) -> None:
         """Deletes a topic, and waits until nearly all that was written to it has left the disk."""
         left = self._disk_bytes() - 0.9 * REPLICAS * max(0, written_bytes - JOURNAL_BYTES)
-        self.admin.delete_topics([topic.name])[topic.name].result(WITHIN)
+
+        try:
+            self.admin.delete_topics([topic.name])[topic.name].result(WITHIN)
+        except KafkaException as error:
+            # A broker of Kafka can forward the request twice if its controller is slow.
+            if error.args[0].code() != KafkaError.UNKNOWN_TOPIC_OR_PART:
+                raise
+
         until(f"{self.name} removes the files of {topic.name}", lambda: self._disk_bytes() <= left, WITHIN)
 
     def _has_all_brokers(self) -> bool:

@@ -207,6 +207,7 @@ def fetch_singly(topic: flow.Topic, stored: int, idle: int, session: bool, secon
         requests, begin = 0, time.monotonic()
         while time.monotonic() < begin + seconds or not requests:
             consumer.ask(requests % stored, max_bytes=1)
-            assert consumer.high_watermark(consumer.answer()) == stored
+            # The log is longer if a new leader refused some of the batches, so that all were sent again.
+            assert (consumer.high_watermark(consumer.answer()) or 0) >= stored
             requests += 1
         return flow.Load(requests, time.monotonic() - begin, [])
