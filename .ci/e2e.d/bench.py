@@ -40,6 +40,16 @@ REPLICAS = 3
 FAILOVER_RATE = 500
 # Partitions of the topic that has one record in flight in each of them.
 EACH = 16
+# Maps each option that takes --parts to its parts.
+PARTS = {
+    "kafka": beside_kafka.PARTS,
+    "floor": beside_kafka.PARTS,
+    "queue": bench_queue.PARTS,
+    "compaction": bench_compaction.PARTS,
+    "links": bench_links.PARTS,
+    "bucket": bench_bucket.PARTS,
+    "at-scale": bench_at_scale.PARTS,
+}
 
 
 def main():
@@ -76,7 +86,7 @@ def main():
         "--links", type=int, metavar="N", help="only measure links beside MirrorMaker 2, in N rounds; needs Java, Maven and 25 GB"
     )
     words.add_argument(
-        "--bucket", type=int, metavar="N", help="only measure backups and tiered storage, producers in N rounds; needs micromamba and 20 GB"
+        "--bucket", type=int, metavar="N", help="only measure backups and tiered storage, in N rounds; needs micromamba and 20 GB"
     )
     words.add_argument(
         "--scale", type=float, default=1, metavar="F", help="with --compaction: a factor for the records and keys; with --queue: for the backlogs; with --links: for the first copy; with --bucket: for the gigabytes; with --at-scale: for the partitions, the data and the volumes (default: 1)"
@@ -87,9 +97,9 @@ def main():
     words.add_argument(
         "--queue", type=int, metavar="N", help="only measure share groups beside Apache Kafka and RabbitMQ, in N rounds; needs Go, Java and Maven"
     )
-    words.add_argument(
-        "--parts", nargs="+", metavar="PART", help=f"what to measure (default: all); with --queue: {', '.join(bench_queue.PARTS)}; with --at-scale: see below"
-    )
+    choices = "; ".join(f"with --{option}: {', '.join(parts)}" for option, parts in PARTS.items())
+    words.add_argument("--parts", nargs="+", metavar="PART", help=f"what to measure (default: all); {choices}")
+    words.add_argument("--no-mirror", action="store_true", help="with --links: do not run MirrorMaker 2")
     words.add_argument("--at-scale", type=int, metavar="N", help="only measure the loads of a large deployment, in N rounds; see below")
     words.add_argument("--baseline", metavar="DIR", help="with --at-scale: also measure the program flotilla in DIR")
     words.add_argument("--slow-disk", type=int, metavar="N", help="only compare a disk with the latency of a network volume with the local one, in N rounds")
@@ -110,7 +120,9 @@ def main():
         words.error(f"{given.against[0]} lacks the program broker or manager")
     if given.baseline and not (given.at_scale and shutil.which("flotilla", path=given.baseline)):
         words.error("--baseline needs --at-scale, and a directory with the program flotilla")
-    known_parts = bench_at_scale.PARTS if given.at_scale else bench_queue.PARTS
+    known_parts = next((parts for option, parts in PARTS.items() if getattr(given, option.replace("-", "_"))), ())
+    if given.parts and not known_parts:
+        words.error(f"--parts needs one of --{', --'.join(PARTS)}")
     given.parts = given.parts or list(known_parts)
     if unknown := [part for part in given.parts if part not in known_parts]:
         words.error(f"there is no part {unknown[0]}; choose from {', '.join(known_parts)}")
@@ -122,16 +134,16 @@ def main():
     machine = f"{os.cpu_count()} cores, {platform.machine()}, Linux {platform.release()}"
     if given.compaction:
         say(machine)
-        return print(bench_compaction.measure(given.compaction, given.scale))
+        return print(bench_compaction.measure(given.compaction, given.scale, given.parts))
     if given.bucket:
         say(machine)
-        return print(bench_bucket.measure(given.bucket, given.scale))
+        return print(bench_bucket.measure(given.bucket, given.scale, given.parts))
     if given.schemas:
         say(machine)
         return print(bench_schemas.measure(given.schemas))
     if given.links:
         say(machine)
-        return print(bench_links.measure(given.links, given.scale))
+        return print(bench_links.measure(given.links, given.scale, given.parts, not given.no_mirror))
     say(f"{machine}; loads of {given.seconds:g} s")
     if given.at_scale:
         options = bench_at_scale.Options(given.at_scale, given.seconds, given.warm, given.scale, given.baseline)
@@ -142,7 +154,7 @@ def main():
         return print(bench_queue.measure(given.seconds, given.queue, given.warm, given.scale, given.parts))
     say(f"records of {RECORD_BYTES} bytes, acks=all, {REPLICAS} replicas")
     if given.kafka or given.floor:
-        return print(beside_kafka.measure(given.seconds, given.kafka or given.floor, given.warm, bool(given.kafka)))
+        return print(beside_kafka.measure(given.seconds, given.kafka or given.floor, given.warm, given.parts, bool(given.kafka)))
     if given.sustained:
         return print(sustained.measure(given.seconds, given.sustained, given.warm))
     if given.transactions:

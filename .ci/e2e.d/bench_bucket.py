@@ -3,22 +3,25 @@
 The topics for reads have one replica, to leave the disk to the store.
 """
 
+import itertools
 import json
 import os
 import shutil
 import statistics
 import time
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Collection, Iterator
 from concurrent.futures import ThreadPoolExecutor
 from functools import partial
 
 import stores
+from beside_kafka import spread
 from cluster import Cluster
 from linked import flotilla
 from stage import Stage, run
 from stores import KEY, SECRET, Rclone
 from until import until
 
+PARTS = ("produce", "read", "grow")
 WITHIN = 900
 LOAD_SECONDS, PARTITIONS = 15, 10
 TIERED = ("--config=remote.storage.enable=true", "--config=segment.bytes=16000000")
@@ -26,20 +29,32 @@ TIERED = ("--config=remote.storage.enable=true", "--config=segment.bytes=1600000
 Rows = Iterator[tuple[str, float, float]]
 
 
-def measure(rounds: int, scale: float) -> str:
-    """Returns a table. `scale` is a factor for the gigabytes."""
+def measure(rounds: int, scale: float, parts: Collection[str]) -> str:
+    """Returns a table of medians, with the minimum and the maximum in brackets. `scale` multiplies the gigabytes."""
     if not stores.install():
         raise SystemExit("missing: micromamba")
+
+    figures: dict[str, list[float]] = {}
+    baselines: dict[str, list[float]] = {}
+    for part, number in itertools.product(parts, range(rounds)):
+        for what, figure, baseline in _round(part, number, scale):
+            figures.setdefault(what, []).append(figure)
+            baselines.setdefault(what, []).append(baseline)
+            print(f"<!-- {what}: {figure:,.1f} and {baseline:,.1f} -->", flush=True)
+
     lines = ["| | figure | compared with | ratio |", "|---|---|---|---|"]
-    for part in (
-        partial(_producing, rounds),
-        partial(_reading, int(5_000 * scale)),
-        partial(_growing, int(10_000 * scale)),
-    ):
-        for what, ours, other in part():
-            lines.append(f"| {what} | {ours:,.1f} | {other:,.1f} | {ours / other:.2f} |")
-            print(f"<!-- {lines[-1]} -->", flush=True)
+    for what, values in figures.items():
+        ratio = statistics.median(values) / statistics.median(baselines[what])
+        lines.append(f"| {what} | {spread(values)} | {spread(baselines[what])} | {ratio:.2f} |")
     return "\n".join(lines)
+
+
+def _round(part: str, number: int, scale: float) -> Rows:
+    if part == "produce":
+        return _producing(is_bucket_first=number % 2 == 0)
+    if part == "read":
+        return _reading(int(5_000 * scale))
+    return _growing(int(10_000 * scale))
 
 
 def _timed(work: Callable[[], object]) -> float:
@@ -52,9 +67,9 @@ def _peak(cluster: Cluster) -> float:
     return float(max(broker.status("VmHWM") for broker in cluster.brokers.values()) * 1024 / 1e6)
 
 
-def _producing(rounds: int) -> Rows:
-    found: dict[bool, list[tuple[float, ...]]] = {True: [], False: []}
-    for has_bucket in [it for number in range(rounds) for it in (number % 2 == 0, number % 2 == 1)]:
+def _producing(is_bucket_first: bool) -> Rows:
+    found: dict[bool, tuple[float, ...]] = {}
+    for has_bucket in (is_bucket_first, not is_bucket_first):
         with Stage("bench") as stage:
             cluster = Rclone(stage).give_to(Cluster(stage), "5m") if has_bucket else Cluster(stage)
             cluster.start().wait_ready()
@@ -65,12 +80,10 @@ def _producing(rounds: int) -> Rows:
             cpu = sum(node.cpu_seconds() for node in cluster.nodes.values()) / result["records"] * 1e6
             uploaded = sum(stores.metric(cluster, "flotilla_bucket_uploaded_bytes_total")) / (result["records"] * 1024)
             print(f"<!-- {result}, {uploaded:.0%} uploaded -->", flush=True)
-            found[has_bucket].append(
-                (cpu, result["latency-ms"]["p99"], result["records"] / LOAD_SECONDS, _peak(cluster))
-            )
+            found[has_bucket] = (cpu, result["latency-ms"]["p99"], result["records"] / LOAD_SECONDS, _peak(cluster))
+
     names = ("servers' CPU per record, µs", "p99, ms", "records/s", "a broker's memory, MB")
-    for at, name in enumerate(names):
-        ours, other = (statistics.median(row[at] for row in found[it]) for it in (True, False))
+    for name, ours, other in zip(names, found[True], found[False], strict=True):
         yield f"producing with and without a bucket: {name}", ours, other
 
 

@@ -9,8 +9,9 @@ import itertools
 import random
 import statistics
 import time
-from collections.abc import Iterable, Iterator, Sequence
+from collections.abc import Collection, Iterable, Iterator, Sequence
 from dataclasses import dataclass
+from functools import partial
 from pathlib import Path
 
 from aiokafka.record.default_records import DefaultRecordBatchBuilder
@@ -23,6 +24,7 @@ from paired import loads, side
 from stage import Stage
 from until import until
 
+PARTS = ("traffic", "cleaners")
 MIB = 1 << 20
 BATCH_RECORDS, VALUE_BYTES = 500, 100
 ALL = (1, 2, 3)
@@ -53,12 +55,32 @@ class Input:
         return self.keys * len(self.batches[0]) / BATCH_RECORDS
 
 
-def measure(rounds: int, scale: float) -> str:
-    """Returns a table of medians, with the least and the most in brackets."""
+def measure(rounds: int, scale: float, parts: Collection[str]) -> str:
+    """Returns a table of medians for each part, with the minimum and the maximum in brackets."""
+    tables = {"traffic": _measure_traffic, "cleaners": _compare_cleaners}
+    return "\n\n".join(tables[part](rounds, scale) for part in parts)
 
-    def scaled(count: int) -> int:
-        return max(1, round(count * scale / BATCH_RECORDS)) * BATCH_RECORDS
 
+def _scaled(scale: float, count: int) -> int:
+    return max(1, round(count * scale / BATCH_RECORDS)) * BATCH_RECORDS
+
+
+def _settling_seconds(scale: float) -> float:
+    """Long enough for several passes of a cleaner."""
+    return max(25, 75 * min(scale, 1))
+
+
+def _measure_traffic(rounds: int, scale: float) -> str:
+    with Stage("bench") as stage:
+        ours = Flotilla(stage)
+        measured = [_traffic(ours, _scaled(scale, 500_000), _settling_seconds(scale)) for _ in range(rounds)]
+
+    rows = [f"| {what} | {spread([figures[what] for figures in measured])} |" for what in measured[0]]
+    return "\n".join(["| | Flotilla |", "|---|---|", *rows])
+
+
+def _compare_cleaners(rounds: int, scale: float) -> str:
+    scaled = partial(_scaled, scale)
     updates = _updates(scaled(100_000), scaled(10_000_000))
     tables = [_table(keys, keys // 4, value_bytes=10) for keys in (scaled(1_000_000), scaled(10_000_000))]
     busy = _table(scaled(2_000_000), scaled(1_000_000))
@@ -75,7 +97,7 @@ def measure(rounds: int, scale: float) -> str:
             both = [kafka, ours] if number % 2 else [ours, kafka]
             # This comes first, because it also makes Java compile Kafka's cleaner.
             logs = {cleaner: _filled(cleaner, ALL, COMPACT, updates) for cleaner in both}
-            record(ours, _traffic(ours, scaled(500_000), seconds=max(25, 75 * min(scale, 1))))
+            time.sleep(_settling_seconds(scale))
             for cleaner, figures in _left(logs, updates).items():
                 record(cleaner, figures)
             for cleaner in both:

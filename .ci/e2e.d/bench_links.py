@@ -10,12 +10,13 @@ import re
 import statistics
 import threading
 import time
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Collection, Iterator
 from contextlib import closing, contextmanager, suppress
 
 from confluent_kafka import OFFSET_BEGINNING, KafkaException, Producer, TopicPartition
 from confluent_kafka.admin import AdminClient, OffsetSpec
 
+from beside_kafka import spread
 from clients import consumer
 from cluster import NOT_YET, Cluster
 from jars import classpath
@@ -24,6 +25,7 @@ from linked import Link, flotilla, write
 from stage import Process, Stage, binary, run
 from until import until
 
+PARTS = ("lag", "copy")
 WITHIN = 900
 RECORDS, RECORD_BYTES = 5_000_000, 1_000
 RATE, LAG_SECONDS = 10_000, 15
@@ -97,41 +99,48 @@ class Site:
 Start = Callable[[str, int], Process]
 
 
-def measure(rounds: int, scale: float) -> str:
-    """Returns a table of medians."""
+def measure(rounds: int, scale: float, parts: Collection[str], with_mirror: bool) -> str:
+    """Returns a table of medians, with the minimum and the maximum in brackets."""
+    runs = {"lag": lags(rounds, with_mirror), "copy": first_copies(rounds, int(RECORDS * scale), with_mirror)}
+
     measured: dict[str, dict[str, list[float]]] = {"link": {}, "MirrorMaker 2": {}}
-    for name, figures in itertools.chain(lags(rounds), first_copies(rounds, int(RECORDS * scale))):
+    for name, figures in itertools.chain.from_iterable(runs[part] for part in PARTS if part in parts):
         for what, value in figures.items():
             print(f"<!-- {time.strftime('%X')} {name}, {what}: {value:,.2f} -->", flush=True)
             measured[name].setdefault(what, []).append(value)
+
     rows = ["| | link | MirrorMaker 2 | ratio |", "|---|---|---|---|"]
     for what, values in measured["link"].items():
-        ours, theirs = statistics.median(values), statistics.median(measured["MirrorMaker 2"].get(what, [0]))
-        rows.append(f"| {what} | {ours:,.1f} | " + (f"{theirs:,.1f} | {ours / theirs:.2f} |" if theirs else "| |"))
+        theirs = measured["MirrorMaker 2"].get(what)
+        beside = f"{spread(theirs)} | {statistics.median(values) / statistics.median(theirs):.2f}" if theirs else "|"
+        rows.append(f"| {what} | {spread(values)} | {beside} |")
     return "\n".join(rows)
 
 
-def _turns(site: Site, rounds: int) -> list[tuple[str, Start]]:
-    both: list[tuple[str, Start]] = [("link", site.link), ("MirrorMaker 2", site.mirror)]
-    return [turn for number in range(rounds) for turn in both[:: -1 if number % 2 else 1]]
+def _turns(site: Site, rounds: int, with_mirror: bool) -> list[tuple[str, Start]]:
+    copiers: list[tuple[str, Start]] = [("link", site.link)]
+    if with_mirror:
+        copiers.append(("MirrorMaker 2", site.mirror))
+
+    return [turn for number in range(rounds) for turn in copiers[:: -1 if number % 2 else 1]]
 
 
-def lags(rounds: int) -> Iterator[tuple[str, Figures]]:
+def lags(rounds: int, with_mirror: bool) -> Iterator[tuple[str, Figures]]:
     """These come first, because the disk stays busy for a while after the large copies."""
     with Stage("bench") as stage:
         site = Site(stage)
-        for name, start in _turns(site, rounds):
+        for name, start in _turns(site, rounds, with_mirror):
             for partitions in (100, 1_000) if name == "link" else (1_000,):
                 yield name, _following(site, start, partitions)
 
 
-def first_copies(rounds: int, records: int) -> Iterator[tuple[str, Figures]]:
+def first_copies(rounds: int, records: int, with_mirror: bool) -> Iterator[tuple[str, Figures]]:
     with Stage("bench") as stage:
         site = Site(stage)
         site.create("large", 16)
         fill = f'yes {"x" * RECORD_BYTES} | head -n {records} | "$0" produce large --bootstrap {site.source}'
         run(["sh", "-c", fill, binary("flotilla")], within=WITHIN, check=True)
-        for name, start in _turns(site, rounds):
+        for name, start in _turns(site, rounds, with_mirror):
             os.sync()
             yield name, _first_copy(site, start, records)
 

@@ -6,11 +6,13 @@ until its CPU per record stops falling, since Java compiles what runs often.
 """
 
 import statistics
+from collections.abc import Collection
 
 import joining
 from paired import counts, floor, loads, side, warmup
 from stage import Stage
 
+PARTS = ("single", "large", "consume", "small", "fetch")
 PARTITIONS = (1, 16)
 WIDE = 1000
 # Records of a topic that is read. They fit the page cache, and are more than our brokers keep in their own memory.
@@ -20,7 +22,7 @@ OUR_WARM_UP_SECONDS = 2
 COUNTED_SECONDS = 1
 
 
-def measure(seconds, rounds, warm, with_kafka=True):
+def measure(seconds, rounds, warm, parts, with_kafka=True):
     """Returns a table of medians, with the least and the most in brackets. A run that fails is left out, and counted."""
     floor.program()
     with Stage("bench-kafka") as theirs, Stage("bench") as stage:
@@ -35,7 +37,7 @@ def measure(seconds, rounds, warm, with_kafka=True):
                 measured[name].setdefault(f"{load.name}: {what}", []).append(value)
 
         # The rounds of a load follow its warm-up at once, because another load makes Java compile again.
-        for turns in zip(*map(_loads, sides)):
+        for turns in zip(*(_loads(one, parts) for one in sides)):
             ours = turns[0]
             ours.sample(OUR_WARM_UP_SECONDS)
             for load in turns[1:]:
@@ -63,16 +65,16 @@ def measure(seconds, rounds, warm, with_kafka=True):
     return "\n\n".join([_table(*measured.values()), *notes])
 
 
-def _loads(one):
-    return [
-        loads.ProduceSingly(one),
-        loads.EndToEnd(one),
-        loads.OneInEach(one, PARTITIONS[-1]),
-        *(loads.Produce(one, count, loads.batch(loads.LARGE)) for count in PARTITIONS),
-        *(loads.Consume(one, count, READ) for count in PARTITIONS),
-        loads.ManyProducers(one),
-        *(loads.FetchSingly(one, count, session) for count, session in ((1, True), (WIDE, True), (WIDE, False))),
-    ]
+def _loads(one: side.Side, parts: Collection[str]) -> list[loads.Load]:
+    fetches = ((1, True), (WIDE, True), (WIDE, False))
+    by_part: dict[str, list[loads.Load]] = {
+        "single": [loads.ProduceSingly(one), loads.EndToEnd(one), loads.OneInEach(one, PARTITIONS[-1])],
+        "large": [loads.Produce(one, count, loads.batch(loads.LARGE)) for count in PARTITIONS],
+        "consume": [loads.Consume(one, count, READ) for count in PARTITIONS],
+        "small": [loads.ManyProducers(one)],
+        "fetch": [loads.FetchSingly(one, count, session) for count, session in fetches],
+    }
+    return [load for part in parts for load in by_part[part]]
 
 
 def _figures(load, sides, seconds, notes):
