@@ -106,6 +106,6 @@ fn a_log_without_a_segment_for_its_first_entry_is_refused() {
 }
 
 #[test]
-fn a_wrong_number_in_the_second_copy_of_a_round_loses_nothing() {
+fn a_wrong_number_in_the_second_copy_of_a_round_is_refused_at_once_or_harmless() {
     edited::journal(&[8, 16, 1, 11]);
 }

@@ -1,4 +1,5 @@
-//! The workers of share groups. Until the faults end, they release, postpone, reject and renew records, freeze, repeat themselves and crash.
+//! The workers of share groups. Until the faults end, they release, postpone, reject and renew records, freeze, repeat
+//! themselves and crash. Afterwards, they accept each record, or postpone it by a week.
 
 use std::ops::Range;
 
