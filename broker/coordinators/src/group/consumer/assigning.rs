@@ -27,6 +27,8 @@ const UNSPLIT_PARTITIONS_MAX: usize = 100_000;
 pub(super) struct Assigning {
     /// Whether members or their subscriptions have changed since the last job began.
     pub(super) is_stale: bool,
+    /// Whether the members are still as the previous coordinator left them, and no job has ended since.
+    pub(super) is_inherited: bool,
     /// The version of the metadata for which the target is right.
     version: Option<u64>,
     /// The number of the job that runs.
@@ -68,6 +70,8 @@ impl Group {
         if self.assigning.running.take_if(|running| *running == job.number).is_none() {
             return;
         }
+        self.assigning.is_inherited = false;
+
         let target = target.filter(|it| self.has_room_for(turn, it));
         self.assigning.is_full = target.is_none();
         let Some(Target { mut members, topics, version }) = target else {

@@ -9,13 +9,16 @@ use crate::group::view::ClusterView;
 
 impl Group {
     fn state(&self) -> GroupState {
+        // Targets are not replicated. Until a new coordinator has computed them, the stored members decide the state.
+        let is_inherited = self.assigning.is_inherited;
         let has_arrived = |Member { stored, target, .. }: &Member| {
-            let has_target = target.as_deref().is_some_and(|target| stored.assigned.keys().eq(target));
+            let has_target = target.as_deref().map_or(is_inherited, |it| stored.assigned.keys().eq(it));
             has_target && stored.epoch == self.epoch && stored.revoking.is_empty() && !stored.is_away
         };
+
         if self.members.is_empty() {
             GroupState::Empty
-        } else if !self.has_target() {
+        } else if !is_inherited && !self.has_target() {
             GroupState::Assigning
         } else if self.members.iter().all(|(_, member)| has_arrived(member)) {
             GroupState::Stable

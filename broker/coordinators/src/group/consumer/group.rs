@@ -70,6 +70,7 @@ impl Group {
             return self.heard_from(turn.now, id);
         }
         self.journal.change(id, GroupError::Unavailable, turn.out);
+        self.assigning.is_inherited = false;
         self.load(turn.now, id, stored);
     }
 
@@ -94,6 +95,7 @@ impl Group {
         tracing::info!(group = ?self.name, member = ?id, reason, "remove a member");
         self.journal.change(id, GroupError::UnknownMember, turn.out);
         self.assigning.is_stale = true;
+        self.assigning.is_inherited = false;
         Some(member)
     }
 

@@ -65,6 +65,7 @@ impl ConsumerGroups {
             loaded.groups.insert(name.clone(), Group::new(name.clone(), epoch));
             loaded.on_group(now, name, out, |group, _| {
                 members.iter().for_each(|(id, member)| group.load(now, id, member.clone()));
+                group.assigning.is_inherited = true;
             });
         }
         loaded

@@ -26,6 +26,20 @@ fn a_stable_group_writes_nothing_also_when_the_coordinator_or_other_metadata_cha
 }
 
 #[test]
+fn a_new_coordinator_lists_the_state_of_a_group_before_the_first_heartbeat() {
+    let listed = |cluster: &Cluster| cluster.broker.coordinator.list()[0].state;
+    let mut cluster = Cluster::new();
+    let (mut ann, mut bob) = cluster.revoking();
+
+    cluster.take_over(Fate::Lost);
+    assert_eq!(listed(&cluster), GroupState::Reconciling);
+
+    cluster.settle(&mut [&mut ann, &mut bob]);
+    cluster.take_over(Fate::Lost);
+    assert_eq!(listed(&cluster), GroupState::Stable);
+}
+
+#[test]
 fn an_answer_waits_for_the_log_and_changes_that_come_meanwhile_share_a_command() {
     let mut cluster = Cluster::new();
     let ann = cluster.alone();
