@@ -59,18 +59,15 @@ impl Store for Directory {
         let cluster =
             key.split_once('/').filter(|(_, rest)| rest.contains('/')).map(|(top, _)| self.root.join(top));
         self.at(key, move |path| {
-            // Only the marker creates the folder of a cluster. Without that folder, this may be an empty mount point.
+            let cluster = cluster.as_deref();
             if let Some(cluster) = cluster.filter(|cluster| !cluster.is_dir()) {
-                return Err(io::Error::other(format!(
-                    "{} is missing. Is the directory mounted?",
-                    cluster.display()
-                )));
+                return Err(not_mounted(cluster));
             }
 
-            create_folder(&folder)?;
+            create_folder(&folder, cluster)?;
             remove_abandoned(&folder);
             let unfinished = folder.join(uuid::Uuid::new_v4().to_string());
-            write(&unfinished, &parts, path).inspect_err(|_| drop(fs::remove_file(&unfinished)))
+            write(&unfinished, &parts, path, cluster).inspect_err(|_| drop(fs::remove_file(&unfinished)))
         })
         .await
     }
@@ -121,21 +118,35 @@ fn or_nothing<T: Default>(done: Result<T, StoreError>) -> Result<T, StoreError> 
 }
 
 /// The disks may drop the records after this, so the file and its name must survive a power cut.
-fn write(unfinished: &Path, parts: &[Bytes], path: &Path) -> io::Result<()> {
+fn write(unfinished: &Path, parts: &[Bytes], path: &Path, cluster: Option<&Path>) -> io::Result<()> {
     let mut file = BufWriter::new(File::create_new(unfinished)?);
     parts.iter().try_for_each(|part| file.write_all(part))?;
     file.into_inner()?.sync_all()?;
     let folder = path.parent().unwrap_or(path);
-    create_folder(folder)?;
+    create_folder(folder, cluster)?;
     fs::rename(unfinished, path)?;
     File::open(folder)?.sync_all()
 }
 
-fn create_folder(folder: &Path) -> io::Result<()> {
+/// Creates a folder and its parents, but never `cluster` or a parent of `cluster`.
+///
+/// Only the marker creates the folder of a cluster. Without that folder, the directory may be an empty mount point. The
+/// mount can vanish at any step, so each step creates a single level.
+fn create_folder(folder: &Path, cluster: Option<&Path>) -> io::Result<()> {
     let Some(parent) = folder.parent().filter(|_| !folder.is_dir()) else { return Ok(()) };
-    create_folder(parent)?;
-    fs::create_dir_all(folder)?;
-    File::open(parent)?.sync_all()
+    if let Some(cluster) = cluster.filter(|cluster| cluster.starts_with(folder)) {
+        return Err(not_mounted(cluster));
+    }
+
+    create_folder(parent, cluster)?;
+    match fs::create_dir(folder) {
+        Err(why) if why.kind() != io::ErrorKind::AlreadyExists => Err(why),
+        _ => File::open(parent)?.sync_all(),
+    }
+}
+
+fn not_mounted(cluster: &Path) -> io::Error {
+    io::Error::other(format!("{} is missing. Is the directory mounted?", cluster.display()))
 }
 
 fn remove_abandoned(folder: &Path) {
@@ -155,6 +166,19 @@ mod tests {
     use std::task::{Context, Waker};
 
     use super::*;
+
+    #[test]
+    fn a_write_that_began_before_an_unmount_leaves_the_mount_point_empty() {
+        let unmounted = tempfile::tempdir().unwrap();
+        let mount_point = tempfile::tempdir().unwrap();
+        let cluster = mount_point.path().join("cluster");
+        let object = cluster.join("partitions/7.1/object");
+
+        let written = write(&unmounted.path().join("unfinished"), &["1".into()], &object, Some(&cluster));
+
+        assert!(written.unwrap_err().to_string().ends_with("Is the directory mounted?"));
+        assert_eq!(fs::read_dir(mount_point.path()).unwrap().count(), 0);
+    }
 
     #[test]
     fn abandoned_requests_to_a_hanging_mount_occupy_few_threads() {
