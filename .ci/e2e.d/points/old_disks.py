@@ -10,7 +10,7 @@ import os
 import tarfile
 from pathlib import Path
 
-from confluent_kafka import Consumer, KafkaError, KafkaException, Producer, TopicPartition
+from confluent_kafka import Consumer, KafkaException, Producer, TopicPartition
 
 import migration
 import replicas
@@ -106,8 +106,9 @@ def _read_queue(stage, report):
         _send(cluster, stream, [count])
         report.check_none("it takes more", stream.check(cluster.bootstrap, [count + 1] * stream.partitions))
         replicas.wait_equal(cluster, stream.topic)
+    _wait_for_preferred_coordinators(cluster)
     asked = [TopicPartition("small", 0), TopicPartition("wide", 19)]
-    found = {(each.offset, each.metadata) for each in _committed(_group(cluster), asked)}
+    found = {(each.offset, each.metadata) for each in _group(cluster).committed(asked, timeout=60)}
     report.check("the group has its offsets", found == {(70, "a note"), (219, "n" * 4000)}, str(found)[:60])
     report.check("a deleted topic stays deleted", "deleted" not in cluster.broker("topic", "list"))
     report.check("a topic has its settings", "1500000" in cluster.broker("topic", "describe", "large", "--json"))
@@ -133,18 +134,14 @@ def _group(cluster):
     return Consumer({"bootstrap.servers": cluster.bootstrap, "group.id": GROUP, "log_level": 0})
 
 
-def _committed(group, partitions):
-    """Follows the coordinator, which can move when the brokers balance their leaders ten seconds after their start."""
+def _wait_for_preferred_coordinators(cluster):
+    """Brokers balance their leaders ten seconds after their start, and librdkafka's committed() fails during that move."""
 
-    def fetch():
-        try:
-            return group.committed(partitions, timeout=60)
-        except KafkaException as error:
-            if error.args[0].code() != KafkaError.NOT_COORDINATOR:
-                raise
-            return None
+    def is_balanced(broker):
+        topics = {topic["topic"]: topic["partitions"] for topic in cluster.metadata(cluster.kafka(broker))["topics"]}
+        return all(partition["leader"] == partition["replicas"][0]["id"] for partition in topics["__consumer_offsets"])
 
-    return until("the group's coordinator responds", fetch, 60)
+    until("the preferred brokers coordinate the groups", lambda: all(map(is_balanced, cluster.brokers)), 60, every=0.2)
 
 
 def _commit(group, offsets):
