@@ -3,7 +3,8 @@
 
 def difference(dumps: dict[int, str]) -> str | None:
     """Says how the outputs of `log dump` differ, or returns None. Each replica deletes its old entries by itself."""
-    logs = {node: dump.splitlines() for node, dump in dumps.items()}
+    # A replica that deletes entries during the dump prints another start.
+    logs = {node: dump[max(dump.rfind("starts after"), 0) :].splitlines() for node, dump in dumps.items()}
     ends = {node: log[-1].removeprefix("starts after ").split()[:2] if log else [] for node, log in logs.items()}
     if len(set(map(tuple, ends.values()))) > 1:
         return f"they end at {ends}"

@@ -364,7 +364,8 @@ class Soak(unittest.TestCase):
 
     def test_replicas_may_differ_only_in_their_start(self):
         one, two = "index=1 term=1 bytes=5 crc=ok\n", "index=2 term=1 bytes=7 crc=ok\n"
-        for equal in (one + two, "starts after index=1 term=1\n" + two, "starts after index=2 term=1\n"):
+        trimmed = "starts after index=2 term=1\n"
+        for equal in (one + two, "starts after index=1 term=1\n" + two, trimmed, one + trimmed):
             self.assertIsNone(replicas.difference({1: one + two, 2: equal}))
         for other in ("", one, two, one.replace("5", "6") + two, one + two.replace("ok", "BAD")):
             self.assertIsNotNone(replicas.difference({1: one + two, 2: other}), other)

@@ -16,7 +16,7 @@ use bytes::Bytes;
 use manager_metadata::{Metadata, PartitionId};
 use raft_core::{GroupId, LogId, LogIndex};
 use raft_net::sans_io::open_command;
-use raft_wal::{CrcState, DumpedEntry, EntryKind, InspectError, RealFs, dump};
+use raft_wal::{CrcState, Dump, DumpedEntry, EntryKind, InspectError, RealFs, dump};
 
 use super::failure::Failure;
 
@@ -33,16 +33,44 @@ pub(super) fn run(data_dir: &Path, topic: &str, partition: u32, out: &mut impl W
         other => unreadable(other),
     })?;
     let has_records = metadata.topic(topic).is_none_or(|topic| !topic.kind.is_internal());
+
     let mut out = io::BufWriter::new(out);
-    let start = entries.start();
-    if start.index > LogIndex::ZERO {
-        writeln!(out, "starts after index={} term={}", start.index, start.term)?;
-    }
-    for entry in entries {
-        print(&mut out, &entry.map_err(unreadable)?, has_records)?;
-    }
+    print_log(&mut out, entries, || dump(&fs, data_dir, group).ok(), has_records)?;
     out.flush()?;
     Ok(())
+}
+
+/// Prints all entries. If a running broker deletes entries before they are printed, another line `starts after` marks the
+/// gap, and the output continues at the new start of the log.
+fn print_log<'a>(
+    out: &mut impl Write,
+    mut entries: Dump<'a>,
+    reopen: impl Fn() -> Option<Dump<'a>>,
+    has_records: bool,
+) -> Result<(), Failure> {
+    let mut printed = LogIndex::ZERO;
+
+    loop {
+        let start = entries.start();
+        if start.index > printed {
+            writeln!(out, "starts after index={} term={}", start.index, start.term)?;
+        }
+
+        let error = loop {
+            match entries.next() {
+                Some(Ok(entry)) => {
+                    print(out, &entry, has_records)?;
+                    printed = entry.index;
+                }
+                Some(Err(error)) => break error,
+                None => return Ok(()),
+            }
+        };
+
+        // Only a start that has moved past the unread entries explains the error.
+        let later = reopen().filter(|later| later.start().index >= printed.max(start.index.next()));
+        entries = later.ok_or_else(|| unreadable(error))?;
+    }
 }
 
 fn unreadable(error: InspectError) -> Failure {
@@ -53,13 +81,30 @@ fn unreadable(error: InspectError) -> Failure {
 fn replay(fs: &RealFs, data_dir: &Path) -> Result<Metadata, Failure> {
     let hint = "use the directory that was given to `flotilla serve --data`. For `flotilla dev --data DIR`, use a broker's \
         subdirectory, such as DIR/broker-1";
-    let entries = dump(fs, data_dir, GroupId::ROOT).map_err(|error| match error {
-        InspectError::UnknownGroup { .. } => {
-            Failure::new("this broker has never joined a cluster").hint(hint)
+    let open = || {
+        dump(fs, data_dir, GroupId::ROOT).map_err(|error| match error {
+            InspectError::UnknownGroup { .. } => {
+                Failure::new("this broker has never joined a cluster").hint(hint)
+            }
+            old @ InspectError::NeedsMigration { .. } => unreadable(old),
+            other => unreadable(other).hint(hint),
+        })
+    };
+
+    loop {
+        let entries = open()?;
+        let start = entries.start();
+        let replayed = replay_entries(data_dir, entries);
+
+        // A running broker deletes old entries and snapshots when it moves the start of the log.
+        if replayed.is_ok() || open()?.start() == start {
+            return replayed;
         }
-        old @ InspectError::NeedsMigration { .. } => unreadable(old),
-        other => unreadable(other).hint(hint),
-    })?;
+    }
+}
+
+/// Applies the entries that follow the newest snapshot of the managers' log.
+fn replay_entries(data_dir: &Path, entries: Dump<'_>) -> Result<Metadata, Failure> {
     let snapshot = raft_net::read_snapshot(data_dir, GroupId::ROOT, |bytes| Metadata::decode(bytes).ok());
     let (included, mut metadata) =
         snapshot.map_err(|error| Failure::new(error.to_string()))?.unwrap_or_default();
@@ -162,4 +207,119 @@ fn describe(step: Step) -> String {
 
 fn outcome(commit: bool) -> &'static str {
     if commit { "commit" } else { "abort" }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::sync::Arc;
+
+    use raft_core::{Configuration, Membership, Term};
+    use raft_wal::{Batch, Entry, Fs, Options, StateId, Wal};
+
+    use super::*;
+
+    const GROUP: GroupId = GroupId::new(1, 1);
+
+    fn id(index: u64) -> LogId {
+        LogId::new(Term::new(1), LogIndex::new(index))
+    }
+
+    /// Makes a change durable, and deletes the files that the log no longer needs.
+    fn change(wal: &mut Wal, fill: impl FnOnce(&mut Batch)) {
+        let fs = RealFs::new();
+        let mut batch = wal.batch();
+        fill(&mut batch);
+        wal.submit(batch).unwrap();
+
+        while let Some(flush) = wal.flush() {
+            flush.requests.iter().for_each(|request| fs.execute(request).unwrap());
+            wal.completed(flush.round);
+        }
+        while let Some(work) = wal.maintenance() {
+            work.run(&fs).unwrap();
+            wal.maintained(work);
+        }
+    }
+
+    /// A log with four entries, each in its own segment, and none in the journal.
+    fn written(dir: &Path) -> Wal {
+        let options = Options { journaled_bytes: 0, ..Options::default() };
+        let (mut wal, _) = Wal::open(Arc::new(RealFs::new()), dir, options).unwrap();
+        change(&mut wal, |batch| batch.create(GROUP, &Configuration::none(), Bytes::new()));
+
+        for index in 1..=4 {
+            let entry = Entry { id: id(index), kind: EntryKind::Command, payload: b"x".to_vec().into() };
+            change(&mut wal, |batch| batch.append(GROUP, entry));
+            wal.roll_segment(GROUP);
+        }
+        wal
+    }
+
+    fn trim(wal: &mut Wal, last: LogId) {
+        let writer = wal.state_writer(GROUP, StateId { last, membership: Membership::default() }).unwrap();
+        let state = writer.finish().unwrap();
+
+        change(wal, |batch| batch.keep_state(GROUP, state));
+        change(wal, |batch| batch.start_after(GROUP, last));
+    }
+
+    /// An output that calls a function when the first line is complete.
+    struct Interrupted<F> {
+        text: Vec<u8>,
+        meanwhile: Option<F>,
+    }
+
+    impl<F: FnOnce()> Write for Interrupted<F> {
+        fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
+            if let Some(meanwhile) = self.meanwhile.take_if(|_| bytes.contains(&b'\n')) {
+                meanwhile();
+            }
+            self.text.write(bytes)
+        }
+
+        fn flush(&mut self) -> io::Result<()> {
+            Ok(())
+        }
+    }
+
+    /// Returns each line up to its term.
+    fn printed(dir: &Path, meanwhile: impl FnOnce()) -> Result<Vec<String>, Failure> {
+        let fs = RealFs::new();
+        let open = || dump(&fs, dir, GROUP).ok();
+        let mut out = Interrupted { text: Vec::new(), meanwhile: Some(meanwhile) };
+        print_log(&mut out, open().unwrap(), open, false)?;
+
+        let text = String::from_utf8(out.text).unwrap();
+        Ok(text.lines().map(|line| line.split(" term=").next().unwrap().to_owned()).collect())
+    }
+
+    #[test]
+    fn entries_that_are_deleted_meanwhile_leave_a_marked_gap() {
+        let dir = tempfile::tempdir().unwrap();
+        let mut wal = written(dir.path());
+
+        let lines = printed(dir.path(), || trim(&mut wal, id(3))).unwrap();
+
+        assert_eq!(lines, ["index=1", "starts after index=3", "index=4"]);
+    }
+
+    #[test]
+    fn deleting_only_printed_entries_leaves_no_gap() {
+        let dir = tempfile::tempdir().unwrap();
+        let mut wal = written(dir.path());
+
+        let lines = printed(dir.path(), || trim(&mut wal, id(1))).unwrap();
+
+        assert_eq!(lines, ["index=1", "index=2", "index=3", "index=4"]);
+    }
+
+    #[test]
+    fn a_lost_segment_is_an_error() {
+        let dir = tempfile::tempdir().unwrap();
+        let _wal = written(dir.path());
+
+        let lost = printed(dir.path(), || std::fs::remove_dir_all(dir.path().join("groups")).unwrap());
+
+        assert!(lost.unwrap_err().to_string().starts_with("could not read "));
+    }
 }
