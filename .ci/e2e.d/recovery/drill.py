@@ -3,7 +3,7 @@
 import itertools
 import random
 from collections.abc import Iterator
-from contextlib import contextmanager
+from contextlib import closing, contextmanager
 from dataclasses import dataclass, replace
 
 from clock import Clock
@@ -166,7 +166,17 @@ def _read(target: Site, request: Request) -> Found:
         return Found({request.topic: target.read(request.name)})
 
     topics = {name: target.read(name) for name in target.topics() - request.history.copies}
-    return Found(topics, target.position(GROUP, EVENTS))
+    return Found(topics, _position(target))
+
+
+def _position(target: Site) -> tuple[int, str | None]:
+    """confluent-kafka 2.16 reads past the end of an offset's metadata, unless that client has committed the offset."""
+    topics = [{"Name": EVENTS, "PartitionIndexes": [0]}]
+    with closing(target.raw_client()) as client:
+        response = client.ask_group("OffsetFetch", 7, GroupId=GROUP, Topics=topics)
+
+    (partition,) = response["Topics"][0]["Partitions"]
+    return partition["CommittedOffset"], partition["Metadata"]
 
 
 def _misreported(history: History, outcome: Outcome) -> list[str]:
