@@ -4,8 +4,7 @@
 # step NAME COMMAND...      runs a command and counts it as one passed or failed test.
 # counted NAME COMMAND...   runs tests and adds up their results: cargo's lines "test result: ok. N passed; M failed", or a
 #                           last line "N passed, M failed". If the command fails without such a line, counts one failure.
-# finish                    prints the time of each step, then what failed and what passed only on the
-#                           second try, and as the last line "N passed, M failed".
+# finish                    prints the time of each step, then what failed, and as the last line "N passed, M failed".
 #
 # COMMAND can be a function. It runs without "set -e", so join its parts with "&&".
 
@@ -14,6 +13,7 @@ failed=0
 rows=()
 logs=$(mktemp -d)
 trap 'rm -rf "$logs"' EXIT
+touch "$logs/last"
 
 run_step() { # NAME COMMAND...: sets status and seconds, leaves the output in $logs/step
     local begin=$SECONDS
@@ -34,7 +34,6 @@ record() { # NAME PASSED FAILED
         verdict=FAILED
         reasons "$1" >>"$logs/last"
     fi
-    grep 'on the second try' "$logs/step" >>"$logs/last" || true
     rows+=("$(printf '%-8s %5d s  %6d passed %4d failed  %s' "$verdict" "$seconds" "$2" "$3" "$1")")
     printf -- '--- %s: %s, %d s\n' "$1" "$verdict" "$seconds"
 }

@@ -14,7 +14,6 @@ sys.dont_write_bytecode = True
 
 from report import Failed, Report  # noqa: E402
 from stage import Stage  # noqa: E402
-from until import TimedOut  # noqa: E402
 
 POINTS = {
     "dev": "dev",
@@ -149,18 +148,9 @@ def main():
         sys.exit(f"missing: {', '.join(lacking)}\nHint: apt-get install {' '.join(lacking)}")
     signal.signal(signal.SIGTERM, _stopped)
     signal.signal(signal.SIGALRM, _out_of_time)
-    report, again = Report(), []
+    report = Report()
     for part in play_all([(name, points[name].__name__) for name in chosen], flags.jobs):
-        if flags.jobs > 1 and part.failed and part.failed == part.late:
-            again.append(part)
-        else:
-            report.add(part)
-    # A machine that is busy with other points can be too slow for one. So that one gets a second try, alone.
-    for part in again:
-        report.say(f"====  {part.point} is played again, alone")
-        for second in play_all([(part.point, points[part.point].__name__)], 1):
-            second.note("passed" if not second.failed else "failed", f"on the second try, after {part.failures}")
-            report.add(second)
+        report.add(part)
     report.summary()
     return 1 if report.failed else 0
 
@@ -208,7 +198,6 @@ def play(report, name, point):
         except Failed:
             pass  # `Report` has counted it.
         except Exception as error:
-            report.late += isinstance(error, (TimedOut, OutOfTime))
             report.check("the test completes", False, f"{type(error).__name__}: {error}")
             traceback.print_exc(file=sys.stdout)
         finally:

@@ -19,7 +19,6 @@ class Report:
         self.failed = 0
         self.figures = []
         self.failures = []
-        self.late = 0  # So many of the failures only say that something took too long.
         self.point = ""
         self.begin = time.monotonic()
 
@@ -59,7 +58,6 @@ class Report:
         if listed:
             self.figures.append((self.point, name, seconds, promised))
         in_time = seconds < TOLERANCE * promised
-        self.late += not in_time
         return self.check(
             f"{name}: {seconds:.3f} s",
             in_time,

@@ -14,7 +14,6 @@ from report import Report
 from stage import Stage
 from transactions import libraries, operators, partitions, programs, proxy, readers
 from transactions.programs import Program
-from until import TimedOut
 
 TITLE = "transactions with five clients, beside compaction and retention, and as operators see them"
 SECONDS = 600
@@ -55,6 +54,5 @@ def _at_once(report: Report, parts: list[Callable[[], None]]) -> None:
     with ThreadPoolExecutor(len(parts)) as pool:
         for played in [pool.submit(part) for part in parts]:
             if error := played.exception():
-                report.late += isinstance(error, TimedOut)
                 report.check("a part of the test completes", False, f"{type(error).__name__}: {error}")
                 traceback.print_exception(error, file=sys.stdout)

@@ -13,7 +13,6 @@ from typing import Any
 
 from report import Failed, Report
 from stage import Stage
-from until import TimedOut
 
 from .bucket import Bucket, Directory, Outcome
 from .site import Site
@@ -80,8 +79,7 @@ class Case:
             steps(self)
         except Failed:
             pass  # `check` has counted it.
-        except Exception as error:
-            self._report.late += isinstance(error, TimedOut)
+        except Exception:
             self.check("the case completes", False, traceback.format_exc())
 
         for site in self._sites:
