@@ -21,7 +21,8 @@ async fn three_shards(roots: &[Group<Sum>]) -> Vec<Group<Sum>> {
 
 #[tokio::test]
 async fn a_voter_that_was_removed_while_it_was_down_becomes_an_observer() {
-    for caller in [0, 2] {
+    // A replica with priority 0 never campaigns, so no member tells it of its removal.
+    for (caller, priority) in [(0, 1), (2, 1), (0, 0), (2, 0)] {
         let cluster = Cluster::new(3);
         let mut roots = three_sums(&cluster).await;
         let shards = three_shards(&roots).await;
@@ -33,6 +34,7 @@ async fn a_voter_that_was_removed_while_it_was_down_becomes_an_observer() {
         shards[0].read_barrier().await.unwrap();
 
         roots[2] = in_memory(&cluster, 3, Sum(0)).await;
+        roots[2].node().set_priority(SHARD, priority).await;
         let returned = roots[2].node().open_group(SHARD, None, Sum(0)).await.unwrap().with_timeout(DEADLINE);
         roots[caller].node().add_observer(SHARD, id(3), DEADLINE).await.unwrap();
 
