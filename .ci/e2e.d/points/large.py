@@ -10,9 +10,10 @@ from contextlib import ExitStack, closing
 from cluster import ThreeNodes
 from large import Load
 from large.acls import Acls
-from large.crowds import Connections, Workers
+from large.connections import Connections
 from large.groups import HeavyGroup, ManyGroups, WideGroup
 from large.share_consumers import ShareConsumers
+from large.workers import Workers
 from raw_client import Client, Refused
 from report import Report
 from stage import Stage
