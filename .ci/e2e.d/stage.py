@@ -164,6 +164,9 @@ class Stage:
 
     def __exit__(self, kind, error, trace):
         self.kill_all()
+        if isinstance(error, Exception):
+            print("\n".join(self.logs()), flush=True)
+
         for claim in self._claims:
             claim.close()
         if not self.keep:
