@@ -152,15 +152,20 @@ def _bank(link: Link, brokers: list[list[Process]], seconds: float, luck: random
             yield from restart(victims[: luck.choice((2, 3))], signal.SIGKILL, luck)
             yield luck.uniform(10, 15)
 
+            # Kafka can need longer to restart, and the next kill would then take its majority.
+            until("Kafka has recovered", lambda: _is_in_sync(link.source), WITHIN, every=1, ignoring=KafkaException)
+
     # It dies with transfers that it has not booked, and most likely within a transaction.
     work(link.source, "bank-at-kafka", faults()).kill()
 
     def promote() -> bool:
-        if (promoted := link.command("promote")).returncode != 0:
-            raise ValueError(promoted.stderr)
-        return True
+        # Kafka Streams deletes old records of this topic, and a killed Kafka broker can bring them back.
+        promoted = link.command("promote", "--accept", "start:bank-balances-repartition")
+        if promoted.returncode != 0:
+            report.say(promoted.stderr)
+        return promoted.returncode == 0
 
-    until("`promote` succeeds", promote, WITHIN, every=1, ignoring=ValueError)
+    until("`promote` succeeds", promote, WITHIN, every=1)
     for process in (*brokers[0], running):
         process.kill()
     moved = _booked(link.here)
@@ -172,6 +177,12 @@ def _bank(link: Link, brokers: list[list[Process]], seconds: float, luck: random
     entries = [(account, *value.split()) for records in ledger.values() for _, account, value in records]
     report.check_none(f"each of {len(transfers)} transfers is booked once", misbooked(transfers, entries))
     report.check_none("each balance follows from the one before, also across the move", miscounted(entries))
+
+
+def _is_in_sync(bootstrap: str) -> bool:
+    admin = AdminClient({"bootstrap.servers": bootstrap, "log_level": 0})
+    topics = admin.list_topics(timeout=5).topics.values()
+    return all(len(it.isrs) == len(it.replicas) for topic in topics for it in topic.partitions.values())
 
 
 def _booked(bootstrap: str) -> int:
