@@ -159,8 +159,7 @@ def _bank(link: Link, brokers: list[list[Process]], seconds: float, luck: random
     work(link.source, "bank-at-kafka", faults()).kill()
 
     def promote() -> bool:
-        # Kafka Streams deletes old records of this topic, and a killed Kafka broker can bring them back.
-        promoted = link.command("promote", "--accept", "start:bank-balances-repartition")
+        promoted = link.command("promote")
         if promoted.returncode != 0:
             report.say(promoted.stderr)
         return promoted.returncode == 0
