@@ -38,21 +38,18 @@ class Crowd:
         self._topic = topic
         self._waiting: set[int] = set()
         self._refusals: list[str] = []
-        self._done: list[str] = []
+        self._done: dict[int, str] = {}
 
     def state(self) -> str:
-        return json.dumps({"waiting": len(self._waiting), "refusals": self._refusals, "done": self._done})
+        done = list(self._done.values())
+        return json.dumps({"waiting": len(self._waiting), "refusals": self._refusals, "done": done})
 
     def work(self, number: int) -> None:
-        while True:
+        while number not in self._done:
             try:
-                jobs = self._lease(number)
-                for job in jobs:
+                for job in self._lease(number):
                     post(self._address, self._path("acks"), {"accept": [job["receipt"]]})
-                    self._done.append(job["value"])
-
-                if jobs:
-                    return
+                    self._done[number] = job["value"]
             except (OSError, http.client.HTTPException) as error:
                 self._refusals.append(str(error)[:200])
                 time.sleep(BACKOFF_SECONDS)

@@ -57,7 +57,7 @@ class Workers:
                 client.produce(self.TOPIC, index, batch((None, it.encode()) for it in jobs[index :: self.PARTITIONS]))
 
         with suppress(TimedOut):
-            until("all jobs are done", lambda: len(self._state()["done"]) >= self.COUNT, WITHIN)
+            until("all jobs are done", lambda: len(self._state()["done"]) == self.COUNT, WITHIN)
 
         done = sorted(self._state()["done"])
         return [] if done == sorted(jobs) else [f"{len(done)} workers have done {len(set(done))} different jobs"]
