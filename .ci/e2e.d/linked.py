@@ -6,6 +6,7 @@ from contextlib import closing
 from typing import Any
 
 from confluent_kafka import OFFSET_BEGINNING, KafkaError, KafkaException, Producer, TopicPartition
+from confluent_kafka.admin import ClusterMetadata
 
 from clients import consumer
 from cluster import NOT_YET
@@ -24,6 +25,12 @@ def create(bootstrap: str, topic: str, partitions: int, *configs: str) -> None:
     """Waits until the cluster takes the topic."""
     words = ["topic", "create", topic, "--partitions", partitions, *(f"--config={config}" for config in configs)]
     until(f"{topic} is created", lambda: flotilla(bootstrap, *words) or True, 300, every=0.5, ignoring=NOT_YET)
+
+
+def is_in_sync(metadata: ClusterMetadata) -> bool:
+    """Whether each partition has a leader, and all its replicas are in sync."""
+    partitions = [it for topic in metadata.topics.values() for it in topic.partitions.values()]
+    return all(it.leader >= 0 and len(it.isrs) == len(it.replicas) for it in partitions)
 
 
 class Link:

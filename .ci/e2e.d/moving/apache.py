@@ -9,7 +9,7 @@ from types import SimpleNamespace
 
 from jars import short_lived
 from kafka_nodes import CLUSTER, NODES, install
-from linked import WITHIN
+from linked import WITHIN, is_in_sync
 from raw_client import Client
 from stage import Process, Stage, run
 from until import until
@@ -94,11 +94,7 @@ class ApacheKafka:
         """Starts the brokers that are down, and waits until all replicas are in sync."""
         self.start(*(node for node, broker in self._brokers.items() if not broker.alive))
 
-        def is_in_sync() -> bool:
-            partitions = [it for topic in self.side.metadata().topics.values() for it in topic.partitions.values()]
-            return all(it.leader >= 0 and len(it.isrs) == len(it.replicas) for it in partitions)
-
-        until("all replicas of Kafka are in sync", is_in_sync, WITHIN, every=0.3)
+        until("all replicas of Kafka are in sync", lambda: is_in_sync(self.side.metadata()), WITHIN, every=0.3)
 
     def _wait_listed(self) -> None:
         running = {node for node, broker in self._brokers.items() if broker.alive}

@@ -153,7 +153,7 @@ def _bank(link: Link, brokers: list[list[Process]], seconds: float, luck: random
             yield luck.uniform(10, 15)
 
             # Kafka can need longer to restart, and the next kill would then take its majority.
-            until("Kafka has recovered", lambda: _is_in_sync(link.source), WITHIN, every=1, ignoring=KafkaException)
+            until("Kafka recovers", lambda: _has_recovered(link.source), WITHIN, every=1, ignoring=KafkaException)
 
     # It dies with transfers that it has not booked, and most likely within a transaction.
     work(link.source, "bank-at-kafka", faults()).kill()
@@ -178,10 +178,9 @@ def _bank(link: Link, brokers: list[list[Process]], seconds: float, luck: random
     report.check_none("each balance follows from the one before, also across the move", miscounted(entries))
 
 
-def _is_in_sync(bootstrap: str) -> bool:
+def _has_recovered(bootstrap: str) -> bool:
     admin = AdminClient({"bootstrap.servers": bootstrap, "log_level": 0})
-    topics = admin.list_topics(timeout=5).topics.values()
-    return all(len(it.isrs) == len(it.replicas) for topic in topics for it in topic.partitions.values())
+    return linked.is_in_sync(admin.list_topics(timeout=5))
 
 
 def _booked(bootstrap: str) -> int:
