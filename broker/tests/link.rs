@@ -4,6 +4,7 @@ use std::fs;
 use std::process::{Child, Stdio};
 
 use broker_core::service::group::GroupType;
+use rustix::process::{Pid, Signal, kill_process};
 use serde_json::{Value, json};
 
 use crate::support::{self, Producer, Shell, copy_folder, until};
@@ -19,6 +20,10 @@ impl Link {
     fn with_flags(source: &Shell, destination: &Shell, words: &str) -> Self {
         let mut command = destination.command(&link(words, source), b"");
         Self(support::spawn(command.stdout(Stdio::null()).stderr(Stdio::null())))
+    }
+
+    fn signal(&self, signal: Signal) {
+        kill_process(Pid::from_child(&self.0), signal).unwrap();
     }
 }
 
@@ -226,6 +231,33 @@ fn a_copy_can_begin_at_an_offset_and_a_forced_promotion_spares_other_sources() {
     assert_eq!(destination.json(&force)["promoted"], json!([]));
     destination.fails("link promote --force --from-cluster unknown", "no linked topic is known to come from");
     destination.fails("produce clicks x", "link");
+}
+
+#[test]
+fn a_link_without_its_source_stores_no_problem_on_a_promoted_topic() {
+    let [source, destination] = clusters();
+    source.ok("topic create clicks -p 1");
+    source.ok("produce clicks x");
+    let running = Link::run(&source, &destination);
+    for topic in ["clicks", "orders"] {
+        let read = format!("consume {topic} --from-beginning");
+        until("the records are copied", || (!destination.run(&read).stdout.is_empty()).then_some(()));
+    }
+
+    // The link cannot list the topics after this, so it never learns of the promotion. It prefers the first name.
+    let force = link("promote --force", &source);
+    running.signal(Signal::STOP);
+    drop(source);
+    destination.ok(&format!("{force} --topics clicks"));
+    running.signal(Signal::CONT);
+
+    let is_reporting = |topic| !destination.run(&format!("link status --topics {topic}")).status.success();
+    until("the link reports its source", || (!destination.run("link status").status.success()).then_some(()));
+    assert_eq!(["clicks", "orders"].map(is_reporting), [false, true]);
+
+    destination.ok(&force);
+    drop(running);
+    until("no problem is left", || destination.run("link status").status.success().then_some(()));
 }
 
 #[test]

@@ -3,7 +3,7 @@
 //! So the status and the metrics show these problems without the link and without the source, and the problems disappear with that
 //! topic's promotion or deletion. The link writes only when something changes, because the config is in the managers' log.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
@@ -14,10 +14,13 @@ use kafka_protocol::ResponseError;
 use manager_metadata::configs::table::LINK_PROBLEMS;
 use tokio::sync::watch;
 use tokio::time::{Instant, sleep};
+use uuid::Uuid;
 
 use crate::diff::TopicDiff;
+use crate::inventory::Topic;
 use crate::link::Link;
 use crate::run::INTERVAL;
+use crate::topics::alter_if_linked;
 
 /// How often the link looks for a change of its problems.
 const POLL: Duration = Duration::from_secs(1);
@@ -33,8 +36,8 @@ pub(crate) enum Reporter {
 #[derive(Default)]
 pub(crate) struct Board {
     posted: Mutex<[Posted; 2]>,
-    /// The topic that carries the problems, and whether that topic is linked.
-    carrier: Mutex<Option<(String, bool)>>,
+    /// The topics on which this link may have stored problems, and whether each topic was linked.
+    carriers: Mutex<BTreeMap<String, bool>>,
 }
 
 #[derive(Default)]
@@ -72,6 +75,7 @@ impl Link {
     /// Runs until it is dropped.
     pub(crate) async fn publish_problems(&self, diffs: watch::Receiver<Arc<TopicDiff>>, board: &Board) {
         let mut written: Option<(Option<String>, Instant)> = None;
+        let mut unlinked = BTreeSet::new();
         loop {
             sleep(POLL).await;
             let diff = diffs.borrow().clone();
@@ -86,7 +90,7 @@ impl Link {
             if is_current {
                 continue;
             }
-            match self.store(&diff, value.as_deref(), board).await {
+            match self.store(&diff, value.as_deref(), board, &mut unlinked).await {
                 Ok(()) => written = Some((value, Instant::now())),
                 Err(error) => {
                     self.notes.warn(&format!("cannot store the link's problems for the status: {error}"));
@@ -96,36 +100,86 @@ impl Link {
         }
     }
 
-    /// Erases the problems from a topic that is not linked, where no promotion would erase them.
+    /// Erases the problems from the topics that are not linked, where no promotion would erase them.
     pub(crate) async fn withdraw_problems(&self, board: &Board) {
-        let carrier = lock(&board.carrier).take();
-        if let Some((name, false)) = carrier
-            && let Err(error) = set(&self.destination, &name, None).await
-        {
-            self.notes.warn(&format!("cannot reset {} of topic '{name}': {error}", LINK_PROBLEMS.name));
+        let carriers = std::mem::take(&mut *lock(&board.carriers));
+        for (name, _) in carriers.iter().filter(|(_, is_linked)| !**is_linked) {
+            if let Err(error) = set(&self.destination, name, None).await {
+                self.notes.warn(&format!("cannot reset {} of topic '{name}': {error}", LINK_PROBLEMS.name));
+            }
         }
     }
 
-    async fn store(&self, diff: &TopicDiff, value: Option<&str>, board: &Board) -> Result<(), Error> {
-        let linked = diff.linked.keys().chain(diff.orphaned.keys()).chain(diff.denied.keys());
-        let others = diff.conflicts.keys().chain(diff.promoted.keys());
-        let mut candidates =
-            linked.map(|name| (name.clone(), true)).chain(others.map(|name| (name.clone(), false)));
-        let carrier = candidates.next().filter(|_| value.is_some());
+    /// Sets the value on one topic, and erases the problems from all other topics.
+    async fn store(
+        &self,
+        diff: &TopicDiff,
+        value: Option<&str>,
+        board: &Board,
+        unlinked: &mut BTreeSet<Uuid>,
+    ) -> Result<(), Error> {
+        let has_copies = copies(diff).next().is_some();
+        let carrier = match value {
+            None => None,
+            Some(value) if has_copies => self.store_on_copy(diff, value, unlinked).await?,
+            Some(value) => self.store_on_writable(diff, value, board).await?,
+        };
+        if let Some(name) = carrier {
+            lock(&board.carriers).insert(name.clone(), has_copies);
+        }
 
         let mut stale = diff.reporting.clone();
-        stale.extend(lock(&board.carrier).clone().map(|(name, _)| name));
-        if let Some((name, _)) = &carrier {
-            set(&self.destination, name, value).await?;
-            stale.remove(name);
+        stale.extend(lock(&board.carriers).keys().cloned());
+        for name in stale.iter().filter(|name| Some(*name) != carrier) {
+            set(&self.destination, name, None).await?;
+            lock(&board.carriers).remove(name);
         }
-        for name in stale {
-            set(&self.destination, &name, None).await?;
-        }
-
-        *lock(&board.carrier) = carrier;
         Ok(())
     }
+
+    /// Sets the value on the first copy that is still linked, and returns its name.
+    ///
+    /// While the source is down, the diff is not refreshed and may list promoted topics as linked. `unlinked` collects their ids.
+    async fn store_on_copy<'a>(
+        &self,
+        diff: &'a TopicDiff,
+        value: &str,
+        unlinked: &mut BTreeSet<Uuid>,
+    ) -> Result<Option<&'a String>, Error> {
+        *unlinked = copies(diff).map(|(_, copy)| copy.id).filter(|id| unlinked.contains(id)).collect();
+
+        for (name, copy) in copies(diff) {
+            if unlinked.contains(&copy.id) {
+                continue;
+            }
+            if alter_if_linked(&self.destination, name, copy, &[(LINK_PROBLEMS.name, Some(value))]).await? {
+                return Ok(Some(name));
+            }
+            unlinked.insert(copy.id);
+        }
+        Ok(None)
+    }
+
+    /// Sets the value on a conflicting or promoted topic, and returns its name.
+    async fn store_on_writable<'a>(
+        &self,
+        diff: &'a TopicDiff,
+        value: &str,
+        board: &Board,
+    ) -> Result<Option<&'a String>, Error> {
+        let Some(name) = diff.conflicts.keys().chain(diff.promoted.keys()).next() else { return Ok(None) };
+
+        // The link may be stopped before the response arrives, and must then still withdraw the value.
+        lock(&board.carriers).insert(name.clone(), false);
+        set(&self.destination, name, Some(value)).await?;
+        Ok(Some(name))
+    }
+}
+
+/// The topics of the destination that were linked to the source when the diff was made.
+fn copies(diff: &TopicDiff) -> impl Iterator<Item = (&String, &Topic)> {
+    let linked = diff.linked.iter().map(|(name, pair)| (name, &pair.copy));
+    linked.chain(&diff.orphaned).chain(&diff.denied)
 }
 
 async fn set(client: &Client, topic: &str, value: Option<&str>) -> Result<(), Error> {

@@ -2,8 +2,8 @@
 
 use std::collections::BTreeMap;
 
-use broker_client::Error;
-use broker_client::admin::NewTopic;
+use broker_client::admin::{ConfigChanges, NewTopic};
+use broker_client::{Client, Error};
 use broker_core::protocol::ConfigResource;
 use kafka_protocol::ResponseError;
 use manager_metadata::configs::table::{LINK_SOURCE, ORIGIN, REMOTE_STORAGE_ENABLE};
@@ -125,7 +125,33 @@ impl Link {
         if diff.has_origins && Origin::recorded(copy).is_none_or(|recorded| recorded.topic != origin.topic) {
             altered.push((ORIGIN.name, Some(&text)));
         }
-        self.destination.alter_configs(ConfigResource::Topic, name, &altered).await
+        alter_if_linked(&self.destination, name, copy, &altered).await.map(drop)
+    }
+}
+
+/// Changes the configs of a copy. Returns `false`, and changes nothing, if the copy was promoted or deleted after it was read.
+///
+/// The request also sets `flotilla.link.source` to the value that was read. No existing topic can become linked, so the managers
+/// refuse the whole request if a promotion is earlier in their log.
+pub(crate) async fn alter_if_linked(
+    client: &Client,
+    name: &str,
+    copy: &Topic,
+    changes: &ConfigChanges<'_>,
+) -> Result<bool, Error> {
+    let Some(source) = copy.config(&LINK_SOURCE) else { return Ok(false) };
+    if changes.is_empty() {
+        return Ok(true);
+    }
+
+    let guarded = [changes, &[(LINK_SOURCE.name, Some(source))]].concat();
+    let Err(error) = client.alter_configs(ConfigResource::Topic, name, &guarded).await else {
+        return Ok(true);
+    };
+    match error.code() {
+        Some(ResponseError::UnknownTopicOrPartition) => Ok(false),
+        Some(ResponseError::InvalidConfig) if error.to_string().contains(LINK_SOURCE.name) => Ok(false),
+        _ => Err(error),
     }
 }
 
