@@ -175,6 +175,32 @@ fn groups_follow_resets_at_the_source_until_they_have_moved() {
 }
 
 #[test]
+fn a_delayed_link_does_not_set_back_a_position_that_another_link_has_copied() {
+    let [source, destination] = clusters();
+    let follow = |offset| {
+        commit(&source, "billing", offset);
+        let _link = Link::run(&source, &destination);
+        until("the position is copied", || (position(&destination, "billing") == Some(offset)).then_some(()));
+    };
+    follow(1);
+
+    // The slow link reads the position, and is stopped while it waits for the records.
+    source.ok_with("produce orders", format!("{}\n", "x".repeat(100_000)).repeat(40).as_bytes());
+    let slow = Link::with_flags(&source, &destination, "run --rate 10K");
+    let has_begun = || !destination.run("consume orders --offset 3").stdout.is_empty();
+    until("the slow link copies records", || has_begun().then_some(()));
+    slow.signal(Signal::STOP);
+
+    follow(3);
+    drop(source);
+    slow.signal(Signal::CONT);
+
+    let has_reported = || support::text(&destination.run("link status").stdout).contains("has reported");
+    until("the slow link has ended its round", || has_reported().then_some(()));
+    assert_eq!(position(&destination, "billing"), Some(3));
+}
+
+#[test]
 fn records_that_the_source_has_deleted_first_must_be_accepted() {
     let [source, destination] = clusters();
     copy(&source, &destination, "a\nb\nc\n");

@@ -85,6 +85,7 @@ impl Copier {
 
         let mut wanted = Ends::new();
         let mut due = BTreeMap::new();
+        let mut set_back = Ends::new();
         for (partition, position) in source.known() {
             let Some(destination) = partitions.get(partition) else { continue };
             let current = present.position(partition).map_err(Clone::clone)?;
@@ -96,6 +97,17 @@ impl Copier {
             wanted.insert(partition.clone(), offset);
             if is_due(&position, seen.get(partition).copied(), current, destination.is_promoted) {
                 due.insert(partition.clone(), position);
+                set_back
+                    .extend(current.filter(|it| offset < it.offset).map(|it| (partition.clone(), it.offset)));
+            }
+        }
+
+        // Since `source` was read, a promotion or another link may have copied a newer position, which looks like a reset.
+        if !set_back.is_empty() {
+            let latest = Group::read(&link.source, name, source.group_type, false).await;
+            for partition in not_reset(&set_back, &latest) {
+                due.remove(partition);
+                wanted.remove(partition);
             }
         }
 
@@ -122,6 +134,16 @@ fn allowed(
         Some(current) if limit <= current.offset => None,
         _ => Some(limit),
     }
+}
+
+/// The partitions in which the `source` does not confirm that the group is behind its `current` offset in the destination.
+fn not_reset<'a>(current: &'a Ends, source: &'a Group) -> impl Iterator<Item = &'a TopicPartition> {
+    let is_reset =
+        |partition, offset| matches!(source.position(partition), Ok(Some(it)) if it.offset < offset);
+    current
+        .iter()
+        .filter(move |(partition, offset)| !is_reset(partition, **offset))
+        .map(|(partition, _)| partition)
 }
 
 /// Whether to set a position. `seen` is the one that was wanted before, unless the link has just started.
@@ -191,6 +213,24 @@ mod tests {
             !due(10, None, own(5), true) && !due(10, Some(10), None, true),
             "the destination decides now"
         );
+    }
+
+    #[test]
+    fn a_group_goes_back_only_where_the_source_confirms_a_reset() {
+        let partition = |number| ("orders".to_owned(), number);
+        let current: Ends = (0..5).map(|number| (partition(number), 10)).collect();
+        let failed = Error::check(ResponseError::NotCoordinator.code(), None).unwrap_err();
+        let positions = [Ok(Position::at(9)), Ok(Position::at(10)), Ok(Position::at(11)), Err(failed)];
+        let source = Group {
+            group_type: GroupType::Classic,
+            protocol_type: String::new(),
+            has_members: false,
+            positions: Ok((0..).map(partition).zip(positions).collect()),
+        };
+
+        let kept: Vec<i32> = not_reset(&current, &source).map(|(_, number)| *number).collect();
+
+        assert_eq!(kept, [1, 2, 3, 4]);
     }
 
     #[test]

@@ -30,6 +30,15 @@ pub(crate) struct Group {
 }
 
 impl Group {
+    /// Asks the group's coordinator for the positions. The protocol type and the members stay unknown.
+    pub(crate) async fn read(client: &Client, name: &str, group_type: GroupType, is_stable: bool) -> Self {
+        let positions = match group_type {
+            GroupType::Share => client.list_share_group_offsets(name).await,
+            _ => client.consumer_group_offsets(name, is_stable).await,
+        };
+        Self { group_type, protocol_type: String::new(), has_members: false, positions }
+    }
+
     /// The positions that could be read.
     pub(crate) fn known(&self) -> impl Iterator<Item = (&TopicPartition, &Position)> {
         let all = self.positions.iter().flatten();
@@ -94,14 +103,7 @@ impl Groups {
     ) {
         let unlisted: Vec<_> = wanted.filter(|(name, _)| !self.all.contains_key(*name)).collect();
         let read = async |(name, group_type): (&str, GroupType)| {
-            let positions = match group_type {
-                GroupType::Share => client.list_share_group_offsets(name).await,
-                _ => client.consumer_group_offsets(name, is_stable).await,
-            };
-            (
-                name.to_owned(),
-                Group { group_type, protocol_type: String::new(), has_members: false, positions },
-            )
+            (name.to_owned(), Group::read(client, name, group_type, is_stable).await)
         };
         self.all.extend(
             stream::iter(unlisted).map(read).buffer_unordered(REQUESTS_AT_ONCE).collect::<Vec<_>>().await,
