@@ -190,7 +190,7 @@ def play_apart(point):
 def play(report, name, point):
     report.point = name
     report.say(f"====  {name}: {point.TITLE}")
-    failed_before = report.failed
+    Stage.count_failures = lambda: report.failed
     with Stage(f"point-{name}") as stage:
         signal.alarm(point.SECONDS)
         try:
@@ -202,11 +202,6 @@ def play(report, name, point):
             traceback.print_exc(file=sys.stdout)
         finally:
             signal.alarm(0)
-        if report.failed > failed_before:
-            print("\n".join(stage.logs()), flush=True)
-            if not os.environ.get("CI"):
-                stage.keep = True
-                print(f"kept: {stage.dir}", flush=True)
 
 
 def _stopped(*_):

@@ -151,6 +151,9 @@ class Process:
 class Stage:
     """The directory, processes and ports of one test. Use it as a context manager."""
 
+    # Returns how many checks have failed. A stage during which a check fails keeps its directory.
+    count_failures = int
+
     def __init__(self, name):
         top = target_directory() / "e2e"
         top.mkdir(parents=True, exist_ok=True)
@@ -158,14 +161,18 @@ class Stage:
         self.processes = []
         self.keep = bool(os.environ.get("E2E_KEEP"))
         self._claims = []
+        self._failed_before = Stage.count_failures()
 
     def __enter__(self):
         return self
 
     def __exit__(self, kind, error, trace):
         self.kill_all()
-        if isinstance(error, Exception):
+        if isinstance(error, Exception) or Stage.count_failures() > self._failed_before:
             print("\n".join(self.logs()), flush=True)
+            if not os.environ.get("CI"):
+                self.keep = True
+                print(f"kept: {self.dir}", flush=True)
 
         for claim in self._claims:
             claim.close()
