@@ -261,10 +261,19 @@ def restart(processes: list[Process], stop: signal.Signals, luck: random.Random)
         process.start()
 
 
-def misbooked(transfers: list[str], entries: list[tuple[str, ...]]) -> list[str]:
+def postings(transfers: list[str]) -> Counter[tuple[str, ...]]:
+    """The account, number and change of each entry that these transfers must cause."""
     expected: Counter[tuple[str, ...]] = Counter()
     for number, source, target, amount in map(str.split, transfers):
         expected.update([(source, number, f"-{amount}"), (target, number, amount)])
+    return expected
+
+
+def misbooked(transfers: list[str], entries: list[tuple[str, ...]]) -> list[str]:
+    return mismatches(postings(transfers), entries)
+
+
+def mismatches(expected: Counter[tuple[str, ...]], entries: list[tuple[str, ...]]) -> list[str]:
     found = Counter(entry[:3] for entry in entries)
     wrong = sorted((found - expected) + (expected - found), key=lambda entry: int(entry[1]))
     return [f"{' '.join(entry)}: {found[entry]} times, for {expected[entry]}" for entry in wrong]

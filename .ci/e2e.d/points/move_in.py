@@ -10,9 +10,10 @@ import random
 import shutil
 import signal
 import time
+from collections import Counter
 from collections.abc import Iterator
 
-from confluent_kafka import KafkaException, TopicPartition
+from confluent_kafka import ConsumerGroupTopicPartitions, KafkaException, TopicPartition
 from confluent_kafka.admin import AdminClient
 
 import committed
@@ -22,7 +23,7 @@ from cluster import Cluster
 from jars import classpath, compiled, short_lived
 from kafka_nodes import KafkaNodes
 from linked import WITHIN, Link, create, flotilla
-from points.exactly_once import SOURCES, misbooked, miscounted, random_transfers, restart
+from points.exactly_once import SOURCES, misbooked, miscounted, mismatches, postings, random_transfers, restart
 from points.faults import take_turns
 from report import Report
 from stage import Process, Stage
@@ -46,6 +47,8 @@ broker.session.timeout.ms=4000
 """
 CLEANED = ("cleanup.policy=compact", "segment.ms=100", "min.cleanable.dirty.ratio=0.01")
 CUTOVER_GOAL_SECONDS = 10
+# Kafka Streams splits each transfer into two entries, and passes them through this topic.
+REPARTITION = "bank-balances-repartition"
 
 
 def play(_: Stage, report: Report) -> None:
@@ -129,9 +132,10 @@ def _bank(link: Link, brokers: list[list[Process]], seconds: float, luck: random
     program = short_lived(compiled(classpath("clients/java"), SOURCES / "Bank.java", stage.dir / "classes"), "Bank")
     for topic in ("bank-transfers", "bank-ledger"):
         create(link.source, topic, 4)
-    running, transfers = link.start("bank-link"), []
+    running = link.start("bank-link")
 
-    def work(bootstrap: str, name: str, faults: Iterator[float]) -> Process:
+    def work(bootstrap: str, name: str, faults: Iterator[float]) -> tuple[Process, list[str]]:
+        """Returns the running bank and the accepted transfers."""
         bank: Process = stage.process(name, [*program, bootstrap, "bank", 0, stage.dir]).start()
         before = _booked(bootstrap)
         customers = PythonProducer(bootstrap, "bank-transfers", orders, 100, {"sticky.partitioning.linger.ms": 0})
@@ -142,8 +146,7 @@ def _bank(link: Link, brokers: list[list[Process]], seconds: float, luck: random
         customers.stop()
         customers.finish(WITHIN)
         report.require(f"{name}: each transfer is accepted", not customers.failed, str(customers.failed[:3]))
-        transfers.extend(ack.line for ack in customers.acknowledged)
-        return bank
+        return bank, [ack.line for ack in customers.acknowledged]
 
     def faults() -> Iterator[float]:
         end = time.monotonic() + seconds
@@ -156,7 +159,8 @@ def _bank(link: Link, brokers: list[list[Process]], seconds: float, luck: random
             until("Kafka recovers", lambda: _has_recovered(link.source), WITHIN, every=1, ignoring=KafkaException)
 
     # It dies with transfers that it has not booked, and most likely within a transaction.
-    work(link.source, "bank-at-kafka", faults()).kill()
+    bank, accepted = work(link.source, "bank-at-kafka", faults())
+    bank.kill()
 
     def promote() -> bool:
         promoted = link.command("promote")
@@ -165,17 +169,63 @@ def _bank(link: Link, brokers: list[list[Process]], seconds: float, luck: random
         return promoted.returncode == 0
 
     until("`promote` succeeds", promote, WITHIN, every=1)
-    for process in (*brokers[0], running):
+    running.kill()
+    owed = _owed_at_kafka(link, accepted, report)
+    for process in brokers[0]:
         process.kill()
-    moved = _booked(link.here)
-    report.note("the bank moves", f"with {len(transfers)} transfers, and {moved // 2} of them booked")
-    bank = work(link.here, "bank-at-flotilla", iter(()))
-    _wait_booked(bank, link.here, 2 * len(transfers))
+
+    report.note("the bank moves", f"with {len(accepted)} transfers, and {_booked(link.here) // 2} of them booked")
+    bank, later = work(link.here, "bank-at-flotilla", iter(()))
+    expected = owed + postings(later)
+    _wait_booked(bank, link.here, expected.total())
     bank.kill()
-    ledger = committed.read(link.here, "bank-ledger")
-    entries = [(account, *value.split()) for records in ledger.values() for _, account, value in records]
-    report.check_none(f"each of {len(transfers)} transfers is booked once", misbooked(transfers, entries))
+
+    entries = _entries(committed.read(link.here, "bank-ledger"))
+    report.check_none(f"each of {len(accepted + later)} transfers is booked once", mismatches(expected, entries))
     report.check_none("each balance follows from the one before, also across the move", miscounted(entries))
+
+
+def _owed_at_kafka(link: Link, accepted: list[str], report: Report) -> Counter[tuple[str, ...]]:
+    """Compares the promoted copy with Kafka. Returns what the ledger would get in all, if the bank stayed at Kafka."""
+    offsets = _offsets(link.source)
+    copied = _offsets(link.here)
+    report.check("the bank has Kafka's offsets", copied == offsets, "" if copied == offsets else f"{copied}, {offsets}")
+
+    stored = {topic: _read(link.source, topic) for topic in ("bank-transfers", REPARTITION, "bank-ledger")}
+    for topic in ("bank-transfers", "bank-ledger"):
+        report.check(f"{topic} has Kafka's records", _read(link.here, topic) == stored[topic])
+
+    def unread(topic: str) -> committed.Records:
+        return {
+            number: [record for record in records if record[0] >= offsets.get((topic, number), 0)]
+            for number, records in stored[topic].items()
+        }
+
+    owed = postings(committed.values(unread("bank-transfers")))
+    owed.update(entry[:3] for entry in _entries(unread(REPARTITION)) + _entries(stored["bank-ledger"]))
+
+    # A link copies what Kafka has stored, so a mistake from the faults before the move is not a failure of the link.
+    if repeated := Counter(committed.values(stored["bank-transfers"])) - Counter(accepted):
+        report.note("Kafka has stored transfers twice", str(list(repeated)[:10]))
+    if wrong := misbooked(accepted, list(owed.elements())):
+        report.note("the bank has misbooked transfers at Kafka", str(wrong[:10]))
+    return owed
+
+
+def _offsets(bootstrap: str) -> dict[tuple[str, int], int]:
+    """The bank's committed offset in each partition."""
+    admin = AdminClient({"bootstrap.servers": bootstrap, "log_level": 0})
+
+    def listed() -> list[TopicPartition]:
+        futures = admin.list_consumer_group_offsets([ConsumerGroupTopicPartitions("bank")], require_stable=True)
+        return list(futures["bank"].result(WITHIN).topic_partitions)
+
+    found = until("the offsets are read", listed, WITHIN, every=0.5, ignoring=KafkaException)
+    return {(it.topic, it.partition): it.offset for it in found}
+
+
+def _entries(ledger: committed.Records) -> list[tuple[str, ...]]:
+    return [(account, *value.split()) for records in ledger.values() for _, account, value in records]
 
 
 def _has_recovered(bootstrap: str) -> bool:
@@ -183,11 +233,12 @@ def _has_recovered(bootstrap: str) -> bool:
     return linked.is_in_sync(admin.list_topics(timeout=5))
 
 
+def _read(bootstrap: str, topic: str) -> committed.Records:
+    return until(f"{topic} is read", lambda: committed.read(bootstrap, topic), WITHIN, ignoring=KafkaException)
+
+
 def _booked(bootstrap: str) -> int:
-    read = until(
-        "the ledger is read", lambda: committed.read(bootstrap, "bank-ledger"), WITHIN, ignoring=KafkaException
-    )
-    return len(committed.values(read))
+    return len(committed.values(_read(bootstrap, "bank-ledger")))
 
 
 def _wait_booked(bank: Process, bootstrap: str, entries: int) -> None:
