@@ -19,6 +19,7 @@ import urllib.request
 from contextlib import contextmanager
 from pathlib import Path
 
+import crashes
 from until import until
 
 LOG_LINES_SHOWN = 25
@@ -67,6 +68,8 @@ class Process:
         self.cwd = cwd
         self.stdin = stdin
         self.child = None
+        self._runs: list[crashes.Run] = []
+        self._expected_lines: list[str] = []
 
     def start(self):
         assert not self.alive, f"{self.name} is already running"
@@ -83,7 +86,22 @@ class Process:
                 start_new_session=True,
                 preexec_fn=_die_with_parent,
             )
+        self._runs.append(crashes.Run([str(word) for word in self.argv], self.child))
         return self
+
+    def expect_exit(self, code: int) -> None:
+        """Declares that the current run may end with this code. A negative code stands for a signal."""
+        self._runs[-1].expected_codes.add(code)
+
+    def expect_crash_line(self, text: str) -> None:
+        """Declares that the log may report a crash in a line that contains `text`."""
+        self._expected_lines.append(text)
+
+    def find_crashes(self) -> list[str]:
+        """Describes the crashes of all runs. The process must have ended."""
+        if not self._runs:
+            return []
+        return [*crashes.in_runs(self.name, self._runs), *crashes.in_log(self.log, self._expected_lines)]
 
     @property
     def pid(self):
@@ -94,6 +112,8 @@ class Process:
         return self.child is not None and self.child.poll() is None
 
     def signal(self, number):
+        if self.alive:
+            self._runs[-1].signals.add(number)
         try:
             os.killpg(self.child.pid, number)
         except ProcessLookupError:
@@ -161,6 +181,8 @@ class Stage:
         self.processes = []
         self.keep = bool(os.environ.get("E2E_KEEP"))
         self._claims = []
+        # Also the processes that a test has removed from `processes`.
+        self._created: list[Process] = []
         self._failed_before = Stage.count_failures()
 
     def __enter__(self):
@@ -168,7 +190,10 @@ class Stage:
 
     def __exit__(self, kind, error, trace):
         self.kill_all()
-        if isinstance(error, Exception) or Stage.count_failures() > self._failed_before:
+        crashed = [crash for process in self._created for crash in process.find_crashes()]
+        crashed += crashes.take_crashed_commands()
+
+        if crashed or isinstance(error, Exception) or Stage.count_failures() > self._failed_before:
             print("\n".join(self.logs()), flush=True)
             if not os.environ.get("CI"):
                 self.keep = True
@@ -179,10 +204,14 @@ class Stage:
         if not self.keep:
             shutil.rmtree(self.dir, ignore_errors=True)
 
+        if crashed and not isinstance(error, KeyboardInterrupt):
+            raise crashes.Crashed("\n".join(crashed[:LOG_LINES_SHOWN]))
+
     def process(self, name, argv, **options):
         """Creates a process without starting it. `options` are those of Process."""
         process = Process(name, argv, self.dir / f"{name}.log", **options)
         self.processes.append(process)
+        self._created.append(process)
         return process
 
     def kill_all(self):
@@ -244,6 +273,7 @@ def run(argv, within=60, env=None, check=False):
         encoding="utf-8",
         errors="replace",
     )
+    crashes.note_command(done)
     if check and done.returncode:
         raise CommandFailed(argv, done)
     return done

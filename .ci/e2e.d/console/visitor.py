@@ -40,7 +40,7 @@ class Visitor:
             return True
 
         until(f"the console shows {what}: {wanted!r:.200}", matches, WITHIN, every=0.1, ignoring=ValueError)
-        self.report.check(f"the console shows {what}", True)
+        self.report.note("seen", f"the console shows {what}")
 
     def reads(self, what, selector, text):
         """Checks that one of the elements comes to contain the text."""

@@ -72,7 +72,7 @@ class Guide:
                 self.worker.start()
             elif language == "sh":
                 self._run(code)
-                self._report.check(f"the page's `{code.splitlines()[0]}` succeeds", True)
+                self._report.note("seen", f"the page's `{code.splitlines()[0]}` succeeds")
             elif language != DATABASE_SETTINGS:
                 (self._directory / FILES[language]).write_text(code)
 
@@ -85,7 +85,7 @@ class Guide:
             return True
 
         until(f"`{command}` prints what the page shows", is_as_shown, WITHIN, 0.5, (CommandFailed, ValueError))
-        self._report.check(f"`{command}` prints what the page shows", True)
+        self._report.note("seen", f"`{command}` prints what the page shows")
 
     def _run(self, commands: str) -> str:
         return run(["env", "-C", self._directory, *SHELL, commands], WITHIN, self._env, check=True).stdout

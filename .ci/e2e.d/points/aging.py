@@ -5,7 +5,6 @@ year. docs/testing.md describes the test.
 """
 
 import os
-import re
 import time
 from contextlib import ExitStack, closing
 
@@ -74,8 +73,6 @@ def _live(cluster: Cluster, clock: Clock, report: Report) -> None:
     lasting.check(report)
     report.check("node 1 has run all the time", cluster.nodes[1].alive and cluster.nodes[1].pid == first)
     cluster.wait_no_problems("after the year")
-    logs = (process.log_since() for process in cluster.nodes.values())
-    report.check_none("no thread has panicked", [line for log in logs for line in re.findall("panicked at.*", log)])
 
 
 def _switch_expiries_on(client: Client, report: Report) -> None:

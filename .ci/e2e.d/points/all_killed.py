@@ -61,4 +61,4 @@ def play(stage, report):
     )
     for partition in range(PARTITIONS):
         cluster.wait_same_logs(TOPIC, partition)
-    report.check("`log dump` is the same on all three replicas of each partition", True)
+    report.note("seen", "`log dump` is the same on all three replicas of each partition")

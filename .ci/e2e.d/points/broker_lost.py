@@ -54,7 +54,7 @@ def play(stage, report):
             every=0.5,
             ignoring=NOT_YET,
         )
-    report.check("each partition has three equal logs again", True)
+    report.note("seen", "each partition has three equal logs again")
 
     # With one more broker gone, a majority of each partition needs its new copy or an old one.
     cluster.brokers.pop(replicas[0][0]).kill()

@@ -44,7 +44,7 @@ def play(stage, report):
         results = dict(zip(present, pool.map(finished, present)))
     for name, done in results.items():
         for law in done.stdout.splitlines():
-            report.check(f"{name} {law}", True)
+            report.note("seen", f"{name} {law}")
         error = done.stderr[-1500:] if done.returncode else ""
         if report.check(f"{name} comes to the end", done.returncode == 0, error):
             _look(report, cluster, name)

@@ -106,7 +106,7 @@ class Console:
 
     def sees(self, what, condition):
         until(f"the console shows {what}", condition, within=40, every=0.1)
-        self.report.check(f"the console shows {what}", True)
+        self.report.note("seen", f"the console shows {what}")
 
     def squares(self, state):
         return self.browser.count(f"#topics a[href^='#{TOPIC}/'][data-state={state}]")

@@ -52,7 +52,7 @@ def play(stage, report):
     log = until("the log is repaired", lambda: _mended(cluster.brokers[BROKER].log_since(begin)), 60)
     report.check("its log names the damaged file", str(file) in log, str(file))
     repaired = until("no copy is damaged", lambda: _repaired(cluster, hurt), 60, ignoring=NOT_YET)
-    report.check("the copy is whole again", True, str(repaired))
+    report.note("the copy is whole again", str(repaired))
     code, found = _verify(cluster, BROKER)
     report.check("`log verify` finds no damage while the broker runs", code == 0, str(found))
     cluster.wait_same_logs(hurt, 0)

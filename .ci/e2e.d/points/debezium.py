@@ -80,7 +80,7 @@ def _kill_each(report: Report, cluster: Cluster, worker: Process, writer: Writer
         cluster.brokers[victim].kill()
         worker.resume()
         wait_progress()
-        report.check(f"changes arrive after node {victim} is killed", True, f"node {leader} led the topic")
+        report.note(f"changes arrive after node {victim} is killed", f"node {leader} led the topic")
 
         cluster.brokers[victim].start()
         cluster.wait_no_problems(f"after the restart of node {victim}", WITHIN)

@@ -57,6 +57,7 @@ def play(stage, report):
     _verify(again, report)
     report.require("a manager is paused", again.act(102, "pause")[0] == 200)
     again.nodes()
+    again.process.expect_exit(-signal.SIGKILL)
     os.kill(again.process.pid, signal.SIGKILL)
     again.process.child.wait()
     _none_left(again, report, "SIGKILL")
@@ -117,6 +118,7 @@ def _verify(dev, report):
 
 
 def _kill_without_asking(dev, report):
+    dev.process.expect_crash_line("broker 3 exited unexpectedly (signal: 9 (SIGKILL))")
     os.kill(dev.nodes()[3], signal.SIGKILL)
     until("a broker that died by itself is shown as stopped", lambda: dev.shown(3)["state"] == "stopped", 10)
     report.check("the log says how it died", "broker 3 exited unexpectedly (signal: 9 (SIGKILL))" in dev.printed())

@@ -39,7 +39,6 @@ TRANSFERS_PER_SECOND = 100
 ISLANDER = 1
 # The weight of each fault of the brokers.
 FAULTS = {"killed": 4, "paused": 3, "cut off": 3, "restarted": 1, "killed all at once": 1}
-PANIC = re.compile(r".*panicked at.*\n.*")
 
 # Yields the seconds until its next step.
 Steps = Iterator[float]
@@ -50,14 +49,12 @@ def play(stage: Stage, report: Report) -> None:
     print(f"E2E_SEED={seed}", flush=True)
     programs = _programs(stage, report)
     if why := island.lacking():
-        report.note("no broker is cut off", why)
+        report.skip(f"cutting a broker off, because {why}")
     with nullcontext() if why else island.Island(ISLANDER) as cut:
         cluster = Cluster(stage, island=cut).start().wait_ready()
         for name, program in programs.items():
             bank = Bank(stage, cluster, name, program, random.Random(f"{seed}/{name}"))
             bank.play(report, cut, LASTS if name == "streams" else LASTS / 4)
-        logs = (process.log_since() for process in cluster.nodes.values())
-        report.check_none("no thread of a node has panicked", [it for log in logs for it in PANIC.findall(log)])
 
 
 def _programs(stage: Stage, report: Report) -> dict[str, list[object]]:
@@ -186,7 +183,7 @@ class Bank:
         self.hold.unlink()
         take_turns(restart(list(self.cluster.brokers.values()), signal.SIGKILL, self.luck))
         committed.wait_stable(self.cluster.bootstrap)
-        report.check(f"{self.name}: an abandoned transaction ends by its timeout", True, f"it held back {behind}")
+        report.note(f"{self.name}: an abandoned transaction ends by its timeout", f"it held back {behind}")
 
     def _finish(self, transfers: int) -> None:
         """Runs the instances until they have committed all input, and waits until their transactions have ended."""

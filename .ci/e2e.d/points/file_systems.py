@@ -32,7 +32,7 @@ def play(_stage, report):
         return report.skip("mounting a file system needs root")
     for kind in ("ext4", "xfs", "tmpfs", "ramfs"):
         if kind == "xfs" and not shutil.which("mkfs.xfs"):
-            report.note("xfs", "not tested: apt-get install xfsprogs")
+            report.skip("XFS, because mkfs.xfs is missing: apt-get install xfsprogs")
             continue
         with Stage(f"file-systems-{kind}") as stage, ExitStack() as mounts:
             cluster = Cluster(stage)

@@ -64,20 +64,20 @@ def _streams(stage, report, cluster, libraries):
         until("each word has its count", counts_are_right, WITHIN, every=0.5)
 
     count("to be or not to be")
-    report.check("Streams counts words", True)
+    report.note("seen", "Streams counts words")
     internal = "words-counts-repartition"
     until("Streams deletes what it has processed", lambda: _deleted(cluster, internal), WITHIN)
-    report.check("Streams deletes the processed records of its internal topic", True)
+    report.note("seen", "Streams deletes the processed records of its internal topic")
     describe = [binary("broker"), "topic", "describe", "words-counts-changelog", "--bootstrap", cluster.kafka(1)]
     settings = run(describe).stdout.splitlines()[:2]
     report.check("its changelog is to be compacted", "cleanup.policy=compact" in settings, str(settings))
     _stop(program)
     count("that is the question")
-    report.check("it continues after a restart", True)
+    report.note("seen", "it continues after a restart")
     program.kill()
     shutil.rmtree(state)
     count("to be is to do")
-    report.check("it is killed and loses its disk, and restores its counts from the changelog", True)
+    report.note("seen", "it is killed and loses its disk, and restores its counts from the changelog")
     program.kill()
 
 
@@ -107,16 +107,16 @@ def _connect(stage, report, cluster, libraries):
     worker.process.start()
     worker.configure()
     copy(range(100))
-    report.check("Connect copies a file through a topic", True)
+    report.note("seen", "Connect copies a file through a topic")
     _stop(worker.process)
     worker.process.start()
     copy(range(100, 150))
-    report.check("after a restart it goes on where it has stopped", True)
+    report.note("seen", "after a restart it goes on where it has stopped")
     worker.process.kill()
 
 
 def _spring(report, cluster, libraries):
     done = run(short_lived(libraries, SOURCES / "Listener.java", cluster.bootstrap, "spring"), within=WITHIN)
     for law in done.stdout.splitlines():
-        report.check(f"Spring Kafka {law}", True)
+        report.note("seen", f"Spring Kafka {law}")
     report.check("Spring Kafka comes to the end", done.returncode == 0, done.stderr[-1500:] if done.returncode else "")

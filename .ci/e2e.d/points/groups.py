@@ -73,7 +73,7 @@ class _Group:
             lambda: all(member.commits > count for member, count in zip(members, before)),
             60,
         )
-        self.report.check(f"{self.client}: {what}", True)
+        self.report.note("seen", f"{self.client}: {what}")
 
     def share_and_lose_a_member(self):
         self.join()
@@ -162,7 +162,7 @@ def _commands(report, cluster, names, lines):
 
     # A member that is stopped in the middle of a rebalance may not say goodbye. Then its session has to end first.
     until("no group has a member", lambda: states() == dict.fromkeys(names, "Empty"), 90)
-    report.check("`broker group list` shows all groups, without members", True)
+    report.note("seen", "`broker group list` shows all groups, without members")
     described = group("describe", "by-librdkafka")
     report.check(
         "`broker group describe` shows that nothing is left to read",

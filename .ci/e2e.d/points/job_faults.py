@@ -24,7 +24,7 @@ from committed import WITHIN
 from jobs import groups
 from jobs.evidence import Evidence
 from jobs.program import program
-from points.exactly_once import PANIC, Steps, counted, restart
+from points.exactly_once import Steps, counted, restart
 from points.faults import take_turns
 from report import Report
 from stage import Process, Stage, run
@@ -74,8 +74,6 @@ def play(stage: Stage, report: Report) -> None:
     for worker in queue.workers:
         worker.kill()
     _check(report, queue, [ack.line for ack in (*producer.acknowledged, *last.acknowledged)])
-    logs = (process.log_since() for process in cluster.nodes.values())
-    report.check_none("no thread of a node has panicked", [it for log in logs for it in PANIC.findall(log)])
 
 
 def _jobs(luck: random.Random) -> Iterator[str]:

@@ -68,7 +68,7 @@ def _lose_brokers(cluster, report):
 
     for node in LOST:
         _old(cluster, node).rename(cluster.data(node))
-        cluster.brokers[node].start()
+        cluster.brokers[node].start().expect_exit(74)
     for node in LOST:
         until("a disk that was given up ends its broker", lambda node=node: not cluster.brokers[node].alive, 60)
         said = cluster.brokers[node].log_since().strip().splitlines()[-1]

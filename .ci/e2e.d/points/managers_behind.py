@@ -98,4 +98,4 @@ def _all_know(cluster, report, topics, law):
         return all(other == first for other in others) and all(each == topics for each in found)
 
     until(law, known, AGREED_WITHIN, ignoring=NOT_YET)
-    report.check(law, True, f"partitions: {topics}")
+    report.note(law, f"partitions: {topics}")

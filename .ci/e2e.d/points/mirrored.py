@@ -105,7 +105,7 @@ def play(stage, report):
             return _configs(target, f"kafka.{name}") == _configs(source, name) != TOPICS[name][1]
 
         until(f"the changed configs of {name} arrive", is_same, WITHIN, every=1)
-    report.check("a config that is set later, or deleted, is copied too", True)
+    report.note("seen", "a config that is set later, or deleted, is copied too")
     failed = ("Could not create topic", "Could not alter configuration")
     lines = mirror.log_since().splitlines()
     report.check_none("MirrorMaker met no refusal", [line for line in lines if any(it in line for it in failed)])

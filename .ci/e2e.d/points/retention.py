@@ -35,7 +35,7 @@ def play(stage, report):
     start = until("old records are deleted", lambda: _start_from(cluster, latest - 2), 60, ignoring=NOT_YET)
     report.check(f"{KEPT_MIB} MiB stay", start <= latest, f"the topic starts at {start} of {count}")
     used = until("the disks get room", lambda: _used_if_small(cluster), 60)
-    report.check(f"no disk uses more than {DISK_MIB} MiB", True, f"{used} MiB")
+    report.note(f"no disk uses more than {DISK_MIB} MiB", f"{used} MiB")
     report.check("a consumer reads all that is left", _read(cluster, count) == list(range(start, count)))
 
     cluster.kill_all()

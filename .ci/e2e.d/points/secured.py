@@ -34,7 +34,7 @@ def play(stage, report):
     for process in cluster.brokers.values():
         process.argv += provider.flags
     cluster.start().wait_healthy(certs)
-    report.check("six nodes with certificates form a cluster", True)
+    report.note("seen", "six nodes with certificates form a cluster")
     managers = ["--certs", certs, "--http", ",".join(f"127.0.0.1:{port}" for port in cluster.http_port.values())]
 
     def manager(*words):
@@ -60,7 +60,7 @@ def play(stage, report):
     manager("superuser", "root")
     manager("access", "on")
     until("a client without a login is refused", lambda: broker("topic", "list", check=False).returncode, 30)
-    report.check("a client without a login is refused", True)
+    report.note("seen", "a client without a login is refused")
 
     broker("acl", "allow", "ann", "all", "--topic", f"{NAME}*", "--group", f"{NAME}*", user="root")
     done = broker("topic", "create", NAME, "--partitions", "2", user="ann", check=False)

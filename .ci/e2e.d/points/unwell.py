@@ -249,7 +249,7 @@ def groups_of_a_user(site, report):
     sees("ann:secret", {"old": {}})
     site.run("acl", "allow", "ann", "describe", "--topic", "forgotten", *as_root)
     sees("ann:secret", {"old": {"forgotten": 0}})
-    report.check("a manager lists only the groups and topics that a user may describe", True)
+    report.note("seen", "a manager lists only the groups and topics that a user may describe")
 
 
 def old_list(site, report):
@@ -258,4 +258,4 @@ def old_list(site, report):
     site.configure_cluster(1, (1,))
     begin = site.start(1)[1]
     until("a warning", lambda: 'unlisted="102, 103"' in process.log_since(begin), WITHIN)
-    report.check("a node that is started with its old list of managers says so", True)
+    report.note("seen", "a node that is started with its old list of managers says so")

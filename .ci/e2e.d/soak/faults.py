@@ -72,6 +72,7 @@ def full_disk(site, node, chance):
     run(["sync", site.data(node)], check=True)  # Or the next power cut brings the file back.
     # A node may end if another program takes its reserve.
     if site.nodes[node].child.poll() == 74:
+        site.nodes[node].expect_exit(74)
         site.nodes[node].start()
 
 
