@@ -41,6 +41,10 @@ has_passed() { # PART SINCE
         git merge-base --is-ancestor "$2" "$commit" 2>/dev/null && git merge-base --is-ancestor "$commit" HEAD
 }
 
+skip() { # REASON
+    printf '%8d  SKIP  %s\n' "$SECONDS" "$1"
+}
+
 # A test that this machine cannot run has proved nothing about the commit.
 has_no_skips() { # PART
     ! grep -E '^ *[0-9.]+ +SKIP ' "$records/$1.log"

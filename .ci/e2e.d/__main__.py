@@ -1,215 +1,163 @@
 """Runs the end-to-end tests against real processes. Start it with .ci/e2e."""
 
 import argparse
-import importlib
-import multiprocessing
 import os
-import shutil
-import signal
 import sys
-import tempfile
-import traceback
 
 sys.dont_write_bytecode = True
 
-from report import Failed, Report  # noqa: E402
-from stage import Stage  # noqa: E402
+from stage import repository  # noqa: E402
 
+TESTS = repository() / "broker/tests/system"
+# The short names that scripts and documents use. A new test needs no entry.
 POINTS = {
-    "dev": "dev",
-    "dev-broken": "dev_broken",
-    "leaders": "leaders_killed",
-    "restart": "all_killed",
-    "atms": "atms",
-    "durability": "durability",
-    "abuse": "abuse",
-    "cut": "cut_off",
-    "kills": "killed_often",
-    "damage": "damaged",
-    "full-disk": "disk_full",
-    "disk-space": "disk_space",
-    "file-systems": "file_systems",
-    "links": "links_broken",
-    "lasting-cuts": "lasting_cuts",
-    "lost-logs": "lost_logs",
-    "wiped": "wiped",
-    "lost-majority": "lost_majority",
-    "broker-lost": "broker_lost",
-    "maintained": "maintained",
-    "old-disks": "old_disks",
-    "old-bucket": "old_bucket",
-    "upgrade": "upgraded",
-    "managers": "managers_killed",
-    "manager-stalled": "manager_stalled",
-    "behind": "managers_behind",
-    "greedy": "greedy",
-    "small-memory": "small_memory",
-    "connection-limits": "connection_limits",
-    "malformed": "malformed",
-    "groups": "groups",
-    "consumer-protocol": "consumer_protocol",
-    "share-groups": "share_groups",
-    "group-expiry": "group_expiry",
-    "job-queue-http": "job_queue_http",
-    "example-workers": "example_workers",
-    "job-faults": "job_faults",
-    "follower-fetch": "follower_fetch",
-    "faults": "faults",
-    "retention": "retention",
-    "compaction": "compaction",
-    "transactions": "transactions",
-    "transactional-ids": "transactional_ids",
-    "admin": "admin",
-    "differential": "differential",
-    "interface": "interface",
-    "clients": "clients",
-    "frameworks": "frameworks",
-    "restored": "restored",
-    "exactly-once": "exactly_once",
-    "flink": "flink",
-    "connect-source": "connect_source",
-    "debezium": "debezium",
-    "mirror": "mirrored",
-    "move-in": "move_in",
-    "standby": "standby",
-    "link-kafka2": "link_kafka2",
-    "link-sources": "link_sources",
-    "link-clients": "link_clients",
-    "link-buckets": "link_buckets",
-    "copy-back": "copy_back",
-    "link-drill": "link_drill",
-    "link-drill-short": "link_drill_short",
-    "s3": "s3",
-    "clouds": "clouds",
-    "backup": "backup",
-    "tiered": "tiered",
-    "backup-faults": "backup_faults",
-    "backup-drill": "backup_drill",
-    "backup-timelines": "backup_timelines",
-    "backup-restores": "backup_restores",
-    "backup-undo": "backup_undo",
-    "backup-status": "backup_status",
-    "cold-copy": "cold_copy",
-    "own-client": "own_client",
-    "verify": "checked",
-    "outside": "outside",
-    "secured": "secured",
-    "http": "over_http",
-    "monitored": "monitored",
-    "unwell": "unwell",
-    "console": "console",
-    "console-data": "console_data",
-    "schemas": "with_schemas",
-    "random-schemas": "random_schemas",
-    "apicurio": "apicurio",
-    "dashboard": "dashboard",
-    "serve": "served",
-    "standalone": "standalone",
-    "settings": "settings",
-    "habits": "habits",
-    "scarce-cpu": "scarce_cpu",
-    "aging": "aging",
-    "large": "large",
-    "power-cuts": "power_cuts",
+    "leaders": "replication/test_killed_leaders.py",
+    "restart": "replication/test_whole_cluster_killed.py",
+    "kills": "replication/test_random_kills.py",
+    "cut": "replication/test_isolated_leader.py",
+    "links": "replication/test_broken_connections.py",
+    "lasting-cuts": "replication/test_lasting_partitions.py",
+    "managers": "replication/test_killed_managers.py",
+    "manager-stalled": "replication/test_stalled_manager.py",
+    "behind": "replication/test_metadata_catch_up.py",
+    "follower-fetch": "replication/test_follower_fetch.py",
+    "atms": "replication/test_atms.py",
+    "durability": "storage/test_durability.py",
+    "damage": "storage/test_damaged_record.py",
+    "full-disk": "storage/test_full_disk.py",
+    "disk-space": "storage/test_disk_space.py",
+    "file-systems": "storage/test_file_systems.py",
+    "lost-logs": "storage/test_lost_logs.py",
+    "power-cuts": "storage/test_power_cuts.py",
+    "retention": "storage/test_retention.py",
+    "compaction": "storage/test_compaction.py",
+    "wiped": "operations/test_wiped_broker.py",
+    "lost-majority": "operations/test_lost_majority.py",
+    "broker-lost": "operations/test_dead_broker.py",
+    "maintained": "operations/test_rolling_restart_and_drain.py",
+    "cold-copy": "operations/test_cold_copy.py",
+    "serve": "operations/test_growing_cluster.py",
+    "settings": "operations/test_runtime_settings.py",
+    "outside": "operations/test_external_clients.py",
+    "monitored": "monitoring/test_metrics.py",
+    "unwell": "monitoring/test_hidden_problems.py",
+    "dashboard": "monitoring/test_dashboard.py",
+    "old-disks": "upgrades/test_old_disks.py",
+    "old-bucket": "upgrades/test_old_bucket.py",
+    "upgrade": "upgrades/test_rolling_upgrade.py",
+    "interface": "upgrades/test_recorded_interface.py",
+    "dev": "commands/test_dev_cluster.py",
+    "dev-broken": "commands/test_dev_faults.py",
+    "standalone": "commands/test_separate_programs.py",
+    "habits": "commands/test_familiar_spellings.py",
+    "verify": "commands/test_commands_during_kills.py",
+    "own-client": "commands/test_against_apache_kafka.py",
+    "greedy": "limits/test_greedy_clients.py",
+    "small-memory": "limits/test_small_memory.py",
+    "connection-limits": "limits/test_connection_limits.py",
+    "scarce-cpu": "limits/test_scarce_cpu.py",
+    "aging": "limits/test_aging.py",
+    "large": "limits/test_large_deployment.py",
+    "abuse": "security/test_abused_ports.py",
+    "malformed": "security/test_malformed_requests.py",
+    "secured": "security/test_tls_sasl_and_acls.py",
+    "groups": "groups/test_classic_groups.py",
+    "faults": "groups/test_random_faults.py",
+    "consumer-protocol": "groups/test_consumer_protocol.py",
+    "share-groups": "groups/test_share_groups.py",
+    "group-expiry": "groups/test_expiry.py",
+    "job-queue-http": "queues/test_http_workers.py",
+    "example-workers": "queues/test_example_workers.py",
+    "job-faults": "queues/test_job_faults.py",
+    "http": "queues/test_http_gateway.py",
+    "transactions": "transactions/test_clients_and_operators.py",
+    "transactional-ids": "transactions/test_many_transactional_ids.py",
+    "exactly-once": "transactions/test_exactly_once.py",
+    "admin": "compatibility/test_admin_tools.py",
+    "differential": "compatibility/test_kafka_responses.py",
+    "clients": "compatibility/test_client_libraries.py",
+    "frameworks": "compatibility/test_streams_connect_and_spring.py",
+    "restored": "compatibility/test_framework_state.py",
+    "flink": "compatibility/test_flink.py",
+    "connect-source": "compatibility/test_connect_source.py",
+    "debezium": "compatibility/test_debezium.py",
+    "mirror": "compatibility/test_mirror_maker.py",
+    "move-in": "link/test_move_in.py",
+    "standby": "link/test_standby.py",
+    "link-kafka2": "link/test_kafka2_source.py",
+    "link-sources": "link/test_difficult_sources.py",
+    "link-clients": "link/test_clients_during_cutover.py",
+    "link-buckets": "link/test_tiered_topics.py",
+    "copy-back": "link/test_copy_back.py",
+    "link-drill": "link/test_drill.py",
+    "link-drill-short": "link/test_short_drill.py",
+    "s3": "backup/test_s3_servers.py",
+    "clouds": "backup/test_clouds.py",
+    "backup": "backup/test_whole_restore.py",
+    "tiered": "backup/test_tiered_storage.py",
+    "backup-faults": "backup/test_faults.py",
+    "backup-drill": "backup/test_drill.py",
+    "backup-timelines": "backup/test_timelines.py",
+    "backup-restores": "backup/test_incomplete_restores.py",
+    "backup-undo": "backup/test_undo.py",
+    "backup-status": "backup/test_status.py",
+    "console": "console/test_cluster_pages.py",
+    "console-data": "console/test_data_pages.py",
+    "schemas": "schemas/test_registry.py",
+    "random-schemas": "schemas/test_random_schemas.py",
+    "apicurio": "schemas/test_apicurio.py",
 }
-# Points that take much time. .ci/long runs them.
-ONLY_BY_NAME = ["frameworks", "restored", "exactly-once", "flink", "connect-source", "scarce-cpu", "mirror", "upgrade"]
-ONLY_BY_NAME += ["transactional-ids", "consumer-protocol", "share-groups", "job-faults", "follower-fetch"]
-ONLY_BY_NAME += ["job-queue-http", "disk-space", "group-expiry", "own-client", "move-in", "standby", "clouds"]
-ONLY_BY_NAME += ["aging", "large", "power-cuts", "lasting-cuts", "s3", "backup", "tiered", "backup-faults"]
-ONLY_BY_NAME += ["backup-drill", "backup-timelines", "backup-restores", "backup-undo", "backup-status"]
-ONLY_BY_NAME += ["link-drill", "link-kafka2", "link-sources", "link-clients", "link-buckets", "copy-back", "debezium"]
-ONLY_BY_NAME += ["apicurio"]
-
-
-class OutOfTime(Exception):
-    """The point exceeded its time limit."""
 
 
 def main():
-    points = {name: importlib.import_module(f"points.{module}") for name, module in POINTS.items()}
     words = argparse.ArgumentParser(
         prog=".ci/e2e",
+        allow_abbrev=False,
         formatter_class=argparse.RawDescriptionHelpFormatter,
-        description="End-to-end tests with real processes. Without a name, it runs all points"
-        f" but {', '.join(ONLY_BY_NAME)}:\n\n"
-        + "\n".join(f"  {name:10} {point.TITLE}" for name, point in points.items()),
-        epilog="Environment: E2E_BIN=DIR takes the programs from DIR. E2E_KEEP=1 keeps data and logs.",
+        description="Runs pytest on the end-to-end tests in broker/tests/system. Without TEST, -k or -m, it runs all\n"
+        "tests that are not marked as long. Other options go to pytest: write those as --option=VALUE.\n\n"
+        "Short names:\n" + "\n".join(f"  {name:18} {file}" for name, file in POINTS.items()),
+        epilog="Environment: E2E_BIN=DIR takes the programs from DIR. E2E_KEEP=1 keeps data and logs.\n"
+        "E2E_CASES=clone,quota runs only test_clone and test_quota of the given files.",
     )
-    words.add_argument("points", nargs="*", metavar="POINT", choices=[[], *points], help="the points to run")
+    words.add_argument("points", nargs="*", metavar="TEST", type=locate, help="a short name, or a path such as backup/")
     words.add_argument("--no-build", action="store_true", help="use the programs that are already built")
-    words.add_argument("--jobs", type=int, default=1, metavar="N", help="run N points at the same time")
-    flags = words.parse_args()
-    chosen = flags.points or [name for name in points if name not in ONLY_BY_NAME]
+    words.add_argument("--jobs", type=int, default=1, metavar="N", help="run N tests at the same time")
+    words.add_argument("--allow-skips", action="store_true", help="do not fail a test that this machine cannot run")
+    words.add_argument("-k", default="", metavar="EXPRESSION", help="select tests by name, as pytest does")
+    words.add_argument("-m", default="", metavar="EXPRESSION", help="select tests by marker, as pytest does")
+    flags, options = words.parse_known_intermixed_args()
 
-    packages = {"kcat": "kcat", "strace": "strace", "chromedriver": "chromium-driver"}
-    lacking = [package for tool, package in packages.items() if shutil.which(tool) is None]
-    if lacking:
-        sys.exit(f"missing: {', '.join(lacking)}\nHint: apt-get install {' '.join(lacking)}")
-    signal.signal(signal.SIGTERM, _stopped)
-    signal.signal(signal.SIGALRM, _out_of_time)
-    report = Report()
-    for part in play_all([(name, points[name].__name__) for name in chosen], flags.jobs):
-        report.add(part)
-    report.summary()
-    return 1 if report.failed else 0
+    chosen = flags.points or [str(TESTS)]
+    if cases := os.environ.get("E2E_CASES"):
+        chosen = []
+        for case in cases.split(","):
+            found = find_case(case, flags.points)
+            if not found:
+                words.error(f"E2E_CASES contains '{case}', but none of the given files has a function test_{case}")
+            chosen += found
 
-
-def play_all(chosen, jobs):
-    """Plays the points, and yields a report of each."""
-    if jobs == 1:
-        for name, module in chosen:
-            report = Report()
-            play(report, name, sys.modules[module])
-            yield report
-        return
-    # Each gets a process, because it has a time limit of its own.
-    with multiprocessing.get_context("fork").Pool(jobs, maxtasksperchild=1) as pool:
-        played = pool.imap_unordered(play_apart, chosen)
-        pool.close()
-        for text, report in played:
-            print(text, end="", flush=True)
-            yield report
-        pool.join()
+    markers = flags.m or ("" if flags.points or flags.k else "not long")
+    options += ["-k", flags.k, "-m", markers]
+    if flags.jobs != 1:
+        options.append(f"--numprocesses={flags.jobs}")
+    if flags.allow_skips:
+        options.append("--allow-skips")
+    os.execv(sys.executable, [sys.executable, "-B", "-m", "pytest", "--verbose", *chosen, *options])
 
 
-def play_apart(point):
-    """Plays a point in a process of its own. Returns what it has printed, and its results."""
-    name, module = point
-    report = Report()
-    with tempfile.TemporaryFile("w+") as output:
-        # Also what libraries and the tests' own programs print.
-        os.dup2(output.fileno(), 1)
-        os.dup2(output.fileno(), 2)
-        play(report, name, sys.modules[module])
-        sys.stdout.flush()
-        output.seek(0)
-        return output.read(), report
+def locate(name: str) -> str:
+    """The argument for pytest that selects a short name, or a path such as `link/test_copy_back.py::test_killed`."""
+    path, separator, function = POINTS.get(name, name).partition("::")
+    for found in (TESTS / path, repository() / path):
+        if found.exists() and found.is_relative_to(TESTS):
+            return f"{found}{separator}{function}"
+    raise argparse.ArgumentTypeError(f"'{name}' is neither a short name nor a path in broker/tests/system")
 
 
-def play(report, name, point):
-    report.point = name
-    report.say(f"====  {name}: {point.TITLE}")
-    Stage.count_failures = lambda: report.failed
-    with Stage(f"point-{name}") as stage:
-        signal.alarm(point.SECONDS)
-        try:
-            point.play(stage, report)
-        except Failed:
-            pass  # `Report` has counted it.
-        except Exception as error:
-            report.check("the test completes", False, f"{type(error).__name__}: {error}")
-            traceback.print_exc(file=sys.stdout)
-        finally:
-            signal.alarm(0)
-
-
-def _stopped(*_):
-    sys.exit("stopped by SIGTERM")
-
-
-def _out_of_time(*_):
-    raise OutOfTime("the point exceeded its time limit")
+def find_case(case: str, paths: list[str]) -> list[str]:
+    files = [TESTS / path for path in paths if path.endswith(".py")]
+    return [f"{file}::test_{case}" for file in files if f"\ndef test_{case}(" in file.read_text(encoding="utf-8")]
 
 
 if __name__ == "__main__":

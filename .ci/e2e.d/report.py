@@ -19,15 +19,9 @@ class Report:
         self.failed = 0
         self.figures = []
         self.failures = []
+        self.skips: list[str] = []
         self.point = ""
         self.begin = time.monotonic()
-
-    def add(self, other):
-        """Adds the results of another report."""
-        self.passed += other.passed
-        self.failed += other.failed
-        self.figures += other.figures
-        self.failures += other.failures
 
     def say(self, text):
         print(f"{time.monotonic() - self.begin:8.2f}  {text}", flush=True)
@@ -66,6 +60,7 @@ class Report:
 
     def skip(self, why):
         """Prints why this machine cannot run the point. Counts nothing."""
+        self.skips.append(why)
         self.figures.append((self.point, "skipped", why, None))
         self.say(f"SKIP  {self.point}: {why}")
 

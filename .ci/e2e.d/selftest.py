@@ -25,15 +25,8 @@ import verify  # noqa: E402
 import wire  # noqa: E402
 from clients import KcatProducer, PythonProducer, read_all, read_all_with_kcat  # noqa: E402
 from confluent_kafka import Producer  # noqa: E402
-from interface.tests import Interface  # noqa: E402, F401
-from jobs.tests import JobEvidence  # noqa: E402, F401
-from long_parts import LongParts  # noqa: E402, F401
-from moving.tests import LinkDrillChecker  # noqa: E402, F401
-from paired.tests import PairedBenchmarks  # noqa: E402, F401
 from points.faults import lost_commits  # noqa: E402
-from recovery.tests import DrillChecker, TimelineCustody  # noqa: E402, F401
 from report import Report  # noqa: E402
-from soak.tests import WriteCache  # noqa: E402, F401
 from soak.usage import cached_descriptors, is_flat  # noqa: E402
 from stage import Stage, run  # noqa: E402
 from steady import Stream  # noqa: E402
@@ -443,18 +436,9 @@ class Guides(unittest.TestCase):
 class Commands(unittest.TestCase):
     def test_help_lists_the_points_and_others_are_refused(self):
         here = os.path.dirname(os.path.abspath(__file__))
-        self.assertIn("three ATMs", run([sys.executable, here, "--help"], check=True).stdout)
+        self.assertIn("replication/test_atms.py", run([sys.executable, here, "--help"], check=True).stdout)
         self.assertEqual(run([sys.executable, here, "nonsense"]).returncode, 2)
 
 
-def main():
-    result = unittest.TextTestRunner(stream=sys.stdout, verbosity=2).run(
-        unittest.defaultTestLoader.loadTestsFromModule(sys.modules[__name__])
-    )
-    failed = len(result.failures) + len(result.errors)
-    print(f"{result.testsRun - failed} passed, {failed} failed")
-    return 1 if failed else 0
-
-
 if __name__ == "__main__":
-    sys.exit(main())
+    sys.exit("pytest runs these tests: .ci/e2e --no-build harness")

@@ -1,4 +1,4 @@
-//! Transactions on a whole cluster in this process. The tests with real clients are in `.ci/e2e.d`.
+//! Transactions on a whole cluster in this process. The tests with real clients are in `system/transactions`.
 
 use broker_core::record::{Offset, now_ms};
 use broker_core::service::{Partitions, ReadLimit};

@@ -1,1 +1,1 @@
-"""The parts of the point `console-data`, one for each subject of the console."""
+"""Drives the console in a browser, for tests and benchmarks."""

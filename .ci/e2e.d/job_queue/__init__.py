@@ -1,1 +1,1 @@
-"""The parts of the point `job-queue-http`."""
+"""A job queue over HTTP, for tests and benchmarks."""

@@ -35,6 +35,8 @@ FREEZE = (7, 10)
 def play(stage, report):
     seed = int(os.environ.get("E2E_SEED", random.randrange(2**32)))
     print(f"E2E_SEED={seed}", flush=True)
+    if "java" not in group_clients():
+        report.skip("the Java client, because java or mvn is missing")
     cluster = Cluster(stage).start().wait_ready()
     cluster.create_topic(TOPIC, PARTITIONS)
     cluster.wait_led(TOPIC, PARTITIONS)

@@ -1,1 +1,1 @@
-"""Tests of backups after something has gone wrong: the drill, its checker, and one case for each known mistake."""
+"""Clusters with a bucket, for the tests of backups, links and upgrades."""

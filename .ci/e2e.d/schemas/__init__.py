@@ -1,1 +1,1 @@
-"""Records with schemas: a registry, real serializers, and the parts of the point `schemas`."""
+"""A schema registry and real serializers, for tests and benchmarks."""

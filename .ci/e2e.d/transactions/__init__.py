@@ -1,1 +1,1 @@
-"""The parts of the point `transactions`."""
+"""Raw requests for transactions."""

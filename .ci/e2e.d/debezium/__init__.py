@@ -1,1 +1,0 @@
-"""The parts of points/debezium.py: the database, the manual's page, and the changes that the test makes."""

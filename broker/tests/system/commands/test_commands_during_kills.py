@@ -1,0 +1,10 @@
+"""Runs the scenario of .ci/e2e.d/points/checked.py."""
+
+import pytest
+
+from points import checked
+
+
+@pytest.mark.timeout(checked.SECONDS)
+def test_verify_bench_produce_and_consume_survive_killed_brokers(stage, report):
+    checked.play(stage, report)

@@ -1,0 +1,1 @@
+"""Apache Kafka's protocol, clients, tools and frameworks."""

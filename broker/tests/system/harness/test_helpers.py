@@ -1,0 +1,3 @@
+"""Collects the tests of .ci/e2e.d/selftest.py."""
+
+from selftest import *  # noqa: F403

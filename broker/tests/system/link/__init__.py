@@ -1,0 +1,1 @@
+"""Cluster links: moves from Apache Kafka, and standby clusters."""

@@ -1,0 +1,1 @@
+"""Growing, maintaining and recovering a cluster."""

@@ -1,0 +1,1 @@
+"""Elections and replication while nodes are killed, paused or cut off."""

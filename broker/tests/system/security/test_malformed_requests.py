@@ -1,0 +1,10 @@
+"""Runs the scenario of .ci/e2e.d/points/malformed.py."""
+
+import pytest
+
+from points import malformed
+
+
+@pytest.mark.timeout(malformed.SECONDS)
+def test_brokers_survive_malformed_requests(stage, report):
+    malformed.play(stage, report)

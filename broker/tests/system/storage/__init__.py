@@ -1,0 +1,1 @@
+"""Durability, damaged and full disks, retention and compaction."""

@@ -1,0 +1,14 @@
+"""Runs the scenario of .ci/e2e.d/points/upgraded.py."""
+
+import os
+
+import pytest
+
+from points import upgraded
+
+
+@pytest.mark.long
+@pytest.mark.skipif("E2E_OLD_BIN" not in os.environ, reason="E2E_OLD_BIN is not set: run .ci/upgrade")
+@pytest.mark.timeout(upgraded.SECONDS)
+def test_a_rolling_upgrade_works_under_load(stage, report):
+    upgraded.play(stage, report)
