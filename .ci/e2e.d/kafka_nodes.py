@@ -5,7 +5,7 @@ import shutil
 import sys
 from concurrent.futures import ThreadPoolExecutor
 
-from stage import repository, run, target_directory
+from stage import installing, repository, run, target_directory
 
 NODES = (1, 2, 3)
 CLUSTER = base64.urlsafe_b64encode(b"kafka for a race").decode().rstrip("=")
@@ -29,6 +29,7 @@ ssl.keystore.location={keystore}
 """
 
 
+@installing("maven")
 def install(source="kafka"):
     """Copies Kafka from Maven's repository, unless that was done before. Returns the directory."""
     if missing := [tool for tool in ("java", "mvn") if shutil.which(tool) is None]:
