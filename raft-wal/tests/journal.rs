@@ -6,7 +6,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 use raft_core::{Configuration, LogIndex};
 use raft_wal::memory_disk::{MemoryDisk, Survival};
-use raft_wal::{Batch, DumpedEntry, Entry, Fs, OpenError, Options, Wal, dump, verify};
+use raft_wal::{Batch, DiskRequest, DumpedEntry, Entry, Fs, OpenError, Options, Wal, dump, verify};
 
 use crate::support::{
     DIR, Rng, close, command, complete, flush_all, group, group_dir, open, read_all, run, settle, small,
@@ -198,6 +198,71 @@ fn a_group_that_will_be_removed_keeps_its_entries_until_then() {
     cut_power(&fs);
     let (wal, _) = open(&fs, small()).unwrap();
     assert_eq!(read_all(&wal, group(1)).len(), 2);
+}
+
+/// Executes the flush of a batch, and ends the process just before the first request that matches.
+fn die_before(mut wal: Wal, fs: &MemoryDisk, batch: Batch, is_fatal: impl Fn(&DiskRequest) -> bool) {
+    wal.submit(batch).unwrap();
+    let requests = wal.flush().unwrap().requests;
+
+    let fatal = requests.iter().position(is_fatal).expect("the flush contains such a request");
+    requests[..fatal].iter().for_each(|request| fs.execute(request).unwrap());
+}
+
+/// A power cut can undo the removal of a segment whose number a later segment has reused.
+#[test]
+fn a_deleted_segment_that_returns_is_not_mixed_with_its_successor() {
+    let (fs, mut wal) = written(3);
+    let segment = group_dir(1).join("00000000000000000002.seg");
+    let has_old_entry = || fs.read_at(&segment, 0, 1 << 20).unwrap().windows(50).any(|part| part == [7; 50]);
+
+    // The segment becomes durable, but the journal never lists it. So the next process removes the file.
+    let mut batch = wal.batch();
+    batch.truncate(group(1), LogIndex::new(2));
+    batch.append(group(1), command(2, 3, vec![7; 3000]));
+    die_before(wal, &fs, batch, |request| request.path().parent() == journal(0).parent());
+    flush_all(&mut open(&fs, small()).unwrap().0, &fs);
+    assert!(fs.len(&segment).is_err());
+
+    let (mut wal, _) = open(&fs, small()).unwrap();
+    let new_entry = command(3, 2, "only in the journal");
+    run(&mut wal, &fs, |batch| {
+        batch.truncate(group(1), LogIndex::new(1));
+        batch.append(group(1), new_entry.clone());
+    });
+    assert!(fs.len(&segment).is_ok(), "the new segment must reuse the number");
+
+    drop(wal);
+    cut_power(&fs);
+    assert!(has_old_entry(), "the power cut must bring the deleted segment back");
+
+    let (wal, states) = open(&fs, small()).unwrap();
+    assert_eq!((&states[0].damage, states[0].doubt), (&None, None));
+    assert_eq!(read_all(&wal, group(1)), [entries(1..=1), vec![new_entry]].concat());
+    assert!(!has_old_entry());
+}
+
+/// An opening adds such a round to the checkpoint. A checkpoint with groups beside a blank journal looks like damage.
+#[test]
+fn a_first_round_that_was_never_synced_is_no_damage() {
+    let fs = MemoryDisk::new();
+    let (mut wal, _) = open(&fs, small()).unwrap();
+    let mut batch = wal.batch();
+    batch.create(group(1), &Configuration::none(), Bytes::new());
+    die_before(
+        wal,
+        &fs,
+        batch,
+        |request| matches!(request, DiskRequest::SyncData { path } if **path == journal(0)),
+    );
+
+    let is_blank = fs.durable(&Path::new(DIR).join("journal"), "0", |bytes| bytes.iter().all(|it| *it == 0));
+    assert_eq!(is_blank, Some(true));
+    assert_eq!(open(&fs, small()).unwrap().1.len(), 1, "the opening must find the round in the page cache");
+
+    cut_power(&fs);
+    let (_, states) = open(&fs, small()).unwrap();
+    assert_eq!((&states[0].damage, states[0].doubt), (&None, None));
 }
 
 /// Two of three ATMs acknowledged deposits and were killed. One of them then lost the rounds in its journal. It started as if

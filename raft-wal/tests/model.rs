@@ -36,21 +36,6 @@ proptest! {
     }
 }
 
-/// In the first four of these histories, an acknowledged write was lost: see `a_group_that_will_be_removed_keeps_its_entries_until_then`
-/// in `journal.rs`. In the others, a power cut brought back a deleted segment, whose number a later one had got, and the next
-/// opening mixed the two.
-#[test]
-fn histories_that_once_went_wrong() {
-    [4_271_232_913_282_915_969, 3007, 3920, 4034, 3086, 4304, 5008].into_iter().for_each(survive_power_cuts);
-}
-
-/// The process died before it had synced the first round of the disk. The next opening took that round into the checkpoint, a
-/// power cut made the journal blank again, and the log was refused.
-#[test]
-fn a_first_round_that_was_never_synced_is_no_damage() {
-    survive_power_cuts(11_666_306_792_273_127_691);
-}
-
 fn survive_power_cuts(seed: u64) {
     let mut world = World::new(seed);
     for _ in 0..6 {

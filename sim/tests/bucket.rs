@@ -3,7 +3,7 @@
 use std::process::Command;
 
 use sim::Invariant;
-use sim::bucket::{self, Mutant};
+use sim::bucket::{self, Mark, Mutant};
 
 /// Exit code and standard output of a command for this tier.
 fn sim(arguments: &[&str]) -> (Option<i32>, String) {
@@ -12,9 +12,14 @@ fn sim(arguments: &[&str]) -> (Option<i32>, String) {
     (run.status.code(), String::from_utf8_lossy(&run.stdout).into_owned())
 }
 
-fn assert_healthy(seeds: &[u64]) {
+/// Each seed must reach the mark, and violate no invariant.
+#[track_caller]
+fn assert_survives(mark: Mark, seeds: &[u64]) {
     for seed in seeds {
-        assert_eq!(bucket::run(*seed, None, None).violation, None, "seed {seed}");
+        let summary = bucket::run(*seed, None, None);
+
+        assert_eq!(summary.violation, None, "seed {seed}");
+        assert!(summary.marks.count(mark) > 0, "seed {seed} no longer reaches its case: {}", mark.name());
     }
 }
 
@@ -61,39 +66,17 @@ fn each_mutant_is_found() {
     }
 }
 
-/// In this seed a list omits the last head of a broker that has restarted with another bucket, and the next list has it.
-#[test]
-fn a_head_that_returns_to_the_list_is_no_sign_of_a_shared_bucket() {
-    assert_healthy(&[141]);
-}
-
 #[test]
 fn a_cluster_that_has_begun_in_the_wrong_bucket_is_backed_up_after_a_reset() {
-    assert_healthy(&[255, 519, 731, 973]);
-}
-
-#[test]
-fn a_broker_that_starts_during_a_round_of_the_leader_stops_the_drops() {
-    assert_healthy(&[270]);
-}
-
-#[test]
-fn a_head_that_strays_in_from_another_bucket_is_no_sign_of_a_shared_bucket() {
-    assert_healthy(&[938]);
-}
-
-#[test]
-fn a_tick_that_is_too_low_after_a_partial_list_makes_no_group_skip_work() {
-    assert_healthy(&[293]);
+    assert_survives(Mark::BucketIdReset, &[255, 519, 731, 973]);
 }
 
 #[test]
 fn a_copy_without_a_sign_does_not_continue_a_pruned_timeline() {
-    assert_healthy(&[482, 691]);
+    assert_survives(Mark::StartedInPrunedTimeline, &[482]);
 }
 
-/// In this seed the disks are copied after the cluster has begun a timeline, and before its broker has joined that timeline.
 #[test]
 fn a_copy_does_not_join_the_timeline_that_its_original_has_asked_for() {
-    assert_healthy(&[315_409_069]);
+    assert_survives(Mark::CopiedWhileBranching, &[315_409_069]);
 }

@@ -29,14 +29,6 @@ fn a_swarm_without_a_bug_breaks_no_invariant() {
     assert!(out.contains("\"breach\":null"), "{out}");
 }
 
-/// All nodes restart before a learner has the entry that promotes it, and another voter loses its disk. The new leader can commit
-/// nothing without that learner.
-#[test]
-fn a_learner_that_has_missed_its_promotion_does_not_stall_its_group() {
-    let (code, out) = sim(&["swarm", "--seeds", "18701..18702"]);
-    assert_eq!(code, Some(0), "{out}");
-}
-
 #[test]
 fn a_vote_before_its_fsync_and_an_acknowledgement_before_its_fsync_are_found() {
     for mutant in ["m03", "m06"] {
@@ -128,34 +120,6 @@ fn a_partition_that_believes_the_timestamps_of_its_producers_forgets_them_too_ea
     assert!(code == Some(1) && out.contains("X25"), "{out}");
 }
 
-/// The leader has 850 entries to copy, one at a time. That took longer than a fixed time for healing.
-#[test]
-fn a_long_backlog_in_a_small_window_gets_the_time_that_it_needs() {
-    let (code, out) = sim(&["run", "--seed", "701493"]);
-    assert_eq!(code, Some(0), "{out}");
-}
-
-/// The group had long healed. The check came in the 5 ms in which its leader handed over, because it had found a hole in its log.
-#[test]
-fn a_late_transfer_of_leadership_is_no_failure_to_heal() {
-    let (code, out) = sim(&["run", "--seed", "1066484376"]);
-    assert_eq!(code, Some(0), "{out}");
-}
-
-/// The operation that proves the healing went to a replica that knew of its removal, and rightly refused it.
-#[test]
-fn a_removed_replica_is_not_asked_whether_its_group_has_healed() {
-    let (code, out) = sim(&["run", "--seed", "1066486970"]);
-    assert_eq!(code, Some(0), "{out}");
-}
-
-/// The last step of a pass was lost, and a repeated copy of it took effect. The model timed the tombstones from the repetition.
-#[test]
-fn a_repeated_step_keeps_the_time_at_which_it_was_made() {
-    let (code, out) = sim(&["run", "--seed", "1000000004002", "--nodes", "2"]);
-    assert_eq!(code, Some(0), "{out}");
-}
-
 #[test]
 fn the_same_seed_has_the_same_history() {
     let first = sim(&["run", "--seed", "7"]);
@@ -227,12 +191,4 @@ fn output_that_does_not_fit_is_an_error() {
         assert_eq!(run.status.code(), Some(4), "{words:?}");
         assert!(String::from_utf8_lossy(&run.stderr).contains("cannot print"), "{words:?}");
     }
-}
-
-/// A voter lost the end of its log. An append that was still on its way then made it one of two voters. The simulator had counted
-/// the working disks before that, and demanded a leader.
-#[test]
-fn no_progress_is_demanded_of_a_membership_that_arrives_too_late_for_its_disks() {
-    let (code, out) = sim(&["run", "--tier", "core", "--seed", "922910190"]);
-    assert_eq!(code, Some(0), "{out}");
 }

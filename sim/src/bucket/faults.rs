@@ -162,7 +162,11 @@ impl State {
         copy.cluster.is_recovered |= sign == Sign::Recovered;
         for machine in &mut copy.machines {
             if sign == Sign::Copied {
-                machine.checkpoint.mark_copied();
+                let checkpoint = &mut machine.checkpoint;
+                let is_branching =
+                    checkpoint.is_copy && checkpoint.timeline.is_some_and(|left| left != timeline);
+                self.marks.hit_if(is_branching, Mark::CopiedWhileBranching);
+                checkpoint.mark_copied();
             }
             machine.starts_ms = self.now_ms + self.rng.below(6) as i64 * STEP_MS;
         }
@@ -175,6 +179,9 @@ impl State {
             self.blurred.insert(timeline);
             self.marks.hit(Mark::CloneStartedFirst);
         }
+
+        self.marks
+            .hit_if(sign == Sign::None && self.pruned.contains(&timeline), Mark::StartedInPrunedTimeline);
 
         let number = self.histories.len();
         self.events
@@ -246,6 +253,7 @@ impl State {
         }
 
         deleted.iter().for_each(|key| self.buckets[MAIN].remove(key, self.now_ms));
+        self.pruned.insert(id);
         self.marks.hit_if(prune.spared_bytes > 0, Mark::Pruned);
         self.events.push(format!("the timeline {id} is pruned"));
     }

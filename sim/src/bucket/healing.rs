@@ -98,6 +98,7 @@ impl World {
             if is_elsewhere && lock(&process.report).failure.as_ref().is_some_and(asks_for_reset) {
                 history.cluster.marker = None;
                 history.index += 1;
+                state.marks.hit(Mark::BucketIdReset);
                 state.events.push(format!("history {} resets bucket.id", id.history));
             }
         }

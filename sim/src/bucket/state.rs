@@ -36,6 +36,7 @@ pub(super) struct State {
     pub(super) omission: Option<Omission>,
     /// The timelines in which a copy without a sign has started before the bucket could reveal it. Nothing holds for them.
     pub(super) blurred: BTreeSet<TimelineId>,
+    pub(super) pruned: BTreeSet<TimelineId>,
     /// How far any wall clock has been ahead, and how far at the start of a process.
     pub(super) clock_errors_ms: RangeInclusive<i64>,
     pub(super) start_errors_ms: RangeInclusive<i64>,
@@ -58,6 +59,7 @@ impl State {
             late_puts: Vec::new(),
             omission: None,
             blurred: BTreeSet::new(),
+            pruned: BTreeSet::new(),
             clock_errors_ms: 0..=0,
             start_errors_ms: 0..=0,
             marks: Marks::default(),

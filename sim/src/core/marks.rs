@@ -3,12 +3,13 @@
 use crate::marks::marks;
 
 marks! {
-    Marks, but [NothingDemanded]:
+    Marks, but [NothingDemanded, DemandWithdrawn]:
     ProgressDemanded = "all faults ended, and the group had to make progress",
     LivedWithCut = "a leader was elected and stayed in spite of a permanent cut",
     LedWithCut = "a leader stayed in spite of a permanent cut from a voter",
     LogsMended = "too many logs were in doubt for progress, and became readable again",
     NothingDemanded = "too few disks worked for any progress",
+    DemandWithdrawn = "a late append brought a membership for which too few disks worked",
     TruncatedDurable = "a replica dropped entries that were durable",
     TruncatedMembership = "a membership was rolled back",
     SnapshotInstalled = "a snapshot was installed",

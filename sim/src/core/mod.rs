@@ -51,6 +51,15 @@ pub fn run_mutant(mutant: Option<u8>, setup: &Setup, recorder: Recorder) -> Outc
 mod tests {
     use super::*;
 
+    /// A voter loses the end of its log. After the faults have ended, a late append makes it one of two voters.
+    #[test]
+    fn no_progress_is_demanded_of_a_membership_that_arrives_too_late_for_its_disks() {
+        let outcome = run(&Setup::draw(922_910_190), Recorder::off());
+
+        assert_eq!(outcome.violation, None);
+        assert!(outcome.marks.count(Mark::DemandWithdrawn) > 0, "the seed no longer reaches its case");
+    }
+
     /// A packet took half a second on a link that keeps its order. All faults ended, and the packets behind it still waited for it,
     /// as if the link were cut. So the leader never received the read that a follower sent again and again, and the run reported a
     /// violation of V2. Seed 1055368190 found it.

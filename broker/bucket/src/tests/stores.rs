@@ -95,6 +95,26 @@ fn an_old_head_that_the_first_list_has_omitted_does_not_prove_that_brokers_share
 }
 
 #[test]
+fn an_old_head_that_returns_to_the_list_does_not_prove_that_brokers_share_a_bucket() {
+    let mut leader = Leader::new();
+    leader.policy.local_retention = EMPTY_DISKS;
+    let mut peer = leader.with_peer();
+    (0..20).for_each(|_| peer.round());
+    peer.faulty.faults().store = copy_of(&leader.store);
+    peer.start();
+    leader.start();
+
+    for unlisted in [None, Some("heads/broker-2"), None, None] {
+        leader.faulty.faults().unlisted = unlisted.map(str::to_owned);
+        peer.round();
+        leader.back_up("a=1");
+    }
+
+    assert_eq!(leader.state.local_start(), Offset::ZERO);
+    assert_eq!(leader.report().complete_ms, None);
+}
+
+#[test]
 fn a_head_from_a_round_in_another_bucket_does_not_prove_that_brokers_share_a_bucket() {
     let mut leader = Leader::new();
     leader.policy.local_retention = EMPTY_DISKS;

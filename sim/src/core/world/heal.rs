@@ -67,6 +67,7 @@ impl World {
             Err(violation)
                 if matches!(violation.invariant, Invariant::V1 | Invariant::V5) && !self.is_hopeful() =>
             {
+                self.marks.hit(Mark::DemandWithdrawn);
                 self.make_peace()
             }
             checked => checked.map(|()| Some(timeout)),

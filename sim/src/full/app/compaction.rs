@@ -89,6 +89,11 @@ impl Ledger {
         self.made_at.insert(operation, made_ms);
     }
 
+    /// When the step of this operation was made. The tombstones of a pass count from its last step.
+    pub(crate) fn made_ms(&self, operation: u64) -> i64 {
+        self.made_at.get(&operation).copied().unwrap_or(0)
+    }
+
     pub(super) fn appended(&mut self, batch: &Bytes) -> Verdict {
         let (header, first) = (BatchHeader::parse(batch).map_err(|why| why.to_string())?, self.records.len());
         let fate = if header.is_control() { Fate::Marker } else { Fate::Open };
@@ -165,7 +170,8 @@ impl Ledger {
         else {
             return Ok(());
         };
-        let (now, limit) = (self.made_at.get(&operation).copied().unwrap_or(0), at(pass.limit));
+        let now = self.made_ms(operation);
+        let limit = at(pass.limit);
         self.version += chunk.len() as u64;
         self.pass = Some((pass, (to < limit).then_some(to)));
         let mut kept = records_of(chunk)?.into_iter().peekable();

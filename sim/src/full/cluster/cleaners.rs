@@ -343,3 +343,30 @@ impl Cluster {
         Ok(())
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::full::cluster::scenario::{GROUP, MS, calm_plan};
+
+    /// If the last step of a pass is lost, its repetition can take effect. The partition then counts the age of
+    /// tombstones from the time in that step, and so must the model.
+    #[test]
+    fn a_repeated_step_keeps_the_time_at_which_it_was_made() {
+        let mut cluster = Cluster::scenario(calm_plan(1));
+        cluster.run_until("the cleaner makes a step", |it| it.cleaners.steps.contains_key(&GROUP));
+        let (step, made_at) = cluster.cleaners.steps[&GROUP][0].clone();
+        cluster.run_for(100 * MS);
+
+        let repetition = cluster.next_operation + 1;
+        let is_repeated = (0..1_000).any(|_| {
+            cluster.cleaners.steps.get_mut(&GROUP).unwrap().truncate(1);
+            cluster.repeat_old_step(0, GROUP, &step).unwrap();
+            cluster.next_operation == repetition
+        });
+        assert!(is_repeated);
+
+        let ledger = cluster.oracle.model(GROUP).ledger().unwrap();
+        assert_eq!(ledger.made_ms(repetition), (made_at / MS) as i64);
+    }
+}

@@ -175,3 +175,6 @@ impl Cluster {
         }
     }
 }
+
+#[cfg(test)]
+mod tests;

@@ -225,7 +225,7 @@ impl Cluster {
     }
 
     /// Whether a group has the members that it should have, as a linearizable read shows.
-    fn is_as_wanted(&self, at: usize) -> bool {
+    pub(super) fn is_as_wanted(&self, at: usize) -> bool {
         let Some((host, core)) = self.leading(at) else { return false };
         let wanted = self.wanted(at);
         if self.mutant == Some(Mutant::M102) {
@@ -359,11 +359,11 @@ impl Cluster {
         Ok(())
     }
 
-    fn thinks_it_votes(&self, host: usize, group: GroupId) -> bool {
+    pub(super) fn thinks_it_votes(&self, host: usize, group: GroupId) -> bool {
         self.core(host, group).is_some_and(|core| core.membership().is_voter(core.me()))
     }
 
-    fn is_told(&self, host: usize, group: GroupId) -> bool {
+    pub(super) fn is_told(&self, host: usize, group: GroupId) -> bool {
         let status =
             self.hosts[host].process.as_ref().and_then(|process| process.node_status.groups.get(&group));
         status.is_some_and(|status| status.removed)

@@ -25,6 +25,8 @@ mod producers;
 mod publishers;
 mod restores;
 mod runtimes;
+#[cfg(test)]
+mod scenario;
 mod share_delays;
 mod share_expiry;
 mod share_host;
@@ -229,6 +231,11 @@ impl Cluster {
         let is_alone = options.bucket_use().is_some() && !options.has_transactions();
         let plan = if is_alone { plan.with_only(App::Partition) } else { plan };
         let plan = if options.has_lanes() { plan.with_lanes() } else { plan };
+        Self::with_plan(options, plan, sink)
+    }
+
+    fn with_plan(options: &RunOptions, plan: Plan, sink: Option<Box<dyn FnMut(String)>>) -> Self {
+        let seed = options.seed;
         let host = |at: usize| {
             let id = u128::from(mix(seed ^ ((at as u64 + 1) << 32)));
             let replica = ReplicaId::new(NodeId::new(at as u64 + 1), DiskId::new((id << 64) | at as u128));
@@ -287,6 +294,11 @@ impl Cluster {
 
     /// Runs the history to its end.
     pub(crate) fn run(mut self) -> Summary {
+        self.schedule_first_events();
+        self.run_to_end()
+    }
+
+    fn schedule_first_events(&mut self) {
         for host in 0..self.hosts.len() {
             let at = self.process.below(50_000);
             self.schedule(at, Event::Boot { host, fuse: None, death: Death::Kill });
@@ -311,6 +323,9 @@ impl Cluster {
         if self.managers.is_some() {
             self.schedule(500_000, Event::Manage);
         }
+    }
+
+    fn run_to_end(mut self) -> Summary {
         let mut checked = Ok(());
         while checked.is_ok() && !self.summary.is_healed {
             let Some((at, event)) = self.queue.pop_until(Micros::MAX) else { break };
