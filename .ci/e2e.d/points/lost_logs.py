@@ -138,7 +138,7 @@ def _copied_broker(cluster, report):
     data.rename(newest)
     copy.rename(data)
     position = cluster.brokers[A].log_size()
-    cluster.brokers[A].start().expect_exit(74)
+    cluster.brokers[A].start().expect_exit(1)
     ended = until("the broker on the copy ends", lambda: not cluster.brokers[A].alive, 60)
     said = cluster.brokers[A].log_since(position).strip().splitlines()[-1]
     report.check(f"{what} is refused", ended and cluster.brokers[A].child.returncode != 0, said[:200])

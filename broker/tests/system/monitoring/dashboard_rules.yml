@@ -1,5 +1,5 @@
 # Input of `promtool test rules`. Each query lists the alerts that fire at that time.
-rule_files: [../../../docs/deploy/prometheus-rules.yml]
+rule_files: [../../../../docs/deploy/prometheus-rules.yml]
 evaluation_interval: 1m
 tests:
   - name: certificates that expire in 31 days, in 29 days and in two hours

@@ -28,13 +28,15 @@ ACL = ("ann", "read", "--topic", "events")
 @pytest.mark.timeout(500)
 def test_the_backup_of_each_release_restores(stage, report):
     if release := os.environ.get("E2E_WRITE_FIXTURE"):
-        Case(stage, report, "writing").play(lambda case: _write(case, FIXTURES / f"bucket-{release}.tar.xz"))
+        _write(Case(stage, report, "writing"), FIXTURES / f"bucket-{release}.tar.xz")
 
     fixtures = sorted(FIXTURES.glob("bucket-*"))
     report.check("there is a fixture", fixtures)
     for fixture in fixtures:
         name = fixture.name.removesuffix(".tar.xz")
-        Case(stage, report, name).play(lambda case, fixture=fixture: _read(case, fixture))
+        report.say(f"----  {name}")
+        _read(Case(stage, report, name), fixture)
+        stage.kill_all()
 
 
 def _write(case: Case, fixture: Path) -> None:
