@@ -8,7 +8,7 @@ use std::path::PathBuf;
 
 use clap::{Args, Parser, Subcommand, ValueEnum};
 use sim::core::{any_mutant_named, mutant_named};
-use sim::{Ending, Failure, Mutant, bucket};
+use sim::{Ending, Failure, Mutant, Workload, bucket};
 
 /// Runs the real node over a simulated disk and network, and checks Raft's invariants at every step
 ///
@@ -16,6 +16,7 @@ use sim::{Ending, Failure, Mutant, bucket};
 ///   sim run --seed 7 --trace
 ///   sim swarm --seeds 0..1000
 ///   sim swarm --seeds 0..1000 --mutant m06
+///   sim swarm --seeds 0..100 --workload shares
 ///   sim swarm --tier core --seeds 0..2000 --mutant m13
 ///   sim swarm --tier bucket --seeds 0..1000
 ///   sim check --scope conflict
@@ -54,7 +55,7 @@ pub(crate) enum Command {
         #[arg(long)]
         all: bool,
         /// Counts how often seeds reach each rare path, and fails if one was never reached
-        #[arg(long)]
+        #[arg(long, conflicts_with = "workload")]
         require_marks: bool,
         #[command(flatten)]
         args: TierArgs,
@@ -142,8 +143,10 @@ pub(crate) struct TierArgs {
     /// Full tier: the number of hosts [default: 3]. In the other tiers, the seed determines the number
     #[arg(long, value_parser = clap::value_parser!(u8).range(1..=7))]
     nodes: Option<u8>,
-    /// Adds a known bug from `sim mutants --list`. Full tier: m03, m06, m33 to m38, m81 to m205 and m215 to m220.
-    /// Bucket tier: m206 to m214. Core tier: any other
+    /// Full tier: what the cluster runs. By default, the mutant or else the seed determines the workload
+    #[arg(long, value_enum)]
+    pub(crate) workload: Option<Workload>,
+    /// Adds a known bug from `sim mutants --list`, by number or by name: m170 or silent-broker-taken-for-idle
     #[arg(long, value_parser = any_mutant_named)]
     pub(crate) mutant: Option<u8>,
     /// Prints JSON instead of text, one object per line
@@ -160,19 +163,42 @@ impl TierArgs {
     /// The bug for the full tier.
     pub(crate) fn full_tier_mutant(&self) -> Result<Option<Mutant>, Failure> {
         let Some(number) = self.mutant else { return Ok(None) };
-        let name = format!("m{number:02}");
-        let mutant: Result<Mutant, _> = name.parse();
-        let tier = if bucket::Mutant::numbered(number).is_some() { "bucket" } else { "core" };
-        mutant.map(Some).map_err(|_| {
-            Failure::usage(format!(
-                "--mutant {name}: the full tier has only m03, m06, m33 to m38, m81 to m205 and m215 to m220; use one of these, or \
-                 add --tier {tier}"
-            ))
-        })
+        Mutant::numbered(number).map(Some).ok_or_else(|| wrong_tier(number, "full"))
+    }
+
+    /// The workload for the full tier. Returns an error if the hosts or the mutant do not fit the workload.
+    pub(crate) fn full_tier_workload(&self) -> Result<Option<Workload>, Failure> {
+        let Some(workload) = self.workload else { return Ok(None) };
+
+        if usize::from(self.hosts()) < workload.min_nodes() {
+            return Err(Failure::usage(format!(
+                "--workload {workload} needs at least {} hosts, but --nodes is {}; raise or remove --nodes",
+                workload.min_nodes(),
+                self.hosts()
+            )));
+        }
+
+        if let Some(mutant) = self.full_tier_mutant()?.filter(|it| it.workload() != workload) {
+            return Err(Failure::usage(format!(
+                "--workload {workload}: the mutant m{:02} runs only with --workload {}; remove --workload",
+                mutant.info().number,
+                mutant.workload()
+            )));
+        }
+
+        Ok(Some(workload))
+    }
+
+    fn refuse_workload(&self, tier: &str) -> Result<(), Failure> {
+        let Some(workload) = self.workload else { return Ok(()) };
+        Err(Failure::usage(format!(
+            "--workload {workload}: only the full tier has workloads; remove --workload or --tier {tier}"
+        )))
     }
 
     /// The bug for the bucket tier. Returns an error for options that this tier does not take.
     pub(crate) fn bucket_tier_mutant(&self) -> Result<Option<bucket::Mutant>, Failure> {
+        self.refuse_workload("bucket")?;
         if let Some(nodes) = self.nodes {
             return Err(Failure::usage(format!(
                 "--nodes {nodes}: in the bucket tier, the seed determines the number of brokers; remove the option"
@@ -180,24 +206,35 @@ impl TierArgs {
         }
 
         let Some(number) = self.mutant else { return Ok(None) };
-        bucket::Mutant::numbered(number).map(Some).ok_or_else(|| {
-            Failure::usage(format!(
-                "--mutant m{number:02}: the bucket tier has only m206 to m214; use one of these, or remove --tier bucket"
-            ))
-        })
+        bucket::Mutant::numbered(number).map(Some).ok_or_else(|| wrong_tier(number, "bucket"))
     }
 
     /// Returns an error for options that the core tier does not take.
     pub(crate) fn fits_core(&self) -> Result<(), Failure> {
-        if let Some(Err(error)) = self.mutant.map(|number| mutant_named(&format!("m{number:02}"))) {
-            return Err(Failure::usage(format!("{error}; remove --tier core")));
+        self.refuse_workload("core")?;
+        if let Some(number) = self.mutant {
+            mutant_named(&format!("m{number:02}")).map_err(|_| wrong_tier(number, "core"))?;
         }
+
         let Some(nodes) = self.nodes else { return Ok(()) };
         Err(Failure::usage(format!(
             "--nodes {nodes}: in the core tier, the seed determines the number of nodes; remove the option, or write `set \
              nodes {nodes}` in a script for `sim replay`"
         )))
     }
+}
+
+/// The error for a mutant that only another tier has.
+fn wrong_tier(number: u8, tier: &str) -> Failure {
+    let right_tier = match (Mutant::numbered(number), bucket::Mutant::numbered(number)) {
+        (Some(_), _) => "full",
+        (_, Some(_)) => "bucket",
+        _ => "core",
+    };
+
+    Failure::usage(format!(
+        "--mutant m{number:02}: the {tier} tier does not have this mutant; use --tier {right_tier}"
+    ))
 }
 
 /// Returns an error for options that the swarm of the full tier does not take.

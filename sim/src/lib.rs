@@ -11,7 +11,7 @@
 //! assert!(history.crashes > 0 && history.violation.is_none());
 //!
 //! // With a known bug, a node acknowledges entries before its fsync.
-//! let with_bug = |seed| RunOptions { mutant: Some(Mutant::M06), ..RunOptions::new(seed) };
+//! let with_bug = |seed| RunOptions { mutant: Some(Mutant::AcknowledgedBeforeFsync), ..RunOptions::new(seed) };
 //! let (_, violation) = (0..25).find_map(|seed| sim::run(&with_bug(seed), None).violation).unwrap();
 //! assert_eq!(violation.invariant, Invariant::L4);
 //! ```
@@ -34,11 +34,12 @@ mod full;
 mod invariant;
 pub mod json;
 mod marks;
+mod mutants;
 mod mutated;
 mod real;
 mod restored;
 pub mod rng;
 
 pub use ending::{Ending, Failure};
-pub use full::{FullMark, FullMarks, LEGEND, MIN_STEPS, Mutant, RunOptions, Summary, UnknownMutant, run};
+pub use full::{FullMark, FullMarks, LEGEND, MIN_STEPS, Mutant, RunOptions, Summary, Workload, run};
 pub use invariant::{Invariant, Violation};

@@ -79,9 +79,10 @@ fn run_command(command: Command) -> Result<Ending, Failure> {
 
 fn options(seed: u64, args: &TierArgs) -> Result<RunOptions, Failure> {
     Ok(RunOptions {
+        seed,
         nodes: usize::from(args.hosts()),
         mutant: args.full_tier_mutant()?,
-        ..RunOptions::new(seed)
+        workload: args.full_tier_workload()?,
     })
 }
 
@@ -169,9 +170,15 @@ fn report_violation(summary: &Summary, args: &TierArgs) {
         return print_verdict(&summary.to_json());
     }
     print_verdict(summary.to_string().trim_end());
+
+    let workload = args.workload.map(|it| format!(" --workload {it}")).unwrap_or_default();
     let mutant = args.mutant.map(|m| format!(" --mutant m{m:02}")).unwrap_or_default();
     print_verdict(&format!("seed {} violates an invariant. Run it again:", summary.seed));
-    print_verdict(&format!("  sim run --seed {} --nodes {}{mutant} --trace", summary.seed, args.hosts()));
+    print_verdict(&format!(
+        "  sim run --seed {} --nodes {}{workload}{mutant} --trace",
+        summary.seed,
+        args.hosts()
+    ));
 }
 
 /// Prints a line for information. If the reader of the output has left, the process ends as if all were well.

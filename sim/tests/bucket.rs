@@ -34,6 +34,7 @@ fn the_same_seed_has_the_same_events() {
     let run = |seed| sim(&["run", "--seed", seed, "--trace"]).1;
     let first = run("1");
     assert!(first.contains(" PUT ") && first.contains(" restores "), "{first}");
+    assert!(first.contains("no invariant was violated"), "{first}");
     assert!(first == run("1"), "the two runs differ");
     assert!(first.lines().last() != run("2").lines().last());
 }

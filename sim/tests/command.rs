@@ -130,12 +130,46 @@ fn the_same_seed_has_the_same_history() {
 }
 
 #[test]
+fn the_option_replaces_the_workload_of_the_seed() {
+    let run = |options: &[&str]| {
+        let (code, out) = sim(&[&["run", "--seed", "13"], options].concat());
+        assert_eq!(code, Some(0), "{out}");
+        out
+    };
+
+    let by_seed = run(&[]);
+    assert_eq!(run(&["--workload", "links"]), by_seed);
+    assert_ne!(run(&["--workload", "shares"]), by_seed);
+}
+
+#[test]
+fn a_swarm_prints_the_command_that_repeats_its_violation() {
+    let mutant = "acknowledged-before-the-fsync";
+    let (code, out) = sim(&["swarm", "--seeds", "0..25", "--workload", "applications", "--mutant", mutant]);
+    assert_eq!(code, Some(1), "{out}");
+
+    let command = out.lines().last().unwrap();
+    assert!(command.ends_with("--workload applications --mutant m06 --trace"), "{command}");
+
+    let (code, replay) = sim(&command.split_whitespace().skip(1).collect::<Vec<_>>());
+    assert_eq!(code, Some(1), "{replay}");
+    assert_eq!(replay.lines().last(), out.lines().find(|line| line.starts_with("history ")));
+}
+
+#[test]
 fn wrong_words_are_wrong_usage() {
     for (wrong, why) in [
         (&["swarm", "--seeds", "9..3"][..], "use 3..9"),
         (&["swarm", "--seeds", "0..9", "--mutant", "m99"], "unknown mutant m99"),
-        (&["swarm", "--seeds", "0..9", "--mutant", "m13"], "the full tier has only m03, m06, m33"),
-        (&["swarm", "--tier", "core", "--seeds", "0..9", "--mutant", "m81"], "remove --tier core"),
+        (&["swarm", "--seeds", "0..9", "--mutant", "m13"], "use --tier core"),
+        (&["swarm", "--tier", "core", "--seeds", "0..9", "--mutant", "m81"], "use --tier full"),
+        (&["run", "--seed", "1", "--mutant", "origin-ignored"], "use --tier bucket"),
+        (&["run", "--seed", "1", "--workload", "queues"], "possible values: applications"),
+        (&["run", "--seed", "1", "--workload", "links", "--tier", "core"], "only the full tier"),
+        (&["run", "--seed", "1", "--workload", "buckets", "--tier", "bucket"], "only the full tier"),
+        (&["run", "--seed", "1", "--workload", "moves", "--nodes", "2"], "at least 3 hosts"),
+        (&["run", "--seed", "1", "--workload", "links", "--mutant", "m150"], "only with --workload shares"),
+        (&["swarm", "--seeds", "0..9", "--workload", "links", "--require-marks"], "cannot be used with"),
         (&["swarm", "--seeds", "0..9", "--all"], "add --tier core"),
         (&["run", "--seed", "1", "--trace", "--json"], "cannot be used with"),
         (&["run"], "--seed"),

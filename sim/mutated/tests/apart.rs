@@ -1,4 +1,4 @@
-//! Checks that the product does not contain the bugs, and that `sim/mutants.md` lists them all.
+//! Checks that the product does not contain the bugs.
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -35,26 +35,6 @@ fn the_source_of_the_product_does_not_mention_mutants() {
             }
         }
     }
-}
-
-#[test]
-fn the_docs_list_all_bugs() {
-    assert!(mutant::ALL.len() >= 25);
-    let docs = fs::read_to_string(root().join("sim/mutants.md")).unwrap();
-    for m in mutant::ALL {
-        let yes = if m.is_membership { "yes" } else { "no" };
-        let row = format!(
-            "| m{:02} | {} | {} | {} | {} | {yes} |",
-            m.number, m.name, m.story, m.origin, m.invariant
-        );
-        assert!(docs.lines().any(|line| line == row), "sim/mutants.md lacks the row\n{row}");
-    }
-    // The last column says whether a mutant needs a change of membership. The mutants of the full tier are not in this copy,
-    // and their tables do not have that column.
-    let is_row =
-        |line: &&str| line.starts_with("| m") && (line.ends_with("| yes |") || line.ends_with("| no |"));
-    let rows = docs.lines().filter(is_row).count();
-    assert_eq!(rows, mutant::ALL.len(), "sim/mutants.md has a row for a mutant that does not exist");
 }
 
 #[test]

@@ -47,6 +47,7 @@ fn remove_noticed(seeds: impl Iterator<Item = u64>, left: &Mutex<BTreeSet<u8>>) 
 }
 
 #[test]
+#[ignore = "slow: .ci/run runs it"]
 fn every_bug_changes_a_history() {
     std::panic::set_hook(Box::new(|_| {}));
     let left = Mutex::new(mutant::ALL.iter().map(|mutant| mutant.number).collect());

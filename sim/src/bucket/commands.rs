@@ -64,7 +64,8 @@ pub fn swarm(swarm: &Swarm, say: &mut dyn FnMut(&str)) -> Ending {
         is_broken = true;
         say(&show(&summary, swarm.form));
         if is_text {
-            let mutant = swarm.mutant.map(|it| format!(" --mutant m{}", it as u8)).unwrap_or_default();
+            let mutant =
+                swarm.mutant.map(|it| format!(" --mutant m{}", it.info().number)).unwrap_or_default();
             say(&format!("seed {seed} violates an invariant. Run it again:"));
             say(&format!("  sim run --tier bucket --seed {seed}{mutant} --trace"));
         }

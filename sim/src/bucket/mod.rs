@@ -35,7 +35,6 @@ mod store;
 mod world;
 
 pub use marks::{Mark, Marks};
-pub(crate) use mutant::MUTANTS;
 pub use mutant::Mutant;
 pub use report::Summary;
 

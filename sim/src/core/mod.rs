@@ -13,7 +13,7 @@ pub(crate) mod dice;
 mod html;
 pub(crate) mod knobs;
 pub(crate) mod marks;
-mod mutants;
+pub(crate) mod mutants;
 pub(crate) mod plan;
 pub(crate) mod queue;
 pub(crate) mod record;

@@ -11,9 +11,7 @@ use raft_core_mutated::mutant::{self, MutantInfo};
 
 use super::{Recorder, Setup};
 use crate::bucket;
-use crate::full::{
-    self, FULL_TIER_MUTANTS, Mutant, RunOptions, SHARES_FROM, SUBSCRIBERS_FROM, Summary, TRANSACTIONS_FROM,
-};
+use crate::full::{self, Mutant, RunOptions, Summary};
 use crate::invariant::Invariant;
 
 /// The name of a mutant that does not exist.
@@ -30,17 +28,28 @@ impl std::error::Error for NoMutant {}
 
 /// All mutants: those of the core, those that only the full tier has, and those of the bucket tier.
 pub fn all_mutants() -> impl Iterator<Item = &'static MutantInfo> {
-    mutant::ALL.iter().chain(FULL_TIER_MUTANTS).chain(bucket::MUTANTS)
+    let full = Mutant::ALL.iter().map(|it| it.info()).filter(|info| !is_of_core(info.number));
+    let bucket = bucket::Mutant::ALL.iter().map(|it| it.info());
+
+    mutant::ALL.iter().chain(full).chain(bucket)
 }
 
-/// The number of the core's mutant with a name such as `m06`.
+fn is_of_core(number: u8) -> bool {
+    mutant::ALL.iter().any(|info| info.number == number)
+}
+
+/// The name of a mutant in a form that needs no quotes in a shell.
+pub(crate) fn hyphenated(name: &str) -> String {
+    name.to_lowercase().replace('\'', "").replace(' ', "-")
+}
+
+/// The number of a mutant of the core, given as `m06` or as `acknowledged-before-the-fsync`.
 ///
 /// # Errors
 /// If the core has no such mutant. Its runs would look correct.
 pub fn mutant_named(name: &str) -> Result<u8, NoMutant> {
     let number = any_mutant_named(name)?;
-    let is_of_core = mutant::ALL.iter().any(|info| info.number == number);
-    if is_of_core { Ok(number) } else { Err(NoMutant(format!("{name} of the core"))) }
+    if is_of_core(number) { Ok(number) } else { Err(NoMutant(format!("{name} of the core"))) }
 }
 
 /// Like [`mutant_named`], and also takes the mutants of the other tiers.
@@ -49,10 +58,11 @@ pub fn mutant_named(name: &str) -> Result<u8, NoMutant> {
 /// If the mutant does not exist.
 pub fn any_mutant_named(name: &str) -> Result<u8, NoMutant> {
     let digits = name.strip_prefix('m').filter(|digits| digits.bytes().all(|byte| byte.is_ascii_digit()));
-    digits
-        .and_then(|digits| digits.parse().ok())
-        .filter(|number| all_mutants().any(|info| info.number == *number))
-        .ok_or_else(|| NoMutant(name.to_string()))
+    let number: Option<u8> = digits.and_then(|digits| digits.parse().ok());
+    let words = hyphenated(name);
+
+    let found = all_mutants().find(|info| Some(info.number) == number || hyphenated(info.name) == words);
+    found.map(|info| info.number).ok_or_else(|| NoMutant(name.to_string()))
 }
 
 /// The limits of a hunt.
@@ -102,10 +112,10 @@ fn broken_invariant(mutant: Option<u8>, of: u8, seed: u64) -> Option<Invariant> 
     if bucket::Mutant::numbered(of).is_some() {
         return Some(bucket::run(seed, mutant.and_then(bucket::Mutant::numbered), None).violation?.invariant);
     }
-    if Mutant::of_full_tier(of).is_none() {
+    if is_of_core(of) {
         return Some(super::run_mutant(mutant, &Setup::draw(seed), Recorder::off()).violation?.invariant);
     }
-    let options = RunOptions { mutant: mutant.and_then(Mutant::of_full_tier), ..RunOptions::new(seed) };
+    let options = RunOptions { mutant: mutant.and_then(Mutant::numbered), ..RunOptions::new(seed) };
     let Summary { violation, .. } = full::run(&options, None);
     Some(violation?.1.invariant)
 }
@@ -115,12 +125,7 @@ pub fn hunt(number: u8, effort: &Effort) -> Verdict {
     let mut seeds = Vec::new();
     let mut invariants = BTreeMap::new();
     // These seeds have the same applications without the mutant, too.
-    let first = match Mutant::of_full_tier(number) {
-        Some(mutant) if mutant.needs_transactions() => TRANSACTIONS_FROM,
-        Some(mutant) if mutant.needs_subscribers() => SUBSCRIBERS_FROM,
-        Some(mutant) if mutant.needs_shares() => SHARES_FROM,
-        _ => 0,
-    };
+    let first = Mutant::numbered(number).and_then(|it| it.workload().first_seed()).unwrap_or(0);
     for restart in 0..effort.restarts {
         let found = (0..effort.max_seeds).find_map(|tried| {
             let seed = first + base(restart) + tried;
@@ -232,6 +237,17 @@ mod tests {
         for name in ["m99", "m0", "m300", "06", "m+6", "m", ""] {
             assert_eq!(any_mutant_named(name), Err(NoMutant(name.to_string())));
         }
+    }
+
+    #[test]
+    fn a_number_and_a_name_mean_the_same_mutant_in_all_tiers() {
+        let mut names = BTreeMap::new();
+
+        for info in all_mutants().chain(Mutant::ALL.iter().map(|it| it.info())) {
+            assert_eq!(*names.entry(info.number).or_insert(info.name), info.name);
+            assert_eq!(any_mutant_named(info.name), Ok(info.number));
+        }
+        assert_eq!(any_mutant_named("sources-epoch-not-checked"), Ok(189));
     }
 
     #[test]

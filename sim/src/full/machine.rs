@@ -254,7 +254,7 @@ impl LogMachine for Machine {
     fn snapshot(&self) -> Option<WriteState> {
         let write = self.app.machine.snapshot()?;
         let state = self.state(&self.app.view()).encode(&self.history.to_le_bytes());
-        if self.mutant == Some(Mutant::M93) {
+        if self.mutant == Some(Mutant::StateBehindEntry) {
             let mut whole = state.to_vec();
             write(&mut whole).ok()?;
             let mut older = self.older.lock().unwrap_or_else(PoisonError::into_inner);

@@ -2,6 +2,7 @@
 //!
 //! | module | what it does |
 //! |---|---|
+//! | `options`, `workload` | choose what the cluster of a seed runs |
 //! | `plan` | draws the groups, faults and membership changes of a seed |
 //! | `cluster` | runs the plan, one event at a time |
 //! | `host`, `disk` | what a node runs on; the network is shared with the test kit of `raft-net` |
@@ -19,20 +20,22 @@ mod journal;
 mod machine;
 mod marks;
 mod mutant;
+mod options;
 mod oracle;
 mod plan;
 mod report;
 mod trace;
 mod worker;
+mod workload;
 
 pub(crate) use app::{Verdict, demand};
-pub use cluster::{MIN_STEPS, RunOptions};
-pub(crate) use cluster::{SHARES_FROM, SUBSCRIBERS_FROM, TRANSACTIONS_FROM};
+pub use cluster::MIN_STEPS;
 pub use marks::{FullMarks, Mark as FullMark};
-pub(crate) use mutant::FULL_TIER_MUTANTS;
-pub use mutant::{Mutant, UnknownMutant};
+pub use mutant::Mutant;
+pub use options::RunOptions;
 pub use report::Summary;
 pub use trace::LEGEND;
+pub use workload::Workload;
 
 /// Runs one seed in the full tier. `sink` gets a line for each event.
 pub fn run(options: &RunOptions, sink: Option<Box<dyn FnMut(String)>>) -> Summary {

@@ -101,7 +101,8 @@ impl Worker for WithWorker {
         lock(&database.0).unsynced = self.transaction();
         let before = run.checkpoint();
         run.apply(|id, body| self.machine().apply_unannounced(id, body))?;
-        self.checkpoint = Some(if self.mutant == Some(Mutant::M109) { before } else { run.checkpoint() });
+        self.checkpoint =
+            Some(if self.mutant == Some(Mutant::CheckpointBehindState) { before } else { run.checkpoint() });
         Ok(())
     }
 
@@ -129,7 +130,9 @@ impl Worker for WithWorker {
     }
 
     fn sync(&mut self) -> io::Result<()> {
-        if let Some(database) = self.database.as_ref().filter(|_| self.mutant != Some(Mutant::M110)) {
+        if let Some(database) =
+            self.database.as_ref().filter(|_| self.mutant != Some(Mutant::DatabaseNotSynced))
+        {
             *lock(&database.0) = Transactions { synced: self.transaction(), unsynced: None };
         }
         Ok(())

@@ -119,7 +119,8 @@ impl Model for Customers {
             self.intents.len() - 1
         };
         self.attempts.insert(number, at);
-        let id = if self.mutant == Some(Mutant::M94) { u128::from(number) << 64 } else { at as u128 };
+        let id =
+            if self.mutant == Some(Mutant::RetryUnderNewId) { u128::from(number) << 64 } else { at as u128 };
         encode(&Order::Operate { id: OperationId::new(id), operation: self.intents[at].operation.clone() })
     }
 

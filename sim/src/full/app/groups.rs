@@ -27,7 +27,9 @@ pub(super) fn host(mutant: Option<Mutant>) -> Hosted {
     let (machine, reader) = GroupMachine::new();
     let store = reader.clone();
     let hosted = match mutant {
-        Some(Mutant::M39) => Hosted::new(faulty::groups::IgnoresClock(machine), move |_| store.read(view)),
+        Some(Mutant::TimeNeverGoesBack) => {
+            Hosted::new(faulty::groups::IgnoresClock(machine), move |_| store.read(view))
+        }
         _ => Hosted::new(machine, move |_| store.read(view)),
     };
     Hosted { readers: Readers { groups: Some(reader), ..Readers::default() }, ..hosted }

@@ -232,11 +232,11 @@ impl Model for Admins {
         let command = self.draw(number, rng);
         let bytes = match command.clone() {
             Command::Assign(AssignmentChange::Reassign { group, replicas })
-                if self.mutant == Some(Mutant::M98) =>
+                if self.mutant == Some(Mutant::ReassignmentNotRecorded) =>
             {
                 Command::SetReplicas { group, epoch: self.reassignments.epoch(group), replicas }.encode()
             }
-            Command::ReportConfigFile { values, .. } if self.mutant == Some(Mutant::M148) => {
+            Command::ReportConfigFile { values, .. } if self.mutant == Some(Mutant::LastConfigFileWins) => {
                 ClusterDefault::set_at_run_time(values.values().next().map(String::as_str)).encode()
             }
             _ => command.encode(),

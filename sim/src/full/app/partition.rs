@@ -56,7 +56,7 @@ pub(super) fn host(mutant: Option<Mutant>) -> Hosted {
     let (seen, appended_end) = (shared.clone(), end.clone());
     let view = move |machine: &dyn LogMachine| {
         let PartitionView { log_start, mut high_watermark, .. } = *seen.view.borrow();
-        if mutant == Some(Mutant::M33) {
+        if mutant == Some(Mutant::RecordsAboveCommitServed) {
             high_watermark = Offset::new(appended_end.load(Ordering::Relaxed));
         }
         let CompactionStatus { written_bytes, is_running, .. } = seen.state.compaction();
@@ -65,19 +65,28 @@ pub(super) fn host(mutant: Option<Mutant>) -> Hosted {
         encode(&((log_start, high_watermark, seen.state.last_seal(), (written_bytes, is_running)), producers))
     };
     let hosted = match mutant {
-        Some(mutant @ (Mutant::M95 | Mutant::M97 | Mutant::M118 | Mutant::M153)) => {
-            let forgets = PartitionMachine::new(if mutant == Mutant::M95 { 0 } else { PRODUCERS_MAX });
+        Some(
+            mutant @ (Mutant::SnapshotWithoutProducers
+            | Mutant::SnapshotWithoutSeals
+            | Mutant::SnapshotWithoutPasses
+            | Mutant::SnapshotWithoutShareGroups),
+        ) => {
+            let forgets = PartitionMachine::new(if mutant == Mutant::SnapshotWithoutProducers {
+                0
+            } else {
+                PRODUCERS_MAX
+            });
             Hosted::new(Forgetful { real, forgets, mutant }, view)
         }
         Some(
-            mutant @ (Mutant::M33
-            | Mutant::M35
-            | Mutant::M113
-            | Mutant::M114
-            | Mutant::M151
-            | Mutant::M152
-            | Mutant::M180
-            | Mutant::M182),
+            mutant @ (Mutant::RecordsAboveCommitServed
+            | Mutant::RepeatedBatchAtAnotherOffset
+            | Mutant::StepOfEarlierPassApplied
+            | Mutant::LogDroppedUnderPass
+            | Mutant::CommandOfOldTermApplied
+            | Mutant::CommandOfOldResetApplied
+            | Mutant::ProducerAgedByTimestamps
+            | Mutant::DelayAboveSettled),
         ) => Hosted::new(FaultyPartition { real, end, mutant, pass: 0 }, view),
         _ => Hosted::new(real, view),
     };
@@ -113,10 +122,16 @@ impl LogMachine for Forgetful {
 
     fn apply(&mut self, id: LogId, body: &Body) -> Result<Bytes, CannotApply> {
         let is_forgotten = match (self.mutant, body) {
-            (Mutant::M95, Body::Command(command)) => AgeProducers::from_bytes(command).is_some(),
-            (Mutant::M97, Body::Command(command)) => Seal::from_bytes(command).is_some(),
-            (Mutant::M118, Body::Command(command)) => BeginPass::from_bytes(command).is_some(),
-            (Mutant::M153, Body::Command(command)) => Settle::from_bytes(command).is_some(),
+            (Mutant::SnapshotWithoutProducers, Body::Command(command)) => {
+                AgeProducers::from_bytes(command).is_some()
+            }
+            (Mutant::SnapshotWithoutSeals, Body::Command(command)) => Seal::from_bytes(command).is_some(),
+            (Mutant::SnapshotWithoutPasses, Body::Command(command)) => {
+                BeginPass::from_bytes(command).is_some()
+            }
+            (Mutant::SnapshotWithoutShareGroups, Body::Command(command)) => {
+                Settle::from_bytes(command).is_some()
+            }
             _ => false,
         };
         self.forgets.apply(id, if is_forgotten { &Body::Noop } else { body })?;

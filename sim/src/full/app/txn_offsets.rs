@@ -61,7 +61,9 @@ pub(super) fn host(mutant: Option<Mutant>) -> Hosted {
     let store = reader.clone();
     let view = move || store.read(|store| encode(&Input::ALL.map(|input| input.fetch(store))));
     let hosted = match mutant {
-        Some(Mutant::M139) => Hosted::new(KeepsPending { real, last: None }, move |_| view()),
+        Some(Mutant::PendingOffsetOutlivesNewerOne) => {
+            Hosted::new(KeepsPending { real, last: None }, move |_| view())
+        }
         _ => Hosted::new(real, move |_| view()),
     };
     Hosted { readers: Readers { groups: Some(reader), ..Readers::default() }, ..hosted }

@@ -81,7 +81,8 @@ impl Store for BucketStore {
                 return it.land(key, content).map(Ok);
             }
 
-            let is_ignored = it.mutant == Some(Mutant::M196) && object_in(&key).is_some();
+            let is_ignored =
+                it.mutant == Some(Mutant::UploadProposedAfterFailedPut) && object_in(&key).is_some();
             if it.uploaders.rng.chance(500) {
                 let delay = it.uploaders.rng.below(LATE);
                 it.after(Place::Client, delay, move |it| it.land(key, content));
@@ -105,7 +106,7 @@ impl Store for BucketStore {
         let serve = move |it: &mut Cluster, fails: bool| {
             let listed = if fails { failure() } else { at_once(it.uploaders.store.list(&folder)) };
             if let Ok(listed) = &listed
-                && it.mutant == Some(Mutant::M197)
+                && it.mutant == Some(Mutant::SweepByAge)
             {
                 it.sweep_by_age(host, &folder, listed)?;
             }

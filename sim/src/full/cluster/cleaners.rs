@@ -111,7 +111,7 @@ impl Task {
             let entries = self.log.read_from(first, last, bytes).map_err(|why| why.to_string())?;
             let entries: Vec<Entry> = entries.into_iter().map(unwrapped).collect();
             read.take(&entries).map_err(|why| why.to_string())?;
-            if mutant == Some(Mutant::M117) && first == last {
+            if mutant == Some(Mutant::ChunkReadBeyondRow) && first == last {
                 whole_chunks
                     .extend(Keep::decode(&entries[0].payload).map(|(_, it)| Bytes::copy_from_slice(it)));
             }
@@ -199,8 +199,8 @@ impl Cluster {
             let is_resumed = state.compaction().is_running;
             let is_foreign = is_resumed && !task.has_begun;
             // A healed cluster must come to rest.
-            let may_run =
-                (is_resumed || self.healing.is_none()) && !(is_foreign && self.mutant == Some(Mutant::M116));
+            let may_run = (is_resumed || self.healing.is_none())
+                && !(is_foreign && self.mutant == Some(Mutant::PassNotResumed));
             if let Some(job) =
                 task.schedule.due(&state, &policy, &tuning, now_ms).filter(|_| leads && may_run)
             {
@@ -238,8 +238,11 @@ impl Cluster {
         task: &Task,
         running: &mut Running,
     ) -> Checked<Option<Result<Ending, CleanerError>>> {
-        let now_ms =
-            if self.mutant == Some(Mutant::M112) { running.begun_ms } else { (self.now / 1_000) as i64 };
+        let now_ms = if self.mutant == Some(Mutant::TombstoneTimedFromStartOfPass) {
+            running.begun_ms
+        } else {
+            (self.now / 1_000) as i64
+        };
         running.waits_for = None;
         let (what, change) = match running.pass.advance(&task.shared.state, now_ms) {
             Err(error) => return Ok(Some(Err(error))),
@@ -253,7 +256,9 @@ impl Cluster {
             }
             Ok(Action::Submit(command)) => (What::Submit, command),
             Ok(Action::Propose(step)) => {
-                let faulty = (self.mutant == Some(Mutant::M111)).then(|| without_tombstones(&step)).flatten();
+                let faulty = (self.mutant == Some(Mutant::TombstoneRemovedAtOnce))
+                    .then(|| without_tombstones(&step))
+                    .flatten();
                 self.repeat_old_step(host, group, &step)?;
                 (What::Propose, faulty.unwrap_or(step))
             }
@@ -272,7 +277,7 @@ impl Cluster {
             return read(offset);
         }
         let lost = read(offset)?.first().and_then(|batch| Batches::new(batch.clone()).next()?.ok());
-        match lost.filter(|_| self.mutant == Some(Mutant::M115)) {
+        match lost.filter(|_| self.mutant == Some(Mutant::DamageTakenForGap)) {
             Some(lost) => read(lost.end_offset()),
             None => Err(CleanerError::Missing { offset }),
         }
@@ -287,8 +292,8 @@ impl Cluster {
             };
             let is_mistaken = match self.mutant {
                 // While it plans.
-                Some(Mutant::M140) => !ledger.is_running(),
-                Some(Mutant::M142) => {
+                Some(Mutant::AbortedRecordWinsKey) => !ledger.is_running(),
+                Some(Mutant::AbortAboveLimitNotSeen) => {
                     ledger.is_running() && ledger.is_aborted_above_limit(Offset::new(header.base_offset))
                 }
                 _ => false,

@@ -129,7 +129,9 @@ impl Cluster {
             What::Propose => process.node.propose(now, ticket, group, change, timeout),
             What::Read | What::Reconcile | What::LocalRead => {
                 let is_local = match what {
-                    What::Reconcile => self.mutant == Some(Mutant::M96) && !is_coordinated,
+                    What::Reconcile => {
+                        self.mutant == Some(Mutant::ActingOnReplayedMetadata) && !is_coordinated
+                    }
                     _ => what == What::LocalRead,
                 };
                 let consistency = if is_local { Consistency::Local } else { Consistency::Linearizable };

@@ -255,7 +255,7 @@ impl Cluster {
             match action {
                 Action::Answer(waiting, reply) => self.reply(host, group, waiting, reply)?,
                 Action::Replicate(proposal, command @ Command::CommitOffsets { .. })
-                    if self.mutant == Some(Mutant::M38) && running.held.is_none() =>
+                    if self.mutant == Some(Mutant::CommitOfOffsetOvertaken) && running.held.is_none() =>
                 {
                     let until = self.now + HELD;
                     running.held = Some((proposal, command, until));
@@ -297,7 +297,7 @@ impl Cluster {
         let at = &self.hosts[host];
         let (due, request) = (now + timeout + 100_000, oracle::Request::Batch(operation));
         self.oracle.clients.asks(ticket, group, (at.id(), at.life), request, due);
-        if self.mutant == Some(Mutant::M36) {
+        if self.mutant == Some(Mutant::CoordinatorAcknowledgesFromMemory) {
             self.groups.outcomes.insert(ticket, Ok(Applied::Done));
             self.wake_coordinator(host, group);
         } else {
@@ -351,7 +351,9 @@ impl Cluster {
                 (GroupRequest::Sync(request), What::Sync { generation, member, instance })
             }
             Request::Commit(number, mut request) => {
-                if let Some((generation, member)) = anyone.filter(|_| self.mutant == Some(Mutant::M37)) {
+                if let Some((generation, member)) =
+                    anyone.filter(|_| self.mutant == Some(Mutant::GenerationNotChecked))
+                {
                     (request.generation, request.member) = (Some(generation), Some(member));
                     request.instance = None;
                 }

@@ -57,7 +57,7 @@ impl Replica {
         let (read, mut has_waited) = (self.read(from, until, bytes), false);
         poll_fn(|_| if std::mem::replace(&mut has_waited, true) { Poll::Ready(()) } else { Poll::Pending })
             .await;
-        if mutant != Some(Mutant::M132) {
+        if mutant != Some(Mutant::AbortedListTakenAfterRead) {
             return Ok(read?.finish_committed());
         }
         let (batches, later) = (read?.finish(), self.read(from, until, usize::MAX).ok());
@@ -99,7 +99,9 @@ impl Cluster {
         let (state, PartitionView { high_watermark, mut last_stable, .. }) =
             (&replica.shared.state, *replica.shared.view.borrow());
         let mut open = (0..=self.transactions.last_producer_id).filter_map(|id| state.open_transaction(id));
-        if self.mutant == Some(Mutant::M131) && open.all(|txn| !state.is_open(txn.producer)) {
+        if self.mutant == Some(Mutant::StableOffsetFromAppendedMarkers)
+            && open.all(|txn| !state.is_open(txn.producer))
+        {
             last_stable = high_watermark;
         }
         state.followed.note_reader();
@@ -131,7 +133,7 @@ impl Cluster {
             }
         };
         let Some(ledger) = self.oracle.model(group).records() else { return Ok(None) };
-        if self.mutant == Some(Mutant::M141) {
+        if self.mutant == Some(Mutant::AbortForgottenWithFirstRecord) {
             read.aborted.retain(|aborted| !ledger.is_cleaned(aborted.first_offset));
         }
         let batches: Result<Vec<Batch>, _> = read.batches.into_iter().flat_map(Batches::new).collect();

@@ -101,7 +101,8 @@ impl Network for Peers {
 impl Cluster {
     /// The links of the process on a host. `serve` answers its calls at the other end.
     pub(super) fn peers(&mut self, host: usize, serve: Serve) -> Peers {
-        let has_relays = self.lasting_cut().is_some() && self.mutant != Some(Mutant::M175);
+        let has_relays =
+            self.lasting_cut().is_some() && self.mutant != Some(Mutant::NoCallThroughThirdBroker);
         let (io, place, links) = (self.io(host), self.place(host), &mut self.transactions.links);
         let (process, routes) = links.routes.entry(host).or_insert_with(|| (place, Arc::default()));
         if std::mem::replace(process, place) != place {

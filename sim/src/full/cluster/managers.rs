@@ -183,18 +183,20 @@ impl Cluster {
             return Ok(());
         };
         let peers = managers.metadata.brokers().filter_map(|broker| process.node.peer(broker.id()));
-        let is_live = |peer: &ReplicaId| managers.is_registered(*peer) || self.mutant == Some(Mutant::M105);
+        let is_live = |peer: &ReplicaId| {
+            managers.is_registered(*peer) || self.mutant == Some(Mutant::EmptyDiskCountedAsCopy)
+        };
         let mut live: BTreeSet<BrokerId> = peers.filter(is_live).map(|peer| peer.node).collect();
         if can_commit {
             managers.seen.extend(live.iter().map(|broker| (*broker, now)));
         }
-        if self.mutant == Some(Mutant::M108) {
+        if self.mutant == Some(Mutant::ReturnNotNoticed) {
             live.retain(|broker| !seat.tracker.away().contains_key(broker));
         }
         let elapsed = Duration::from_micros((now - seat.looked_at) * SPEED);
         seat.looked_at = now;
         seat.tracker.look(leader, &managers.metadata, &live, elapsed);
-        if self.mutant == Some(Mutant::M104) && leads && !seat.leads {
+        if self.mutant == Some(Mutant::AllLostAtOnce) && leads && !seat.leads {
             let ages = RESTORE_AFTER.as_secs();
             (0..ages).for_each(|_| {
                 seat.tracker.look(leader, &managers.metadata, &live, Duration::from_secs(1));
@@ -304,7 +306,7 @@ impl Cluster {
     /// Decommissions brokers that are not needed. If the members of all groups are as wanted, and none is missing, the next
     /// thing happens to a broker.
     pub(super) fn go_on(&mut self, is_settled: bool) -> Checked {
-        if is_settled || self.mutant == Some(Mutant::M106) {
+        if is_settled || self.mutant == Some(Mutant::DecommissionedBeforeCopyIsMade) {
             self.decommission()?;
         }
         if !is_settled || self.check_copies().is_err() {

@@ -13,7 +13,6 @@ use raft_net::GroupSpec;
 use raft_net::LogMachine;
 use raft_net::sans_io::{Frame, FrameBody, Ticket};
 
-use super::uploaders::BucketUse;
 use super::{Cluster, Event, wrong};
 use crate::full::app::App;
 use crate::full::app::shares::with_ledger;
@@ -24,6 +23,7 @@ use crate::full::mutant::Mutant;
 use crate::full::oracle::Request;
 use crate::full::plan::{Death, GroupPlan, MembershipRequest, Micros, OFFSETS};
 use crate::full::worker::WithWorker;
+use crate::full::workload::{BucketUse, Feature};
 use crate::invariant::{Checked, Invariant, Violation};
 use crate::rng::{Rng, Stream, mix};
 
@@ -99,8 +99,8 @@ impl Operators {
 /// The frame that leaves a host, if any. Known bugs keep to themselves what they know of other replicas.
 pub(super) fn as_sent(mut frame: Frame, mutant: Option<Mutant>) -> Option<Frame> {
     match (mutant, &mut frame.content) {
-        (Some(Mutant::M103), FrameBody::Removed { .. }) => return None,
-        (Some(Mutant::M101), FrameBody::Ping { remembered, .. }) => *remembered = 0,
+        (Some(Mutant::RemovedReplicaNotTold), FrameBody::Removed { .. }) => return None,
+        (Some(Mutant::NewDiskTakenForOldOne), FrameBody::Ping { remembered, .. }) => *remembered = 0,
         _ => {}
     }
     Some(frame)
@@ -115,7 +115,8 @@ impl Cluster {
         let genesis = if founders.is_voter(replica) { founders } else { Configuration::none() };
         let now = self.now;
         let has_worker = app == App::Bank;
-        let is_on_disk = has_worker && self.mutant.map_or(self.summary.seed % 2 == 1, Mutant::needs_database);
+        let is_on_disk =
+            has_worker && self.mutant.map_or(self.summary.seed % 2 == 1, |it| it.needs(Feature::Database));
         let database = is_on_disk.then(|| self.hosts[host].databases.entry(group).or_default().clone());
         let Some(process) = &mut self.hosts[host].process else { return Ok(()) };
         let observations = process.observations.clone();
@@ -134,7 +135,7 @@ impl Cluster {
         let log = log.map_err(|error| wrong(id, group, &error))?;
         let is_tiered = self.uploaders.usage == Some(BucketUse::Tiered);
         // Only in some histories, because programs that embed the library need not ask for it.
-        if is_tiered || self.mutant.map_or(self.summary.seed % 4 >= 2, Mutant::needs_trimming) {
+        if is_tiered || self.mutant.map_or(self.summary.seed % 4 >= 2, |it| it.needs(Feature::Trimming)) {
             process.node.trim_log(group, self.plan.wal.segment_bytes);
         }
         process.opened(log.clone());
@@ -204,7 +205,7 @@ impl Cluster {
     pub(super) fn known_as(&self, host: usize) -> ReplicaId {
         let replica = self.hosts[host].replica;
         let first = self.operators.founders[0].voter_on(replica.node);
-        first.filter(|_| self.mutant == Some(Mutant::M101)).unwrap_or(replica)
+        first.filter(|_| self.mutant == Some(Mutant::NewDiskTakenForOldOne)).unwrap_or(replica)
     }
 
     fn wanted(&self, at: usize) -> Configuration {
@@ -228,7 +229,7 @@ impl Cluster {
     pub(super) fn is_as_wanted(&self, at: usize) -> bool {
         let Some((host, core)) = self.leading(at) else { return false };
         let wanted = self.wanted(at);
-        if self.mutant == Some(Mutant::M102) {
+        if self.mutant == Some(Mutant::NextDiskReplacedTooEarly) {
             return wanted.voters().iter().all(|voter| core.membership().is_member(*voter));
         }
         let group = self.plan.groups[at].group;
@@ -251,8 +252,10 @@ impl Cluster {
         let process = self.hosts[leader].process.as_ref();
         let is_live = |node| process.is_some_and(|process| process.node.peer(node).is_some());
         let Some(mut change) = next_change(core.membership(), &wanted, is_live) else { return Ok(()) };
-        if let (Some(Mutant::M107), MembershipChange::AddLearner(Learner { replaces: Some(old), .. })) =
-            (self.mutant, &change)
+        if let (
+            Some(Mutant::RemovedBeforeNextOneIsAdded),
+            MembershipChange::AddLearner(Learner { replaces: Some(old), .. }),
+        ) = (self.mutant, &change)
         {
             change = MembershipChange::RemoveVoter(*old);
         }

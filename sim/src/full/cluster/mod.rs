@@ -50,16 +50,17 @@ use raft_core::{DiskId, GroupId, NodeId, ReplicaId};
 use raft_net::simulation::Agenda;
 use raft_net::simulation::network::{self, Network};
 
-use crate::full::app::App;
 use crate::full::disk::WAL_DIR;
 use crate::full::host::Host;
 use crate::full::machine::Shown;
 use crate::full::marks::Mark;
 use crate::full::mutant::Mutant;
+use crate::full::options::RunOptions;
 use crate::full::oracle::Oracle;
 use crate::full::plan::{Death, Micros, PARTITIONS, Plan};
 use crate::full::report::Summary;
 use crate::full::trace::Trace;
+use crate::full::workload::Workload;
 use crate::invariant::{Checked, Invariant, Violation};
 use crate::rng::{Rng, Stream, mix};
 
@@ -76,115 +77,7 @@ use shares::Shares;
 use subscribers::Subscribers;
 use tasks::{Place, Task};
 use transactions::Transactions;
-use uploaders::{BucketUse, Uploaders};
-
-/// All seeds from this one on have transactions.
-pub(crate) const TRANSACTIONS_FROM: u64 = 1_000_000_000_000;
-
-/// A billion seeds from this one on have a group of the consumer protocol.
-pub(crate) const SUBSCRIBERS_FROM: u64 = 848_000_000_000;
-
-/// A billion seeds from this one on have share groups.
-pub(crate) const SHARES_FROM: u64 = 932_000_000_000;
-
-/// A run of the full tier.
-#[derive(Clone, Debug)]
-pub struct RunOptions {
-    /// The number that decides everything.
-    pub seed: u64,
-    /// The number of hosts, from 1 to [`raft_core::MAX_VOTERS`]. Seeds that change members may add more.
-    pub nodes: usize,
-    /// A known bug to add.
-    pub mutant: Option<Mutant>,
-}
-
-impl RunOptions {
-    /// Three hosts and no bug.
-    pub fn new(seed: u64) -> Self {
-        Self { seed, nodes: 3, mutant: None }
-    }
-
-    /// Whether managers decide where partitions are. This is so in every 16th seed.
-    fn has_managers(&self) -> bool {
-        self.nodes >= 3
-            && !self.has_transactions()
-            && !self.has_shares()
-            && !self.has_subscribers()
-            && self.mutant.map_or(self.seed % 16 == 7, Mutant::needs_managers)
-    }
-
-    /// Whether the groups are a transaction coordinator and its participants. This is so in every 32nd seed, and in a quarter of
-    /// those with share groups.
-    fn has_transactions(&self) -> bool {
-        if self.has_shares() {
-            return mix(self.seed) % 4 == 3;
-        }
-        if let Some(usage) = self.bucket_use() {
-            return usage == BucketUse::Transactional;
-        }
-        let is_chosen = self.seed % 32 == 11 || self.seed >= TRANSACTIONS_FROM;
-        !self.has_subscribers() && self.mutant.map_or(is_chosen, Mutant::needs_transactions)
-    }
-
-    /// Whether there is a group of the consumer protocol. This is so in every 32nd seed, too.
-    fn has_subscribers(&self) -> bool {
-        let is_chosen = self.seed % 32 == 19 && self.seed < TRANSACTIONS_FROM
-            || (SUBSCRIBERS_FROM..SUBSCRIBERS_FROM + 1_000_000_000).contains(&self.seed);
-        !self.has_shares() && self.mutant.map_or(is_chosen, Mutant::needs_subscribers)
-    }
-
-    /// Whether the group coordinator expires share groups. This is so in half of the seeds with the consumer protocol.
-    fn has_idle_shares(&self) -> bool {
-        let is_needed = |mutant| matches!(mutant, Mutant::M170 | Mutant::M171);
-        self.has_subscribers() && self.mutant.map_or(mix(self.seed) & 1 == 0, is_needed)
-    }
-
-    /// Whether it splits even small commands into parts. This is so in another half of them.
-    fn has_parts(&self) -> bool {
-        self.mutant.map_or(mix(self.seed) & 2 == 0, |mutant| mutant == Mutant::M172)
-    }
-
-    /// Whether share groups read a partition. This is so in yet another 32nd of the seeds.
-    fn has_shares(&self) -> bool {
-        let is_chosen = self.seed % 32 == 27 && self.seed < SUBSCRIBERS_FROM
-            || (SHARES_FROM..SHARES_FROM + 1_000_000_000).contains(&self.seed);
-        self.mutant.map_or(is_chosen, Mutant::needs_shares)
-    }
-
-    /// Whether links fill a partition. This is so in one more 32nd of the seeds.
-    fn has_links(&self) -> bool {
-        let is_chosen =
-            self.seed % 32 == 13 && self.seed < TRANSACTIONS_FROM.min(SUBSCRIBERS_FROM).min(SHARES_FROM);
-        self.mutant.map_or(is_chosen, Mutant::needs_links)
-    }
-
-    /// What partitions do with a bucket. They have one in one more 32nd of the seeds.
-    fn bucket_use(&self) -> Option<BucketUse> {
-        use BucketUse::{Compacted, Tiered, Transactional};
-        match self.mutant {
-            Some(Mutant::M194 | Mutant::M195) => Some(Tiered),
-            Some(Mutant::M198) => Some(Transactional),
-            Some(mutant) => mutant.needs_bucket().then_some(Compacted),
-            None => (self.seed % 32 == 29 && self.seed < SUBSCRIBERS_FROM)
-                .then(|| [Compacted, Tiered, Transactional][(self.seed / 32 % 3) as usize]),
-        }
-    }
-
-    /// Whether flushes often write the segments of several groups.
-    fn has_lanes(&self) -> bool {
-        let is_chosen = self.seed % 32 == 21 && self.seed < SUBSCRIBERS_FROM;
-        self.mutant.map_or(is_chosen, |mutant| mutant == Mutant::M181)
-    }
-
-    /// Whether partitions are compacted. This is so in even seeds, and in a part of those with share groups. Those with a bucket
-    /// need the ledger of such a partition.
-    fn has_cleaners(&self) -> bool {
-        if self.has_shares() {
-            return mix(self.seed) % 4 == 2;
-        }
-        self.bucket_use().is_some() || self.mutant.map_or(self.seed.is_multiple_of(2), Mutant::needs_cleaners)
-    }
-}
+use uploaders::Uploaders;
 
 pub(crate) struct Cluster {
     plan: Plan,
@@ -221,21 +114,12 @@ pub(crate) struct Cluster {
 
 impl Cluster {
     pub(crate) fn new(options: &RunOptions, sink: Option<Box<dyn FnMut(String)>>) -> Self {
-        let seed = options.seed;
-        let plan = Plan::draw(seed, options.nodes.clamp(1, raft_core::MAX_VOTERS));
-        let plan = if options.has_managers() { plan.with_managers(seed) } else { plan };
-        let plan = if options.has_transactions() { plan.with_transactions(seed) } else { plan };
-        let plan = if options.has_subscribers() { plan.with_subscribers() } else { plan };
-        let plan = if options.has_shares() { plan.with_shares() } else { plan };
-        let plan = if options.has_links() { plan.with_only(App::Linked) } else { plan };
-        let is_alone = options.bucket_use().is_some() && !options.has_transactions();
-        let plan = if is_alone { plan.with_only(App::Partition) } else { plan };
-        let plan = if options.has_lanes() { plan.with_lanes() } else { plan };
-        Self::with_plan(options, plan, sink)
+        Self::with_plan(options, options.plan(), sink)
     }
 
     fn with_plan(options: &RunOptions, plan: Plan, sink: Option<Box<dyn FnMut(String)>>) -> Self {
         let seed = options.seed;
+        let workload = options.chosen_workload();
         let host = |at: usize| {
             let id = u128::from(mix(seed ^ ((at as u64 + 1) << 32)));
             let replica = ReplicaId::new(NodeId::new(at as u64 + 1), DiskId::new((id << 64) | at as u128));
@@ -243,9 +127,11 @@ impl Cluster {
             Host::new(replica, plan.disk.clone(), rng(Stream::Disk), rng(Stream::Reads), options.mutant)
         };
         let hosts: Vec<Host> = (0..plan.nodes).map(host).collect();
-        let (mut oracle, cleaners) = (Oracle::default(), Cleaners::new(seed, &plan));
-        let (transactions, mut shares) =
-            (Transactions::new(seed), Shares::new(seed, &plan, options.has_shares(), options.mutant));
+
+        let mut oracle = Oracle::default();
+        let cleaners = Cleaners::new(seed, &plan);
+        let transactions = Transactions::new(seed);
+        let mut shares = Shares::new(seed, &plan, workload == Workload::Shares, options.mutant);
         for group in &plan.groups {
             let is_compacted =
                 if plan.has_transactions() { group.group == PARTITIONS[0] } else { options.has_cleaners() };
@@ -257,9 +143,10 @@ impl Cluster {
             );
             oracle.add_group(group.group, &voters, Path::new(WAL_DIR), shares.around(group.group, model));
         }
+
         let operators = members::Operators::new(seed, &plan.groups, &hosts, &plan.membership_requests);
-        let managers =
-            options.has_managers().then(|| Managers::new(seed, &plan.groups, &hosts, &plan.broker_events));
+        let managers = (workload == Workload::Moves)
+            .then(|| Managers::new(seed, &plan.groups, &hosts, &plan.broker_events));
         let summary = Summary { seed, nodes: plan.nodes, groups: plan.groups.len(), ..Summary::default() };
         Self {
             network: Network::new(plan.nodes, plan.network.clone(), Rng::new(seed, Stream::Network)),

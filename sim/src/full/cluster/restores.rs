@@ -80,7 +80,7 @@ impl Cluster {
             }
 
             steps -= 1;
-            if self.mutant == Some(Mutant::M202) && copy.state.end >= end {
+            if self.mutant == Some(Mutant::RestoreEndsWithStateFile) && copy.state.end >= end {
                 break;
             } else if steps == 0 {
                 self.uploaders.restores.copies.insert(group, copy);
@@ -116,7 +116,7 @@ impl Cluster {
             "is restored up to offset {end}, but had {acknowledged} before its recovery point, {point} ms"
         );
 
-        let newest = (self.mutant == Some(Mutant::M203))
+        let newest = (self.mutant == Some(Mutant::NewestGroupOffsetsRestored))
             .then(|| at_once(backup.newest_positions(timeline)).ok())
             .flatten();
         let positions = newest.as_ref().unwrap_or(&backup.positions);

@@ -8,6 +8,7 @@ use raft_net::simulation::network::NetworkPlan;
 use super::{Cluster, Event, RunOptions};
 use crate::full::app::App;
 use crate::full::plan::{DiskPlan, GroupPlan, LoadPlan, Micros, Plan};
+use crate::full::workload::Workload;
 
 pub(super) const MS: Micros = 1_000;
 pub(super) const ELECTION_TIMEOUT: Micros = 200 * MS;
@@ -47,7 +48,8 @@ pub(super) fn calm_plan(nodes: usize) -> Plan {
 impl Cluster {
     /// Starts the hosts, the clients and the operators, and waits for a leader.
     pub(super) fn scenario(plan: Plan) -> Self {
-        let mut cluster = Self::with_plan(&RunOptions::new(0), plan, None);
+        let options = RunOptions { workload: Some(Workload::Compaction), ..RunOptions::new(0) };
+        let mut cluster = Self::with_plan(&options, plan, None);
         cluster.schedule_first_events();
         cluster.schedule(0, Event::Operate);
 

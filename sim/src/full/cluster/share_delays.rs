@@ -10,6 +10,7 @@ use broker_core::share::{LocalPolicy, SharePolicy};
 use crate::full::app::shares::{REASON, SKEW_MS};
 use crate::full::mutant::Mutant;
 use crate::full::plan::Micros;
+use crate::full::workload::Feature;
 use crate::rng::{Rng, Stream};
 
 pub(super) const WEEK: Duration = Duration::from_secs(7 * 24 * 3_600);
@@ -27,7 +28,7 @@ pub(super) struct Delays {
 impl Delays {
     pub(super) fn new(seed: u64, hosts: usize, mutant: Option<Mutant>) -> Self {
         let mut rng = Rng::new(seed, Stream::Delays);
-        let is_on = rng.chance(500) || mutant.is_some_and(Mutant::needs_delays);
+        let is_on = rng.chance(500) || mutant.is_some_and(|it| it.needs(Feature::Delays));
         let far = if rng.chance(400) { rng.between(500, 1_000) } else { 0 };
         let skews_ms = (0..hosts).map(|_| rng.below(SKEW_MS as u64) as i64).collect();
         Self { rng, is_on, far, skews_ms }

@@ -100,7 +100,7 @@ impl Cluster {
             let (id, expiry) = (self.hosts[broker].id(), tenure.expiry.clone());
             let question =
                 UseQuestion { coordinator: OFFSETS, since: expiry.borrow().since(id), after: String::new() };
-            let is_blind = self.mutant == Some(Mutant::M171) && broker != tenure.host;
+            let is_blind = self.mutant == Some(Mutant::WorkersElsewhereUnseen) && broker != tenure.host;
             let serve = move |it: &mut Self, respond: Then<UseReport>| {
                 let wall = it.wall();
                 let report = it.recent_uses(broker).report(&question, wall, |_| !is_blind);
@@ -135,7 +135,7 @@ impl Cluster {
         };
         let groups = &self.idle_shares.groups.keys().cloned().collect();
         let brokers_of = |group: &GroupName| match self.mutant {
-            Some(Mutant::M170) => BTreeSet::new(),
+            Some(Mutant::SilentBrokerTakenForIdle) => BTreeSet::new(),
             _ => [self.hosts[self.idle_shares.groups[group].host].id()].into(),
         };
         let round = Round { now, wall: self.wall(), expiration, groups, stored };

@@ -61,9 +61,10 @@ fn is_delay(change: &Change) -> bool {
 fn misreport(mutant: Option<Mutant>, change: &mut Change) {
     let Transition::Records(_, fate) = &mut change.transition else { return };
     *fate = match (mutant, &*fate) {
-        (Some(Mutant::M215), Fate::Expired) | (Some(Mutant::M216), Fate::Compacted) => Fate::Settled,
-        (Some(Mutant::M217), Fate::Cancelled) => Fate::Failed(0),
-        (Some(Mutant::M218), Fate::Postponed(delay)) => {
+        (Some(Mutant::DeletedJobsCountAsFinished), Fate::Expired)
+        | (Some(Mutant::CompactedJobsCountAsFinished), Fate::Compacted) => Fate::Settled,
+        (Some(Mutant::CancellationOnlyInMemory), Fate::Cancelled) => Fate::Failed(0),
+        (Some(Mutant::PostponementUsesUpDelivery), Fate::Postponed(delay)) => {
             Fate::Delayed(Delay { failures: delay.failures + 1, ..*delay })
         }
         _ => return,
@@ -225,16 +226,19 @@ impl Cluster {
                     (Invariant::X19, format!("leads, and cannot read offset {from}: {why}")),
                 ));
             }
-            _ if self.healing.is_none() && self.shares.rng.chance(10) => {
-                (self.mutant == Some(Mutant::M158)).then_some(nothing).ok_or(PartitionError::Storage)
-            }
+            _ if self.healing.is_none() && self.shares.rng.chance(10) => (self.mutant
+                == Some(Mutant::FailedReadTakenForGap))
+            .then_some(nothing)
+            .ok_or(PartitionError::Storage),
             (Ok(read), Isolation::ReadCommitted) => read.finish_committed().ok_or(overtaken),
             (Ok(read), Isolation::ReadUncommitted) => Ok(CommittedRead { batches: read.finish(), ..nothing }),
         })
     }
 
     fn submit_settle(&mut self, host: usize, mut settle: Settle, mut respond: Then<bool>) -> Checked {
-        for change in settle.changes.iter_mut().filter(|_| self.mutant == Some(Mutant::M183)) {
+        for change in
+            settle.changes.iter_mut().filter(|_| self.mutant == Some(Mutant::FutureRecordTakenForGap))
+        {
             if let Transition::Records(_, fate @ Fate::Delayed(Delay { failures: 0, .. })) =
                 &mut change.transition
             {
@@ -243,7 +247,8 @@ impl Cluster {
         }
         settle.changes.iter_mut().for_each(|change| misreport(self.mutant, change));
         let is_release = |it: &Change| matches!(it.transition, Transition::Records(_, Fate::Failed(_)));
-        if self.mutant == Some(Mutant::M154) && settle.changes.iter().all(is_release) {
+        if self.mutant == Some(Mutant::ReleasedRecordAvailableAtOnce) && settle.changes.iter().all(is_release)
+        {
             std::mem::replace(&mut respond, Box::new(|_, _| Ok(())))(self, true)?;
         }
         let (at, command) = ((host, self.shares.group()), settle.to_bytes());
@@ -279,7 +284,7 @@ impl Cluster {
     ) -> Checked {
         let (shares, is_lost) = (&self.shares, self.healing.is_none() && self.transactions.rng.chance(300));
         let policies = match (self.mutant, is_lost) {
-            (Some(Mutant::M176), _) | (Some(Mutant::M177), true) => {
+            (Some(Mutant::OldGroupConfigsTrusted), _) | (Some(Mutant::SilenceTakenForConfirmation), true) => {
                 Some(groups.iter().map(|it| shares.known_policy(host, *it)).collect())
             }
             (_, true) => None,
@@ -296,7 +301,7 @@ impl Cluster {
         let is_written = is_healed || !rng.chance(self.shares.refusals);
         let is_answered = is_written && (is_healed || rng.chance(900));
         let [there, back] = [(); 2].map(|()| rng.below(LETTER));
-        if self.mutant == Some(Mutant::M155) {
+        if self.mutant == Some(Mutant::ArchivedBeforeLetter) {
             std::mem::replace(&mut respond, Box::new(|_, _| Ok(())))(self, true)?;
         }
         // The letters arrive even if their sender has died.

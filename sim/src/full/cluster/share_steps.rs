@@ -44,7 +44,8 @@ impl Cluster {
         let Ok(epoch) = replica.shared.view.borrow().serving() else { return Ok(None) };
         let is_current = |it: &&Running| (it.runtime.epoch(), it.place) == (epoch, replica.place);
         if let Some(running) = self.shares.leaders.get(&host).filter(is_current)
-            && (self.mutant != Some(Mutant::M157) || running.runtime.with(|leader, _| leader.has_changes()))
+            && (self.mutant != Some(Mutant::LeaderLoadedTwice)
+                || running.runtime.with(|leader, _| leader.has_changes()))
         {
             return Ok(Some(running.clone()));
         }
@@ -55,11 +56,12 @@ impl Cluster {
             (ShareLeader::load(epoch, ledger, self.clocks(host).1, |group| known[group as usize]), resets)
         });
         self.note(host, "share+", self.shares.partition, 0, || format!("epoch {epoch}"));
-        let ignores_letters = self.mutant == Some(Mutant::M159) && !leader.archiving(1).is_empty();
+        let ignores_letters =
+            self.mutant == Some(Mutant::InheritedLettersNotWritten) && !leader.archiving(1).is_empty();
         let (io, view) = (self.io(host).with_slack(TIMER_SLACK), replica.shared.view.clone());
         let (topic_delay, skew_ms) =
             (self.shares.book.borrow().topic_delay, self.shares.delays.skew_ms(host));
-        let leap_ms = (self.mutant == Some(Mutant::M187)).then(Arc::default);
+        let leap_ms = (self.mutant == Some(Mutant::AcquiredBeforeDelayCommits)).then(Arc::default);
         let broker =
             Box::new(Leader { io, host, view, known, topic_delay, skew_ms, ignores_letters, leap_ms });
         let runtime = ShareRuntime::new(leader, epoch, broker.clone(), Arc::new(Semaphore::new(1)), broker);
@@ -76,7 +78,7 @@ impl Cluster {
         let reset = self.shares.current(group).reset.saturating_sub(is_behind.into());
         let at = StartAt::Offset(self.shares.starts[group as usize][reset as usize].as_i64());
         let mut policy = self.shares.known_policy(host, group);
-        if self.mutant == Some(Mutant::M185)
+        if self.mutant == Some(Mutant::BoundCountsRanges)
             && self.delays(host, group).len() < policy.max_delayed_records as usize
         {
             policy.max_delayed_records = u32::MAX;
@@ -108,7 +110,7 @@ impl Cluster {
         let Some(running) = self.share_runtime(host)? else { return respond(self, None) };
         let is_at_bound =
             || running.runtime.with(|leader, _| leader.at_delay_bound().iter().any(|of| of.group == group));
-        if self.mutant == Some(Mutant::M186) && is_at_bound() {
+        if self.mutant == Some(Mutant::DueRecordsWaitAtBound) && is_at_bound() {
             return respond(self, None);
         }
         let ((partition, reset), known_owner) =
@@ -118,7 +120,7 @@ impl Cluster {
             let Some(mut acquired) = acquired.ok().filter(|it| !it.records.is_empty()) else {
                 return respond(it, None);
             };
-            if it.mutant == Some(Mutant::M188) {
+            if it.mutant == Some(Mutant::ScheduleCountsAsDelivery) {
                 let (delays, first) = (it.delays(host, group), &mut acquired.records[0]);
                 let is_scheduled =
                     delays.iter().any(|(at, delay)| delay.failures == 0 && at.contains(&first.offsets.start));
@@ -140,7 +142,7 @@ impl Cluster {
 
     /// A mutant does not tell owners apart.
     fn as_leader_knows(&self, owner: LockOwner) -> LockOwner {
-        if self.mutant == Some(Mutant::M156) { LockOwner(0) } else { owner }
+        if self.mutant == Some(Mutant::LockWithoutOwner) { LockOwner(0) } else { owner }
     }
 
     /// A worker ends or renews locks, and hears whether that is done.
@@ -159,7 +161,7 @@ impl Cluster {
         if matches!(first, Poll::Ready(Err(ShareError::Partition(_)))) {
             return respond(self, false);
         }
-        let seems_settled = self.mutant == Some(Mutant::M184)
+        let seems_settled = self.mutant == Some(Mutant::DelayedTakenForSettled)
             && acks.leased_in.is_some_and(|it| it < running.runtime.epoch())
             && {
                 let delays = self.delays(host, group);
@@ -177,7 +179,7 @@ impl Cluster {
         self.note(host, "ack", self.shares.partition, is_taken.into(), || format!("{acks:?}: {first:?}"));
         let checked = self.shares.book.borrow_mut().acknowledged(self.clocks(host), at, &acks, is_taken);
         checked.map_err(|breach| self.share_violation(host, breach))?;
-        let waits = first.is_pending() && self.mutant != Some(Mutant::M150);
+        let waits = first.is_pending() && self.mutant != Some(Mutant::AcceptAnsweredBeforeCommit);
         let committing = async move { if waits { acknowledging.await.is_ok() } else { is_taken } };
         self.spawn(host, committing, move |it, is_done| {
             if is_done {

@@ -62,7 +62,7 @@ impl Cluster {
         }
         let request = match question {
             Question::Beat(mut beat) => {
-                if self.mutant == Some(Mutant::M145) && beat.owned.is_none() {
+                if self.mutant == Some(Mutant::RevocationNotAwaited) && beat.owned.is_none() {
                     beat.owned = Some(PartitionSet::new());
                 }
                 Request::ConsumerHeartbeat(beat)
@@ -127,21 +127,27 @@ impl Cluster {
             *seen = all.views.len() - 1;
         }
         match self.mutant {
-            Some(Mutant::M146) => Arc::new(FixedView { version: 0, ..FixedView::clone(&all.views[*seen]) }),
+            Some(Mutant::NewPartitionsNotNoticed) => {
+                Arc::new(FixedView { version: 0, ..FixedView::clone(&all.views[*seen]) })
+            }
             _ => all.views[*seen].clone(),
         }
     }
 
     /// See [`Hosted::tampers`](super::runtimes::Hosted::tampers).
     pub(super) fn tamper_with_members(&self, command: &mut Command) -> Option<Applied> {
-        if self.mutant == Some(Mutant::M172) && matches!(command, Command::Part(part) if part.is_last) {
+        if self.mutant == Some(Mutant::AnsweredBeforeLastPart)
+            && matches!(command, Command::Part(part) if part.is_last)
+        {
             return Some(Applied::Done);
         }
         let Command::ChangeMembers { members, .. } = command else { return None };
         match self.mutant? {
-            Mutant::M143 => return Some(Applied::Done),
-            Mutant::M144 => members.values_mut().flatten().for_each(|member| member.revoking.clear()),
-            Mutant::M147 => members.retain(|_, member| member.is_some()),
+            Mutant::AssignmentAnsweredFromMemory => return Some(Applied::Done),
+            Mutant::PartitionsToGiveUpNotStored => {
+                members.values_mut().flatten().for_each(|member| member.revoking.clear())
+            }
+            Mutant::RemovalOfMemberNotStored => members.retain(|_, member| member.is_some()),
             _ => {}
         }
         None

@@ -152,7 +152,8 @@ pub(super) fn answer_in(outcome: &Outcome) -> Option<Answer> {
 fn made_up(mutant: Option<Mutant>, join: &Join, error: TransactionError) -> Option<Txn> {
     let is_refused = matches!(error, TransactionError::Fenced | TransactionError::InvalidState);
     let txn = Txn { producer: join.producer.identity, number: u64::MAX };
-    (mutant == Some(Mutant::M119) && is_refused && join.participants != [OFFSETS]).then_some(txn)
+    (mutant == Some(Mutant::BatchTakenWithoutCoordinator) && is_refused && join.participants != [OFFSETS])
+        .then_some(txn)
 }
 
 impl Cluster {
@@ -190,7 +191,7 @@ impl Cluster {
     ) -> Checked {
         let join = if let Request::Add(join) = &request { Some(join.clone()) } else { None };
         let member = |txn| Ok(Reply::Result(Ok(Granted::Member(txn))));
-        if let Some(join) = join.as_ref().filter(|_| self.mutant == Some(Mutant::M125))
+        if let Some(join) = join.as_ref().filter(|_| self.mutant == Some(Mutant::ParticipantAddedInMemory))
             && self.serving::<Coordinator>(host).is_ok()
             && let Some(Ok(joined)) = self.read_local::<Coordinator, _>(host, |store| store.verify(join))
             && !joined.outside.is_empty()
@@ -229,7 +230,7 @@ impl Cluster {
         let respond = |it: &mut Self, found: Option<_>| {
             respond(it, found.unwrap_or(Err(TransactionError::NotCoordinator)))
         };
-        if mutant == Some(Mutant::M126) {
+        if mutant == Some(Mutant::JoinAnsweredFromOldState) {
             let found = self.read_local::<Coordinator, _>(host, verify);
             return respond(
                 self,
@@ -243,7 +244,7 @@ impl Cluster {
         let (mut step, _) = Step::decode(step).expect("a step of this version");
         let state = self.replica(host, group).expect("it has led the partition").shared.state;
         match &mut step {
-            Step::Begin(Begin { asked_at, .. }) if self.mutant == Some(Mutant::M121) => {
+            Step::Begin(Begin { asked_at, .. }) if self.mutant == Some(Mutant::ForgottenMarkerNotNoticed) => {
                 *asked_at = state.markers().unwrap_or(*asked_at);
             }
             Step::End { marker, .. } => {
@@ -253,7 +254,11 @@ impl Cluster {
                     open.filter(|open| open.producer == marker.txn.producer && *open > marker.txn)
                 {
                     self.summary.marks.hit(Mark::MarkerLate);
-                    marker.txn = if self.mutant == Some(Mutant::M123) { next } else { marker.txn };
+                    marker.txn = if self.mutant == Some(Mutant::MarkerWithoutTransactionName) {
+                        next
+                    } else {
+                        marker.txn
+                    };
                 }
             }
             _ => {}

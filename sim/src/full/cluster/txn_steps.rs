@@ -90,7 +90,7 @@ impl Cluster {
     ) -> Checked {
         let needs_id =
             self.read_local::<Coordinator, _>(host, |store| store.needs_producer_id(&id)) == Some(true);
-        if let (Some(Mutant::M137), false, Ok(epoch)) =
+        if let (Some(Mutant::InitProducerIdBeforeMarkers), false, Ok(epoch)) =
             (self.mutant, needs_id, self.serving::<Coordinator>(host))
         {
             let command = Command::Init { id, timeout, expected, spare: None, evict_after: Duration::MAX };
@@ -116,7 +116,7 @@ impl Cluster {
         let (is_v2, is_serving) = (protocol == Protocol::V2, self.serving::<Coordinator>(host).is_ok());
         let is_idle =
             |it: TransactionDescription| it.producer == sender && it.state != TransactionState::Ongoing;
-        if self.mutant == Some(Mutant::M127)
+        if self.mutant == Some(Mutant::EmptyAbortKeepsEpoch)
             && is_v2
             && is_serving
             && !commit
@@ -127,13 +127,15 @@ impl Cluster {
         let then: OnResult<_> = Box::new(move |it, mut result| {
             match (it.mutant, result) {
                 (
-                    Some(Mutant::M130),
+                    Some(Mutant::UnknownCommitReportedAsRefused),
                     Err(TransactionError::Unavailable | TransactionError::NotCoordinator),
                 ) if is_serving => {
                     result = Err(TransactionError::InvalidState);
                 }
-                (Some(Mutant::M136), Ok(_)) if is_v2 => drop(it.transactions.ended.insert(id, sender)),
-                (Some(Mutant::M136), Err(TransactionError::Fenced))
+                (Some(Mutant::FencedProducerToldNewEpoch), Ok(_)) if is_v2 => {
+                    it.transactions.ended.insert(id, sender);
+                }
+                (Some(Mutant::FencedProducerToldNewEpoch), Err(TransactionError::Fenced))
                     if it.transactions.ended.get(&id) == Some(&sender) =>
                 {
                     result = it.describe(host, &id).map_or(result, |now| Ok(now.producer));
@@ -144,7 +146,7 @@ impl Cluster {
         });
         let broker = self.broker(host, None);
         let ending = async move { requests::end(&broker, &producer, commit).await };
-        if self.mutant == Some(Mutant::M122) && self.transactions.rng.chance(200) {
+        if self.mutant == Some(Mutant::EndTxnOvertaken) && self.transactions.rng.chance(200) {
             let held = self.transactions.rng.below(2 * self.transactions.habits.patience);
             self.after(self.place(host), held, move |it| it.spawn(host, ending, then));
             return Ok(());
@@ -162,7 +164,7 @@ impl Cluster {
             it.producer == join.producer.identity
                 && matches!(it.state, TransactionState::PrepareCommit | TransactionState::PrepareAbort)
         };
-        if self.mutant == Some(Mutant::M124)
+        if self.mutant == Some(Mutant::PartitionAddedBeforeLastMarkers)
             && self.serving::<Coordinator>(host).is_ok()
             && self.describe(host, &join.producer.id).is_some_and(is_marking)
         {
@@ -214,7 +216,7 @@ impl Cluster {
                     && it.members.iter().any(|it| request.member.as_ref() == Some(&it.id))
             })
         };
-        if self.mutant == Some(Mutant::M138)
+        if self.mutant == Some(Mutant::GenerationCheckedBeforeJoin)
             && self.read_local::<GroupCoordinator, _>(host, is_current) == Some(true)
         {
             (request.generation, request.member) = (None, None);

@@ -17,11 +17,12 @@ use raft_wal::LogReader;
 use super::cleaners::unwrapped;
 use super::publishers::Broker;
 use super::tasks::Then;
-use super::uploaders::{BucketUse, Uploaders};
+use super::uploaders::Uploaders;
 use super::{Cluster, What};
 use crate::full::app::partition::Shared;
 use crate::full::mutant::Mutant;
 use crate::full::plan::Micros;
+use crate::full::workload::BucketUse;
 use crate::invariant::Checked;
 
 /// The longest time of a read from the log.
@@ -47,11 +48,11 @@ impl Replica {
     ) -> Result<CommittedRead, PartitionError> {
         let state = &*self.shared.state;
         let tier: &dyn RemoteTier = &*self.broker;
-        while self.mutant != Some(Mutant::M194)
+        while self.mutant != Some(Mutant::LogReadBelowLocalStart)
             && let Some(batches) = read_tier(state, Some((tier, self.group)), from, limit).await
         {
             match state.locate_remote(from) {
-                Some(failed) if batches.is_err() && self.mutant == Some(Mutant::M195) => {
+                Some(failed) if batches.is_err() && self.mutant == Some(Mutant::FailedGetTakenForGap) => {
                     from = failed.object.to
                 }
                 _ => return Ok(CommittedRead { batches: batches?, aborted: Vec::new() }),
@@ -100,7 +101,7 @@ impl Job<'_> {
             let has_object = job.has_object.into_inner();
             let has_failed = uploader.status().failure.is_some();
             was_overtaken |= has_object && !has_failed;
-            if has_object && has_failed && replica.mutant == Some(Mutant::M205) {
+            if has_object && has_failed && replica.mutant == Some(Mutant::CounterUsedAgain) {
                 replica.broker.attempts.fetch_sub(1, Ordering::Relaxed);
             }
         }
@@ -140,14 +141,18 @@ impl UploadHost for Job<'_> {
         broker.wait(time).await;
 
         let view = *shared.view.borrow();
-        let until = if *mutant == Some(Mutant::M198) { view.high_watermark } else { view.last_stable };
+        let until = if *mutant == Some(Mutant::UploadBeyondLastStableOffset) {
+            view.high_watermark
+        } else {
+            view.last_stable
+        };
         let read = self.replica.read(from, until, limit).await?;
         if !is_damaged {
             return Ok(read);
         }
 
         let lost = read.batches.first().and_then(|batch| Batches::new(batch.clone()).next()?.ok());
-        match lost.filter(|_| *mutant == Some(Mutant::M199)) {
+        match lost.filter(|_| *mutant == Some(Mutant::UploadSkipsFailedRead)) {
             Some(lost) => self.replica.read(lost.end_offset(), until, limit).await,
             None => Err(PartitionError::Storage),
         }
@@ -160,8 +165,8 @@ impl UploadHost for Job<'_> {
     ) -> Option<Result<Box<Upload>, UploadError>> {
         self.has_read.store(true, Ordering::Relaxed);
         self.replica.shared.state.tiers(|tiers| match self.replica.mutant {
-            Some(Mutant::M198) => upload.pretend_stable(tiers.high_watermark()),
-            Some(Mutant::M200) => upload.pretend_uncleaned(),
+            Some(Mutant::UploadBeyondLastStableOffset) => upload.pretend_stable(tiers.high_watermark()),
+            Some(Mutant::OvertakenUploadIsPut) => upload.pretend_uncleaned(),
             _ => {}
         });
         Some(upload.feed(read).map(|()| upload))

@@ -28,22 +28,12 @@ use crate::full::app::partition::Shared;
 use crate::full::marks::Mark;
 use crate::full::mutant::Mutant;
 use crate::full::plan::{Micros, Plan};
+use crate::full::workload::BucketUse;
 use crate::invariant::{Checked, Invariant, Violation};
 use crate::rng::{Rng, Stream};
 
 /// The longest pause between two checks of a replica.
 const IDLE: Micros = 30_000;
-
-/// What a history does with its bucket.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum BucketUse {
-    /// It backs up a compacted partition.
-    Compacted,
-    /// It backs up partitions with transactions.
-    Transactional,
-    /// A partition drops its old records.
-    Tiered,
-}
 
 /// The bucket, and the uploaders of all hosts.
 pub(super) struct Uploaders {
@@ -84,7 +74,7 @@ impl Uploaders {
             interval_ms: rng.between(20, 300),
             period_ms: rng.between(50, 300),
             sweep_ms: rng.between(50, 500),
-            margin_ms: if mutant == Some(Mutant::M204) { 0 } else { margin_ms },
+            margin_ms: if mutant == Some(Mutant::DeposedLeaderVouches) { 0 } else { margin_ms },
             retry_ms: 20,
             object_bytes: rng.tailed(100, 4_000),
             chunk_bytes: rng.between(1, 500) as usize,
@@ -142,8 +132,9 @@ impl Cluster {
 
     /// How far the backup lets a new pass of the cleaner go.
     pub(super) fn cleanable_end(&self, state: &PartitionState) -> Option<Offset> {
-        let is_held =
-            self.uploaders.usage.is_some() && !self.is_backup_off() && self.mutant != Some(Mutant::M201);
+        let is_held = self.uploaders.usage.is_some()
+            && !self.is_backup_off()
+            && self.mutant != Some(Mutant::CleanerAheadOfBackup);
         is_held.then(|| state.tiers(|tiers| self.uploaders.tuning.cleanable_end(tiers)))
     }
 

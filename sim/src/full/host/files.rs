@@ -22,7 +22,8 @@ pub(super) struct Files {
     /// How often the disk was copied file by file, which gives each file another identity.
     pub(super) copies: u64,
     pub(super) mutant: Option<Mutant>,
-    /// The files that were written through this value, for [`Mutant::M219`]. Each maintenance gets a new value.
+    /// The files that were written through this value, for [`Mutant::SpillNeverSynced`].
+    /// Each maintenance gets a new value.
     pub(super) written: Mutex<BTreeSet<Arc<Path>>>,
 }
 
@@ -42,12 +43,14 @@ impl Fs for Files {
     fn execute(&self, request: &DiskRequest) -> io::Result<()> {
         before_request()?;
         match (self.mutant, request) {
-            (Some(Mutant::M90), DiskRequest::SyncAll { .. }) => return Ok(()),
-            (Some(Mutant::M219), DiskRequest::Write { path, .. }) => {
+            (Some(Mutant::JournalFreedTooEarly), DiskRequest::SyncAll { .. }) => return Ok(()),
+            (Some(Mutant::SpillNeverSynced), DiskRequest::Write { path, .. }) => {
                 self.written.lock().expect("no holder of the lock panics").insert(path.clone());
             }
-            (Some(Mutant::M219), DiskRequest::SyncData { path }) if self.is_spilled(path) => return Ok(()),
-            (Some(Mutant::M219), DiskRequest::SyncAll { path, files, dirs }) => {
+            (Some(Mutant::SpillNeverSynced), DiskRequest::SyncData { path }) if self.is_spilled(path) => {
+                return Ok(());
+            }
+            (Some(Mutant::SpillNeverSynced), DiskRequest::SyncAll { path, files, dirs }) => {
                 let files = files.iter().filter(|file| !self.is_spilled(file)).cloned().collect();
                 return self.disk.execute(&DiskRequest::SyncAll {
                     path: path.clone(),
@@ -55,12 +58,12 @@ impl Fs for Files {
                     dirs: dirs.clone(),
                 });
             }
-            (Some(Mutant::M87), DiskRequest::Write { path, offset, data })
+            (Some(Mutant::SecondSyncTrusted), DiskRequest::Write { path, offset, data })
                 if self.has(path, *offset, &data.concat()) =>
             {
                 return Ok(());
             }
-            (Some(Mutant::M85), DiskRequest::Write { path, offset, data })
+            (Some(Mutant::RemovedGroupForgotten), DiskRequest::Write { path, offset, data })
                 if path.ends_with("checkpoint.new") =>
             {
                 if let Some(forgetful) = journal::forget_removed(&data.concat()) {
@@ -68,13 +71,15 @@ impl Fs for Files {
                     return self.disk.execute(&DiskRequest::Write { path, offset: *offset, data });
                 }
             }
-            (Some(Mutant::M220), DiskRequest::SyncAll { files, .. })
+            (Some(Mutant::LastSnapshotsNotSynced), DiskRequest::SyncAll { files, .. })
                 if files.iter().any(|it| is_state(it)) =>
             {
                 return Ok(());
             }
-            (Some(Mutant::M91), DiskRequest::SyncData { path }) if is_state(path) => return Ok(()),
-            (Some(Mutant::M92), DiskRequest::Write { path, offset, data }) if is_state(path) => {
+            (Some(Mutant::StateNotSynced), DiskRequest::SyncData { path }) if is_state(path) => return Ok(()),
+            (Some(Mutant::SnapshotWithoutTableOfAnswers), DiskRequest::Write { path, offset, data })
+                if is_state(path) =>
+            {
                 if let Some(data) = without_answers(data) {
                     let (path, offset) = (path.clone(), *offset);
                     return self.disk.execute(&DiskRequest::Write { path, offset, data });
@@ -103,11 +108,11 @@ impl Fs for Files {
     }
 
     fn boot(&self) -> io::Result<Option<u128>> {
-        if self.mutant == Some(Mutant::M88) { Ok(Some(0)) } else { self.disk.boot() }
+        if self.mutant == Some(Mutant::PowerCutTakenForKill) { Ok(Some(0)) } else { self.disk.boot() }
     }
 
     fn birth(&self, _path: &Path) -> io::Result<Option<Birth>> {
-        let copies = if self.mutant == Some(Mutant::M89) { 0 } else { self.copies };
+        let copies = if self.mutant == Some(Mutant::OldCopyAccepted) { 0 } else { self.copies };
         Ok(Some(Birth { inode: copies, nanos: 0 }))
     }
 }

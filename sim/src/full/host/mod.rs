@@ -125,7 +125,7 @@ impl Host {
         fuse: Option<u64>,
     ) -> Result<(Wal, Vec<GroupState>), OpenError> {
         self.life += 1;
-        if let Some(rotten) = self.rotten.take_if(|_| self.mutant == Some(Mutant::M86)) {
+        if let Some(rotten) = self.rotten.take_if(|_| self.mutant == Some(Mutant::LogCutAtOldDamage)) {
             let dir = rotten.parent().unwrap_or(&rotten);
             let later = self.disk.files(dir).into_iter().filter(|file| *file >= rotten);
             later.for_each(|file| self.disk.lose(&file));
@@ -135,7 +135,7 @@ impl Host {
         let opened = Wal::open(Arc::new(self.files()), Path::new(WAL_DIR), options);
         self.disk.set_fuse(None);
         let (wal, mut states) = opened?;
-        if self.mutant == Some(Mutant::M84) {
+        if self.mutant == Some(Mutant::LossForgotten) {
             let known = states.iter_mut().filter(|state| state.damage.is_none());
             known.for_each(|state| state.doubt = None);
         }
@@ -170,13 +170,13 @@ impl Host {
             wal.completed(flush.round);
             wal.maintenance().map_or(Ok(()), |work| work.run(&files))
         };
-        if self.mutant == Some(Mutant::M83) {
+        if self.mutant == Some(Mutant::DeletedBeforeRow) {
             delete_files(&mut wal)?;
         }
         for request in flush.requests.iter().take(done) {
             self.disk.execute(request).expect("the disk does all that the log asks for");
         }
-        if done < flush.requests.len() || self.mutant == Some(Mutant::M83) {
+        if done < flush.requests.len() || self.mutant == Some(Mutant::DeletedBeforeRow) {
             return Ok(());
         }
         delete_files(&mut wal)

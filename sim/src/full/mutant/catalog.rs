@@ -1,857 +1,529 @@
-//! What each known bug of the full tier does, and where it has happened.
+//! The table of the full tier's known bugs. Each bug is a rule that a simpler log or application leaves out.
 
-use raft_core_mutated::mutant::MutantInfo;
+use crate::full::workload::{Feature, Workload};
+use crate::mutants::mutants;
 
-/// The bugs that only this tier has, for lists. Each is a rule that a simpler log or application leaves out.
-pub(crate) const FULL_TIER_MUTANTS: &[MutantInfo] = &[
-    info(
-        33,
-        "records above the commit served",
-        "A consumer sees records before a majority has them. The next leader may have others in their place.",
-        "Redpanda #14794",
-        "R5",
-    ),
-    info(
-        35,
-        "repeated batch at another offset",
-        "A producer repeats a batch, and is told the offset of the newest one instead of the first answer.",
-        "KIP-98, on duplicates",
-        "X7",
-    ),
-    info(
-        36,
-        "coordinator acknowledges from memory",
-        "A coordinator acknowledges offsets and assignments before they are in the log. The next coordinator does not know them.",
-        "Redpanda #6018",
-        "X8",
-    ),
-    info(
-        37,
-        "generation not checked",
-        "A consumer has slept through a rebalance, and commits its old offset over that of the new owner.",
-        "Kafka's group protocol, ILLEGAL_GENERATION",
-        "X8",
-    ),
-    info(
-        38,
-        "commit of an offset overtaken",
-        "A consumer commits twice, and the earlier offset reaches the log last. Its records are read again.",
-        "KafkaConsumer.commitAsync, on its order",
-        "X8",
-    ),
-    info(
-        39,
-        "time never goes back",
-        "The clock of one leader was a year ahead. All later offsets get its timestamp, and do not expire.",
-        "Redpanda #7626",
-        "X8",
-    ),
-    info(
-        81,
-        "directory not synced",
-        "A row names a new segment, but its directory is never synced. A power cut can still take the whole file.",
-        "Pillai et al., All File Systems Are Not Created Equal (OSDI 2014)",
-        "L4",
-    ),
-    info(
-        82,
-        "row before the data",
-        "A row counts on a large write while its sync still runs. After a crash, the log trusts bytes that a power cut can still take.",
-        "KAFKA-10101, the recovery point that overtakes the flush",
-        "L8",
-    ),
-    info(
-        83,
-        "deleted before the row",
-        "A group is removed, and its files go before its row says so. After a crash, the log looks damaged.",
-        "Pillai et al., All File Systems Are Not Created Equal (OSDI 2014)",
-        "L8",
-    ),
-    info(
-        84,
-        "loss forgotten",
-        "A log has lost its end, and its process dies before a leader has repaired it. The next process takes the log for whole.",
-        "Alagappan et al., Protocol-Aware Recovery (FAST 2018)",
-        "L8",
-    ),
-    info(
-        85,
-        "removed group forgotten",
-        "A group leaves a disk and returns. The disk has forgotten its votes.",
-        "Raft figure 2, persistent state",
-        "R7",
-    ),
-    info(
-        86,
-        "log cut at old damage",
-        "A byte in the middle of a log has changed, and the next opening drops all that follows it.",
-        "Alagappan et al., Protocol-Aware Recovery (FAST 2018), on truncation",
-        "L8",
-    ),
-    info(
-        87,
-        "second sync trusted",
-        "A sync fails, and the next process syncs the same file again. That succeeds, and has written nothing.",
-        "PostgreSQL, fsync errors (2018); Rebello et al. (ATC 2020)",
-        "L8",
-    ),
-    info(
-        88,
-        "power cut taken for a kill",
-        "The log does not notice that the machine has started anew, and takes a torn write for damage.",
-        "Alagappan et al., Protocol-Aware Recovery (FAST 2018), on crashes and corruption",
-        "L8",
-    ),
-    info(
-        89,
-        "old copy accepted",
-        "An operator restores an older copy of the directory, and the log opens it.",
-        "Raft figure 2, persistent state",
-        "L8",
-    ),
-    info(
-        90,
-        "journal freed too early",
-        "The journal is overwritten, although the sync of the segments has missed an error. Nothing else has their bytes.",
-        "PostgreSQL, fsync errors (2018)",
-        "L8",
-    ),
-    info(
-        91,
-        "state not synced",
-        "A row names a new state, but the file is never synced. After a power cut, neither the state nor the entries before it are there.",
-        "Pillai et al., All File Systems Are Not Created Equal (OSDI 2014)",
-        "L11",
-    ),
-    info(
-        92,
-        "snapshot without its table of answers",
-        "A replica that starts from a snapshot does not know which commands were applied, and applies a repeated one again.",
-        "Raft dissertation §6.3",
-        "L11",
-    ),
-    info(
-        93,
-        "state behind its entry",
-        "A snapshot holds an older state than its last entry says. The log drops the entries in between, and they are lost.",
-        "Raft §7",
-        "L11",
-    ),
-    info(
-        94,
-        "retry under a new id",
-        "A customer of the bank has no answer and repeats the operation. The bank takes it for another one, and moves the money twice.",
-        "Helland, Idempotence Is Not a Medical Condition (ACM Queue 2012)",
-        "X5",
-    ),
-    info(
-        95,
-        "snapshot without its producers",
-        "A partition that starts from a snapshot does not know which batches its producers have sent, and appends a repeated one again.",
-        "KIP-360, on lost producer state",
-        "R5",
-    ),
-    info(
-        96,
-        "acting on replayed metadata",
-        "A broker that was away applies old metadata first, and creates the logs of topics that were deleted meanwhile.",
-        "KIP-631, on brokers that have not caught up",
-        "X6",
-    ),
-    info(
-        97,
-        "snapshot without its seals",
-        "A partition that starts from a snapshot does not know when its records without timestamps arrived, and keeps them longer than the other replicas would.",
-        "Redpanda #1702",
-        "R5",
-    ),
-    info(
-        98,
-        "reassignment not recorded",
-        "A reassignment only overwrites the replicas of a partition. It is not listed, and cannot be cancelled.",
-        "KIP-455, on cancelling a reassignment",
-        "X6",
-    ),
-    info(
-        101,
-        "new disk taken for the old one",
-        "A node returns with an empty disk under its old id, and counts as the voter that it was. It lacks entries that it once acknowledged.",
-        "KAFKA-14077; etcd #10166",
-        "R8",
-    ),
-    info(
-        102,
-        "next disk replaced too early",
-        "Disks are replaced one after the other. The second one goes when the new replica was added, and not when it has the log and votes.",
-        "Raft §6, on servers that join without a log",
-        "V1",
-    ),
-    info(
-        103,
-        "removed replica not told",
-        "A replica was removed while it was away. The members do not tell it when it returns, so it asks for votes as long as it runs.",
-        "Raft dissertation §4.2.3, disruptive servers",
-        "V10",
-    ),
-    info(
-        104,
-        "all lost at once",
-        "A new leading manager does not know how long brokers were away, and moves the partitions of all that it does not see.",
-        "TiKV PD #2135",
-        "V11",
-    ),
-    info(
-        105,
-        "empty disk counted as a copy",
-        "A broker returns with an empty disk. The managers see its id and do not move its partitions, which lack a copy for good.",
-        "KAFKA-14077; etcd #10166",
-        "V11",
-    ),
-    info(
-        106,
-        "decommissioned before the copy is made",
-        "A drained broker is decommissioned as soon as the metadata names others, and takes a good copy with it.",
-        "HDFS-17658",
-        "V11",
-    ),
-    info(
-        107,
-        "removed before the next one is added",
-        "A partition moves, and its old replica goes first. Until the new one has the log, one more failure stops the partition.",
-        "etcd #7625",
-        "V11",
-    ),
-    info(
-        108,
-        "return not noticed",
-        "A broker was away and returns in time. The managers keep counting, and move its partitions all the same.",
-        "Redpanda #31057, on a state that outlives the broker's process",
-        "V11",
-    ),
-    info(
-        109,
-        "checkpoint behind its state",
-        "A database stores the checkpoint from before its transaction. After a restart, the last commands are applied again.",
-        "Ongaro's thesis, 3.8, on persistent state machines",
-        "R5",
-    ),
-    info(
-        110,
-        "database not synced",
-        "A database does not sync when the node drops its log. After a power cut, neither has the entries.",
-        "Ongaro's thesis, 5.2, on disk-based state machines",
-        "S1",
-    ),
-    info(
-        111,
-        "tombstone removed at once",
-        "A tombstone goes in the pass that first sees it. A consumer that has read the value never learns of the deletion.",
-        "KIP-534, on the delete horizon",
-        "X10",
-    ),
-    info(
-        112,
-        "tombstone timed from the start of its pass",
-        "A slow pass shortens delete.retention.ms, because its tombstones count from when it began.",
-        "Kafka's guarantees for log compaction",
-        "X10",
-    ),
-    info(
-        113,
-        "step of an earlier pass applied",
-        "A late step begins at the right offset, and its pass is not compared. Old values return.",
-        "Kleppmann, on fencing tokens",
-        "X10",
-    ),
-    info(
-        114,
-        "log dropped under a pass",
-        "The log is kept from the chunk with the lowest offset. During a pass, later offsets are in older entries.",
-        "Ongaro's thesis, 5.3, on log cleaning",
-        "X10, X11",
-    ),
-    info(
-        115,
-        "damage taken for a gap",
-        "A leader cannot read a batch, and its cleaner goes on with the next one. That deletes the batch on all replicas.",
-        "Alagappan et al., Protocol-Aware Recovery (FAST 2018)",
-        "X10",
-    ),
-    info(
-        116,
-        "pass not resumed",
-        "Only the leader that has begun a pass goes on with it. After an election, the log keeps two copies for good.",
-        "Ongaro's thesis, 5.4, on leader-based approaches",
-        "X11",
-    ),
-    info(
-        117,
-        "chunk read beyond its row",
-        "A step ends in the middle of an old chunk, and a reader returns that chunk's first half again.",
-        "Kafka's guarantees for log compaction",
-        "X10",
-    ),
-    info(
-        118,
-        "snapshot without its passes",
-        "A partition that starts from a snapshot takes all its records for dirty, and looks for them in entries that are gone.",
-        "Raft §7, on what a snapshot holds",
-        "R5",
-    ),
-    info(
-        119,
-        "batch taken without its coordinator",
-        "A late batch arrives after the abort marker, and opens a transaction that never ends.",
-        "KIP-890, on hanging transactions",
-        "X15",
-    ),
-    info(
-        120,
-        "marker without records not recorded",
-        "A marker overtakes the answer to a Join, and finds nothing to end. Then the transaction begins.",
-        "KIP-890, on hanging transactions",
-        "X15",
-    ),
-    info(
-        121,
-        "forgotten marker not noticed",
-        "A partition counts its markers after the Join. The record of one that has overtaken the answer is evicted by then.",
-        "KIP-890, on hanging transactions",
-        "X15",
-    ),
-    info(
-        122,
-        "EndTxn overtaken",
-        "An EndTxn of the older protocol waits in the broker while its client retries. It ends the next transaction.",
-        "KIP-890, on a delayed EndTxn",
-        "X12, X13, X14",
-    ),
-    info(
-        123,
-        "marker without its transaction's name",
-        "A repeated marker ends the next transaction of the same epoch.",
-        "KIP-1228",
-        "X12, X13, X14",
-    ),
-    info(
-        124,
-        "partition added before the last markers",
-        "A batch of the next transaction overtakes the marker of the last one, and shares its fate.",
-        "KIP-890, on records in the wrong transaction",
-        "X12, X13, X14",
-    ),
-    info(
-        125,
-        "participant added in memory",
-        "A coordinator admits a participant before its log has that. The next coordinator sends it no marker.",
-        "Redpanda #6018",
-        "X15",
-    ),
-    info(
-        126,
-        "Join answered from an old state",
-        "A replica vouches for a transaction without asking whether it still leads. That transaction ended long ago.",
-        "Raft dissertation §6.4",
-        "X15",
-    ),
-    info(
-        127,
-        "empty abort keeps the epoch",
-        "A client of KIP-890 aborts while its first Join is under way. That Join opens a transaction for the aborted batch.",
-        "KIP-890, on epoch bumps",
-        "X12, X13",
-    ),
-    info(
-        128,
-        "repeated marker confirmed at once",
-        "A marker is confirmed because its first copy is appended. That copy is lost with its leader.",
-        "Raft §5.3",
-        "X15",
-    ),
-    info(
-        129,
-        "aborted batch taken for a duplicate",
-        "A partition has aborted a batch, and acknowledges its sequence in the next transaction without appending it.",
-        "KIP-98, on duplicates",
-        "X12, X13, X14",
-    ),
-    info(
-        130,
-        "unknown commit reported as refused",
-        "An EndTxn with an unknown outcome gets INVALID_TXN_STATE, and commits after all.",
-        "KIP-98, on EndTxn",
-        "X13",
-    ),
-    info(
-        131,
-        "stable offset from appended markers",
-        "The last stable offset passes a transaction whose marker is appended and not applied.",
-        "Redpanda #10671",
-        "X12, X13",
-    ),
-    info(
-        132,
-        "aborted list taken after the read",
-        "A pass prunes the list between the two, and the consumer shows aborted records.",
-        "Redpanda #7143, on missing aborted ranges",
-        "X13",
-    ),
-    info(
-        133,
-        "snapshot without its open transactions",
-        "A partition that starts from a snapshot has another last stable offset than the other replicas.",
-        "Raft §7, on what a snapshot holds",
-        "R5",
-    ),
-    info(
-        134,
-        "snapshot without its aborted list",
-        "A partition that starts from a snapshot shows aborted records.",
-        "Raft §7, on what a snapshot holds",
-        "X13",
-    ),
-    info(
-        135,
-        "producer evicted in its transaction",
-        "A partition forgets a producer with an open transaction, and appends its repeated batch again.",
-        "KIP-360, on lost producer state",
-        "X7",
-    ),
-    info(
-        136,
-        "fenced producer told the new epoch",
-        "An old instance repeats its EndTxn after the next one has started. Then both write with one epoch.",
-        "KIP-98, on fencing",
-        "X12, X13, X14",
-    ),
-    info(
-        137,
-        "InitProducerId before the markers",
-        "A new instance reads the offsets that its predecessor's commit is about to replace, and does the work again.",
-        "KIP-98, on initTransactions",
-        "X14",
-    ),
-    info(
-        138,
-        "generation checked before the Join",
-        "The group rebalances meanwhile. The new owner sees no pending offsets, and both process the same record.",
-        "Kafka's group protocol, ILLEGAL_GENERATION",
-        "X14",
-    ),
-    info(
-        139,
-        "pending offset outlives a newer one",
-        "An offset is committed while an older one is pending. The commit marker brings the older one back.",
-        "KIP-98, on offsets in transactions",
-        "X14",
-    ),
-    info(
-        140,
-        "aborted record wins its key",
-        "An aborted record enters the cleaner's map, and removes the last committed value of its key.",
-        "Kafka's LogCleaner, on aborted records",
-        "X10",
-    ),
-    info(
-        141,
-        "abort forgotten with its first record",
-        "A transaction begins below the limit of a pass and is aborted above it. It leaves the aborted list, and its later records show.",
-        "Kafka's LogCleaner, on markers",
-        "X13",
-    ),
-    info(
-        142,
-        "abort above the limit not seen",
-        "A cleaner knows only the markers below its limit, and keeps the records of a transaction that is aborted above it.",
-        "Redpanda #7143",
-        "X10",
-    ),
-    info(
-        143,
-        "assignment answered from memory",
-        "A coordinator tells a member its partitions before the log has them. The next coordinator gives them to another one.",
-        "Redpanda #6018",
-        "X16",
-    ),
-    info(
-        144,
-        "partitions to give up not stored",
-        "A new coordinator does not know that a member still uses them, and hands them out.",
-        "KIP-848, on the member's current assignment",
-        "X16",
-    ),
-    info(
-        145,
-        "revocation not awaited",
-        "A partition goes to its next owner as soon as the last one has been told to give it up.",
-        "KAFKA-16147",
-        "X16",
-    ),
-    info(
-        146,
-        "new partitions not noticed",
-        "A coordinator computes a target only when members change. A topic that is created later gets no reader.",
-        "KIP-848, on subscription metadata",
-        "X9",
-    ),
-    info(
-        147,
-        "removal of a member not stored",
-        "A new coordinator knows both the member that has left and the next owner of its partitions.",
-        "KIP-848, on tombstones",
-        "X16",
-    ),
-    info(
-        148,
-        "last config file wins",
-        "A broker's config file overwrites the cluster configs, so one outdated file shortens the retention of all topics.",
-        "KIP-226, on the precedence of configs",
-        "X6",
-    ),
-    info(
-        150,
-        "accept answered before its commit",
-        "A leader confirms an accept from memory and dies. The next one delivers the record again.",
-        "KIP-932, on durable acknowledgements",
-        "X17",
-    ),
-    info(
-        151,
-        "command of an old term applied",
-        "A node forwards the command of a deposed leader, and it changes records behind the back of the new one.",
-        "KIP-932, on fencing by leader epoch",
-        "X20",
-    ),
-    info(
-        152,
-        "command of an old reset applied",
-        "A repeated command settles records that its group should read again after a reset.",
-        "KIP-932, on the state epoch",
-        "X20",
-    ),
-    info(
-        153,
-        "snapshot without its share groups",
-        "A partition that starts from a snapshot does not know which records are settled.",
-        "Raft §7",
-        "R5",
-    ),
-    info(
-        154,
-        "released record available at once",
-        "A record is delivered again before its release is committed. After an election, its delivery count goes back.",
-        "KAFKA-19476",
-        "X19",
-    ),
-    info(
-        155,
-        "archived before its letter",
-        "A record is settled while its letter is on the way, and the dead-letter topic refuses that.",
-        "KIP-1191, on the archiving state",
-        "X19",
-    ),
-    info(
-        156,
-        "lock without an owner",
-        "A worker acknowledges late, and ends the lock that another one has on the record by then.",
-        "Kleppmann, How to do distributed locking (2016)",
-        "X18",
-    ),
-    info(
-        157,
-        "leader loaded twice",
-        "A broker loads a share-partition again in the same term, and forgets its locks.",
-        "KIP-932, on acquisition locks",
-        "X18",
-    ),
-    info(
-        158,
-        "failed read taken for a gap",
-        "A read fails, and the leader settles its offsets as if compaction had emptied them.",
-        "KIP-932, on gaps",
-        "X19",
-    ),
-    info(
-        159,
-        "inherited letters not written",
-        "A new leader finds records that wait for the dead-letter topic, and does not start to write letters.",
-        "KIP-1191, on the archiving state",
-        "X19",
-    ),
-    info(
-        170,
-        "silent broker taken for idle",
-        "A coordinator takes the silence of a broker to mean that no client uses a share group there.",
-        "the design of expiry",
-        "X21",
-    ),
-    info(
-        171,
-        "workers elsewhere unseen",
-        "A coordinator expires a share group whose workers only other brokers see.",
-        "the design of expiry",
-        "X21",
-    ),
-    info(
-        172,
-        "answered before the last part",
-        "A coordinator answers its members before the last part of their command is in the log.",
-        "the design of parts",
-        "X16",
-    ),
-    info(
-        175,
-        "no call through a third broker",
-        "The link between a coordinator and a participant is cut for good, and the marker never arrives.",
-        "decision 10, on one broken link",
-        "X15",
-    ),
-    info(
-        176,
-        "old group configs trusted",
-        "A leader that is cut off from the managers archives a record without a letter, or before a raised limit.",
-        "KIP-1191, on the archiving state",
-        "X19",
-    ),
-    info(
-        177,
-        "silence taken for a confirmation",
-        "The managers do not answer, and the leader archives by the configs that it has.",
-        "KIP-1191, on the archiving state",
-        "X19",
-    ),
-    info(
-        180,
-        "producer aged by its timestamps",
-        "A partition believes the timestamps of a batch, and forgets a producer that has just written old records.",
-        "KIP-854, on the expiration of producer ids",
-        "X25",
-    ),
-    info(
-        181,
-        "journal before a lane",
-        "The round of the journal counts on a large write that another thread has not synced yet.",
-        "KAFKA-10101, the recovery point that overtakes the flush",
-        "L8",
-    ),
-    info(
-        182,
-        "delay above settled",
-        "The delayed state ranks above all others, so a record that was once delayed never settles.",
-        "the design of delays",
-        "X20",
-    ),
-    info(
-        183,
-        "future record taken for a gap",
-        "A record that is not due is left out of the offer, and the leader settles its offset.",
-        "the design of delays",
-        "X19",
-    ),
-    info(
-        184,
-        "delayed taken for settled",
-        "A new leader finds a delayed record in none of its maps, and confirms the accept of an old receipt.",
-        "the design of delays",
-        "X17",
-    ),
-    info(
-        185,
-        "bound counts ranges",
-        "One range holds any number of delayed records. Each then fails at another time, and the state grows.",
-        "the design of delays",
-        "X27",
-    ),
-    info(
-        186,
-        "due records wait at the bound",
-        "A group at its bound delivers nothing, so records that are due wait for those of next week.",
-        "the design of delays",
-        "X19",
-    ),
-    info(
-        187,
-        "acquired before its delay commits",
-        "A record is available while its delay is on the way to the log.",
-        "the design of delays",
-        "X26",
-    ),
-    info(
-        188,
-        "schedule counts as a delivery",
-        "The first delivery of a scheduled record has the count 2.",
-        "the design of delays",
-        "X19",
-    ),
-    info(
-        189,
-        "source's epoch not checked",
-        "A link goes on after its source has lost records and has grown again.",
-        "KIP-320",
-        "X28",
-    ),
-    info(
-        190,
-        "copied producers remembered",
-        "A new producer with the id of a copied one is acknowledged, and nothing is appended.",
-        "redpanda#31659",
-        "X28",
-    ),
-    info(
-        191,
-        "step after the promotion",
-        "A step is taken behind the batch of a producer.",
-        "the design of links",
-        "X28",
-    ),
-    info(
-        192,
-        "step checked against the committed end",
-        "A repeated step, or that of a second link, is appended behind one that is not committed.",
-        "the design of links",
-        "X28",
-    ),
-    info(
-        193,
-        "missed tombstones ignored",
-        "A link that was away for longer than delete.retention.ms goes on.",
-        "the design of links",
-        "X28",
-    ),
-    info(
-        194,
-        "log read below the local start",
-        "A read of a tiered record begins at the first batch that the log has.",
-        "the design of the bucket",
-        "X29",
-    ),
-    info(
-        195,
-        "failed GET taken for a gap",
-        "A read goes on in the next object.",
-        "the design of the bucket",
-        "X29",
-    ),
-    info(
-        196,
-        "upload proposed after a failed PUT",
-        "The table names an object that the bucket lacks.",
-        "the design of the bucket",
-        "X29",
-    ),
-    info(
-        197,
-        "sweep by age",
-        "An object that no row has named for two sweeps is deleted, whatever its id.",
-        "the design of the bucket",
-        "X29",
-    ),
-    info(
-        198,
-        "upload beyond the last stable offset",
-        "An object has records of an open transaction.",
-        "the design of the bucket",
-        "X29",
-    ),
-    info(
-        199,
-        "upload skips a failed read",
-        "A leader that lacks an entry uploads a hole.",
-        "the design of the bucket",
-        "X29",
-    ),
-    info(
-        200,
-        "overtaken upload is PUT",
-        "An object lacks a tombstone while an older one has the value.",
-        "the design of the bucket",
-        "X29",
-    ),
-    info(
-        201,
-        "cleaner ahead of the backup",
-        "A pass removes a value whose successor is not uploaded.",
-        "the design of the bucket",
-        "X29",
-    ),
-    info(
-        202,
-        "restore ends with the state file",
-        "A rewritten object lacks a value whose successor is in a later one.",
-        "the design of the bucket",
-        "X29",
-    ),
-    info(
-        203,
-        "newest group offsets restored",
-        "A group skips input whose output was not uploaded.",
-        "the design of the bucket",
-        "X29",
-    ),
-    info(
-        204,
-        "deposed leader vouches",
-        "A leader that is cut off says that the bucket has everything.",
-        "the design of the bucket",
-        "X29",
-    ),
-    info(
-        205,
-        "counter used again",
-        "A late PUT overwrites the object of the next attempt.",
-        "the design of the bucket",
-        "X29",
-    ),
-    info(
-        215,
-        "deleted jobs count as finished",
-        "Retention deletes waiting jobs, and the group passes over them without a report.",
-        "KIP-932, on the log start offset",
-        "X34",
-    ),
-    info(
-        216,
-        "compacted jobs count as finished",
-        "Compaction removes a waiting job, and the group passes over it without a report.",
-        "KIP-932, on compacted topics",
-        "X34",
-    ),
-    info(
-        217,
-        "cancellation only in memory",
-        "A cancelled job is delivered by the next leader.",
-        "the design of job queues",
-        "X34",
-    ),
-    info(
-        218,
-        "postponement uses up a delivery",
-        "A job that is postponed often enough becomes a dead letter.",
-        "akira/exq#500",
-        "X19",
-    ),
-    info(
-        219,
-        "spill never synced",
-        "A fold syncs only the segments that it writes itself. The bytes of an earlier spill stay in the page cache, and the journal is overwritten.",
-        "KAFKA-10101, the recovery point that overtakes the flush",
-        "L8",
-    ),
-    info(
-        220,
-        "last snapshots not synced",
-        "A stopping node writes its snapshots without a sync, and the one sync for all of them does nothing. The rows name files that a power cut loses.",
-        "Pillai et al., All File Systems Are Not Created Equal (OSDI 2014)",
-        "L11",
-    ),
-];
+mutants! {
+    /// The host reports a round with a term and a vote as durable at once.
+    VoteSentBeforeFsync = 3, "vote sent before its fsync",
+        workload: Applications, invariant: "L4", origin: "Raft dissertation §3.8; PySyncObj #202";
 
-const fn info(
-    number: u8,
-    name: &'static str,
-    story: &'static str,
-    origin: &'static str,
-    invariant: &'static str,
-) -> MutantInfo {
-    MutantInfo { number, name, story, origin, invariant, is_membership: false }
+    /// The host reports a round with entries as durable at once.
+    AcknowledgedBeforeFsync = 6, "acknowledged before the fsync",
+        workload: Applications, invariant: "L4", origin: "NATS (Jepsen 2.12.1, #7567)";
+
+    /// A consumer sees records before a majority has them. The next leader may have others in their place.
+    RecordsAboveCommitServed = 33, "records above the commit served",
+        workload: Applications, invariant: "R5", origin: "Redpanda #14794";
+
+    /// A producer repeats a batch, and is told the offset of the newest one instead of the first answer.
+    RepeatedBatchAtAnotherOffset = 35, "repeated batch at another offset",
+        workload: Applications, invariant: "X7", origin: "KIP-98, on duplicates";
+
+    /// A coordinator acknowledges offsets and assignments before they are in the log. The next coordinator does not
+    /// know them.
+    CoordinatorAcknowledgesFromMemory = 36, "coordinator acknowledges from memory",
+        workload: Applications, invariant: "X8", origin: "Redpanda #6018";
+
+    /// A consumer has slept through a rebalance, and commits its old offset over that of the new owner.
+    GenerationNotChecked = 37, "generation not checked",
+        workload: Applications, invariant: "X8", origin: "Kafka's group protocol, ILLEGAL_GENERATION";
+
+    /// A consumer commits twice, and the earlier offset reaches the log last. Its records are read again.
+    CommitOfOffsetOvertaken = 38, "commit of an offset overtaken",
+        workload: Applications, invariant: "X8", origin: "KafkaConsumer.commitAsync, on its order";
+
+    /// The clock of one leader was a year ahead. All later offsets get its timestamp, and do not expire.
+    TimeNeverGoesBack = 39, "time never goes back",
+        workload: Applications, invariant: "X8", origin: "Redpanda #7626";
+
+    /// A row names a new segment, but its directory is never synced. A power cut can still take the whole file.
+    DirectoryNotSynced = 81, "directory not synced",
+        workload: Applications, invariant: "L4",
+        origin: "Pillai et al., All File Systems Are Not Created Equal (OSDI 2014)";
+
+    /// A row counts on a large write while its sync still runs. After a crash, the log trusts bytes that a power cut
+    /// can still take.
+    RowBeforeData = 82, "row before the data",
+        workload: Applications, invariant: "L8", origin: "KAFKA-10101, the recovery point that overtakes the flush";
+
+    /// A group is removed, and its files go before its row says so. After a crash, the log looks damaged.
+    DeletedBeforeRow = 83, "deleted before the row",
+        workload: Applications, invariant: "L8",
+        origin: "Pillai et al., All File Systems Are Not Created Equal (OSDI 2014)";
+
+    /// A log has lost its end, and its process dies before a leader has repaired it. The next process takes the log for
+    /// whole.
+    LossForgotten = 84, "loss forgotten",
+        workload: Applications, invariant: "L8", origin: "Alagappan et al., Protocol-Aware Recovery (FAST 2018)";
+
+    /// A group leaves a disk and returns. The disk has forgotten its votes.
+    RemovedGroupForgotten = 85, "removed group forgotten",
+        workload: Applications, invariant: "R7", origin: "Raft figure 2, persistent state";
+
+    /// A byte in the middle of a log has changed, and the next opening drops all that follows it.
+    LogCutAtOldDamage = 86, "log cut at old damage",
+        workload: Applications, invariant: "L8",
+        origin: "Alagappan et al., Protocol-Aware Recovery (FAST 2018), on truncation";
+
+    /// A sync fails, and the next process syncs the same file again. That succeeds, and has written nothing.
+    SecondSyncTrusted = 87, "second sync trusted",
+        workload: Applications, invariant: "L8", origin: "PostgreSQL, fsync errors (2018); Rebello et al. (ATC 2020)";
+
+    /// The log does not notice that the machine has started anew, and takes a torn write for damage.
+    PowerCutTakenForKill = 88, "power cut taken for a kill",
+        workload: Applications, invariant: "L8",
+        origin: "Alagappan et al., Protocol-Aware Recovery (FAST 2018), on crashes and corruption";
+
+    /// An operator restores an older copy of the directory, and the log opens it.
+    OldCopyAccepted = 89, "old copy accepted",
+        workload: Applications, invariant: "L8", origin: "Raft figure 2, persistent state";
+
+    /// The journal is overwritten, although the sync of the segments has missed an error. Nothing else has their bytes.
+    JournalFreedTooEarly = 90, "journal freed too early",
+        workload: Applications, invariant: "L8", origin: "PostgreSQL, fsync errors (2018)";
+
+    /// A row names a new state, but the file is never synced. After a power cut, neither the state nor the entries
+    /// before it are there.
+    StateNotSynced = 91, "state not synced",
+        workload: Applications, invariant: "L11",
+        origin: "Pillai et al., All File Systems Are Not Created Equal (OSDI 2014)";
+
+    /// A replica that starts from a snapshot does not know which commands were applied, and applies a repeated one
+    /// again.
+    SnapshotWithoutTableOfAnswers = 92, "snapshot without its table of answers",
+        workload: Applications, invariant: "L11", origin: "Raft dissertation §6.3";
+
+    /// A snapshot holds an older state than its last entry says. The log drops the entries in between, and they are
+    /// lost.
+    StateBehindEntry = 93, "state behind its entry",
+        workload: Applications, invariant: "L11", origin: "Raft §7";
+
+    /// A customer of the bank has no answer and repeats the operation. The bank takes it for another one, and moves the
+    /// money twice.
+    RetryUnderNewId = 94, "retry under a new id",
+        workload: Applications, invariant: "X5",
+        origin: "Helland, Idempotence Is Not a Medical Condition (ACM Queue 2012)";
+
+    /// A partition that starts from a snapshot does not know which batches its producers have sent, and appends a
+    /// repeated one again.
+    SnapshotWithoutProducers = 95, "snapshot without its producers",
+        workload: Compaction, invariant: "R5", origin: "KIP-360, on lost producer state";
+
+    /// A broker that was away applies old metadata first, and creates the logs of topics that were deleted meanwhile.
+    ActingOnReplayedMetadata = 96, "acting on replayed metadata",
+        workload: Applications, invariant: "X6", origin: "KIP-631, on brokers that have not caught up";
+
+    /// A partition that starts from a snapshot does not know when its records without timestamps arrived, and keeps
+    /// them longer than the other replicas would.
+    SnapshotWithoutSeals = 97, "snapshot without its seals",
+        workload: Applications, invariant: "R5", origin: "Redpanda #1702";
+
+    /// A reassignment only overwrites the replicas of a partition. It is not listed, and cannot be cancelled.
+    ReassignmentNotRecorded = 98, "reassignment not recorded",
+        workload: Applications, invariant: "X6", origin: "KIP-455, on cancelling a reassignment";
+
+    /// A node returns with an empty disk under its old id, and counts as the voter that it was. It lacks entries that
+    /// it once acknowledged.
+    NewDiskTakenForOldOne = 101, "new disk taken for the old one",
+        workload: Applications, invariant: "R8", origin: "KAFKA-14077; etcd #10166";
+
+    /// Disks are replaced one after the other. The second one goes when the new replica was added, and not when it has
+    /// the log and votes.
+    NextDiskReplacedTooEarly = 102, "next disk replaced too early",
+        workload: Applications, invariant: "V1", origin: "Raft §6, on servers that join without a log";
+
+    /// A replica was removed while it was away. The members do not tell it when it returns, so it asks for votes as
+    /// long as it runs.
+    RemovedReplicaNotTold = 103, "removed replica not told",
+        workload: Applications, invariant: "V10", origin: "Raft dissertation §4.2.3, disruptive servers";
+
+    /// A new leading manager does not know how long brokers were away, and moves the partitions of all that it does not
+    /// see.
+    AllLostAtOnce = 104, "all lost at once",
+        workload: Moves, invariant: "V11", origin: "TiKV PD #2135";
+
+    /// A broker returns with an empty disk. The managers see its id and do not move its partitions, which lack a copy
+    /// for good.
+    EmptyDiskCountedAsCopy = 105, "empty disk counted as a copy",
+        workload: Moves, invariant: "V11", origin: "KAFKA-14077; etcd #10166";
+
+    /// A drained broker is decommissioned as soon as the metadata names others, and takes a good copy with it.
+    DecommissionedBeforeCopyIsMade = 106, "decommissioned before the copy is made",
+        workload: Moves, invariant: "V11", origin: "HDFS-17658";
+
+    /// A partition moves, and its old replica goes first. Until the new one has the log, one more failure stops the
+    /// partition.
+    RemovedBeforeNextOneIsAdded = 107, "removed before the next one is added",
+        workload: Moves, invariant: "V11", origin: "etcd #7625";
+
+    /// A broker was away and returns in time. The managers keep counting, and move its partitions all the same.
+    ReturnNotNoticed = 108, "return not noticed",
+        workload: Moves, invariant: "V11", origin: "Redpanda #31057, on a state that outlives the broker's process";
+
+    /// A database stores the checkpoint from before its transaction. After a restart, the last commands are applied
+    /// again.
+    CheckpointBehindState = 109, "checkpoint behind its state",
+        workload: Applications + Database, invariant: "R5",
+        origin: "Ongaro's thesis, 3.8, on persistent state machines";
+
+    /// A database does not sync when the node drops its log. After a power cut, neither has the entries.
+    DatabaseNotSynced = 110, "database not synced",
+        workload: Applications + Database, invariant: "S1",
+        origin: "Ongaro's thesis, 5.2, on disk-based state machines";
+
+    /// A tombstone goes in the pass that first sees it. A consumer that has read the value never learns of the
+    /// deletion.
+    TombstoneRemovedAtOnce = 111, "tombstone removed at once",
+        workload: Compaction, invariant: "X10", origin: "KIP-534, on the delete horizon";
+
+    /// A slow pass shortens delete.retention.ms, because its tombstones count from when it began.
+    TombstoneTimedFromStartOfPass = 112, "tombstone timed from the start of its pass",
+        workload: Compaction, invariant: "X10", origin: "Kafka's guarantees for log compaction";
+
+    /// A late step begins at the right offset, and its pass is not compared. Old values return.
+    StepOfEarlierPassApplied = 113, "step of an earlier pass applied",
+        workload: Compaction, invariant: "X10", origin: "Kleppmann, on fencing tokens";
+
+    /// The log is kept from the chunk with the lowest offset. During a pass, later offsets are in older entries.
+    LogDroppedUnderPass = 114, "log dropped under a pass",
+        workload: Compaction + Trimming, invariant: "X10, X11", origin: "Ongaro's thesis, 5.3, on log cleaning";
+
+    /// A leader cannot read a batch, and its cleaner goes on with the next one. That deletes the batch on all replicas.
+    DamageTakenForGap = 115, "damage taken for a gap",
+        workload: Compaction, invariant: "X10", origin: "Alagappan et al., Protocol-Aware Recovery (FAST 2018)";
+
+    /// Only the leader that has begun a pass goes on with it. After an election, the log keeps two copies for good.
+    PassNotResumed = 116, "pass not resumed",
+        workload: Compaction, invariant: "X11", origin: "Ongaro's thesis, 5.4, on leader-based approaches";
+
+    /// A step ends in the middle of an old chunk, and a reader returns that chunk's first half again.
+    ChunkReadBeyondRow = 117, "chunk read beyond its row",
+        workload: Compaction, invariant: "X10", origin: "Kafka's guarantees for log compaction";
+
+    /// A partition that starts from a snapshot takes all its records for dirty, and looks for them in entries that are
+    /// gone.
+    SnapshotWithoutPasses = 118, "snapshot without its passes",
+        workload: Compaction, invariant: "R5", origin: "Raft §7, on what a snapshot holds";
+
+    /// A late batch arrives after the abort marker, and opens a transaction that never ends.
+    BatchTakenWithoutCoordinator = 119, "batch taken without its coordinator",
+        workload: Transactions, invariant: "X15", origin: "KIP-890, on hanging transactions";
+
+    /// A marker overtakes the answer to a Join, and finds nothing to end. Then the transaction begins.
+    MarkerWithoutRecordsNotRecorded = 120, "marker without records not recorded",
+        workload: Transactions, invariant: "X15", origin: "KIP-890, on hanging transactions";
+
+    /// A partition counts its markers after the Join. The record of one that has overtaken the answer is evicted by
+    /// then.
+    ForgottenMarkerNotNoticed = 121, "forgotten marker not noticed",
+        workload: Transactions, invariant: "X15", origin: "KIP-890, on hanging transactions";
+
+    /// An EndTxn of the older protocol waits in the broker while its client retries. It ends the next transaction.
+    EndTxnOvertaken = 122, "EndTxn overtaken",
+        workload: Transactions, invariant: "X12, X13, X14", origin: "KIP-890, on a delayed EndTxn";
+
+    /// A repeated marker ends the next transaction of the same epoch.
+    MarkerWithoutTransactionName = 123, "marker without its transaction's name",
+        workload: Transactions, invariant: "X12, X13, X14", origin: "KIP-1228";
+
+    /// A batch of the next transaction overtakes the marker of the last one, and shares its fate.
+    PartitionAddedBeforeLastMarkers = 124, "partition added before the last markers",
+        workload: Transactions, invariant: "X12, X13, X14", origin: "KIP-890, on records in the wrong transaction";
+
+    /// A coordinator admits a participant before its log has that. The next coordinator sends it no marker.
+    ParticipantAddedInMemory = 125, "participant added in memory",
+        workload: Transactions, invariant: "X15", origin: "Redpanda #6018";
+
+    /// A replica vouches for a transaction without asking whether it still leads. That transaction ended long ago.
+    JoinAnsweredFromOldState = 126, "Join answered from an old state",
+        workload: Transactions, invariant: "X15", origin: "Raft dissertation §6.4";
+
+    /// A client of KIP-890 aborts while its first Join is under way. That Join opens a transaction for the aborted
+    /// batch.
+    EmptyAbortKeepsEpoch = 127, "empty abort keeps the epoch",
+        workload: Transactions, invariant: "X12, X13", origin: "KIP-890, on epoch bumps";
+
+    /// A marker is confirmed because its first copy is appended. That copy is lost with its leader.
+    RepeatedMarkerConfirmedAtOnce = 128, "repeated marker confirmed at once",
+        workload: Transactions, invariant: "X15", origin: "Raft §5.3";
+
+    /// A partition has aborted a batch, and acknowledges its sequence in the next transaction without appending it.
+    AbortedBatchTakenForDuplicate = 129, "aborted batch taken for a duplicate",
+        workload: Transactions, invariant: "X12, X13, X14", origin: "KIP-98, on duplicates";
+
+    /// An EndTxn with an unknown outcome gets INVALID_TXN_STATE, and commits after all.
+    UnknownCommitReportedAsRefused = 130, "unknown commit reported as refused",
+        workload: Transactions, invariant: "X13", origin: "KIP-98, on EndTxn";
+
+    /// The last stable offset passes a transaction whose marker is appended and not applied.
+    StableOffsetFromAppendedMarkers = 131, "stable offset from appended markers",
+        workload: Transactions, invariant: "X12, X13", origin: "Redpanda #10671";
+
+    /// A pass prunes the list between the two, and the consumer shows aborted records.
+    AbortedListTakenAfterRead = 132, "aborted list taken after the read",
+        workload: Transactions, invariant: "X13", origin: "Redpanda #7143, on missing aborted ranges";
+
+    /// A partition that starts from a snapshot has another last stable offset than the other replicas.
+    SnapshotWithoutOpenTransactions = 133, "snapshot without its open transactions",
+        workload: Transactions, invariant: "R5", origin: "Raft §7, on what a snapshot holds";
+
+    /// A partition that starts from a snapshot shows aborted records.
+    SnapshotWithoutAbortedList = 134, "snapshot without its aborted list",
+        workload: Transactions, invariant: "X13", origin: "Raft §7, on what a snapshot holds";
+
+    /// A partition forgets a producer with an open transaction, and appends its repeated batch again.
+    ProducerEvictedInTransaction = 135, "producer evicted in its transaction",
+        workload: Transactions, invariant: "X7", origin: "KIP-360, on lost producer state";
+
+    /// An old instance repeats its EndTxn after the next one has started. Then both write with one epoch.
+    FencedProducerToldNewEpoch = 136, "fenced producer told the new epoch",
+        workload: Transactions, invariant: "X12, X13, X14", origin: "KIP-98, on fencing";
+
+    /// A new instance reads the offsets that its predecessor's commit is about to replace, and does the work again.
+    InitProducerIdBeforeMarkers = 137, "InitProducerId before the markers",
+        workload: Transactions, invariant: "X14", origin: "KIP-98, on initTransactions";
+
+    /// The group rebalances meanwhile. The new owner sees no pending offsets, and both process the same record.
+    GenerationCheckedBeforeJoin = 138, "generation checked before the Join",
+        workload: Transactions, invariant: "X14", origin: "Kafka's group protocol, ILLEGAL_GENERATION";
+
+    /// An offset is committed while an older one is pending. The commit marker brings the older one back.
+    PendingOffsetOutlivesNewerOne = 139, "pending offset outlives a newer one",
+        workload: Transactions, invariant: "X14", origin: "KIP-98, on offsets in transactions";
+
+    /// An aborted record enters the cleaner's map, and removes the last committed value of its key.
+    AbortedRecordWinsKey = 140, "aborted record wins its key",
+        workload: Transactions, invariant: "X10", origin: "Kafka's LogCleaner, on aborted records";
+
+    /// A transaction begins below the limit of a pass and is aborted above it. It leaves the aborted list, and its
+    /// later records show.
+    AbortForgottenWithFirstRecord = 141, "abort forgotten with its first record",
+        workload: Transactions, invariant: "X13", origin: "Kafka's LogCleaner, on markers";
+
+    /// A cleaner knows only the markers below its limit, and keeps the records of a transaction that is aborted above
+    /// it.
+    AbortAboveLimitNotSeen = 142, "abort above the limit not seen",
+        workload: Transactions, invariant: "X10", origin: "Redpanda #7143";
+
+    /// A coordinator tells a member its partitions before the log has them. The next coordinator gives them to another
+    /// one.
+    AssignmentAnsweredFromMemory = 143, "assignment answered from memory",
+        workload: ConsumerProtocol, invariant: "X16", origin: "Redpanda #6018";
+
+    /// A new coordinator does not know that a member still uses them, and hands them out.
+    PartitionsToGiveUpNotStored = 144, "partitions to give up not stored",
+        workload: ConsumerProtocol, invariant: "X16", origin: "KIP-848, on the member's current assignment";
+
+    /// A partition goes to its next owner as soon as the last one has been told to give it up.
+    RevocationNotAwaited = 145, "revocation not awaited",
+        workload: ConsumerProtocol, invariant: "X16", origin: "KAFKA-16147";
+
+    /// A coordinator computes a target only when members change. A topic that is created later gets no reader.
+    NewPartitionsNotNoticed = 146, "new partitions not noticed",
+        workload: ConsumerProtocol, invariant: "X9", origin: "KIP-848, on subscription metadata";
+
+    /// A new coordinator knows both the member that has left and the next owner of its partitions.
+    RemovalOfMemberNotStored = 147, "removal of a member not stored",
+        workload: ConsumerProtocol, invariant: "X16", origin: "KIP-848, on tombstones";
+
+    /// A broker's config file overwrites the cluster configs, so one outdated file shortens the retention of all
+    /// topics.
+    LastConfigFileWins = 148, "last config file wins",
+        workload: Applications, invariant: "X6", origin: "KIP-226, on the precedence of configs";
+
+    /// A leader confirms an accept from memory and dies. The next one delivers the record again.
+    AcceptAnsweredBeforeCommit = 150, "accept answered before its commit",
+        workload: Shares, invariant: "X17", origin: "KIP-932, on durable acknowledgements";
+
+    /// A node forwards the command of a deposed leader, and it changes records behind the back of the new one.
+    CommandOfOldTermApplied = 151, "command of an old term applied",
+        workload: Shares, invariant: "X20", origin: "KIP-932, on fencing by leader epoch";
+
+    /// A repeated command settles records that its group should read again after a reset.
+    CommandOfOldResetApplied = 152, "command of an old reset applied",
+        workload: Shares, invariant: "X20", origin: "KIP-932, on the state epoch";
+
+    /// A partition that starts from a snapshot does not know which records are settled.
+    SnapshotWithoutShareGroups = 153, "snapshot without its share groups",
+        workload: Shares, invariant: "R5", origin: "Raft §7";
+
+    /// A record is delivered again before its release is committed. After an election, its delivery count goes back.
+    ReleasedRecordAvailableAtOnce = 154, "released record available at once",
+        workload: Shares, invariant: "X19", origin: "KAFKA-19476";
+
+    /// A record is settled while its letter is on the way, and the dead-letter topic refuses that.
+    ArchivedBeforeLetter = 155, "archived before its letter",
+        workload: Shares, invariant: "X19", origin: "KIP-1191, on the archiving state";
+
+    /// A worker acknowledges late, and ends the lock that another one has on the record by then.
+    LockWithoutOwner = 156, "lock without an owner",
+        workload: Shares, invariant: "X18", origin: "Kleppmann, How to do distributed locking (2016)";
+
+    /// A broker loads a share-partition again in the same term, and forgets its locks.
+    LeaderLoadedTwice = 157, "leader loaded twice",
+        workload: Shares, invariant: "X18", origin: "KIP-932, on acquisition locks";
+
+    /// A read fails, and the leader settles its offsets as if compaction had emptied them.
+    FailedReadTakenForGap = 158, "failed read taken for a gap",
+        workload: Shares, invariant: "X19", origin: "KIP-932, on gaps";
+
+    /// A new leader finds records that wait for the dead-letter topic, and does not start to write letters.
+    InheritedLettersNotWritten = 159, "inherited letters not written",
+        workload: Shares, invariant: "X19", origin: "KIP-1191, on the archiving state";
+
+    /// A coordinator takes the silence of a broker to mean that no client uses a share group there.
+    SilentBrokerTakenForIdle = 170, "silent broker taken for idle",
+        workload: ConsumerProtocol + IdleShares, invariant: "X21", origin: "the design of expiry";
+
+    /// A coordinator expires a share group whose workers only other brokers see.
+    WorkersElsewhereUnseen = 171, "workers elsewhere unseen",
+        workload: ConsumerProtocol + IdleShares, invariant: "X21", origin: "the design of expiry";
+
+    /// A coordinator answers its members before the last part of their command is in the log.
+    AnsweredBeforeLastPart = 172, "answered before the last part",
+        workload: ConsumerProtocol + Parts, invariant: "X16", origin: "the design of parts";
+
+    /// The link between a coordinator and a participant is cut for good, and the marker never arrives.
+    NoCallThroughThirdBroker = 175, "no call through a third broker",
+        workload: Transactions, invariant: "X15", origin: "decision 10, on one broken link";
+
+    /// A leader that is cut off from the managers archives a record without a letter, or before a raised limit.
+    OldGroupConfigsTrusted = 176, "old group configs trusted",
+        workload: Shares, invariant: "X19", origin: "KIP-1191, on the archiving state";
+
+    /// The managers do not answer, and the leader archives by the configs that it has.
+    SilenceTakenForConfirmation = 177, "silence taken for a confirmation",
+        workload: Shares, invariant: "X19", origin: "KIP-1191, on the archiving state";
+
+    /// A partition believes the timestamps of a batch, and forgets a producer that has just written old records.
+    ProducerAgedByTimestamps = 180, "producer aged by its timestamps",
+        workload: Applications, invariant: "X25", origin: "KIP-854, on the expiration of producer ids";
+
+    /// The round of the journal counts on a large write that another thread has not synced yet.
+    JournalBeforeLane = 181, "journal before a lane",
+        workload: Lanes, invariant: "L8", origin: "KAFKA-10101, the recovery point that overtakes the flush";
+
+    /// The delayed state ranks above all others, so a record that was once delayed never settles.
+    DelayAboveSettled = 182, "delay above settled",
+        workload: Shares + Delays, invariant: "X20", origin: "the design of delays";
+
+    /// A record that is not due is left out of the offer, and the leader settles its offset.
+    FutureRecordTakenForGap = 183, "future record taken for a gap",
+        workload: Shares + Delays, invariant: "X19", origin: "the design of delays";
+
+    /// A new leader finds a delayed record in none of its maps, and confirms the accept of an old receipt.
+    DelayedTakenForSettled = 184, "delayed taken for settled",
+        workload: Shares + Delays, invariant: "X17", origin: "the design of delays";
+
+    /// One range holds any number of delayed records. Each then fails at another time, and the state grows.
+    BoundCountsRanges = 185, "bound counts ranges",
+        workload: Shares + Delays, invariant: "X27", origin: "the design of delays";
+
+    /// A group at its bound delivers nothing, so records that are due wait for those of next week.
+    DueRecordsWaitAtBound = 186, "due records wait at the bound",
+        workload: Shares + Delays, invariant: "X19", origin: "the design of delays";
+
+    /// A record is available while its delay is on the way to the log.
+    AcquiredBeforeDelayCommits = 187, "acquired before its delay commits",
+        workload: Shares + Delays, invariant: "X26", origin: "the design of delays";
+
+    /// The first delivery of a scheduled record has the count 2.
+    ScheduleCountsAsDelivery = 188, "schedule counts as a delivery",
+        workload: Shares + Delays, invariant: "X19", origin: "the design of delays";
+
+    /// A link goes on after its source has lost records and has grown again.
+    SourceEpochNotChecked = 189, "source's epoch not checked",
+        workload: Links, invariant: "X28", origin: "KIP-320";
+
+    /// A new producer with the id of a copied one is acknowledged, and nothing is appended.
+    CopiedProducersRemembered = 190, "copied producers remembered",
+        workload: Links, invariant: "X28", origin: "redpanda#31659";
+
+    /// A step is taken behind the batch of a producer.
+    StepAfterPromotion = 191, "step after the promotion",
+        workload: Links, invariant: "X28", origin: "the design of links";
+
+    /// A repeated step, or that of a second link, is appended behind one that is not committed.
+    StepCheckedAgainstCommittedEnd = 192, "step checked against the committed end",
+        workload: Links, invariant: "X28", origin: "the design of links";
+
+    /// A link that was away for longer than delete.retention.ms goes on.
+    MissedTombstonesIgnored = 193, "missed tombstones ignored",
+        workload: Links, invariant: "X28", origin: "the design of links";
+
+    /// A read of a tiered record begins at the first batch that the log has.
+    LogReadBelowLocalStart = 194, "log read below the local start",
+        workload: Buckets + Tiering, invariant: "X29", origin: "the design of the bucket";
+
+    /// A read goes on in the next object.
+    FailedGetTakenForGap = 195, "failed GET taken for a gap",
+        workload: Buckets + Tiering, invariant: "X29", origin: "the design of the bucket";
+
+    /// The table names an object that the bucket lacks.
+    UploadProposedAfterFailedPut = 196, "upload proposed after a failed PUT",
+        workload: Buckets, invariant: "X29", origin: "the design of the bucket";
+
+    /// An object that no row has named for two sweeps is deleted, whatever its id.
+    SweepByAge = 197, "sweep by age",
+        workload: Buckets, invariant: "X29", origin: "the design of the bucket";
+
+    /// An object has records of an open transaction.
+    UploadBeyondLastStableOffset = 198, "upload beyond the last stable offset",
+        workload: Buckets + TransactionalBackup, invariant: "X29", origin: "the design of the bucket";
+
+    /// A leader that lacks an entry uploads a hole.
+    UploadSkipsFailedRead = 199, "upload skips a failed read",
+        workload: Buckets, invariant: "X29", origin: "the design of the bucket";
+
+    /// An object lacks a tombstone while an older one has the value.
+    OvertakenUploadIsPut = 200, "overtaken upload is PUT",
+        workload: Buckets, invariant: "X29", origin: "the design of the bucket";
+
+    /// A pass removes a value whose successor is not uploaded.
+    CleanerAheadOfBackup = 201, "cleaner ahead of the backup",
+        workload: Buckets, invariant: "X29", origin: "the design of the bucket";
+
+    /// A rewritten object lacks a value whose successor is in a later one.
+    RestoreEndsWithStateFile = 202, "restore ends with the state file",
+        workload: Buckets, invariant: "X29", origin: "the design of the bucket";
+
+    /// A group skips input whose output was not uploaded.
+    NewestGroupOffsetsRestored = 203, "newest group offsets restored",
+        workload: Buckets, invariant: "X29", origin: "the design of the bucket";
+
+    /// A leader that is cut off says that the bucket has everything.
+    DeposedLeaderVouches = 204, "deposed leader vouches",
+        workload: Buckets, invariant: "X29", origin: "the design of the bucket";
+
+    /// A late PUT overwrites the object of the next attempt.
+    CounterUsedAgain = 205, "counter used again",
+        workload: Buckets, invariant: "X29", origin: "the design of the bucket";
+
+    /// Retention deletes waiting jobs, and the group passes over them without a report.
+    DeletedJobsCountAsFinished = 215, "deleted jobs count as finished",
+        workload: Shares, invariant: "X34", origin: "KIP-932, on the log start offset";
+
+    /// Compaction removes a waiting job, and the group passes over it without a report.
+    CompactedJobsCountAsFinished = 216, "compacted jobs count as finished",
+        workload: Shares, invariant: "X34", origin: "KIP-932, on compacted topics";
+
+    /// A cancelled job is delivered by the next leader.
+    CancellationOnlyInMemory = 217, "cancellation only in memory",
+        workload: Shares + Delays, invariant: "X34", origin: "the design of job queues";
+
+    /// A job that is postponed often enough becomes a dead letter.
+    PostponementUsesUpDelivery = 218, "postponement uses up a delivery",
+        workload: Shares + Delays, invariant: "X19", origin: "akira/exq#500";
+
+    /// A fold syncs only the segments that it writes itself. The bytes of an earlier spill stay in the page cache, and
+    /// the journal is overwritten.
+    SpillNeverSynced = 219, "spill never synced",
+        workload: Applications, invariant: "L8", origin: "KAFKA-10101, the recovery point that overtakes the flush";
+
+    /// A stopping node writes its snapshots without a sync, and the one sync for all of them does nothing. The rows
+    /// name files that a power cut loses.
+    LastSnapshotsNotSynced = 220, "last snapshots not synced",
+        workload: Applications, invariant: "L11",
+        origin: "Pillai et al., All File Systems Are Not Created Equal (OSDI 2014)";
 }

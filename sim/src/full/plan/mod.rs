@@ -5,7 +5,6 @@
 
 mod broker_events;
 mod membership_requests;
-mod shares;
 mod subscribers;
 mod transactions;
 

@@ -31,11 +31,13 @@ impl LogMachine for FaultyCopy {
         let is_known = BatchHeader::parse(&batch).is_ok_and(|it| self.producers.contains(&it.producer_id));
         let link = self.real.state().link().unwrap_or_default();
         match self.mutant {
-            Mutant::M190 if is_known => Prepared::Answer(Answer::Appended { base_offset: 0 }.to_bytes()),
-            Mutant::M191 if from == Some(self.real.appended_end()) && !link.is_final() => {
+            Mutant::CopiedProducersRemembered if is_known => {
+                Prepared::Answer(Answer::Appended { base_offset: 0 }.to_bytes())
+            }
+            Mutant::StepAfterPromotion if from == Some(self.real.appended_end()) && !link.is_final() => {
                 Prepared::Append(batch)
             }
-            Mutant::M192
+            Mutant::StepCheckedAgainstCommittedEnd
                 if from == Some(link.end) && from == Some(self.real.watch().borrow().high_watermark) =>
             {
                 Prepared::Append(batch)

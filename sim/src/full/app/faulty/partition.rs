@@ -33,9 +33,9 @@ impl FaultyPartition {
 
     /// The same command, as if it were of the present term or the present resets, or without its changes of delayed records.
     fn renewed(&self, id: LogId, mut settle: Settle) -> Body {
-        if self.mutant == Mutant::M151 {
+        if self.mutant == Mutant::CommandOfOldTermApplied {
             settle.epoch = LeaderEpoch::from_term(id.term);
-        } else if self.mutant == Mutant::M182 {
+        } else if self.mutant == Mutant::DelayAboveSettled {
             self.real.state().ledger(|ledger| {
                 settle.changes.retain(|change| match (&change.transition, ledger.group(change.of.group)) {
                     (Transition::Records(offsets, _), Some(group)) => {
@@ -59,7 +59,7 @@ impl FaultyPartition {
 impl LogMachine for FaultyPartition {
     fn prepare(&mut self, at: LogId, batch: Bytes) -> Prepared {
         match self.real.prepare(at, batch) {
-            Prepared::Answer(answer) if self.mutant == Mutant::M35 => {
+            Prepared::Answer(answer) if self.mutant == Mutant::RepeatedBatchAtAnotherOffset => {
                 let end = self.real.appended_end().as_i64();
                 let is_repeated = matches!(Answer::from_bytes(&answer), Some(Answer::Appended { .. }));
                 let newest = Answer::Appended { base_offset: end }.to_bytes();
@@ -86,7 +86,8 @@ impl LogMachine for FaultyPartition {
     fn apply(&mut self, id: LogId, body: &Body) -> Result<Bytes, CannotApply> {
         match body {
             Body::Command(command) => {
-                if let Some(aging) = AgeProducers::from_bytes(command).filter(|_| self.mutant == Mutant::M180)
+                if let Some(aging) = AgeProducers::from_bytes(command)
+                    .filter(|_| self.mutant == Mutant::ProducerAgedByTimestamps)
                 {
                     return self
                         .real
@@ -97,7 +98,7 @@ impl LogMachine for FaultyPartition {
                 }
                 self.pass = BeginPass::from_bytes(command).map_or(self.pass, |it| it.number)
             }
-            Body::Batch(step) if self.mutant == Mutant::M113 => {
+            Body::Batch(step) if self.mutant == Mutant::StepOfEarlierPassApplied => {
                 if let Some((keep, chunk)) = Keep::decode(step) {
                     let pass = keep.pass.max(self.pass);
                     return self.real.apply(id, &Body::Batch(Keep { pass, ..keep }.encode(chunk)));
@@ -120,7 +121,7 @@ impl LogMachine for FaultyPartition {
         let (state, view) = (self.real.state(), *self.real.watch().borrow());
         let lowest =
             BatchRead::new(&state, view.log_start, view.high_watermark, ReadLimit::AtMost(0)).wanted();
-        let is_wrong = self.mutant == Mutant::M114 && state.compaction().is_running;
+        let is_wrong = self.mutant == Mutant::LogDroppedUnderPass && state.compaction().is_running;
         lowest.filter(|_| is_wrong).map(|entries| entries.first).or(self.real.needs_from())
     }
 

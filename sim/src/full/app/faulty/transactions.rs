@@ -29,7 +29,8 @@ pub(crate) struct FaultyParticipant {
 
 impl FaultyParticipant {
     pub(crate) fn new(real: PartitionMachine, producers_max: usize, mutant: Mutant) -> Self {
-        let is_forgetful = matches!(mutant, Mutant::M133 | Mutant::M134);
+        let is_forgetful =
+            matches!(mutant, Mutant::SnapshotWithoutOpenTransactions | Mutant::SnapshotWithoutAbortedList);
         let forgets = is_forgetful.then(|| PartitionMachine::new(producers_max));
         Self { real, forgets, mutant, marked: BTreeSet::new(), recent: VecDeque::new(), producers_max }
     }
@@ -38,8 +39,8 @@ impl FaultyParticipant {
     fn forgotten(mutant: Mutant, body: &Body) -> Body {
         let Body::Batch(bytes) = body else { return body.clone() };
         match (mutant, Step::decode(bytes), BatchHeader::parse(bytes).ok().zip(ControlBatch::decode(bytes))) {
-            (Mutant::M133, Some((Step::Begin(_), _)), _) => Body::Noop,
-            (Mutant::M134, _, Some((header, marker))) => Body::Batch(
+            (Mutant::SnapshotWithoutOpenTransactions, Some((Step::Begin(_), _)), _) => Body::Noop,
+            (Mutant::SnapshotWithoutAbortedList, _, Some((header, marker))) => Body::Batch(
                 ControlBatch { commit: true, ..marker }.encode(Offset::new(header.base_offset), None),
             ),
             _ => body.clone(),
@@ -51,8 +52,8 @@ impl LogMachine for FaultyParticipant {
     fn prepare(&mut self, at: LogId, batch: Bytes) -> Prepared {
         let (state, end) = (self.real.state(), self.real.appended_end());
         if let (Some((Step::End { marker, .. }, _)), Some(_)) = (Step::decode(&batch), state.markers())
-            && (self.mutant == Mutant::M120 && !state.is_open(marker.txn.producer)
-                || self.mutant == Mutant::M128 && !self.marked.insert(marker.txn))
+            && (self.mutant == Mutant::MarkerWithoutRecordsNotRecorded && !state.is_open(marker.txn.producer)
+                || self.mutant == Mutant::RepeatedMarkerConfirmedAtOnce && !self.marked.insert(marker.txn))
         {
             return Prepared::Answer(Answer::Stepped.to_bytes());
         }
@@ -61,10 +62,13 @@ impl LogMachine for FaultyParticipant {
             return prepared;
         };
         match (self.mutant, Answer::from_bytes(answer)) {
-            (Mutant::M129, Some(Answer::Refused(BatchRefusal::OutsideTransaction))) => {
-                Prepared::Answer(Answer::appended(end).to_bytes())
-            }
-            (Mutant::M135, Some(Answer::Appended { .. })) if !self.recent.contains(&header.producer_id) => {
+            (
+                Mutant::AbortedBatchTakenForDuplicate,
+                Some(Answer::Refused(BatchRefusal::OutsideTransaction)),
+            ) => Prepared::Answer(Answer::appended(end).to_bytes()),
+            (Mutant::ProducerEvictedInTransaction, Some(Answer::Appended { .. }))
+                if !self.recent.contains(&header.producer_id) =>
+            {
                 patch(batch, end, LeaderEpoch::from_term(at.term)).map_or(prepared, Prepared::Append)
             }
             _ => prepared,

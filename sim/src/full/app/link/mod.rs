@@ -32,9 +32,11 @@ pub(super) fn host(mutant: Option<Mutant>) -> Hosted {
         encode(&(log_start, high_watermark, state.link().unwrap_or_default()))
     };
     match mutant {
-        Some(mutant @ (Mutant::M190 | Mutant::M191 | Mutant::M192)) => {
-            Hosted::new(FaultyCopy::new(real, mutant), view)
-        }
+        Some(
+            mutant @ (Mutant::CopiedProducersRemembered
+            | Mutant::StepAfterPromotion
+            | Mutant::StepCheckedAgainstCommittedEnd),
+        ) => Hosted::new(FaultyCopy::new(real, mutant), view),
         _ => Hosted::new(real, view),
     }
 }
@@ -98,7 +100,7 @@ impl Links {
             *link = LinkState { end: self.end, ..self.state };
         }
         let state = *link;
-        let unchecked = state.source_epoch.filter(|_| self.mutant != Some(Mutant::M189));
+        let unchecked = state.source_epoch.filter(|_| self.mutant != Some(Mutant::SourceEpochNotChecked));
         let (step, chunk) = match unchecked
             .map(|epoch| state.check_epoch(Some(EpochEnd { epoch, end: source.end_of(epoch) })))
         {
@@ -106,7 +108,7 @@ impl Links {
             _ => match source.fetch(state.end, rng.below(400) as usize, self.now) {
                 Some(fetched) => state.copying(
                     fetched,
-                    (self.mutant != Some(Mutant::M193)).then_some(DELETE_RETENTION),
+                    (self.mutant != Some(Mutant::MissedTombstonesIgnored)).then_some(DELETE_RETENTION),
                     &mut CatchUp::default(),
                 ),
                 None => (state.out_of_range(source.start, self.now), Vec::new()),
