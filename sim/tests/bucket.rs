@@ -24,6 +24,7 @@ fn assert_survives(mark: Mark, seeds: &[u64]) {
 }
 
 #[test]
+#[ignore = "slow: .ci/run runs it"]
 fn rollbacks_clones_and_wrong_buckets_break_no_invariant() {
     let (code, out) = sim(&["swarm", "--seeds", "0..12"]);
     assert_eq!(code, Some(0), "{out}");
@@ -47,6 +48,7 @@ fn options_of_other_tiers_are_wrong_usage() {
 
 /// Each search begins at a seed that has found its mutant, and so usually ends at once.
 #[test]
+#[ignore = "slow: .ci/run runs it"]
 fn each_mutant_is_found() {
     for (mutant, first, invariant) in [
         (Mutant::OriginIgnored, 12, Invariant::X31),
@@ -68,16 +70,19 @@ fn each_mutant_is_found() {
 }
 
 #[test]
+#[ignore = "slow: .ci/run runs it"]
 fn a_cluster_that_has_begun_in_the_wrong_bucket_is_backed_up_after_a_reset() {
     assert_survives(Mark::BucketIdReset, &[255, 519, 731, 973]);
 }
 
 #[test]
+#[ignore = "slow: .ci/run runs it"]
 fn a_copy_without_a_sign_does_not_continue_a_pruned_timeline() {
     assert_survives(Mark::StartedInPrunedTimeline, &[482]);
 }
 
 #[test]
+#[ignore = "slow: .ci/run runs it"]
 fn a_copy_does_not_join_the_timeline_that_its_original_has_asked_for() {
     assert_survives(Mark::CopiedWhileBranching, &[315_409_069]);
 }

@@ -21,6 +21,7 @@ fn assert_found(base: u64, mutants: &[(&str, u64, &str)]) {
 }
 
 #[test]
+#[ignore = "slow: .ci/run runs it"]
 fn a_swarm_without_a_bug_breaks_no_invariant() {
     let (code, out) = sim(&["swarm", "--seeds", "0..12"]);
     assert_eq!(code, Some(0), "{out}");
@@ -39,17 +40,20 @@ fn a_vote_before_its_fsync_and_an_acknowledgement_before_its_fsync_are_found() {
 }
 
 #[test]
+#[ignore = "slow: .ci/run runs it"]
 fn wrong_snapshots_are_found() {
     assert_found(0, &[("m91", 1, "L11"), ("m92", 1, "L11"), ("m93", 1, "L11"), ("m97", 1, "R5")]);
 }
 
 #[test]
+#[ignore = "slow: .ci/run runs it"]
 fn a_mistake_of_managers_that_move_partitions_is_found() {
     let (code, out) = sim(&["swarm", "--seeds", "0..25", "--mutant", "m107"]);
     assert!(code == Some(1) && out.contains("V11"), "{out}");
 }
 
 #[test]
+#[ignore = "slow: .ci/run runs it"]
 fn mistakes_of_applications_are_found() {
     assert_found(
         0,
@@ -69,6 +73,7 @@ fn mistakes_of_applications_are_found() {
 }
 
 #[test]
+#[ignore = "slow: .ci/run runs it"]
 fn mistakes_of_the_cleaner_are_found() {
     assert_found(0, &[("m111", 1, "X10"), ("m116", 1, "X11"), ("m118", 1, "R5")]);
 }
@@ -77,6 +82,7 @@ fn mistakes_of_the_cleaner_are_found() {
 const TRANSACTIONS: u64 = 1_000_000_000_000;
 
 #[test]
+#[ignore = "slow: .ci/run runs it"]
 fn a_history_with_transactions_breaks_no_invariant_and_repeats() {
     let run = || sim(&["run", "--seed", &TRANSACTIONS.to_string(), "--trace"]);
     let (code, out) = run();
@@ -86,6 +92,7 @@ fn a_history_with_transactions_breaks_no_invariant_and_repeats() {
 }
 
 #[test]
+#[ignore = "slow: .ci/run runs it"]
 fn mistakes_in_transactions_are_found() {
     assert_found(
         TRANSACTIONS,
@@ -94,6 +101,7 @@ fn mistakes_in_transactions_are_found() {
 }
 
 #[test]
+#[ignore = "slow: .ci/run runs it"]
 fn groups_of_the_consumer_protocol_break_no_invariant_unless_they_have_a_mistake() {
     let (code, out) = sim(&["swarm", "--seeds", "848000000000..848000000005"]);
     assert_eq!(code, Some(0), "{out}");
@@ -104,6 +112,7 @@ fn groups_of_the_consumer_protocol_break_no_invariant_unless_they_have_a_mistake
 }
 
 #[test]
+#[ignore = "slow: .ci/run runs it"]
 fn share_groups_break_no_invariant_unless_they_have_a_mistake() {
     let (code, out) = sim(&["swarm", "--seeds", "932000000000..932000000004"]);
     assert_eq!(code, Some(0), "{out}");
@@ -115,12 +124,14 @@ fn share_groups_break_no_invariant_unless_they_have_a_mistake() {
 }
 
 #[test]
+#[ignore = "slow: .ci/run runs it"]
 fn a_partition_that_believes_the_timestamps_of_its_producers_forgets_them_too_early() {
     let (code, out) = sim(&["swarm", "--seeds", "0..200", "--mutant", "m180"]);
     assert!(code == Some(1) && out.contains("X25"), "{out}");
 }
 
 #[test]
+#[ignore = "slow: .ci/run runs it"]
 fn the_same_seed_has_the_same_history() {
     let first = sim(&["run", "--seed", "7"]);
     assert_eq!(first, sim(&["run", "--seed", "7"]));
