@@ -282,35 +282,52 @@ async fn only_founders_may_connect_where_learners_are_not_admitted() {
     stop_all(vec![learner, node]).await;
 }
 
-/// A broker was replaced on another machine while its old process was still connected. The others dropped that connection,
-/// still counted it as open, and never called again.
-#[tokio::test(flavor = "multi_thread")]
-async fn a_node_calls_the_new_address_of_a_peer_that_is_still_connected() {
-    let cluster = Cluster::new(1);
-    let (manager, caller, old) = (cluster.start(1).await, cluster.start(11).await, cluster.start(12).await);
-    let elsewhere = raft_net::NodeConfig { id: id(12), ..cluster.config(13) };
-    caller.add_peer(id(12), old.address().try_into().unwrap()).await;
-    until("is connected", &caller, |node| node.read_status(|status| status.live.contains(&id(12)))).await;
+/// The node with the lower id opens the connection, so these ids of node 11's peer cover both directions.
+const PEER_IDS: [u64; 2] = [10, 12];
 
-    let new = run(elsewhere).await.unwrap();
-    caller.add_peer(id(12), new.address().try_into().unwrap()).await;
-    until("is called", &new, |node| node.read_status(|status| status.live.contains(&id(11)))).await;
-    stop_all(vec![old, new, caller, manager]).await;
+fn is_connected(to: u64) -> impl Fn(&NodeHandle) -> bool {
+    move |node| node.live().contains(&id(to))
 }
 
-/// The name of a broker led to a new machine, some time after its disk was replaced. Those who call it stayed connected to the
-/// old process.
+/// A broker is replaced on another machine while its old process is still connected, and keeps calling.
+#[tokio::test(flavor = "multi_thread")]
+async fn a_node_calls_the_new_address_of_a_peer_that_is_still_connected() {
+    for peer in PEER_IDS {
+        let cluster = Cluster::new(1);
+        let manager = cluster.start(1).await;
+        let caller = cluster.start(11).await;
+        let old = cluster.start(peer).await;
+        caller.add_peer(id(peer), old.address().try_into().unwrap()).await;
+        until("is connected", &caller, is_connected(peer)).await;
+
+        let new = run(raft_net::NodeConfig { id: id(peer), ..cluster.config(13) }).await.unwrap();
+        caller.add_peer(id(peer), new.address().try_into().unwrap()).await;
+
+        until("is called", &new, is_connected(11)).await;
+        until("is disconnected", &old, |node| !is_connected(11)(node)).await;
+        stop_all(vec![old, new, caller, manager]).await;
+    }
+}
+
+/// The host name of a broker leads to a new machine, some time after the broker's disk was replaced.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_node_finds_the_right_disk_of_a_peer_behind_the_same_address() {
+    for peer in PEER_IDS {
+        move_the_host_name_of(peer).await;
+    }
+}
+
+async fn move_the_host_name_of(peer: u64) {
     let cluster = Cluster::new(1);
-    let (manager, caller, old) = (cluster.start(1).await, cluster.start(11).await, cluster.start(12).await);
-    let is_connected = |to| move |node: &NodeHandle| node.live().contains(&id(to));
+    let manager = cluster.start(1).await;
+    let caller = cluster.start(11).await;
+    let old = cluster.start(peer).await;
     until("has joined", &old, is_connected(1)).await;
-    let new = run(raft_net::NodeConfig { id: id(12), ..cluster.config(13) }).await.unwrap();
+    let new = run(raft_net::NodeConfig { id: id(peer), ..cluster.config(13) }).await.unwrap();
 
     let name = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
     caller.prefer_disks(vec![new.replica()]).await;
-    caller.add_peer(id(12), name.local_addr().unwrap().try_into().unwrap()).await;
+    caller.add_peer(id(peer), name.local_addr().unwrap().try_into().unwrap()).await;
     let (leads_to, target) = tokio::sync::watch::channel(old.address());
     tokio::spawn(async move {
         while let Ok((mut from, _)) = name.accept().await {

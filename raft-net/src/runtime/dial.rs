@@ -30,7 +30,7 @@ const BACKOFF_MIN: Duration = Duration::from_millis(20);
 const BACKOFF_MAX: Duration = Duration::from_millis(500);
 /// After a connection that lived this long, the pause starts again at [`BACKOFF_MIN`].
 const GOOD: Duration = Duration::from_secs(1);
-/// How often a node that is connected to the wrong disk of a peer looks for the right one.
+/// How often a node that may be connected to a replaced process of a peer looks for the successor.
 const LOOK_AGAIN: Duration = Duration::from_secs(1);
 
 /// How often a node looks for a peer that should have called it.
@@ -49,15 +49,23 @@ pub(crate) fn calls(me: NodeId, role: ClusterRole, peer: NodeId, peer_is_founder
     }
 }
 
+/// Whether this node has called the peer at another address before.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) enum AddressKind {
+    First,
+    Changed,
+}
+
 /// Calls `peer` for as long as the node runs, at `address` and at the one in the address book. Without a book, it returns once the
 /// cluster is formed if the peer calls this node instead.
 pub(crate) async fn keep_calling(
     peer: NodeId,
     address: Option<HostPort>,
+    kind: AddressKind,
     shared: Arc<Shared>,
     mut is_formed: watch::Receiver<bool>,
 ) {
-    let mut caller = Caller::new(peer, address, shared);
+    let mut caller = Caller::new(peer, address, kind, shared);
     let began = Instant::now();
     while !*is_formed.borrow_and_update() {
         if caller.shared.is_founder(peer) {
@@ -79,14 +87,17 @@ pub(crate) async fn keep_calling(
 struct Caller {
     peer: NodeId,
     configured: Option<HostPort>,
+    kind: AddressKind,
+    /// The disk that last answered a search for the peer's successor.
+    found: Option<DiskId>,
     /// The addresses to try in turn, each with the last error there. The first is in use.
     targets: Vec<(Resolver, String)>,
     shared: Arc<Shared>,
 }
 
 impl Caller {
-    fn new(peer: NodeId, configured: Option<HostPort>, shared: Arc<Shared>) -> Self {
-        Self { peer, configured, targets: Vec::new(), shared }
+    fn new(peer: NodeId, configured: Option<HostPort>, kind: AddressKind, shared: Arc<Shared>) -> Self {
+        Self { peer, configured, kind, found: None, targets: Vec::new(), shared }
     }
 
     /// Follows the address book. It adds to a configured address only if the peer has moved, because the configured one may be
@@ -136,11 +147,21 @@ impl Caller {
     /// `is_first` says whether it is this node's turn to call.
     async fn stay_connected(&mut self, is_first: bool) {
         let (mut pause, mut seen) = (BACKOFF_MIN, Instant::now());
+        let mut searched = Instant::now();
         loop {
             if !is_first {
                 tokio::time::sleep(jittered(FALLBACK)).await;
             }
-            if self.shared.is_live(self.peer) || self.shared.is_cut(self.peer) {
+
+            // A connection that exists now was opened by the peer, perhaps by a process that has been replaced.
+            let mut is_replaced = false;
+            if searched.elapsed() >= LOOK_AGAIN {
+                is_replaced = self.find_successor().await;
+                searched = Instant::now();
+            }
+
+            let is_connected = self.shared.connected_disk(self.peer).is_some() && !is_replaced;
+            if is_connected || self.shared.is_cut(self.peer) {
                 seen = Instant::now();
             } else {
                 let began = Instant::now();
@@ -172,25 +193,54 @@ impl Caller {
 
         tokio::select! {
             () = link::run(stream, hello.replica, &address, &shared) => {}
-            () = self.right_disk_answers(hello.replica.disk) => {}
+            () = self.wait_for_successor() => {}
         }
     }
 
-    /// Returns when this node is connected to the wrong disk, and the same address leads to the right one. That happens if
-    /// a host name moves to a new machine while the old process still runs.
-    async fn right_disk_answers(&mut self, connected: DiskId) {
+    async fn wait_for_successor(&mut self) {
         loop {
             tokio::time::sleep(LOOK_AGAIN).await;
-            let Some(right) = self.shared.right_disk(self.peer).filter(|right| *right != connected) else {
-                continue;
-            };
-            let Some((resolver, _)) = self.targets.first_mut() else { continue };
-            let answer = call(&self.shared, resolver, self.peer, Purpose::Form).await;
-            if answer.is_ok_and(|(_, hello)| hello.replica.disk == right) {
-                return tracing::info!(peer = %self.peer, "disconnected: the peer's address now leads to the node with the \
-                    expected disk");
+            if self.find_successor().await {
+                return;
             }
         }
+    }
+
+    /// Whether another process has replaced the connected process of the peer. If so, the next call goes to that
+    /// successor. For example, a host name has moved to a new machine while the old process still runs.
+    ///
+    /// The successor is the process with the right disk. If no disk is known to be right, the successor is the process
+    /// at the address to which the program has moved the peer.
+    async fn find_successor(&mut self) -> bool {
+        let Some(connected) = self.shared.connected_disk(self.peer) else { return false };
+        let right = self.shared.right_disk(self.peer);
+        let may_be_replaced = match right {
+            Some(right) => right != connected,
+            None => self.kind == AddressKind::Changed && self.found != Some(connected),
+        };
+        if !may_be_replaced || self.shared.is_cut(self.peer) {
+            return false;
+        }
+
+        self.update_targets();
+        for position in 0..self.targets.len() {
+            let (resolver, _) = &mut self.targets[position];
+            if right.is_none() && self.configured.as_ref() != Some(resolver.address()) {
+                continue;
+            }
+
+            let Ok((_, hello)) = call(&self.shared, resolver, self.peer, Purpose::Form).await else {
+                continue;
+            };
+            let disk = hello.replica.disk;
+            self.found = Some(disk);
+            if disk != connected && right.is_none_or(|right| right == disk) {
+                tracing::info!(peer = %self.peer, %disk, "reconnecting: another process has replaced the peer");
+                self.targets.rotate_left(position);
+                return true;
+            }
+        }
+        false
     }
 }
 

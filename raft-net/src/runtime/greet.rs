@@ -182,12 +182,18 @@ async fn check_answer(
         }
     };
     let found = hello.replica.node;
-    if let Err(reason) = shared.admit(&hello) {
-        if let RefusalReason::OlderCopy { remembered, .. } = reason {
-            let _ = timeout(CALLING, tell_older_copy(shared, stream, found, remembered)).await;
+    match shared.admit(&hello) {
+        Ok(_) => {}
+        // If no disk is known to be right, the process at the peer's address replaces a process that has called.
+        Err(RefusalReason::OtherDisk { .. }) if shared.right_disk(found).is_none() => {}
+        Err(reason) => {
+            if let RefusalReason::OlderCopy { remembered, .. } = reason {
+                let _ = timeout(CALLING, tell_older_copy(shared, stream, found, remembered)).await;
+            }
+            return Err(CallError::Reason(reason));
         }
-        return Err(CallError::Reason(reason));
     }
+
     if found != expected {
         return Err(CallError::OtherNode { expected, found });
     }

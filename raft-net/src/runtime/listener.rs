@@ -87,7 +87,7 @@ async fn serve(shared: &Arc<Shared>, accepted: Accepted, from: Source, stranger:
         return stream.close().await;
     }
 
-    if !shared.is_live(peer.node) || is_meant(&mut stream).await {
+    if shared.connected_disk(peer.node).is_none() || is_meant(&mut stream).await {
         link::run(stream, peer, &from.to_string(), shared).await;
     }
 }

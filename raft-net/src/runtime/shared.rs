@@ -189,8 +189,8 @@ impl Shared {
         self.write(|standing| standing.addresses = Some(entries));
     }
 
-    pub(crate) fn is_live(&self, node: NodeId) -> bool {
-        self.read(|standing| standing.policy.connected.contains_key(&node))
+    pub(crate) fn connected_disk(&self, node: NodeId) -> Option<DiskId> {
+        self.read(|standing| standing.policy.connected.get(&node).copied())
     }
 
     pub(crate) fn is_cut(&self, node: NodeId) -> bool {

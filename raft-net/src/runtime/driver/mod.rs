@@ -225,7 +225,13 @@ impl Driver {
         if node == self.node.replica().node || self.calls.get(&node).is_some_and(is_known) {
             return;
         }
-        let calling = dial::keep_calling(node, address.clone(), self.shared.clone(), self.is_formed());
+
+        let kind = if self.calls.contains_key(&node) {
+            dial::AddressKind::Changed
+        } else {
+            dial::AddressKind::First
+        };
+        let calling = dial::keep_calling(node, address.clone(), kind, self.shared.clone(), self.is_formed());
         let task = self.spawn(calling);
         if let Some(replaced) = self.calls.insert(node, Call { address, task }) {
             replaced.task.abort();

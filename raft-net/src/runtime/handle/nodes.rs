@@ -56,8 +56,8 @@ impl NodeHandle {
         let _ = self.inbox.send(Request::ForgetPeer { node }).await;
     }
 
-    /// Tells the node where another one listens, until it stops. The two then stay connected. With another address
-    /// for the same node, it no longer calls the former one.
+    /// Tells the node where another one listens, until it stops. The two then stay connected. If you pass another
+    /// address for the same peer, the node connects to the process at the new address, even if the old process still runs.
     ///
     /// Nodes find each other by themselves, unless you turn their [address book](crate::NodeBuilder::address_book) off. Then,
     /// for two nodes that are no founders and share a group, call this on both, after each start. Only the one with the lower
