@@ -75,8 +75,8 @@ impl<V> World<V> {
             return;
         };
 
-        // The leader may not have noticed yet that the successor has restarted.
-        if health.last_contact.is_none() {
+        // For a short time, the leader may rely on what the successor reported before its restart.
+        if health.last_contact.is_none() && self.now - process.began <= OUTDATED_FOR {
             return;
         }
 
