@@ -124,6 +124,7 @@ fn topic_configs_decide_which_records_are_accepted() {
 }
 
 #[test]
+#[ignore = "slow: .ci/run runs it"]
 fn a_batch_of_more_than_ten_mib_reaches_a_replica_that_was_away() {
     let mut cluster = Cluster::start();
     let (id, at) = create(&cluster, "large", 3, &["max.message.bytes=11000000"]);
@@ -134,7 +135,13 @@ fn a_batch_of_more_than_ten_mib_reaches_a_replica_that_was_away() {
     assert_eq!(produce(&at, "large", 0, PLAIN.batch(-1, &[&"x".repeat(11_000_000)])), Err(10));
     cluster.restart();
     until("all replicas have it", || (brokers_with(&cluster, "THE END") == 3).then_some(()));
-    assert!(fetch(&serving(&cluster, "large").1, "large", 0, 0) == Ok(vec![(0, line)]));
+
+    // Leadership can move between the two requests, because the preferred leader has just restarted.
+    let fetched = until("the leader responds", || {
+        Some(fetch(&serving(&cluster, "large").1, "large", 0, 0))
+            .filter(|fetched| *fetched != Err(NOT_LEADER))
+    });
+    assert!(fetched.expect("the fetch succeeds") == [(0, line)]);
 }
 
 #[test]

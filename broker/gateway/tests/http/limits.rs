@@ -77,11 +77,14 @@ async fn a_client_that_does_not_send_its_bodies_delays_only_itself() {
 #[tokio::test]
 #[cfg_attr(target_os = "macos", ignore = "needs the loopback address 127.0.0.2")]
 async fn waiting_consumers_leave_room_for_other_requests_and_all_get_the_next_message() {
-    let server = Server::with_lines().await;
+    // One thread builds all responses side by side, so the first deadline covers the work for every consumer.
+    // The 20 consumers that this limit allows still outnumber the watches, the calls and the readers.
+    let limits = HttpLimits { connections: 40, ..LIMITS };
+    let server = Server::start_with(FakeBroker::with_lines(Commits::AtOnce), None, limits).await;
     server.register("reader").await;
     let request = b"GET /topics/lines/messages?consumer=reader&wait_ms=30000 HTTP/1.1\r\nHost: h\r\n\r\n";
     let mut waiting = Vec::new();
-    for _ in 0..128 {
+    for _ in 0..20 {
         waiting.push(server.open_from(1, request).await);
     }
     let problems = || server.gateway.usage().iter().filter_map(|usage| usage.problem()).collect::<Vec<_>>();
@@ -91,7 +94,7 @@ async fn waiting_consumers_leave_room_for_other_requests_and_all_get_the_next_me
         }
     };
     timeout(DEADLINE, all_wait).await.expect("they wait");
-    assert!(problems()[0].starts_with("has reached its limit of 128 waiting HTTP consumers of one client"));
+    assert!(problems()[0].starts_with("has reached its limit of 20 waiting HTTP consumers of one client"));
     assert_eq!(status_of(&mut server.open_from(1, request).await).await, "503");
     waiting.push(server.open_from(2, request).await);
 

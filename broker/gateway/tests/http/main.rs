@@ -54,11 +54,15 @@ struct Server {
 
 impl Server {
     async fn start(broker_in_memory: Arc<FakeBroker>) -> Self {
-        Self::start_with(broker_in_memory, None).await
+        Self::start_with(broker_in_memory, None, LIMITS).await
     }
 
     /// With `certificates`, the Kafka port is encrypted. HTTP is not, which makes the tests short.
-    async fn start_with(broker_in_memory: Arc<FakeBroker>, certificates: Option<Arc<Certificates>>) -> Self {
+    async fn start_with(
+        broker_in_memory: Arc<FakeBroker>,
+        certificates: Option<Arc<Certificates>>,
+        limits: HttpLimits,
+    ) -> Self {
         let listener = TcpListener::bind("127.0.0.1:0").await.expect("a free port");
         let kafka = listener.local_addr().expect("bound");
         let listeners = Listeners { inside: listener, outside: None, certificates: certificates.clone() };
@@ -72,7 +76,7 @@ impl Server {
             certificates,
             port,
             is_serving,
-            LIMITS,
+            limits,
         ));
         let http = serve(
             SocketAddr::from(([127, 0, 0, 1], 0)),
@@ -96,7 +100,7 @@ impl Server {
         let authority = Authority::create(dir).expect("an authority");
         authority.node(broker(1), &[], Duration::from_secs(3600)).expect("a certificate");
         let certificates = Arc::new(Certificates::load(dir, broker(1)).expect("a certificate"));
-        Self::start_with(FakeBroker::with_lines(Commits::AtOnce), Some(certificates)).await
+        Self::start_with(FakeBroker::with_lines(Commits::AtOnce), Some(certificates), LIMITS).await
     }
 
     /// Connects from this loopback address, and sends the bytes of a request.
