@@ -138,6 +138,7 @@ fn a_disk_keeps_its_records_while_the_directory_is_not_mounted() {
 }
 
 #[test]
+#[ignore = "slow: .ci/run runs it"]
 fn a_restore_continues_after_a_failure_and_skips_only_what_came_from_the_same_backup() {
     let node = BackedUp::start();
     let shell = &node.shell;
@@ -198,6 +199,7 @@ fn a_restore_undoes_a_trim_and_says_what_retention_will_delete() {
 }
 
 #[test]
+#[ignore = "slow: .ci/run runs it"]
 fn a_repeated_restore_skips_its_own_result_after_the_cluster_has_backed_that_up() {
     let node = BackedUp::start();
     let shell = &node.shell;

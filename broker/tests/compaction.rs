@@ -34,6 +34,7 @@ fn await_pass(cluster: &Cluster, broker: i32, topic: &str) {
 }
 
 #[test]
+#[ignore = "slow: .ci/run runs it"]
 fn the_largest_batch_is_copied_and_an_unreadable_one_stops_only_its_own_partition() {
     let cluster = Cluster::start();
     let (leader, address) =
@@ -66,6 +67,7 @@ fn the_largest_batch_is_copied_and_an_unreadable_one_stops_only_its_own_partitio
 }
 
 #[test]
+#[ignore = "slow: .ci/run runs it"]
 fn a_broker_with_old_metadata_does_not_compact_a_topic_that_keeps_everything_now() {
     let cluster = Cluster::start();
     let (stale, address) = create(&cluster, "changed", 3, &EAGER);

@@ -128,6 +128,7 @@ fn a_link_stops_when_its_source_has_replaced_copied_records() {
 }
 
 #[test]
+#[ignore = "slow: .ci/run runs it"]
 fn a_topic_from_a_rehearsal_is_skipped_only_while_its_source_has_nothing_new() {
     let [source, destination] = clusters();
     copy(&source, &destination, "a\nb\nc\n");
@@ -175,6 +176,7 @@ fn groups_follow_resets_at_the_source_until_they_have_moved() {
 }
 
 #[test]
+#[ignore = "slow: .ci/run runs it"]
 fn a_delayed_link_does_not_set_back_a_position_that_another_link_has_copied() {
     let [source, destination] = clusters();
     let follow = |offset| {
@@ -201,6 +203,7 @@ fn a_delayed_link_does_not_set_back_a_position_that_another_link_has_copied() {
 }
 
 #[test]
+#[ignore = "slow: .ci/run runs it"]
 fn records_that_the_source_has_deleted_first_must_be_accepted() {
     let [source, destination] = clusters();
     copy(&source, &destination, "a\nb\nc\n");
@@ -216,6 +219,7 @@ fn records_that_the_source_has_deleted_first_must_be_accepted() {
 }
 
 #[test]
+#[ignore = "slow: .ci/run runs it"]
 fn a_comparison_names_the_record_that_neither_epochs_nor_the_last_batch_reveal() {
     let [mut source, destination] = [(); 2].map(|()| Shell::start());
     source.ok("topic create orders -p 1 --config cleanup.policy=compact");
@@ -260,6 +264,7 @@ fn a_copy_can_begin_at_an_offset_and_a_forced_promotion_spares_other_sources() {
 }
 
 #[test]
+#[ignore = "slow: .ci/run runs it"]
 fn a_link_without_its_source_stores_no_problem_on_a_promoted_topic() {
     let [source, destination] = clusters();
     source.ok("topic create clicks -p 1");
@@ -317,6 +322,7 @@ fn the_way_back_keeps_each_record_once_and_moves_the_groups() {
 }
 
 #[test]
+#[ignore = "slow: .ci/run runs it"]
 fn a_record_that_was_compacted_after_it_went_back_is_not_foreign() {
     let [source, destination] = [(); 2].map(|()| Shell::start());
     source.ok("topic create orders -p 1 -c cleanup.policy=compact");

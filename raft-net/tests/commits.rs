@@ -53,6 +53,7 @@ fn told(net: &mut Net, leader: u64) -> Vec<u64> {
 }
 
 #[test]
+#[ignore = "slow: .ci/run runs it"]
 fn only_a_follower_with_readers_is_told_and_only_for_a_while_after_they_have_left() {
     let (mut net, has_readers) = sleeping();
     assert_eq!(told(&mut net, 1), [1]);

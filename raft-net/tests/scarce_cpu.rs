@@ -231,11 +231,13 @@ fn nodes_with_a_tenth_of_a_core_elect_leaders_for_900_groups_and_keep_them() {
 }
 
 #[test]
+#[ignore = "slow: .ci/run runs it"]
 fn so_do_nodes_with_even_less() {
     restart_under(450, [3 * MS; NODES]);
 }
 
 #[test]
+#[ignore = "slow: .ci/run runs it"]
 fn a_fast_node_waits_for_slow_peers() {
     restart_under(450, [5 * MS, 5 * MS, PERIOD]);
     restart_under(450, [5 * MS, PERIOD, PERIOD]);

@@ -65,6 +65,7 @@ fn crash_in_every_way(world: &World) -> u64 {
 }
 
 #[test]
+#[ignore = "slow: .ci/run runs it"]
 fn no_crash_loses_what_was_reported_durable_or_leaves_a_false_doubt() {
     let seeds = std::env::var("CRASH_SEEDS").ok().and_then(|seeds| seeds.parse().ok()).unwrap_or(2);
     let (mut all_points, mut all_ways) = (0, 0);

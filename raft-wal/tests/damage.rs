@@ -118,6 +118,7 @@ fn cure(fs: &MemoryDisk, last: u64) -> Cure {
 }
 
 #[test]
+#[ignore = "slow: .ci/run runs it"]
 fn any_flipped_bit_below_a_durable_mark_is_mended_or_puts_the_log_in_doubt() {
     let (fs, mut wal) = written(30);
     assert!(wal.needs_mark());

@@ -204,6 +204,7 @@ fn disks_with_the_same_writes_fold_at_different_times() {
 
 /// The load of 4,000 partitions on the default journal, at a sixteenth of the groups and of the sizes.
 #[test]
+#[ignore = "slow: .ci/run runs it"]
 fn a_grown_journal_syncs_far_fewer_segments_in_the_same_memory() {
     let [fixed, grown] = [JournalGrowth::Never, JournalGrowth::UpTo(u64::MAX)].map(|growth| {
         let disk = MemoryDisk::new();

@@ -78,6 +78,7 @@ mod tests {
         #![proptest_config(ProptestConfig::with_cases(2))]
 
         #[test]
+        #[ignore = "slow: .ci/run runs it"]
         fn the_database_survives_faults(seed: u64, steps in steps(3, (0..5_u32, "[ab]").prop_map(|(seat, guest)| Command::Book { seat, guest }), 0..20)) {
             let guests = |seats: &Seats| (0..5).map(|seat| seats.guest(seat).unwrap()).collect::<Vec<_>>();
             let mut cluster = Cluster::on_disk(seed, 3, open, guests);

@@ -352,6 +352,7 @@ proptest! {
     }
 
     #[test]
+    #[ignore = "slow: .ci/run runs it"]
     fn no_frame_with_a_flipped_bit_is_accepted(frame in frame(), next in frame()) {
         let bytes = wire(&frame);
         for bit in 0..bytes.len() * 8 {

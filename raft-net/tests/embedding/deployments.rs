@@ -63,6 +63,7 @@ fn find(new: fn(u64, u64) -> Deployment, mutant: Mutant, is_expected: fn(&Violat
 }
 
 #[test]
+#[ignore = "slow: .ci/run runs it"]
 fn a_newcomer_without_the_first_state_is_found() {
     for new in [in_memory::<true>, on_disk] {
         find(new, Mutant::JoinsWithoutState, |it| matches!(it, Violation::Diverged { .. }));
@@ -70,6 +71,7 @@ fn a_newcomer_without_the_first_state_is_found() {
 }
 
 #[test]
+#[ignore = "slow: .ci/run runs it"]
 fn a_replica_that_leads_while_it_loads_is_found() {
     find(on_disk, Mutant::LeadsWhileLoading, |it| {
         matches!(it, Violation::NotLoaded { role: "goes on leading", .. })
@@ -84,6 +86,7 @@ fn a_learner_that_is_promoted_while_it_loads_is_found() {
 }
 
 #[test]
+#[ignore = "slow: .ci/run runs it"]
 fn a_node_that_panics_after_the_loss_of_its_database_is_found() {
     find(
         on_disk,
@@ -93,6 +96,7 @@ fn a_node_that_panics_after_the_loss_of_its_database_is_found() {
 }
 
 #[test]
+#[ignore = "slow: .ci/run runs it"]
 fn a_snapshot_of_a_canary_that_fences_an_old_node_is_found() {
     find(in_memory::<true>, Mutant::SnapshotsWithoutConsent, |it| matches!(it, Violation::Fenced { .. }));
 }

@@ -51,6 +51,7 @@ proptest! {
     #![proptest_config(ProptestConfig::with_cases(std::env::var("OPERATIONS").map_or(40, |cases| cases.parse().unwrap())))]
 
     #[test]
+    #[ignore = "slow: .ci/run runs it"]
     fn sound_programs_pass_all_steps(seed: u64, kind in 0..4_usize, (nodes, steps) in (1..=5_u64).prop_flat_map(|n| (Just(n), all_steps(n, 0..9_u64, 0..120)))) {
         run([in_memory::<false>, in_memory::<true>, on_disk, upgraded_on_disk][kind], seed, nodes, &steps, None)?;
     }
@@ -77,11 +78,13 @@ fn find(new: fn(u64, u64) -> Deployment, mutant: Option<Mutant>, expected: &str)
 }
 
 #[test]
+#[ignore = "slow: .ci/run runs it"]
 fn a_backup_that_is_adopted_on_top_of_a_log_is_found() {
     find(on_disk, Some(Mutant::AdoptsIntoAnyLog), "has diverged");
 }
 
 #[test]
+#[ignore = "slow: .ci/run runs it"]
 fn a_second_group_under_a_live_id_is_found() {
     find(in_memory::<true>, Some(Mutant::FoundsWithoutSurvey), "founds a second group");
 }
@@ -92,16 +95,19 @@ fn a_remote_command_that_is_misread_is_found() {
 }
 
 #[test]
+#[ignore = "slow: .ci/run runs it"]
 fn a_preferred_replica_that_cannot_serve_is_found() {
     find(on_disk, Some(Mutant::PrefersLagging), "but has applied only");
 }
 
 #[test]
+#[ignore = "slow: .ci/run runs it"]
 fn a_preferred_node_that_leads_again_after_handing_over_is_found() {
     find(on_disk, Some(Mutant::KeepsPriorities), "although it has handed over");
 }
 
 #[test]
+#[ignore = "slow: .ci/run runs it"]
 fn a_snapshot_of_a_clean_stop_that_is_kept_before_its_sync_is_found() {
     find(in_memory::<true>, Some(Mutant::KeepsUnsyncedStates), "has lost its snapshot");
 }

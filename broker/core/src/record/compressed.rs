@@ -489,6 +489,7 @@ mod tests {
     }
 
     #[test]
+    #[ignore = "slow: .ci/run runs it"]
     fn only_the_beginning_of_a_batch_that_decompresses_to_gigabytes_is_checked() {
         let plain = zeros(256 << 20);
         let bytes = sample::compressed(4, &plain);

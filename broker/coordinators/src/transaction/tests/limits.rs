@@ -13,6 +13,7 @@ fn init(broker: &mut Broker, number: u32) -> Result<ProducerIdentity, Transactio
 
 /// Flink takes a new id for each checkpoint.
 #[test]
+#[ignore = "slow: .ci/run runs it"]
 fn a_million_ids_pass_through_a_small_store() {
     let mut broker = Broker { store: TransactionStore::new(10_000), ..Broker::new() };
     for number in 0..1_000_000 {

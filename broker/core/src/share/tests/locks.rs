@@ -197,6 +197,7 @@ fn a_returned_record_keeps_its_deliveries() {
 }
 
 #[test]
+#[ignore = "slow: .ci/run runs it"]
 fn the_accept_of_a_slow_record_is_remembered_as_long_as_any_other() {
     let mut bench = Bench::new(&[4_200], POLICY);
     bench.acquire(ANN, 1);

@@ -81,6 +81,7 @@ fn update_a_large_table(burst: usize, steps_per_leader: usize, updates: impl Ite
 }
 
 #[test]
+#[ignore = "slow: .ci/run runs it"]
 fn a_table_of_a_third_of_the_disk_stays_compacted_however_fast_it_is_updated() {
     for (burst, steps_per_leader) in [(0, usize::MAX), (1, usize::MAX), (300, usize::MAX), (300, 70)] {
         update_a_large_table(burst, steps_per_leader, (0..).map(|nth| nth * 37 % 100));
