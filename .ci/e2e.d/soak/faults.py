@@ -39,6 +39,7 @@ def pause(site, node, _):
 
 @contextmanager
 def disk_failure(site, node, _):
+    site.nodes[node].expect_exit(74)
     site.disks[node].fail()
     yield
     site.nodes[node].kill()

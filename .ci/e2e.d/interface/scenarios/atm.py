@@ -40,4 +40,5 @@ def _replies(observer: Observer, bank: Bank) -> None:
     bank.atms[1].pause()
     execute("deposit a 1", "--timeout", "100ms", status=3)
     bank.atms[1].resume()
+    bank.atms[1].expect_exit(137)
     execute("crash")
