@@ -9,6 +9,7 @@ use std::process::ExitCode;
 use broker::cli::Failure;
 use broker::cli::serve::{self as broker_node, as_server};
 use broker_server::Broker;
+use flotilla_ops::directory_watch::DirectoryWatch;
 use flotilla_ops::note;
 use flotilla_ops::process::{ReloadSignal, StopSignals};
 use manager::serve::Manager;
@@ -54,18 +55,28 @@ async fn serve(
     broker: &mut Option<Broker>,
 ) -> Result<(), Failure> {
     let mut addresses = Vec::new();
+    let mut _manager_watch = None;
+    let mut broker_watch = None;
+
     if let Some(config) = plan.manager {
         let scheme = if config.trust.certificates().is_some() { "https" } else { "http" };
         addresses.push(format!("console on {scheme}://{}", plan.machine.reach(config.http)));
         addresses.push(format!("manager {} in {}", config.id, config.dir.display()));
+
+        let dir = config.dir.clone();
         let started = manager::serve::run(config).await;
         *manager = Some(started.map_err(|why| Failure::new(why.to_string()))?);
+        _manager_watch = Some(DirectoryWatch::start(&dir)?);
     }
     if let Some((args, wal)) = plan.broker {
         addresses.splice(..0, args.advertise.iter().map(|address| format!("Kafka on {address}")));
         addresses.push(format!("broker {} in {}", args.id, args.data.display()));
+
+        let dir = args.data.clone();
         *broker = Some(broker_node::start(args, wal).await?);
+        broker_watch = Some(DirectoryWatch::start(&dir)?);
     }
+
     let announce = || note!("Flotilla is ready: {}", addresses.join(", "));
     let broker_ends = async {
         let Some(running) = broker else {
@@ -85,6 +96,8 @@ async fn serve(
         }
         // The broker was decommissioned. A manager beside it still votes.
         if let Some(retired) = broker.take_if(|_| manager.is_some()) {
+            // The operator may now delete the broker's directory.
+            drop(broker_watch);
             retired.stop().await;
             note!(
                 "The broker was decommissioned, and the manager keeps running. Before the next start, set id to the \

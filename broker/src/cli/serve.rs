@@ -8,6 +8,7 @@ use broker_kafka::Tokens;
 use broker_server::{
     Broker, BrokerConfig, DEFAULT_COORDINATORS, OutsideListener, StartBrokerError, TopicDefaults,
 };
+use flotilla_ops::directory_watch::{DirectoryWatch, WatchError};
 use flotilla_ops::log_level::{self, LogLevel};
 use flotilla_ops::memory::Memory;
 use flotilla_ops::process::{LogFormat, ReloadSignal, StopSignals};
@@ -34,7 +35,10 @@ pub(super) async fn run(args: ServeArgs) -> Result<(), Failure> {
     let mut stop = StopSignals::listen()?;
     // There is no file to reload, but the signal must not end the process.
     ReloadSignal::listen()?;
+
+    let dir = args.data.clone();
     let broker = start(args, raft_wal::Options::default()).await?;
+    let _watch = DirectoryWatch::start(&dir)?;
     flotilla_ops::optimisation::note_if_missing();
 
     let ended = tokio::select! {
@@ -146,6 +150,12 @@ fn config(
         journal_growth: options
             .journal_limit
             .map_or(raft_wal::JournalGrowth::WithDisk, raft_wal::JournalGrowth::UpTo),
+    }
+}
+
+impl From<WatchError> for Failure {
+    fn from(error: WatchError) -> Self {
+        Failure::new(error.to_string())
     }
 }
 

@@ -8,6 +8,7 @@ use std::time::Duration;
 use anyhow::Context;
 use clap::Args;
 use clap::builder::TypedValueParser;
+use flotilla_ops::directory_watch::DirectoryWatch;
 use flotilla_ops::flags::data_dir;
 use flotilla_ops::flags::trust::TrustArgs;
 use flotilla_ops::http::guard::AllowedHost;
@@ -132,6 +133,8 @@ async fn run(flags: Serve) -> anyhow::Result<()> {
         started = serve::run(config) => started?,
         () = stop.next() => return Ok(()),
     };
+    let _watch = DirectoryWatch::start(&data)?;
+
     let Manager { peer_addr, http_addr, .. } = &manager;
     note!("manager {id} is ready: peers on {peer_addr}, {scheme}://{http_addr}, data in {}", data.display());
     flotilla_ops::optimisation::note_if_missing();

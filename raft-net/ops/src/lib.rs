@@ -4,6 +4,7 @@
 #![forbid(unsafe_code)]
 
 pub mod confirm;
+pub mod directory_watch;
 pub mod expiry;
 pub mod explain;
 pub mod flags;

@@ -26,6 +26,9 @@ use crate::older_copy::OlderCopy;
 const EXIT_IO_ERROR: i32 = 74;
 /// The node has one batch in flight. The second place is for the mark that closes the log.
 const BATCHES: usize = 2;
+/// The system also reports "No space left on device" when bytes are free but inodes are not.
+const REMEDY: &str = "start it again. If that fails too, check that the disk has free space and free inodes (df -i). \
+                      If the disk is faulty and other nodes have the data, replace the disk and let the node rejoin";
 
 /// Why a node cannot use its disk any more.
 #[derive(Debug, thiserror::Error)]
@@ -33,8 +36,7 @@ const BATCHES: usize = 2;
 pub enum DiskFailure {
     /// A request has failed.
     #[error(
-        "could not {request} {}: {why}. The content of the disk is unknown now, so the process exits: start it again. If that \
-         fails too and the disk is not just full, replace the disk and let the node rejoin",
+        "could not {request} {}: {why}. The content of the disk is unknown now, so the process exits: {REMEDY}",
         .path.display()
     )]
     Request {
@@ -46,16 +48,10 @@ pub enum DiskFailure {
         why: io::Error,
     },
     /// A snapshot could not be written.
-    #[error(
-        "could not write a snapshot: {0}. The process exits: start it again. If that fails too and the disk is not just full, \
-         replace the disk and let the node rejoin"
-    )]
+    #[error("could not write a snapshot: {0}. The process exits: {REMEDY}")]
     Snapshot(io::Error),
     /// The maintenance of the log has failed.
-    #[error(
-        "{0}. The process exits: start it again. If that fails too and the disk is not just full, replace the disk and let \
-         the node rejoin"
-    )]
+    #[error("{0}. The process exits: {REMEDY}")]
     Maintenance(OpenError),
     /// The data directory is an older copy of itself.
     #[error(transparent)]
