@@ -198,6 +198,10 @@ async fn start(config: ManagerConfig, control: Option<DevControl>) -> Result<Man
         return Err(ServeError::Exposed { address: http });
     }
     let certificates = trust.certificates().cloned();
+    if let Some((certificates, address)) = certificates.as_ref().zip(managers.address(id)) {
+        certificates.require_host(address.host());
+    }
+
     let token_file = token_file.unwrap_or_else(|| dir.join(TOKEN_FILE));
     let mut node = NodeConfig {
         id,

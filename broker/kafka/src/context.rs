@@ -13,7 +13,7 @@ use crate::limits::Limits;
 use crate::network_configs::RequestConfigs;
 use crate::offsets_readers::OffsetsReaders;
 use crate::pool::{Pool, Share};
-use crate::refusals::Harm;
+use crate::refusals::{Harm, Refusals};
 use crate::request_metrics::RequestMetrics;
 use crate::response_budget::ResponseBudget;
 use crate::sasl::Authenticator;
@@ -51,6 +51,8 @@ pub(crate) struct ServerContext {
     pub(crate) share_sessions: Arc<ShareSessions>,
     /// The last client that has fetched from `__consumer_offsets`.
     pub(crate) offsets_readers: Arc<OffsetsReaders>,
+    /// The TLS handshakes that clients have aborted.
+    pub(crate) rejected_handshakes: Arc<Refusals>,
 }
 
 impl ServerContext {
@@ -71,6 +73,7 @@ impl ServerContext {
             newest: Arc::default(),
             share_sessions: Arc::default(),
             offsets_readers: Arc::default(),
+            rejected_handshakes: Arc::default(),
             limits,
         }
     }
@@ -97,6 +100,7 @@ impl ServerContext {
             newest: self.newest.clone(),
             share_sessions: self.share_sessions.clone(),
             offsets_readers: self.offsets_readers.clone(),
+            rejected_handshakes: self.rejected_handshakes.clone(),
         }
     }
 

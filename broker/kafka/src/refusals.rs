@@ -1,4 +1,4 @@
-//! What a memory pool refuses, for the metrics and the status.
+//! Counts refusals, such as those of a memory pool, for the metrics and the status.
 
 use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
@@ -17,7 +17,7 @@ pub(crate) enum Harm {
     Costs(&'static str),
 }
 
-/// The refusals of one pool: how many there were, and when the last one was.
+/// The refusals of one kind: how many there were, and when the last one was.
 #[derive(Debug, Default)]
 pub(crate) struct Refusals(Mutex<(u64, Option<Instant>)>);
 

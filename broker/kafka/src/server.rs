@@ -19,7 +19,7 @@ use tokio::io::DuplexStream;
 use tokio::net::{TcpListener, TcpStream};
 use tokio::task::JoinSet;
 use tokio::time::timeout;
-use tokio_rustls::TlsAcceptor;
+use tokio_rustls::{TlsAcceptor, rustls};
 use tokio_util::sync::CancellationToken;
 
 use crate::apis::SERVED;
@@ -140,6 +140,11 @@ impl Port {
                 pool.name
             ));
         }
+    }
+
+    /// Whether a client has lately aborted its TLS handshake, as it does when it rejects the broker's certificate.
+    pub fn is_certificate_rejected(&self) -> bool {
+        self.context.rejected_handshakes.is_recent()
     }
 
     /// Says that a client has lately fetched from `__consumer_offsets`, which looks empty. The text continues "broker 1 ".
@@ -271,6 +276,12 @@ impl Server {
     }
 }
 
+/// Whether the client has aborted a TLS handshake with an alert. Some clients encrypt that alert with the wrong key.
+fn is_rejection(error: &io::Error) -> bool {
+    let cause = error.get_ref().and_then(|cause| cause.downcast_ref());
+    matches!(cause, Some(rustls::Error::AlertReceived(_) | rustls::Error::DecryptError))
+}
+
 async fn serve_one(
     context: Arc<ServerContext>,
     mut stream: TcpStream,
@@ -307,7 +318,12 @@ async fn serve_one(
             let accepting = TlsAcceptor::from(certificates.for_clients()).accept(stream);
             let stream = match timeout(context.limits.login, accepting).await {
                 Ok(Ok(stream)) => stream,
-                Ok(Err(why)) => return tracing::info!(%peer, %why, "close: the TLS handshake failed"),
+                Ok(Err(why)) => {
+                    if is_rejection(&why) {
+                        context.rejected_handshakes.add();
+                    }
+                    return tracing::info!(%peer, %why, "close: the TLS handshake failed");
+                }
                 Err(_) => return tracing::info!(%peer, "close: the TLS handshake timed out"),
             };
             let shown = stream.get_ref().1.peer_certificates().and_then(<[_]>::first).and_then(Owner::of);

@@ -85,6 +85,7 @@ impl Broker {
         let checkpoint = CheckpointFile::new(&config.data, config.wal.moved);
         let (client, registration) = start_node(&config, kafka, &capacity).await?;
         capacity.announce();
+        require_hosts(&listeners, &registration);
         let certificates = config.trust.certificates().cloned();
         let registry = Arc::new(Registry::new(Backups::new(
             config.backup.clone(),
@@ -326,6 +327,17 @@ fn listen(config: &BrokerConfig) -> Result<(Listeners, SocketAddr), StartBrokerE
     };
     let certificates = config.trust.certificates().filter(|_| !config.plain_kafka).cloned();
     Ok((Listeners { inside, outside, certificates }, address))
+}
+
+/// Keeps a renewed certificate from losing a host that Kafka clients verify.
+fn require_hosts(listeners: &Listeners, registration: &BrokerRegistration) {
+    let Some(certificates) = &listeners.certificates else { return };
+    let outside =
+        listeners.outside.as_ref().and_then(|(_, addresses)| addresses.get(registration.replica.node));
+
+    for address in outside.into_iter().chain([&registration.kafka]) {
+        certificates.require_host(address.host());
+    }
 }
 
 /// Starts the Raft node. Also returns what the broker tells the managers about itself.

@@ -36,7 +36,7 @@ impl Findings {
         findings.usage.extend(transactions::metrics::usage(registry));
         findings.usage.extend(backend.group_usage());
         findings.usage.extend(port.usage().into_iter().chain(gateway.usage()));
-        let certificates = CertificateFindings::of(backend.handle());
+        let certificates = CertificateFindings::for_clients(backend.handle(), port.is_certificate_rejected());
         findings.problems.extend(certificates.problems);
         findings.problems.extend(registry.overdue.problems());
         findings.problems.extend(cleaner.problems());

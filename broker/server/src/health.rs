@@ -115,7 +115,9 @@ pub(super) async fn send_alerts(
         notices.splice(..0, unconfirmed.as_ref().map(Unconfirmed::notice));
         let mut alerts =
             Alerts::new(port.offenders(), stopped, cleaner.uncleanable()).with_texts(problems, notices);
-        alerts.has_expired_certificate = CertificateFindings::of(backend.handle()).expired.is_some();
+        let certificates = CertificateFindings::of(backend.handle());
+        alerts.has_expired_certificate = certificates.expired.is_some();
+        alerts.has_refused_certificate = certificates.has_refused_files;
         alerts.unconfirmed_configs = unconfirmed.map(|it| it.values);
         backend.registry().backups.add_alerts(&mut alerts);
         let is_empty = alerts == Alerts::default();

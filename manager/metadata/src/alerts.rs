@@ -34,6 +34,8 @@ pub struct Alerts {
     pub notices: Vec<String>,
     /// Whether its certificate has expired, so that no node can connect to it again.
     pub has_expired_certificate: bool,
+    /// Whether it refuses its new certificate files, so that it must not restart.
+    pub has_refused_certificate: bool,
     /// The time up to which the bucket has all that it leads, in milliseconds since 1970. `None` if it cannot say.
     pub recovery_point_ms: Option<i64>,
     /// What that recovery point covers. `None` from a broker that does not know feature level 11.

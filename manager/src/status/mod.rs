@@ -238,6 +238,7 @@ impl Status {
             let mut tally = tallies.remove(&broker.id()).unwrap_or_default();
             tally.is_needed |= needs_any
                 || cannot_rejoin
+                || reports::has_refused_certificate(view, alerts, broker)
                 || (is_copying || needs_draining) && broker.state == BrokerState::Draining;
             broker_status(view, broker, tally)
         });

@@ -6,10 +6,12 @@ use std::time::Duration;
 use flotilla_ops::expiry::CertificateFindings;
 use flotilla_ops::rounds;
 use manager_metadata::alerts::Alerts;
-use manager_metadata::{FeatureLevel, ManagerClient};
+use manager_metadata::{Broker, FeatureLevel, ManagerClient};
 use raft_core::{GroupId, NodeId};
 use raft_net::NodeHandle;
 use serde::{Deserialize, Serialize};
+
+use super::view::ClusterView;
 
 pub(crate) const REPORT_EVERY: Duration = Duration::from_millis(500);
 
@@ -29,8 +31,25 @@ pub(crate) fn all(handle: &NodeHandle) -> BTreeMap<NodeId, Alerts> {
 }
 
 fn own(handle: &NodeHandle) -> Alerts {
-    let CertificateFindings { problems, notices, expired } = CertificateFindings::of(handle);
-    Alerts { has_expired_certificate: expired.is_some(), ..Alerts::default().with_texts(problems, notices) }
+    let CertificateFindings { problems, notices, expired, has_refused_files } =
+        CertificateFindings::of(handle);
+    Alerts {
+        has_expired_certificate: expired.is_some(),
+        has_refused_certificate: has_refused_files,
+        ..Alerts::default().with_texts(problems, notices)
+    }
+}
+
+/// Whether certificate files would spoil a restart of this broker. A manager on the same host may share the broker's process.
+pub(super) fn has_refused_certificate(
+    view: &ClusterView,
+    alerts: &BTreeMap<NodeId, Alerts>,
+    broker: &Broker,
+) -> bool {
+    let managers = view.managers.iter().filter(|(_, address)| address.host() == broker.peer.host());
+    let mut nodes = managers.map(|(id, _)| id).chain([broker.id()]);
+
+    nodes.any(|node| alerts.get(&node).is_some_and(|alerts| alerts.has_refused_certificate))
 }
 
 /// Reports whenever this manager has alerts or no vote, as long as it is polled.

@@ -66,6 +66,18 @@ fn an_expired_certificate_of_any_node_is_one_problem_and_no_broker_may_stop() {
 }
 
 #[test]
+fn a_broker_may_not_stop_while_it_or_the_manager_on_its_host_refuses_certificate_files() {
+    let must_run = |node| -> Vec<u64> {
+        let refused = Alerts { has_refused_certificate: true, ..Alerts::default() };
+        let status = Status::with_alerts(&cluster_view(), &[(NodeId::new(node), refused)].into());
+        status.brokers.iter().filter(|broker| !broker.may_stop).map(|broker| broker.id).collect()
+    };
+
+    assert_eq!(must_run(3), [3]);
+    assert!(must_run(101).contains(&1));
+}
+
+#[test]
 fn while_a_copy_is_behind_no_other_broker_may_stop() {
     let mut view = cluster_view();
     view.behind.insert(GroupId::new(2, 1), vec![NodeId::new(3)]);

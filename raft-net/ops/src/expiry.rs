@@ -1,34 +1,71 @@
-//! What a node says in the status and in `/healthz` about certificates that expire.
+//! What a node says in the status and in `/healthz` about certificates that expire or were renewed wrongly.
 
 use std::time::{Duration, SystemTime};
 
 use raft_net::{AUTHORITY_FILE, CertificateExpiry, NodeHandle};
 
+use crate::explain;
 use crate::input::time;
 
 /// From this long before a certificate expires, the status has a notice.
 const WARNING: Duration = Duration::from_secs(30 * 86_400);
+const RENEW: &str = "see \"Renew certificates\" in docs/operate/security.md";
 
 /// Each text continues "broker 1 " or "manager 101 ". All are empty for a node without certificates.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct CertificateFindings {
-    /// The certificates that have expired.
+    /// The certificates that have expired or cannot be loaded.
     pub problems: Vec<String>,
-    /// Those that will soon.
+    /// The certificates that will expire soon.
     pub notices: Vec<String>,
     /// The problem of the node's own certificate, if that has expired. The node then takes no new connection, and cannot
     /// start again.
     pub expired: Option<String>,
+    /// Whether the node refuses its certificate files. After a restart, the node would fail or clients would reject it.
+    pub has_refused_files: bool,
 }
 
 impl CertificateFindings {
     /// The findings of a node, by its own clock.
     pub fn of(handle: &NodeHandle) -> Self {
-        handle.certificate_expiry().map(|expiry| Self::at(expiry, SystemTime::now())).unwrap_or_default()
+        let Some(certificates) = handle.certificates() else { return Self::default() };
+        let mut findings = Self::at(certificates.expiry(), SystemTime::now());
+
+        if let Some(error) = certificates.reload_error() {
+            findings.has_refused_files = true;
+            findings.problems.push(format!(
+                "refuses its new certificate files, and still uses the previous certificate ({}): correct the files before \
+                 you restart the node; {RENEW}",
+                explain::certificates(&error)
+            ));
+        }
+        findings
+    }
+
+    /// Like [`Self::of`], and adds why clients may reject the certificate in use. Clients can skip the check of the host, or
+    /// trust a new authority, so these causes are problems only while the certificate `is_rejected`.
+    pub fn for_clients(handle: &NodeHandle, is_rejected: bool) -> Self {
+        let mut findings = Self::of(handle);
+        let Some(certificates) = handle.certificates() else { return findings };
+
+        if let Some(host) = certificates.missing_host() {
+            let texts = if is_rejected { &mut findings.problems } else { &mut findings.notices };
+            texts.push(format!(
+                "has a certificate that is not valid for its advertised host {host}, so clients that verify the host cannot \
+                 connect: create the certificate with --host {host}; {RENEW}"
+            ));
+        }
+
+        if is_rejected && certificates.has_new_authority() {
+            findings.problems.push(format!(
+                "has a certificate from a new authority, and clients reject the certificate: give all clients and nodes the \
+                 new {AUTHORITY_FILE}, or put the previous files back; {RENEW}"
+            ));
+        }
+        findings
     }
 
     fn at(CertificateExpiry { node, authority }: CertificateExpiry, now: SystemTime) -> Self {
-        const RENEW: &str = "see \"Renew certificates\" in docs/operate/security.md";
         let mut findings = Self::default();
         let (node_ends, authority_ends) = (show(node), show(authority));
         if now > node {

@@ -3,11 +3,12 @@
 //! All nodes of a cluster have certificates of one authority. That of a node names the node's id, so it proves who is at the
 //! other end, whatever its address is. Certificates of clients name no node.
 
+use std::collections::BTreeSet;
 use std::io::{self, Read};
 use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
-use std::sync::{Arc, PoisonError, RwLock};
-use std::time::Duration;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError, RwLock};
+use std::time::{Duration, SystemTime};
 
 use raft_core::NodeId;
 use tokio::net::TcpStream;
@@ -31,6 +32,8 @@ use crate::tls::limits;
 pub const AUTHORITY_FILE: &str = "ca.pem";
 /// How often to look for new files.
 const INTERVAL: Duration = Duration::from_secs(10);
+/// A certificate and its key are replaced one after the other, so a single failed reload is normal.
+const REPORTED_FAILURES: u32 = 2;
 
 /// How the host names of nodes end. The domain `internal` is reserved for private use.
 pub(crate) const NODES: &str = ".flotilla.internal";
@@ -141,11 +144,24 @@ pub struct Certificates {
     dir: PathBuf,
     node: NodeId,
     current: RwLock<Arc<Loaded>>,
+    /// The content of [`AUTHORITY_FILE`] at the start.
+    first_authorities: Vec<u8>,
+    renewal: Mutex<Renewal>,
+}
+
+/// The conditions for new files, and the outcome of the latest reloads.
+#[derive(Debug, Default)]
+struct Renewal {
+    hosts: BTreeSet<String>,
+    has_new_authority: bool,
+    consecutive_failures: u32,
+    error: Option<Arc<CertificateError>>,
 }
 
 /// The content of the three files, and what follows from it.
 struct Loaded {
     files: [Vec<u8>; 3],
+    certificate: CertificateDer<'static>,
     expiry: CertificateExpiry,
     calling: Arc<ClientConfig>,
     called: Arc<ServerConfig>,
@@ -166,7 +182,37 @@ impl Certificates {
     /// See [`CertificateError`].
     pub fn load(dir: &Path, node: NodeId) -> Result<Self, CertificateError> {
         let loaded = Loaded::new(dir, node, read(dir, node)?)?;
-        Ok(Self { dir: dir.to_owned(), node, current: RwLock::new(Arc::new(loaded)) })
+
+        Ok(Self {
+            dir: dir.to_owned(),
+            node,
+            first_authorities: loaded.files[0].clone(),
+            current: RwLock::new(Arc::new(loaded)),
+            renewal: Mutex::default(),
+        })
+    }
+
+    /// Declares that clients connect to this host name or IP address. While the certificate in use is valid for the host,
+    /// [`reload`](Self::reload) refuses a certificate that is not.
+    pub fn require_host(&self, host: &str) {
+        self.renewal().hosts.insert(host.to_owned());
+    }
+
+    /// A [required host](Self::require_host) for which the certificate in use is not valid.
+    pub fn missing_host(&self) -> Option<String> {
+        let current = self.current();
+        self.renewal().hosts.iter().find(|host| !current.is_valid_for(host)).cloned()
+    }
+
+    /// Whether the certificate in use is signed by an authority that the node did not trust at its start.
+    pub fn has_new_authority(&self) -> bool {
+        self.renewal().has_new_authority
+    }
+
+    /// Why the files are not in use, if [`keep_current`](Self::keep_current) has refused them at least twice in a row.
+    pub fn reload_error(&self) -> Option<Arc<CertificateError>> {
+        let renewal = self.renewal();
+        renewal.error.clone().filter(|_| renewal.consecutive_failures >= REPORTED_FAILURES)
     }
 
     /// Reads the files again if they have changed. Returns whether they have. Connections that are open stay open. Blocks on
@@ -179,14 +225,35 @@ impl Certificates {
         if files == self.current().files {
             return Ok(false);
         }
-        let loaded = Arc::new(Loaded::new(&self.dir, self.node, files)?);
+
+        let loaded = Arc::new(Loaded::new(&self.dir, self.node, files.clone())?);
+        self.check_hosts(&loaded)?;
+
+        let [_, certificate, key] = files;
+        let with_first_authorities =
+            Loaded::new(&self.dir, self.node, [self.first_authorities.clone(), certificate, key]);
+        self.renewal().has_new_authority = with_first_authorities.is_err();
+
         *self.current.write().unwrap_or_else(PoisonError::into_inner) = loaded;
         Ok(true)
     }
 
+    fn check_hosts(&self, new: &Loaded) -> Result<(), CertificateError> {
+        let current = self.current();
+        // No client accepts an expired certificate, and the new certificate at least lets peers connect.
+        if current.expiry.node < SystemTime::now() {
+            return Ok(());
+        }
+
+        let is_lost = |host: &&String| current.is_valid_for(host) && !new.is_valid_for(host);
+        let Some(host) = self.renewal().hosts.iter().find(is_lost).cloned() else { return Ok(()) };
+
+        let why = format!("it is not valid for the host {host}, to which clients connect");
+        Err(CertificateError::Unfit { node: self.node, dir: self.dir.clone(), why })
+    }
+
     /// Looks for new files until it is aborted.
     pub async fn keep_current(self: Arc<Self>) {
-        let mut last_error = String::new();
         loop {
             tokio::time::sleep(INTERVAL).await;
             let certificates = self.clone();
@@ -195,14 +262,29 @@ impl Certificates {
                 Err(error) if error.is_panic() => std::panic::resume_unwind(error.into_panic()),
                 Err(_) => return,
             };
-            let error = reloaded.as_ref().map_or_else(ToString::to_string, |_| String::new());
-            match reloaded {
-                Ok(true) => tracing::info!("the new certificates are in use"),
-                Err(why) if error != last_error => tracing::error!(%why, "the old certificates stay in use"),
-                _ => {}
-            }
-            last_error = error;
+            self.record(reloaded);
         }
+    }
+
+    /// Logs and remembers the outcome of a reload.
+    fn record(&self, reloaded: Result<bool, CertificateError>) {
+        let last_error = self.renewal().error.as_ref().map(ToString::to_string);
+        match &reloaded {
+            Ok(true) => tracing::info!("the new certificates are in use"),
+            Err(why) if Some(why.to_string()) != last_error => {
+                tracing::error!(%why, "the old certificates stay in use")
+            }
+            _ => {}
+        }
+
+        let mut renewal = self.renewal();
+        renewal.consecutive_failures =
+            if reloaded.is_ok() { 0 } else { renewal.consecutive_failures.saturating_add(1) };
+        renewal.error = reloaded.err().map(Arc::new);
+    }
+
+    fn renewal(&self) -> MutexGuard<'_, Renewal> {
+        self.renewal.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     fn current(&self) -> Arc<Loaded> {
@@ -244,10 +326,7 @@ impl Certificates {
     /// Whether the node's current certificate is valid for this host name or IP address, as a TLS client decides it. So a
     /// wildcard stands for one label.
     pub fn is_valid_for(&self, host: &str) -> bool {
-        let chain = certificates(&self.current().files[1], &self.dir).unwrap_or_default();
-        let parsed = chain.first().and_then(|own| ParsedCertificate::try_from(own).ok());
-        let name = ServerName::try_from(host).ok();
-        parsed.zip(name).is_some_and(|(parsed, name)| verify_server_name(&parsed, &name).is_ok())
+        self.current().is_valid_for(host)
     }
 
     /// How to answer a client, which may show a certificate and need not.
@@ -418,12 +497,75 @@ impl Loaded {
             .with_safe_default_protocol_versions()
             .map_err(failed)?
             .with_client_cert_verifier(Arc::new(ExplainingVerifier(anyone)))
-            .with_single_cert(chain, key()?)
+            .with_single_cert(chain.clone(), key()?)
             .map_err(failed)?;
         // A client could go on with a certificate that has expired.
         for_clients.send_tls13_tickets = 0;
         for_clients.session_storage = Arc::new(NoServerSessionStorage {});
         let (calling, called, for_clients) = (Arc::new(calling), Arc::new(called), Arc::new(for_clients));
-        Ok(Self { files, expiry, calling, called, for_clients })
+        Ok(Self { files, certificate: chain[0].clone(), expiry, calling, called, for_clients })
+    }
+
+    fn is_valid_for(&self, host: &str) -> bool {
+        let parsed = ParsedCertificate::try_from(&self.certificate).ok();
+        let name = ServerName::try_from(host).ok();
+        parsed.zip(name).is_some_and(|(parsed, name)| verify_server_name(&parsed, &name).is_ok())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::tls::authority::Authority;
+
+    const NODE: NodeId = NodeId::new(1);
+
+    fn issue(dir: &Path, host: &str) {
+        for name in node_files(NODE) {
+            let _ = std::fs::remove_file(dir.join(name));
+        }
+        Authority::open(dir).unwrap().node(NODE, &[host.to_owned()], Duration::from_secs(86_400)).unwrap();
+    }
+
+    fn create(dir: &Path) -> Certificates {
+        Authority::create(dir).unwrap();
+        issue(dir, "a.example");
+        Certificates::load(dir, NODE).unwrap()
+    }
+
+    #[test]
+    fn a_renewal_that_loses_a_required_host_is_refused_and_reported_at_the_second_attempt() {
+        let dir = tempfile::tempdir().unwrap();
+        let certificates = create(dir.path());
+        certificates.require_host("a.example");
+        let attempt = || {
+            certificates.record(certificates.reload());
+            certificates.reload_error().map(|error| error.to_string())
+        };
+
+        issue(dir.path(), "b.example");
+        assert_eq!(attempt(), None);
+        assert!(attempt().unwrap().contains("not valid for the host a.example"));
+        assert_eq!(certificates.missing_host(), None);
+
+        issue(dir.path(), "a.example");
+        assert_eq!(attempt(), None);
+        assert!(!certificates.has_new_authority());
+    }
+
+    #[test]
+    fn neither_a_new_authority_nor_a_host_that_was_always_missing_prevents_a_renewal() {
+        let top = tempfile::tempdir().unwrap();
+        let certificates = create(top.path());
+        certificates.require_host("b.example");
+
+        for file in std::fs::read_dir(top.path()).unwrap() {
+            std::fs::remove_file(file.unwrap().path()).unwrap();
+        }
+        create(top.path());
+
+        assert!(certificates.reload().unwrap());
+        assert!(certificates.has_new_authority());
+        assert_eq!(certificates.missing_host().as_deref(), Some("b.example"));
     }
 }

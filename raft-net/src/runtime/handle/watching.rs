@@ -14,6 +14,7 @@ use crate::node::{GroupStatus, Health, NodeStatus};
 use crate::progress::Progress;
 use crate::runtime::handle::NodeHandle;
 use crate::runtime::inbox::Request;
+use crate::tls::certificates::Certificates;
 use crate::tls::expiry::CertificateExpiry;
 
 /// What another member of a group has said of itself.
@@ -115,6 +116,11 @@ impl NodeHandle {
         load.queues.extend(self.inbox.queues());
         load.queues.sort_unstable();
         Some(load)
+    }
+
+    /// The certificates of this node. `None` if it has none.
+    pub fn certificates(&self) -> Option<&Certificates> {
+        self.certificates.as_deref()
     }
 
     /// When the certificates of this node expire. `None` if it has none.
