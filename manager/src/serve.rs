@@ -238,7 +238,7 @@ async fn start(config: ManagerConfig, control: Option<DevControl>) -> Result<Man
     let brokers = Brokers::new(broker_http, certificates.clone(), console_data);
     // Without certificates, no one has to log in.
     let (current, is_current) = watch::channel(certificates.is_none());
-    let auth = AdminAuth::new(token, view.clone(), is_current);
+    let auth = AdminAuth::new(token.clone(), view.clone(), is_current);
     let shown =
         Shown { view: cluster_view.clone(), history: history.clone(), brokers, auth: auth.clone(), control };
     let admin =
@@ -259,6 +259,7 @@ async fn start(config: ManagerConfig, control: Option<DevControl>) -> Result<Man
     };
     let tasks = BackgroundTasks::default();
     tasks.spawn("catch-up", catch_up(client.clone(), current));
+    tasks.spawn("admin token", token.keep_current());
     tasks.spawn("events", events::watch(client.clone(), cluster_view, history));
     tasks.spawn("registration", join::register_manager(client.clone()));
     tasks.spawn("reports", reports::send(client.clone()));

@@ -8,11 +8,13 @@ use std::io::{self, Write};
 use std::os::unix::fs::OpenOptionsExt;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
+use std::time::Duration;
 
 use axum::http::HeaderMap;
 use axum::http::header::AUTHORIZATION;
-use flotilla_ops::input;
+use flotilla_ops::{input, rounds};
 use subtle::ConstantTimeEq;
+use tokio::sync::watch;
 use uuid::Uuid;
 
 /// The name of the file in the data directory of a manager.
@@ -23,12 +25,13 @@ pub(super) const NAMES_FILE: &str = "token-file";
 const MIN_LENGTH: usize = 16;
 /// The most bytes of the file.
 const MAX_BYTES: u64 = 4096;
+const RELOAD_INTERVAL: Duration = Duration::from_secs(1);
 
 /// The token of a manager.
 #[derive(Clone)]
 pub(crate) struct AdminToken {
     pub(super) file: PathBuf,
-    token: Arc<str>,
+    token: watch::Sender<Arc<str>>,
 }
 
 impl AdminToken {
@@ -38,17 +41,51 @@ impl AdminToken {
         if !file.try_exists()? {
             draw(&file)?;
         }
-        Ok(Self { token: read(&file)?.into(), file })
+        Ok(Self { token: watch::Sender::new(read(&file)?.into()), file })
     }
 
-    #[cfg(test)]
-    pub(super) fn secret(&self) -> &str {
-        &self.token
+    /// Follows the changes of the file, as long as it is polled.
+    pub(crate) async fn keep_current(self) {
+        let mut ticks = rounds::every(RELOAD_INTERVAL);
+        let mut has_warned = false;
+        let file = self.file.display();
+
+        loop {
+            ticks.tick().await;
+            let token = self.clone();
+            let Ok(reloaded) = tokio::task::spawn_blocking(move || token.reload()).await else { return };
+
+            match &reloaded {
+                Ok(true) => tracing::info!(%file, "the new admin token is in use"),
+                Err(why) if !has_warned => {
+                    tracing::warn!(%file, %why, "the previous admin token stays in use")
+                }
+                _ => {}
+            }
+            has_warned = reloaded.is_err();
+        }
+    }
+
+    /// Returns whether the token has changed. Blocks on the disk.
+    fn reload(&self) -> io::Result<bool> {
+        // A pipe can be read only once.
+        if !fs::metadata(&self.file)?.is_file() {
+            return Ok(false);
+        }
+
+        let token: Arc<str> = read(&self.file)?.into();
+        Ok(self.token.send_replace(token.clone()) != token)
+    }
+
+    pub(super) fn secret(&self) -> Arc<str> {
+        self.token.borrow().clone()
     }
 
     pub(super) fn is_in(&self, headers: &HeaderMap) -> bool {
         let value = headers.get(AUTHORIZATION).and_then(|value| value.to_str().ok());
-        value.and_then(|value| value.strip_prefix("Bearer ")).is_some_and(|token| is_same(token, &self.token))
+        value
+            .and_then(|value| value.strip_prefix("Bearer "))
+            .is_some_and(|token| is_same(token, &self.secret()))
     }
 }
 
@@ -97,13 +134,29 @@ mod tests {
         let file = dir.path().join(TOKEN_FILE);
         let token = AdminToken::open(&file).unwrap();
         assert_eq!(fs::metadata(&file).unwrap().permissions().mode() & 0o777, 0o600);
-        assert_eq!(AdminToken::open(&file).unwrap().token, token.token);
-        assert_eq!(read(&file).unwrap(), *token.token);
+        assert_eq!(AdminToken::open(&file).unwrap().secret(), token.secret());
+        assert_eq!(read(&file).unwrap(), *token.secret());
         let with = |value: &str| HeaderMap::from_iter([(AUTHORIZATION, value.parse().unwrap())]);
-        assert!(token.is_in(&with(&format!("Bearer {}", token.token))));
-        for wrong in ["", "Bearer", "Bearer ", &token.token, &format!("Bearer {}x", token.token)] {
+        assert!(token.is_in(&with(&format!("Bearer {}", token.secret()))));
+        for wrong in ["", "Bearer", "Bearer ", &token.secret(), &format!("Bearer {}x", token.secret())] {
             assert!(!token.is_in(&with(wrong)), "{wrong}");
         }
+    }
+
+    #[test]
+    fn a_reload_replaces_the_token_of_all_clones_unless_the_file_is_invalid() {
+        let dir = tempfile::tempdir().unwrap();
+        let file = dir.path().join(TOKEN_FILE);
+        let token = AdminToken::open(&file).unwrap();
+        let clone = token.clone();
+        assert!(!token.reload().unwrap());
+
+        fs::write(&file, "a-chosen-secret-word").unwrap();
+        assert!(token.reload().unwrap());
+
+        fs::write(&file, "").unwrap();
+        assert!(token.reload().is_err());
+        assert_eq!(*clone.secret(), *"a-chosen-secret-word");
     }
 
     /// One of them found the file still empty, and did not start.
@@ -115,7 +168,7 @@ mod tests {
             let together = std::sync::Barrier::new(4);
             let open = || {
                 together.wait();
-                AdminToken::open(&file).unwrap().token
+                AdminToken::open(&file).unwrap().secret()
             };
             let tokens: Vec<Arc<str>> = std::thread::scope(|scope| {
                 let managers: Vec<_> = (0..4).map(|_| scope.spawn(open)).collect();
@@ -135,7 +188,7 @@ mod tests {
             assert!(AdminToken::open(&file).is_err(), "{text}");
         }
         fs::write(&file, "  a-chosen-secret-word\n").unwrap();
-        assert_eq!(*AdminToken::open(&file).unwrap().token, *"a-chosen-secret-word");
+        assert_eq!(*AdminToken::open(&file).unwrap().secret(), *"a-chosen-secret-word");
     }
 
     #[test]
