@@ -9,6 +9,7 @@ use std::pin::Pin;
 use std::sync::{Arc, PoisonError};
 use std::time::Duration;
 
+use flotilla_ops::flags::data_dir;
 use flotilla_ops::http::guard::{self, AllowedHost};
 use flotilla_ops::http::{ConnectionLimits, HttpServer};
 use flotilla_ops::task::BackgroundTasks;
@@ -84,6 +85,10 @@ pub struct Manager {
     pub peer_addr: SocketAddr,
     /// The address on which it listens for HTTP.
     pub http_addr: SocketAddr,
+    /// Whether the data directory held no node before this start.
+    is_new: bool,
+    /// Whether no other manager is listed.
+    is_alone: bool,
     http: HttpServer,
     tasks: BackgroundTasks,
 }
@@ -202,6 +207,8 @@ async fn start(config: ManagerConfig, control: Option<DevControl>) -> Result<Man
         certificates.require_host(address.host());
     }
 
+    let is_new = !data_dir::holds_node(&dir);
+    let is_alone = managers.len() == 1;
     let token_file = token_file.unwrap_or_else(|| dir.join(TOKEN_FILE));
     let mut node = NodeConfig {
         id,
@@ -268,7 +275,7 @@ async fn start(config: ManagerConfig, control: Option<DevControl>) -> Result<Man
     tasks.spawn("log level", join::follow_log_level(view.clone(), flotilla_ops::log_level::set_for_cluster));
     tasks.spawn("daily snapshots", manager_metadata::snapshots::take_daily(client.clone()));
     tasks.spawn("controller", look_after(client, restore_after, restore));
-    Ok(Manager { handle, view, peer_addr, http_addr: http.address(), http, tasks })
+    Ok(Manager { handle, view, peer_addr, http_addr: http.address(), is_new, is_alone, http, tasks })
 }
 
 /// Looks after the cluster until the node stops.
@@ -296,6 +303,25 @@ impl Manager {
     /// A client that sends requests through this manager.
     pub fn client(&self) -> ManagerClient {
         ManagerClient::new(self.handle.clone(), self.view.clone())
+    }
+
+    /// The end of the ready line, which reveals a volume that is not mounted. Empty if the manager has found its data.
+    pub fn founding_note(&self) -> &'static str {
+        if !self.is_new {
+            return "";
+        }
+
+        // In an existing cluster, a new disk has no vote until an operator replaces the previous disk.
+        let members = self.handle.membership(GroupId::ROOT);
+        let has_vote =
+            members.is_some_and(|members| members.voters().voters().contains(&self.handle.replica()));
+        let has_topics = self.view.current().topics().any(|topic| !topic.kind.is_internal());
+
+        if self.is_alone || has_vote && !has_topics {
+            " (new cluster: the data directory was empty)"
+        } else {
+            " (the data directory was empty)"
+        }
     }
 
     /// Waits until the node stops by itself. It does so only when it cannot continue, and its log says why.

@@ -77,7 +77,10 @@ async fn serve(
         broker_watch = Some(DirectoryWatch::start(&dir)?);
     }
 
-    let announce = || note!("Flotilla is ready: {}", addresses.join(", "));
+    let announce = || {
+        let founding = manager.as_ref().map_or("", Manager::founding_note);
+        note!("Flotilla is ready: {}{founding}", addresses.join(", "));
+    };
     let broker_ends = async {
         let Some(running) = broker else {
             announce();

@@ -136,7 +136,11 @@ async fn run(flags: Serve) -> anyhow::Result<()> {
     let _watch = DirectoryWatch::start(&data)?;
 
     let Manager { peer_addr, http_addr, .. } = &manager;
-    note!("manager {id} is ready: peers on {peer_addr}, {scheme}://{http_addr}, data in {}", data.display());
+    let founding = manager.founding_note();
+    note!(
+        "manager {id} is ready: peers on {peer_addr}, {scheme}://{http_addr}, data in {}{founding}",
+        data.display()
+    );
     flotilla_ops::optimisation::note_if_missing();
 
     tokio::select! {
