@@ -14,7 +14,7 @@ use flotilla_ops::http::guard::{self, AllowedHost};
 use flotilla_ops::http::{ConnectionLimits, HttpServer};
 use flotilla_ops::task::BackgroundTasks;
 use manager_metadata::machine::{MetadataMachine, MetadataView};
-use manager_metadata::{ManagerClient, join};
+use manager_metadata::{FeatureLevel, ManagerClient, join};
 use raft_core::{GroupId, NodeId};
 use raft_net::{ClusterRole, Founders, HostPort, NodeBuilder, NodeConfig, NodeHandle, Trust};
 use tokio::sync::watch;
@@ -66,6 +66,8 @@ pub struct ManagerConfig {
     pub broker_http: Vec<HostPort>,
     /// Whether the console reads and changes data through those brokers while clients need not log in.
     pub console_data: bool,
+    /// Keeps the cluster's feature level from rising above this level.
+    pub max_feature_level: Option<u16>,
     /// The console and the HTTP API also accept requests for these host names.
     pub allowed_hosts: Vec<AllowedHost>,
     /// Whom the manager takes for a node of the cluster. With certificates, HTTP is encrypted, too.
@@ -192,6 +194,7 @@ async fn start(config: ManagerConfig, control: Option<DevControl>) -> Result<Man
         token_file,
         broker_http,
         console_data,
+        max_feature_level,
         allowed_hosts: hosts,
         trust,
         raft,
@@ -268,7 +271,10 @@ async fn start(config: ManagerConfig, control: Option<DevControl>) -> Result<Man
     tasks.spawn("catch-up", catch_up(client.clone(), current));
     tasks.spawn("admin token", token.keep_current());
     tasks.spawn("events", events::watch(client.clone(), cluster_view, history));
-    tasks.spawn("registration", join::register_manager(client.clone()));
+    tasks.spawn(
+        "registration",
+        join::register_manager(client.clone(), FeatureLevel::at_most(max_feature_level)),
+    );
     tasks.spawn("reports", reports::send(client.clone()));
     tasks.spawn("unlisted managers", flotilla_ops::unlisted::warn_of_unlisted_managers(handle.clone()));
     tasks.spawn("registered disks", join::prefer_registered_disks(client.clone()));

@@ -164,6 +164,7 @@ impl Plan {
             token_file: settings.token_file.clone(),
             broker_http,
             console_data: settings.console_data,
+            max_feature_level: settings.broker.max_feature_level,
             allowed_hosts: self.allowed_hosts.clone(),
             trust: check_trust(settings, id, &[listen, http])?,
             raft: raft_core::Options::default(),

@@ -359,7 +359,8 @@ async fn start_node(
     let node = node.disk(DiskHooks { fs, ..DiskHooks::default() });
     let handle = node.start_log_machine(Box::new(machine)).await?;
     let (replica, peer, rack) = (handle.replica(), peer(handle.address())?, config.rack.clone());
-    let registration = BrokerRegistration { replica, kafka, peer, rack, knows: FeatureLevel::NEWEST };
+    let knows = FeatureLevel::at_most(config.max_feature_level);
+    let registration = BrokerRegistration { replica, kafka, peer, rack, knows };
     Ok((ManagerClient::new(handle, view), registration))
 }
 

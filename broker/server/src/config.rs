@@ -36,6 +36,8 @@ pub struct BrokerConfig {
     pub advertise_peer: Option<HostPort>,
     /// Where the broker runs, for Kafka clients.
     pub rack: Option<Rack>,
+    /// Keeps the cluster's feature level from rising above this level.
+    pub max_feature_level: Option<u16>,
     /// Where to listen for HTTP clients of the queue, if at all. Port 0 chooses a free port.
     pub http: Option<SocketAddr>,
     /// The managers and their peer addresses.

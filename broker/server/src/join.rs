@@ -3,7 +3,7 @@
 //! If they know it with another disk, it waits until an operator has replaced that. If they refuse it for any other
 //! reason, it gives up. After a recovery of the managers, it tells them that it follows them.
 
-use manager_metadata::join::until_decided;
+use manager_metadata::join::{level_for_retry, until_decided};
 use manager_metadata::{BrokerRegistration, ManagerClient, Metadata, RegisterBrokerRefused, Registration};
 
 /// Registers the broker, and again if the metadata later has another disk for it. Returns when the node stops.
@@ -15,11 +15,13 @@ pub(super) async fn register(
     registration: &BrokerRegistration,
 ) -> Result<(), RegisterBrokerRefused> {
     let BrokerRegistration { replica, kafka, peer, .. } = registration;
-    let request = |client: ManagerClient| {
-        let registration = registration.clone();
-        async move { client.register_broker(registration).await }
-    };
+    let mut knows = registration.knows;
+
     loop {
+        let request = move |client: ManagerClient| {
+            let registration = BrokerRegistration { knows, ..registration.clone() };
+            async move { client.register_broker(registration).await }
+        };
         let how = match until_decided(client, request).await {
             None => return Ok(()),
             Some(Ok(Registration::New)) => "new",
@@ -34,6 +36,10 @@ pub(super) async fn register(
                     Ok(_) => continue,
                     Err(_) => return Ok(()),
                 }
+            }
+            Some(Err(RegisterBrokerRefused::TooOld(refused))) => {
+                knows = level_for_retry(&refused).ok_or(RegisterBrokerRefused::TooOld(refused))?;
+                continue;
             }
             Some(Err(reason)) => return Err(reason),
         };

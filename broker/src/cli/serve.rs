@@ -121,6 +121,7 @@ fn config(
             .map(|(listen, brokers)| OutsideListener { listen, brokers }),
         advertise_peer: args.advertise_peer,
         rack: options.rack,
+        max_feature_level: options.max_feature_level,
         managers: args.managers,
         local_manager: args.local_manager,
         cluster_configs: args.cluster_configs,

@@ -87,6 +87,7 @@ impl DevConfig {
                 .filter_map(|ports| HostPort::try_from(local(ports.http)).ok())
                 .collect(),
             console_data: true,
+            max_feature_level: None,
             allowed_hosts: Vec::new(),
             trust: Trust::default(),
             raft: raft_core::Options::default(),
@@ -104,6 +105,7 @@ impl DevConfig {
             advertise: None,
             outside: None,
             advertise_peer: None,
+            max_feature_level: None,
             rack: None,
             local_manager: None,
             cluster_configs: Default::default(),

@@ -221,6 +221,7 @@ impl Cluster {
             advertise: None,
             outside: None,
             advertise_peer: None,
+            max_feature_level: None,
             rack: None,
             local_manager: None,
             cluster_configs: Default::default(),

@@ -159,7 +159,12 @@ impl ManagerClient {
     /// # Errors
     /// [`RequestError`]. The managers refuse one that is older than the metadata.
     pub async fn register_manager(&self) -> Result<(), RequestError<TooOld>> {
-        let command = Command::RegisterManager { manager: self.handle.id(), knows: FeatureLevel::NEWEST };
+        self.register_manager_at(FeatureLevel::NEWEST).await
+    }
+
+    /// Like [`Self::register_manager`], but keeps the cluster's level from rising above `knows`.
+    pub(crate) async fn register_manager_at(&self, knows: FeatureLevel) -> Result<(), RequestError<TooOld>> {
+        let command = Command::RegisterManager { manager: self.handle.id(), knows };
         self.submit(command, pick!(RegisterManager)).await
     }
 

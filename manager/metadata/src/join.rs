@@ -10,6 +10,7 @@ use raft_net::Refusal;
 use crate::client::{ManagerClient, RequestError};
 use crate::configs::cluster::nodes::LOG_LEVEL;
 use crate::machine::MetadataView;
+use crate::state::{FeatureLevel, TooOld};
 
 /// The pause between two attempts doubles from the first to the second value.
 const PAUSE_MIN: Duration = Duration::from_millis(50);
@@ -49,18 +50,37 @@ where
 
 /// Tells the other managers which feature levels this one knows. They forget that of a manager without a vote when they raise
 /// the level, so it then tells them again. Returns when the node stops, or the managers refuse it.
-pub async fn register_manager(client: ManagerClient) {
+pub async fn register_manager(client: ManagerClient, mut knows: FeatureLevel) {
     let (me, mut view) = (client.handle().id(), client.view().clone());
     loop {
-        match until_decided(&client, |client| async move { client.register_manager().await }).await {
+        match until_decided(&client, |client| async move { client.register_manager_at(knows).await }).await {
             Some(Ok(())) => {}
-            Some(Err(refused)) => return tracing::error!(%refused, "join: this manager is too old"),
+            Some(Err(refused)) => {
+                let Some(level) = level_for_retry(&refused) else {
+                    return tracing::error!(%refused, "join: this manager is too old");
+                };
+                knows = level;
+                continue;
+            }
             None => return,
         }
         if view.wait_for(|metadata| metadata.manager_knows(me).is_none()).await.is_err() {
             return;
         }
     }
+}
+
+/// The cluster's level, if a node was refused only because its `max-feature-level` is lower. `None` if this program is too old.
+pub fn level_for_retry(refused: &TooOld) -> Option<FeatureLevel> {
+    let TooOld { knows, level, .. } = *refused;
+    if level > FeatureLevel::NEWEST {
+        return None;
+    }
+
+    tracing::warn!(
+        "join: max-feature-level is {knows}, but the cluster already has level {level}, which cannot be lowered"
+    );
+    Some(level)
 }
 
 /// Tells the node which disks the brokers have, until it stops. The process of a disk that was replaced may still run, and must

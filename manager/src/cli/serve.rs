@@ -67,6 +67,10 @@ pub(super) struct Serve {
     /// without a dot and the names in the certificate are always accepted.
     #[arg(long, value_name = "NAME,...", value_delimiter = ',')]
     allow_host: Vec<AllowedHost>,
+    /// Keep the cluster's feature level from rising above this level, so that an upgrade can be rolled back. To finalise the
+    /// upgrade, restart the node without this setting. Default: no limit.
+    #[arg(long, value_name = "LEVEL", value_parser = clap::value_parser!(u16).range(1..))]
+    max_feature_level: Option<u16>,
     /// The format of the log.
     #[arg(long, value_name = "FORMAT", default_value = "text", ignore_case = true)]
     log_format: LogFormat,
@@ -106,6 +110,7 @@ async fn run(flags: Serve) -> anyhow::Result<()> {
         token_file,
         broker_http,
         console_data,
+        max_feature_level,
         allow_host,
         log_format: _,
         log_level: _,
@@ -125,6 +130,7 @@ async fn run(flags: Serve) -> anyhow::Result<()> {
         token_file,
         broker_http,
         console_data,
+        max_feature_level,
         allowed_hosts: allow_host,
         trust,
         raft,

@@ -1,6 +1,7 @@
 //! Raises the feature level of the cluster once all nodes know the next one, so that an upgrade needs no command.
 //!
-//! After that, a program of the version before cannot return. Its node says so when it starts.
+//! After that, a program of the version before cannot return. Its node says so when it starts. To postpone
+//! this, an operator sets `max-feature-level`, and the node registers that level as the highest that it knows.
 
 use std::time::Duration;
 

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use manager_metadata::alerts::Alerts;
 use manager_metadata::reassign::balance::topics_sharing_hosts;
 use manager_metadata::usage::Usage;
-use manager_metadata::{BrokerState, Metadata, Topic};
+use manager_metadata::{BrokerState, FeatureLevel, Metadata, Topic};
 use raft_core::NodeId;
 
 use super::reporting;
@@ -22,6 +22,7 @@ pub(super) fn notices(view: &ClusterView, alerts: &BTreeMap<NodeId, Alerts>) -> 
     notices.extend(disputed_configs(metadata));
     notices.extend(too_few_replicas(metadata));
     notices.extend(shared_hosts(view));
+    notices.extend(held_level(view));
     notices.extend(metadata.usage().iter().filter_map(Usage::notice).map(|it| format!("the cluster {it}")));
     for (node, alerts) in reporting(view, alerts) {
         notices.extend(alerts.notices.iter().map(|notice| format!("{node} {notice}")));
@@ -36,6 +37,33 @@ fn held_topics(metadata: &Metadata) -> Option<String> {
          its cleanup policy again: flotilla topic alter NAME --config cleanup.policy=compact (or compact,delete, if that is \
          its policy)",
         names(held, MAX_HELD)?
+    ))
+}
+
+/// Lists the nodes that keep the feature level below the newest level of this program.
+fn held_level(view: &ClusterView) -> Option<String> {
+    let metadata = &*view.metadata;
+    let level = metadata.level();
+    let is_forming =
+        level == FeatureLevel::FIRST && view.managers.ids().any(|id| metadata.manager_knows(id).is_none());
+    if level >= FeatureLevel::NEWEST || is_forming {
+        return None;
+    }
+
+    let brokers = metadata.brokers().filter(|broker| broker.knows == level);
+    let managers = view.managers.ids().filter(|id| metadata.manager_knows(*id) == Some(level));
+    let mut nodes: Vec<String> = brokers.map(|broker| format!("broker {}", broker.id())).collect();
+    nodes.extend(managers.map(|id| format!("manager {id}")));
+    if nodes.is_empty() {
+        return None;
+    }
+
+    Some(format!(
+        "the feature level is held at {level}, although this version supports level {}. These nodes set max-feature-level or \
+         run an older version: {}. To finalise the upgrade, restart these nodes with the new version and without the \
+         setting. After that, you cannot roll back",
+        FeatureLevel::NEWEST,
+        nodes.join(", ")
     ))
 }
 

@@ -66,6 +66,11 @@ impl FeatureLevel {
         Self(number)
     }
 
+    /// The level that a node registers if its setting `max-feature-level` has this value.
+    pub fn at_most(limit: Option<u16>) -> Self {
+        limit.map_or(Self::NEWEST, Self).clamp(Self::FIRST, Self::NEWEST)
+    }
+
     /// The number.
     pub const fn as_u16(self) -> u16 {
         self.0
