@@ -59,8 +59,11 @@ fn the_largest_batch_is_copied_and_an_unreadable_one_stops_only_its_own_partitio
     await_pass(&cluster, leader, "large");
     assert_eq!(status(&cluster, leader, "large").clean_bytes, MAX_BATCH_BYTES as u64);
     let manager = cluster.manager();
-    let alerts =
-        until("an alert", || Alerts::received(manager.handle()).remove(&NodeId::new(stuck_leader as u64)));
+    let alerts = until("an alert", || {
+        Alerts::received(manager.handle())
+            .remove(&NodeId::new(stuck_leader as u64))
+            .filter(|alerts| !alerts.uncleanable.is_empty())
+    });
     let group = manager.view().current().topic("stuck").expect("the topic").partitions[0].group;
     assert_eq!(alerts.uncleanable, [group].into());
     assert_eq!(status(&cluster, stuck_leader, "stuck").written_bytes, 0);

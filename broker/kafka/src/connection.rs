@@ -27,6 +27,7 @@ use tokio_util::sync::CancellationToken;
 
 use crate::apis::{self, Call, CallError, produce};
 use crate::authenticate;
+use crate::busy_clients::{Meter, RequestMeter};
 use crate::clients::{ConnectionLimit, Slot};
 use crate::context::ServerContext;
 use crate::limits::{Limits, time_earned};
@@ -138,8 +139,9 @@ where
 {
     let Limits { in_flight_requests, unfinished, .. } = context.limits;
     let (queue, work) = mpsc::channel(in_flight_requests.max(1));
-    let mut reader = Reader::new(context.clone(), session.clone(), read, queue);
-    let mut writer = Box::pin(write_answers(work, write, &context, &session));
+    let meter = Meter::new(context.busy_clients.clone(), session.slot().map(Slot::id));
+    let mut reader = Reader::new(context.clone(), session.clone(), meter.clone(), read, queue);
+    let mut writer = Box::pin(write_answers(work, write, &context, &session, &meter));
     let closed = tokio::select! {
         // The writer must come after the reader: see `next_work`.
         biased;
@@ -194,6 +196,7 @@ async fn write_answers(
     mut write: impl AsyncWrite + Unpin,
     context: &ServerContext,
     session: &Session,
+    meter: &Meter,
 ) -> Result<(), Closed> {
     let stall = context.limits.write_stall;
     while let Some(queued) = next_work(&mut queue).await {
@@ -202,6 +205,7 @@ async fn write_answers(
         let has_failed = outcome.as_ref().map_or(true, |answer| answer.iter().any(|it| it.reply.has_error()));
         context.request_metrics.answered(queued.api, now - queued.begun, has_failed);
         if let Some(mut answer) = outcome? {
+            meter.count_response(answer.reply.remaining());
             let (mut deadline, mut pace) = (now + stall, Pace::new(now));
             while answer.reply.has_remaining() {
                 // The kernel's buffer accepts the first megabytes at once, which moves the deadline far ahead. A client
@@ -254,6 +258,7 @@ struct Reader<R> {
     /// Has the shares of the client for which this connection counts.
     context: Arc<ServerContext>,
     session: Arc<Session>,
+    meter: RequestMeter,
     frames: FrameReader<R>,
     queue: mpsc::Sender<Queued>,
     slots: Arc<Semaphore>,
@@ -271,7 +276,13 @@ struct Reader<R> {
 }
 
 impl<R: AsyncRead + Unpin> Reader<R> {
-    fn new(context: Arc<ServerContext>, session: Arc<Session>, read: R, queue: mpsc::Sender<Queued>) -> Self {
+    fn new(
+        context: Arc<ServerContext>,
+        session: Arc<Session>,
+        meter: Arc<Meter>,
+        read: R,
+        queue: mpsc::Sender<Queued>,
+    ) -> Self {
         let Limits { max_request_bytes, unfinished, .. } = context.limits;
         let slots = Arc::new(Semaphore::new(slot_count(&context.limits)));
         let bytes = Arc::new(Semaphore::new(byte_count(&context.limits)));
@@ -279,6 +290,7 @@ impl<R: AsyncRead + Unpin> Reader<R> {
         Self {
             context,
             session,
+            meter: RequestMeter::new(meter),
             frames,
             queue,
             slots,
@@ -337,6 +349,7 @@ impl<R: AsyncRead + Unpin> Reader<R> {
         let request = Request::parse(frame, self.context.served)?;
         let request = Request { memory: Some((bytes, memory)), ..request };
         let (api, version) = (request.api.key, request.version);
+        self.meter.count(&self.session, request.client_id(), length);
         self.check_login(api)?;
         if !self.is_established && !is_for_login(api) {
             self.establish()?;

@@ -7,6 +7,7 @@ use manager_metadata::auth::Audit;
 use raft_net::Queue;
 use tokio::sync::Semaphore;
 
+use crate::busy_clients::BusyClients;
 use crate::clients::Shares;
 use crate::late::Newest;
 use crate::limits::Limits;
@@ -51,6 +52,8 @@ pub(crate) struct ServerContext {
     pub(crate) share_sessions: Arc<ShareSessions>,
     /// The last client that has fetched from `__consumer_offsets`.
     pub(crate) offsets_readers: Arc<OffsetsReaders>,
+    /// The recent traffic of each client.
+    pub(crate) busy_clients: Arc<BusyClients>,
     /// The TLS handshakes that clients have aborted.
     pub(crate) rejected_handshakes: Arc<Refusals>,
 }
@@ -73,6 +76,7 @@ impl ServerContext {
             newest: Arc::default(),
             share_sessions: Arc::default(),
             offsets_readers: Arc::default(),
+            busy_clients: Arc::default(),
             rejected_handshakes: Arc::default(),
             limits,
         }
@@ -100,6 +104,7 @@ impl ServerContext {
             newest: self.newest.clone(),
             share_sessions: self.share_sessions.clone(),
             offsets_readers: self.offsets_readers.clone(),
+            busy_clients: self.busy_clients.clone(),
             rejected_handshakes: self.rejected_handshakes.clone(),
         }
     }

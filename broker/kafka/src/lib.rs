@@ -18,6 +18,7 @@ mod apis;
 mod authenticate;
 mod authorizer;
 mod broker_id;
+mod busy_clients;
 pub mod client_quota;
 mod clients;
 mod connection;

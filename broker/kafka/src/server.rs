@@ -12,6 +12,7 @@ use futures_util::future::BoxFuture;
 use manager_metadata::MetadataView;
 use manager_metadata::access::QuotaKind;
 use manager_metadata::alerts::Offender;
+use manager_metadata::client_load::ClientLoad;
 use manager_metadata::configs::cluster::network::MAX_SHARE_SESSIONS;
 use manager_metadata::usage::Usage;
 use raft_net::{Certificates, Owner, Queue};
@@ -187,6 +188,12 @@ impl Port {
     /// The clients that have used up their share of the memory or of the connections.
     pub fn offenders(&self) -> Vec<Offender> {
         self.clients.offenders()
+    }
+
+    /// The ten clients with the most traffic in the last minute. Call this each second, because the traffic of open
+    /// connections is dated by these calls.
+    pub fn busiest_clients(&self) -> Vec<ClientLoad> {
+        self.context.busy_clients.collect()
     }
 
     /// Marks the connections of deleted users at each change of the metadata, until the node stops. They close at their next

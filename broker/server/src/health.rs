@@ -118,6 +118,7 @@ pub(super) async fn send_alerts(
         let certificates = CertificateFindings::of(backend.handle());
         alerts.has_expired_certificate = certificates.expired.is_some();
         alerts.has_refused_certificate = certificates.has_refused_files;
+        alerts.busiest_clients = port.busiest_clients();
         alerts.unconfirmed_configs = unconfirmed.map(|it| it.values);
         backend.registry().backups.add_alerts(&mut alerts);
         let is_empty = alerts == Alerts::default();

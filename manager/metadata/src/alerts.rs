@@ -9,9 +9,12 @@ use raft_core::GroupId;
 use raft_net::NodeHandle;
 use serde::{Deserialize, Serialize};
 
+use crate::client_load::ClientLoad;
 use crate::state::configs::ConfigValues;
 use crate::state::{BrokerId, Metadata};
 
+/// Managers ignore a larger report.
+const MAX_REPORT_BYTES: usize = 64 << 10;
 /// With these bounds, a report is smaller than the 64 KiB that managers accept.
 const MAX_OFFENDERS: usize = 16;
 const MAX_STOPPED_REPLICAS: usize = 1_500;
@@ -24,6 +27,8 @@ const MAX_TEXT_BYTES: usize = 4 << 10;
 pub struct Alerts {
     /// The clients that have used up a share.
     pub offenders: Vec<Offender>,
+    /// The clients that cause the most load, the busiest first.
+    pub busiest_clients: Vec<ClientLoad>,
     /// The partitions whose replica on this broker is fenced.
     pub stopped_replicas: BTreeSet<GroupId>,
     /// The partitions in which its cleaner has stopped.
@@ -126,7 +131,13 @@ impl Alerts {
 
     /// The bytes for [`NodeHandle::report_to_founders`].
     pub fn encode(&self) -> Bytes {
-        serde_json::to_vec(self).unwrap_or_default().into()
+        let report = serde_json::to_vec(self).unwrap_or_default();
+
+        // Long client ids must not keep problems out of the status.
+        if report.len() > MAX_REPORT_BYTES && !self.busiest_clients.is_empty() {
+            return Self { busiest_clients: Vec::new(), ..self.clone() }.encode();
+        }
+        report.into()
     }
 
     /// The alerts that brokers have sent to this manager lately. Skips reports that it cannot read.

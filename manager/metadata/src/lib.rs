@@ -16,6 +16,7 @@
 pub mod alerts;
 pub mod auth;
 pub mod client;
+pub mod client_load;
 pub mod config_history;
 pub mod join;
 pub mod machine;

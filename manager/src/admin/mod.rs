@@ -6,6 +6,7 @@
 mod access;
 pub(crate) mod auth;
 mod brokers;
+pub(crate) mod busy_clients;
 pub mod client;
 pub mod configs;
 pub(crate) mod confirm;
@@ -87,6 +88,7 @@ pub(crate) fn routes(client: ManagerClient, shown: Shown) -> Router {
         .layer(from_fn_with_state(auth.for_configs(), auth::check));
     let draining = get(brokers::left).put(brokers::drain).delete(brokers::undrain);
     Router::new()
+        .route("/v1/clients", get(busy_clients::list))
         .route("/v1/nodes/{id}/disk", put(replace::put_disk))
         .route("/v1/managers/{id}", put(managers::add).delete(managers::remove))
         .route("/v1/brokers/{id}", delete(brokers::decommission))

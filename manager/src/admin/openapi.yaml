@@ -206,6 +206,36 @@ paths:
         '401': {$ref: '#/components/responses/Unauthenticated'}
         '403': {$ref: '#/components/responses/Forbidden'}
         '503': {$ref: '#/components/responses/NotCurrent'}
+  /v1/clients:
+    get:
+      operationId: listClients
+      summary: Lists the ten busiest Kafka clients of each broker in the last minute (`flotilla cluster clients`)
+      x-access: reader
+      responses:
+        '200':
+          description: OK
+          content:
+            application/json:
+              schema:
+                type: object
+                required: [clients]
+                properties:
+                  clients:
+                    type: array
+                    description: The busiest client comes first
+                    items:
+                      type: object
+                      required: [broker, user, client_id, address, requests, bytes_in, bytes_out]
+                      properties:
+                        broker: {type: integer}
+                        user: {type: [string, 'null'], description: Null if the client has not authenticated}
+                        client_id: {type: string, description: The first 256 bytes of the id that the client sends}
+                        address: {type: string, description: The IP address of the client}
+                        requests: {type: integer}
+                        bytes_in: {type: integer, description: The bytes of the requests}
+                        bytes_out: {type: integer, description: The bytes of the responses}
+        '401': {$ref: '#/components/responses/Unauthenticated'}
+        '403': {$ref: '#/components/responses/Forbidden'}
   /v1/topics:
     get:
       operationId: listTopics

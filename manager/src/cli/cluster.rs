@@ -37,6 +37,8 @@ pub enum ClusterCommand {
     },
     /// List the brokers with their addresses, and how many partitions each broker holds and leads.
     Brokers(Status),
+    /// List the ten busiest Kafka clients of each broker, with their requests and bytes in the last minute.
+    Clients(Status),
     /// Print the cluster events that one manager has recorded since it started. Times are in UTC.
     Events {
         #[command(flatten)]
@@ -143,6 +145,7 @@ impl ClusterCommand {
             Self::Partitions { status, problems: true } => look(status, operator::problems),
             Self::Partitions { status, problems: false } => look(status, operator::partitions),
             Self::Brokers(status) => look(status, operator::brokers),
+            Self::Clients(status) => look(status, operator::clients),
             Self::Events { status, follow } => {
                 look(status, |managers, json| operator::events(managers, json, follow))
             }

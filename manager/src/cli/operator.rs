@@ -12,6 +12,7 @@ use raft_core::NodeId;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 
+use crate::admin::busy_clients::BusyClients;
 use crate::admin::client::Managers;
 use crate::events::Event;
 use crate::status::lists::{BrokerDetails, Brokers, MAX_ITEMS, PartitionPage};
@@ -110,6 +111,12 @@ pub(crate) fn partitions(managers: &Managers, json: bool) -> anyhow::Result<Exit
 pub(crate) fn brokers(managers: &Managers, json: bool) -> anyhow::Result<ExitCode> {
     let brokers: Vec<BrokerDetails> = get(&read_current(managers)?.1, "/v1/brokers")?;
     print(json, &brokers, &Brokers(&brokers))?;
+    Ok(ExitCode::SUCCESS)
+}
+
+pub(crate) fn clients(managers: &Managers, json: bool) -> anyhow::Result<ExitCode> {
+    let clients: BusyClients = get(&read(managers)?.1, "/v1/clients")?;
+    print(json, &clients, &clients)?;
     Ok(ExitCode::SUCCESS)
 }
 

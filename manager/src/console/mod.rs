@@ -25,6 +25,7 @@ GET /metrics        metrics for Prometheus
 GET /cluster        the cluster as JSON
 GET /v1/status      whether the cluster is healthy, and what to do
 GET /v1/brokers     the brokers and their addresses
+GET /v1/clients     the busiest Kafka clients of each broker
 GET /v1/topics      the topics: ?prefix=  ?contains=  ?limit=  ?after=
 GET /v1/partitions  the partitions: ?prefix=  ?contains=  ?limit=  ?after=
 GET /v1/events      recent cluster events. With ?after=TIME_US, waits for newer events
@@ -47,6 +48,7 @@ const FILES: &[(&str, &str, &str)] = &[
     ("/board.js", SCRIPT, include_str!("board.js")),
     ("/brokers.js", SCRIPT, include_str!("brokers.js")),
     ("/chart.js", SCRIPT, include_str!("chart.js")),
+    ("/clients.js", SCRIPT, include_str!("clients.js")),
     ("/configs.js", SCRIPT, include_str!("configs.js")),
     ("/console.js", SCRIPT, include_str!("console.js")),
     ("/consumers.js", SCRIPT, include_str!("consumers.js")),

@@ -3,6 +3,7 @@
 import { aclsPage } from "./acls.js";
 import { address } from "./address.js";
 import { brokerPage, brokersPage } from "./brokers.js";
+import { clientsPage } from "./clients.js";
 import { groupsPage } from "./consumers.js";
 import { failedPage } from "./failed.js";
 import { printable } from "./format.js";
@@ -23,6 +24,7 @@ const SECTIONS = new Map([
   ["failed", [failedPage]],
   ["transactions", [transactionsPage]],
   ["brokers", [brokersPage, brokerPage]],
+  ["clients", [clientsPage]],
   ["users", [usersPage]],
   ["acls", [aclsPage]],
 ]);

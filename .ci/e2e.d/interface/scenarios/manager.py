@@ -46,6 +46,9 @@ class Scenario:
             self.command(name, "--json", filled=".")
         for path in ("/", "/healthz", "/readyz", "/v1/brokers", "/v1/topics", "/v1/partitions", "/v1/events", DRAINING):
             self.request(f"GET {path}")
+        self.cluster.metadata()
+        self.command("clients", "--json", filled=".clients[]")
+        self.request("GET /v1/clients", filled=".clients[]")
         self.request("GET /openapi.yaml")
         self.request("GET /v1/logout", status=401)
         self.request("GET /v1/topics?contains=INE", filled=".topics[]")
