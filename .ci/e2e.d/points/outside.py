@@ -1,6 +1,6 @@
 """Clients that can reach the brokers only through their outside listeners, as through the ports of a container.
 
-Inside, the brokers have names that do not exist on this machine. Among themselves they use the name `localhost`.
+Inside, the brokers advertise addresses at which nothing listens. Among themselves they use the name `localhost`.
 """
 
 from cluster import Cluster
@@ -13,18 +13,19 @@ SECONDS = 120
 def play(stage, report):
     cluster = Cluster(stage)
     ports = {node: stage.port() for node in cluster.brokers}
+    unreachable = {node: f"127.0.0.1:{stage.port()}" for node in cluster.brokers}
     listed = ",".join(f"{node}=localhost:{port}" for node, port in ports.items())
     for node, broker in cluster.brokers.items():
         broker.argv[broker.argv.index("--listen") + 1] = f"0.0.0.0:{cluster.peer_port[node]}"
         broker.argv += ["--insecure-listen", "--advertise-peer", f"localhost:{cluster.peer_port[node]}"]
-        broker.argv += ["--advertise", f"broker-{node}.invalid:9092"]
+        broker.argv += ["--advertise", unreachable[node]]
         broker.argv += ["--outside", f"127.0.0.1:{ports[node]}", "--outside-brokers", listed]
     cluster.start().wait_ready()
 
     inside = {broker["name"] for broker in cluster.metadata()["brokers"]}
     report.check(
         "clients inside get the inside addresses",
-        inside == {f"broker-{node}.invalid:9092" for node in cluster.brokers},
+        inside == set(unreachable.values()),
         str(inside),
     )
     at = ("--bootstrap", f"127.0.0.1:{ports[1]}")

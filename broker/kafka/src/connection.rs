@@ -354,6 +354,11 @@ impl<R: AsyncRead + Unpin> Reader<R> {
         if !self.is_established && !is_for_login(api) {
             self.establish()?;
         }
+        if matches!(api, ApiKey::Produce | ApiKey::Fetch | ApiKey::ShareFetch)
+            && self.session.slot().is_some()
+        {
+            self.context.record_client.get_or_init(|| ());
+        }
         tracing::trace!(peer = %self.session.peer, api = ?request.api.key, version = request.version, "request");
         let (work, done) = match api {
             ApiKey::Produce => {

@@ -1,6 +1,6 @@
 //! What a connection of the Kafka port works with: the state that all connections share, and the memory of its client.
 
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 
 use broker_core::service::Backend;
 use manager_metadata::auth::Audit;
@@ -52,6 +52,8 @@ pub(crate) struct ServerContext {
     pub(crate) share_sessions: Arc<ShareSessions>,
     /// The last client that has fetched from `__consumer_offsets`.
     pub(crate) offsets_readers: Arc<OffsetsReaders>,
+    /// Set once a client has sent a request for records over the network.
+    pub(crate) record_client: Arc<OnceLock<()>>,
     /// The recent traffic of each client.
     pub(crate) busy_clients: Arc<BusyClients>,
     /// The TLS handshakes that clients have aborted.
@@ -76,6 +78,7 @@ impl ServerContext {
             newest: Arc::default(),
             share_sessions: Arc::default(),
             offsets_readers: Arc::default(),
+            record_client: Arc::default(),
             busy_clients: Arc::default(),
             rejected_handshakes: Arc::default(),
             limits,
@@ -104,6 +107,7 @@ impl ServerContext {
             newest: self.newest.clone(),
             share_sessions: self.share_sessions.clone(),
             offsets_readers: self.offsets_readers.clone(),
+            record_client: self.record_client.clone(),
             busy_clients: self.busy_clients.clone(),
             rejected_handshakes: self.rejected_handshakes.clone(),
         }

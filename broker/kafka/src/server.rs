@@ -143,6 +143,11 @@ impl Port {
         }
     }
 
+    /// Whether a client has produced or fetched over the network since the start.
+    pub fn has_record_clients(&self) -> bool {
+        self.context.record_client.get().is_some()
+    }
+
     /// Whether a client has lately aborted its TLS handshake, as it does when it rejects the broker's certificate.
     pub fn is_certificate_rejected(&self) -> bool {
         self.context.rejected_handshakes.is_recent()
@@ -316,7 +321,7 @@ async fn serve_one(
             // Some clients connect early, and begin the handshake only with their first request.
             let mut first = [0];
             let is_begun = tokio::select! {
-                peeked = timeout(context.configs.idle(), stream.peek(&mut first)) => peeked.is_ok(),
+                peeked = timeout(context.configs.idle(), stream.peek(&mut first)) => matches!(peeked, Ok(Ok(1..))),
                 () = stop.cancelled() => false,
             };
             if !is_begun {

@@ -41,7 +41,7 @@ use crate::replicas::cleaner::Cleaner;
 use crate::replicas::reconcile::Reconciler;
 use crate::replicas::registry::Registry;
 use crate::replicas::{balance, members, retention};
-use crate::{calls, config_file, join, transactions};
+use crate::{address_check, calls, config_file, join, transactions};
 
 /// How long a stopping broker may take to answer its last requests.
 const LAST_ANSWERS: Duration = Duration::from_secs(2);
@@ -183,6 +183,7 @@ impl Broker {
                 unconfirmed,
             ),
         );
+        tasks.spawn("address check", address_check::run(backend.clone(), port.clone(), kafka));
         tasks.spawn("network configs", port.clone().follow_configs(client.view().clone()));
         tasks.spawn(
             "unlisted managers",

@@ -10,7 +10,7 @@ use crate::backend::ClusterBackend;
 use crate::replicas::cleaner::Cleaner;
 use crate::replicas::linked::Linked;
 use crate::replicas::retention;
-use crate::transactions;
+use crate::{address_check, transactions};
 
 /// Each text continues "broker 1 ", and ends with what to do.
 #[derive(Debug, Default)]
@@ -38,9 +38,15 @@ impl Findings {
         findings.usage.extend(port.usage().into_iter().chain(gateway.usage()));
         let certificates = CertificateFindings::for_clients(backend.handle(), port.is_certificate_rejected());
         findings.problems.extend(certificates.problems);
+        findings.problems.extend(address_check::duplicate(
+            &metadata,
+            backend.handle().id(),
+            &backend.handle().live(),
+        ));
         findings.problems.extend(registry.overdue.problems());
         findings.problems.extend(cleaner.problems());
         findings.notices.extend(certificates.notices);
+        findings.notices.extend(backend.address_notice.borrow().clone());
         findings.notices.extend(registry.stalls.notice(&metadata));
         findings.notices.extend(groups.notice());
         findings.notices.extend(port.offsets_reader_notice());

@@ -11,6 +11,7 @@
 //! - `calls` talks to the other brokers.
 #![forbid(unsafe_code)]
 
+mod address_check;
 mod backend;
 mod backup;
 mod broker;

@@ -37,6 +37,7 @@ use manager_metadata::client::RequestError;
 use manager_metadata::{FeatureLevel, ManagerClient, Metadata, PartitionId, Topic, TopicId};
 use raft_core::{GroupId, NodeId};
 use raft_net::{Certificates, Founders, GroupStatus, HostPort, NodeHandle, Queue};
+use tokio::sync::watch;
 use tokio::time::{Instant, sleep, timeout};
 
 use self::history::History;
@@ -72,6 +73,8 @@ pub struct ClusterBackend {
     pub(crate) producer_ids: ProducerIdPool,
     pub(crate) topic_changes: TopicChanges,
     pub(crate) shares: Shares,
+    /// The advertised address that this broker cannot reach. The text continues "broker 1 ".
+    pub(crate) address_notice: watch::Sender<Option<String>>,
     settings: BrokerSettings,
     pub(crate) managers: Vec<(NodeId, HostPort)>,
     /// Whether strangers may reach this broker, so that clients may have to log in.
@@ -100,6 +103,7 @@ impl ClusterBackend {
             producing: Producing::new(client.handle().clone()),
             producer_ids: ProducerIdPool::default(),
             topic_changes: TopicChanges::new(client.clone(), defaults),
+            address_notice: watch::Sender::new(None),
             shares: Shares::new(),
             settings,
             managers: managers.iter().map(|(id, address)| (id, address.clone())).collect(),
