@@ -163,7 +163,7 @@ impl Gateway {
         self.ready().await?;
         let topic = self.backend.topic(name).filter(|topic| !topic.is_internal);
         topic.ok_or_else(|| {
-            let message = format!("topic '{name}' does not exist: create it with POST /topics");
+            let message = format!("topic '{name}' does not exist");
             HttpError::new(StatusCode::NOT_FOUND, message)
         })
     }
@@ -178,7 +178,10 @@ impl Gateway {
                     return Err(Failed::Again(error.to_string()));
                 }
             }
-            self.topic(name).await.map_err(Failed::Refused)
+
+            self.topic(name).await.map_err(|HttpError { status, message }| {
+                Failed::Refused(HttpError::new(status, format!("{message}: create it with POST /topics")))
+            })
         })
         .await
     }

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use broker_client::admin::{ConfigChanges, NewTopic};
+use broker_client::admin::{ConfigChanges, Detail, NewTopic};
 use broker_client::{Client, Error};
 use broker_core::protocol::ConfigResource;
 use kafka_protocol::ResponseError;
@@ -150,8 +150,18 @@ pub(crate) async fn alter_if_linked(
     };
     match error.code() {
         Some(ResponseError::UnknownTopicOrPartition) => Ok(false),
-        Some(ResponseError::InvalidConfig) if error.to_string().contains(LINK_SOURCE.name) => Ok(false),
+        Some(ResponseError::InvalidConfig) if has_lost_source(client, name, source).await => Ok(false),
         _ => Err(error),
+    }
+}
+
+/// Whether the topic is known to be deleted, or no longer linked to `source`.
+async fn has_lost_source(client: &Client, name: &str, source: &str) -> bool {
+    match client.configs(ConfigResource::Topic, name, Detail::Values).await {
+        Ok(configs) => !configs.iter().any(|config| {
+            config.name.as_str() == LINK_SOURCE.name && config.value.as_deref() == Some(source)
+        }),
+        Err(error) => error.code() == Some(ResponseError::UnknownTopicOrPartition),
     }
 }
 

@@ -56,7 +56,7 @@ export async function request(target, { method = "GET", json, body, signal } = {
   if (response.ok) return JSON.parse(text);
   const isJson = response.headers.get("content-type") === "application/json";
   const message = (isJson ? JSON.parse(text).error : text.trim()) || `status ${response.status}`;
-  throw new Failure(message.replace(/: create it with POST \/topics$/, ""), response.status);
+  throw new Failure(message, response.status);
 }
 
 /** The same for an endpoint of a broker. @param {string} target @param {Options} [options] */

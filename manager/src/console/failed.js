@@ -43,12 +43,16 @@ const MAX_QUEUES = 20;
 /** The jobs of each queue at first, and after "Show more". */
 const FEW = 100;
 const MANY = 1000;
+/** The values of the header `__dlq.errors.message`, which are part of Kafka's format for dead letters. */
+const CAUSES = new Map([
+  ["Offset delivery count exceeded the threshold.", "Ran out of attempts"],
+  ["Offset rejected by client.", "Rejected without a reason"],
+]);
 
 /** Why a job has failed. @param {{reason?: string | null, message?: string | null}} letter */
 export function reasonOf({ reason, message }) {
   if (reason) return printable(reason);
-  if (message?.includes("delivery count")) return "Ran out of attempts";
-  return message?.includes("rejected") ? "Rejected without a reason" : printable(message ?? "Unknown");
+  return CAUSES.get(message ?? "") ?? printable(message ?? "Unknown");
 }
 
 /** @param {Queue} queue @param {number} most @param {AbortSignal} signal */

@@ -3,6 +3,14 @@
 use super::compression::Compression;
 use super::timestamp::refusal;
 
+/// Separates the position of a rejected record from the reason.
+const BEFORE_REASON: &str = " of the batch is invalid: ";
+
+/// The reason in the message of a [`BatchError::Rejected`], which Kafka's protocol carries as text.
+pub fn rejection_reason(message: &str) -> Option<&str> {
+    message.split_once(BEFORE_REASON).map(|(_, reason)| reason)
+}
+
 /// Why bytes are not a valid record batch.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum BatchError {
@@ -102,7 +110,7 @@ pub enum BatchError {
         now: i64,
     },
     /// Records break the rules of their topic.
-    #[error("record {position} of the batch is invalid: {why}", position = first.0, why = first.1)]
+    #[error("record {position}{BEFORE_REASON}{why}", position = first.0, why = first.1)]
     Rejected {
         /// The record that decides the error code, with its position in the batch: the first one with an invalid
         /// timestamp, or else the first one.

@@ -52,7 +52,7 @@ pub use compression::Compression;
 pub use content::{Content, contents};
 pub use control::ControlBatch;
 pub use decoded::{DecodedBatch, StoredRecord};
-pub use error::{BatchError, RecordError};
+pub use error::{BatchError, RecordError, rejection_reason};
 pub use excerpt::{excerpt, record_offsets};
 pub use header::{BatchHeader, HEADER_BYTES, MAGIC};
 pub use isolation::{Isolation, Visibility};

@@ -7,6 +7,7 @@ use std::time::Duration;
 use axum::body::Bytes;
 use axum::http::StatusCode;
 use broker_core::record::builder::{self, NewRecord};
+use broker_core::record::rejection_reason;
 use futures_util::{StreamExt, stream};
 use tokio::time::Instant;
 
@@ -102,10 +103,8 @@ async fn send_in_order(
 
 /// The leader counts the records of one record batch, which a client would mistake for an index in its request.
 fn without_position(error: HttpError) -> HttpError {
-    match error.message.split_once(" of the batch is invalid: ") {
-        Some((_, why)) => {
-            HttpError::new(error.status, format!("a message for this partition is invalid: {why}"))
-        }
+    match rejection_reason(&error.message) {
+        Some(why) => HttpError::new(error.status, format!("a message for this partition is invalid: {why}")),
         None => error,
     }
 }
