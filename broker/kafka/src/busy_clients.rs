@@ -1,7 +1,7 @@
 //! Finds the clients that have caused the most load in the last minute.
 //!
-//! Each connection counts its own traffic in a [`Meter`]. The shared table is locked only when a connection identifies itself
-//! or closes, and when the broker collects the counts, once a second.
+//! Each connection counts its own traffic in a [`Meter`]. The shared table is locked only when a connection identifies
+//! itself or closes, and when the broker collects the counts, once a second.
 
 use std::cmp::Reverse;
 use std::collections::{HashMap, VecDeque};

@@ -1,7 +1,8 @@
 //! Checks that the addresses that brokers advertise to Kafka clients accept connections.
 //!
-//! Each broker checks the connected broker with the next id, so the status reports a wrong address once. A broker without
-//! peers checks itself. A failure is only a notice: behind NAT, clients can reach an address that brokers cannot.
+//! Each broker checks the connected broker with the next id, so the status reports a wrong address once. A broker
+//! without peers checks itself. A failure is only a notice: behind NAT, clients can reach an address that brokers
+//! cannot.
 
 use std::io;
 use std::net::SocketAddr;
@@ -46,7 +47,8 @@ pub(crate) async fn run(backend: Arc<ClusterBackend>, port: Port, listener: Sock
     let mut ticks = rounds::every(INTERVAL);
     let mut attempts = Attempts::default();
 
-    // A container often cannot reach its own published port. But clients produce and fetch only at the advertised address.
+    // A container often cannot reach its own published port. But clients produce and fetch only at the advertised
+    // address.
     let is_proven = |target: &Target| {
         target.broker == me && (Some(&target.address) == listener.as_ref() || port.has_record_clients())
     };
@@ -64,8 +66,8 @@ pub(crate) async fn run(backend: Arc<ClusterBackend>, port: Port, listener: Sock
     }
 }
 
-/// The problem of a broker that advertises the same address as a connected broker with a lower id. A connection to such an
-/// address succeeds. The text continues "broker 1 ".
+/// The problem of a broker that advertises the same address as a connected broker with a lower id. A connection to such
+/// an address succeeds. The text continues "broker 1 ".
 pub(crate) fn duplicate(metadata: &Metadata, me: NodeId, live: &[NodeId]) -> Option<String> {
     let address = &metadata.broker(me)?.kafka;
     let other = metadata
@@ -73,8 +75,8 @@ pub(crate) fn duplicate(metadata: &Metadata, me: NodeId, live: &[NodeId]) -> Opt
         .find(|other| other.id() < me && other.kafka == *address && live.contains(&other.id()))?;
 
     Some(format!(
-        "advertises the same address as broker {} ({address}), so clients reach only one of the two brokers: give each broker \
-         its own `advertise` setting",
+        "advertises the same address as broker {} ({address}), so clients reach only one of the two brokers: give each \
+         broker its own `advertise` setting",
         other.id()
     ))
 }
@@ -104,8 +106,8 @@ impl Attempts {
         let whom = if *broker == me { "itself".to_owned() } else { format!("broker {broker}") };
         (self.consecutive_failures >= REPORTED_FAILURES).then(|| {
             format!(
-                "cannot connect to {whom} at the advertised address {address}: {why}. If clients cannot connect either, correct \
-                 the `advertise` or `host` setting of broker {broker}, or check the firewall"
+                "cannot connect to {whom} at the advertised address {address}: {why}. If clients cannot connect \
+                 either, correct the `advertise` or `host` setting of broker {broker}, or check the firewall"
             )
         })
     }

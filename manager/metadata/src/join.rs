@@ -70,7 +70,8 @@ pub async fn register_manager(client: ManagerClient, mut knows: FeatureLevel) {
     }
 }
 
-/// The cluster's level, if a node was refused only because its `max-feature-level` is lower. `None` if this program is too old.
+/// The cluster's level, if a node was refused only because its `max-feature-level` is lower. `None` if this program is
+/// too old.
 pub fn level_for_retry(refused: &TooOld) -> Option<FeatureLevel> {
     let TooOld { knows, level, .. } = *refused;
     if level > FeatureLevel::NEWEST {

@@ -67,8 +67,8 @@ pub(super) struct Serve {
     /// without a dot and the names in the certificate are always accepted.
     #[arg(long, value_name = "NAME,...", value_delimiter = ',')]
     allow_host: Vec<AllowedHost>,
-    /// Keep the cluster's feature level from rising above this level, so that an upgrade can be rolled back. To finalise the
-    /// upgrade, restart the node without this setting. Default: no limit.
+    /// Keep the cluster's feature level from rising above this level, so that an upgrade can be rolled back. To
+    /// finalise the upgrade, restart the node without this setting. Default: no limit.
     #[arg(long, value_name = "LEVEL", value_parser = clap::value_parser!(u16).range(1..))]
     max_feature_level: Option<u16>,
     /// The format of the log.

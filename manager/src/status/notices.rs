@@ -59,9 +59,9 @@ fn held_level(view: &ClusterView) -> Option<String> {
     }
 
     Some(format!(
-        "the feature level is held at {level}, although this version supports level {}. These nodes set max-feature-level or \
-         run an older version: {}. To finalise the upgrade, restart these nodes with the new version and without the \
-         setting. After that, you cannot roll back",
+        "the feature level is held at {level}, although this version supports level {}. These nodes set \
+         max-feature-level or run an older version: {}. To finalise the upgrade, restart these nodes with the new \
+         version and without the setting. After that, you cannot roll back",
         FeatureLevel::NEWEST,
         nodes.join(", ")
     ))

@@ -40,7 +40,8 @@ fn own(handle: &NodeHandle) -> Alerts {
     }
 }
 
-/// Whether certificate files would spoil a restart of this broker. A manager on the same host may share the broker's process.
+/// Whether certificate files would spoil a restart of this broker. A manager on the same host may share the broker's
+/// process.
 pub(super) fn has_refused_certificate(
     view: &ClusterView,
     alerts: &BTreeMap<NodeId, Alerts>,

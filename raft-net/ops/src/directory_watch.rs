@@ -1,6 +1,7 @@
 //! Ends the process when its data directory is deleted or replaced.
 //!
-//! Writes to an open file still succeed after the file is deleted, so the node would acknowledge records that no restart finds.
+//! Writes to an open file still succeed after the file is deleted, so the node would acknowledge records that no
+//! restart finds.
 
 use std::fs::{self, File};
 use std::io::{self, ErrorKind};
@@ -35,7 +36,8 @@ pub struct WatchError {
 }
 
 impl DirectoryWatch {
-    /// Watches the directory of a node that has started. The checks have their own thread, because a disk can block them.
+    /// Watches the directory of a node that has started. The checks have their own thread, because a disk can block
+    /// them.
     ///
     /// # Errors
     /// If the node's files cannot be opened, or the thread does not start.
@@ -59,9 +61,9 @@ impl DirectoryWatch {
 
 fn exit(dir: &Path, name: &str) -> ! {
     note!(
-        "error: the data directory was deleted or replaced: {} is missing, or is not the file that this node opened. New \
-         records would be lost, so the process exits. If the directory was moved or unmounted, put it back before you start \
-         the node. Otherwise see docs/operate/recover.md",
+        "error: the data directory was deleted or replaced: {} is missing, or is not the file that this node opened. \
+         New records would be lost, so the process exits. If the directory was moved or unmounted, put it back before \
+         you start the node. Otherwise see docs/operate/recover.md",
         dir.join(name).display()
     );
     std::process::exit(EXIT_CODE)

@@ -34,16 +34,16 @@ impl CertificateFindings {
         if let Some(error) = certificates.reload_error() {
             findings.has_refused_files = true;
             findings.problems.push(format!(
-                "refuses its new certificate files, and still uses the previous certificate ({}): correct the files before \
-                 you restart the node; {RENEW}",
+                "refuses its new certificate files, and still uses the previous certificate ({}): correct the files \
+                 before you restart the node; {RENEW}",
                 explain::certificates(&error)
             ));
         }
         findings
     }
 
-    /// Like [`Self::of`], and adds why clients may reject the certificate in use. Clients can skip the check of the host, or
-    /// trust a new authority, so these causes are problems only while the certificate `is_rejected`.
+    /// Like [`Self::of`], and adds why clients may reject the certificate in use. Clients can skip the check of the
+    /// host, or trust a new authority, so these causes are problems only while the certificate `is_rejected`.
     pub fn for_clients(handle: &NodeHandle, is_rejected: bool) -> Self {
         let mut findings = Self::of(handle);
         let Some(certificates) = handle.certificates() else { return findings };
@@ -51,15 +51,15 @@ impl CertificateFindings {
         if let Some(host) = certificates.missing_host() {
             let texts = if is_rejected { &mut findings.problems } else { &mut findings.notices };
             texts.push(format!(
-                "has a certificate that is not valid for its advertised host {host}, so clients that verify the host cannot \
-                 connect: create the certificate with --host {host}; {RENEW}"
+                "has a certificate that is not valid for its advertised host {host}, so clients that verify the host \
+                 cannot connect: create the certificate with --host {host}; {RENEW}"
             ));
         }
 
         if is_rejected && certificates.has_new_authority() {
             findings.problems.push(format!(
-                "has a certificate from a new authority, and clients reject the certificate: give all clients and nodes the \
-                 new {AUTHORITY_FILE}, or put the previous files back; {RENEW}"
+                "has a certificate from a new authority, and clients reject the certificate: give all clients and \
+                 nodes the new {AUTHORITY_FILE}, or put the previous files back; {RENEW}"
             ));
         }
         findings

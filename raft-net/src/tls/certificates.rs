@@ -192,8 +192,8 @@ impl Certificates {
         })
     }
 
-    /// Declares that clients connect to this host name or IP address. While the certificate in use is valid for the host,
-    /// [`reload`](Self::reload) refuses a certificate that is not.
+    /// Declares that clients connect to this host name or IP address. While the certificate in use is valid for the
+    /// host, [`reload`](Self::reload) refuses a certificate that is not.
     pub fn require_host(&self, host: &str) {
         self.renewal().hosts.insert(host.to_owned());
     }

@@ -134,8 +134,8 @@ pub struct BrokerOptions {
     /// Logins with tokens.
     #[command(flatten)]
     pub tokens: TokenArgs,
-    /// Keep the cluster's feature level from rising above this level, so that an upgrade can be rolled back. To finalise the
-    /// upgrade, restart the node without this setting. Default: no limit.
+    /// Keep the cluster's feature level from rising above this level, so that an upgrade can be rolled back. To
+    /// finalise the upgrade, restart the node without this setting. Default: no limit.
     #[arg(long, value_name = "LEVEL", value_parser = clap::value_parser!(u16).range(1..))]
     pub max_feature_level: Option<u16>,
     /// The format of log messages.
