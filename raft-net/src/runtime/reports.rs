@@ -1,7 +1,7 @@
 //! Reports: a few bytes about a node's own state, which it sends to the founders for status pages.
 //!
-//! A report is neither replicated nor acknowledged, and it expires unless its sender repeats it. So no decision may depend
-//! on one. It travels as a [control message](crate::control).
+//! A report is neither replicated nor acknowledged, and it expires unless its sender repeats it. So safety must not
+//! depend on one. It travels as a [control message](crate::control).
 
 use std::collections::BTreeMap;
 use std::sync::{Mutex, MutexGuard, PoisonError};

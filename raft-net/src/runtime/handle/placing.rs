@@ -91,6 +91,17 @@ impl NodeHandle {
         self.look(send).await;
     }
 
+    /// Like [`report_to_founders`](Self::report_to_founders), for any nodes. The list may include this node.
+    pub async fn report_to(&self, mut nodes: Vec<NodeId>, report: Bytes) {
+        if nodes.contains(&self.id()) {
+            nodes.retain(|node| *node != self.id());
+            self.reports.keep(self.id(), &report);
+        }
+
+        let report = ControlMessage::Report { content: report };
+        self.look(move |node, _| nodes.iter().for_each(|to| node.send_control(*to, report.clone()))).await;
+    }
+
     /// The latest [report](Self::report_to_founders) of each peer that has sent one in the last 5 seconds. Never waits.
     pub fn peer_reports(&self) -> BTreeMap<NodeId, Bytes> {
         self.reports.current().iter().map(|(node, (_, report))| (*node, report.clone())).collect()
