@@ -96,6 +96,13 @@ pub trait LogMachine: Send + 'static {
         false
     }
 
+    /// Whether a group's only voter continues if its disk loses entries that it has applied already. The node then takes a snapshot,
+    /// so that a restart does not need these entries, and reads of them fail: see
+    /// [`NodeHandle::damaged_segments`](crate::NodeHandle::damaged_segments). By default, the node fences the replica.
+    fn survives_holes(&self) -> bool {
+        false
+    }
+
     /// Whether this version of the program can apply a command. The leader refuses all others
     /// ([`Refusal::UnknownCommand`](crate::Refusal::UnknownCommand)).
     ///

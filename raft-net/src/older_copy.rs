@@ -42,12 +42,12 @@ fn explain(copy: &OlderCopy) -> String {
     let OlderCopy { by, remembered, marks } = copy;
     match *remembered {
         LOST => format!(
-            "an operator declared this disk lost, and node {by} has continued without it. Remove the directory, and let \
+            "an operator declared this disk lost, and node {by} has continued without it. Move the directory aside, and let \
              the node rejoin"
         ),
         _ => format!(
             "the data directory is an older copy and lacks votes and acknowledged records: node {by} last saw this disk at \
-             mark {remembered}, but the disk is now at mark {marks}. Restore the newest copy, or remove the directory and let \
+             mark {remembered}, but the disk is now at mark {marks}. Restore the newest copy, or move the directory aside and let \
              the node rejoin"
         ),
     }

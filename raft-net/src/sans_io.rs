@@ -10,6 +10,7 @@
 //!   [`Local`] reads.
 //! - [`Worker`] is the part of a machine that runs on other threads.
 //! - [`recover`] gives groups a majority again after most of their disks are lost.
+//! - [`OnlyCopies`] fills the holes in logs that have no other replica.
 //! - [`open_command`] reads a command and its [`RequestId`] from a log entry.
 
 pub use crate::codec::{
@@ -26,7 +27,9 @@ pub use crate::machine::worker::{Run, Worker};
 pub use crate::node::{
     Limits, LogRead, LogReadDone, Node, NodeOptions, Output, Question, StateWork, StateWorkDone, Ticket,
 };
-pub use crate::recover::{CatchUpError, Need, RecoverError, Recovered, StoredCopy, recover};
+pub use crate::recover::{
+    CatchUpError, DamagedLog, Need, OnlyCopies, RecoverError, Recovered, StoredCopy, recover,
+};
 pub use crate::request::{ENVELOPE_BYTES, Origin, RequestId, open_command, seal_command};
 pub use crate::schema::Types;
 pub use crate::state_machine::{Local, Typed};

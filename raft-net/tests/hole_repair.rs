@@ -313,6 +313,43 @@ fn last_copy_with_a_hole(snapshots: &[u64]) -> (Net, String) {
     (net, content)
 }
 
+/// The only voter has applied its log, and the background check then finds a flipped bit.
+fn only_voter_with_an_applied_hole(choices: &'static str) -> (Net, String) {
+    let (mut net, content) = net_with_readers(choices, &[]);
+    [2, 3].into_iter().for_each(|node| net.kill(node));
+    net.kill_twice(1);
+    let recovery = Recovery { lost: [2, 3].map(NodeId::new).into(), yes: true, ..Recovery::default() };
+    let fs: Arc<dyn Fs> = Arc::new(RealFs::new());
+    recover(&fs, &net.dir.path().join("1"), &recovery).unwrap();
+
+    net.boot(1);
+    net.open(1);
+    net.run(Duration::from_millis(700));
+    assert_eq!(net.read(1), content);
+
+    flip(&segments(&net, 1)[5], 1000);
+    net.run(Duration::from_secs(10));
+    (net, content)
+}
+
+#[test]
+fn the_only_voter_survives_an_applied_hole_and_a_restart_if_its_machine_opts_in() {
+    let (mut net, _) = only_voter_with_an_applied_hole("[needs 1]");
+    assert_eq!(net.node(1).core(GROUP).unwrap().fault(), Some(Fault::UnreadableLog));
+
+    let (mut net, content) = only_voter_with_an_applied_hole("[survives holes][needs 1]");
+    assert_eq!(net.node(1).damaged_segments()[&GROUP].len(), 1);
+    let ticket = net.submit(1, "more");
+    net.run(Duration::from_millis(300));
+    net.done(1, ticket);
+
+    net.kill(1);
+    net.boot(1);
+    net.open(1);
+    net.run(Duration::from_secs(10));
+    assert_eq!(net.read(1), content + "more");
+}
+
 /// Such a group once stopped for good, also if its snapshot included the missing entries.
 #[test]
 fn the_last_copy_goes_on_after_the_snapshot_that_includes_its_hole() {

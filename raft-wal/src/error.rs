@@ -232,8 +232,8 @@ pub enum OpenError {
     },
     /// A file operation failed.
     #[error(
-        "could not {doing} {}: {source}. If the disk is full, free some space. If the disk is failing, start the node with an \
-         empty disk, and restore its voting rights with `add_voter`",
+        "could not {doing} {}: {source}. If the disk is full, free some space. If the disk is failing and other nodes \
+         hold the same data, start the node with an empty disk, and restore its voting rights with `add_voter`",
         .path.display()
     )]
     Io {
@@ -246,8 +246,8 @@ pub enum OpenError {
     },
     /// The identity file cannot be used.
     #[error(
-        "cannot use {}: {reason}. Restore the file if you have it. Otherwise remove the whole directory, start the node, and \
-         restore its voting rights with `add_voter`",
+        "cannot use {}: {reason}. Restore the file if you have it. Otherwise, if other nodes hold the same data, move the \
+         whole directory aside, start the node, and restore its voting rights with `add_voter`",
         .path.display()
     )]
     Identity {

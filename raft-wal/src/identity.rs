@@ -19,6 +19,9 @@ const MAGIC: &[u8; 8] = b"FLOTDISK";
 const VERSION: u32 = 1;
 const LEN: usize = 52;
 
+/// The offset of the disk id in the header of the checkpoint.
+const CHECKPOINT_DISK_AT: u64 = 24;
+
 /// The permanent id of a cluster.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct ClusterId(u128);
@@ -123,6 +126,37 @@ impl Identity {
             Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(None),
             Err(error) => Err(error.into()),
         }
+    }
+
+    /// Works out the identity of a directory whose file is damaged or missing. Either a single bit of the file is wrong, or the
+    /// caller knows the `cluster`. The journal must confirm the disk id. `None` if neither works.
+    pub fn reconstruct(fs: &dyn Fs, dir: &Path, cluster: Option<ClusterId>) -> Option<Self> {
+        let damaged = fs.read_at(&dir.join(layout::IDENTITY), 0, LEN).unwrap_or_default();
+        let corrected = (0..damaged.len() * 8).find_map(|bit| {
+            let mut bytes = damaged.clone();
+            bytes[bit / 8] ^= 1 << (bit % 8);
+            Self::decode(&bytes)
+        });
+
+        let from_checkpoint = || {
+            let disk = fs.read_at(&dir.join(layout::CHECKPOINT), CHECKPOINT_DISK_AT, 16).ok()?;
+            Some(Self {
+                disk: DiskId::new(u128::from_le_bytes(disk.try_into().ok()?)),
+                cluster: Some(cluster?),
+            })
+        };
+        corrected
+            .or_else(from_checkpoint)
+            .filter(|found| crate::journal::Folded::of_disk(fs, dir, found.disk).is_ok())
+    }
+
+    /// Replaces the file in `dir` by a [reconstructed](Self::reconstruct) identity. Durable on return.
+    ///
+    /// # Errors
+    /// If the directory is in use, or cannot be written.
+    pub fn restore(&self, fs: &dyn Fs, dir: &Path) -> io::Result<()> {
+        let _lock = fs.lock(dir)?;
+        self.store(fs, dir)
     }
 
     /// Replaces the file. Durable on return.

@@ -103,6 +103,7 @@ pub use segment::frame::MAX_NOTE_BYTES;
 pub use segment::membership::MAX_MEMBERSHIP_BYTES;
 pub use segment::packed::{PackedEntries, PackedEntry, PayloadRun};
 pub use segment::reader::LogReader;
+pub use segment::salvage::Salvaged;
 pub use state::{StateReader, StateWriter, StoredState, UnsyncedState};
 pub use state_id::{StateFile, StateId};
 pub use wal::Wal;

@@ -97,7 +97,7 @@ fn older_copy(node: NodeId, marks: u64, remembered: u64) -> String {
         LOST => format!("an operator declared this disk of node {node} lost: remove its directory"),
         _ => format!(
             "the data directory of node {node} is an older copy: its disk is at mark {marks}, but was at {remembered}: \
-             restore the newest copy, or remove the directory"
+             restore the newest copy, or move the directory aside"
         ),
     }
 }

@@ -262,6 +262,10 @@ impl Applier {
         self.ask(LogMachine::needs_prompt_commits) == Some(true)
     }
 
+    pub(crate) fn survives_holes(&self) -> bool {
+        self.ask(LogMachine::survives_holes) == Some(true)
+    }
+
     pub(crate) fn role_changed(&mut self, state: SoftState) {
         // Also after a panic, because readers of the machine must learn that it leads no more.
         if let Machine::Ready(machine) = &mut self.machine

@@ -39,7 +39,7 @@ impl Group {
         self.applier.is_idle()
             && self.applier.applied() < self.core.commit()
             && self.core.fault().is_none()
-            && self.hole_repair.is_none()
+            && !self.is_stalled_by_hole
             && !host.reads.contains(self.purpose(None))
     }
 

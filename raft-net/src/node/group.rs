@@ -78,6 +78,10 @@ pub(crate) struct Group {
     is_in_doubt: bool,
     /// `Some` while the log has a hole.
     pub(crate) hole_repair: Option<HoleRepair>,
+    /// Whether the hole keeps this replica from leading and applying.
+    pub(crate) is_stalled_by_hole: bool,
+    /// Whether the state machine needs an entry that could not be read.
+    pub(crate) is_replay_blocked: bool,
     /// The nodes that were members until a recovery, and have kept their disks. They can still fill a hole.
     pub(crate) former: Vec<NodeId>,
     pub(crate) snapshots: Snapshots,
@@ -142,6 +146,8 @@ impl Group {
             give_up_at: None,
             is_in_doubt,
             hole_repair: None,
+            is_stalled_by_hole: false,
+            is_replay_blocked: false,
             former: Vec::new(),
             snapshots,
             trimmed: None,
@@ -178,7 +184,7 @@ impl Group {
             last: self.core.log().last_index(),
             start: self.core.log().before().index,
             snapshot: self.snapshots.newest,
-            in_doubt: self.core.is_in_doubt() || self.hole_repair.is_some(),
+            in_doubt: self.core.is_in_doubt() || self.is_stalled_by_hole,
             fenced: self.core.fault(),
             removed: self.is_removed(),
         }

@@ -51,6 +51,7 @@ pub(crate) use limits::{DISK_STALL, SILENCE};
 pub use mutant::Mutant;
 #[cfg(not(feature = "testing"))]
 pub(crate) use mutant::Mutant;
+pub(crate) use open::former_members;
 pub use open::{GroupSpec, OpenGroupError};
 pub use output::{Output, Ticket};
 pub(crate) use peer::inquiry::{Inquiry, Part, Report};

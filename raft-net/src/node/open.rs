@@ -222,7 +222,7 @@ fn restored(state: &GroupState, me: ReplicaId) -> Restored {
 }
 
 /// If the latest membership is that of a [recovery](crate::Recovery): the members before it whose disks are not given up.
-fn former_members(state: &GroupState, wal: &Wal) -> Vec<NodeId> {
+pub(crate) fn former_members(state: &GroupState, wal: &Wal) -> Vec<NodeId> {
     let Some(((index, _), earlier)) = state.memberships.split_last() else { return Vec::new() };
     let term = |index| state.runs.term_at(index).unwrap_or_default().as_u64();
     if term(*index).saturating_sub(term(index.prev())) < Recovery::TERMS {

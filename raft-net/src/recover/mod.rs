@@ -12,6 +12,7 @@
 mod catch_up;
 mod copy;
 mod hole;
+mod only_copy;
 mod print;
 mod snapshots;
 
@@ -34,6 +35,7 @@ use uuid::Uuid;
 pub use catch_up::CatchUpError;
 pub(crate) use copy::membership_at_start;
 pub use copy::{Need, StoredCopy};
+pub use only_copy::{DamagedLog, OnlyCopies};
 pub use print::{RecoveryTerms, recover_log, recover_log_in, recover_log_with};
 
 use crate::older_copy::{self, LOST};
@@ -146,18 +148,7 @@ pub enum RecoverError {
 /// # Errors
 /// See [`RecoverError`].
 pub fn recover(fs: &Arc<dyn Fs>, dir: &Path, recovery: &Recovery) -> Result<Recovered, RecoverError> {
-    // To open a log creates its directory.
-    if matches!(Identity::load(&**fs, dir), Ok(None)) {
-        return Err(RecoverError::NoDirectory(dir.to_path_buf()));
-    }
-    if older_copy::is_marked(&**fs, dir) {
-        return Err(RecoverError::OlderCopy(dir.to_path_buf()));
-    }
-    let options = Options { moved: recovery.moved, ..Options::default() };
-    let (mut wal, mut states) = Wal::open(fs.clone(), dir, options).map_err(|error| match error {
-        OpenError::Copied { dir } => RecoverError::Copied(dir),
-        other => RecoverError::Open(other),
-    })?;
+    let (mut wal, mut states) = open(fs, dir, recovery.moved, Wal::open)?;
     let result = snapshot_after_end(&wal, &mut states).and_then(|snapshot| {
         let root = states.iter().find(|state| state.group == GroupId::ROOT);
         let other = root.zip(recovery.follower.as_deref());
@@ -179,6 +170,29 @@ pub fn recover(fs: &Arc<dyn Fs>, dir: &Path, recovery: &Recovery) -> Result<Reco
         execute(&**fs, &last.requests)?;
     }
     result
+}
+
+type Opened = (Wal, Vec<GroupState>);
+
+/// Opens the log of a stopped node with one of the constructors of [`Wal`].
+fn open(
+    fs: &Arc<dyn Fs>,
+    dir: &Path,
+    moved: bool,
+    open_wal: impl FnOnce(Arc<dyn Fs>, &Path, Options) -> Result<Opened, OpenError>,
+) -> Result<Opened, RecoverError> {
+    // Opening a log would create its directory.
+    if matches!(Identity::load(&**fs, dir), Ok(None)) {
+        return Err(RecoverError::NoDirectory(dir.to_path_buf()));
+    }
+    if older_copy::is_marked(&**fs, dir) {
+        return Err(RecoverError::OlderCopy(dir.to_path_buf()));
+    }
+
+    open_wal(fs.clone(), dir, Options { moved, ..Options::default() }).map_err(|error| match error {
+        OpenError::Copied { dir } => RecoverError::Copied(dir),
+        other => RecoverError::Open(other),
+    })
 }
 
 /// The snapshot of the root group, if the disk has lost the end of the log before that. Changes `states` as if the log began
@@ -208,10 +222,12 @@ fn choose(
     }
     let mut copies: Vec<StoredCopy> = states.iter().map(|state| StoredCopy::new(state, disk, lost)).collect();
     let goes_back = other.is_some_and(|other| other.was_left_out);
-    // Since the earlier recovery, this disk may be a majority by itself.
+    // A majority of one disk needs the other copy after an earlier recovery, or after damage.
+    let needs_other =
+        goes_back || other.is_some_and(|other| other.damaged.is_some() || other.replaces_snapshots);
     let is_alone = |copy: &&mut StoredCopy| copy.need == Need::Nothing && copy.members.len() == 1;
     if let Some(root) =
-        copies.iter_mut().find(|copy| goes_back && copy.group == GroupId::ROOT).filter(is_alone)
+        copies.iter_mut().find(|copy| needs_other && copy.group == GroupId::ROOT).filter(is_alone)
     {
         root.need = Need::ThisCopy;
     }
@@ -280,7 +296,8 @@ fn write(
             last = newer;
             if let Some(membership) = membership {
                 let is_left = |node| node != me.node && !recovery.lost.contains(&node);
-                if membership.is_quorum(|voter| voter == me || is_left(voter.node)) {
+                let is_alone = recovery.lost.is_empty() && membership.voters().voters() == [me];
+                if !is_alone && membership.is_quorum(|voter| voter == me || is_left(voter.node)) {
                     return Err(RecoverError::NotNeeded(state.group));
                 }
                 lost.append(&mut lost_disks(&membership, &recovery.lost));

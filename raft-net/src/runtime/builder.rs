@@ -46,6 +46,7 @@ pub struct NodeBuilder {
     pub(super) limits: Limits,
     pub(super) io_threads: usize,
     pub(super) journal_growth: JournalGrowth,
+    pub(super) salvages_journal: bool,
     pub(super) advertised: Option<HostPort>,
     pub(super) has_address_book: bool,
     pub(super) may_join_late: bool,
@@ -70,6 +71,7 @@ impl NodeBuilder {
             limits: Limits::default(),
             io_threads: 0,
             journal_growth: JournalGrowth::Never,
+            salvages_journal: false,
             advertised: None,
             has_address_book: true,
             may_join_late: false,
@@ -108,6 +110,12 @@ impl NodeBuilder {
     /// than peers do not help. The streams of a [transport](Self::transport) always stay on the node's thread.
     pub fn io_threads(mut self, threads: usize) -> Self {
         self.io_threads = threads.min(IO_THREADS_MAX);
+        self
+    }
+
+    /// Opens the log with [`raft_wal::Wal::open_salvaging`]. Use it only if your program can fill a hole in a group's only replica.
+    pub fn salvage_journal(mut self, salvages: bool) -> Self {
+        self.salvages_journal = salvages;
         self
     }
 

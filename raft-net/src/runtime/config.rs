@@ -130,7 +130,7 @@ pub enum StartError {
     /// [`OlderCopy`](crate::OlderCopy).
     #[error(
         "the data directory {} is an older copy and lacks votes and acknowledged records, or the cluster has continued without \
-         it: restore the newest copy, or remove the directory and let the node rejoin", .dir.display()
+         it: restore the newest copy, or move the directory aside and let the node rejoin", .dir.display()
     )]
     OlderCopy {
         /// The data directory.

@@ -236,7 +236,7 @@ async fn set_up(
         builder;
     config.validate()?;
     let listener = transport.as_ref().map(Transport::claim_listener).transpose()?;
-    let (mut wal, recovered) = open_log(&config, &disk).await?;
+    let (mut wal, recovered) = open_log(&config, &disk, builder.salvages_journal).await?;
     wal.set_journal_growth(builder.journal_growth);
     let listen = if transport.is_some() { NO_PORT } else { config.listen };
     let (acceptor, address) = Acceptor::open(listener, listen).await?;
@@ -341,10 +341,15 @@ async fn set_up(
     Ok((handle, checked, driver.run()))
 }
 
-async fn open_log(config: &NodeConfig, disk: &DiskHooks) -> Result<(Wal, Vec<GroupState>), StartError> {
+async fn open_log(
+    config: &NodeConfig,
+    disk: &DiskHooks,
+    salvages: bool,
+) -> Result<(Wal, Vec<GroupState>), StartError> {
     let (fs, dir, options) = (disk.fs.clone(), config.dir.clone(), config.wal.clone());
     let open = move || match older_copy::is_marked(&*fs, &dir) {
         true => Err(StartError::OlderCopy { dir }),
+        false if salvages => Ok(Wal::open_salvaging(fs, &dir, options)?),
         false => Ok(Wal::open(fs, &dir, options)?),
     };
     match tokio::task::spawn_blocking(open).await {

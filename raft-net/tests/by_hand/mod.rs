@@ -51,6 +51,10 @@ impl LogMachine for Tape {
         batch.starts_with(COPY.as_bytes())
     }
 
+    fn survives_holes(&self) -> bool {
+        self.0.starts_with(b"[survives holes]")
+    }
+
     fn knows(&self, command: &[u8]) -> bool {
         command != UNHEARD_OF.as_bytes()
     }

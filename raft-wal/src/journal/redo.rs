@@ -91,7 +91,8 @@ fn prepare(fs: &dyn Fs, groups: &Path, segment: SegmentId, run: &Run) -> Result<
 fn is_other_segment(fs: &dyn Fs, path: &Path, run: &Run) -> bool {
     let header = |bytes: &[u8]| SegmentHeader::decode(bytes).ok();
     let found = || fs.read_at(path, 0, SEGMENT_HEADER_LEN).ok().and_then(|bytes| header(&bytes));
-    run.offset == 0 && found().is_some_and(|found| Some(found) != header(&run.pieces[0]))
+    run.offset == 0
+        && found().is_some_and(|found| header(&run.pieces[0]).is_some_and(|expected| expected != found))
 }
 
 /// The disk as the next opening will find it: with the data of the journal in its segments. For reading only.

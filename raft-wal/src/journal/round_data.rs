@@ -56,6 +56,8 @@ pub(super) type DataBatch = BTreeMap<SegmentId, Vec<Run>>;
 pub(super) struct RoundData {
     /// Each part with its offset in the segment.
     intact: Vec<(SegmentId, u64, Bytes)>,
+    /// The parts that are damaged both in the round and in their segments.
+    damaged: Vec<(SegmentId, u64, Bytes)>,
     /// Whether a part is neither in the round nor in its segment.
     pub(super) is_incomplete: bool,
 }
@@ -64,6 +66,8 @@ pub(super) struct RoundData {
 #[derive(Debug, Default)]
 pub(crate) struct DataRounds {
     rounds: VecDeque<(Home, Round)>,
+    /// Whether the groups in which this disk is the only voter also get their damaged data.
+    pub(crate) salvage_for: Option<raft_core::DiskId>,
 }
 
 impl DataRounds {
@@ -94,7 +98,15 @@ impl DataRounds {
         {
             self.rounds.pop_front();
             let changes = file.changes(&round)?.ok_or_else(|| file.refuse(JournalError::Damaged))?;
-            for (segment, offset, bytes) in split(fs, dir, &mut file, &round, &changes)?.intact {
+            let RoundData { intact: mut parts, damaged, .. } = split(fs, dir, &mut file, &round, &changes)?;
+            if let Some(disk) = self.salvage_for.filter(|_| !damaged.is_empty()) {
+                let is_only_voter =
+                    |group| table.groups.get(&group).is_some_and(|meta| meta.is_only_voter(disk));
+                parts.extend(damaged.into_iter().filter(|(segment, ..)| is_only_voter(segment.group)));
+                parts.sort_by_key(|(segment, offset, _)| (*segment, *offset));
+            }
+
+            for (segment, offset, bytes) in parts {
                 append(batch.entry(segment).or_default(), offset, bytes);
             }
         }
@@ -144,7 +156,10 @@ pub(super) fn split(
                 Err(error) if error.kind() != io::ErrorKind::NotFound && !scan::is_damage(&error) => {
                     return Err(file.refuse(error.into()));
                 }
-                Ok(_) | Err(_) => found.is_incomplete = true,
+                Ok(_) | Err(_) => {
+                    found.is_incomplete = true;
+                    found.damaged.extend((!bytes.is_empty()).then_some((segment, offset, bytes)));
+                }
             }
         }
     }

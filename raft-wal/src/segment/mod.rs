@@ -10,6 +10,7 @@ pub(crate) mod packed;
 pub(crate) mod part;
 pub(crate) mod places;
 pub(crate) mod reader;
+pub(crate) mod salvage;
 pub(crate) mod scan;
 pub(crate) mod tail;
 pub(crate) mod window;

@@ -23,6 +23,7 @@ use crate::segment::membership;
 use crate::segment::packed::{PackedEntries, Packer};
 use crate::segment::part::Segment;
 use crate::segment::places::{Place, ReadEnd};
+use crate::segment::salvage::{Salvage, Salvaged};
 use crate::segment::scan;
 use crate::segment::window::Window;
 
@@ -121,6 +122,13 @@ impl LogReader {
     pub fn try_read_packed(&self, first: LogIndex, last: LogIndex, max_bytes: u64) -> Option<PackedEntries> {
         let collected = Collected::new(Packer::new(first, last, max_bytes), max_bytes);
         read_from(&self.shared, first..=last, collected, self.quick_window()).map(Packer::finish).ok()
+    }
+
+    /// Returns each entry from `first` to the end of the log, or the fact that the entry is lost. Blocks on the disk, and is much
+    /// slower than the other reads. An item is an error only if the error says nothing about the bytes on the disk.
+    pub fn salvage(&self, first: LogIndex) -> impl Iterator<Item = io::Result<Salvaged>> + use<> {
+        let mut salvage = Salvage::new(self.shared.clone(), first);
+        std::iter::from_fn(move || salvage.step().transpose())
     }
 
     fn quick_window(&self) -> Window {

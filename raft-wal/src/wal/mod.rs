@@ -8,6 +8,7 @@ mod flush;
 mod hole_repair;
 pub(crate) mod maintenance;
 mod open;
+mod salvage;
 mod scrub;
 mod submit;
 mod unsynced;

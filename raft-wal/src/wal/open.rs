@@ -38,6 +38,29 @@ impl Wal {
     /// See [`OpenError`]. Damage to a log is rarely an error: the log ends before it, and is in doubt if acknowledged entries
     /// may be lost (see [`GroupState::doubt`]).
     pub fn open(fs: Arc<dyn Fs>, dir: &Path, options: Options) -> Result<(Wal, Vec<GroupState>), OpenError> {
+        Self::open_with(fs, dir, options, false)
+    }
+
+    /// Like [`Wal::open`], but loses less of a group's only replica if the journal contains damaged entries. [`Wal::open`] ends
+    /// such a log before the damage. This function also writes the later entries to their segment, so the log has a hole instead:
+    /// see [`LogReader::salvage`](crate::LogReader::salvage).
+    ///
+    /// # Errors
+    /// See [`OpenError`].
+    pub fn open_salvaging(
+        fs: Arc<dyn Fs>,
+        dir: &Path,
+        options: Options,
+    ) -> Result<(Wal, Vec<GroupState>), OpenError> {
+        Self::open_with(fs, dir, options, true)
+    }
+
+    fn open_with(
+        fs: Arc<dyn Fs>,
+        dir: &Path,
+        options: Options,
+        salvages: bool,
+    ) -> Result<(Wal, Vec<GroupState>), OpenError> {
         options.validate()?;
         create_dir_durably(&*fs, dir)?;
         let lock = lock_dir(&*fs, dir)?;
@@ -49,7 +72,7 @@ impl Wal {
         let (identity, folded) = identify(&*fs, dir, &options, names.is_empty())?;
         let is_new = folded.is_none();
         let is_unused = folded.as_ref().is_some_and(|folded| folded.is_unused);
-        let (mut table, next, marks, is_clean, data) = match folded {
+        let (mut table, next, marks, is_clean, mut data) = match folded {
             Some(Folded { table, next, marks, is_clean, data, .. }) => (table, next, marks, is_clean, data),
             None => (GroupTable::default(), 1, 0, false, DataRounds::default()),
         };
@@ -60,6 +83,7 @@ impl Wal {
             _ => LastEnd::Unknown,
         };
         table.boot = boot;
+        data.salvage_for = salvages.then_some(identity.disk);
         redo(&*fs, dir, &table, data)?;
 
         let mut readings = read_groups(&fs, &groups_dir, identity.disk, &table, end)?;

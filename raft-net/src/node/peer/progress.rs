@@ -174,7 +174,8 @@ impl Group {
         let (status, membership) = (self.status(), self.core.membership());
         let is_settled = !membership.is_joint() && self.core.membership_index() <= status.commit;
         let members = membership.replicas().filter(|_| is_settled).map(|member| member.node).collect();
-        let is_sound = !status.in_doubt && status.fenced.is_none() && !status.removed;
+        let is_sound =
+            !status.in_doubt && self.hole_repair.is_none() && status.fenced.is_none() && !status.removed;
         Progress {
             role: status.role,
             term: status.term,

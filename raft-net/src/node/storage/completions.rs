@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use bytes::Bytes;
-use raft_core::Time;
+use raft_core::{GroupId, Time};
 use raft_wal::{DiskRoom, Maintenance, ReadError, Round, Space};
 
 use crate::frame::{FrameBody, StatePiece};
@@ -52,7 +52,8 @@ impl Node {
     /// [`disk_done`](Self::disk_done) that completes another MiB. Without a report, the node takes everything.
     ///
     /// A leader without room offers its place every two seconds to a replica with room, and once a minute to any. It leads until
-    /// one accepts, so there is a leader to commit deletions even if all disks are full.
+    /// one accepts, so there is a leader to commit deletions even if all disks are full. The root group keeps its leader while
+    /// the disks of all its members are full.
     pub fn disk_space(&mut self, now: Time, space: Space) {
         let was_enough = self.disk_room() == DiskRoom::Enough;
         self.space = Some(space);
@@ -79,7 +80,11 @@ impl Node {
         }
         self.full_disk_transfer_at = now.after(HAND_OVER_INTERVAL);
         for (id, group) in &mut self.groups {
-            if group.core.transfer_leadership(now, None).is_ok() {
+            let has_space_elsewhere = group
+                .others()
+                .any(|node| self.host.peers.contains_key(&node) && !self.host.full.contains(&node));
+            let may_help = *id != GroupId::ROOT || has_space_elsewhere;
+            if may_help && group.core.transfer_leadership(now, None).is_ok() {
                 group.drain(&mut self.host, now, Vec::new());
             }
             // It may have a log that it can give back.
@@ -162,6 +167,7 @@ impl Node {
             // The log knows of the damage now, and the next pump begins to mend it.
             (Err(error @ (ReadError::Damaged { .. } | ReadError::Io { .. })), _) => {
                 tracing::warn!(group = %purpose.group, %error, "cannot read the log");
+                group.is_replay_blocked |= is_for_machine;
             }
             (Err(error), _) => group.unreadable(&mut self.host, now, &error),
         }

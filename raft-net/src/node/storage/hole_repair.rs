@@ -7,13 +7,18 @@
 //!
 //! Entries that a state includes are not needed, except by readers of the log. So if this replica has such a state, its
 //! log starts after that. If another one has, because it has dropped the entries, this replica gets that state instead.
+//!
+//! The only voter of a group is fenced if no one has the entries, unless its machine [survives holes](crate::LogMachine::survives_holes).
 
+use std::collections::BTreeMap;
+use std::ops::RangeInclusive;
 use std::time::Duration;
 
-use raft_core::{Fault, LogId, NodeId, StorageHealth, TermRuns, Time};
+use raft_core::{Fault, GroupId, LogId, LogIndex, NodeId, StorageHealth, TermRuns, Time};
 use raft_wal::{Entry, ReadError, Wal};
 
 use crate::frame::FrameBody;
+use crate::node::Node;
 use crate::node::group::{Group, HoleRepair};
 use crate::node::host::Host;
 
@@ -22,29 +27,53 @@ const RETRY: Duration = Duration::from_millis(300);
 /// How often to look whether the new file has replaced the damaged one.
 const REPLACED: Duration = Duration::from_millis(10);
 
+impl Node {
+    /// See [`NodeHandle::damaged_segments`](crate::NodeHandle::damaged_segments).
+    pub fn damaged_segments(&self) -> BTreeMap<GroupId, Vec<RangeInclusive<LogIndex>>> {
+        let serving =
+            self.groups.values().filter(|group| group.hole_repair.is_some() && !group.is_stalled_by_hole);
+        serving.map(|group| (group.id, self.wal.damaged_segments(group.id))).collect()
+    }
+}
+
 impl Group {
     /// Begins or ends the mending, as the log says.
     pub(crate) fn check_damage(&mut self, host: &mut Host, now: Time, wal: &Wal) {
         let is_damaged = wal.is_damaged(self.id);
-        if is_damaged == self.hole_repair.is_some() || self.core.fault().is_some() {
+        self.is_replay_blocked &= is_damaged;
+        let is_stalled = is_damaged && !self.survives_hole();
+        let is_known = is_damaged == self.hole_repair.is_some() && is_stalled == self.is_stalled_by_hole;
+        if is_known || self.core.fault().is_some() {
             return;
         }
-        host.unpublished.insert(self.id);
-        if !is_damaged {
-            tracing::info!(group = %self.id, "the log is repaired");
-            self.hole_repair = None;
-            self.core.storage_health(now, StorageHealth::Good);
-        } else {
-            let file = wal.damaged_file(self.id).map(|file| file.display().to_string());
+
+        let file = wal.damaged_file(self.id).map(|file| file.display().to_string());
+        if is_stalled {
             tracing::error!(
                 group = %self.id, file,
                 "this log is damaged in the middle; the replica does not lead until it has the missing entries again, \
                  or a snapshot that includes them"
             );
-            self.hole_repair = Some(HoleRepair::default());
-            self.core.storage_health(now, StorageHealth::Stalled);
+        } else if is_damaged {
+            tracing::error!(group = %self.id, file, "the only replica of this log is damaged; it serves its intact entries");
+        } else {
+            tracing::info!(group = %self.id, "the log is repaired");
+        }
+
+        host.unpublished.insert(self.id);
+        self.hole_repair = is_damaged.then(HoleRepair::default);
+        if std::mem::replace(&mut self.is_stalled_by_hole, is_stalled) != is_stalled {
+            self.core
+                .storage_health(now, if is_stalled { StorageHealth::Stalled } else { StorageHealth::Good });
         }
         self.drain(host, now, Vec::new());
+    }
+
+    /// A leader must be able to send every entry to the other voters, but the only voter needs just the entries that it has not applied.
+    fn survives_hole(&self) -> bool {
+        let membership = self.core.membership();
+        let is_only_voter = !membership.is_joint() && membership.voters().voters() == [self.core.me()];
+        is_only_voter && self.former.is_empty() && !self.is_replay_blocked && self.applier.survives_holes()
     }
 
     /// The other members.
@@ -56,6 +85,8 @@ impl Group {
     /// Asks a member for missing entries, unless one was asked a moment ago. They go into a copy of their segment, so
     /// without room on the disk, the mending waits.
     pub(crate) fn ask_for_entries(&mut self, host: &mut Host, now: Time, wal: &Wal, has_room: bool) {
+        self.cover_holes(now, wal);
+
         let is_due = |hole_repair: &&HoleRepair| hole_repair.retry_at.is_none_or(|at| at <= now);
         let Some(hole_repair) = self.hole_repair.as_ref().filter(is_due) else { return };
         let Some(missing) = wal.missing(self.id) else {
@@ -78,8 +109,11 @@ impl Group {
             return self.read_for_repair(host, now, wal, None, missing);
         }
         let has_others = self.others().next().is_some();
-        if !has_others && self.former.is_empty() && self.core.membership().is_member(self.core.me()) {
+        let is_alone =
+            !has_others && self.former.is_empty() && self.core.membership().is_member(self.core.me());
+        if is_alone && self.is_stalled_by_hole {
             tracing::error!(group = %self.id, "the log is damaged, and no other replica has its entries");
+            self.is_stalled_by_hole = false;
             self.hole_repair = None;
             self.core.fence(Fault::UnreadableLog);
             return self.drain(host, now, Vec::new());
@@ -96,6 +130,17 @@ impl Group {
         }
         self.hole_repair =
             Some(HoleRepair { is_lost: true, asked: next.copied(), retry_at: Some(now.after(RETRY)) });
+    }
+
+    /// Requests a state after the damaged segments of a replica that continues, because a restart could not replay them.
+    fn cover_holes(&mut self, now: Time, wal: &Wal) {
+        if self.hole_repair.is_some()
+            && !self.is_stalled_by_hole
+            && let Some(last) = wal.damaged_segments(self.id).pop()
+            && (self.snapshots.newest.next()..=self.applier.applied()).contains(last.end())
+        {
+            self.request_state(now);
+        }
     }
 
     /// A state that makes some of the missing entries unnecessary.

@@ -10,7 +10,8 @@ use crate::machine::worker::Runner;
 use crate::machine::{CannotApply, LogMachine, catch_panic};
 use crate::versions::{HEADER_BYTES, Stored};
 
-const REJOIN: &str = "let the node rejoin with an empty data directory";
+const REJOIN: &str =
+    "let the node rejoin with an empty data directory if other replicas exist, or else restore a backup";
 
 /// A state machine that needs a state.
 pub(crate) struct Loadable {

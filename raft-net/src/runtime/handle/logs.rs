@@ -1,9 +1,11 @@
 //! Requests in bytes, and the care of a log that is data.
 
+use std::collections::BTreeMap;
+use std::ops::RangeInclusive;
 use std::time::Duration;
 
 use bytes::Bytes;
-use raft_core::GroupId;
+use raft_core::{GroupId, LogIndex};
 use raft_wal::LogReader;
 use tokio::sync::oneshot;
 
@@ -179,6 +181,12 @@ impl NodeHandle {
     /// The space on the disk once all that this node has taken is written. `None` if it is unknown, or the node has stopped.
     pub async fn space_left(&self) -> Option<crate::Space> {
         self.look(|node, _| node.space_left()).await?
+    }
+
+    /// The groups that [continue with holes](crate::LogMachine::survives_holes) on this node, with the entries of each damaged
+    /// segment. [`LogReader::salvage`] tells which of these entries are lost.
+    pub async fn damaged_segments(&self) -> BTreeMap<GroupId, Vec<RangeInclusive<LogIndex>>> {
+        self.look(|node, _| node.damaged_segments()).await.unwrap_or_default()
     }
 
     /// The most bytes of commands and batches that wait for the node: see [`NodeBuilder::queue_bytes`](crate::NodeBuilder::queue_bytes).
