@@ -86,6 +86,8 @@ pub(crate) fn of_partition(error: &PartitionError) -> ResponseError {
         PartitionError::FencedLeaderEpoch { .. } => ResponseError::FencedLeaderEpoch,
         PartitionError::UnknownLeaderEpoch { .. } => ResponseError::UnknownLeaderEpoch,
         PartitionError::Storage => ResponseError::KafkaStorageError,
+        // Consumers retry a storage error silently, but report this one.
+        PartitionError::Damaged { .. } => ResponseError::CorruptMessage,
     }
 }
 

@@ -103,6 +103,10 @@ impl LogMachine for MetadataMachine {
         Some(Box::new(move |out| out.write_all(&state.encode())))
     }
 
+    fn survives_holes(&self) -> bool {
+        true
+    }
+
     fn restore(&mut self, state: &mut dyn io::Read) -> Result<(), CannotApply> {
         let mut bytes = Vec::new();
         state.read_to_end(&mut bytes).map_err(|error| CannotApply(error.to_string()))?;

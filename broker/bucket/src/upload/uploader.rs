@@ -211,7 +211,9 @@ impl Uploader {
     async fn upload(&self, host: &impl UploadHost, mut upload: Box<Upload>) -> Result<u64, Failure> {
         while let Some(at) = upload.wanted() {
             let read = match host.read(at).await {
-                Err(PartitionError::Storage) => return Err(UploadError::Missing { at }.into()),
+                Err(PartitionError::Storage | PartitionError::Damaged { .. }) => {
+                    return Err(UploadError::Missing { at }.into());
+                }
                 read => read.map_err(|_| Failure::Overtaken)?,
             };
             upload = host.feed(upload, read).await.ok_or(Failure::Overtaken)??;

@@ -108,6 +108,10 @@ impl<S: Store> LogMachine for StoreMachine<S> {
         Some(Box::new(move |out| store.snapshot(out)))
     }
 
+    fn survives_holes(&self) -> bool {
+        true
+    }
+
     fn restore(&mut self, state: &mut dyn io::Read) -> Result<(), CannotApply> {
         let mut bytes = Vec::new();
         state.read_to_end(&mut bytes).map_err(|error| CannotApply(error.to_string()))?;

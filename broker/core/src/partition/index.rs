@@ -188,6 +188,14 @@ impl BatchIndex {
         self.pages.iter().flat_map(|page| &page.marks)
     }
 
+    /// Each position that it knows, including the one after the newest batch. `end` is the high watermark.
+    pub(crate) fn positions(&self, end: Offset) -> std::collections::BTreeMap<LogIndex, Offset> {
+        let known =
+            self.marks().map(|mark| &mark.at).chain(&self.recent).map(|it| it.place).chain(self.newest());
+        let after = self.newest().map(|newest| (newest.index.next(), end));
+        known.map(|place| (place.index, place.base_offset)).chain(after).collect()
+    }
+
     /// The batches between marks, oldest first. `end` is the offset after the last one.
     pub(crate) fn blocks(&self, end: Offset) -> impl Iterator<Item = Block> {
         let next = self.marks().skip(1).map(|mark| (mark.at.place.base_offset, mark.at.bytes_before));

@@ -491,6 +491,10 @@ impl LogMachine for PartitionMachine {
         }))
     }
 
+    fn survives_holes(&self) -> bool {
+        true
+    }
+
     fn restore(&mut self, state: &mut dyn io::Read) -> Result<(), CannotApply> {
         let stored = Stored::read(state).map_err(|error| CannotApply(error.to_string()))?;
         let Stored { applied, start, end, epochs, producers, index, sections, ages } =

@@ -76,6 +76,11 @@ impl<'a> BatchRead<'a> {
         })
     }
 
+    /// Whether the read has found a batch.
+    pub(super) fn has_batches(&self) -> bool {
+        self.bytes > 0
+    }
+
     /// The offset of the next record to return.
     pub(super) fn position(&self) -> Offset {
         self.from
@@ -285,7 +290,7 @@ impl<'a> BatchRead<'a> {
 }
 
 /// Summarises a batch, or a link's step with a chunk.
-fn with_records(entry: &[u8]) -> Option<BatchSummary> {
+pub(super) fn with_records(entry: &[u8]) -> Option<BatchSummary> {
     BatchSummary::of(entry).or_else(|| {
         let (step, chunk) = CopyStep::decode(entry).filter(|(_, chunk)| !chunk.is_empty())?;
         step.summary(chunk)

@@ -4,11 +4,12 @@
 //! returned at once. Others are read by a blocking thread, so that no async task waits for a disk. Below the local start, a
 //! read waits for the bucket.
 
-use std::ops::Range;
+use std::ops::{Range, RangeInclusive};
 use std::sync::Arc;
 
 use async_trait::async_trait;
 use bytes::Bytes;
+use raft_core::LogIndex;
 use raft_wal::{LogReader, ReadError};
 use tokio::sync::watch;
 
@@ -73,6 +74,16 @@ impl PartitionReader {
     /// The state that the state machine shares.
     pub fn state(&self) -> &Arc<PartitionState> {
         &self.state
+    }
+
+    /// Reads the entries of these damaged segments, so that later reads fail only for the lost offsets. Blocks on the disk.
+    pub fn survey_damage(&self, segments: &[RangeInclusive<LogIndex>]) {
+        if let Some(log) = &self.log
+            && let Err(error) = self.state.survey(log, segments)
+        {
+            tracing::error!(group = %log.group(), %error, "cannot find the damaged offsets");
+            self.state.holes.suspect();
+        }
     }
 
     /// Checks that the partition has the record at `from`, or that it is the next one.
@@ -144,10 +155,15 @@ impl PartitionReader {
     async fn collect(&self, log: &LogReader, read: &mut BatchRead<'_>) -> Result<(), PartitionError> {
         let failed = |error: &dyn std::fmt::Display| {
             tracing::error!(group = %log.group(), %error, "fetch: cannot read the log");
+            self.state.holes.suspect();
             PartitionError::Storage
         };
         let mut is_on_disk = false;
         while let Some(wanted @ WantedEntries { first, bytes, .. }) = read.wanted() {
+            if !read.has_batches() {
+                self.state.holes.check(read.position(), first)?;
+            }
+
             let ready = match &self.ahead {
                 Some(ahead) if bytes > PIECE_MIN as u64 => ahead.take(&self.state, first).await,
                 _ => None,
@@ -161,6 +177,8 @@ impl PartitionReader {
             let Entries { entries, is_from_disk } = match entries {
                 Ok(entries) => entries,
                 Err(ReadError::UnknownGroup { .. }) => return Err(PartitionError::Absent),
+                // The next read reports the error, if it needs these entries.
+                Err(_) if read.has_batches() => return Ok(()),
                 Err(_) if read.relocate() => continue,
                 Err(error) => return Err(failed(&error)),
             };

@@ -27,6 +27,8 @@ use crate::record::{LeaderEpoch, Offset};
 pub struct PartitionState {
     inner: Mutex<Inner>,
     pub(super) read_ends: ReadEnds,
+    /// What this replica has lost to damage. Not replicated.
+    pub holes: super::Holes,
     /// Whether consumers read from this replica while it follows.
     pub followed: super::Followed,
     pub(crate) producers: Arc<SharedProducers>,
@@ -215,7 +217,7 @@ impl PartitionState {
     /// Where the log has the batch that contains `offset`, or else the next one. `None` at and above the high watermark. It knows
     /// nothing below the local start, so a reader must look at that after its read.
     pub(crate) fn locate(&self, offset: Offset) -> Option<Source> {
-        let known = self.read_ends.before(offset);
+        let known = self.read_ends.before(offset).max(self.holes.end_before(offset));
         let inner = self.lock();
         if let Some(row) = inner.rows_from(offset).next() {
             return Some(Source::Chunk(*row));

@@ -8,10 +8,11 @@ use bytes::Bytes;
 
 use super::header::{BatchHeader, CONTROL, HEADER_BYTES, TRANSACTIONAL};
 use super::position::{LeaderEpoch, Offset};
-use super::walk::Records;
+use super::walk::{Records, put_varint};
 
 /// Length, attributes, two deltas, the key and the value with their lengths, and no headers.
 const ABORT_RECORD: [u8; 17] = [32, 0, 0, 0, 8, 0, 0, 0, 0, 12, 0, 0, 0, 0, 0, 0, 0];
+const OFFSET_DELTA_AT: usize = 3;
 const TYPE_AT: usize = 8;
 
 /// The content of a control batch.
@@ -30,15 +31,27 @@ pub struct ControlBatch {
 impl ControlBatch {
     /// Encodes it for this place in a partition.
     pub fn encode(self, offset: Offset, leader_epoch: Option<LeaderEpoch>) -> Bytes {
-        let mut record = ABORT_RECORD;
-        record[TYPE_AT] = self.commit.into();
+        self.encode_after(offset, 0, leader_epoch)
+    }
+
+    /// Encodes a batch that begins at `offset` and has its marker `delta` offsets later, like a batch after compaction.
+    pub(crate) fn encode_after(self, offset: Offset, delta: i32, leader_epoch: Option<LeaderEpoch>) -> Bytes {
+        let mut fields = ABORT_RECORD;
+        fields[TYPE_AT] = self.commit.into();
+
+        let mut record = fields[..OFFSET_DELTA_AT].to_vec();
+        put_varint(&mut record, delta.into());
+        record.extend_from_slice(&fields[OFFSET_DELTA_AT + 1..]);
+        // The length is a zigzag varint of one byte.
+        record[0] = 2 * (record.len() as u8 - 1);
+
         let header = BatchHeader {
             base_offset: offset.as_i64(),
             batch_length: 0,
             leader_epoch: leader_epoch.map_or(-1, LeaderEpoch::as_i32),
             crc: 0,
             attributes: TRANSACTIONAL | CONTROL,
-            last_offset_delta: 0,
+            last_offset_delta: delta,
             base_timestamp: self.timestamp_ms,
             max_timestamp: self.timestamp_ms,
             producer_id: self.producer_id,

@@ -297,6 +297,16 @@ pub enum PartitionError {
     /// This broker cannot read or write the partition's log, cannot read its objects, or has fenced its replica. Its log says why.
     #[error("this broker cannot use its replica of the partition; see the broker's log")]
     Storage,
+    /// The partition's only replica has lost these records to damage.
+    #[error(
+        "offsets {first} to {last} are damaged, and the partition has no other replica; see flotilla cluster status"
+    )]
+    Damaged {
+        /// The first lost offset.
+        first: i64,
+        /// The last lost offset.
+        last: i64,
+    },
     /// This broker is shutting down.
     #[error("this broker is stopping")]
     Stopping,

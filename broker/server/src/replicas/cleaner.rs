@@ -242,7 +242,9 @@ impl Cleaner {
                         continue;
                     }
                     Err(PartitionError::OffsetOutOfRange { log_start, .. }) if offset < log_start => continue,
-                    Err(PartitionError::Storage) => return Err(CleanerError::Missing { offset }),
+                    Err(PartitionError::Storage | PartitionError::Damaged { .. }) => {
+                        return Err(CleanerError::Missing { offset });
+                    }
                     Err(_) => break,
                 },
                 Action::Submit(command) => handle.submit(*group, command, TIMEOUT).await,

@@ -72,7 +72,7 @@ impl Expiry {
             let runs = match partition.read(start, ReadLimit::AtLeastOneBatch(CHUNK_BYTES)).await {
                 Ok(runs) if !runs.is_empty() => runs,
                 // The log has lost these batches. It is whole again only once they are deleted.
-                Ok(_) | Err(PartitionError::Storage) => break,
+                Ok(_) | Err(PartitionError::Storage | PartitionError::Damaged { .. }) => break,
                 Err(_) => return start,
             };
             let batches = runs.into_iter().flat_map(Batches::new).map_while(Result::ok);

@@ -51,7 +51,7 @@ impl AbortedList {
         self.0.partition_point(|page| page.last().is_some_and(|row| row.marker < offset))
     }
 
-    fn overlapping(&self, from: Offset, until: Offset) -> impl Iterator<Item = &Aborted> {
+    pub(crate) fn overlapping(&self, from: Offset, until: Offset) -> impl Iterator<Item = &Aborted> {
         let pages = self.0.range(self.pages_before(from)..);
         let rows = pages.flat_map(move |page| &page[page.partition_point(|row| row.marker < from)..]);
         let mut is_complete = false;
