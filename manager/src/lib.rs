@@ -59,6 +59,7 @@ pub mod console;
 pub mod controller;
 pub mod events;
 pub mod migrate;
+pub mod repair;
 pub mod serve;
 pub mod status;
 

@@ -356,6 +356,7 @@ async fn start_node(
     let node =
         node.address_book(false).max_command_bytes(MAX_STEP_BYTES).queue_bytes(capacity.node_queue_bytes());
     let node = node.io_threads(config.io_threads).journal_growth(config.journal_growth);
+    let node = node.salvage_journal(true);
     let fs = Arc::new(RealFs::with_descriptors(capacity.segment_files()));
     let node = node.disk(DiskHooks { fs, ..DiskHooks::default() });
     let handle = node.start_log_machine(Box::new(machine)).await?;

@@ -37,4 +37,5 @@ pub use broker::Broker;
 pub use config::{BrokerConfig, OutsideListener, StartBrokerError};
 pub use config_file::CONFIG_FILE_DELAY;
 pub use replicas::cleaner::DEFAULT_CLEANER_RATE;
+pub use replicas::plan::internal_topic_of;
 pub use replicas::registry::Registry;

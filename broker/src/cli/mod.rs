@@ -29,6 +29,7 @@ mod printer;
 mod produce;
 mod queue;
 mod quota;
+mod repair;
 mod replication;
 mod restore;
 mod schedule;
@@ -111,6 +112,10 @@ impl QueueCommand {
 }
 
 fn recover(args: flotilla_ops::flags::recover::RecoverArgs) -> ExitCode {
+    if args.lost.is_empty() {
+        return repair::run(&args);
+    }
+
     let code = args.run(BROKER, None);
     if code == ExitCode::SUCCESS {
         // The reader of a pipe may have gone.

@@ -4,10 +4,11 @@ use std::path::PathBuf;
 use std::process::ExitCode;
 
 use clap::Subcommand;
-use flotilla_ops::flags::data_dir::{self, MANAGER};
+use flotilla_ops::flags::data_dir::{self, BROKER, MANAGER};
 use flotilla_ops::flags::recover::RecoverArgs;
 
 use crate::migrate::{self, Role};
+use crate::repair::{self, Repair};
 
 /// Check, migrate or recover the files of a manager.
 #[derive(Subcommand)]
@@ -29,7 +30,8 @@ pub enum LogCommand {
         /// The data directory of a stopped manager.
         data_dir: PathBuf,
     },
-    /// Recover the metadata from the replica on this disk, after most of the managers' disks are permanently lost.
+    /// Recover the metadata from the replica on this disk, after most of the managers' disks are permanently lost, or
+    /// after damage to the only manager's log.
     ///
     /// Changes that were stored only on the lost disks are lost. Stop the manager and one broker first. Without --yes, the
     /// command only shows its plan and changes no Raft group. Exit codes: 0 recovered or plan shown, 1 nothing to recover
@@ -55,6 +57,15 @@ impl LogCommand {
         match self {
             Self::Verify { data_dir, json } => raft_net::verify_log(&data_dir::of(&data_dir, MANAGER), json),
             Self::Migrate { data_dir } => migrate::run(&data_dir::of(&data_dir, MANAGER), Role::Manager),
+            Self::Recover { args, metadata_of, .. } if args.lost.is_empty() => {
+                let manager =
+                    repair::folder(&args.data_dir, MANAGER).unwrap_or_else(|| args.data_dir.clone());
+                let broker = metadata_of.map(|dir| data_dir::of(&dir, BROKER));
+
+                let mut repair = Repair::new(&args);
+                let result = repair.metadata(&manager, broker.as_deref());
+                repair.finish(result)
+            }
             Self::Recover { args, metadata_of, .. } => args.run(MANAGER, metadata_of),
         }
     }

@@ -84,6 +84,12 @@ pub enum Unhealthy {
         /// The first entry that it cannot read.
         entry: LogIndex,
     },
+    /// The cluster's only manager cannot read its log.
+    #[error(
+        "the log of the only manager is damaged, so topics cannot be created: stop the node, and run: flotilla log \
+         recover DATA_DIR. For a manager without a broker in its directory, see: flotilla cluster log recover --help"
+    )]
+    OnlyLogDamaged,
     /// This manager's replica of the managers' group is fenced.
     #[error("this manager no longer takes part in the cluster: {fault}. See its log for details")]
     Fenced {
@@ -269,6 +275,10 @@ impl ClusterView {
     pub fn health(&self) -> Result<(), Unhealthy> {
         if let Some(entry) = self.unreadable {
             return Err(Unhealthy::Outdated { entry });
+        }
+        let is_damaged = |root: GroupStatus| root.in_doubt || root.fenced == Some(Fault::UnreadableLog);
+        if self.managers.len() == 1 && self.root.is_some_and(is_damaged) {
+            return Err(Unhealthy::OnlyLogDamaged);
         }
         if let Some(fault) = self.root.and_then(|status| status.fenced) {
             return Err(Unhealthy::Fenced { fault });

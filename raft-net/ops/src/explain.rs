@@ -63,19 +63,22 @@ pub fn certificates(error: &CertificateError) -> String {
 fn log(error: &OpenError) -> String {
     match error {
         OpenError::Io { doing, path, source } => format!(
-            "could not {doing} {}: {source}. If the disk is full, free some space. If the disk is failing, start the node with \
-             an empty disk, and restore its voting rights with `replace`",
+            "could not {doing} {}: {source}. If the disk is full, free some space. If the disk is failing, copy the \
+             directory to a new disk and start once with --moved. If other nodes hold the same data, you can instead \
+             start the node with an empty disk, and restore its voting rights with `replace`",
             path.display()
         ),
         OpenError::Identity { path, reason } => format!(
-            "cannot use {}: {reason}. Restore the file if you have it. Otherwise remove the whole directory, start the node, \
-             and restore its voting rights with `replace`",
+            "cannot use {}: {reason}. Restore the file if you have it, or let `log recover` rebuild it. If that fails and \
+             other nodes hold the same data, move the directory aside, start the node, and restore its voting rights \
+             with `replace`",
             path.display()
         ),
         OpenError::Journal { path, reason } => format!(
             "cannot use {}: {reason}. This file records the node's votes and the length of its logs. Do not restore the file \
-             from a backup, because an older version loses entries. Move the whole directory aside, start the node, and \
-             restore its voting rights with `replace`. Keep the old directory if it contains the only replica of a log",
+             from a backup, because an older version loses entries. Move the whole directory aside, and keep it. If other \
+             nodes hold the same data, start the node, and restore its voting rights with `replace`. On a single node, \
+             restore a backup of the whole node",
             path.display()
         ),
         OpenError::Copied { dir } => format!(
@@ -88,15 +91,15 @@ fn log(error: &OpenError) -> String {
         OpenError::OnlyCopy { group, file, offset } => format!(
             "group {group} has no other replica, and the disk could not read {} at byte {offset}. Check the disk, and start \
              the node again. If the error persists, replace the file with a copy of its readable parts, made for example with \
-             ddrescue. Then start and stop the node, and recover the group without the lost end of its log: \
-             see `log recover --help`",
+             ddrescue. Then recover the intact entries: see `log recover --help`",
             file.display()
         ),
         other => other.to_string(),
     }
 }
 
-fn recovery(error: &RecoverError) -> String {
+/// Why `log recover` has failed.
+pub fn recovery(error: &RecoverError) -> String {
     match error {
         RecoverError::Copied(dir) => {
             format!(

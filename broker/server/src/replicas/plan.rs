@@ -48,10 +48,15 @@ pub(super) struct PartitionLog {
 impl PartitionLog {
     /// The internal topic that the partition belongs to, if any.
     pub(super) fn internal(&self) -> Option<InternalTopic> {
-        match self.label.split(' ').next() {
-            Some(CONSUMER_OFFSETS) => Some(InternalTopic::ConsumerOffsets),
-            _ => self.label.ends_with(OF_TRANSACTIONS).then_some(InternalTopic::TransactionState),
-        }
+        internal_topic_of(&self.label)
+    }
+}
+
+/// The internal topic that a log belongs to, by the note of its group.
+pub fn internal_topic_of(label: &str) -> Option<InternalTopic> {
+    match label.split(' ').next() {
+        Some(CONSUMER_OFFSETS) => Some(InternalTopic::ConsumerOffsets),
+        _ => label.ends_with(OF_TRANSACTIONS).then_some(InternalTopic::TransactionState),
     }
 }
 

@@ -140,9 +140,10 @@ pub enum LogCommand {
         #[arg(long)]
         json: bool,
     },
-    /// Recover partitions from the replicas on this disk, after a majority of their disks is permanently lost.
+    /// Repair damaged logs that have no other replica, or recover partitions after a majority of their disks is lost.
     ///
-    /// Any data that was only on the lost disks is lost. Stop the broker first. Without --yes, the command changes nothing.
+    /// Damaged records are lost, and so is any data that was only on the lost disks. Stop the broker first. Without --yes,
+    /// the command only shows what it would do.
     /// Exit codes: 0 recovered or previewed, 1 nothing needs to be recovered from this disk, 2 the directory cannot be
     /// used.
     Recover(RecoverArgs),

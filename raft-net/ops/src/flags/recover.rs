@@ -18,15 +18,16 @@ const THEN: &str = "Start this node. Then start each lost node with an empty dat
 pub struct RecoverArgs {
     /// The data directory of a stopped node.
     pub data_dir: PathBuf,
-    /// The nodes whose disks are permanently lost.
-    #[arg(long, value_name = "ID,...", value_delimiter = ',', required = true,
+    /// The nodes whose disks are permanently lost. Without this flag, the command repairs the damaged logs that have
+    /// no other replica, as on a single node.
+    #[arg(long, value_name = "ID,...", value_delimiter = ',',
           value_parser = |id: &str| id.trim().parse().map(NodeId::new))]
     pub lost: Vec<NodeId>,
     /// Recover only these groups. A group that also has a replica on another surviving disk must be listed here.
     #[arg(long, value_name = "GROUP,...", value_delimiter = ',', value_parser = |id: &str| id.trim().parse::<GroupId>())]
     pub group: Vec<GroupId>,
     /// Keep the disks of the lost nodes in the cluster. Use this if only their logs of the groups in --group are damaged.
-    #[arg(long, requires = "group")]
+    #[arg(long, requires_all = ["group", "lost"])]
     pub keep_disks: bool,
     /// Accept a data directory that was copied or restored.
     #[arg(long)]
