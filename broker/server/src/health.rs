@@ -28,6 +28,8 @@ use crate::capacity::Capacity;
 use crate::config_file::Unconfirmed;
 use crate::findings::Findings;
 use crate::replicas::cleaner::Cleaner;
+use crate::replicas::damage::DamageSurvey;
+use crate::replicas::disk_use;
 use crate::replicas::linked::Linked;
 use crate::transactions;
 
@@ -68,7 +70,7 @@ enum Unhealthy {
     #[error(
         "this broker no longer receives metadata from the managers: {0}. If `flotilla cluster log recover` was used, keep \
          this broker's disk, and see \"A majority is lost\" in docs/operate/recover.md. Otherwise restart this broker. If \
-         that does not help, replace its disk"
+         that does not help and its partitions have other replicas, replace its disk"
     )]
     Fenced(Fault),
     #[error(
@@ -90,7 +92,7 @@ pub(super) fn routes(monitor: Monitor) -> Router {
     guard::readable(probes.route("/metrics", get(metrics)))
 }
 
-/// Tells the managers each second what only this broker knows, as long as there is something to tell.
+/// Tells the managers each second what only this broker knows.
 pub(super) async fn send_alerts(
     backend: Arc<ClusterBackend>,
     port: Port,
@@ -100,12 +102,22 @@ pub(super) async fn send_alerts(
     capacity: Capacity,
     unconfirmed: watch::Receiver<Option<Unconfirmed>>,
 ) {
-    let (mut ticks, mut was_empty) = (rounds::every(Duration::from_secs(1)), true);
+    let mut ticks = rounds::every(Duration::from_secs(1));
+    let mut damage = DamageSurvey::default();
     loop {
         ticks.tick().await;
         let stopped = backend.handle().read_status(|node| {
             let partitions = node.groups.iter().filter(|(group, _)| **group != GroupId::ROOT);
-            partitions.filter(|(_, status)| status.fenced.is_some()).map(|(group, _)| *group).collect()
+            // No leader will ever repair the only voter of a group.
+            let is_only_voter = |group| {
+                node.memberships
+                    .get(group)
+                    .is_some_and(|it| it.voters().voters() == [backend.handle().replica()])
+            };
+            partitions
+                .filter(|(group, status)| status.fenced.is_some() || status.in_doubt && is_only_voter(*group))
+                .map(|(group, _)| *group)
+                .collect()
         });
         let Findings { problems, mut notices, .. } =
             Findings::gather(&backend, &port, &cleaner, &gateway, &groups);
@@ -121,11 +133,13 @@ pub(super) async fn send_alerts(
         alerts.busiest_clients = port.busiest_clients();
         alerts.unconfirmed_configs = unconfirmed.map(|it| it.values);
         backend.registry().backups.add_alerts(&mut alerts);
-        let is_empty = alerts == Alerts::default();
-        if !(is_empty && was_empty) && backend.metadata().level() >= FeatureLevel::KAFKA_PARITY {
+
+        if backend.metadata().level() >= FeatureLevel::KAFKA_PARITY {
+            let disk = disk_use::report(&backend.client, backend.registry()).await;
+            let alerts =
+                alerts.with_storage(disk, damage.findings(backend.handle(), backend.registry()).await);
             backend.handle().report_to_founders(alerts.encode()).await;
         }
-        was_empty = is_empty;
     }
 }
 

@@ -3,13 +3,15 @@
 use std::collections::BTreeMap;
 use std::io::Write;
 
-use broker_client::text;
+use broker_client::{Client, text};
+use flotilla_ops::note;
 use flotilla_ops::table::count;
 use kafka_protocol::messages::alter_partition_reassignments_request::{
     ReassignablePartition, ReassignableTopic,
 };
 use kafka_protocol::messages::metadata_response::MetadataResponsePartition;
-use kafka_protocol::messages::{AlterPartitionReassignmentsRequest, BrokerId};
+use kafka_protocol::messages::{AlterPartitionReassignmentsRequest, BrokerId, DescribeLogDirsRequest};
+use manager_metadata::disks::{COPY_LIMIT, DiskUse};
 use serde_json::json;
 
 use super::args::Bootstrap;
@@ -50,7 +52,10 @@ pub(super) fn set_factor(
         )));
     }
     let partitions: Vec<_> = known.topics.iter().flat_map(|topic| topic.partitions.clone()).collect();
-    let changed = plan(&partitions, factor, &locations).into_iter().map(|(partition, replicas)| {
+    let planned = plan(&partitions, factor, &locations);
+    warn_of_full_disks(&client, name, &planned, &locations);
+
+    let changed = planned.into_iter().map(|(partition, replicas)| {
         ReassignablePartition::default().with_partition_index(partition).with_replicas(Some(replicas))
     });
     let topic = ReassignableTopic::default().with_name(text(name).into()).with_partitions(changed.collect());
@@ -70,6 +75,53 @@ pub(super) fn set_factor(
         )?;
     }
     Ok(())
+}
+
+/// Warns about each broker whose new replicas do not fit. Skips a broker that does not describe its disk to this user.
+fn warn_of_full_disks(
+    client: &Client,
+    name: &str,
+    planned: &[(i32, Vec<BrokerId>)],
+    locations: &Locations<'_>,
+) {
+    let request = DescribeLogDirsRequest::default().with_topics(None);
+    let mut disks = BTreeMap::new();
+    let mut sizes = BTreeMap::<i32, BTreeMap<BrokerId, u64>>::new();
+    for &broker in locations.keys() {
+        let dirs = client.call(broker, &request).wait().into_iter().flat_map(|response| response.results);
+        for dir in dirs.filter(|dir| dir.total_bytes > 0) {
+            let disk: &mut DiskUse = disks.entry(broker).or_default();
+            disk.total_bytes = dir.total_bytes.unsigned_abs();
+            disk.free_bytes = dir.usable_bytes.unsigned_abs();
+
+            for (topic, replica) in
+                dir.topics.iter().flat_map(|it| it.partitions.iter().map(move |one| (it, one)))
+            {
+                let bytes = replica.partition_size.unsigned_abs();
+                disk.replica_bytes = disk.replica_bytes.saturating_add(bytes);
+                if topic.name.as_str() == name {
+                    sizes.entry(replica.partition_index).or_default().insert(broker, bytes);
+                }
+            }
+        }
+    }
+
+    for (broker, disk) in disks {
+        let assigned = planned.iter().filter(|(_, replicas)| replicas.contains(&broker));
+        let added =
+            assigned.filter_map(|(partition, _)| sizes.get(partition)).filter(|it| !it.contains_key(&broker));
+        let needed: i128 =
+            added.filter_map(|sizes| sizes.values().max()).map(|bytes| i128::from(*bytes)).sum();
+
+        let missing = needed - disk.spare(COPY_LIMIT);
+        if needed > 0 && missing > 0 {
+            note!(
+                "warning: topic {name} does not fit on broker {}, whose disk would be more than {COPY_LIMIT} % full: \
+                 {missing} bytes are missing. A full disk rejects writes, so enlarge the disk, or lower --replicas",
+                broker.0
+            );
+        }
+    }
 }
 
 /// The new replicas of each partition that changes. It keeps its in-sync replicas first, and gets new ones on the brokers with

@@ -10,6 +10,7 @@ use raft_net::NodeHandle;
 use serde::{Deserialize, Serialize};
 
 use crate::client_load::ClientLoad;
+use crate::disks::DiskReport;
 use crate::state::configs::ConfigValues;
 use crate::state::{BrokerId, Metadata};
 
@@ -17,7 +18,8 @@ use crate::state::{BrokerId, Metadata};
 const MAX_REPORT_BYTES: usize = 64 << 10;
 /// With these bounds, a report is smaller than the 64 KiB that managers accept.
 const MAX_OFFENDERS: usize = 16;
-const MAX_STOPPED_REPLICAS: usize = 1_500;
+const MAX_STOPPED_REPLICAS: usize = 800;
+const MAX_DAMAGED: usize = 32;
 const MAX_UNCLEANABLE: usize = 200;
 const MAX_TEXT_BYTES: usize = 4 << 10;
 
@@ -33,6 +35,10 @@ pub struct Alerts {
     pub stopped_replicas: BTreeSet<GroupId>,
     /// The partitions in which its cleaner has stopped.
     pub uncleanable: BTreeSet<GroupId>,
+    /// The records that it cannot read in partitions without another replica.
+    pub damaged: Vec<DamagedRecords>,
+    /// Its disk. `None` from a manager, and from a broker of an earlier version.
+    pub disk: Option<DiskReport>,
     /// Other work that it stops or drops, and what to do. Each text continues "broker 1 ".
     pub problems: Vec<String>,
     /// What an operator should know about it, although no work has stopped. Each text continues "broker 1 ".
@@ -49,6 +55,15 @@ pub struct Alerts {
     pub other_backup_bytes: Option<u64>,
     /// While its config file waits for a confirmation: the values of that file that can delete records.
     pub unconfirmed_configs: Option<ConfigValues>,
+}
+
+/// Damage in the only replica of a partition, which continues to serve its other records.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct DamagedRecords {
+    /// The group of the partition.
+    pub group: GroupId,
+    /// The first and the last lost offset. `None` if the damage is not known to cost a record.
+    pub offsets: Option<(i64, i64)>,
 }
 
 /// A checksum of a set of Raft groups. The coverages of all brokers add up to that of the cluster only if exactly one broker
@@ -101,7 +116,7 @@ impl Offender {
 }
 
 impl Alerts {
-    /// Keeps the first 16 offenders, 1,500 stopped replicas and 200 uncleanable partitions.
+    /// Keeps the first 16 offenders, 800 stopped replicas and 200 uncleanable partitions.
     pub fn new(
         mut offenders: Vec<Offender>,
         stopped_replicas: Vec<GroupId>,
@@ -114,6 +129,12 @@ impl Alerts {
             uncleanable: uncleanable.into_iter().take(MAX_UNCLEANABLE).collect(),
             ..Self::default()
         }
+    }
+
+    /// Adds the disk, and the first 32 damaged ranges.
+    pub fn with_storage(self, disk: Option<DiskReport>, mut damaged: Vec<DamagedRecords>) -> Self {
+        damaged.truncate(MAX_DAMAGED);
+        Self { disk, damaged, ..self }
     }
 
     /// Adds the first problems and notices, about 4 KiB of each.
@@ -159,7 +180,13 @@ mod tests {
         let offenders = vec![Offender::new(client, "kafka_lists_waiting", u64::MAX); 100];
         let groups: Vec<_> = (0..5_000).map(|n| GroupId::from_u64(u64::MAX - n)).collect();
         let texts = vec!["\0".repeat(100); 100];
+        let broker = BrokerId::new(crate::MAX_BROKER_ID);
+        let copies = vec![crate::disks::UnfinishedCopy { group: groups[0], from: broker, to: broker }; 500];
+        let sizes = groups.iter().map(|group| (*group, u64::MAX)).collect();
+        let disk = DiskReport::new(raft_net::Space { free: u64::MAX, total: u64::MAX }, sizes, copies);
+        let damaged = vec![DamagedRecords { group: groups[0], offsets: Some((i64::MAX, i64::MAX)) }; 100];
         let alerts = Alerts::new(offenders, groups.clone(), groups).with_texts(texts.clone(), texts);
+        let alerts = alerts.with_storage(Some(disk), damaged);
         assert!(alerts.encode().len() <= 64 << 10);
         assert_eq!(serde_json::from_slice::<Alerts>(&alerts.encode()).unwrap(), alerts);
         assert_eq!(serde_json::from_str::<Alerts>(r#"{"later": 1}"#).unwrap(), Alerts::default());

@@ -17,8 +17,10 @@ use bytes::Bytes;
 use raft_core::{DiskId, GroupId, NodeId, Term};
 use raft_net::{Consistency, NodeHandle, Outcome, Refusal, UnknownReason};
 
+use crate::alerts::Alerts;
+use crate::disks::NEARLY_FULL;
 use crate::machine::{MetadataView, Query};
-use crate::placement::{PlacementError, forget_loads, place};
+use crate::placement::{Candidate, PlacementError, forget_loads, place};
 use crate::state::access::AccessChange;
 use crate::state::configs::{Author, ConfigChange, ConfigResource, ConfigValues};
 use crate::state::groups::{GroupChange, GroupRefused};
@@ -239,7 +241,7 @@ impl ManagerClient {
         self.check_followers(&metadata)?;
         let id = TopicId::random();
         let (seed, _) = id.as_uuid().as_u64_pair();
-        let mut candidates = metadata.candidates(live);
+        let mut candidates = self.candidates(&metadata, live);
         if !matches!(kind, TopicKind::Records(_)) {
             // Coordinators are balanced among themselves, and even a crowded broker has room for them.
             forget_loads(&mut candidates);
@@ -248,6 +250,21 @@ impl ManagerClient {
         let command = Command::CreateTopic { name, id, kind, partitions };
         let created = self.submit(command, pick!(CreateTopic));
         Ok(created.await?)
+    }
+
+    /// Like [`Metadata::candidates`], and marks the brokers whose disks are nearly full.
+    pub fn candidates(&self, metadata: &Metadata, live: &[NodeId]) -> Vec<Candidate> {
+        let nearly_full = self.nearly_full();
+        let mut candidates = metadata.candidates(live);
+        candidates.iter_mut().for_each(|it| it.is_nearly_full = nearly_full.contains(&it.broker));
+        candidates
+    }
+
+    /// The brokers that have reported a [nearly full](NEARLY_FULL) disk to this node lately, including this node.
+    pub fn nearly_full(&self) -> Vec<BrokerId> {
+        let mut reports = Alerts::received(&self.handle);
+        reports.retain(|_, alerts| alerts.disk.as_ref().is_some_and(|disk| disk.usage.exceeds(NEARLY_FULL)));
+        reports.into_keys().collect()
     }
 
     /// Checks that no broker may have newer metadata than the managers, as after a restore from a backup. Call it with current

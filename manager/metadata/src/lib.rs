@@ -9,7 +9,7 @@
 //! | what is replicated, and its invariants | [`state`], then [`machine`] and [`client`] |
 //! | where new partitions go | [`placement`] |
 //! | what happens when a broker is lost, drains or joins | [`reassign`] |
-//! | how a node registers, and what it reports | [`join`], [`alerts`] |
+//! | how a node registers, and what it reports | [`join`], [`alerts`], [`disks`] |
 //! | how a principal is authenticated, and then authorized | [`auth`], [`access`] |
 #![forbid(unsafe_code)]
 
@@ -18,6 +18,7 @@ pub mod auth;
 pub mod client;
 pub mod client_load;
 pub mod config_history;
+pub mod disks;
 pub mod join;
 pub mod machine;
 pub mod placement;

@@ -12,7 +12,8 @@
 //! The seed decides between equal brokers. So the partitions of one broker have their other replicas on many brokers,
 //! not always on the same two.
 //!
-//! Not yet: brokers of different sizes. [`crate::reassign`] moves existing replicas.
+//! A broker with a nearly full disk gets a replica only if the racks or the number of brokers leave no other choice.
+//! [`crate::reassign`] moves existing replicas.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
@@ -86,6 +87,8 @@ pub struct Candidate {
     pub host: Option<HostNumber>,
     /// Whether it is up. A broker that is down gets its copy when it returns.
     pub is_live: bool,
+    /// Whether its disk is [nearly full](crate::disks::NEARLY_FULL).
+    pub is_nearly_full: bool,
 }
 
 /// Why the replicas could not be placed.
@@ -211,9 +214,13 @@ pub fn place_beside(
         held.iter_mut().for_each(|count| count.in_topic = count.in_total);
         sets = place_replicas(partitions, replicas, &brokers, held, seed);
     }
-    if check_room(&sets, &brokers).is_err() && brokers.iter().any(|broker| broker.host.is_some()) {
-        // Separate hosts are only a preference, so no topic is refused for them.
-        brokers.iter_mut().for_each(|broker| broker.host = None);
+    if check_room(&sets, &brokers).is_err() && brokers.iter().any(|it| it.host.is_some() || it.is_nearly_full)
+    {
+        // Separate hosts and emptier disks are only preferences, so no topic is refused for them.
+        for broker in &mut brokers {
+            broker.host = None;
+            broker.is_nearly_full = false;
+        }
         return place_beside(existing, partitions, replicas, &brokers, seed);
     }
     check_room(&sets, &brokers)?;
@@ -235,12 +242,20 @@ fn place_replicas(
         let mut set: Vec<usize> = Vec::with_capacity(replicas);
         for _ in 0..replicas {
             let rank = |&broker: &usize| {
-                let Candidate { rack, host, is_live, .. } = brokers[broker];
+                let Candidate { rack, host, is_live, is_nearly_full, .. } = brokers[broker];
                 let in_rack =
                     set.iter().filter(|&&other| rack.is_some() && brokers[other].rack == rack).count();
                 let on_host =
                     set.iter().filter(|&&other| host.is_some() && brokers[other].host == host).count();
-                (!is_live, in_rack, on_host, held[broker], mix(seed, partition, broker as u64), broker)
+                (
+                    !is_live,
+                    in_rack,
+                    is_nearly_full,
+                    on_host,
+                    held[broker],
+                    mix(seed, partition, broker as u64),
+                    broker,
+                )
             };
             let next = (0..brokers.len()).filter(|broker| !set.contains(broker)).min_by_key(rank);
             set.extend(next);
@@ -304,7 +319,9 @@ impl<'a> Leaders<'a> {
         let mut led = vec![Vec::new(); load.len()];
         for (partition, set) in sets.iter_mut().enumerate() {
             let live = (0..set.len()).filter(|&place| brokers[set[place]].is_live);
-            if let Some(place) = live.min_by_key(|&place| load[set[place]]) {
+            if let Some(place) =
+                live.min_by_key(|&place| (brokers[set[place]].is_nearly_full, load[set[place]]))
+            {
                 set.swap(0, place);
                 load[set[0]] = load[set[0]].plus_one();
                 led[set[0]].push(partition);
@@ -336,7 +353,8 @@ impl<'a> Leaders<'a> {
             for &partition in &self.led[broker] {
                 for &next in &self.sets[partition] {
                     let is_new = next != from && next != broker && reached_over[next].is_none();
-                    if is_new && self.brokers[next].is_live {
+                    let is_fuller = self.brokers[next].is_nearly_full && !self.brokers[broker].is_nearly_full;
+                    if is_new && self.brokers[next].is_live && !is_fuller {
                         reached_over[next] = Some(partition);
                         queue.push_back(next);
                     }
@@ -390,6 +408,7 @@ impl Metadata {
                 rack,
                 host: hosts.of(broker),
                 is_live,
+                is_nearly_full: false,
             }
         };
         in_service.map(|broker| candidate(broker.id())).collect()
@@ -411,7 +430,20 @@ mod tests {
             rack: None,
             host: None,
             is_live: true,
+            is_nearly_full: false,
         }
+    }
+
+    #[test]
+    fn a_nearly_full_broker_is_taken_last_and_leads_nothing() {
+        let mut brokers = equal(4);
+        brokers[0].is_nearly_full = true;
+        let full = brokers[0].broker;
+
+        assert!(place(12, 3, &brokers, 0).unwrap().iter().all(|replicas| !replicas.contains(full)));
+        assert!(
+            place(12, 4, &brokers, 0).unwrap().iter().all(|replicas| replicas.preferred_leader() != full)
+        );
     }
 
     fn equal(brokers: u64) -> Vec<Candidate> {

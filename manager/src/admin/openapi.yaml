@@ -151,6 +151,16 @@ paths:
                     type: array
                     items: {type: string}
                     description: Sorted by severity, worst first. Empty if the cluster is healthy
+                  problem_details:
+                    type: array
+                    description: The same problems as values. A later version may add kinds
+                    items:
+                      type: object
+                      required: [kind, broker, text]
+                      properties:
+                        kind: {type: string, description: 'For example broker-down, disk-full or damaged-records'}
+                        broker: {type: [integer, 'null']}
+                        text: {type: string}
                   notices:
                     type: array
                     items: {type: string}
@@ -943,6 +953,13 @@ components:
         may_stop:
           type: boolean
           description: Whether every partition keeps an in-sync majority without the broker, and the broker can rejoin
+        disk:
+          type: [object, 'null']
+          description: The broker's file system. Null while the broker is unavailable
+          properties:
+            free_bytes: {type: integer}
+            total_bytes: {type: integer}
+            replica_bytes: {type: integer}
     Partition:
       type: object
       required: [topic, partition, leader, replicas, in_sync, is_stopped]

@@ -46,10 +46,7 @@ async fn healthz(State(view): State<ViewSource>) -> Response {
     match view.health() {
         Ok(()) => {
             let advice = view.restore.unwrap_or_default().advice;
-            std::iter::once("ok")
-                .chain(advice.iter().map(String::as_str))
-                .fold(String::new(), |text, line| text + line + "\n")
-                .into_response()
+            advice.iter().fold("ok\n".to_owned(), |text, line| format!("{text}{line}\n")).into_response()
         }
         Err(why) => (StatusCode::SERVICE_UNAVAILABLE, format!("{why}\n")).into_response(),
     }

@@ -1,5 +1,6 @@
 //! The commands that ask a running manager.
 
+use std::collections::BTreeSet;
 use std::fmt::Display;
 use std::io::{ErrorKind, IsTerminal, Write, stderr, stdout};
 use std::process::ExitCode;
@@ -17,7 +18,7 @@ use crate::admin::client::Managers;
 use crate::events::Event;
 use crate::status::lists::{BrokerDetails, Brokers, MAX_ITEMS, PartitionPage};
 use crate::status::preview::Preview;
-use crate::status::{PartitionStatus, Partitions, Status};
+use crate::status::{PartitionStatus, Partitions, Problem, ProblemKind, Status};
 
 /// How often `drain` looks, and the pause before `events` asks again.
 const INTERVAL: Duration = Duration::from_secs(1);
@@ -167,7 +168,8 @@ pub(crate) fn tell(managers: &Managers, request: &str) -> anyhow::Result<ExitCod
 /// Returns when no partition needs a draining broker any more.
 pub(crate) fn wait_until_drained(managers: &Managers, broker: NodeId) -> anyhow::Result<ExitCode> {
     let page = format!("/v1/brokers/{broker}/draining");
-    let (mut all, mut last_problem) = (0, String::new());
+    let mut all = 0;
+    let mut printed = BTreeSet::new();
     loop {
         let left: u64 = managers
             .ask(&format!("GET {page}"))?
@@ -182,14 +184,24 @@ pub(crate) fn wait_until_drained(managers: &Managers, broker: NodeId) -> anyhow:
             ))?;
             return Ok(ExitCode::SUCCESS);
         }
-        let (status, _) = read(managers)?;
-        let problem = status.problems.iter().find(|problem| problem.contains("is draining"));
-        if let Some(problem) = problem.filter(|problem| **problem != last_problem) {
-            note!("{}{problem}", if stderr().is_terminal() { "\n" } else { "" });
-            last_problem.clone_from(problem);
+
+        // The texts contain changing numbers, so each kind is printed once while it lasts.
+        let reasons = reasons_to_wait(read(managers)?.0, broker);
+        for reason in reasons.iter().filter(|it| !printed.contains(&(it.kind, it.broker))) {
+            note!("{}{}", if stderr().is_terminal() { "\n" } else { "" }, reason.text);
         }
+        printed = reasons.iter().map(|reason| (reason.kind, reason.broker)).collect();
         sleep(INTERVAL);
     }
+}
+
+/// The problems that may hold up the drain of a broker. If the manager is too old to send their kinds, all problems.
+fn reasons_to_wait(status: Status, broker: NodeId) -> Vec<Problem> {
+    if status.problem_details.is_empty() {
+        let untyped = |text| Problem { kind: ProblemKind::Unknown, broker: None, text };
+        return status.problems.into_iter().map(untyped).collect();
+    }
+    status.problem_details.into_iter().filter(|problem| problem.blocks_drain_of(broker)).collect()
 }
 
 fn show(moved: u64, all: u64) {

@@ -12,11 +12,12 @@ use std::sync::{Arc, PoisonError, RwLock};
 use std::time::Duration;
 
 use flotilla_ops::rounds;
+use manager_metadata::alerts::Alerts;
 use manager_metadata::reassign::balance::Reorder;
 use manager_metadata::reassign::offsets::{self, Growth};
 use manager_metadata::reassign::plan::{Move, Plan};
 use manager_metadata::reassign::tracker::{self, Answers, Leader, MoveTracker};
-use manager_metadata::{BrokerId, ManagerClient, Metadata, Replicas};
+use manager_metadata::{BrokerId, BrokerState, ManagerClient, Metadata, Replicas};
 use raft_core::{GroupId, ReplicaId};
 use tokio::time::Instant;
 
@@ -55,11 +56,18 @@ struct Reassigner {
     client: ManagerClient,
     tracker: MoveTracker,
     looked_at: Instant,
+    /// The brokers whose drain [`Self::cancel`] has paused.
+    paused_drains: BTreeSet<BrokerId>,
 }
 
 impl Reassigner {
     fn new(client: ManagerClient, restore_after: Duration) -> Self {
-        Self { client, tracker: MoveTracker::new(restore_after), looked_at: Instant::now() }
+        Self {
+            client,
+            tracker: MoveTracker::new(restore_after),
+            looked_at: Instant::now(),
+            paused_drains: BTreeSet::new(),
+        }
     }
 
     /// Looks once. The leading manager begins the next moves. `None` if this manager knows no leader.
@@ -81,6 +89,11 @@ impl Reassigner {
         if is_new {
             self.resume(&metadata).await;
         }
+
+        let alerts = Alerts::received(self.client.handle()).into_iter();
+        let disks = alerts.filter_map(|(broker, alerts)| Some((broker, alerts.disk?))).collect();
+        self.tracker.hear_disks(&metadata, disks, elapsed);
+
         let said = self.ask(self.tracker.moving().into_iter().collect()).await;
         let leader_of = |group| self.client.handle().leader(group);
         let is_led = |group| leader_of(group).is_some_and(|(_, node)| live.contains(&node));
@@ -90,6 +103,8 @@ impl Reassigner {
         self.tracker.has_leaders(&metadata, is_led);
         let plan = self.tracker.plan(&metadata);
         let report = self.report(&plan, leader);
+        self.cancel(&metadata, plan.cancellations).await;
+
         // The plan does not know the new replicas, so it waits for the next round.
         if leader == Leader::Me && !self.grow_offsets(&metadata, &live).await {
             self.begin(&metadata, plan.moves).await;
@@ -138,6 +153,29 @@ impl Reassigner {
             has_grown = true;
         }
         has_grown
+    }
+
+    /// Returns partitions to the brokers that still vote for them.
+    async fn cancel(&mut self, metadata: &Metadata, cancellations: Vec<Move>) {
+        for Move { group, epoch, from, to, replicas } in cancellations {
+            // The metadata assigns nothing to a draining broker. If the pause fails, so does the assignment.
+            let is_draining = metadata.broker(to).is_some_and(|broker| broker.state == BrokerState::Draining);
+            if is_draining && self.paused_drains.insert(to) {
+                let _ = self.client.set_broker_state(to, BrokerState::InService).await;
+            }
+
+            match self.client.set_replicas(group, epoch, replicas).await {
+                Ok(_) => tracing::warn!(%group, broker = %from, "restore: cancelled a copy to a full disk"),
+                Err(why) => tracing::debug!(%group, %why, "restore: cannot cancel the copy yet"),
+            }
+        }
+
+        for broker in std::mem::take(&mut self.paused_drains) {
+            let resumed = self.client.set_broker_state(broker, BrokerState::Draining).await;
+            if resumed.is_err() && metadata.broker(broker).is_some() {
+                self.paused_drains.insert(broker);
+            }
+        }
     }
 
     /// Writes the moves into the metadata.
@@ -206,6 +244,7 @@ impl Reassigner {
             moving: (leader == Leader::Me).then(|| self.tracker.moving().len()),
             next: plan.moves.iter().map(next).collect(),
             advice: plan.advice(self.tracker.away()),
+            disks: self.tracker.disks().clone(),
         }
     }
 }

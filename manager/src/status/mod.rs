@@ -10,16 +10,19 @@ pub mod lists;
 pub(crate) mod metrics;
 mod notices;
 pub mod preview;
+mod problem;
 mod problems;
 pub mod reassignments;
 pub(crate) mod reports;
 pub(crate) mod settling;
+mod storage;
 mod text;
 pub mod view;
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use manager_metadata::alerts::Alerts;
+use manager_metadata::disks::DiskUse;
 use manager_metadata::{Broker, BrokerId, BrokerState, Metadata, Partition, Topic};
 use raft_core::{GroupId, NodeId};
 use serde::{Deserialize, Serialize};
@@ -29,6 +32,7 @@ use self::view::ClusterView;
 
 pub use self::backup::BackupStatus;
 pub(crate) use self::counts::ClusterCounts;
+pub use self::problem::{Problem, ProblemKind};
 pub use self::text::Partitions;
 
 /// The most partitions in [`Status::partitions`].
@@ -39,6 +43,9 @@ const MAX_LISTED: usize = 1_000;
 pub struct Status {
     /// What is wrong, the worst first, with what to do. Empty if the cluster is healthy.
     pub problems: Vec<String>,
+    /// The same problems with their kinds. Empty from a manager of an earlier version.
+    #[serde(default)]
+    pub problem_details: Vec<Problem>,
     /// What an operator should know, although it is no problem.
     #[serde(default)]
     pub notices: Vec<String>,
@@ -78,6 +85,9 @@ pub struct BrokerStatus {
     pub leads: u64,
     /// Whether every partition keeps a majority of good copies if this broker stops now, and it can rejoin.
     pub may_stop: bool,
+    /// Its disk. `None` while the broker is away, and for a broker of an earlier version.
+    #[serde(default)]
+    pub disk: Option<DiskUse>,
 }
 
 /// One partition.
@@ -243,8 +253,10 @@ impl Status {
             broker_status(view, broker, tally)
         });
         let brokers: Vec<BrokerStatus> = brokers.collect();
+        let problem_details = problems(view, alerts, &down, &brokers, &partitions);
         Self {
-            problems: problems(view, alerts, &down, &brokers, &partitions),
+            problems: problem_details.iter().map(|problem| problem.text.clone()).collect(),
+            problem_details,
             notices: notices::notices(view, alerts),
             backup: BackupStatus::of(
                 view,
@@ -317,6 +329,7 @@ fn broker_status(view: &ClusterView, broker: &Broker, tally: Tally) -> BrokerSta
         partitions: tally.partitions,
         leads: tally.leads,
         may_stop: !tally.is_needed,
+        disk: view.restore.as_ref().and_then(|restore| Some(restore.disks.reports().get(&id)?.usage)),
     }
 }
 

@@ -5,6 +5,7 @@ use std::fmt;
 use std::time::Duration;
 
 use flotilla_ops::table::count;
+use manager_metadata::disks::BALANCE_LIMIT;
 use manager_metadata::reassign::plan::{COPIES_AT_ONCE, Plan, Situation};
 use manager_metadata::{BrokerId, BrokerState, Metadata};
 use raft_core::{GroupId, NodeId};
@@ -59,6 +60,7 @@ impl Preview {
         let (none, stuck) = (&BTreeSet::new(), &BTreeMap::new());
         let plan = Situation {
             metadata,
+            disks: &restore.disks,
             away: &away,
             moving,
             stuck,
@@ -70,23 +72,27 @@ impl Preview {
         }
         .plan();
         let (replicas, leaders) = named(metadata, &plan);
-        let mut preview = Self { replicas, leaders, copying: moving.len(), reasons: plan.advice(&away) };
+        let reasons = plan.advice(&away).iter().map(ToString::to_string).collect();
+        let mut preview = Self { replicas, leaders, copying: moving.len(), reasons };
         preview.reasons.extend(waits_for(&away, restore_after));
         let full = view.full.iter().filter(|id| metadata.broker(**id).is_some());
         preview.reasons.extend(
             full.map(|id| format!("the disk of broker {id} is nearly full, so no replicas move to it")),
         );
-        preview.explain(metadata, &away, moving);
+        let filled = restore
+            .disks
+            .reports()
+            .keys()
+            .filter(|id| restore.disks.exceeds(**id, BALANCE_LIMIT) && !view.full.contains(id));
+        preview.reasons.extend(filled.map(|id| {
+format!("the disk of broker {id} is more than {BALANCE_LIMIT} % full, so balancing adds no replicas to it")
+}));
+        preview.explain(metadata, moving);
         preview
     }
 
     /// Adds why no more moves.
-    fn explain(
-        &mut self,
-        metadata: &Metadata,
-        away: &BTreeMap<BrokerId, Duration>,
-        moving: &BTreeMap<GroupId, BrokerId>,
-    ) {
+    fn explain(&mut self, metadata: &Metadata, moving: &BTreeMap<GroupId, BrokerId>) {
         let copies = |to: &BrokerId| moving.values().filter(|other| *other == to).count();
         if let Some(busy) = moving.values().find(|to| copies(to) >= COPIES_AT_ONCE) {
             self.reasons.push(format!(
@@ -101,9 +107,9 @@ impl Preview {
         }
         if self.is_empty() && self.reasons.is_empty() {
             let is_draining = metadata.brokers().any(|broker| broker.state == BrokerState::Draining);
-            let reason = match away.is_empty() && !is_draining {
-                true => "replicas and leaders are spread evenly",
-                false => "replicas are rebalanced only while no broker is unavailable or draining",
+            let reason = match is_draining {
+                false => "replicas and leaders are spread evenly",
+                true => "replicas are rebalanced only while no broker is draining",
             };
             self.reasons.push(reason.to_owned());
         }

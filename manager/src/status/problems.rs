@@ -4,12 +4,14 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use flotilla_ops::table;
 use manager_metadata::alerts::{Alerts, Offender};
+use manager_metadata::reassign::advice::{Advice, Obstacle};
 use manager_metadata::usage::Usage;
 use manager_metadata::{BrokerId, BrokerState, Rack, Topic};
 use raft_core::{GroupId, NodeId};
 
+use super::problem::{Problem, ProblemKind as Kind};
 use super::view::{ClusterView, Unhealthy};
-use super::{BrokerStatus, Copies, is_there, reporting};
+use super::{BrokerStatus, Copies, is_there, reporting, storage};
 
 pub(super) fn problems(
     view: &ClusterView,
@@ -17,75 +19,117 @@ pub(super) fn problems(
     managers_down: &[NodeId],
     brokers: &[BrokerStatus],
     partitions: &[(&Topic, u32, Copies<'_>)],
-) -> Vec<String> {
+) -> Vec<Problem> {
     let health = view.health().err();
-    let own = health.as_ref().map(Unhealthy::to_string);
-    let mut problems: Vec<String> = own.iter().cloned().collect();
+    let own = health.as_ref().map(|why| Kind::Metadata.of_cluster(why.to_string()));
+    let mut problems: Vec<Problem> = own.into_iter().collect();
     if matches!(health, Some(Unhealthy::NoLeader { .. })) && view.live.is_empty() {
         // It does not see the brokers either. They may be well.
         let id = view.manager;
-        problems.push(format!(
+        problems.push(Kind::Metadata.of_cluster(format!(
             "manager {id} is not connected to any other node: ask another manager, or start the other nodes"
-        ));
+        )));
         return problems;
     }
-    let mut reported = Vec::new();
-    for (node, alerts) in reporting(view, alerts) {
-        reported.extend(alerts.problems.iter().map(|problem| format!("{node} {problem}")));
-    }
-    let alerts = || alerts.iter().filter(|(broker, _)| view.live.contains(broker));
+
     // Waiting does not help these, so they come before all advice to wait.
-    problems.extend(alerts().filter_map(|(broker, alerts)| stopped_replicas(*broker, alerts, partitions)));
-    problems.extend(without_leader(view, partitions));
-    match partitions.iter().filter(|(_, _, copies)| copies.lacks_room()).count() {
-        0 => {}
-        count => problems.push(format!(
-            "{} no majority of replicas with free disk space, so writes are rejected",
-            partitions_have(count)
-        )),
+    let live = || alerts.iter().filter(|(broker, _)| view.live.contains(broker));
+    for (broker, alerts) in live() {
+        problems.extend(stopped_replicas(view, *broker, alerts, partitions));
+        problems.extend(storage::damaged_records(&view.metadata, *broker, alerts));
     }
-    problems.extend(view.full.iter().map(|node| disk_full(view, *node)));
-    let away = brokers.iter().filter(|broker| broker.state == "away");
-    let is_settled = partitions.iter().all(|(_, _, copies)| copies.leader.is_some() && !copies.is_copying());
-    let mut advice: Vec<&String> = view.restore.iter().flat_map(|restore| &restore.advice).collect();
-    for broker in away {
-        let subject = format!("broker {} is unavailable", broker.id);
-        let own = advice.extract_if(.., |line| line.starts_with(&subject)).next();
-        problems.push(broker_away(view, broker, is_settled, own.map(|line| &line[subject.len()..])));
-    }
-    problems.extend(of_managers(view, managers_down));
-    problems.extend(advice.into_iter().cloned());
-    problems.extend(drains_that_wait_for_racks(view, partitions));
-    for (broker, alerts) in alerts() {
-        problems.extend(alerts.offenders.iter().map(|offender| share_exhausted(*broker, offender)));
-    }
-    problems.extend(alerts().filter_map(|(broker, alerts)| uncleanable(*broker, alerts, partitions)));
-    problems.extend(reported.into_iter().filter(|problem| Some(problem) != own.as_ref()));
-    problems.extend(
-        view.metadata.usage().iter().filter_map(Usage::problem).map(|it| format!("the cluster {it}")),
-    );
-    if !brokers.is_empty() {
-        problems.extend(view.foreign.iter().map(|node| {
-            format!(
-                "node {node} belongs to another cluster: check its --managers and --data. If the managers have lost their \
-                 data, restore the backup"
-            )
-        }));
-    }
-    let catches_up = |copies: &Copies<'_>, broker: &BrokerId| {
-        let has_stopped = |(id, alerts): (&BrokerId, &Alerts)| {
-            id == broker && alerts.stopped_replicas.contains(&copies.partition.group)
-        };
-        is_there(view, *broker) && !alerts().any(has_stopped)
+
+    let has_stopped = |copies: &Copies<'_>, broker: &BrokerId| {
+        alerts.get(broker).is_some_and(|alerts| alerts.stopped_replicas.contains(&copies.partition.group))
     };
+    problems.extend(
+        without_leader(view, partitions, has_stopped).into_iter().map(|text| Kind::NoLeader.of_cluster(text)),
+    );
+    problems.extend(full_disks(view, partitions));
+
+    let is_settled = partitions.iter().all(|(_, _, copies)| copies.leader.is_some() && !copies.is_copying());
+    let mut advice: Vec<&Advice> = view.restore.iter().flat_map(|restore| &restore.advice).collect();
+    for broker in brokers.iter().filter(|broker| !is_there(view, NodeId::new(broker.id))) {
+        let id = NodeId::new(broker.id);
+        let own =
+            advice.extract_if(.., |it| it.broker == id && it.obstacle == Obstacle::NoBrokerToReplace).next();
+        let own = own.map(Advice::without_replacement);
+        problems.push(Kind::BrokerDown.of_broker(id, broker_away(view, broker, is_settled, own.as_deref())));
+    }
+    problems.extend(of_managers(view, managers_down).into_iter().map(|text| Kind::Metadata.of_cluster(text)));
+    problems.extend(advice.into_iter().map(blocked_move));
+    problems.extend(drains_that_wait_for_racks(view, partitions));
+
+    for (&broker, alerts) in live() {
+        let offenders = alerts.offenders.iter().map(|offender| share_exhausted(broker, offender));
+        problems.extend(offenders.map(|text| Kind::LimitReached.of_broker(broker, text)));
+        problems.extend(
+            uncleanable(broker, alerts, partitions)
+                .map(|text| Kind::CompactionStopped.of_broker(broker, text)),
+        );
+    }
+    for (node, alerts) in reporting(view, alerts) {
+        for text in alerts.problems.iter().map(|problem| format!("{node} {problem}")) {
+            // This manager also reports the reason why it is unhealthy.
+            if problems.first().is_none_or(|first| first.text != text) {
+                problems.push(Kind::Reported.of_cluster(text));
+            }
+        }
+    }
+    for text in view.metadata.usage().iter().filter_map(Usage::problem) {
+        problems.push(Kind::LimitReached.of_cluster(format!("the cluster {text}")));
+    }
+    problems.extend(view.foreign.iter().filter(|_| !brokers.is_empty()).map(foreign_node));
+    problems
+        .extend(under_replicated(partitions, |copies, id| is_there(view, *id) && !has_stopped(copies, id)));
+    problems
+}
+
+fn blocked_move(advice: &Advice) -> Problem {
+    let kind = match advice.obstacle {
+        Obstacle::NoSpace { .. } => Kind::NoSpaceForCopy,
+        Obstacle::StuckCopy => Kind::CopyStuck,
+        Obstacle::NoBrokerToReplace | Obstacle::NoBrokerToDrainTo | Obstacle::TooFewLive => Kind::MoveBlocked,
+    };
+    kind.of_broker(advice.broker, advice.to_string())
+}
+
+fn foreign_node(node: &NodeId) -> Problem {
+    Kind::ForeignNode.of_cluster(format!(
+        "node {node} belongs to another cluster: check its --managers and --data. If the managers have lost their \
+         data, restore the backup"
+    ))
+}
+
+fn under_replicated(
+    partitions: &[(&Topic, u32, Copies<'_>)],
+    catches_up: impl Fn(&Copies<'_>, &BrokerId) -> bool,
+) -> Option<Problem> {
     let behind = partitions.iter().filter(|(_, _, copies)| {
         copies.leader.is_some() && copies.missing.iter().any(|broker| catches_up(copies, broker))
     });
-    match behind.count() {
-        0 => {}
-        count => problems.push(format!("{} under-replicated: wait for the replicas to catch up. If this persists, check the \
-            logs and the network of the brokers that are out of sync. To find them, run: flotilla cluster partitions \
-            --problems", partitions_are(count))),
+    let count = Some(behind.count()).filter(|count| *count > 0)?;
+
+    Some(Kind::UnderReplicated.of_cluster(format!(
+        "{} under-replicated: wait for the replicas to catch up. If this persists, check the logs and the network of \
+         the brokers that are out of sync. To find them, run: flotilla cluster partitions --problems",
+        partitions_are(count)
+    )))
+}
+
+fn full_disks(view: &ClusterView, partitions: &[(&Topic, u32, Copies<'_>)]) -> Vec<Problem> {
+    let mut problems = Vec::new();
+    let count = partitions.iter().filter(|(_, _, copies)| copies.lacks_room()).count();
+    if count > 0 {
+        problems.push(Kind::DiskFull.of_cluster(format!(
+            "{} no majority of replicas with free disk space, so writes are rejected",
+            partitions_have(count)
+        )));
+    }
+
+    for &node in &view.full {
+        let broker = view.metadata.broker(node).map(|_| node.as_u64());
+        problems.push(Problem { kind: Kind::DiskFull, broker, text: disk_full(view, node) });
     }
     problems
 }
@@ -104,16 +148,29 @@ fn first_of(groups: &BTreeSet<GroupId>, partitions: &[(&Topic, u32, Copies<'_>)]
 }
 
 fn stopped_replicas(
+    view: &ClusterView,
     broker: BrokerId,
     alerts: &Alerts,
     partitions: &[(&Topic, u32, Copies<'_>)],
-) -> Option<String> {
-    let stopped = first_of(&alerts.stopped_replicas, partitions)?;
-    Some(format!(
-        "broker {broker} has stopped its replica of {stopped}, which will not catch up: search the broker's log for \
-         `this replica stops`, fix the cause, and restart the broker. If its disk is damaged, see: \
-         flotilla cluster replace --help"
-    ))
+) -> Vec<Problem> {
+    let is_only =
+        |group: &GroupId| view.metadata.partition(*group).is_some_and(|it| it.replicas.as_slice().len() == 1);
+    let (only, others) = alerts.stopped_replicas.iter().copied().partition(is_only);
+
+    let only = first_of(&only, partitions).map(|stopped| {
+        format!(
+            "broker {broker} has stopped the only replica of {stopped}, so reads and writes fail: see the broker's log \
+             for the cause. If a file is damaged, stop the broker and run: flotilla log recover DATA_DIR"
+        )
+    });
+    let others = first_of(&others, partitions).map(|stopped| {
+        format!(
+            "broker {broker} has stopped its replica of {stopped}, which will not catch up: search the broker's log \
+             for `this replica stops`, fix the cause, and restart the broker. If its disk is damaged, see: \
+             flotilla cluster replace --help"
+        )
+    });
+    only.into_iter().chain(others).map(|text| Kind::ReplicaStopped.of_broker(broker, text)).collect()
 }
 
 fn uncleanable(
@@ -145,7 +202,7 @@ fn share_exhausted(broker: BrokerId, offender: &Offender) -> String {
 
 /// A good replica leaves a draining broker only when no broker that is away, and not yet lost, would keep the partition in more
 /// racks. See [`manager_metadata::reassign::plan`].
-fn drains_that_wait_for_racks(view: &ClusterView, partitions: &[(&Topic, u32, Copies<'_>)]) -> Vec<String> {
+fn drains_that_wait_for_racks(view: &ClusterView, partitions: &[(&Topic, u32, Copies<'_>)]) -> Vec<Problem> {
     let Some(restore) = &view.restore else { return Vec::new() };
     let (mut draining, mut targets, mut returning) = (Vec::new(), Vec::new(), Vec::new());
     for broker in view.metadata.brokers() {
@@ -174,18 +231,23 @@ fn drains_that_wait_for_racks(view: &ClusterView, partitions: &[(&Topic, u32, Co
         }
     }
     let describe = |((from, awaited, rack), count): ((BrokerId, BrokerId, Option<&Rack>), usize)| {
-        format!(
+        let text = format!(
             "the drain of broker {from} waits for broker {awaited}{}, which is needed to keep the replicas of {} in separate \
              racks: start broker {awaited}. Once it has been unavailable for {} s, the replicas move to other racks",
             rack.map_or(String::new(), |rack| format!(" in rack {rack}")),
             table::count(count, "partition"),
             restore.after_seconds
-        )
+        );
+        Kind::MoveBlocked.of_broker(from, text)
     };
     waits.into_iter().map(describe).collect()
 }
 
-fn without_leader(view: &ClusterView, partitions: &[(&Topic, u32, Copies<'_>)]) -> Vec<String> {
+fn without_leader(
+    view: &ClusterView,
+    partitions: &[(&Topic, u32, Copies<'_>)],
+    has_stopped: impl Fn(&Copies<'_>, &BrokerId) -> bool,
+) -> Vec<String> {
     let mut problems = Vec::new();
     let mut stopped: BTreeMap<BTreeSet<NodeId>, usize> = BTreeMap::new();
     for (_, _, copies) in partitions.iter().filter(|(_, _, copies)| copies.is_stopped()) {
@@ -202,10 +264,18 @@ fn without_leader(view: &ClusterView, partitions: &[(&Topic, u32, Copies<'_>)]) 
             view.manager
         ));
     }
-    let leaderless =
-        partitions.iter().filter(|(_, _, copies)| copies.leader.is_none() && !copies.is_stopped());
+
+    // No election helps a partition whose only replica has stopped.
+    let is_reported = |copies: &Copies<'_>| matches!(copies.partition.replicas.as_slice(), [only] if has_stopped(copies, only));
+    let leaderless = partitions
+        .iter()
+        .filter(|(_, _, copies)| copies.leader.is_none() && !copies.is_stopped() && !is_reported(copies));
     match leaderless.count() {
         0 => {}
+        count if view.metadata.brokers().count() == 1 => problems.push(format!(
+            "{} no leader: wait until the broker has loaded its logs. If this persists, check the broker's log",
+            partitions_have(count)
+        )),
         count => problems.push(format!(
             "{} no leader: wait for an election. If this persists, check the logs of the brokers that `flotilla cluster \
              partitions --problems` lists, and whether these brokers can reach each other. A partition that is moving also \
@@ -224,7 +294,7 @@ fn disk_full(view: &ClusterView, node: NodeId) -> String {
     }
     format!(
         "the disk of broker {node} is nearly full, so the broker rejects writes: shorten the retention of large topics, \
-         delete topics, or enlarge the disk"
+         delete topics, enlarge the disk, or add a broker"
     )
 }
 

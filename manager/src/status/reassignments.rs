@@ -1,7 +1,10 @@
 //! What the controller reports of lost brokers and of the replicas that it moves.
 
 use std::collections::BTreeMap;
+use std::sync::Arc;
 
+use manager_metadata::disks::Disks;
+use manager_metadata::reassign::advice::Advice;
 use serde::Serialize;
 
 /// What a manager sees of lost and draining brokers, and what the leading one does about them.
@@ -16,7 +19,10 @@ pub struct ReassignmentReport {
     /// The moves that come next.
     pub next: Vec<NextMove>,
     /// What an operator has to do.
-    pub advice: Vec<String>,
+    pub advice: Vec<Advice>,
+    /// The disks of the live brokers.
+    #[serde(skip)]
+    pub disks: Arc<Disks>,
 }
 
 /// A move that is planned.

@@ -26,7 +26,7 @@ impl fmt::Display for Status {
             list(&self.managers_up),
             table::count(self.partition_count, "partition")
         )?;
-        let mut table = Table::new(["BROKER", "STATE", "PARTITIONS", "LEADS", "MAY STOP"]);
+        let mut table = Table::new(["BROKER", "STATE", "PARTITIONS", "LEADS", "DISK", "MAY STOP"]);
         for broker in &self.brokers {
             let state =
                 broker.away_seconds.map_or(broker.state.clone(), |seconds| format!("away for {seconds} s"));
@@ -40,6 +40,7 @@ impl fmt::Display for Status {
                 state,
                 broker.partitions.to_string(),
                 broker.leads.to_string(),
+                broker.disk.map_or("-".to_owned(), |disk| format!("{}%", disk.percent())),
                 may_stop.to_owned(),
             ]);
         }

@@ -211,7 +211,7 @@ impl TopicChanges {
                 &topic.partitions,
                 added,
                 factors.max().unwrap_or(1),
-                &metadata.candidates(&live),
+                &client.candidates(&metadata, &live),
                 seed.wrapping_add(has as u64),
             )
             .map_err(placement_error)?

@@ -9,13 +9,15 @@
 
 pub(crate) mod balance;
 pub(crate) mod cleaner;
+pub(crate) mod damage;
+pub(crate) mod disk_use;
 pub(crate) mod linked;
 #[cfg(test)]
 mod loading_tests;
 pub(crate) mod members;
 mod moved;
 mod offset_cleanup;
-mod plan;
+pub(crate) mod plan;
 pub(crate) mod reconcile;
 mod recovered;
 pub(crate) mod registry;

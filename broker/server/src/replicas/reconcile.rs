@@ -202,7 +202,13 @@ impl Reconciler {
             return None;
         }
         if Instant::now() >= self.ask_at {
-            let said = self.client.handle().ask_replicas(questions, ANSWER_TIME).await;
+            let mut said = self.client.handle().ask_replicas(questions, ANSWER_TIME).await;
+            if self.client.nearly_full().contains(&self.me.node) {
+                // The managers count on this space, so the removal must not wait for a broker that is down.
+                let own = said.iter_mut().filter(|((_, broker), _)| *broker == self.me.node);
+                own.for_each(|(_, progress)| progress.has_room = false);
+            }
+
             groups.retain(|group| moved::released(metadata, self.me, *group, &said).is_some());
             if !groups.is_empty() {
                 self.remove_released(&groups, &said).await;

@@ -112,11 +112,16 @@ impl Registry {
 
     /// The size of the batches that all partitions keep on disk.
     pub(crate) fn record_bytes(&self) -> u64 {
+        self.sizes().into_iter().map(|(_, bytes)| bytes).sum()
+    }
+
+    /// The size of the batches that each partition keeps on disk.
+    pub(crate) fn sizes(&self) -> Vec<(GroupId, u64)> {
         let bytes = |hosted: &Hosted| match hosted {
             Hosted::Records(reader) => reader.bytes_from(reader.local_start()),
             Hosted::Groups(_) | Hosted::Transactions(_) => 0,
         };
-        self.read().values().map(bytes).sum()
+        self.read().iter().map(|(group, hosted)| (*group, bytes(hosted))).collect()
     }
 
     /// How many consumer groups this broker coordinates.

@@ -2,7 +2,7 @@
 //!
 //! As in [`placement`](crate::placement), each topic is spread first, and no move for the totals makes a topic less even.
 //!
-//! This happens only while all brokers are there and none is draining, because each move copies a whole partition. Pinned
+//! This happens only while no broker is draining or waits to be replaced, because each move copies a whole partition. Pinned
 //! partitions count as load, but stay where their user put them.
 
 use std::collections::BTreeMap;
@@ -10,7 +10,9 @@ use std::collections::BTreeMap;
 use raft_core::GroupId;
 
 use super::plan::{Move, Situation, exchange};
+use super::space::{FreeSpace, Need};
 use super::targets::{Aim, Targets};
+use crate::disks::{BALANCE_LIMIT, NEARLY_FULL};
 use crate::placement::{Candidate, Count, Load};
 use crate::state::{BrokerId, Metadata, Partition, Replicas, Topic};
 
@@ -34,9 +36,10 @@ pub fn topics_sharing_hosts<'a>(metadata: &'a Metadata, ready: &[BrokerId]) -> V
 
     let mut brokers = metadata.candidates(ready);
     brokers.retain(|broker| broker.is_live);
-    let targets = Targets::new(&brokers, metadata, std::iter::empty());
+    let targets = Targets::new(&brokers, metadata, std::iter::empty(), FreeSpace::default());
 
-    let could_separate = |partition: &Partition| targets.separate_hosts(&partition.replicas).is_some();
+    let could_separate =
+        |partition: &Partition| targets.separate_hosts(&partition.replicas, Need::default()).is_some();
     metadata
         .topics()
         .map(|topic| &**topic)
@@ -61,10 +64,10 @@ impl Situation<'_> {
 
     /// The partitions of a topic that may move.
     fn partitions<'a>(&self, topic: &'a Topic) -> impl Iterator<Item = &'a Partition> {
-        topic.partitions.iter().filter(|Partition { group, .. }| {
-            !self.moving.contains_key(group)
-                && !self.stuck.contains_key(group)
-                && !self.metadata.is_pinned(*group)
+        topic.partitions.iter().filter(|partition| {
+            self.is_settled(partition)
+                && !self.metadata.is_pinned(partition.group)
+                && self.is_complete(partition)
         })
     }
 
@@ -123,11 +126,12 @@ impl Situation<'_> {
             }
             let held = |broker| in_topic.get(&broker).map_or(0, |load| load.replicas);
             let keeps_even = |from, to| held(to) < held(from);
-            let chosen = of_topic.as_ref().unwrap_or(targets).improve(partition, aim, keeps_even);
+            let need = Need { bytes: self.disks.size(partition), limit: BALANCE_LIMIT };
+            let chosen = of_topic.as_ref().unwrap_or(targets).improve(partition, aim, need, keeps_even);
             let Some((from, to)) = chosen else { continue };
             let Some(changed) = exchange(replicas, from, to) else { continue };
-            targets.moved(from, to);
-            of_topic.iter_mut().for_each(|targets| targets.moved(from, to));
+            targets.moved(from, to, need.bytes);
+            of_topic.iter_mut().for_each(|targets| targets.moved(from, to, need.bytes));
             in_topic.entry(from).or_default().replicas -= 1;
             in_topic.entry(to).or_default().replicas += 1;
             moves.insert(*group, Move { group: *group, epoch: *epoch, from, to, replicas: changed });
@@ -149,7 +153,8 @@ impl Situation<'_> {
                     Some((Count { in_topic: in_topic.get(id)?.leaders, in_total: *totals.get(id)? }, *id))
                 };
                 let [first, others @ ..] = partition.replicas.as_slice() else { continue };
-                let both = count(first).zip(others.iter().filter_map(count).min());
+                let others = others.iter().filter(|broker| !self.disks.exceeds(**broker, NEARLY_FULL));
+                let both = count(first).zip(others.filter_map(count).min());
                 let Some(((most, first), (least, next))) = both else { continue };
                 if !most.should_give_to(least) {
                     continue;

@@ -1,9 +1,12 @@
-//! Plans reassignments when a broker is lost, draining or new. No I/O and no clock.
+//! Plans reassignments when a broker is lost, draining, nearly full or new. No I/O and no clock.
 //!
 //! The leading manager's controller runs [`tracker`] and [`plan`] once a second, and so does the simulator.
 
+pub mod advice;
 pub mod balance;
 pub mod offsets;
 pub mod plan;
+mod relief;
+mod space;
 mod targets;
 pub mod tracker;

@@ -1,8 +1,8 @@
 //! Decides which partitions get a replica on another broker. No I/O, and no clock.
 //!
 //! A broker that is away for too long is *lost*. Each of its partitions then gets another live broker in its place. The
-//! same happens to partitions on a broker that is draining. When all brokers are there, [`super::balance`] spreads what they
-//! hold.
+//! same happens to partitions on a broker that is draining. A nearly full broker gives some replicas away. When
+//! nothing else has to move, [`super::balance`] spreads what the brokers hold. No copy begins that does not fit.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -10,9 +10,11 @@ use std::time::Duration;
 use raft_core::{GroupId, NodeId};
 
 use super::balance::{Class, Reorder};
+use super::space::{FreeSpace, Need};
 use super::targets::Targets;
+use crate::disks::{COPY_LIMIT, CRITICAL, Disks, NEARLY_FULL};
 use crate::placement::Candidate;
-use crate::state::{BrokerId, BrokerState, Metadata, Partition, Replicas, count_partitions};
+use crate::state::{BrokerId, BrokerState, Metadata, Partition, Replicas};
 
 /// How many partitions are copied to new brokers at the same time, in the whole cluster.
 pub const MOVES_AT_ONCE: usize = 256;
@@ -26,6 +28,8 @@ const ORDERS_AT_ONCE: usize = 8;
 pub struct Situation<'a> {
     /// The metadata.
     pub metadata: &'a Metadata,
+    /// What the live brokers report about their disks.
+    pub disks: &'a Disks,
     /// The registered brokers that are not connected, and for how long. All others are live.
     pub away: &'a BTreeMap<BrokerId, Duration>,
     /// The partitions that are being copied, each with the broker that gets the copy.
@@ -54,6 +58,9 @@ pub struct Stuck {
     /// Whether another broker may try. A partition that is too large would fill the disks of all brokers, one after
     /// another.
     pub may_go_on: bool,
+    /// If the disk of `on` is full: the broker that still has the vote. The partition returns there, even if that broker is
+    /// lost or draining, so that `on` can delete the unfinished copy.
+    pub cancel_to: Option<BrokerId>,
 }
 
 /// One partition gets another broker in the place of one that it has.
@@ -81,6 +88,10 @@ pub struct Plan {
     pub orders: Vec<Reorder>,
     /// For each lost or draining broker: how many of its partitions no other live broker can take.
     pub homeless: BTreeMap<BrokerId, usize>,
+    /// For each lost or draining broker: how many of its partitions fit on no other disk, and how many bytes are missing.
+    pub too_large: BTreeMap<BrokerId, (usize, u64)>,
+    /// Moves that cancel a copy to a full disk. They copy nothing.
+    pub cancellations: Vec<Move>,
     /// For each lost or draining broker: how many of its partitions have too few live replicas to change anything.
     pub stopped: BTreeMap<BrokerId, usize>,
     /// For each broker with stuck copies: how many of them no other live broker can take.
@@ -92,18 +103,22 @@ impl Situation<'_> {
     pub fn plan(&self) -> Plan {
         let mut plan = Plan::default();
         let leaving: BTreeSet<BrokerId> = self.leaving().collect();
-        let is_whole = leaving.is_empty() && self.away.is_empty();
-        if !is_whole && leaving.is_empty() && self.stuck.is_empty() {
-            return plan;
-        }
         let room = MOVES_AT_ONCE.saturating_sub(self.moving.len());
         let brokers = self.targets();
-        let new_targets = |brokers| Targets::new(brokers, self.metadata, self.moving.values().copied());
+        let space = FreeSpace::new(self.disks, self.metadata, self.moving);
+        let new_targets =
+            |brokers| Targets::new(brokers, self.metadata, self.moving.values().copied(), space.clone());
         let mut targets = new_targets(&brokers);
+
+        // A full disk stops writes and a missing replica does not, so the fullest disks get the free space first.
+        self.relieve(CRITICAL, room, &mut targets, &mut plan.moves);
+        self.relieve(COPY_LIMIT, room, &mut targets, &mut plan.moves);
         if !leaving.is_empty() || !self.stuck.is_empty() {
             self.empty(&leaving, room, &mut targets, &mut plan);
         }
-        if is_whole && plan.moves.is_empty() {
+        self.relieve(NEARLY_FULL, room, &mut targets, &mut plan.moves);
+
+        if plan.moves.is_empty() && self.may_balance(&leaving) {
             // Coordinators go first, because their moves change the load that the other partitions even out.
             let coordinators = self.coordinator_loads(&brokers);
             plan.moves = self.level_replicas(Class::Coordinators, room, new_targets(&coordinators));
@@ -120,43 +135,93 @@ impl Situation<'_> {
         plan
     }
 
+    /// Balancing waits while a broker drains or may return soon, and while a lost broker has replicas that could be replaced.
+    fn may_balance(&self, leaving: &BTreeSet<BrokerId>) -> bool {
+        let mut partitions = self.metadata.topics().flat_map(|topic| &topic.partitions);
+        let awaits_replica = |it: &Partition| !self.is_complete(it) && self.has_majority(it);
+
+        leaving.iter().chain(self.away.keys()).all(|broker| self.is_lost(*broker))
+            && (leaving.is_empty() || !partitions.any(awaits_replica))
+    }
+
     /// Moves replicas away from the brokers that are leaving, and from those where their copy is stuck.
     fn empty(&self, leaving: &BTreeSet<BrokerId>, room: usize, targets: &mut Targets, plan: &mut Plan) {
+        let relieved: BTreeSet<GroupId> = plan.moves.iter().map(|next| next.group).collect();
+        let mut unplaced = Vec::new();
+
         for partition in self.metadata.topics().flat_map(|topic| &topic.partitions) {
+            let Partition { group, epoch, ref replicas, .. } = *partition;
             let Some(from) = self.replica_to_move(partition, leaving) else { continue };
-            if self.moving.contains_key(&partition.group) {
+            if self.moving.contains_key(&group) || relieved.contains(&group) {
+                continue;
+            }
+
+            let move_to = |to| Some(Move { group, epoch, from, to, replicas: exchange(replicas, from, to)? });
+            let stuck = self.stuck.get(&group).filter(|copy| copy.on == from);
+            if let Some(back) = stuck.and_then(|copy| move_to(copy.cancel_to?)) {
+                plan.cancellations.push(back);
                 continue;
             }
             if !self.may_lose(partition, from) {
                 *plan.stopped.entry(from).or_default() += 1;
                 continue;
             }
-            let stuck = self.stuck.get(&partition.group).filter(|copy| copy.on == from);
-            let can_return =
-                |before: &BrokerId| targets.contains(*before) && !partition.replicas.contains(*before);
+
+            let need = Need { bytes: self.disks.size(partition), limit: COPY_LIMIT };
+            let can_return = |before: &BrokerId| {
+                targets.contains(*before) && !replicas.contains(*before) && targets.space.fits(*before, need)
+            };
             let back = stuck.and_then(|copy| copy.before).filter(can_return);
             let may_go_on = stuck.is_none_or(|copy| copy.may_go_on);
-            let other = || targets.find(&partition.replicas, from).filter(|_| may_go_on);
+            let other = || targets.find(replicas, from, need).filter(|_| may_go_on);
             let Some(to) = back.or_else(other) else {
-                let counts = if stuck.is_some() { &mut plan.stuck } else { &mut plan.homeless };
-                *counts.entry(from).or_default() += 1;
+                match stuck {
+                    Some(_) => *plan.stuck.entry(from).or_default() += 1,
+                    None => unplaced.push((partition, from)),
+                }
                 continue;
             };
+
             // A good copy is in no hurry. It waits for a broker that restarts, if that one keeps the copies in more racks.
-            let neighbours = |broker| targets.neighbours(&partition.replicas, from, broker).in_rack;
+            let neighbours = |broker| targets.neighbours(replicas, from, broker).in_rack;
             let mut returning = self.away.keys().filter(|broker| !leaving.contains(broker));
             if self.is_good(partition, from) && returning.any(|broker| neighbours(*broker) < neighbours(to)) {
                 continue;
             }
-            if plan.moves.len() < room && !targets.is_busy(to) && !self.postponed.contains(&partition.group) {
-                let Some(replicas) = exchange(&partition.replicas, from, to) else { continue };
-                targets.moved(from, to);
-                plan.moves.push(Move { group: partition.group, epoch: partition.epoch, from, to, replicas });
+
+            if plan.moves.len() < room && !targets.is_busy(to) && !self.postponed.contains(&group) {
+                targets.moved(from, to, need.bytes);
+                plan.moves.extend(move_to(to));
+            }
+        }
+
+        self.explain(unplaced, leaving, targets.space.clone(), plan);
+    }
+
+    /// Records for each replica without a target whether a broker is missing, or disk space.
+    fn explain(
+        &self,
+        unplaced: Vec<(&Partition, BrokerId)>,
+        leaving: &BTreeSet<BrokerId>,
+        mut space: FreeSpace,
+        plan: &mut Plan,
+    ) {
+        for (partition, from) in unplaced {
+            let brokers = self.disks.reports().keys().copied();
+            let others = brokers.filter(|it| !leaving.contains(it) && !partition.replicas.contains(*it));
+
+            match space.overbook(others, self.disks.size(partition).max(1)) {
+                0 => *plan.homeless.entry(from).or_default() += 1,
+                missing => {
+                    let (count, bytes) = plan.too_large.entry(from).or_default();
+                    *count += 1;
+                    *bytes = bytes.saturating_add(missing);
+                }
             }
         }
     }
 
-    fn is_live(&self, broker: BrokerId) -> bool {
+    pub(super) fn is_live(&self, broker: BrokerId) -> bool {
         !self.away.contains_key(&broker)
     }
 
@@ -199,13 +264,27 @@ impl Situation<'_> {
             .min_by_key(|broker| (!self.is_stuck(partition, *broker), self.is_live(*broker)))
     }
 
-    /// Whether the partition can do without this replica: a majority of its replicas is live, or it has a leader. And no good
-    /// copy goes while another one is away.
+    /// Whether the partition can do without this replica. No good copy goes while another one is away.
     fn may_lose(&self, partition: &Partition, from: BrokerId) -> bool {
-        let brokers = partition.replicas.as_slice();
-        let live = brokers.iter().filter(|broker| self.is_live(**broker)).count();
-        let has_majority = live >= partition.replicas.majority() || self.led.contains(&partition.group);
-        has_majority && (!self.is_good(partition, from) || live == brokers.len())
+        self.has_majority(partition) && (!self.is_good(partition, from) || self.is_complete(partition))
+    }
+
+    /// Whether a majority of the partition's replicas is live, or the partition has a leader.
+    pub(super) fn has_majority(&self, partition: &Partition) -> bool {
+        let live = partition.replicas.as_slice().iter().filter(|broker| self.is_live(**broker)).count();
+        live >= partition.replicas.majority() || self.led.contains(&partition.group)
+    }
+
+    /// Whether all replicas of the partition are live.
+    pub(super) fn is_complete(&self, partition: &Partition) -> bool {
+        partition.replicas.as_slice().iter().all(|broker| self.is_live(*broker))
+    }
+
+    /// Whether neither the managers nor a user are moving the partition.
+    pub(super) fn is_settled(&self, Partition { group, .. }: &Partition) -> bool {
+        !self.moving.contains_key(group)
+            && !self.stuck.contains_key(group)
+            && self.metadata.reassignment(*group).is_none()
     }
 }
 
@@ -213,41 +292,6 @@ impl Situation<'_> {
 pub(super) fn exchange(replicas: &Replicas, from: BrokerId, to: BrokerId) -> Option<Replicas> {
     let brokers = replicas.as_slice().iter().map(|broker| if *broker == from { to } else { *broker });
     Replicas::new(brokers.collect()).ok()
-}
-
-impl Plan {
-    /// What an operator has to do, so that the partitions of these brokers can move. `away` as in [`Situation`].
-    pub fn advice(&self, away: &BTreeMap<BrokerId, Duration>) -> Vec<String> {
-        let is_away = |broker: &BrokerId| away.contains_key(broker);
-        let homeless = self.homeless.iter().map(|(broker, count)| {
-            if is_away(broker) {
-                format!(
-                    "broker {broker} is unavailable, and no other broker can take {count} of its partitions: start a broker \
-                     with a new id, or restart broker {broker}. If its disk is lost, start the broker with an empty disk, and \
-                     run: flotilla cluster replace {broker}"
-                )
-            } else {
-                format!(
-                    "broker {broker} is draining, and no other broker can take {count} of its partitions: start a broker \
-                     with a new id"
-                )
-            }
-        });
-        let stopped = self.stopped.iter().map(|(broker, count)| {
-            let partitions = count_partitions(*count as u64);
-            format!(
-                "{partitions} of broker {broker} cannot move, because too few replicas are live: restart the brokers that \
-                 are down"
-            )
-        });
-        let stuck = self.stuck.iter().map(|(broker, count)| {
-            let partitions = count_partitions(*count as u64);
-            format!(
-                "copying {partitions} to broker {broker} is stuck: free up space on the broker's disk, or check its log"
-            )
-        });
-        homeless.chain(stopped).chain(stuck).collect()
-    }
 }
 
 #[cfg(test)]

@@ -3,6 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::plan::COPIES_AT_ONCE;
+use super::space::{FreeSpace, Need};
 use crate::placement::{Candidate, Count, Load};
 use crate::state::hosts::Hosts;
 use crate::state::racks::{RackNumber, Racks};
@@ -24,6 +25,7 @@ pub(super) struct Targets {
     copies: BTreeMap<BrokerId, usize>,
     /// How many replicas each broker would have if all had the same number, rounded down.
     share: u64,
+    pub(super) space: FreeSpace,
 }
 
 /// How many other replicas of a partition fail together with a broker. Racks count before hosts.
@@ -52,6 +54,7 @@ impl Targets {
         brokers: &[Candidate],
         metadata: &Metadata,
         copying: impl Iterator<Item = BrokerId>,
+        space: FreeSpace,
     ) -> Self {
         let mut copies = BTreeMap::new();
         copying.for_each(|broker| *copies.entry(broker).or_default() += 1);
@@ -66,6 +69,7 @@ impl Targets {
             replicas_max: brokers.first().map_or(0, |broker| broker.replicas_max),
             copies,
             share: 0,
+            space,
         };
         unloaded.with_loads(brokers.iter().map(count).collect())
     }
@@ -91,6 +95,7 @@ impl Targets {
             hosts: self.hosts.clone(),
             replicas_max: self.replicas_max,
             copies: self.copies.clone(),
+            space: self.space.clone(),
             share,
         }
     }
@@ -114,11 +119,13 @@ impl Targets {
     }
 
     /// The best broker for a replica that leaves `from`: the one with the fewest [`Neighbours`], and then the one
-    /// with the fewest replicas. It is busy only if all such brokers are.
-    pub(super) fn find(&self, replicas: &Replicas, from: BrokerId) -> Option<BrokerId> {
+    /// with the fewest replicas. It is busy only if all such brokers are. Brokers without the needed space are skipped.
+    pub(super) fn find(&self, replicas: &Replicas, from: BrokerId, need: Need) -> Option<BrokerId> {
         let best = self.by_rack.iter().filter_map(|(rack, brokers)| {
             let in_rack = self.racks.count(*rack, others(replicas, from));
-            let free = brokers.iter().filter(|(_, broker)| !replicas.contains(*broker));
+            let free = brokers
+                .iter()
+                .filter(|(_, broker)| !replicas.contains(*broker) && self.space.fits(*broker, need));
             let ranks = free.map(|(load, broker)| {
                 let on_host = self.hosts.count(*broker, others(replicas, from));
                 (Neighbours { in_rack, on_host }, self.is_busy(*broker), *load, *broker)
@@ -141,11 +148,11 @@ impl Targets {
 
     /// A move that leaves fewer replicas on one host, and no more in one rack: the broker that gives its replica away, and the
     /// broker that gets it. The second broker is not busy, and stays within `max.replicas.per.broker`.
-    pub(super) fn separate_hosts(&self, replicas: &Replicas) -> Option<(BrokerId, BrokerId)> {
+    pub(super) fn separate_hosts(&self, replicas: &Replicas, need: Need) -> Option<(BrokerId, BrokerId)> {
         let sharing =
             replicas.as_slice().iter().filter(|from| self.hosts.count(**from, others(replicas, **from)) > 0);
         let moves = sharing.filter_map(|&from| {
-            let to = self.find(replicas, from).filter(|to| !self.is_busy(*to))?;
+            let to = self.find(replicas, from, need).filter(|to| !self.is_busy(*to))?;
             let before = self.neighbours(replicas, from, from);
             let after = self.neighbours(replicas, from, to);
 
@@ -157,7 +164,8 @@ impl Targets {
     }
 
     /// Counts a replica for another broker, which is getting the copy.
-    pub(super) fn moved(&mut self, from: BrokerId, to: BrokerId) {
+    pub(super) fn moved(&mut self, from: BrokerId, to: BrokerId, bytes: u64) {
+        self.space.reserve(to, bytes);
         self.change(from, Count::minus_one);
         self.change(to, Count::plus_one);
         *self.copies.entry(to).or_default() += 1;
@@ -194,12 +202,13 @@ impl Targets {
         &self,
         partition: &Partition,
         aim: Aim,
+        need: Need,
         keeps_even: impl Fn(BrokerId, BrokerId) -> bool,
     ) -> Option<(BrokerId, BrokerId)> {
         let brokers = partition.replicas.as_slice();
         let neighbours = |broker, from| self.neighbours(&partition.replicas, from, broker);
         let loads = brokers.iter().filter_map(|broker| Some((*self.loads.get(broker)?, *broker)));
-        let target = |from| self.find(&partition.replicas, from).filter(|to| !self.is_busy(*to));
+        let target = |from| self.find(&partition.replicas, from, need).filter(|to| !self.is_busy(*to));
         match aim {
             Aim::Racks if !self.racks.share(brokers) => None,
             Aim::Racks => {
@@ -208,7 +217,7 @@ impl Targets {
                     .filter(|to| neighbours(*to, from).in_rack < neighbours(from, from).in_rack)?;
                 Some((from, to))
             }
-            Aim::Hosts => self.separate_hosts(&partition.replicas),
+            Aim::Hosts => self.separate_hosts(&partition.replicas, need),
             // The fullest broker may be alone in its rack, so that no other can take its replica.
             Aim::Topic | Aim::Loads => {
                 let moves = loads.filter_map(|(load, from)| {

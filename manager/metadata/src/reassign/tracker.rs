@@ -2,12 +2,14 @@
 //! clock.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
 use std::time::Duration;
 
 use raft_core::{GroupId, LogIndex, NodeId};
 use raft_net::Progress;
 
 use super::plan::{Move, Plan, Situation, Stuck};
+use crate::disks::{CRITICAL, DiskReport, Disks, UnfinishedCopy};
 use crate::state::{BrokerId, Metadata};
 
 /// The most time that counts between two rounds. If this process was suspended, it could not see who was there.
@@ -22,6 +24,9 @@ const FULL_FOR: Duration = Duration::from_secs(60);
 const POSTPONED_FOR: Duration = Duration::from_secs(60);
 /// A new leading manager waits for this long at least before a broker counts as lost.
 pub const SECOND_LOOK: Duration = Duration::from_secs(30);
+
+/// Moves wait this long for a broker's first disk report. A broker of an earlier version never sends one.
+const REPORT_WAIT: Duration = Duration::from_secs(10);
 
 /// What replicas say about themselves. One that does not answer in time is missing.
 pub type Answers = BTreeMap<(GroupId, BrokerId), Progress>;
@@ -48,20 +53,32 @@ struct Copying {
     /// The last entry that it had, and for how long it has had no more.
     last: LogIndex,
     quiet: Duration,
+    /// Whether the disk of `to` is full, or about to be.
+    is_full: bool,
+    /// The broker that votes in the place of `to`, as the partition's leader reports.
+    voter: Option<BrokerId>,
 }
 
 impl Copying {
     fn new(to: BrokerId) -> Self {
-        Self { to, before: None, is_second: false, last: LogIndex::ZERO, quiet: Duration::ZERO }
+        Self {
+            to,
+            before: None,
+            is_second: false,
+            last: LogIndex::ZERO,
+            quiet: Duration::ZERO,
+            is_full: false,
+            voter: None,
+        }
     }
 
     fn is_stuck(&self) -> bool {
-        self.quiet >= STUCK_AFTER
+        self.is_full || self.quiet >= STUCK_AFTER
     }
 }
 
-/// See the module's documentation. Each round calls [`Self::look`], [`Self::hear`] and [`Self::plan`]. The leading manager
-/// then begins the moves for which [`Self::may_begin`].
+/// See the module's documentation. Each round calls [`Self::look`], [`Self::hear_disks`], [`Self::hear`] and
+/// [`Self::plan`]. The leading manager then begins the moves for which [`Self::may_begin`].
 #[derive(Clone, Debug)]
 pub struct MoveTracker {
     restore_after: Duration,
@@ -75,6 +92,9 @@ pub struct MoveTracker {
     postponed: BTreeMap<GroupId, Duration>,
     keep_leader: BTreeSet<GroupId>,
     led: BTreeSet<GroupId>,
+    disks: Arc<Disks>,
+    /// The live brokers that have not reported their disks, and for how long.
+    unreported: BTreeMap<BrokerId, Duration>,
 }
 
 impl MoveTracker {
@@ -89,6 +109,8 @@ impl MoveTracker {
             postponed: BTreeMap::new(),
             keep_leader: BTreeSet::new(),
             led: BTreeSet::new(),
+            disks: Arc::default(),
+            unreported: BTreeMap::new(),
         }
     }
 
@@ -127,6 +149,52 @@ impl MoveTracker {
         // A broker that restarts may have more room.
         self.avoided.retain(|broker, rest| goes_on(rest, step) && !self.away.contains_key(broker));
         self.postponed.retain(|_, rest| goes_on(rest, step));
+    }
+
+    /// Takes the latest disk reports. They also name the unfinished moves, including those that a former leading manager began.
+    pub fn hear_disks(
+        &mut self,
+        metadata: &Metadata,
+        mut received: BTreeMap<BrokerId, DiskReport>,
+        elapsed: Duration,
+    ) {
+        self.adopt(metadata, received.values().flat_map(|report| &report.copies));
+
+        let mut reports = BTreeMap::new();
+        let mut unreported = BTreeMap::new();
+        for broker in metadata.brokers().map(|it| it.id()).filter(|id| !self.away.contains_key(id)) {
+            // A report that is late must not make a full disk look unlimited.
+            if let Some(report) =
+                received.remove(&broker).or_else(|| self.disks.reports().get(&broker).cloned())
+            {
+                reports.insert(broker, report);
+            } else {
+                let waited = self.unreported.get(&broker).copied().unwrap_or_default();
+                unreported.insert(broker, waited + elapsed.min(MAX_STEP));
+            }
+        }
+
+        self.disks = Arc::new(Disks::new(reports));
+        self.unreported = unreported;
+    }
+
+    fn adopt<'a>(&mut self, metadata: &Metadata, copies: impl Iterator<Item = &'a UnfinishedCopy>) {
+        self.moving.values_mut().for_each(|copying| copying.voter = None);
+
+        for &UnfinishedCopy { group, from, to } in copies {
+            let replicas = metadata.partition(group).map(|partition| &partition.replicas);
+            let is_current =
+                replicas.is_some_and(|replicas| replicas.contains(to) && !replicas.contains(from));
+            if self.leads && is_current && !self.away.contains_key(&to) {
+                let copying = self.moving.entry(group).or_insert_with(|| Copying::new(to));
+                copying.voter = metadata.broker(from).map(|_| from);
+            }
+        }
+    }
+
+    /// The disks of the live brokers.
+    pub fn disks(&self) -> &Arc<Disks> {
+        &self.disks
     }
 
     /// How long a broker is away before it is lost.
@@ -173,11 +241,16 @@ impl MoveTracker {
                 copying.quiet += elapsed.min(MAX_STEP);
             }
             copying.last = last.max(copying.last);
+            copying.is_full =
+                progress.is_some_and(|it| !it.has_room) || self.disks.exceeds(copying.to, CRITICAL);
+
             let votes = progress.is_some_and(|progress| progress.votes);
             if votes {
                 self.avoided.remove(&copying.to);
             } else if copying.is_stuck() && !was_stuck {
-                self.avoided.insert(copying.to, AVOIDED_FOR);
+                // The reports of a full broker show when it has space again.
+                let is_watched = copying.is_full && self.disks.reports().contains_key(&copying.to);
+                self.avoided.insert(copying.to, if is_watched { FULL_FOR } else { AVOIDED_FOR });
                 stuck.push((*group, copying.to));
             }
             !votes
@@ -210,11 +283,12 @@ impl MoveTracker {
         let moving: BTreeMap<_, _> =
             growing.into_iter().map(|(group, copying)| (*group, copying.to)).collect();
         let stuck = stuck.into_iter().map(|(group, copying)| {
-            let Copying { to, before, is_second, .. } = *copying;
-            (*group, Stuck { on: to, before, may_go_on: !is_second })
+            let Copying { to, before, is_second, is_full, voter, .. } = *copying;
+            (*group, Stuck { on: to, before, may_go_on: !is_second, cancel_to: voter.filter(|_| is_full) })
         });
-        let plan = Situation {
+        let mut plan = Situation {
             metadata,
+            disks: &self.disks,
             away: &self.away,
             moving: &moving,
             stuck: &stuck.collect(),
@@ -225,6 +299,10 @@ impl MoveTracker {
             restore_after: self.restore_after,
         }
         .plan();
+
+        if self.unreported.values().any(|waited| *waited < REPORT_WAIT) {
+            plan.moves.clear();
+        }
         if plan.moves.is_empty() && moving.is_empty() {
             self.postponed.clear();
         }

@@ -1,7 +1,8 @@
 //! The replica assignments that users have chosen, and their reassignments in progress (KIP-455).
 //!
 //! A partition is *pinned* once a user has chosen its brokers. The managers do not move a pinned partition to balance the
-//! cluster, but they still replace a replica on a lost or draining broker. Their own moves are no reassignments.
+//! cluster, but they still replace a replica on a lost or draining broker, or on a disk that is about to reject writes.
+//! Their own moves are no reassignments.
 
 use std::collections::{BTreeMap, BTreeSet};
 

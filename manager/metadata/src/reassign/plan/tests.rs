@@ -1,5 +1,6 @@
 //! The plan for single situations, and for random ones until nothing moves any more.
 
+mod disks;
 mod hosts;
 
 use proptest::prelude::*;
@@ -67,8 +68,10 @@ fn situation<'a>(
     postponed: &'a BTreeSet<GroupId>,
 ) -> Situation<'a> {
     const NONE: &BTreeSet<GroupId> = &BTreeSet::new();
+    static DISKS: std::sync::LazyLock<Disks> = std::sync::LazyLock::new(Disks::default);
     Situation {
         metadata,
+        disks: &DISKS,
         away,
         moving,
         stuck: const { &BTreeMap::new() },
@@ -104,7 +107,7 @@ fn without_a_spare_broker_the_operator_is_told_what_to_do() {
     let away = away(&[(2, 300)]);
     let plan = plan(&cluster(3, &[&[1, 2, 3]]), &away);
     assert!(plan.moves.is_empty());
-    let advice = plan.advice(&away).join("\n");
+    let advice = plan.advice(&away)[0].to_string();
     assert!(
         advice.contains("start a broker with a new id") && advice.contains("flotilla cluster replace 2"),
         "{advice}"
@@ -116,7 +119,7 @@ fn a_partition_without_a_majority_stays_as_it_is() {
     let away = away(&[(2, 300), (3, 1)]);
     let plan = plan(&cluster(5, &[&[1, 2, 3], &[2]]), &away);
     assert_eq!((plan.moves.len(), plan.stopped.get(&node(2))), (0, Some(&2)));
-    assert!(plan.advice(&away)[0].contains("restart the brokers that are down"));
+    assert!(plan.advice(&away)[0].to_string().contains("restart the brokers that are down"));
 }
 
 /// The only copy of a partition moved from broker 1 to broker 2, which was lost before it had the records. Broker 1 led the
@@ -182,7 +185,7 @@ fn a_partition_moves_on_if_its_new_broker_cannot_take_the_copy() {
     tracker.look(Leader::Me, &metadata, &[1, 2, 4].map(node).into(), second);
     let plan = tracker.plan(&metadata);
     assert_eq!((plan.moves.len(), plan.stuck.get(&node(4))), (0, Some(&1)));
-    assert!(plan.advice(tracker.away()).iter().any(|advice| advice.contains("free up space")));
+    assert!(plan.advice(tracker.away()).iter().any(|advice| advice.to_string().contains("free up space")));
 }
 
 /// A copy on broker `to` does not grow until it is stuck.
@@ -598,8 +601,9 @@ proptest! {
                 let (topic, id) = metadata.partition_of(group).unwrap();
                 let old = &topic.partition(id).unwrap().replicas;
                 prop_assert!(live(old) >= old.majority(), "no majority");
-                prop_assert!(gone.contains_key(&from) && !gone.contains_key(&to));
-                prop_assert_eq!(live(&replicas), live(old) + 1);
+                let is_balancing = live(old) == old.as_slice().len() && gone.values().all(|time| *time >= AFTER);
+                prop_assert!((is_balancing || gone.contains_key(&from)) && !gone.contains_key(&to));
+                prop_assert_eq!(live(&replicas), live(old) + usize::from(!is_balancing));
                 prop_assert_eq!(moving.insert(group, to), None, "two moves of one partition");
                 apply(&mut metadata, Command::SetReplicas { group, epoch, replicas });
             }

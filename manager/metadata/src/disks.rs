@@ -1,0 +1,217 @@
+//! How full the brokers' disks are, and how large their replicas. No I/O.
+//!
+//! Each broker adds a [`DiskReport`] to its [alerts](crate::alerts). A report is a second or two old, so the thresholds leave a
+//! margin. A wrong report can delay or cancel a copy, but never deletes a replica.
+
+use std::cmp::Reverse;
+use std::collections::BTreeMap;
+
+use raft_core::GroupId;
+use raft_net::Space;
+use serde::{Deserialize, Serialize};
+
+use crate::state::{BrokerId, Metadata, Partition};
+
+/// Balancing fills a disk up to this percentage. It is below [`NEARLY_FULL`], so that a replica does not move back.
+pub const BALANCE_LIMIT: u64 = 75;
+
+/// Above this percentage, the status has a notice, new topics avoid the broker, and replicas move away.
+pub const NEARLY_FULL: u64 = 80;
+
+/// A replacement or a drain fills a disk up to this percentage.
+pub const COPY_LIMIT: u64 = 85;
+
+/// Above this percentage, writes are about to stop, so the managers cancel their copies to the broker.
+pub const CRITICAL: u64 = 95;
+
+/// See [`DiskUse::spare`].
+const LEAST_CAPACITY: u64 = 16 << 30;
+
+/// How many replicas and unfinished copies a report lists.
+const MAX_SIZES: usize = 200;
+const MAX_COPIES: usize = 64;
+
+/// The file system of one broker. The names of the fields are a contract.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct DiskUse {
+    /// The bytes that the broker may still write.
+    pub free_bytes: u64,
+    /// The size of the file system.
+    pub total_bytes: u64,
+    /// The size of the broker's replicas.
+    pub replica_bytes: u64,
+}
+
+impl DiskUse {
+    /// The used part of the file system, rounded down.
+    pub fn percent(&self) -> u64 {
+        let used = u128::from(self.total_bytes.saturating_sub(self.free_bytes));
+        (used * 100 / u128::from(self.total_bytes.max(1))) as u64
+    }
+
+    /// The bytes that fit before the disk is `percent` full. Negative if the disk is fuller than that.
+    ///
+    /// On a large disk, other programs' files count neither as capacity nor as use. So a laptop with 50 GB free of 1 TB is not
+    /// nearly full.
+    pub fn spare(&self, percent: u64) -> i128 {
+        let available = self.free_bytes.saturating_add(self.replica_bytes);
+        let capacity = self.total_bytes.min(available.max(LEAST_CAPACITY));
+        let reserve = Space { free: self.free_bytes, total: self.total_bytes }.reserve();
+
+        // On a very small disk, writes stop before any of the percentages.
+        let least_free = reserve + reserve * (100 - percent) / 20;
+        let kept_free = (capacity / 100 * (100 - percent)).max(least_free);
+        i128::from(self.free_bytes) - i128::from(kept_free)
+    }
+
+    /// Whether the disk is more than `percent` full, by the rule of [`Self::spare`].
+    pub fn exceeds(&self, percent: u64) -> bool {
+        self.spare(percent) < 0
+    }
+}
+
+/// A move whose new replica has no vote yet, as the partition's leader sees it.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct UnfinishedCopy {
+    /// The group of the partition.
+    pub group: GroupId,
+    /// The broker that still votes, although the partition is no longer assigned to it.
+    pub from: BrokerId,
+    /// The broker that gets the copy.
+    pub to: BrokerId,
+}
+
+/// What one broker reports about its disk.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct DiskReport {
+    /// Its file system.
+    pub usage: DiskUse,
+    /// The bytes of its largest replicas, sorted by group. Records that are only in the bucket do not count.
+    pub sizes: Vec<(GroupId, u64)>,
+    /// None of its other replicas is larger than this.
+    pub other_size: u64,
+    /// The managers' unfinished moves of the partitions that this broker leads.
+    pub copies: Vec<UnfinishedCopy>,
+}
+
+impl DiskReport {
+    /// Keeps the 200 largest of these replicas, and the first 64 copies.
+    pub fn new(space: Space, mut sizes: Vec<(GroupId, u64)>, mut copies: Vec<UnfinishedCopy>) -> Self {
+        let replica_bytes = sizes.iter().fold(0, |sum: u64, (_, bytes)| sum.saturating_add(*bytes));
+        let usage = DiskUse { free_bytes: space.free, total_bytes: space.total, replica_bytes };
+
+        sizes.sort_unstable_by_key(|(group, bytes)| (Reverse(*bytes), *group));
+        let other_size = sizes.get(MAX_SIZES).map_or(0, |(_, bytes)| *bytes);
+        sizes.truncate(MAX_SIZES);
+        sizes.sort_unstable();
+
+        copies.truncate(MAX_COPIES);
+        Self { usage, sizes, other_size, copies }
+    }
+
+    fn listed(&self, group: GroupId) -> Option<u64> {
+        let position = self.sizes.binary_search_by_key(&group, |(group, _)| *group).ok()?;
+        Some(self.sizes[position].1)
+    }
+}
+
+/// The reports of all brokers. A broker of an earlier version sends none, and everything fits on its disk.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Disks {
+    reports: BTreeMap<BrokerId, DiskReport>,
+    /// The largest listed replica of each partition.
+    largest: BTreeMap<GroupId, u64>,
+}
+
+impl Disks {
+    /// Combines the latest report of each broker.
+    pub fn new(reports: BTreeMap<BrokerId, DiskReport>) -> Self {
+        let mut largest = BTreeMap::new();
+        for (group, bytes) in reports.values().flat_map(|report| &report.sizes) {
+            let size = largest.entry(*group).or_insert(0);
+            *size = (*bytes).max(*size);
+        }
+        Self { reports, largest }
+    }
+
+    /// The report of each broker that has sent one.
+    pub fn reports(&self) -> &BTreeMap<BrokerId, DiskReport> {
+        &self.reports
+    }
+
+    /// Whether a broker has reported that its disk is more than `percent` full.
+    pub fn exceeds(&self, broker: BrokerId, percent: u64) -> bool {
+        self.reports.get(&broker).is_some_and(|report| report.usage.exceeds(percent))
+    }
+
+    /// The most bytes that a new replica of this partition needs.
+    pub fn size(&self, partition: &Partition) -> u64 {
+        let holders = partition.replicas.as_slice().iter().filter_map(|broker| self.reports.get(broker));
+        let sizes = holders.map(|report| report.listed(partition.group).unwrap_or(report.other_size));
+        sizes.chain(self.largest.get(&partition.group).copied()).max().unwrap_or(0)
+    }
+
+    /// The bytes that each broker has still to copy for the partitions that are assigned to it. `moving` names the targets of the
+    /// managers' moves.
+    pub fn incoming(
+        &self,
+        metadata: &Metadata,
+        moving: &BTreeMap<GroupId, BrokerId>,
+    ) -> BTreeMap<BrokerId, i128> {
+        let mut incoming = BTreeMap::new();
+        let unlisted = moving.keys().filter(|group| !self.largest.contains_key(group));
+        let partitions = self.largest.keys().chain(unlisted).filter_map(|group| metadata.partition(*group));
+
+        for partition in partitions {
+            let group = partition.group;
+            for broker in partition.replicas.as_slice() {
+                let Some(report) = self.reports.get(broker) else { continue };
+                let held = report.listed(group);
+                let missing = if moving.get(&group) == Some(broker) {
+                    self.size(partition).saturating_sub(held.unwrap_or(0))
+                } else {
+                    self.largest.get(&group).unwrap_or(&0).saturating_sub(held.unwrap_or(report.other_size))
+                };
+                *incoming.entry(*broker).or_default() += i128::from(missing);
+            }
+        }
+        incoming
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const GB: u64 = 1_000_000_000;
+
+    #[test]
+    fn files_of_other_programs_count_only_when_little_space_is_left() {
+        let laptop = DiskUse { free_bytes: 50 * GB, total_bytes: 1_000 * GB, replica_bytes: GB };
+        assert_eq!(laptop.percent(), 95);
+        assert!(!laptop.exceeds(BALANCE_LIMIT));
+
+        assert!(DiskUse { free_bytes: 3 * GB, ..laptop }.exceeds(NEARLY_FULL));
+        assert_eq!(DiskUse { replica_bytes: 950 * GB, ..laptop }.spare(COPY_LIMIT), -i128::from(100 * GB));
+    }
+
+    #[test]
+    fn a_very_small_disk_is_critical_before_writes_stop() {
+        let space = Space { free: 9 << 20, total: 64 << 20 };
+        assert_eq!(space.room_after(0), raft_net::DiskRoom::Enough);
+        assert!(DiskReport::new(space, Vec::new(), Vec::new()).usage.exceeds(CRITICAL));
+    }
+
+    #[test]
+    fn a_report_lists_the_largest_replicas_and_a_limit_for_the_others() {
+        let sizes = (1..=300).map(|number| (GroupId::new(number, 1), u64::from(number))).collect();
+        let report = DiskReport::new(Space { free: GB, total: GB }, sizes, Vec::new());
+
+        assert_eq!(report.listed(GroupId::new(101, 1)), Some(101));
+        assert_eq!(report.listed(GroupId::new(100, 1)), None);
+        assert_eq!(report.other_size, 100);
+        assert_eq!(report.usage.replica_bytes, 45_150);
+    }
+}
