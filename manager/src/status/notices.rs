@@ -19,7 +19,7 @@ const MAX_FRAGILE: usize = 20;
 pub(super) fn notices(view: &ClusterView, alerts: &BTreeMap<NodeId, Alerts>) -> Vec<String> {
     let metadata = &*view.metadata;
     let mut notices: Vec<String> = held_topics(metadata).into_iter().collect();
-    notices.extend(super::storage::notices(view));
+    notices.extend(super::storage::notices(view, alerts));
     notices.extend(disputed_configs(metadata));
     notices.extend(too_few_replicas(metadata));
     notices.extend(shared_hosts(view));

@@ -36,7 +36,7 @@ pub(super) fn problems(
     let live = || alerts.iter().filter(|(broker, _)| view.live.contains(broker));
     for (broker, alerts) in live() {
         problems.extend(stopped_replicas(view, *broker, alerts, partitions));
-        problems.extend(storage::damaged_records(&view.metadata, *broker, alerts));
+        problems.extend(storage::damaged_records(&view.metadata, *broker, alerts).0);
     }
 
     let has_stopped = |copies: &Copies<'_>, broker: &BrokerId| {

@@ -3,17 +3,20 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use flotilla_ops::input::units::show_size;
-use manager_metadata::alerts::{Alerts, DamagedRecords};
+use manager_metadata::alerts::Alerts;
 use manager_metadata::disks::{COPY_LIMIT, Disks, NEARLY_FULL};
-use manager_metadata::{BrokerId, Metadata};
+use manager_metadata::{BrokerId, BrokerState, Metadata};
 
 use super::problem::{Problem, ProblemKind};
 use super::view::ClusterView;
 
-/// The disks that are nearly full, or will be after a user's reassignments.
-pub(super) fn notices(view: &ClusterView) -> Vec<String> {
+/// The disks that are nearly full, or will be after a user's reassignments, and harmless damage.
+pub(super) fn notices(view: &ClusterView, alerts: &BTreeMap<BrokerId, Alerts>) -> Vec<String> {
     let Some(restore) = &view.restore else { return Vec::new() };
     let mut notices = oversized_reassignments(&view.metadata, &restore.disks);
+    for (broker, alerts) in alerts {
+        notices.extend(damaged_records(&view.metadata, *broker, alerts).1);
+    }
 
     for (broker, report) in restore.disks.reports() {
         // A disk that rejects writes is a problem instead.
@@ -49,14 +52,22 @@ fn oversized_reassignments(metadata: &Metadata, disks: &Disks) -> Vec<String> {
     targets.into_iter().filter_map(warn).collect()
 }
 
-/// One problem for each damaged partition of a broker.
-pub(super) fn damaged_records(metadata: &Metadata, broker: BrokerId, alerts: &Alerts) -> Vec<Problem> {
-    let describe = |damaged: &[DamagedRecords]| {
-        let (topic, partition) = metadata.partition_of(damaged.first()?.group)?;
+/// One finding for each damaged partition of a broker. Damage that neither costs a record nor holds up a drain is only a notice.
+pub(super) fn damaged_records(
+    metadata: &Metadata,
+    broker: BrokerId,
+    alerts: &Alerts,
+) -> (Vec<Problem>, Vec<String>) {
+    let is_draining = metadata.broker(broker).is_some_and(|it| it.state == BrokerState::Draining);
+    let mut problems = Vec::new();
+    let mut notices = Vec::new();
+
+    for damaged in alerts.damaged.chunk_by(|one, next| one.group == next.group) {
+        let Some((topic, partition)) = metadata.partition_of(damaged[0].group) else { continue };
         let ranges = damaged.iter().filter_map(|it| it.offsets);
         let ranges: Vec<_> = ranges.map(|(first, last)| format!("offsets {first} to {last}")).collect();
         let effect = match ranges.is_empty() {
-            true => "The partition still accepts writes. To repair the log".to_owned(),
+            true => "No other broker can copy the partition meanwhile. To repair the log".to_owned(),
             false => format!(
                 "Reads of {} fail, while writes and other reads continue. To accept the loss of these records",
                 ranges.join(", ")
@@ -68,7 +79,11 @@ pub(super) fn damaged_records(metadata: &Metadata, broker: BrokerId, alerts: &Al
              flotilla log recover DATA_DIR",
             topic.name
         );
-        Some(ProblemKind::DamagedRecords.of_broker(broker, text))
-    };
-    alerts.damaged.chunk_by(|one, next| one.group == next.group).filter_map(describe).collect()
+        if ranges.is_empty() && !is_draining {
+            notices.push(text);
+        } else {
+            problems.push(ProblemKind::DamagedRecords.of_broker(broker, text));
+        }
+    }
+    (problems, notices)
 }

@@ -552,3 +552,22 @@ fn the_recovery_point_is_unknown_while_no_broker_reports_one_of_the_partitions()
     );
     assert_eq!(point([&[first], &[second], &[]]), None, "no broker writes the catalog");
 }
+
+#[test]
+fn damage_is_a_problem_while_it_costs_records() {
+    let status = |offsets| {
+        let damaged = vec![manager_metadata::alerts::DamagedRecords { group: GroupId::new(2, 1), offsets }];
+        Status::with_alerts(
+            &cluster_view(),
+            &[(NodeId::new(3), Alerts::default().with_storage(None, damaged))].into(),
+        )
+    };
+
+    let problem = status(Some((50, 59))).problem_details.remove(0);
+    assert_eq!((problem.kind, problem.broker), (ProblemKind::DamagedRecords, Some(3)));
+    assert!(problem.text.contains("offsets 50 to 59"), "{problem:?}");
+    assert!(problem.blocks_drain_of(NodeId::new(3)) && !problem.blocks_drain_of(NodeId::new(1)));
+
+    assert!(status(None).is_healthy());
+    assert!(status(None).notices.iter().any(|notice| notice.contains("flotilla log recover")));
+}

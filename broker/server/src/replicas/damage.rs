@@ -37,11 +37,10 @@ impl DamageSurvey {
         let mut findings = Vec::new();
         for (group, segments) in damaged {
             let Some(reader) = registry.get(group) else { continue };
-            if let Some(lost) = reader.state().lost_offsets() {
-                let ranges = lost.iter().map(|range| Some((range.start.as_i64(), range.end.as_i64() - 1)));
-                let ranges = ranges.chain(lost.is_empty().then_some(None));
-                findings.extend(ranges.map(|offsets| DamagedRecords { group, offsets }));
-            }
+            let lost = reader.state().lost_offsets();
+            let ranges = lost.iter().map(|range| Some((range.start.as_i64(), range.end.as_i64() - 1)));
+            let ranges = ranges.chain(lost.is_empty().then_some(None));
+            findings.extend(ranges.map(|offsets| DamagedRecords { group, offsets }));
 
             let is_due =
                 || reader.state().holes.take_suspicion() || self.surveyed.get(&group) != Some(&segments);

@@ -17,8 +17,7 @@ use crate::service::PartitionError;
 /// The result of the last survey of a partition's damaged segments.
 #[derive(Debug, Default)]
 pub struct Holes {
-    /// `None` before a survey.
-    known: RwLock<Option<Vec<Hole>>>,
+    known: RwLock<Vec<Hole>>,
     /// Whether a read has failed outside the known holes.
     is_suspect: AtomicBool,
 }
@@ -39,17 +38,17 @@ enum Place {
 }
 
 impl Holes {
-    fn known(&self) -> RwLockReadGuard<'_, Option<Vec<Hole>>> {
+    fn known(&self) -> RwLockReadGuard<'_, Vec<Hole>> {
         self.known.read().unwrap_or_else(PoisonError::into_inner)
     }
 
-    fn set(&self, holes: Option<Vec<Hole>>) {
+    fn set(&self, holes: Vec<Hole>) {
         *self.known.write().unwrap_or_else(PoisonError::into_inner) = holes;
     }
 
     /// Forgets the holes of a log that is whole again.
     pub fn clear(&self) {
-        self.set(None);
+        self.set(Vec::new());
     }
 
     pub(crate) fn suspect(&self) {
@@ -67,7 +66,7 @@ impl Holes {
             Place::Before(index) => Some(BatchPosition { base_offset: hole.offsets.end, index }),
             Place::Chunk(_) => None,
         };
-        self.known().iter().flatten().filter_map(end).filter(|end| end.base_offset <= offset).max()
+        self.known().iter().filter_map(end).filter(|end| end.base_offset <= offset).max()
     }
 
     /// Fails if a read of `offset` that begins with the entry `first` would meet a hole.
@@ -76,21 +75,23 @@ impl Holes {
             Place::Before(index) => first < index && hole.offsets.contains(&offset),
             Place::Chunk(index) => first == index,
         };
-        self.known().iter().flatten().find(is_met).map_or(Ok(()), |Hole { offsets, .. }| {
+        self.known().iter().find(is_met).map_or(Ok(()), |Hole { offsets, .. }| {
             Err(PartitionError::Damaged { first: offsets.start.as_i64(), last: offsets.end.as_i64() - 1 })
         })
     }
 }
 
 impl PartitionState {
-    /// The offsets that readers cannot get. `None` before a survey, and once the partition starts after all holes.
-    pub fn lost_offsets(&self) -> Option<Vec<Range<Offset>>> {
-        let start = self.local_start();
-        let mut holes = self.holes.known().clone()?;
-        holes.retain(|hole| hole.offsets.end > start);
+    /// The retained offsets that readers cannot get, as of the last survey.
+    pub fn lost_offsets(&self) -> Vec<Range<Offset>> {
+        let (start, dirty_from) = self.with(|inner| (inner.start, inner.dirty_from()));
+        let dirty_from = dirty_from.max(self.local_start());
 
-        let lost = holes.iter().map(|hole| hole.offsets.start.max(start)..hole.offsets.end);
-        (!holes.is_empty()).then(|| lost.filter(|offsets| !offsets.is_empty()).collect())
+        let retained = |hole: &Hole| match hole.place {
+            Place::Before(_) => hole.offsets.start.max(dirty_from)..hole.offsets.end,
+            Place::Chunk(_) => hole.offsets.start.max(start)..hole.offsets.end,
+        };
+        self.holes.known().iter().map(retained).filter(|offsets| !offsets.is_empty()).collect()
     }
 
     /// Finds the holes among the entries of these segments, which are sorted.
@@ -141,7 +142,7 @@ impl PartitionState {
             }
         }
 
-        self.holes.set(Some(holes));
+        self.holes.set(holes);
         Ok(())
     }
 }

@@ -348,8 +348,7 @@ async fn a_running_replica_serves_all_but_the_offsets_that_it_lists_as_lost() {
             let reader = history.start(&wal, true);
             reader.survey_damage(&[LogIndex::new(1)..=history.next_id().index.prev()]);
 
-            let listed: BTreeSet<i64> =
-                reader.state().lost_offsets().iter().flatten().flat_map(each).collect();
+            let listed: BTreeSet<i64> = reader.state().lost_offsets().iter().flat_map(each).collect();
             assert!(listed.is_subset(&history.offsets(&lost)), "{lost:?}: {listed:?}");
             assert_eq!(consume(&reader).await, &committed - &listed, "{lost:?}");
         }
