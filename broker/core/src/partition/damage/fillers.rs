@@ -296,22 +296,15 @@ impl<'a> Replay<'a> {
         };
         let too_many = || refuse("too many transactions may have ended in the damaged entries", last);
 
-        for marker in evidence.markers() {
+        let mut markers = evidence.markers().into_iter();
+        while let Some(marker) = markers.next() {
             let next = self.machine.appended_end();
-            let Some(id) = end.is_none_or(|end| next < end).then(|| free.next()).flatten() else {
-                // A commit can follow in a later hole.
-                if marker.commit && sequel.hole.is_some() {
-                    continue;
-                }
-                return Err(too_many());
-            };
+            let id = free.next().filter(|_| end.is_none_or(|end| next < end)).ok_or_else(too_many)?;
 
-            let rest = end.filter(|_| free.len() == 0);
-            self.put_marker(
-                id,
-                marker,
-                marker.offset.map(|offset| offset.plus(1)).or(rest).unwrap_or(next.plus(1)),
-            )?;
+            // The last marker takes the remaining offsets if it can, which saves an entry.
+            let rest = end.filter(|_| markers.len() == 0);
+            let marker_end = marker.offset.map(|offset| offset.plus(1)).or(rest).unwrap_or(next.plus(1));
+            self.put_marker(id, marker, marker_end)?;
         }
 
         match end.filter(|end| *end > self.machine.appended_end()) {

@@ -62,7 +62,13 @@ impl Evidence<'_> {
             let producer = ProducerIdentity { id: row.producer, epoch };
             LostMarker { producer, commit: false, offset: Some(row.marker), guessed_from: None }
         });
-        commits.chain(aborts).collect()
+        let aborts: Vec<_> = aborts.collect();
+
+        // A commit that does not fit before the aborts was lost in a later hole.
+        let spare_offsets =
+            aborts.first().and_then(|abort| abort.offset).unwrap_or(offsets.end).since(offsets.start);
+        let room = self.entries.saturating_sub(aborts.len()).min(spare_offsets as usize);
+        commits.take(self.sequel.hole.map_or(usize::MAX, |_| room)).chain(aborts).collect()
     }
 
     /// Whether a transaction needs its commit marker here. It needs none if it merges with the producer's next committed one.
@@ -87,13 +93,16 @@ impl Evidence<'_> {
         let producer = txn.producer;
         let guess = LostMarker { producer, commit: false, offset: None, guessed_from: Some(first) };
 
+        let has_only_marker = self.offsets.as_ref().is_some_and(|it| it.end == it.start.plus(1));
+
         match self.sequel.actions.get(&producer.id) {
+            // A control batch of another transaction would need lost records too.
+            Some((index, Action::Ends { .. })) if has_only_marker && self.sequel.is_direct(*index) => None,
             Some((_, Action::Closes(marker))) if marker.txn == txn => {
                 Some(LostMarker { commit: marker.commit, guessed_from: None, ..guess })
             }
             Some((index, Action::Writes { .. } | Action::Ends { .. })) => {
                 // The action belongs to another transaction only if a marker and a beginning are both lost.
-                let has_only_marker = self.offsets.as_ref().is_some_and(|it| it.end == it.start.plus(1));
                 let needed = 1 + usize::from(!has_only_marker) + usize::from(self.sequel.is_direct(*index));
                 let successor = Txn { number: txn.number.wrapping_add(1), ..txn };
                 let is_next = self.sequel.next_begun.get(&producer.id) == Some(&successor);

@@ -43,7 +43,7 @@ fn apply(machine: &mut PartitionMachine, entry: &Entry) {
 }
 
 fn open(disk: &MemoryDisk) -> Wal {
-    let options = Options { journal_bytes: 256 << 10, ..Options::default() };
+    let options = Options { journal_bytes: 32 << 10, ..Options::default() };
     Wal::open(Arc::new(disk.clone()), Path::new("/data"), options).unwrap().0
 }
 
@@ -144,7 +144,7 @@ impl History {
 
     fn stored(&self, has_snapshot: bool) -> MemoryDisk {
         let disk = MemoryDisk::new();
-        disk.set_space(raft_wal::Space { free: 4 << 20, total: 4 << 20 });
+        disk.set_space(raft_wal::Space { free: 512 << 10, total: 512 << 10 });
         let mut wal = open(&disk);
         let voters = Configuration::new([ReplicaId::new(NodeId::new(1), wal.identity().disk)]).unwrap();
 
@@ -312,7 +312,7 @@ async fn check_repairs(script: &str) -> Vec<String> {
     refused
 }
 
-const PLAIN: &str = "p p p p p p p";
+const PLAIN: &str = "p p p p p";
 const ONE_PRODUCER: &str = "p u b1 w1 a1 b1 w1 w1 c1 p b1 w1 c1 b1 w1 w1 a1 b1 w1 a1 b1 w1 c1";
 const TWO_PRODUCERS: &str = "u b1 w1 b2 w2 p w1 a1 w2 b1 w1 c2 b2 w2 c1 w2 a2 b2 w2 c2 p";
 const COMPACTED: &str = "p p p P k p k k p P k k k p k k p";
@@ -323,21 +323,26 @@ async fn a_repair_costs_only_the_damaged_batches() {
 }
 
 #[tokio::test]
+#[ignore = "slow: .ci/run runs it"]
 async fn a_repair_exposes_no_aborted_record_and_reports_each_hidden_one() {
     assert_eq!(check_repairs(ONE_PRODUCER).await, [""; 0]);
 }
 
 #[tokio::test]
+#[ignore = "slow: .ci/run runs it"]
 async fn a_repair_keeps_interleaved_transactions_apart() {
     assert_eq!(check_repairs(TWO_PRODUCERS).await, [""; 0]);
 }
 
 #[tokio::test]
+#[ignore = "slow: .ci/run runs it"]
 async fn a_repair_keeps_the_other_chunks_of_a_compaction() {
     assert_eq!(check_repairs(COMPACTED).await, [""; 0]);
+    assert_eq!(check_repairs("p P k p").await, [""; 0]);
 }
 
 #[tokio::test]
+#[ignore = "slow: .ci/run runs it"]
 async fn a_running_replica_serves_all_but_the_offsets_that_it_lists_as_lost() {
     for history in [PLAIN, TWO_PRODUCERS, COMPACTED].map(History::of) {
         let whole = history.stored(true);

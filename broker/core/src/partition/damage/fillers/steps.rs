@@ -9,6 +9,7 @@ use raft_net::Body;
 use super::{GAP, Replay, refuse};
 use crate::participant::{Begin, CLOSED_MAX, MarkerCount};
 
+use crate::partition::compaction::base::Base;
 use crate::partition::damage::sequel::{Action, Sequel};
 use crate::partition::{BeginPass, Keep, Step, UseTransactions};
 use crate::record::Offset;
@@ -64,13 +65,7 @@ impl Replay<'_> {
             .with(|it| it.sections.base.as_ref().map_or((0, None), |base| (base.number, base.running)));
         let later = later.and_then(|later| later.sections.base.as_ref());
         let Some(running) = running else {
-            let (_, keep, reached) =
-                sequel.keep.filter(|(_, keep, _)| keep.pass > number && !sequel.begins_pass)?;
-            let known =
-                later.and_then(|base| base.running).map(|it| it.begun).filter(|it| it.number == keep.pass);
-            let pass =
-                known.unwrap_or(BeginPass { number: keep.pass, limit: reached, horizon: Offset::ZERO });
-            return Some(Ok(Body::Command(pass.to_bytes())));
+            return self.lost_pass(number + 1, later, sequel).map(|pass| Ok(Body::Command(pass.to_bytes())));
         };
 
         let reached =
@@ -85,6 +80,26 @@ impl Replay<'_> {
         (running.next < to).then(|| {
             let offsets = self.rows.get(&id.index).map_or(running.next..to, |row| row.from..row.to);
             self.keep(id, number, running.next..to, offsets)
+        })
+    }
+
+    /// The beginning of the pass with this number, if the later steps or the snapshot show that it is lost.
+    fn lost_pass(&self, number: u64, later: Option<&Base>, sequel: &Sequel) -> Option<BeginPass> {
+        let next_known = sequel.keep.map(|(_, keep, _)| keep.pass).or(later.map(|base| base.number))?;
+        if next_known < number + u64::from(sequel.begins_pass) {
+            return None;
+        }
+
+        let of_snapshot = later
+            .filter(|base| base.number == number)
+            .map(|base| base.running.map_or(base.end, |it| it.begun.limit));
+        let of_steps = sequel.keep.filter(|(_, keep, _)| keep.pass == number).map(|(.., reached)| reached);
+        // A later pass has replaced all that this pass wrote.
+        let least = || self.machine.state().with(|inner| inner.base_end().max(inner.start.plus(1)));
+        Some(BeginPass {
+            number,
+            limit: of_snapshot.or(of_steps).unwrap_or_else(least),
+            horizon: Offset::ZERO,
         })
     }
 

@@ -224,6 +224,7 @@ proptest! {
 }
 
 #[test]
+#[ignore = "slow: .ci/run runs it"]
 fn the_invariants_find_each_mutant() {
     for (mutant, violation) in [
         (Mutant::IgnoresSizes, Violation::FillsDisk),
