@@ -1,0 +1,1 @@
+"""The fault drill: small faults on small clusters, while a probe uses every partition."""

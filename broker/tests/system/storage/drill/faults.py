@@ -1,0 +1,221 @@
+"""The faults of the drill. Each fault waits for Flotilla's reaction, and then applies the operator's remedy."""
+
+import shutil
+import tempfile
+from collections.abc import Callable
+from contextlib import suppress
+from pathlib import Path
+
+from stage import CommandFailed
+from until import until
+
+from ..damage import flip_bit, journal, locate, reported_offsets, segments
+from ..nodes import IDS, WITHIN, advises_recovery, broker_of, find_problem, is_emptied
+from ..records import Partition, Unavailable
+from ..volumes import MIB
+from .site import Site
+
+# All four large partitions fit on one volume, but no such partition fits on a tight volume.
+LARGEST_MIB = 20
+TIGHT_PERCENT = 91
+DISK_FAILED = 74
+
+Fault = Callable[[Site], None]
+
+
+def possible(site: Site) -> list[Fault]:
+    nodes = site.nodes
+    count = len(nodes.brokers)
+    is_replicated = site.replicas > 1
+    conditions = {
+        kill_broker: is_replicated,
+        kill_broker_beside_tight_disks: is_replicated and count == 4 and nodes.on_volumes,
+        kill_majority: count > 1,
+        add_broker: count < len(IDS),
+        drain_broker: count > site.replicas,
+        grow_unevenly: nodes.on_volumes,
+        damage_replica: is_replicated,
+        damage_only_replica: count == 1,
+        delete_directory: is_replicated,
+        renew_without_host: nodes.certs,
+        renew_without_key: nodes.certs,
+    }
+    return [fault for fault, holds in conditions.items() if holds]
+
+
+def kill_broker(site: Site) -> None:
+    node = site.any_node()
+    _kill_until_lost(site, node)
+    site.nodes.start(node)
+
+
+def kill_broker_beside_tight_disks(site: Site) -> None:
+    """The replicas fit on no remaining broker, so the operator adds a broker."""
+    nodes = site.nodes
+    for partition in site.large:
+        partition.grow_to(LARGEST_MIB * MIB)
+    site.wait_healthy()
+
+    node = site.any_node()
+    for volume in nodes.volumes.values():
+        volume.fill_to(TIGHT_PERCENT)
+    _kill_until_lost(site, node)
+
+    nodes.add()
+    site.wait_status("the new broker takes the replicas", lambda status: is_emptied(status, node))
+    site.wait_served()
+
+    for volume in nodes.volumes.values():
+        volume.remove_filler()
+    nodes.start(node)
+
+
+def kill_majority(site: Site) -> None:
+    """The outage lasts until the probe has compared it with the status."""
+    holders = site.holders(site.luck.choice(site.partitions))
+    # The last nodes run no managers, so the status often remains available.
+    victims = holders[len(holders) // 2 :]
+    judged = site.probe.outages.judged
+
+    with site.outage_of(site.partitions):
+        for node in victims:
+            site.nodes.brokers[node].kill()
+        site.wait("the probe judges the outage", lambda: site.probe.outages.judged > judged)
+        site.nodes.start(*victims)
+
+
+def add_broker(site: Site) -> None:
+    site.nodes.add()
+
+
+def drain_broker(site: Site) -> None:
+    node = site.any_node()
+    drain = site.nodes.begin_drain(node)
+    site.wait(f"broker {node} is drained", lambda: not drain.alive)
+    assert drain.child.returncode == 0, drain.log_since()
+
+    site.wait_served()
+    site.nodes.cluster("drain", node, "--undo")
+
+
+def grow_unevenly(site: Site) -> None:
+    """One partition grows, and other files nearly fill the disk of one of its brokers."""
+    partition = site.luck.choice(site.large)
+    partition.grow_to(site.luck.randint(4, LARGEST_MIB) * MIB)
+    node = site.luck.choice(site.holders(partition))
+    volume = site.nodes.volumes[node]
+    volume.fill_to(site.luck.randint(86, TIGHT_PERCENT))
+
+    def has_reacted(status: dict) -> bool:
+        is_reported = any("disk" in notice and f"broker {node}" in notice for notice in status["notices"])
+        return is_reported or volume.percent() <= 80
+
+    site.wait_status(f"broker {node} is relieved, or a notice mentions its disk", has_reacted)
+    site.wait_healthy()
+    volume.remove_filler()
+
+
+def damage_replica(site: Site) -> None:
+    partition = site.luck.choice(site.partitions)
+    offset = _write_victim(site, partition)
+    value = partition.acknowledged[offset]
+    node = site.luck.choice(site.holders(partition))
+    data = site.nodes.data(node)
+    site.nodes.stop(node)
+
+    copies = [file for file in segments(data) + journal(data) if value in file.read_bytes()]
+    assert copies, f"broker {node} does not store offset {offset} of {partition.name}"
+    for file in copies:
+        flip_bit(*locate([file], value))
+    site.nodes.start(node)
+
+
+def damage_only_replica(site: Site) -> None:
+    nodes = site.nodes
+    partition = site.luck.choice(site.partitions)
+    offset = _write_victim(site, partition)
+
+    def is_reported(status: dict) -> bool:
+        with suppress(Unavailable):
+            partition.try_fetch(offset)
+        return advises_recovery(status)
+
+    with site.outage_of([partition]):
+        nodes.stop_with_empty_journal(1)
+        flip_bit(*locate(segments(nodes.data(1)), partition.acknowledged[offset]))
+        nodes.start(1)
+        site.wait_status("the status reports the damage and its remedy", is_reported)
+
+        nodes.stop(1)
+        output = nodes.offline("log", "recover", nodes.data(1), "--yes").stdout
+        assert reported_offsets(output, partition.name) == [offset], f"offset {offset} is damaged, but: {output}"
+        site.reported_lost[partition.name].add(offset)
+        nodes.start(1)
+
+
+def delete_directory(site: Site) -> None:
+    nodes = site.nodes
+    node = site.any_node()
+    process = nodes.brokers[node]
+    process.expect_exit(DISK_FAILED)
+
+    # The node may create a file during the first deletion.
+    shutil.rmtree(nodes.data(node), ignore_errors=True)
+    site.wait(f"node {node} exits without its directory", lambda: not process.alive)
+    shutil.rmtree(nodes.data(node), ignore_errors=True)
+    site.wait_served()
+
+    process.start()
+    for member in (100 + node, node) if node in nodes.with_manager else (node,):
+        what = f"the disk of node {member} is replaced"
+        until(what, lambda member=member: nodes.cluster("replace", member), WITHIN, every=1, ignoring=CommandFailed)
+    nodes.wait_ready(node)
+
+
+def renew_without_host(site: Site) -> None:
+    _renew_badly(site, "localhost", "node-*")
+
+
+def renew_without_key(site: Site) -> None:
+    _renew_badly(site, site.nodes.host, "node-*.pem")
+
+
+def _kill_until_lost(site: Site, node: int) -> None:
+    nodes = site.nodes
+    nodes.brokers[node].kill()
+
+    def has_reacted(status: dict) -> bool:
+        if len(nodes.brokers) == site.replicas:
+            return (broker_of(status, node)["away_seconds"] or 0) > nodes.restore_after
+        return is_emptied(status, node) or bool(find_problem(status, "bytes are missing") and not status["moving"])
+
+    site.wait_status(f"the managers replace the replicas of broker {node}, or cannot", has_reacted)
+    site.wait_served()
+
+
+def _write_victim(site: Site, partition: Partition) -> int:
+    """Writes a record that the probe's records then follow on every replica."""
+    offset = partition.write(site.luck.randbytes(16).hex().encode())
+    site.wait_healthy()
+    return offset
+
+
+def _renew_badly(site: Site, host: str, pattern: str) -> None:
+    node = site.any_node()
+    _renew(site, node, host, pattern)
+    site.wait_status("the status reports the certificate", lambda status: find_problem(status, "certificate"))
+    site.wait_served()
+
+    _renew(site, node, site.nodes.host, "node-*")
+
+
+def _renew(site: Site, node: int, host: str, pattern: str) -> None:
+    """Issues new certificates for a node, and installs the files that match the pattern."""
+    certs = site.nodes.certs
+    with tempfile.TemporaryDirectory(dir=site.nodes.stage.dir) as folder:
+        for file in certs.glob("ca.*"):
+            shutil.copy(file, folder)
+        site.nodes.offline("certs", "node", node, 100 + node, "--host", host, "--dir", folder)
+
+        for file in Path(folder).glob(pattern):
+            file.replace(certs / file.name)

@@ -1,0 +1,35 @@
+"""Two fixed rounds of the drill of test_fault_drill.py, with every kind of fault. `E2E_SEED` chooses the victims."""
+
+import random
+
+import pytest
+
+from report import Report
+
+from .drill import faults, rounds
+from .nodes import Nodes
+from .volumes import can_mount
+
+
+def test_a_single_node(stage, report):
+    with Nodes(stage, 1, with_tls=True) as nodes:
+        _play(report, nodes, [faults.renew_without_host, faults.damage_only_replica])
+
+
+@pytest.mark.timeout(600)
+def test_a_cluster(stage, report):
+    on_volumes = can_mount(stage.dir)
+    if on_volumes:
+        first = [faults.kill_broker_beside_tight_disks, faults.grow_unevenly]
+    else:
+        report.note("no disk fills up in this run", "mounts are not permitted, so the nodes use plain directories")
+        first = [faults.kill_broker, faults.add_broker]
+
+    with Nodes(stage, 4, on_volumes=on_volumes) as nodes:
+        _play(report, nodes, [*first, faults.damage_replica, faults.drain_broker, faults.delete_directory])
+
+
+def _play(report: Report, nodes: Nodes, chosen: list[faults.Fault]) -> None:
+    seed = rounds.choose_seed()
+    report.say(f"E2E_SEED={seed}")
+    rounds.play(report, nodes, random.Random(seed), lambda _: chosen)
