@@ -111,6 +111,11 @@ class Site:
             disk.unmount()
             disk.mount()
         cluster.start()
+
+        # A node refuses to start if a skipped sync has left a gap in its journal.
+        if unsynced:
+            for process in cluster.nodes.values():
+                process.expect_exit(1)
         return unflushed
 
     def harm(self) -> list[str]:
