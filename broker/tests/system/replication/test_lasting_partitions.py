@@ -124,7 +124,7 @@ def nothing_gets_through(report: Report, cluster: Switchboard) -> None:
     producer = raw.Producer(cluster, _name(cluster, "alone"), "alone")
     producer.write(raw.unkeyed("late"))
     _cut(cluster, (LEADER, THIRD), (LEADER, COORDINATOR))
-    raw.checked(compacted.call(cluster, COORDINATOR, "EndTxn", 5, Committed=True, **_identity(producer)))
+    _commit_at_coordinator(cluster, producer)
     jobs.add(["late"])
     jobs.ack(reject=jobs.lease(wait_ms=10_000))
 
@@ -185,8 +185,14 @@ def _first(prefix: str, fits: Callable[[str], bool]) -> str:
 
 
 def _name(cluster: Switchboard, prefix: str) -> str:
-    """A transactional id of the coordinator."""
-    return _first(prefix, lambda name: raw.coordinator(cluster, name) == COORDINATOR)
+    """A transactional id of the coordinator. After a cut, that broker also has ids that it will soon hand back."""
+
+    def stays(name: str) -> bool:
+        (topic,) = compacted.call(cluster, THIRD, "Metadata", 9, Topics=[{"Name": raw.STATE}])["Topics"]
+        preferred = {it["PartitionIndex"]: it["ReplicaNodes"][0] for it in topic["Partitions"]}
+        return preferred.get(raw.state_partition(name)) == COORDINATOR
+
+    return _first(prefix, lambda name: raw.coordinator(cluster, name) == COORDINATOR and stays(name))
 
 
 def _group(cluster: Switchboard, prefix: str) -> str:
@@ -196,6 +202,16 @@ def _group(cluster: Switchboard, prefix: str) -> str:
 
 def _identity(producer: raw.Producer) -> dict[str, object]:
     return {"TransactionalId": producer.name, "ProducerId": producer.id, "ProducerEpoch": producer.epoch}
+
+
+def _commit_at_coordinator(cluster: Switchboard, producer: raw.Producer) -> None:
+    """Unlike `producer.end`, does not ask the isolated broker who the coordinator is."""
+
+    def is_committed() -> bool:
+        answer = compacted.call(cluster, COORDINATOR, "EndTxn", 5, Committed=True, **_identity(producer))
+        return bool(raw.checked(answer))
+
+    until(f"{producer.name} commits", is_committed, raw.WITHIN, ignoring=raw.NotYet)
 
 
 def _commit_offset(cluster: Switchboard, producer: raw.Producer, group: str, offset: int) -> None:
@@ -214,5 +230,9 @@ def _commit_offset(cluster: Switchboard, producer: raw.Producer, group: str, off
 
 def _stable_offset(cluster: Switchboard, topic: str, group: str) -> int:
     topics = [{"Name": topic, "PartitionIndexes": [0]}]
-    answer = compacted.call(cluster, LEADER, "OffsetFetch", 7, GroupId=group, Topics=topics, RequireStable=True)
-    return raw.checked(answer["Topics"][0]["Partitions"][0])["CommittedOffset"]
+
+    def fetched() -> dict[str, int]:
+        answer = compacted.call(cluster, LEADER, "OffsetFetch", 7, GroupId=group, Topics=topics, RequireStable=True)
+        return raw.checked(raw.checked(answer)["Topics"][0]["Partitions"][0])
+
+    return until(f"{group} reports its offset", fetched, raw.WITHIN, ignoring=raw.NotYet)["CommittedOffset"]
