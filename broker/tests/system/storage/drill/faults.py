@@ -19,6 +19,8 @@ from .site import Site
 LARGEST_MIB = 20
 TIGHT_PERCENT = 91
 DISK_FAILED = 74
+# Even a node that never checks its directory exits at last, when it cannot create a file.
+EXIT_WITHIN = 20
 
 Fault = Callable[[Site], None]
 
@@ -161,7 +163,7 @@ def delete_directory(site: Site) -> None:
 
     # The node may create a file during the first deletion.
     shutil.rmtree(nodes.data(node), ignore_errors=True)
-    site.wait(f"node {node} exits without its directory", lambda: not process.alive)
+    until(f"node {node} exits without its directory", lambda: not process.alive, EXIT_WITHIN)
     shutil.rmtree(nodes.data(node), ignore_errors=True)
     site.wait_served()
 
