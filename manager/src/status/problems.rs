@@ -304,6 +304,14 @@ fn broker_away(view: &ClusterView, broker: &BrokerStatus, is_settled: bool, advi
     let since = broker.away_seconds.map_or(String::new(), |seconds| format!(" (for {seconds} s)"));
     let id = broker.id;
     match broker.partitions {
+        // The controller notices a new connection only in its next round.
+        _ if view.live.contains(&NodeId::new(id))
+            && broker.away_seconds.is_some_and(|seconds| seconds < 2) =>
+        {
+            format!(
+                "broker {id} is unavailable{since}, although its process is running: check again in a moment"
+            )
+        }
         _ if view.live.contains(&NodeId::new(id)) => format!(
             "broker {id} is unavailable{since}, although its process is running: see its log for the reason. If the broker \
              has a new disk, run: flotilla cluster replace {id}"

@@ -6,8 +6,8 @@
 use super::plan::{Move, Situation, exchange};
 use super::space::Need;
 use super::targets::Targets;
-use crate::disks::{COPY_LIMIT, CRITICAL, NEARLY_FULL};
-use crate::state::{BrokerId, Partition};
+use crate::disks::{COPY_LIMIT, CRITICAL};
+use crate::state::{BrokerId, BrokerState, Partition};
 
 impl Situation<'_> {
     /// Adds moves, up to `room` in all, until no disk will be more than `threshold` percent full.
@@ -29,7 +29,9 @@ impl Situation<'_> {
             }
 
             // The smallest replica that suffices comes first, and then the largest of those that do not.
-            staying.sort_by_key(|(_, bytes)| (*bytes < excess, bytes.abs_diff(excess)));
+            staying.sort_by_cached_key(|(partition, bytes)| {
+                (self.should_stay(partition), *bytes < excess, bytes.abs_diff(excess))
+            });
             for (partition, bytes) in staying {
                 if excess <= 0 || moves.len() >= room {
                     break;
@@ -43,6 +45,16 @@ impl Situation<'_> {
         }
     }
 
+    /// Whether a partition moves only when writes are about to stop. That applies if a user has pinned it, if its move would interrupt
+    /// consumer groups, or if the replica of a lost or draining broker may need the same target.
+    fn should_stay(&self, partition: &Partition) -> bool {
+        let mut brokers = partition.replicas.as_slice().iter().filter_map(|id| self.metadata.broker(*id));
+
+        self.metadata.is_pinned(partition.group)
+            || self.metadata.partition_of(partition.group).is_some_and(|(topic, _)| topic.kind.is_internal())
+            || brokers.any(|broker| !self.is_live(broker.id()) || broker.state == BrokerState::Draining)
+    }
+
     fn relieving_move(
         &self,
         partition: &Partition,
@@ -51,17 +63,10 @@ impl Situation<'_> {
         targets: &Targets,
     ) -> Option<Move> {
         let Partition { group, epoch, ref replicas, .. } = *partition;
-        let is_urgent = threshold > NEARLY_FULL;
-        let has_replicas = if is_urgent { self.has_majority(partition) } else { self.is_complete(partition) };
-        if !has_replicas || !self.is_settled(partition) || self.postponed.contains(&group) {
-            return None;
-        }
-
-        // A user's assignment yields only when writes are about to stop. So does a coordinator, whose move interrupts groups.
         let is_critical = threshold == CRITICAL;
-        let should_stay =
-            self.metadata.is_pinned(group) || self.metadata.partition_of(group)?.0.kind.is_internal();
-        if should_stay && !is_critical {
+        let may_move =
+            self.has_majority(partition) && self.is_settled(partition) && !self.postponed.contains(&group);
+        if !may_move || self.should_stay(partition) && !is_critical {
             return None;
         }
 

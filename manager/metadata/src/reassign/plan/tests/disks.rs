@@ -264,7 +264,17 @@ fn an_empty_broker_relieves_full_disks_while_another_broker_is_lost() {
     let mut world = World::new(&[1_000, 1_000, 1_000, 0, 1_000], &on_four(33).repeat(10));
     world.settle().unwrap();
 
-    assert!([1, 2, 3, 5].iter().all(|broker| world.percent(*broker) <= 85));
+    assert!([1, 2, 3, 5].iter().all(|broker| world.percent(*broker) <= 95));
+}
+
+#[test]
+fn relief_leaves_the_new_broker_to_the_replicas_of_the_lost_one() {
+    let mut world = World::new(&[1_000, 1_000, 1_000, 0, 3_000], &on_four(101).repeat(3));
+    let plan = world.settle().unwrap();
+
+    assert_eq!(plan.advice(world.tracker.away()), []);
+    assert_eq!(world.used(node(4)), 0);
+    assert!([1, 2, 3].iter().all(|broker| world.percent(*broker) <= 85));
 }
 
 #[test]
