@@ -183,7 +183,7 @@ impl Consumer {
     ///
     /// # Errors
     /// [`ErrorKind::NoLeader`] or [`ErrorKind::LeaderUnreachable`] if it is time to give up a partition,
-    /// [`ErrorKind::TopicRefused`] if the user may not read, [`ErrorKind::DamagedBatch`].
+    /// [`ErrorKind::TopicRefused`] if the user may not read, [`ErrorKind::DamagedBatch`], [`ErrorKind::DamagedOnBroker`].
     pub async fn poll(&mut self) -> Result<Vec<Fetched>, Error> {
         if self.positions.is_empty() {
             sleep(WAIT).await;
@@ -192,6 +192,7 @@ impl Consumer {
         let topics = self.fetch().await.into_iter().flat_map(|response| response.responses);
         let answers: Vec<_> = topics.flat_map(|topic| topic.partitions).collect();
         let (mut fetched, mut missing) = (Vec::new(), self.positions.clone());
+        let mut damaged = None;
         for answer in answers {
             let partition = answer.partition_index;
             let Some(&position) = self.positions.get(&partition) else { continue };
@@ -208,10 +209,19 @@ impl Consumer {
                 Some(error @ ResponseError::TopicAuthorizationFailed) => {
                     return Err(ErrorKind::TopicRefused { topic: self.topic.name().to_owned(), error }.into());
                 }
+                Some(ResponseError::CorruptMessage) => {
+                    damaged = Some(ErrorKind::DamagedOnBroker { partition, offset: position });
+                    continue;
+                }
                 Some(_) => continue,
             };
             self.positions.insert(partition, next);
             missing.remove(&partition);
+        }
+
+        // The records of the other partitions come first, because their positions have advanced.
+        if let Some(damaged) = damaged {
+            return if fetched.is_empty() { Err(damaged.into()) } else { Ok(fetched) };
         }
         match missing.keys().next() {
             None => self.failing = None,

@@ -63,6 +63,10 @@ pub enum ErrorKind {
     LeaderUnreachable { topic: String, partition: i32, why: String },
     #[error("partition {partition}, offset {offset}: {why}")]
     DamagedBatch { partition: i32, offset: i64, why: BatchError },
+    #[error(
+        "partition {partition} is damaged at offset {offset}: `flotilla cluster status` lists the lost offsets"
+    )]
+    DamagedOnBroker { partition: i32, offset: i64 },
 }
 
 impl Endpoint {

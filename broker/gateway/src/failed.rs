@@ -52,6 +52,10 @@ impl Failed {
             ResponseError::GroupMaxSizeReached => refused(StatusCode::CONFLICT),
             // A partition that was just created, and offsets that were just deleted.
             ResponseError::UnknownTopicOrPartition | ResponseError::OffsetOutOfRange => Self::Again(text),
+            // A fetch response has no message.
+            ResponseError::CorruptMessage if message.is_none() => Self::Again(
+                "the next records are damaged on the broker's disk: see flotilla cluster status".to_owned(),
+            ),
             error if error.is_retriable() => Self::Again(text),
             _ => refused(StatusCode::BAD_REQUEST),
         })

@@ -163,7 +163,7 @@ impl Gateway {
         self.ready().await?;
         let topic = self.backend.topic(name).filter(|topic| !topic.is_internal);
         topic.ok_or_else(|| {
-            let message = format!("topic '{name}' does not exist");
+            let message = format!("topic '{name}' does not exist: check the name, or create it");
             HttpError::new(StatusCode::NOT_FOUND, message)
         })
     }
@@ -180,7 +180,7 @@ impl Gateway {
             }
 
             self.topic(name).await.map_err(|HttpError { status, message }| {
-                Failed::Refused(HttpError::new(status, format!("{message}: create it with POST /topics")))
+                Failed::Refused(HttpError::new(status, format!("{message} with POST /topics")))
             })
         })
         .await
