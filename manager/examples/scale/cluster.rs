@@ -131,7 +131,9 @@ impl Cluster {
             if is_waiting || (before > 0 && moving.len() == before) {
                 continue; // There is nothing to plan.
             }
-            let Plan { moves, stopped, .. } = tracker.plan(&metadata);
+            let Plan { mut moves, stopped, .. } = tracker.plan(&metadata);
+            // The balancing that follows is no part of the recovery.
+            moves.retain(|next| !live.contains(&next.from));
             if moves.is_empty() && moving.is_empty() {
                 recovery.stopped = stopped.values().sum();
                 return recovery;

@@ -243,9 +243,7 @@ mod tests {
                 .contains("lines/0: a replica moves from broker 3 to broker 4")
         );
         assert!(preview(3, &[(3, 300)], &[&[1, 2, 3]]).contains("start a broker with a new id"));
-        assert!(
-            preview(4, &[(4, 300)], &[&[1, 2, 3]]).contains("while no broker is unavailable or draining")
-        );
+        assert!(preview(4, &[(4, 300)], &[&[1, 2, 3]]).contains("spread evenly"));
     }
 
     #[test]

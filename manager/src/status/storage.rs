@@ -12,12 +12,12 @@ use super::view::ClusterView;
 
 /// The disks that are nearly full, or will be after a user's reassignments, and harmless damage.
 pub(super) fn notices(view: &ClusterView, alerts: &BTreeMap<BrokerId, Alerts>) -> Vec<String> {
-    let Some(restore) = &view.restore else { return Vec::new() };
-    let mut notices = oversized_reassignments(&view.metadata, &restore.disks);
-    for (broker, alerts) in alerts {
-        notices.extend(damaged_records(&view.metadata, *broker, alerts).1);
-    }
+    let damage =
+        alerts.iter().flat_map(|(broker, alerts)| damaged_records(&view.metadata, *broker, alerts).1);
+    let mut notices: Vec<String> = damage.collect();
 
+    let Some(restore) = &view.restore else { return notices };
+    notices.extend(oversized_reassignments(&view.metadata, &restore.disks));
     for (broker, report) in restore.disks.reports() {
         // A disk that rejects writes is a problem instead.
         if report.usage.exceeds(NEARLY_FULL) && !view.full.contains(broker) {
