@@ -9,7 +9,7 @@ use raft_core::{GroupId, LogIndex, NodeId};
 use raft_net::Progress;
 
 use super::plan::{Move, Plan, Situation, Stuck};
-use crate::disks::{CRITICAL, DiskReport, Disks, UnfinishedCopy};
+use crate::disks::{COPY_LIMIT, CRITICAL, DiskReport, Disks, NEARLY_FULL, UnfinishedCopy};
 use crate::state::{BrokerId, Metadata};
 
 /// The most time that counts between two rounds. If this process was suspended, it could not see who was there.
@@ -27,6 +27,10 @@ pub const SECOND_LOOK: Duration = Duration::from_secs(30);
 
 /// Moves wait this long for a broker's first disk report. A broker of an earlier version never sends one.
 const REPORT_WAIT: Duration = Duration::from_secs(10);
+
+/// After a disk has passed a threshold, its replicas stay this long. The same cause may have filled the other disks,
+/// whose reports are still on their way.
+const RELIEF_WAIT: Duration = Duration::from_secs(5);
 
 /// What replicas say about themselves. One that does not answer in time is missing.
 pub type Answers = BTreeMap<(GroupId, BrokerId), Progress>;
@@ -95,6 +99,8 @@ pub struct MoveTracker {
     disks: Arc<Disks>,
     /// The live brokers that have not reported their disks, and for how long.
     unreported: BTreeMap<BrokerId, Duration>,
+    /// The brokers whose disks have just passed a threshold, and how long their replicas stay.
+    just_filled: BTreeMap<BrokerId, Duration>,
 }
 
 impl MoveTracker {
@@ -111,6 +117,7 @@ impl MoveTracker {
             led: BTreeSet::new(),
             disks: Arc::default(),
             unreported: BTreeMap::new(),
+            just_filled: BTreeMap::new(),
         }
     }
 
@@ -171,6 +178,18 @@ impl MoveTracker {
             } else {
                 let waited = self.unreported.get(&broker).copied().unwrap_or_default();
                 unreported.insert(broker, waited + elapsed.min(MAX_STEP));
+            }
+        }
+
+        self.just_filled
+            .retain(|broker, rest| goes_on(rest, elapsed.min(MAX_STEP)) && reports.contains_key(broker));
+        for (broker, report) in &reports {
+            let has_passed =
+                |threshold| report.usage.exceeds(threshold) && !self.disks.exceeds(*broker, threshold);
+            if self.disks.reports().contains_key(broker)
+                && [NEARLY_FULL, COPY_LIMIT, CRITICAL].into_iter().any(has_passed)
+            {
+                self.just_filled.entry(*broker).or_insert(RELIEF_WAIT);
             }
         }
 
@@ -300,6 +319,7 @@ impl MoveTracker {
         }
         .plan();
 
+        plan.moves.retain(|next| !self.just_filled.contains_key(&next.from));
         if self.unreported.values().any(|waited| *waited < REPORT_WAIT) {
             plan.moves.clear();
         }

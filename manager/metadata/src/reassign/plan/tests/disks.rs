@@ -173,7 +173,7 @@ impl World {
 
             let plan = self.manage();
             quiet = if self.copies.is_empty() { quiet + 1 } else { 0 };
-            if quiet == 4 {
+            if quiet == 8 {
                 return Ok(plan);
             }
 
@@ -310,4 +310,14 @@ fn a_broker_that_never_reports_gets_replicas_after_ten_seconds() {
     let mut world = World::new(&[1_000, 1_000], &[(10, &[1][..]); 4]);
 
     assert_eq!((1..60).find(|_| !world.manage().moves.is_empty()), Some(10));
+}
+
+#[test]
+fn disks_that_fill_together_do_not_relieve_each_other() {
+    let mut world = World::new(&[1_000, 1_000], &[(200, &[1]), (200, &[2])]);
+    world.settle().unwrap();
+
+    world.totals.values_mut().for_each(|total| *total = 220 * MB);
+    world.reports.insert(node(1), world.report(node(1)));
+    assert_eq!(world.manage().moves, [], "the report of broker 2 is out of date");
 }
