@@ -1,5 +1,6 @@
 """The cluster of one round, with its topics, its probe and the checks that follow each fault."""
 
+import json
 import random
 import time
 from collections.abc import Callable, Iterable, Iterator
@@ -10,6 +11,7 @@ from until import until
 
 from ..nodes import WITHIN, Nodes, is_healthy
 from ..records import Partition, create_topic
+from ..volumes import MIB, SIZE
 from .probe import Probe
 
 
@@ -27,7 +29,19 @@ class Site:
         return self.luck.choice(list(self.nodes.brokers))
 
     def holders(self, partition: Partition) -> list[int]:
+        """Waits until no replica moves, because the metadata names a new broker before that broker has the records."""
+        self.wait_status("the managers plan no further move", self._is_settled)
         return sorted(self.nodes.replicas(partition.topic)[partition.number])
+
+    def _is_settled(self, status: dict[str, Any]) -> bool:
+        for broker in status["brokers"]:
+            volume = self.nodes.volumes.get(broker["id"])
+            disk = broker.get("disk")
+            if disk and volume and abs(SIZE - volume.used() - disk["free_bytes"]) > MIB:
+                return False
+
+        plan = json.loads(self.nodes.cluster("rebalance", "--dry-run", "--json").stdout)
+        return not plan["replicas"] and is_healthy(status) and is_healthy(self.nodes.status())
 
     def wait(self, what: str, condition: Callable[[], Any]) -> None:
         """Fails as soon as the probe has a finding."""
