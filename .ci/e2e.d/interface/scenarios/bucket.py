@@ -24,7 +24,7 @@ def play(observer: Observer) -> None:
 
         until("the record is uploaded", is_backed_up, 60, every=0.2, ignoring=ValueError)
         status = ("--json", "--http", f"127.0.0.1:{node.ports['manager-http']}")
-        observer.command("manager status", *status, case="with a bucket", filled=".backup.")
+        observer.command("manager status", *status, case="with a bucket", filled=".backup. .brokers[].disk.")
         observer.command("broker backup list", *bucket, "--json")
         [cluster] = (stage.dir / "bucket").glob("[0-9a-f]*")
         observer.command("broker backup prune", *bucket, "--cluster", cluster.name, "--dry-run", "--json")

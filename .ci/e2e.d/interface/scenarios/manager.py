@@ -41,6 +41,7 @@ class Scenario:
 
     def healthy(self) -> None:
         self.command("status", case="healthy")
+        self.request("GET /v1/brokers", filled=".[].disk.")
         self.command("partitions", "--problems", case="no problems")
         for name in ("brokers", "partitions", "events"):
             self.command(name, "--json", filled=".")
