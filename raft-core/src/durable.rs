@@ -92,6 +92,9 @@
 //! - If a stored record is damaged, the replica cannot repair it. Format the storage again, and replace the old voter
 //!   with [`DurableReplica::change_membership`].
 //! - Groups of these replicas never sleep.
+//! - The link to each peer must carry at least 1 Mbit/s. Before a packet that may take long, the leader asks its followers to wait
+//!   for that packet. If the leader dies during the packet, the failover can take up to 10 s for each MB of the packet and each
+//!   follower, unless the host calls [`DurableReplica::peer_unreachable`].
 
 mod download;
 mod machine;
@@ -103,6 +106,7 @@ mod replica;
 mod requests;
 mod settings;
 mod snapshots;
+mod transfers;
 mod writer;
 
 pub use machine::{RestoreError, StateMachine};

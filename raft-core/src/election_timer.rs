@@ -6,6 +6,9 @@ use crate::id::Time;
 use crate::options::Options;
 use crate::rng::Rng;
 
+/// The unit in which the timer stores its extension. Two bytes then hold about 11 minutes.
+const EXTENSION_UNIT: Duration = Duration::from_millis(10);
+
 /// Draws the next deadline for each role that may campaign.
 #[derive(Clone, Debug)]
 pub(crate) struct ElectionTimer {
@@ -14,13 +17,15 @@ pub(crate) struct ElectionTimer {
     lost_elections: u8,
     /// See [`crate::Raft::stretch_timeouts`]. At least 1.
     stretch: u8,
+    /// See [`crate::Raft::extend_timeouts`].
+    extension_units: u16,
     /// The wait that ends at the latest deadline, in microseconds. Zero if that deadline is not to be stretched.
     wait_micros: u32,
 }
 
 impl ElectionTimer {
     pub(crate) fn new(rng: Rng) -> Self {
-        Self { rng, lost_elections: 0, stretch: 1, wait_micros: 0 }
+        Self { rng, lost_elections: 0, stretch: 1, extension_units: 0, wait_micros: 0 }
     }
 
     /// How long a follower waits for its leader: a time in `[election_timeout, 2 * election_timeout)`.
@@ -66,6 +71,15 @@ impl ElectionTimer {
     /// The latest deadline with the present stretch, which may have changed since the deadline was drawn.
     pub(crate) fn stretched(&self, deadline: Time) -> Time {
         deadline.after(Duration::from_micros(u64::from(self.wait_micros) * u64::from(self.stretch - 1)))
+    }
+
+    pub(crate) fn extension(&self) -> Duration {
+        EXTENSION_UNIT * u32::from(self.extension_units)
+    }
+
+    pub(crate) fn set_extension(&mut self, extension: Duration) {
+        let units = extension.as_millis().div_ceil(EXTENSION_UNIT.as_millis());
+        self.extension_units = units.try_into().unwrap_or(u16::MAX);
     }
 
     pub(crate) fn election_began(&mut self) {

@@ -244,6 +244,9 @@ impl Raft {
             Role::Leader(leader) => Some(leader.heartbeat_at),
             _ if !self.is_voter() => None,
             Role::Follower(follower) if follower.is_asleep => None,
+            Role::Follower(follower) if follower.leader().is_some() => {
+                Some(self.timer.stretched(follower.campaign_at).after(self.timer.extension()))
+            }
             Role::Follower(follower) => Some(self.timer.stretched(follower.campaign_at)),
             Role::PreCandidate(pre) => Some(self.timer.stretched(pre.retry_at)),
             Role::Candidate(candidate) => Some(self.timer.stretched(candidate.retry_at)),
@@ -258,6 +261,15 @@ impl Raft {
     /// timeout, so its followers may have other factors.
     pub fn stretch_timeouts(&mut self, factor: u8) {
         self.timer.set_stretch(factor);
+    }
+
+    /// Lets a leader and its followers wait `extension` longer for each other, because their messages are queued behind a large
+    /// transfer. The default is zero, and the maximum is about 11 minutes. Safety does not depend on the extension.
+    ///
+    /// The extension also applies to the timeout that is running, so ask [`Raft::next_deadline`] again. The extension delays
+    /// neither an election that has begun nor the campaign after [`Raft::peer_unreachable`].
+    pub fn extend_timeouts(&mut self, extension: Duration) {
+        self.timer.set_extension(extension);
     }
 
     /// Reports that a write is durable, and every write before it. Call this after an fsync that covers them has
@@ -432,6 +444,15 @@ impl Raft {
         }
     }
 
+    /// Whether this leader does not know yet where its log agrees with the log of this peer. The entries of such a probe are often
+    /// sent twice, so on a slow link, let [`Raft::poll_append`] read no large entries for a probe.
+    pub fn is_probing(&self, node: NodeId) -> bool {
+        match &self.role {
+            Role::Leader(leader) => leader.peers.get(&node).is_some_and(|progress| progress.is_probing()),
+            _ => false,
+        }
+    }
+
     /// On a leader, when this peer last answered in this term, or when it became a peer. Or, if that is later, until when
     /// [`Raft::node_liveness`] reported it as live. `None` on other replicas, and for a node that is no peer.
     pub fn heard(&self, node: NodeId) -> Option<Time> {
@@ -455,6 +476,11 @@ impl Raft {
     /// The election timeout, with the present stretch.
     fn election_timeout(&self) -> Duration {
         self.options.election_timeout.saturating_mul(self.timer.stretch())
+    }
+
+    /// How long a leader and a follower wait for a message from each other.
+    fn contact_timeout(&self) -> Duration {
+        self.election_timeout().saturating_add(self.timer.extension())
     }
 
     /// The heartbeat interval, with the present stretch.

@@ -22,6 +22,7 @@ mod roles;
 mod scenarios;
 mod scripts;
 mod sleep;
+mod slow_links;
 mod snapshot;
 mod stretch;
 mod thesis;

@@ -73,3 +73,16 @@ fn a_stretched_leader_sleeps_although_its_peers_agree_late() {
     }
     assert!(host.raft.is_asleep());
 }
+
+#[test]
+fn an_extension_delays_the_campaign_only_while_the_leader_is_reachable() {
+    let mut host = follower();
+    let plain = host.raft.next_deadline().unwrap();
+    host.raft.extend_timeouts(cluster::ms(7_000));
+    assert_eq!(host.raft.next_deadline(), Some(plain.after(cluster::ms(7_000))));
+
+    host.put(Input::Unreachable(2));
+    host.put(Input::Tick(100));
+    assert_eq!(host.raft.soft_state().role, RoleKind::PreCandidate);
+    assert!(host.raft.next_deadline() < Some(host.now.after(cluster::ms(500))));
+}

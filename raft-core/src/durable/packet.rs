@@ -1,6 +1,7 @@
 //! What durable replicas send to each other: the core's messages with their entries, and the parts of snapshots.
 
 use alloc::vec::Vec;
+use core::time::Duration;
 
 use crate::entry::Entry;
 use crate::id::{LogId, NodeId, ReplicaId, Term};
@@ -22,7 +23,7 @@ pub(super) enum Body<C> {
         message: Message,
         entries: Vec<Entry<C>>,
     },
-    /// Asks the leader for a chunk of the snapshot that the leader has offered.
+    /// Asks the leader for a chunk of the snapshot that the leader has offered. See also [`Position::announcing`].
     Fetch(Position),
     Chunk(Chunk),
 }
@@ -45,6 +46,20 @@ pub(super) struct Chunk {
     pub(super) is_last: bool,
 }
 
+impl Position {
+    /// Encodes a leader's [announcement](super::transfers) that its next packets may take `time`. Zero ends the announcement.
+    ///
+    /// No offered snapshot ends at index zero, so a replica that does not know announcements ignores this position.
+    pub(super) fn announcing(term: Term, time: Duration) -> Self {
+        Self { term, last: LogId::ZERO, offset: time.as_millis().try_into().unwrap_or(u64::MAX) }
+    }
+
+    /// The announced time, if this position encodes an announcement.
+    pub(super) fn announced(self) -> Option<Duration> {
+        (self.last == LogId::ZERO).then(|| Duration::from_millis(self.offset.min(u32::MAX.into())))
+    }
+}
+
 impl<C> Packet<C> {
     /// The sender. If your transport authenticates its peers, drop a packet whose sender is not the peer.
     pub fn sender(&self) -> ReplicaId {
@@ -56,7 +71,7 @@ impl<C> Packet<C> {
         self.to
     }
 
-    /// The core's message in the packet. `None` for the packets that transfer a snapshot.
+    /// The core's message in the packet. `None` for the packets that transfer a snapshot or announce a large packet.
     pub fn message(&self) -> Option<&Message> {
         match &self.body {
             Body::Raft { message, .. } => Some(message),

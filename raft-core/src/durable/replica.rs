@@ -3,18 +3,20 @@
 use alloc::collections::VecDeque;
 use alloc::vec::Vec;
 use core::fmt;
+use core::time::Duration;
 
 use super::download::Download;
 use super::machine::{RestoreError, StateMachine};
 use super::output::{Output, Refusal};
-use super::packet::{Body, Chunk, Packet, Position};
+use super::packet::{Body, Packet};
 use super::record::{Image, Record};
 use super::recovery::{OpenError, Recovered, recover};
 use super::requests::{Proposal, Proposals, Reads};
 use super::settings::Settings;
 use super::snapshots::Snapshots;
+use super::transfers::{Congestion, Transfers};
 use super::writer::{Receipt, Writer};
-use crate::effect::{Effect, Fault, ReadId};
+use crate::effect::{Effect, ReadId};
 use crate::entry::{Entries, Entry, Payload, with_memberships};
 use crate::id::{LogId, LogIndex, NodeId, Time};
 use crate::membership::{Configuration, MembershipChange};
@@ -23,13 +25,9 @@ use crate::raft::Raft;
 use crate::raft::lead::Proposed;
 use crate::raft::reads::ReadError;
 use crate::raft::transfer::TransferError;
-use crate::runs::TermRuns;
 
-/// What an entry adds to a packet besides its payload, approximately.
-const ENTRY_BYTES: u64 = 24;
-
-/// What each member adds to the payload of a membership, approximately.
-const MEMBER_BYTES: u64 = 64;
+mod receiving;
+mod sending;
 
 /// One replica of one group, with its log and its state machine. The [module](super) lists the host's duties.
 ///
@@ -49,6 +47,8 @@ pub struct DurableReplica<M: StateMachine, R = u64> {
     writer: Writer,
     snapshots: Snapshots,
     download: Option<Download>,
+    transfers: Transfers,
+    congestion: Option<Congestion>,
     /// The cause that the next [`Output::Fenced`] reports.
     restore_error: Option<RestoreError>,
     proposals: Proposals<R>,
@@ -100,6 +100,8 @@ impl<M: StateMachine, R> DurableReplica<M, R> {
             writer,
             snapshots: Snapshots::new(image),
             download: None,
+            transfers: Transfers::default(),
+            congestion: None,
             restore_error: None,
             proposals: Proposals::new(),
             reads: Reads::new(),
@@ -162,12 +164,22 @@ impl<M: StateMachine, R> DurableReplica<M, R> {
         match body {
             Body::Raft { message, entries } => {
                 let Some(message) = with_memberships(message, &entries) else { return };
+                if matches!(message, Message::Append(_)) && entries.is_empty() {
+                    // A heartbeat has passed the announced packets, even if the end of the announcement was lost.
+                    self.on_announcement(from.node, message.term(), Duration::ZERO);
+                }
+
                 self.raft.receive(now, from, message);
                 self.absorb(entries);
             }
-            Body::Fetch(position) => self.on_fetch(from.node, position),
+            Body::Fetch(position) => match position.announced() {
+                Some(time) => self.on_announcement(from.node, position.term, time),
+                None => self.on_fetch(from.node, position),
+            },
             Body::Chunk(chunk) => self.on_chunk(from.node, chunk),
         }
+
+        self.finish_download();
     }
 
     /// Reports that a write is durable. A receipt from before a restart has no effect.
@@ -201,7 +213,8 @@ impl<M: StateMachine, R> DurableReplica<M, R> {
     pub fn next_deadline(&self) -> Option<Time> {
         let deadlines = [
             self.raft.next_deadline(),
-            self.download.as_ref().map(Download::deadline),
+            self.download.as_ref().and_then(Download::deadline),
+            self.congestion.map(|congestion| congestion.expiry(&self.settings.options)),
             self.proposals.deadline(),
             self.reads.deadline(),
         ];
@@ -269,7 +282,24 @@ impl<M: StateMachine, R> DurableReplica<M, R> {
     /// Returns the present time, which never goes back.
     fn advance(&mut self, now: Time) -> Time {
         self.now = self.now.max(now);
+        if self.congestion.is_some() {
+            self.extend_timeouts();
+        }
         self.now
+    }
+
+    /// Extends the core's timeouts during a congestion, and restores them afterwards.
+    fn extend_timeouts(&mut self) {
+        let options = &self.settings.options;
+        self.congestion.take_if(|congestion| congestion.expiry(options) <= self.now);
+
+        let extension = self.congestion.map(|congestion| congestion.extension(options));
+        self.raft.extend_timeouts(extension.unwrap_or_default());
+    }
+
+    fn prolong_congestion(&mut self, time: Duration) {
+        self.congestion.get_or_insert(Congestion::new(self.now)).prolong(self.now, time);
+        self.extend_timeouts();
     }
 
     /// Lets a proposal wait for its entry, or refuses the proposal. Returns the entry's id.
@@ -322,9 +352,15 @@ impl<M: StateMachine, R> DurableReplica<M, R> {
                 Effect::NeedSnapshot { peer, .. } => self.snapshots.offer(&mut self.raft, peer),
                 Effect::InstallSnapshot { from, snapshot } => {
                     let term = self.raft.hard_state().term;
-                    self.download = Some(Download::new(self.now, from, term, snapshot));
+                    let earlier = self.download.take();
+                    let options = &self.settings.options;
+                    self.download = Some(Download::begin(earlier, self.now, from, term, snapshot, options));
                 }
-                Effect::RoleChanged(state) => self.outputs.push_back(Output::RoleChanged(state)),
+                Effect::RoleChanged(state) => {
+                    self.congestion = None;
+                    self.extend_timeouts();
+                    self.outputs.push_back(Output::RoleChanged(state));
+                }
                 Effect::MembershipCommitted { index } => {
                     self.outputs.push_back(Output::MembershipCommitted(index));
                 }
@@ -343,23 +379,8 @@ impl<M: StateMachine, R> DurableReplica<M, R> {
         debug_assert_eq!(self.entries.len(), self.raft.log().len());
 
         self.snapshots.release(&self.raft);
+        self.update_transfers();
         self.continue_download();
-    }
-
-    /// Builds the next append for each peer.
-    fn replicate(&mut self) {
-        let peers: Vec<NodeId> = self.raft.peers().collect();
-        for peer in peers {
-            let mut entries = Vec::new();
-            let append = self.raft.poll_append(peer, |range, max_bytes| {
-                let bytes = copy_entries::<M>(&self.entries, range, max_bytes, &mut entries);
-                Some((entries.last()?.id.index, bytes))
-            });
-            if let Some(append) = append {
-                self.send(peer, Body::Raft { message: Message::Append(append), entries });
-            }
-        }
-        self.absorb(None);
     }
 
     /// Applies the next committed entry and answers the proposals that the entry decides. Returns whether there was one.
@@ -390,49 +411,6 @@ impl<M: StateMachine, R> DurableReplica<M, R> {
         let membership = self.raft.membership_at(self.applied)?.clone();
         self.raft.fault().is_none().then_some(Snapshot { last, membership })
     }
-
-    fn on_fetch(&mut self, peer: NodeId, position: Position) {
-        if position.term == self.raft.hard_state().term
-            && let Some(chunk) = self.snapshots.chunk(peer, position, self.settings.options.max_append_bytes)
-        {
-            self.send(peer, Body::Chunk(chunk));
-        }
-    }
-
-    fn on_chunk(&mut self, from: NodeId, chunk: Chunk) {
-        if let Some(download) = self.download.take_if(|download| download.accept(self.now, from, chunk)) {
-            self.install(download.into_image());
-        }
-        self.absorb(None);
-    }
-
-    fn continue_download(&mut self) {
-        let Some(download) = &mut self.download else { return };
-        if download.has_failed(self.now, self.raft.hard_state().term, &self.settings.options) {
-            self.raft.snapshot_failed(download.position().last);
-            self.download = None;
-        } else if let Some((leader, position)) = download.poll_request(self.now, &self.settings.options) {
-            self.send(leader, Body::Fetch(position));
-        }
-    }
-
-    fn install(&mut self, image: Image) {
-        let last = image.snapshot.last;
-        if last.index <= self.raft.commit() {
-            return self.raft.snapshot_failed(last);
-        }
-        if let Err(why) = self.machine.restore(&image.state) {
-            self.restore_error = Some(why);
-            return self.raft.fence(Fault::ApplyFailed);
-        }
-        self.applied = last.index;
-        self.outputs.extend(self.proposals.take_through(last.index).into_iter().map(Proposal::unknown));
-
-        // The snapshot is not durable yet. The core acknowledges the snapshot only after the write that restarts the log,
-        // and that write is the checkpoint which contains the snapshot.
-        self.snapshots.replace(image);
-        self.raft.snapshot_installed(last);
-    }
 }
 
 impl<M: StateMachine, R> fmt::Debug for DurableReplica<M, R> {
@@ -447,29 +425,4 @@ impl<M: StateMachine, R> fmt::Debug for DurableReplica<M, R> {
 
 fn has_voters(snapshot: &Snapshot) -> bool {
     !snapshot.membership.voters().voters().is_empty()
-}
-
-/// Copies the first entries of `range` that fit into `max_bytes`, and at least one entry. Returns their size.
-fn copy_entries<M: StateMachine>(
-    log: &Entries<M::Command>,
-    range: &TermRuns,
-    max_bytes: u64,
-    copies: &mut Vec<Entry<M::Command>>,
-) -> u64 {
-    let mut total: u64 = 0;
-    for entry in log.after(range.before().index).take(range.len() as usize) {
-        let payload_bytes = match &entry.payload {
-            Payload::Noop => 0,
-            Payload::Command(command) => M::command_bytes(command) as u64,
-            Payload::Membership(membership) => MEMBER_BYTES * membership.replicas().count() as u64,
-        };
-        let with_entry = total.saturating_add(ENTRY_BYTES).saturating_add(payload_bytes);
-        if with_entry > max_bytes && !copies.is_empty() {
-            break;
-        }
-
-        total = with_entry;
-        copies.push(entry.clone());
-    }
-    total
 }

@@ -85,7 +85,7 @@ impl Raft {
     pub(super) fn has_leader(&self, now: Time) -> bool {
         match &self.role {
             Role::Leader(_) => true,
-            Role::Follower(f) => f.heard.is_some_and(|(_, at)| now.since(at) < self.election_timeout()),
+            Role::Follower(f) => f.heard.is_some_and(|(_, at)| now.since(at) < self.contact_timeout()),
             _ => false,
         }
     }

@@ -207,7 +207,8 @@ impl Raft {
     }
 
     pub(super) fn on_heartbeat_time(&mut self, now: Time) {
-        let (timeout, interval) = (self.election_timeout(), self.heartbeat_interval());
+        let timeout = self.contact_timeout();
+        let interval = self.heartbeat_interval();
         let Role::Leader(leader) = &mut self.role else { return };
         leader.heartbeat_at = now.after(interval);
         leader.sleep.on_heartbeat_time(now);

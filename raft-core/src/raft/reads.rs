@@ -137,7 +137,7 @@ impl Raft {
     /// for all earlier ones. Otherwise the reads fail. A learner needs that too: it has no election timeout that would
     /// end them.
     pub(super) fn retry_reads(&mut self, now: Time) {
-        let timeout = self.election_timeout();
+        let timeout = self.contact_timeout();
         let Role::Follower(follower) = &mut self.role else { return };
         let alive = follower.heard.filter(|(_, at)| now.since(*at) < timeout).map(|(leader, _)| leader);
         let latest = follower.reads.as_mut().and_then(|reads| reads.retry(now));

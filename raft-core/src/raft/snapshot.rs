@@ -211,6 +211,7 @@ impl Raft {
     pub fn compaction_limit(&self, now: Time) -> LogIndex {
         let Role::Leader(leader) = &self.role else { return self.commit };
         let timeout = self.election_timeout().saturating_mul(KEEP_FOR_ELECTION_TIMEOUTS);
+        let timeout = timeout.saturating_add(self.timer.extension());
         let needs = |p: &Progress| match &p.state {
             ProgressState::Snapshot { offered } => {
                 offered.as_ref().map_or(self.log.before().index, |snapshot| snapshot.last.index)

@@ -1,0 +1,283 @@
+//! Durable replicas on links with a limited rate and a delay.
+
+use std::collections::BTreeMap;
+use std::convert::Infallible;
+use std::time::Duration;
+
+use raft_core::durable::{DurableReplica, Output, Packet, Record, RestoreError, Settings, StateMachine};
+use raft_core::{Configuration, LogId, NodeId, Term, Time};
+
+const MB: u64 = 1_000_000;
+
+/// A command is a number of bytes, by which the state grows.
+#[derive(Default)]
+struct Heap(u64);
+
+impl StateMachine for Heap {
+    type Command = u64;
+    type Response = ();
+
+    fn apply(&mut self, _: LogId, bytes: &u64) {
+        self.0 += bytes;
+    }
+
+    fn snapshot(&self) -> Vec<u8> {
+        vec![0; self.0 as usize]
+    }
+
+    fn restore(&mut self, snapshot: &[u8]) -> Result<(), RestoreError> {
+        self.0 = snapshot.len() as u64;
+        Ok(())
+    }
+
+    fn command_bytes(bytes: &u64) -> usize {
+        *bytes as usize
+    }
+}
+
+#[derive(Clone, Copy, Debug)]
+struct Links {
+    /// The rate for each peer.
+    megabits: u64,
+    round_trip_ms: u64,
+    /// Whether a host has one send queue for both peers.
+    is_shared: bool,
+}
+
+const FAST: Links = Links { megabits: 10_000, round_trip_ms: 1, is_shared: false };
+
+fn slow_links() -> impl Iterator<Item = Links> {
+    [(1, 200), (10, 1), (50, 200)].into_iter().flat_map(|(megabits, round_trip_ms)| {
+        [false, true].map(|is_shared| Links { megabits, round_trip_ms, is_shared })
+    })
+}
+
+/// Three replicas with instant disks. The replica at position 0 leads at first.
+struct Group {
+    now: Time,
+    replicas: Vec<DurableReplica<Heap>>,
+    links: Links,
+    /// The size of every command.
+    command_bytes: u64,
+    /// The position of a replica that sends and receives nothing.
+    isolated: Option<usize>,
+    /// When each send queue is empty again.
+    free_at: BTreeMap<(usize, Option<NodeId>), Time>,
+    /// By the time of arrival, and then in the order of sending.
+    in_flight: BTreeMap<(Time, u64), Packet<u64>>,
+    sent_bytes: u64,
+}
+
+impl Group {
+    fn new(command_bytes: u64) -> Self {
+        let records = [1, 2, 3].map(|node| Record::format(NodeId::new(node), node.into()));
+        let founders = Configuration::new(records.iter().map(Record::replica)).unwrap();
+        let open = |record: Record<u64>| {
+            let seed = record.replica().node.as_u64();
+            DurableReplica::open([record], Heap::default(), &founders, Settings::default(), seed, Time::ZERO)
+                .unwrap()
+        };
+
+        let mut group = Self {
+            now: Time::ZERO,
+            replicas: records.map(open).into(),
+            links: FAST,
+            command_bytes,
+            isolated: None,
+            free_at: BTreeMap::new(),
+            in_flight: BTreeMap::new(),
+            sent_bytes: 0,
+        };
+        group.run_for(200);
+        group
+    }
+
+    /// A group whose third replica has missed these commands, and is about to return over `links`.
+    fn with_laggard(commands: u64, command_bytes: u64, links: Links) -> Self {
+        let mut group = Self::new(command_bytes);
+        group.isolated = Some(2);
+        (0..commands).for_each(|_| group.propose());
+        group.run_for(120_000);
+
+        group.isolated = None;
+        group.links = links;
+        group
+    }
+
+    fn propose(&mut self) {
+        self.replicas[0].propose(self.now, self.command_bytes, 0);
+    }
+
+    fn send(&mut self, from: usize, packet: Packet<u64>) {
+        let entries = match packet.message() {
+            // The first entry has no command.
+            Some(raft_core::Message::Append(append)) if append.entries.last_index().as_u64() > 1 => {
+                append.entries.len()
+            }
+            _ => 0,
+        };
+        let bytes =
+            entries * self.command_bytes + postcard::experimental::serialized_size(&packet).unwrap() as u64;
+        self.sent_bytes += bytes;
+
+        let Links { megabits, round_trip_ms, is_shared } = self.links;
+        let megabits = if is_shared { 2 * megabits } else { megabits };
+        let free_at = self.free_at.entry((from, (!is_shared).then_some(packet.to()))).or_default();
+        *free_at = self.now.max(*free_at).after(Duration::from_micros(8 * bytes / megabits));
+
+        let arrives_at = free_at.after(Duration::from_millis(round_trip_ms) / 2);
+        self.in_flight.insert((arrives_at, self.sent_bytes), packet);
+    }
+
+    /// Handles the outputs of all replicas, and then the next packet or deadline.
+    fn step(&mut self) {
+        for at in 0..self.replicas.len() {
+            while let Some(output) = self.replicas[at].poll() {
+                match output {
+                    Output::Write(write) => {
+                        let Ok(receipt) = write.store(|_| Ok::<(), Infallible>(()));
+                        self.replicas[at].stored(self.now, receipt);
+                    }
+                    Output::Send(packet) => self.send(at, packet),
+                    _ => {}
+                }
+            }
+        }
+
+        let (deadline, at) =
+            (0..3).filter_map(|at| Some((self.replicas[at].next_deadline()?, at))).min().unwrap();
+        let Some(next) = self.in_flight.first_entry().filter(|next| next.key().0 <= deadline) else {
+            self.now = self.now.max(deadline);
+            return self.replicas[at].tick(self.now);
+        };
+
+        let ((arrives_at, _), packet) = next.remove_entry();
+        let ends = [packet.sender().node, packet.to()].map(|node| node.as_u64() as usize - 1);
+        self.now = arrives_at;
+        if self.isolated.is_none_or(|at| !ends.contains(&at)) {
+            self.replicas[ends[1]].receive(self.now, packet);
+        }
+    }
+
+    fn run_for(&mut self, millis: u64) {
+        let end = self.now.after(Duration::from_millis(millis));
+        self.run_until(|group| group.now >= end);
+    }
+
+    /// Returns the simulated time that has passed.
+    fn run_until(&mut self, holds: impl Fn(&Self) -> bool) -> Duration {
+        let began = self.now;
+        while !holds(self) {
+            assert!(self.now.since(began) < Duration::from_secs(600), "no progress on {:?}", self.links);
+            self.step();
+        }
+        self.now.since(began)
+    }
+
+    /// Runs until each replica has `state_bytes`, and checks that this takes no election and little more than `useful_bytes`.
+    fn assert_completes(&mut self, state_bytes: u64, useful_bytes: u64) {
+        let before = self.sent_bytes;
+        self.run_until(|group| {
+            assert!(group.replicas[0].raft().is_serving(), "the leader stepped down on {:?}", group.links);
+            group.replicas.iter().all(|replica| replica.stale_state().0 == state_bytes)
+        });
+
+        let sent = self.sent_bytes - before;
+        assert!(sent < useful_bytes * 12 / 10, "{sent} bytes on {:?}", self.links);
+        assert!(self.replicas.iter().all(|replica| replica.raft().hard_state().term == Term::new(1)));
+    }
+
+    fn has_new_leader(&self) -> bool {
+        self.replicas[1..].iter().any(|replica| replica.raft().is_serving())
+    }
+}
+
+#[test]
+fn commands_of_any_size_cross_each_link_once_without_an_election() {
+    for links in slow_links() {
+        for (commands, bytes) in [(3, 8 * MB), (20, 300_000), (200, 10_000)] {
+            let mut group = Group::new(bytes);
+            group.links = links;
+            (0..commands).for_each(|_| group.propose());
+            group.assert_completes(commands * bytes, 2 * commands * bytes);
+        }
+    }
+}
+
+#[test]
+fn a_follower_catches_up_on_the_log_without_waste() {
+    for links in slow_links() {
+        Group::with_laggard(2, 4 * MB, links).assert_completes(8 * MB, 8 * MB);
+    }
+}
+
+#[test]
+fn a_snapshot_arrives_without_waste() {
+    for links in slow_links() {
+        let mut group = Group::with_laggard(3, MB, links);
+        group.replicas[0].take_snapshot();
+        assert!(group.replicas[0].raft().log().is_empty());
+
+        group.assert_completes(3 * MB, 3 * MB);
+    }
+}
+
+#[test]
+fn an_interrupted_download_keeps_its_bytes() {
+    let mut group = Group::with_laggard(4, 1 << 20, Links { megabits: 10, ..FAST });
+    group.replicas[0].take_snapshot();
+    let before = group.sent_bytes;
+    group.run_until(|group| group.sent_bytes - before > 3 << 20);
+
+    // The third of four chunks is lost.
+    group.isolated = Some(2);
+    group.run_for(20_000);
+    group.isolated = None;
+    group.assert_completes(4 << 20, 2 << 20);
+}
+
+#[test]
+fn a_follower_that_catches_up_delays_the_commands_in_a_shared_queue_by_less_than_a_second() {
+    let mut group =
+        Group::with_laggard(2_000, 30_000, Links { megabits: 25, round_trip_ms: 1, is_shared: true });
+    group.run_for(3_000);
+
+    group.propose();
+    let took = group.run_until(|group| group.replicas[0].stale_state().0 == 2_001 * 30_000);
+    assert!(took < Duration::from_secs(1), "{took:?}");
+    assert!(group.replicas[2].stale_state().0 < 50 * MB);
+}
+
+#[test]
+fn large_packets_do_not_delay_the_failover_on_a_fast_network() {
+    for steps in 0..12 {
+        let mut group = Group::new(MB);
+        group.propose();
+        group.run_for(100);
+
+        group.propose();
+        (0..steps).for_each(|_| group.step());
+        group.isolated = Some(0);
+        let took = group.run_until(|group| group.has_new_leader() && !group.replicas[0].raft().is_serving());
+        assert!(took < Duration::from_millis(1_300), "{took:?} after {steps} steps");
+    }
+}
+
+#[test]
+fn a_leader_that_dies_during_an_announced_packet_is_replaced() {
+    for (is_reported, limit) in [(true, 1), (false, 22)] {
+        let mut group = Group::new(MB);
+        group.links = Links { megabits: 1, ..FAST };
+        group.propose();
+        group.run_for(500);
+
+        group.isolated = Some(0);
+        group.command_bytes = 0;
+        if is_reported {
+            group.replicas[1..]
+                .iter_mut()
+                .for_each(|replica| replica.peer_unreachable(group.now, NodeId::new(1)));
+        }
+        assert!(group.run_until(Group::has_new_leader) < Duration::from_secs(limit));
+    }
+}
