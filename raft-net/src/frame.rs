@@ -56,6 +56,24 @@ impl Frame {
     }
 }
 
+impl FrameBody {
+    /// A barrier, which no queue lets overtake an earlier frame. Nodes of every version echo it, because it is encoded as two
+    /// withdrawals in term zero. See `node/peer/congestion.rs`.
+    pub(crate) fn barrier(token: u64) -> Self {
+        Self::Withdraw { terms: vec![(GroupId::from_u64(token), Term::ZERO), (GroupId::ROOT, Term::ZERO)] }
+    }
+
+    /// The token, if this frame is a barrier or the echo of a barrier. A driver must send such a frame after all earlier frames.
+    pub fn barrier_token(&self) -> Option<u64> {
+        let (Self::Withdraw { terms } | Self::WithdrawReply { terms }) = self else { return None };
+
+        match terms[..] {
+            [(token, Term::ZERO), (GroupId::ROOT, Term::ZERO)] => Some(token.as_u64()),
+            _ => None,
+        }
+    }
+}
+
 /// The part of [`Frame::cost`] that entries add.
 pub(crate) fn entries_cost(entries: &[Entry]) -> usize {
     const ENTRY_OVERHEAD: usize = 16;

@@ -122,6 +122,7 @@ mod request;
 mod runtime;
 pub mod sans_io;
 mod schema;
+mod send_queue;
 mod side_file;
 #[cfg(feature = "simulation")]
 #[doc(hidden)]
@@ -130,6 +131,7 @@ mod state_machine;
 #[cfg(feature = "testing")]
 pub mod testing;
 mod tls;
+mod transfer;
 mod versions;
 
 pub use address::{AddressError, HostPort};

@@ -106,6 +106,34 @@ fn a_replica_gets_back_what_its_disk_has_lost() {
     }
 }
 
+#[test]
+fn a_replica_does_not_ask_again_while_the_lost_entries_are_arriving() {
+    thread_local!(static REQUESTS: std::cell::Cell<u32> = const { std::cell::Cell::new(0) });
+
+    let (mut net, content) = net();
+    net.kill(1);
+    flip(&segments(&net, 1)[0], 2000);
+    net.boot(1);
+    net.open(1);
+
+    // The reply takes long, and the echoes of barriers wait behind it.
+    net.loses = |frame| {
+        REQUESTS.set(REQUESTS.get() + u32::from(matches!(frame.content, FrameBody::EntriesRequest { .. })));
+        matches!(frame.content, FrameBody::EntriesReply { .. }) || frame.content.barrier_token().is_some()
+    };
+    net.connect_all();
+    for _ in 0..100 {
+        net.run(Duration::from_millis(50));
+        let now = net.now;
+        net.node(1).receiving(now, NodeId::new(2), 10_000);
+    }
+    assert_eq!(REQUESTS.get(), 1);
+
+    net.loses = |_| false;
+    net.run(Duration::from_secs(3));
+    assert_eq!(net.read(1), content);
+}
+
 /// Starts nodes 1 and 2 without the third one, and checks that they have everything.
 fn assert_two_recover(mut net: Net, content: String) {
     for node in 1..=2 {

@@ -37,6 +37,7 @@ mod replace;
 mod reports;
 mod scarce_cpu;
 mod sleep;
+mod slow_links;
 mod slow_machines;
 mod snapshots;
 mod throttle;

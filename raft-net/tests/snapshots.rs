@@ -145,6 +145,7 @@ fn a_large_state_arrives_in_pieces_although_some_are_lost() {
     net.connect_all();
     net.run(Duration::from_secs(1));
     assert_eq!(net.log_start(3), 0);
+    assert_eq!(net.node(3).incoming_snapshots()[&GROUP], 1 << 20);
     net.loses = |_| false;
     net.run(Duration::from_secs(2));
     assert!(net.log_start(3) > 0);

@@ -152,6 +152,12 @@ invariants! {
     X33 = "an object stays for the undo window, and a deleted record leaves the bucket in the end",
     /// Only an offset that never had a record for the group is passed over in silence. A cancelled job is never delivered.
     X34 = "each job ends as accepted, dead-lettered, cancelled, or reported as dropped",
+    /// While nothing else fails. No term rises, and every command and snapshot completes.
+    X35 = "a slow link causes no election, and stops no transfer",
+    /// Useful bytes are the entries, commands and pieces of snapshots that a receiver gets for the first time.
+    X36 = "the payloads on slow links are at most 1.5 times the useful bytes",
+    /// It waits for the buffer and for a few frames.
+    X37 = "a small record does not wait for the backlog of other groups",
 }
 
 impl fmt::Display for Invariant {

@@ -39,8 +39,10 @@ const REPAIR_READ_BYTES: u64 = 1 << 20;
 pub(crate) struct HoleRepair {
     /// The next missing entry cannot be read here.
     pub(crate) is_lost: bool,
-    /// The member that was asked last. It has not answered yet if `retry_at` is in the future.
+    /// The member that was asked last.
     pub(crate) asked: Option<NodeId>,
+    /// When the reply of that member is due. `None` once the member has replied.
+    pub(crate) reply_due: Option<Time>,
     pub(crate) retry_at: Option<Time>,
 }
 
@@ -116,6 +118,8 @@ pub(crate) struct Group {
     pub(crate) asked_for_commits: Option<(Term, u64, u64)>,
     /// The factor on the timeouts of the core.
     pub(crate) stretch: u8,
+    /// Whether a congested link extends the timeouts of the core.
+    pub(crate) is_extended: bool,
     /// Whether another member has said that this replica was removed, and no leader has spoken to it since. It does not
     /// campaign then.
     pub(crate) is_told_of_removal: bool,
@@ -166,6 +170,7 @@ impl Group {
             given: GivenState::default(),
             asked_for_commits: None,
             stretch: 1,
+            is_extended: false,
             is_told_of_removal: false,
             was_last_leader: false,
             timer: None,
@@ -200,7 +205,8 @@ impl Group {
         let is_idle = self.waits_for_turn || self.is_told_of_removal;
         let is_waiting = is_idle && self.core.soft_state().leader.is_none();
         let of_core = self.core.next_deadline().filter(|_| !is_waiting);
-        let of_core = of_core.map(|at| if self.stretch > 1 { at.min(recheck_at) } else { at });
+        let of_core =
+            of_core.map(|at| if self.stretch > 1 || self.is_extended { at.min(recheck_at) } else { at });
         let deadlines = [of_core, self.give_up_at, retry_at, self.snapshots.next_deadline()];
         deadlines.into_iter().flatten().min()
     }
@@ -245,7 +251,9 @@ impl Group {
                 }
                 Effect::Withdraw { term } => self.withdraw(host, now, term, successor),
                 Effect::NeedSnapshot { peer, .. } => drop(self.snapshots.wanted.insert(peer)),
-                Effect::InstallSnapshot { from, snapshot } => self.snapshots.offered(from, snapshot),
+                Effect::InstallSnapshot { from, snapshot } => {
+                    self.snapshots.offered(from, self.core.hard_state().term, snapshot)
+                }
                 Effect::Fenced { fault } => {
                     count(&host.counters.fenced_replicas);
                     tracing::error!(group = %self.id, "this replica stops: {fault}");

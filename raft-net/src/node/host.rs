@@ -13,6 +13,7 @@ use crate::frame::{Frame, FrameBody};
 use crate::metrics::counters::Counters;
 use crate::node::mutant::Mutant;
 use crate::node::output::{Output, Ticket};
+use crate::node::peer::congestion::Congestion;
 use crate::node::peer::delays::Delays;
 use crate::node::peer::neighbours::Neighbours;
 use crate::node::peer::throttles::Throttles;
@@ -42,6 +43,8 @@ pub(crate) struct Host {
     pub(crate) peers: BTreeMap<NodeId, Peer>,
     pub(crate) neighbours: Neighbours,
     pub(crate) delays: Delays,
+    /// Whether the link to any peer extends timers.
+    pub(crate) is_congested: bool,
     /// Nodes whose disks had no room for records when they last said so, connected or not.
     pub(crate) full: BTreeSet<NodeId>,
     pub(crate) rooms: Rooms,
@@ -95,6 +98,7 @@ impl Host {
             peers: BTreeMap::new(),
             neighbours: Neighbours::default(),
             delays: Delays::new(election_timeout),
+            is_congested: false,
             full: BTreeSet::new(),
             rooms: Rooms::default(),
             pace: Pace::default(),
@@ -232,6 +236,8 @@ pub(crate) struct Peer {
     pub(crate) replica: ReplicaId,
     /// Tells this connection from earlier ones.
     pub(crate) life: BootId,
+    pub(crate) connected_at: Time,
+    pub(crate) congestion: Congestion,
     /// Pings that this node had to send since the peer's last one.
     pub(crate) missing_pings: u32,
     /// Whether too many of them are missing.
@@ -241,6 +247,11 @@ pub(crate) struct Peer {
     room: Option<(usize, usize)>,
     /// The most bytes ever reported, which is the room in an empty queue.
     capacity: usize,
+    /// Whether the queue was three quarters full, and has not been half empty since. The last quarter is reserved for replies, the
+    /// pieces of snapshots, and small appends to followers that are in sync.
+    pub(crate) is_crowded: bool,
+    /// The first of the blocked groups that could send nothing. That group is served first when there is room again.
+    pub(crate) next_in_turn: Option<GroupId>,
     /// Groups that have more to send than there was room for.
     pub(crate) blocked: BTreeSet<GroupId>,
     /// Groups that this node leads and has not told this peer about yet.
@@ -250,15 +261,25 @@ pub(crate) struct Peer {
 }
 
 impl Peer {
-    pub(crate) fn new(replica: ReplicaId, life: BootId, announcements: BTreeSet<GroupId>) -> Self {
+    pub(crate) fn new(
+        now: Time,
+        replica: ReplicaId,
+        life: BootId,
+        announcements: BTreeSet<GroupId>,
+        election_timeout: Duration,
+    ) -> Self {
         let (blocked, questions) = (BTreeSet::new(), BTreeSet::new());
         Self {
             replica,
             life,
+            connected_at: now,
+            congestion: Congestion::new(now, election_timeout),
             missing_pings: 0,
             is_silent: false,
             room: None,
             capacity: 0,
+            is_crowded: false,
+            next_in_turn: None,
             blocked,
             announcements,
             questions,
@@ -269,6 +290,7 @@ impl Peer {
     pub(crate) fn set_room(&mut self, frames: usize, bytes: usize) {
         self.room = Some((frames, bytes));
         self.capacity = self.capacity.max(bytes);
+        self.is_crowded &= bytes < self.capacity / 2;
     }
 
     /// Room for frames, and for the bytes of their entries. An empty queue takes one frame of any size.
@@ -288,10 +310,19 @@ impl Peer {
         self.room.is_none_or(|(frames, bytes)| frames > 0 && bytes >= self.capacity / 2)
     }
 
+    /// Whether a reply is lost that the peer would have sent by `due`.
+    pub(crate) fn is_reply_lost(&mut self, now: Time, due: Time) -> bool {
+        self.congestion.is_lost(now, due) || self.is_silent && now >= due
+    }
+
     fn sent(&mut self, frame: &Frame) {
+        let cost = frame.cost();
+        self.congestion.sent(cost);
+
         if let Some((frames, bytes)) = &mut self.room {
             *frames = frames.saturating_sub(1);
-            *bytes = bytes.saturating_sub(frame.cost());
+            *bytes = bytes.saturating_sub(cost);
+            self.is_crowded |= *bytes < self.capacity / 4;
         }
     }
 }

@@ -15,7 +15,7 @@ pub(crate) const DISK_STALL: Duration = Duration::from_millis(500);
 pub(super) const DISK_HANG: Duration = Duration::from_secs(2);
 /// How often to try requests again that found no leader.
 pub(super) const RETRY_INTERVAL: Duration = Duration::from_millis(50);
-/// A forwarded command is sent again if the leader has not confirmed it for this long.
+/// A forwarded command is sent again if the leader has not confirmed it for this long, and no confirmation is under way.
 pub(super) const RESEND_AFTER: Duration = Duration::from_millis(500);
 /// How long the proposals of a former leader wait for a new leader before they end as unknown.
 pub(super) const LEADERLESS_WAIT: Duration = Duration::from_secs(1);

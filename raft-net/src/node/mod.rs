@@ -98,7 +98,7 @@ pub struct NodeOptions {
 ///
 /// 1. **Hand in what has happened**, in any number and order:
 ///    - connections: [`connected`](Self::connected), [`disconnected`](Self::disconnected), [`receive`](Self::receive),
-///      [`send_capacity`](Self::send_capacity);
+///      [`receiving`](Self::receiving), [`send_capacity`](Self::send_capacity);
 ///    - finished work: [`disk_done`](Self::disk_done), [`read_done`](Self::read_done),
 ///      [`state_done`](Self::state_done), [`maintained`](Self::maintained), [`disk_space`](Self::disk_space);
 ///    - the time: [`tick`](Self::tick), when [`next_deadline`](Self::next_deadline) has come;
@@ -392,6 +392,7 @@ impl Node {
             peer.set_room(frames, bytes);
             if peer.has_much_room() {
                 self.ready.append(&mut peer.blocked);
+                self.next_served = peer.next_in_turn.take().unwrap_or(self.next_served);
             }
         }
     }

@@ -17,8 +17,16 @@ impl Node {
     /// A frame has arrived from the node that it names as its sender.
     pub fn receive(&mut self, now: Time, frame: Frame) {
         let control = ControlMessage::decode(&frame);
+        let cost = frame.cost();
         let Frame { group: id, from, to, content } = frame;
-        let Some(replica) = self.host.peers.get(&from).map(|peer| peer.replica) else { return };
+        let Some(peer) = self.host.peers.get_mut(&from) else { return };
+        let replica = peer.replica;
+
+        peer.congestion.arrived(now, cost);
+        if let (FrameBody::WithdrawReply { .. }, Some(token)) = (&content, content.barrier_token()) {
+            return peer.congestion.echoed(now, token);
+        }
+
         // A stopping node waits until its disk is idle, and entries of live leaders would keep the disk busy.
         if to != self.me.node || self.is_stopping {
             return;
@@ -188,6 +196,10 @@ impl Node {
         if group.core.is_asleep() {
             // It knows from pings that its state was current until now.
             group.standings.freshness = group.freshness(&self.host, now);
+        }
+        if matches!(message, Message::PreVote(_)) {
+            // The reply depends on whether the leader is overdue.
+            group.stretch_timeouts(&self.host);
         }
         group.check_for_twin(&mut self.host, now, from, &message);
         group.core.receive(now, from, message);

@@ -6,6 +6,10 @@ use raft_wal::{Entry, Wal};
 use crate::frame::{FrameBody, entries_cost};
 use crate::node::group::{Group, payload_bytes};
 use crate::node::host::{Host, Peer};
+use crate::send_queue::SMALL_BYTES;
+
+/// The largest append that may use the reserved part of a [crowded](Peer::is_crowded) queue.
+const IN_SYNC_BYTES: usize = 256 << 10;
 
 impl Group {
     /// Sends every follower the appends it is due, while its queue has room. Requests a read of the log for entries
@@ -18,10 +22,18 @@ impl Group {
         let mut followers = std::mem::take(&mut host.followers);
         followers.extend(self.core.peers());
         for to in followers.drain(..) {
-            while let Some((frames, room)) = host.peers.get(&to).map(Peer::room) {
+            let sent_before = sent;
+            while let Some(peer) = host.peers.get(&to) {
+                let is_crowded = peer.is_crowded;
+                let (frames, room) = peer.room();
+                let room = if is_crowded { room.min(IN_SYNC_BYTES) } else { room };
+
                 let (id, mut is_blocked, mut missing) = (self.id, frames == 0, None);
                 let find = |range: &TermRuns, max_bytes: u64| {
                     match wal.read_cached(id, range, max_bytes.min(room as u64)) {
+                        Ok(Some(found)) if is_crowded && (found.len() as u64) < range.len() => {
+                            is_blocked = true
+                        }
                         Ok(Some(found)) if entries_cost(&found) <= room => return Some(found),
                         Ok(Some(_)) => is_blocked = true,
                         // Entries that do not fit when they arrive would be read again and again.
@@ -40,6 +52,9 @@ impl Group {
                 }
                 if is_blocked && let Some(peer) = host.peers.get_mut(&to) {
                     peer.blocked.insert(self.id);
+                    if sent == sent_before {
+                        peer.next_in_turn.get_or_insert(self.id);
+                    }
                 }
                 let Some(bytes) = bytes else { break };
                 sent += bytes;
@@ -81,6 +96,7 @@ impl Group {
         // take all of its entries for committed.
         let votes = host.peers.get(&to).is_some_and(|peer| self.core.membership().is_voter(peer.replica));
         let (commit, mut needs_snapshot) = (self.core.commit(), false);
+        let is_probing = self.core.is_probing(to);
         let request = self.core.poll_append(to, |range, max_bytes| {
             needs_snapshot = range.before().index == LogIndex::ZERO && self.standings.newcomers.contains(&to);
             if needs_snapshot {
@@ -95,6 +111,9 @@ impl Group {
             } else {
                 find(&range.slice(range.before().index, commit).filter(|part| !part.is_empty())?, max_bytes)?
             };
+            if is_probing && entries_cost(&found) > SMALL_BYTES {
+                return None;
+            }
             if !votes {
                 keep_within(&mut found, allowance);
                 host.throttles.charge(self.id, to, payload_bytes(&found));

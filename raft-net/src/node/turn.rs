@@ -17,6 +17,8 @@ const SCRUB_REST: Duration = Duration::from_secs(24 * 60 * 60);
 impl Node {
     /// The time has come that [`Node::next_deadline`] named.
     pub fn tick(&mut self, now: Time) {
+        self.host.update_congestion(now);
+
         for _ in 0..GROUPS_AT_ONCE {
             let Some((at, id)) = self.timers.first().copied().filter(|(at, _)| *at <= now) else { break };
             self.timers.remove(&(at, id));
@@ -68,6 +70,7 @@ impl Node {
             self.forward_unheld(now);
         }
         self.send_announcements_and_questions();
+        self.host.send_barriers(now);
         self.begin_reads();
         self.continue_closing();
         self.continue_last_states(now);

@@ -7,7 +7,8 @@ use raft_core::NodeId;
 use crate::frame::Frame;
 use crate::metrics::load::Queue;
 use crate::node::Node;
-use crate::runtime::outbox::{Outbox, QUEUE_BYTES, QUEUE_FRAMES};
+use crate::runtime::outbox::Outbox;
+use crate::send_queue::{QUEUE_BYTES, QUEUE_FRAMES};
 
 #[derive(Default)]
 pub(crate) struct Connections {

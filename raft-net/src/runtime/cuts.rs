@@ -40,6 +40,8 @@ impl Cuts {
     }
 
     fn loses(&self, peer: NodeId, direction: Cut, frame: &Frame) -> bool {
-        self.0.get(&peer) == Some(&direction) && !matches!(frame.content, FrameBody::Ping { .. })
+        let is_sign_of_life =
+            || matches!(frame.content, FrameBody::Ping { .. }) || frame.content.barrier_token().is_some();
+        self.0.get(&peer) == Some(&direction) && !is_sign_of_life()
     }
 }

@@ -43,6 +43,8 @@ pub(crate) enum Event {
         /// Their part of the room for received frames, which becomes free when this is dropped.
         share: OwnedSemaphorePermit,
     },
+    /// So many more bytes of an incomplete frame have arrived.
+    Receiving { serial: u64, node: NodeId, bytes: usize },
     /// A connection is closed.
     Down { serial: u64, node: NodeId },
 }

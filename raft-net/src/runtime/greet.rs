@@ -24,7 +24,7 @@ use crate::runtime::acceptor::{Accepted, Source};
 use crate::runtime::event::Event;
 use crate::runtime::resolver::{ResolveError, Resolver};
 use crate::runtime::shared::Shared;
-use crate::runtime::stream::{Stream, StreamError};
+use crate::runtime::stream::{self, Stream, StreamError};
 use crate::runtime::transport::{CustomStream, ErasedConnector};
 
 /// How long a caller may take for its handshake.
@@ -121,7 +121,7 @@ async fn call_at(
 ) -> Result<(Stream, Hello), CallError> {
     let calling = async {
         let tcp = TcpStream::connect(address).await?;
-        tcp.set_nodelay(true)?;
+        stream::configure(&tcp)?;
         let stream = Stream::calling(tcp, expected, shared.certificates.as_deref()).await?;
         introduce(shared, stream, purpose).await
     };

@@ -13,7 +13,7 @@ use raft_core::{NodeId, ReplicaId};
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWriteExt};
 use tokio::runtime::Handle;
 use tokio::sync::mpsc::{self, error::TrySendError};
-use tokio::time::{Instant, sleep_until, timeout};
+use tokio::time::{Instant, sleep_until, timeout, timeout_at};
 use tokio_util::task::AbortOnDropHandle;
 
 use crate::codec::{DecodeError, Decoder};
@@ -23,9 +23,10 @@ use crate::runtime::event::Event;
 use crate::runtime::outbox::{Queue, Socket, Writers, outbox};
 use crate::runtime::shared::Shared;
 use crate::runtime::stream::Stream;
+use crate::transfer::{REPORT_INTERVAL, SLOWEST_RATE, longest_time};
 
-/// The longest time from the first to the last byte of a frame, and between two writes that make progress.
-const FRAME_TIME: Duration = Duration::from_secs(10);
+/// How far a read or a write may fall behind [`SLOWEST_RATE`], and the longest time between two writes that make progress.
+const GRACE: Duration = Duration::from_secs(10);
 
 /// Why a connection ended.
 #[derive(Debug, thiserror::Error)]
@@ -38,9 +39,9 @@ enum End {
     Replaced,
     #[error("nothing arrived for {0:?}")]
     Silent(Duration),
-    #[error("a frame was still incomplete {FRAME_TIME:?} after its first byte")]
-    HalfFrame,
-    #[error("the peer read nothing for {FRAME_TIME:?}")]
+    #[error("a frame moved at less than {SLOWEST_RATE} bytes per second")]
+    TooSlow,
+    #[error("the peer read nothing for {GRACE:?}")]
     Stuck,
     #[error("invalid frame: {0}")]
     Frame(#[from] DecodeError),
@@ -125,11 +126,36 @@ async fn exchange(
             count(&shared.counters.bad_bytes);
             tracing::warn!(%peer, %address, reason = %end, "close");
         }
-        End::HalfFrame | End::Silent(_) | End::Stuck => {
+        End::TooSlow | End::Silent(_) | End::Stuck => {
             count(&shared.counters.timeouts);
             tracing::warn!(%peer, %address, reason = %end, "close");
         }
         _ => tracing::info!(%peer, %address, reason = %end, "disconnected"),
+    }
+}
+
+/// The frame of which the decoder holds a part.
+struct IncompleteFrame {
+    deadline: Instant,
+    report_at: Instant,
+    unreported_bytes: usize,
+}
+
+impl IncompleteFrame {
+    fn new(now: Instant) -> Self {
+        Self { deadline: now + GRACE, report_at: now + REPORT_INTERVAL, unreported_bytes: 0 }
+    }
+
+    /// More bytes have arrived. Returns how many to report to the node, if a report is due.
+    fn grow(&mut self, now: Instant, bytes: usize) -> Option<usize> {
+        self.deadline = (self.deadline + longest_time(bytes)).min(now + GRACE);
+        self.unreported_bytes += bytes;
+        if now < self.report_at {
+            return None;
+        }
+
+        self.report_at = now + REPORT_INTERVAL;
+        Some(std::mem::take(&mut self.unreported_bytes))
     }
 }
 
@@ -143,12 +169,11 @@ async fn read_frames(
     let mut decoder = Decoder::new();
     let mut frames = Vec::new();
     let mut heard = Instant::now();
-    // When the incomplete frame in the decoder began.
-    let mut began: Option<Instant> = None;
+    let mut incomplete: Option<IncompleteFrame> = None;
     // Fires at or before the deadline. Each read moves the deadline, and the timer follows only when it fires.
     let mut timer = pin!(sleep_until(heard));
     loop {
-        let late = began.map(|began| began + FRAME_TIME);
+        let late = incomplete.as_ref().map(|frame| frame.deadline);
         let silence = shared.tolerated_silence();
         let deadline = late.map_or(heard + silence, |late| late.min(heard + silence));
         if deadline < timer.deadline() {
@@ -162,15 +187,15 @@ async fn read_frames(
                     timer.as_mut().reset(deadline);
                     continue;
                 }
-                return if deadline < heard + silence { End::HalfFrame } else { End::Silent(silence) };
+                return if deadline < heard + silence { End::TooSlow } else { End::Silent(silence) };
             }
         };
-        match received {
+        let bytes = match received {
             Ok(0) if decoder.is_between_frames() => return End::Closed,
             Ok(0) => return End::ClosedWithinFrame,
-            Ok(_) => {}
+            Ok(bytes) => bytes,
             Err(error) => return error.into(),
-        }
+        };
         let mut has_whole = false;
         let error = loop {
             match decoder.next_frame() {
@@ -197,9 +222,14 @@ async fn read_frames(
         // After the delivery, because the peer is not silent while this node is behind.
         heard = Instant::now();
         if decoder.is_between_frames() {
-            began = None;
-        } else if has_whole || began.is_none() {
-            began = Some(heard);
+            incomplete = None;
+        } else if let Some(frame) = incomplete.as_mut().filter(|_| !has_whole) {
+            if let Some(bytes) = frame.grow(heard, bytes) {
+                // If the node is behind, the next report follows in a moment.
+                let _ = shared.events.try_send(Event::Receiving { serial, node: peer, bytes });
+            }
+        } else {
+            incomplete = Some(IncompleteFrame::new(heard));
         }
     }
 }
@@ -235,12 +265,19 @@ async fn write_frames(mut queue: Queue) -> End {
 async fn write_pieces(socket: &mut Socket, pieces: &[Bytes]) -> Result<(), End> {
     let mut slices: Vec<IoSlice<'_>> = pieces.iter().map(|piece| IoSlice::new(piece)).collect();
     let mut rest = &mut slices[..];
+    let deadline = Instant::now() + GRACE + longest_time(pieces.iter().map(Bytes::len).sum());
+
     while !rest.is_empty() {
-        match timeout(FRAME_TIME, socket.write_vectored(rest)).await.map_err(|_| End::Stuck)?? {
+        if Instant::now() > deadline {
+            return Err(End::TooSlow);
+        }
+
+        match timeout(GRACE, socket.write_vectored(rest)).await.map_err(|_| End::Stuck)?? {
             0 => return Err(io::Error::from(io::ErrorKind::WriteZero).into()),
             written => IoSlice::advance_slices(&mut rest, written),
         }
     }
-    // An encrypted connection may still hold the last bytes.
-    Ok(timeout(FRAME_TIME, socket.flush()).await.map_err(|_| End::Stuck)??)
+
+    // An encrypted connection may still hold the last bytes, and a stream of the application may hold all of them.
+    Ok(timeout_at(deadline, socket.flush()).await.map_err(|_| End::TooSlow)??)
 }

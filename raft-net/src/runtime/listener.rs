@@ -21,7 +21,7 @@ use crate::runtime::event::Event;
 use crate::runtime::greet;
 use crate::runtime::link;
 use crate::runtime::shared::Shared;
-use crate::runtime::stream::Stream;
+use crate::runtime::stream::{self, Stream};
 
 /// The most accepted connections at a time, inclusive, with or without a complete handshake.
 pub(crate) const MAX_CONNECTIONS: usize = 1024;
@@ -74,7 +74,7 @@ pub(super) async fn listen(mut acceptor: Acceptor, shared: Arc<Shared>) {
 
 async fn serve(shared: &Arc<Shared>, accepted: Accepted, from: Source, stranger: Option<Place>) {
     if let Accepted::Tcp(tcp) = &accepted
-        && let Err(error) = tcp.set_nodelay(true)
+        && let Err(error) = stream::configure(tcp)
     {
         tracing::debug!(%from, %error, "cannot set TCP_NODELAY");
     }

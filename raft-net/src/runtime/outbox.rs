@@ -3,33 +3,22 @@
 //! While the connection's writer is idle, a turn collects its small frames and writes them itself, without waiting. All else
 //! goes through a queue to the writer. A writer on an I/O thread also gets the small frames of a busy turn.
 //!
-//! The queue has two lanes, so that votes, heartbeats and answers don't wait behind megabytes of entries. All frames of a group
-//! stay in order: a heartbeat that overtakes its group's entries would look like a gap in the log.
-//!
-//! It is bounded in frames and in bytes. If it is full, further frames are dropped, and Raft sends them again.
+//! A [`SendQueue`] decides in which order the queued frames leave.
 
-use std::collections::{HashMap, VecDeque};
 use std::pin::Pin;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::task::{Context, Poll, Waker};
 
 use bytes::Bytes;
-use raft_core::GroupId;
+
 use tokio::io::AsyncWrite;
 use tokio::sync::Notify;
 
 use crate::codec::{EncodeError, encode, encode_into};
-use crate::frame::{Frame, FrameBody};
+use crate::frame::Frame;
 use crate::metrics::counters::{Counters, count};
+use crate::send_queue::{SMALL_BYTES, SendQueue};
 
-/// The most frames in the queue.
-pub(crate) const QUEUE_FRAMES: usize = 4096;
-/// The most frames including pings. Other nodes take a node for dead whose pings are dropped.
-const QUEUE_FRAMES_AND_PINGS: usize = QUEUE_FRAMES + 64;
-/// The most bytes in the queue, as [`Frame::cost`] counts them. An empty queue takes a frame of any size.
-pub(crate) const QUEUE_BYTES: usize = 32 << 20;
-/// A frame that costs more waits with the large ones.
-const SMALL_BYTES: usize = 16 << 10;
 /// The writer takes frames until it has this many frames or bytes.
 const WRITE_FRAMES: usize = 256;
 const WRITE_BYTES: usize = 256 << 10;
@@ -60,13 +49,7 @@ struct State {
     socket: Option<Socket>,
     /// What the socket did not take from a turn. It goes first, and counts as one frame.
     rest: Option<Bytes>,
-    small: VecDeque<Frame>,
-    large: VecDeque<Frame>,
-    /// How many frames of each group are in `large`.
-    groups: HashMap<GroupId, usize>,
-    /// The frames that are not written yet, and their cost.
-    frames: usize,
-    bytes: usize,
+    frames: SendQueue,
     /// Whether to wake the node's task once at least half of the queue is free.
     is_watched: bool,
     /// Whether the driver has dropped its end.
@@ -119,24 +102,6 @@ pub(crate) fn outbox(
     (Outbox { channel, collected: Vec::new(), collected_frames: 0, has_work: false, writers }, queue)
 }
 
-impl State {
-    fn is_half_full(&self) -> bool {
-        self.frames > QUEUE_FRAMES / 2 || self.bytes > QUEUE_BYTES / 2
-    }
-
-    /// Small frames come first.
-    fn next_frame(&mut self) -> Option<Frame> {
-        self.small.pop_front().or_else(|| {
-            let frame = self.large.pop_front()?;
-            match self.groups.get_mut(&frame.group) {
-                Some(count @ 2..) => *count -= 1,
-                _ => drop(self.groups.remove(&frame.group)),
-            }
-            Some(frame)
-        })
-    }
-}
-
 impl Channel {
     fn state(&self) -> MutexGuard<'_, State> {
         self.state.lock().unwrap_or_else(PoisonError::into_inner)
@@ -164,24 +129,9 @@ impl Outbox {
         }
 
         self.hand_over_collected(self.writers == Writers::TurnsAndTask);
-        let mut state = self.channel.state();
-        let has_room = match frame.content {
-            FrameBody::Ping { .. } => state.frames < QUEUE_FRAMES_AND_PINGS,
-            _ => state.frames < QUEUE_FRAMES && (state.bytes == 0 || state.bytes + cost <= QUEUE_BYTES),
-        };
-        if !has_room {
-            return false;
-        }
-        state.frames += 1;
-        state.bytes += cost;
-        if cost > SMALL_BYTES || state.groups.contains_key(&frame.group) {
-            *state.groups.entry(frame.group).or_default() += 1;
-            state.large.push_back(frame);
-        } else {
-            state.small.push_back(frame);
-        }
-        self.has_work = true;
-        true
+        let is_queued = self.channel.state().frames.offer(frame);
+        self.has_work |= is_queued;
+        is_queued
     }
 
     fn may_collect(&self, cost: usize) -> bool {
@@ -221,7 +171,8 @@ impl Outbox {
 
             // An encrypted connection may still hold the last bytes.
             if !rest.is_empty() || !matches!(socket.as_mut().poll_flush(context), Poll::Ready(Ok(()))) {
-                (state.rest, state.frames, state.bytes) = (Some(Bytes::copy_from_slice(rest)), 1, rest.len());
+                state.rest = Some(Bytes::copy_from_slice(rest));
+                state.frames.reserve(rest.len());
                 self.has_work = true;
             }
         }
@@ -232,14 +183,13 @@ impl Outbox {
     /// of it is.
     pub(crate) fn room(&self) -> (usize, usize) {
         let mut state = self.channel.state();
-        state.is_watched |= state.is_half_full();
-        (QUEUE_FRAMES.saturating_sub(state.frames), QUEUE_BYTES.saturating_sub(state.bytes))
+        state.is_watched |= state.frames.is_half_full();
+        state.frames.room()
     }
 
     /// The frames and the bytes in the queue.
     pub(crate) fn queued(&self) -> (usize, usize) {
-        let state = self.channel.state();
-        (state.frames, state.bytes)
+        self.channel.state().frames.queued()
     }
 }
 
@@ -256,7 +206,7 @@ impl Queue {
         let (socket, rest) = loop {
             {
                 let mut state = self.channel.state();
-                if state.frames > 0 {
+                if state.frames.queued().0 > 0 {
                     break (state.socket.take()?, state.rest.take());
                 } else if state.is_closed {
                     return None;
@@ -267,7 +217,7 @@ impl Queue {
         let (mut frames, mut bytes) = rest.as_ref().map_or((0, 0), |rest| (1, rest.len()));
         let mut pieces = Vec::from_iter(rest.filter(|rest| !rest.is_empty()));
         while frames < WRITE_FRAMES && bytes < WRITE_BYTES {
-            let Some(frame) = self.channel.state().next_frame() else { break };
+            let Some(frame) = self.channel.state().frames.next_frame() else { break };
             frames += 1;
             bytes += frame.cost();
             match encode(&frame) {
@@ -281,9 +231,10 @@ impl Queue {
     /// These frames are written.
     pub(crate) fn written(&self, Taken { socket, frames, bytes, .. }: Taken) {
         let mut state = self.channel.state();
-        (state.socket, state.frames, state.bytes) =
-            (Some(socket), state.frames - frames, state.bytes - bytes);
-        if !state.is_half_full() && std::mem::take(&mut state.is_watched) {
+        state.socket = Some(socket);
+        state.frames.written(frames, bytes);
+
+        if !state.frames.is_half_full() && std::mem::take(&mut state.is_watched) {
             self.wake.notify_one();
         }
     }
@@ -299,11 +250,13 @@ impl Drop for Queue {
 #[cfg(test)]
 mod tests {
     use futures_util::FutureExt;
-    use raft_core::NodeId;
+    use raft_core::{GroupId, NodeId};
     use tokio::io::{AsyncReadExt, DuplexStream};
 
     use super::*;
+    use crate::frame::FrameBody;
     use crate::request::{Origin, RequestId};
+    use crate::send_queue::{QUEUE_BYTES, QUEUE_FRAMES};
 
     fn submit(bytes: usize) -> Frame {
         let origin = Origin { node: NodeId::new(1), boot: 1 };
@@ -386,7 +339,7 @@ mod tests {
 
     #[test]
     fn frames_stay_whole_and_in_order_wherever_the_socket_stops_taking_bytes() {
-        let frames = [submit(30), ping(), submit(20_000), ping()];
+        let frames = [submit(30), ping(), submit(20_000), submit(0)];
         for room in 1..200 {
             let (mut outbox, mut queue, mut theirs) = connection(room);
             assert!(frames.iter().all(|frame| outbox.offer(frame.clone())));
@@ -437,21 +390,12 @@ mod tests {
     }
 
     #[test]
-    fn small_frames_overtake_large_ones_of_other_groups_only() {
-        let (mut outbox, mut queue, _theirs) = connection(1);
-        let frames =
-            [of(1, submit(20_000)), of(2, submit(30_000)), of(2, ping()), of(3, ping()), of(1, ping())];
-        assert!(frames.iter().all(|frame| outbox.offer(frame.clone())));
-        assert!(write(&mut queue) == encoded(&[3, 0, 1, 2, 4].map(|nth| frames[nth].clone())));
-    }
-
-    #[test]
     fn a_group_is_small_again_once_its_large_frames_are_on_their_way() {
         let (mut outbox, mut queue, _theirs) = connection(1);
         outbox.offer(submit(300_000));
-        outbox.offer(of(1, submit(20_000)));
         write(&mut queue);
-        outbox.offer(ping());
-        assert!(write(&mut queue) == encoded(&[ping(), of(1, submit(20_000))]));
+        outbox.offer(of(1, submit(20_000)));
+        outbox.offer(submit(0));
+        assert!(write(&mut queue) == encoded(&[submit(0), of(1, submit(20_000))]));
     }
 }

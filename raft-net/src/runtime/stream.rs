@@ -17,6 +17,17 @@ use crate::handshake::RefusalReason;
 use crate::runtime::transport::CustomStream;
 use crate::tls::certificates::{self, Certificates};
 
+/// Sets the options of a socket to another node.
+pub(crate) fn configure(tcp: &TcpStream) -> io::Result<()> {
+    // Frames cannot overtake each other in the kernel, so the kernel gets few unsent bytes. This does not limit the bytes in flight.
+    #[cfg(target_os = "linux")]
+    if let Err(error) = socket2::SockRef::from(tcp).set_tcp_notsent_lowat(256 << 10) {
+        tracing::debug!(%error, "cannot set TCP_NOTSENT_LOWAT");
+    }
+
+    tcp.set_nodelay(true)
+}
+
 /// A connection to another node.
 pub(crate) enum Stream {
     /// Without certificates.

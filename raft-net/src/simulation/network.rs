@@ -7,6 +7,10 @@
 //!
 //! The network only tells what happens when. The event queue of the cluster calls it back at that time.
 
+mod uplink;
+
+pub use self::uplink::Uplink;
+use self::uplink::{Sender, Unsent};
 use super::{Micros, Rng};
 use crate::frame::{Frame, FrameBody};
 
@@ -41,6 +45,10 @@ pub enum Event {
     Deliver { pair: usize, epoch: u64, direction: usize, life: u64, frame: Box<Frame> },
     /// A frame of a broken connection arrives after all.
     Late { to: usize, life: u64, frame: Box<Frame> },
+    /// A host with a limited rate has sent some more bytes.
+    Transmit { host: usize },
+    /// A part of a frame arrives.
+    Receiving { pair: usize, epoch: u64, direction: usize, bytes: usize },
 }
 
 #[derive(Debug, Default)]
@@ -53,6 +61,8 @@ struct Lane {
     cuts: u32,
     cut: u64,
     held: Vec<(u64, Box<Frame>)>,
+    /// Only if the sender has a limited rate.
+    unsent: Option<Unsent>,
 }
 
 #[derive(Debug)]
@@ -87,6 +97,11 @@ pub struct Network {
     pairs: Vec<Pair>,
     /// The life of the process on each host; `None` while it is down.
     lives: Vec<Option<u64>>,
+    senders: Vec<Sender>,
+    /// What each latency has beyond the plan.
+    distance: Micros,
+    /// The cost of all frames that have left their hosts.
+    pub sent_bytes: u64,
     /// New events for the queue of the cluster.
     pub upcoming: Vec<(Micros, Event)>,
 }
@@ -103,7 +118,16 @@ impl Network {
             is_dialing: false,
         };
         let pairs = (0..hosts).flat_map(|a| (a + 1..hosts).map(move |b| pair(a, b))).collect();
-        Self { plan, rng, pairs, lives: vec![None; hosts], upcoming: Vec::new() }
+        Self {
+            plan,
+            rng,
+            pairs,
+            lives: vec![None; hosts],
+            senders: vec![Sender::default(); hosts],
+            distance: 0,
+            sent_bytes: 0,
+            upcoming: Vec::new(),
+        }
     }
 
     /// The number of pairs of hosts.
@@ -123,7 +147,12 @@ impl Network {
 
     fn latency(&mut self) -> Micros {
         let NetworkPlan { latency, spread, has_tail, .. } = self.plan;
-        if has_tail { self.rng.tailed(latency, spread) } else { self.rng.between(latency, latency + spread) }
+        let drawn = if has_tail {
+            self.rng.tailed(latency, spread)
+        } else {
+            self.rng.between(latency, latency + spread)
+        };
+        self.distance + drawn
     }
 
     fn dial(&mut self, pair: usize, at: Micros) {
@@ -229,8 +258,9 @@ impl Network {
         self.mend_all(now);
     }
 
-    /// Ends all cuts.
+    /// Ends all cuts and limits.
     pub fn mend_all(&mut self, now: Micros) {
+        self.lift_limits();
         for at in 0..self.pairs.len() {
             self.pairs[at].refused = 0;
             let [a, b] = self.pairs[at].hosts;
@@ -243,12 +273,25 @@ impl Network {
 
     /// A host sends a frame to another one.
     pub fn send(&mut self, now: Micros, from: usize, to: usize, frame: Frame) {
-        let (Some(at), Some(life)) = (self.find(from, to), self.lives[to]) else { return };
-        let pair = &mut self.pairs[at];
+        let Some(at) = self.find(from, to) else { return };
+        let pair = &self.pairs[at];
         let direction = usize::from(from > to);
         if !pair.is_up || pair.told[direction] != pair.epoch {
             return; // The connection is gone.
         }
+
+        match self.senders[from].uplink {
+            Some(uplink) => self.enqueue(now, at, direction, uplink, frame),
+            None => self.depart(now, at, direction, frame),
+        }
+    }
+
+    /// The last byte of a frame leaves its host.
+    fn depart(&mut self, now: Micros, at: usize, direction: usize, frame: Frame) {
+        let pair = &mut self.pairs[at];
+        let Some(life) = self.lives[pair.hosts[1 - direction]] else { return };
+        self.sent_bytes += frame.cost() as u64;
+
         let lane = &mut pair.lanes[direction];
         lane.frames += 1;
         lane.bytes += payload_bytes(&frame);
@@ -260,12 +303,17 @@ impl Network {
     }
 
     fn fly(&mut self, now: Micros, at: usize, direction: usize, life: u64, frame: Box<Frame>) {
+        let epoch = self.pairs[at].epoch;
+        let arrives = self.arrival(now, at, direction);
+        self.upcoming.push((arrives, Event::Deliver { pair: at, epoch, direction, life, frame }));
+    }
+
+    /// When bytes arrive that leave now.
+    fn arrival(&mut self, now: Micros, at: usize, direction: usize) -> Micros {
         let latency = self.latency();
-        let pair = &mut self.pairs[at];
-        let epoch = pair.epoch;
-        let lane = &mut pair.lanes[direction];
+        let lane = &mut self.pairs[at].lanes[direction];
         lane.last = (now + latency).max(lane.last + 1);
-        self.upcoming.push((lane.last, Event::Deliver { pair: at, epoch, direction, life, frame }));
+        lane.last
     }
 
     /// One end dials. `can_answer` tells which hosts have a running process.
@@ -288,6 +336,7 @@ impl Network {
         for end in [0, 1] {
             let lane = &mut pair.lanes[1 - end];
             (lane.last, lane.frames, lane.bytes) = (knows[end], 0, 0);
+            lane.unsent = None;
             self.upcoming.push((knows[end], Event::Up { pair: at, epoch, end }));
         }
     }

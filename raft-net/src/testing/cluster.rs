@@ -20,6 +20,7 @@ use crate::disk_machine::{self, DiskMachine};
 use crate::node::{Caller, Health, Mutant};
 use crate::outcome::{Consistency, Refusal, RequestError};
 use crate::simulation::Micros;
+use crate::simulation::network::Uplink;
 use crate::state_machine::{self, StateMachine};
 use crate::versions::{Codec, decode_answer};
 
@@ -198,6 +199,13 @@ impl<C: Serialize + DeserializeOwned, A: Serialize + DeserializeOwned, V: Partia
             Step::Restore(node) => self.world.restore(self.host(node)),
             Step::RestoreInPlace(node) => self.world.restore_in_place(self.host(node)),
             Step::FoundAgain(node) => self.world.found_again(self.host(node)),
+            Step::LimitRate(node, rate) => {
+                let host = self.host(node);
+                self.world.network.limit(host, Uplink::with_rate(rate));
+            }
+            Step::RoundTrip(millis) => {
+                self.world.network.set_round_trip(millis.saturating_mul(1_000).min(SETTLE_MAX))
+            }
         }
     }
 
@@ -289,6 +297,18 @@ impl<C: Serialize + DeserializeOwned, A: Serialize + DeserializeOwned, V: Partia
     /// The node that leads in the highest term. `None` if none serves.
     pub fn leader(&self) -> Option<u64> {
         self.world.leader().map(|host| host as u64 + 1)
+    }
+
+    /// The highest term among the running nodes. Each election raises the term.
+    pub fn term(&self) -> u64 {
+        let cores =
+            (0..self.world.hosts.len()).filter_map(|host| self.world.node(host)?.core(self.world.group()));
+        cores.map(|core| core.hard_state().term.as_u64()).max().unwrap_or(0)
+    }
+
+    /// How many bytes the nodes have sent to each other so far, approximately.
+    pub fn sent_bytes(&self) -> u64 {
+        self.world.network.sent_bytes
     }
 
     /// Ends all faults, replaces lost disks, waits until all calls have ended and all nodes have caught up, and checks all that has happened. Returns

@@ -29,7 +29,8 @@
 //! ```
 //!
 //! [`deployment_steps`] also changes the members, loses disks, slows loads down and upgrades nodes. [`all_steps`] adds backups,
-//! other groups, remote commands, priorities and observers. [`Cluster::invariant`] checks your own rule after each entry, and [`Cluster::history`] returns what the clients have seen.
+//! other groups, remote commands, priorities and observers. [`slow_links`] limits the network.
+//! [`Cluster::invariant`] checks your own rule after each entry, and [`Cluster::history`] returns what the clients have seen.
 //!
 //! The cluster runs one group at a time: at first the root group, and another one after [`Step::NewGroup`] or [`Step::Restore`].
 //! It does not simulate damaged disks, or the files of a [`DiskMachine`](crate::DiskMachine).
@@ -52,7 +53,7 @@ pub use cluster::{Call, Cluster};
 pub use history::{Called, Operation};
 pub use program::Program;
 pub use proptest;
-pub use step::{Step, all_steps, changes, deployment_steps, faults, operations, steps};
+pub use step::{Step, all_steps, changes, deployment_steps, faults, operations, slow_links, steps};
 pub use violation::Violation;
 
 #[doc(hidden)]

@@ -89,6 +89,11 @@ pub enum Step<C> {
     /// A mistake: the network heals, the node loses its disk, and then it tries to found the group again. Does nothing in the root
     /// group, and unless the other voters can replace the node.
     FoundAgain(u64),
+    /// Until [`Step::Heal`], the node sends at most so many bytes per second, to all peers together. The library needs 125,000 for
+    /// each peer.
+    LimitRate(u64, u64),
+    /// Until [`Step::Heal`], each round trip takes so many milliseconds longer.
+    RoundTrip(u64),
 }
 
 /// Draws `len` steps for a cluster of `nodes`: commands, reads, the passing of time, and [`faults`].
@@ -129,6 +134,15 @@ pub fn faults<C: Clone + Debug + 'static>(nodes: u64) -> impl Strategy<Value = S
     ]
 }
 
+/// Draws a sending rate of 1 to 20 Mbit/s for each peer of a node, or a round trip of up to 200 ms.
+pub fn slow_links<C: Clone + Debug + 'static>(nodes: u64) -> impl Strategy<Value = Step<C>> {
+    let peers = nodes.saturating_sub(1).max(1);
+    prop_oneof![
+    3 => (1..=nodes, 125_000..2_500_000_u64).prop_map(move |(node, rate)| Step::LimitRate(node, rate * peers)),
+    1 => (0..=200_u64).prop_map(Step::RoundTrip),
+    ]
+}
+
 /// Like [`steps`], and also with [`changes`].
 pub fn deployment_steps<C: Clone + Debug + 'static>(
     nodes: u64,
@@ -152,7 +166,7 @@ pub fn changes<C: Clone + Debug + 'static>(nodes: u64) -> impl Strategy<Value = 
     ]
 }
 
-/// Like [`deployment_steps`], and also with [`operations`] and remote commands: everything that the kit simulates.
+/// Like [`deployment_steps`], and also with [`operations`] and remote commands: everything but [`slow_links`].
 pub fn all_steps<C: Clone + Debug + 'static>(
     nodes: u64,
     commands: impl Strategy<Value = C> + 'static,

@@ -295,6 +295,16 @@ impl<V> World<V> {
                 }
             }
             Event::Network(E::Late { .. }) => {}
+            Event::Network(E::Transmit { host }) => {
+                self.network.on_transmit(now, host);
+                self.input(host, |_, _| {});
+            }
+            Event::Network(E::Receiving { pair, epoch, direction, bytes }) => {
+                if let Some((host, peer)) = self.network.on_receiving(pair, epoch, direction) {
+                    let peer = self.hosts[peer].id.node;
+                    self.input(host, |node, now| node.receiving(now, peer, bytes));
+                }
+            }
         }
     }
 
@@ -338,6 +348,9 @@ impl<V> World<V> {
             *has_applied |= applied > LogIndex::ZERO;
             *has_lost_state &= applied == LogIndex::ZERO;
             self.history.saw(host, *life, applied, || replica.view());
+        }
+        for room in self.network.rooms(host) {
+            node.send_capacity(NodeId::new(room.to as u64 + 1), room.frames, room.bytes);
         }
         node.pump(now);
         let era = self.history.era_mut();

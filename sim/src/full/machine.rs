@@ -142,6 +142,8 @@ pub(crate) struct Machine {
     mutant: Option<Mutant>,
     /// The snapshot before the next one, for a mutant.
     older: Mutex<Vec<u8>>,
+    /// So many zeros make each snapshot larger.
+    pub(crate) ballast: usize,
 }
 
 impl Machine {
@@ -162,6 +164,7 @@ impl Machine {
             is_restored: false,
             mutant,
             older: Mutex::default(),
+            ballast: 0,
         }
     }
 
@@ -262,8 +265,10 @@ impl LogMachine for Machine {
             let written = if before.is_empty() { whole } else { before };
             return Some(Box::new(move |out| out.write_all(&written)));
         }
+        let ballast = vec![0; self.ballast];
         Some(Box::new(move |out| {
             out.write_all(&state)?;
+            out.write_all(&ballast)?;
             write(out)
         }))
     }
@@ -273,7 +278,7 @@ impl LogMachine for Machine {
     }
 
     fn restore(&mut self, state: &mut dyn Read) -> Result<(), CannotApply> {
-        let mut head = [0; Reply::BYTES + 8];
+        let mut head = vec![0; Reply::BYTES + 8 + self.ballast];
         state.read_exact(&mut head).map_err(|error| CannotApply(format!("no state: {error}")))?;
         let (reply, mut history) = Reply::decode(&head).ok_or_else(|| CannotApply("no state".to_string()))?;
         (self.index, self.history) = (reply.index, history.get_u64_le());

@@ -39,6 +39,7 @@ impl RunOptions {
         match self.chosen_workload() {
             Workload::Applications | Workload::Compaction => plan,
             Workload::Lanes => plan.with_lanes(),
+            Workload::SlowLinks => plan.with_slow_links(seed),
             Workload::Moves => plan.with_managers(seed),
             Workload::Transactions => plan.with_transactions(seed),
             Workload::ConsumerProtocol => plan.with_subscribers(),

@@ -31,6 +31,8 @@ pub enum Workload {
     Links,
     /// Brokers back up partitions to a bucket
     Buckets,
+    /// Large commands and snapshots cross slow links, at first without any other fault
+    SlowLinks,
 }
 
 /// A part of a workload that only some seeds run, unless a mutant needs that part.
@@ -79,6 +81,7 @@ impl Workload {
             21 if is_below_ranges => Self::Lanes,
             27 if is_below_ranges => Self::Shares,
             29 if is_below_ranges => Self::Buckets,
+            31 if is_below_ranges => Self::SlowLinks,
             _ if seed.is_multiple_of(2) => Self::Compaction,
             _ => Self::Applications,
         }
@@ -96,7 +99,7 @@ impl Workload {
 
     /// The fewest hosts that can run this workload. Fewer hosts run [`Workload::Applications`] instead.
     pub fn min_nodes(self) -> usize {
-        if self == Self::Moves { 3 } else { 1 }
+        if matches!(self, Self::Moves | Self::SlowLinks) { 3 } else { 1 }
     }
 }
 

@@ -59,7 +59,7 @@ impl Group {
 
     /// Compares the members, if this replica leads. Returns whether others are behind now than before.
     fn compare(&mut self, host: &Host, now: Time) -> bool {
-        self.unfit.retain(|_, said| now.since(*said) < UNFIT_FOR);
+        self.unfit.retain(|node, said| now.since(*said) < UNFIT_FOR + host.extension(*node));
         let committed = std::mem::replace(&mut self.compared, self.core.commit());
         let (core, membership) = (&self.core, self.core.membership());
         let lacks = |node| core.matched(node).is_none_or(|matched| matched < committed);

@@ -7,7 +7,7 @@
 //! - A node **lives** while it is connected and pings. Each connection counts as a new life, because a process that has
 //!   restarted always has a new one.
 //! - A node is **silent** when its connection is closed, or when ten pings are missing, or more if it has been slow for
-//!   a while. A node whose disk hangs does not ping.
+//!   a while or its link is [congested](super::congestion). A node whose disk hangs does not ping.
 //! - A leader that steps down **withdraws**, because followers may sleep that rely on it. Its node tells the other nodes
 //!   of the group with every ping, until each has confirmed that it knows. After a transfer, the successor first gets
 //!   the time for its election.
@@ -21,6 +21,7 @@ use raft_wal::DiskRoom;
 use crate::frame::FrameBody;
 use crate::node::group::Group;
 use crate::node::host::{Host, Peer};
+use crate::node::limits::PING_INTERVAL;
 use crate::node::peer::neighbours::{Neighbour, Withdrawal};
 use crate::node::peer::standing_state::Standing;
 use crate::node::{GROUPS_AT_ONCE, Node};
@@ -75,7 +76,8 @@ impl Node {
         self.host.forget_leader(peer.node);
         self.connections += 1;
         let life = BootId::new(self.connections);
-        self.host.peers.insert(peer.node, Peer::new(peer, life, self.host.led.clone()));
+        let state = Peer::new(now, peer, life, self.host.led.clone(), self.options.raft.election_timeout);
+        self.host.peers.insert(peer.node, state);
         // The first frame says whether this disk has room: the peer may soon lead with the votes of this node.
         self.ping_one(peer);
         if let Some(root) = self.groups.get_mut(&GroupId::ROOT) {
@@ -168,7 +170,11 @@ impl Node {
         let mut silent = Vec::new();
         for (node, peer) in &mut self.host.peers {
             peer.missing_pings = peer.missing_pings.saturating_add(1);
-            if !peer.is_silent && peer.missing_pings >= self.host.delays.tolerated_pings(*node) {
+            let queued = (peer.congestion.extension().as_millis() / PING_INTERVAL.as_millis()) as u32;
+
+            if !peer.is_silent
+                && peer.missing_pings.saturating_sub(queued) >= self.host.delays.tolerated_pings(*node)
+            {
                 peer.is_silent = true;
                 tracing::warn!(peer = %node, "the peer is connected, but sends no pings");
                 silent.push(*node);

@@ -4,7 +4,7 @@
 //! |---|---|
 //! | `liveness.rs`, `neighbours.rs`, `campaigns.rs`, `campaign_queue.rs` | which nodes live, so that idle groups can sleep; who campaigns when a node dies |
 //! | `throttles.rs` | how fast learners receive their logs |
-//! | `delays.rs`, `stretch.rs` | how slow the peers are, and how far that stretches timeouts |
+//! | `delays.rs`, `congestion.rs`, `stretch.rs` | how slow the peers and their links are, and how far that stretches timeouts |
 //! | `removed.rs` | telling a replica that it was removed while it was away |
 //! | `progress.rs`, `behind.rs` | asking the other members how far they are; telling all nodes who is behind |
 //! | `commits.rs` | asking the leader to tell commits at once |
@@ -20,6 +20,7 @@ mod behind;
 pub(super) mod campaign_queue;
 mod campaigns;
 mod commits;
+pub(super) mod congestion;
 pub(super) mod delays;
 pub(super) mod freshness;
 pub(super) mod heard;

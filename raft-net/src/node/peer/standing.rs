@@ -114,8 +114,11 @@ impl Group {
     /// Forgets what has not been repeated. A replica that does not lead forgets everything.
     pub(in crate::node) fn expire_standings(&mut self, host: &mut Host, now: Time) {
         let is_leader = self.is_leader();
-        let old =
-            self.standings.others.iter().filter(|(_, (at, _))| !is_leader || now.since(*at) >= SAID_FOR);
+        let old = self
+            .standings
+            .others
+            .iter()
+            .filter(|(node, (at, _))| !is_leader || now.since(*at) >= SAID_FOR + host.extension(**node));
         for node in old.map(|(node, _)| *node).collect::<Vec<_>>() {
             self.take_standing(host, now, node, Standing::USUAL);
         }

@@ -1,8 +1,8 @@
-//! Sends the probes that measure [delays](super::delays), and stretches the timeouts of groups and connections by them.
+//! Measures [delays](super::delays) and [congestion](super::congestion), and adapts the timeouts of groups and connections to them.
 
 use std::time::Duration;
 
-use raft_core::{GroupId, RoleKind, Time};
+use raft_core::{GroupId, NodeId, RoleKind, Time};
 
 use crate::node::Node;
 use crate::node::group::Group;
@@ -23,10 +23,56 @@ impl Group {
             self.stretch = self.stretch.max(UNOPPOSED_STRETCH);
         }
         self.core.stretch_timeouts(self.stretch);
+
+        if host.is_congested || self.is_extended {
+            let extension = match state.leader {
+                Some(leader) if leader == host.id => self.core.peers().map(|node| host.extension(node)).max(),
+                // A leader that has announced its withdrawal sends no more heartbeats.
+                Some(leader) if host.leaders.contains_key(&self.id) => Some(host.extension(leader)),
+                _ => None,
+            };
+            self.is_extended = extension > Some(Duration::ZERO);
+            self.core.extend_timeouts(extension.unwrap_or_default());
+        }
+    }
+}
+
+impl Host {
+    /// How much longer than usual a timer waits for this node.
+    pub(in crate::node) fn extension(&self, node: NodeId) -> Duration {
+        self.peers.get(&node).map_or(Duration::ZERO, |peer| peer.congestion.extension())
+    }
+
+    /// Whether a reply is lost that `node` would have sent by `due`. If not, ask again in a moment.
+    pub(in crate::node) fn is_reply_lost(&mut self, now: Time, node: NodeId, due: Time) -> bool {
+        self.peers.get_mut(&node).map_or(now >= due, |peer| peer.is_reply_lost(now, due))
+    }
+
+    pub(in crate::node) fn update_congestion(&mut self, now: Time) {
+        self.is_congested = false;
+        for peer in self.peers.values_mut() {
+            self.is_congested |= !peer.congestion.update(now).is_zero();
+        }
+    }
+
+    pub(in crate::node) fn send_barriers(&mut self, now: Time) {
+        let due =
+            self.peers.iter_mut().filter_map(|(to, peer)| Some((*to, peer.congestion.poll_barrier(now)?)));
+        for (to, barrier) in due.collect::<Vec<_>>() {
+            self.send(GroupId::ROOT, to, barrier);
+        }
     }
 }
 
 impl Node {
+    /// So many more bytes of an incomplete frame have arrived from a node. Report that about every 50 ms. Without these reports, a
+    /// frame that takes longer than an election timeout looks like silence.
+    pub fn receiving(&mut self, now: Time, from: NodeId, bytes: usize) {
+        if let Some(peer) = self.host.peers.get_mut(&from) {
+            peer.congestion.arrived(now, bytes);
+        }
+    }
+
     pub(in crate::node) fn probe_delays(&mut self, now: Time) {
         self.host.delays.is_enabled = self.groups.len() >= MANY_GROUPS;
         for (to, probe) in self.host.delays.on_ping(now) {

@@ -21,6 +21,7 @@ use crate::node::storage::state_work::{self, Task};
 use crate::node::{ENDS_WITH_GROUP, Node, limits};
 use crate::outcome::{Outcome, Refusal, UnknownReason};
 use crate::request::{self, Origin, RequestId};
+use crate::transfer::longest_time;
 use crate::versions::Stored;
 
 /// The most bytes of commands that wait in a group until a worker has checked them, besides one of any size.
@@ -127,7 +128,7 @@ impl Node {
         }
         // The command has ended already if the group was fenced while it was appended.
         if let Some(pending) = self.host.requests.command_mut(ticket) {
-            pending.holder = Some(Holder { leader, term, confirmed: now });
+            pending.holder = Some(Holder { leader, term, confirmed: now, is_appended: false });
         }
     }
 
@@ -146,9 +147,18 @@ impl Node {
 
     /// Gives every request that no leader has to the present one, and plans the next attempt.
     pub(in crate::node) fn forward_unheld(&mut self, now: Time) {
-        let resend_after = limits::RESEND_AFTER.as_micros() as u64;
-        let stale = Time::from_micros(now.as_micros().saturating_sub(resend_after));
-        for (ticket, group) in self.host.requests.unheld(now, stale, self.me.node) {
+        let is_lost = |holder: Holder, bytes: usize| {
+            let due = holder.confirmed.after(limits::RESEND_AFTER);
+            let Some(peer) = self.host.peers.get_mut(&holder.leader) else {
+                return holder.leader != self.me.node && now > due;
+            };
+
+            // The leader replicates the command over links that this node cannot see.
+            let is_replicating = holder.is_appended && holder.confirmed >= peer.connected_at;
+            peer.is_reply_lost(now, if is_replicating { due.after(longest_time(bytes)) } else { due })
+        };
+
+        for (ticket, group) in self.host.requests.unheld(now, is_lost) {
             if self.host.requests.query_mut(ticket).is_some() {
                 self.confirm_read(now, ticket, group);
             } else if self.host.requests.command_mut(ticket).is_some() {
@@ -280,7 +290,7 @@ impl Node {
         let pending = self.host.requests.command_mut(ticket).expect("the command is pending");
         let Some(holder) = pending.holder.as_mut().filter(|holder| holder.leader == from) else { return };
         match taken {
-            Taken::Appended => holder.confirmed = now,
+            Taken::Appended => *holder = Holder { confirmed: now, is_appended: true, ..*holder },
             Taken::NotLeader => pending.holder = None,
             Taken::Overloaded => pending.back_off(now, limits::RETRY_INTERVAL),
             Taken::UnknownCommand => {

@@ -91,6 +91,8 @@ pub(crate) struct Holder {
     pub(crate) term: Term,
     /// When the command was forwarded, or when the leader last said that it has it.
     pub(crate) confirmed: Time,
+    /// Whether the leader has said so.
+    pub(crate) is_appended: bool,
 }
 
 impl Command {
@@ -366,16 +368,19 @@ impl Requests {
         !self.forwardable.is_empty()
     }
 
-    /// The requests to forward now, because no leader has them. A leader other than `me` loses a command
-    /// that it has not confirmed since `stale`: a frame may be lost. Sending a command twice is safe, because it keeps
-    /// its request id.
-    pub(crate) fn unheld(&mut self, now: Time, stale: Time, me: NodeId) -> Vec<(Ticket, GroupId)> {
+    /// The requests to forward now, because no leader has them. `is_lost` gets the holder and the size of a command, and
+    /// says whether a frame may be lost. Sending a command twice is safe, because it keeps its request id.
+    pub(crate) fn unheld(
+        &mut self,
+        now: Time,
+        mut is_lost: impl FnMut(Holder, usize) -> bool,
+    ) -> Vec<(Ticket, GroupId)> {
         let mut unheld = Vec::new();
         for ticket in &self.forwardable {
             let pending = self.pending.get_mut(ticket).expect(INDEXED);
             let is_unheld = match &mut pending.kind {
                 Kind::Command(command) => {
-                    if command.holder.is_some_and(|holder| holder.leader != me && holder.confirmed < stale) {
+                    if command.holder.is_some_and(|holder| is_lost(holder, command.command.len())) {
                         command.take_back();
                     }
                     command.holder.is_none() && command.not_before <= now
@@ -482,7 +487,7 @@ mod tests {
         let mut sent_at = Vec::new();
         for millis in (0..5_000).step_by(50) {
             let now = Time::ZERO.after(Duration::from_millis(millis));
-            for _ in requests.unheld(now, Time::ZERO, me) {
+            for _ in requests.unheld(now, |_, _| false) {
                 sent_at.push(millis);
                 requests.command_mut(ticket).unwrap().back_off(now, interval);
             }

@@ -21,8 +21,9 @@ use crate::frame::FrameBody;
 use crate::node::Node;
 use crate::node::group::{Group, HoleRepair};
 use crate::node::host::Host;
+use crate::node::limits::RETRY_INTERVAL;
 
-/// How long to wait for an answer before another member is asked.
+/// How long to wait for an answer before another member is asked, unless the answer may still be under way.
 const RETRY: Duration = Duration::from_millis(300);
 /// How often to look whether the new file has replaced the damaged one.
 const REPLACED: Duration = Duration::from_millis(10);
@@ -108,6 +109,13 @@ impl Group {
             // The answer comes back to `take_own`.
             return self.read_for_repair(host, now, wal, None, missing);
         }
+        if let Some((asked, due)) = hole_repair.asked.zip(hole_repair.reply_due)
+            && !host.is_reply_lost(now, asked, due)
+        {
+            self.hole_repair = Some(HoleRepair { retry_at: Some(now.after(RETRY_INTERVAL)), ..*hole_repair });
+            return;
+        }
+
         let has_others = self.others().next().is_some();
         let is_alone =
             !has_others && self.former.is_empty() && self.core.membership().is_member(self.core.me());
@@ -128,8 +136,9 @@ impl Group {
         if let Some(to) = next.copied() {
             host.send(self.id, to, FrameBody::EntriesRequest { terms: missing });
         }
+        let reply_due = Some(now.after(RETRY));
         self.hole_repair =
-            Some(HoleRepair { is_lost: true, asked: next.copied(), retry_at: Some(now.after(RETRY)) });
+            Some(HoleRepair { is_lost: true, asked: next.copied(), reply_due, retry_at: reply_due });
     }
 
     /// Requests a state after the damaged segments of a replica that continues, because a restart could not replay them.
@@ -194,7 +203,8 @@ impl Group {
         if is_next && !terms.is_empty() && missing.first_conflict(terms).is_none() {
             // Ask the same member again, once the log has taken these.
             let before = NodeId::new(from.as_u64().saturating_sub(1));
-            *hole_repair = HoleRepair { is_lost: false, asked: Some(before), retry_at: Some(now) };
+            *hole_repair =
+                HoleRepair { is_lost: false, asked: Some(before), reply_due: None, retry_at: Some(now) };
             host.batch.mend(self.id, entries);
         }
     }

@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeSet, VecDeque};
 
-use raft_core::{LogId, LogIndex, Membership, NodeId, Snapshot, Time};
+use raft_core::{LogId, LogIndex, Membership, NodeId, Snapshot, Term, Time};
 use raft_wal::{StateFile, StateWriter};
 
 use crate::machine::WriteState;
@@ -59,6 +59,8 @@ pub(crate) struct Snapshots {
     /// The followers for which this replica has tried to hand leadership over, because it has no fit state to offer.
     pub(super) passed_on: BTreeSet<NodeId>,
     pub(super) incoming: Option<Incoming>,
+    /// A transfer whose sender has stopped answering. It resumes if that leader offers the same state again.
+    pub(super) interrupted: Option<Incoming>,
     /// Until then, a disk that is nearly full fetches no state: the last one was too large for it.
     pub(super) too_large_until: Time,
     /// A state that has arrived. The core is about to put it in the place of the log.
@@ -82,12 +84,16 @@ impl std::fmt::Debug for Captured {
 pub(super) struct Incoming {
     pub(super) from: NodeId,
     pub(super) last: LogId,
+    /// The term in which the transfer began. Another leader, or a restarted one, may have other bytes for the same state.
+    pub(super) term: Term,
     /// Whether the log has the entries after it. Then the state does not replace the whole log.
     pub(super) is_in_log: bool,
     pub(super) stage: Stage,
     /// The bytes that have arrived.
     pub(super) offset: u64,
     pub(super) attempts: u32,
+    /// When the reply to the last attempt is due.
+    pub(super) reply_due: Time,
     /// When to ask for the next part, perhaps again. `None` while one is written.
     pub(super) ask_at: Option<Time>,
 }
@@ -124,9 +130,12 @@ impl Snapshots {
         self.incoming.as_ref().and_then(|incoming| incoming.ask_at)
     }
 
-    /// Begins to install a state that the leader offers.
-    pub(crate) fn offered(&mut self, from: NodeId, snapshot: Snapshot) {
-        self.incoming = Some(Incoming::new(from, snapshot, false));
+    /// Begins or resumes the transfer of a state that the leader of `term` offers.
+    pub(crate) fn offered(&mut self, from: NodeId, term: Term, snapshot: Snapshot) {
+        let is_same = |it: &Incoming| it.term == term && it.last == snapshot.last && !it.is_in_log;
+        let resumed = self.interrupted.take().filter(is_same).map(|it| Incoming { attempts: 0, ..it });
+
+        self.incoming = Some(resumed.unwrap_or_else(|| Incoming::new(from, term, snapshot, false)));
     }
 
     /// The state that replaces the log, if it ends with `last`.
@@ -138,8 +147,13 @@ impl Snapshots {
 }
 
 impl Incoming {
-    pub(super) fn new(from: NodeId, Snapshot { last, membership }: Snapshot, is_in_log: bool) -> Self {
+    pub(super) fn new(
+        from: NodeId,
+        term: Term,
+        Snapshot { last, membership }: Snapshot,
+        is_in_log: bool,
+    ) -> Self {
         let (stage, ask_at) = (Stage::Offered(membership), Some(Time::ZERO));
-        Self { from, last, is_in_log, stage, offset: 0, attempts: 0, ask_at }
+        Self { from, last, term, is_in_log, stage, offset: 0, attempts: 0, reply_due: Time::ZERO, ask_at }
     }
 }

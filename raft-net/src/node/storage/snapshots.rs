@@ -19,22 +19,25 @@
 //! of it back, and so does an application that asks for it. A [trimmed](super::trimming) log takes more states, and
 //! on a disk that is nearly full it does not keep a second one.
 
+use std::collections::BTreeMap;
 use std::time::Duration;
 
-use raft_core::{LogId, LogIndex, NodeId, Snapshot, Time};
+use raft_core::{GroupId, LogId, LogIndex, NodeId, Snapshot, Time};
 use raft_wal::{DiskRoom, Entry, EntryKind, Payload, StateFile, StateId, Wal};
 
 use crate::frame::{FrameBody, StatePiece};
 use crate::metrics::counters::count;
+use crate::node::Node;
 use crate::node::group::Group;
 use crate::node::host::Host;
+use crate::node::limits::RETRY_INTERVAL;
 use crate::node::mutant::Mutant;
 use crate::node::storage::load::Loaded;
 use crate::node::storage::snapshot_state::{Incoming, Snapshots, Stage};
 use crate::node::storage::state_work::{Finished, Kind, Purpose, Task};
 use crate::outcome::{Outcome, UnknownReason};
 
-/// How long to wait for a part of a state before asking again.
+/// How long to wait for a part of a state before asking again, unless the part may still be under way.
 const RETRY: Duration = Duration::from_millis(300);
 /// How often to ask for a part before giving up. The leader then offers a state again.
 const ATTEMPTS: u32 = 10;
@@ -44,6 +47,16 @@ const TOO_LARGE_PAUSE: Duration = Duration::from_secs(30);
 const SMALL_STATE_BYTES: u64 = 1024 * 1024;
 /// There it takes one only to give back at least so many bytes of log.
 const WORTH_DROPPING_BYTES: u64 = 64 * 1024;
+
+impl Node {
+    /// See [`NodeHandle::incoming_snapshots`](crate::NodeHandle::incoming_snapshots).
+    pub fn incoming_snapshots(&self) -> BTreeMap<GroupId, u64> {
+        self.groups
+            .values()
+            .filter_map(|group| Some((group.id, group.snapshots.incoming.as_ref()?.offset)))
+            .collect()
+    }
+}
 
 impl Group {
     pub(crate) fn state_purpose(&self, kind: Kind) -> Purpose {
@@ -93,6 +106,11 @@ impl Group {
         if !self.snapshots.wanted.is_empty() {
             self.offer_states(host, now, wal);
         }
+        self.snapshots.interrupted.take_if(|it| {
+            it.term != self.core.hard_state().term
+                || it.last.index <= self.core.commit()
+                || room != DiskRoom::Enough
+        });
         if self.snapshots.next_deadline().is_some_and(|at| at <= now) {
             self.ask_for_state(host, now, wal, room);
         }
@@ -378,7 +396,13 @@ impl Group {
         if room != DiskRoom::Enough && !(makes_room && may_fit) {
             return self.wait_for_room(host, now);
         }
-        incoming.ask_at = Some(now.after(RETRY));
+        if incoming.attempts > 0 && !host.is_reply_lost(now, incoming.from, incoming.reply_due) {
+            incoming.ask_at = Some(now.after(RETRY_INTERVAL));
+            return;
+        }
+
+        incoming.reply_due = now.after(RETRY);
+        incoming.ask_at = Some(incoming.reply_due);
         if let Stage::Offered(membership) = &incoming.stage {
             if host.states.contains(purpose) {
                 return; // An earlier state is still being written.
@@ -399,7 +423,8 @@ impl Group {
         }
         incoming.attempts += 1;
         if incoming.attempts > ATTEMPTS {
-            return self.abandon_state(host, now);
+            self.snapshots.interrupted = self.abandon_state(host, now);
+            return;
         }
         let (from, last, offset) = (incoming.from, incoming.last, incoming.offset);
         host.send(self.id, from, FrameBody::StateRequest { last, offset });
@@ -423,12 +448,14 @@ impl Group {
         self.drain(host, now, Vec::new());
     }
 
-    fn abandon_state(&mut self, host: &mut Host, now: Time) {
-        if let Some(Incoming { from, last, .. }) = self.snapshots.incoming.take() {
-            tracing::warn!(group = %self.id, %from, %last, "the snapshot did not arrive");
-            self.core.snapshot_failed(last);
-            self.drain(host, now, Vec::new());
-        }
+    /// Ends the transfer, and returns it.
+    fn abandon_state(&mut self, host: &mut Host, now: Time) -> Option<Incoming> {
+        let incoming = self.snapshots.incoming.take()?;
+        tracing::warn!(group = %self.id, from = %incoming.from, last = %incoming.last, "the snapshot did not arrive");
+
+        self.core.snapshot_failed(incoming.last);
+        self.drain(host, now, Vec::new());
+        Some(incoming)
     }
 
     /// The next part of a state has arrived.
@@ -448,7 +475,7 @@ impl Group {
         let (content, is_last) = match piece {
             StatePiece::Next(content) if !content.is_empty() => (content, false),
             StatePiece::Last(content) => (content, true),
-            StatePiece::Next(_) | StatePiece::Missing => return self.abandon_state(host, now),
+            StatePiece::Next(_) | StatePiece::Missing => return drop(self.abandon_state(host, now)),
         };
         match std::mem::replace(&mut incoming.stage, Stage::Writing) {
             Stage::Waiting(writer) => {
@@ -501,7 +528,9 @@ impl Group {
             && self.includes(last)
             && let Some(membership) = self.core.membership_at(last.index).cloned()
         {
-            self.snapshots.incoming = Some(Incoming::new(from, Snapshot { last, membership }, true));
+            let term = self.core.hard_state().term;
+            self.snapshots.interrupted = None;
+            self.snapshots.incoming = Some(Incoming::new(from, term, Snapshot { last, membership }, true));
         }
     }
 

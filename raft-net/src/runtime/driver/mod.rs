@@ -311,6 +311,11 @@ impl Driver {
             }
             Event::Up { serial, peer, outbox } => self.connected(serial, peer, outbox),
             Event::Down { serial, node } => self.disconnected(serial, node),
+            Event::Receiving { serial, node, bytes } => {
+                if self.connections.is_present(node, serial) {
+                    self.node.receiving(self.now(), node, bytes);
+                }
+            }
             Event::Frames { serial, frames, share: _share } => {
                 frames.into_iter().for_each(|frame| self.on_frame(serial, frame));
             }

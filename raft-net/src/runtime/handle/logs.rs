@@ -189,6 +189,11 @@ impl NodeHandle {
         self.look(|node, _| node.damaged_segments()).await.unwrap_or_default()
     }
 
+    /// The groups that are receiving a snapshot on this node, each with the bytes that have arrived.
+    pub async fn incoming_snapshots(&self) -> BTreeMap<GroupId, u64> {
+        self.look(|node, _| node.incoming_snapshots()).await.unwrap_or_default()
+    }
+
     /// The most bytes of commands and batches that wait for the node: see [`NodeBuilder::queue_bytes`](crate::NodeBuilder::queue_bytes).
     pub fn queue_bytes(&self) -> usize {
         self.inbox.bytes()

@@ -5,6 +5,7 @@ use raft_net::sans_io::Frame;
 use raft_net::simulation::network::{self, Room};
 
 use super::{Cluster, members};
+use crate::full::mutant::Mutant;
 use crate::full::trace;
 use crate::invariant::Checked;
 
@@ -53,10 +54,24 @@ impl Cluster {
                 self.deliver(to, *frame, "late<")
             }
             E::Late { .. } => Ok(()),
+            E::Transmit { host } => {
+                self.network.on_transmit(now, host);
+                if self.hosts[host].paused_until > now { Ok(()) } else { self.settle(host) }
+            }
+            E::Receiving { .. } if self.mutant == Some(Mutant::PartialFrameIgnored) => Ok(()),
+            E::Receiving { pair, epoch, direction, bytes } => {
+                let Some((host, peer)) = self.network.on_receiving(pair, epoch, direction) else {
+                    return Ok(());
+                };
+                let node = self.hosts[peer].id();
+                let Some(process) = &mut self.hosts[host].process else { return Ok(()) };
+                process.node.receiving(process.clock(now), node, bytes);
+                self.settle(host)
+            }
         }
     }
 
-    fn make_room(&mut self, room: Option<Room>) {
+    pub(super) fn make_room(&mut self, room: Option<Room>) {
         let Some(room) = room else { return };
         let peer = self.hosts[room.to].id();
         if let Some(process) = &mut self.hosts[room.at].process {
@@ -69,6 +84,9 @@ impl Cluster {
         let from = frame.from;
         let group = Some(frame.group);
         self.summary.delivered += 1;
+        if let Some(links) = &mut self.slow_links {
+            links.traffic.delivered(&frame);
+        }
         let fingerprint = trace::fingerprint(&frame);
         let node = self.hosts[host].id().as_u64();
         self.trace
@@ -89,6 +107,7 @@ impl Cluster {
         self.oracle.sent(replica.node, &frame)?;
         let Some(frame) = members::as_sent(frame, self.mutant) else { return Ok(()) };
         if let Some(to) = self.hosts.iter().position(|host| host.id() == to) {
+            self.watch_slow_link(at, &frame);
             self.network.send(now, at, to, frame);
         }
         Ok(())

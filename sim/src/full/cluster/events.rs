@@ -55,6 +55,8 @@ pub(super) enum Event {
     /// The managers look at the brokers.
     Manage,
     Look,
+    /// The next step of the checks on slow links.
+    SlowLinks,
     /// The task of a coordinator runs.
     Coordinate {
         host: usize,

@@ -123,7 +123,11 @@ impl Cluster {
         let is_shared = self.shares.partition == Some(group);
         let app = if is_shared { with_ledger(app.host(self.mutant)) } else { app.host(self.mutant) };
         let readers = app.readers.clone();
-        let machine = Machine::new(group, app, observations, self.mutant);
+        let mut machine = Machine::new(group, app, observations, self.mutant);
+        if let Some(links) = self.plan.slow_links.as_ref().filter(|_| group == GroupId::ROOT) {
+            machine.ballast = links.largest;
+        }
+
         let machine: Box<dyn LogMachine> = if has_worker {
             Box::new(WithWorker::new(machine, database, self.mutant))
         } else {

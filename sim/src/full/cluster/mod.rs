@@ -33,9 +33,11 @@ mod share_host;
 mod share_steps;
 mod share_workers;
 mod shares;
+mod slow_links;
 mod subscriber_requests;
 mod subscribers;
 mod tasks;
+mod traffic;
 mod transactions;
 mod txn_host;
 mod txn_requests;
@@ -74,6 +76,7 @@ pub use healing::MIN_STEPS;
 use managers::Managers;
 use share_expiry::IdleShares;
 use shares::Shares;
+use slow_links::SlowLinks;
 use subscribers::Subscribers;
 use tasks::{Place, Task};
 use transactions::Transactions;
@@ -109,6 +112,8 @@ pub(crate) struct Cluster {
     shares: Shares,
     subscribers: Subscribers,
     idle_shares: IdleShares,
+    /// `Some` until the checks on slow links have ended.
+    slow_links: Option<SlowLinks>,
     summary: Summary,
 }
 
@@ -174,6 +179,7 @@ impl Cluster {
             shares,
             subscribers: Subscribers::new(seed, options.has_parts()),
             idle_shares: IdleShares::new(seed, options.has_idle_shares()),
+            slow_links: plan.slow_links.clone().map(SlowLinks::new),
             plan,
             summary,
         }
@@ -190,10 +196,11 @@ impl Cluster {
             let at = self.process.below(50_000);
             self.schedule(at, Event::Boot { host, fuse: None, death: Death::Kill });
         }
-        for action in std::mem::take(&mut self.plan.actions) {
-            self.schedule(action.at, Event::Fault(action.fault));
+        if self.slow_links.is_some() {
+            return self.schedule(0, Event::SlowLinks);
         }
-        self.schedule(100_000, Event::Client);
+
+        self.start_faults_and_clients();
         self.start_consumers();
         self.start_shares();
         if self.plan.has_transactions() {
@@ -210,6 +217,15 @@ impl Cluster {
         if self.managers.is_some() {
             self.schedule(500_000, Event::Manage);
         }
+    }
+
+    fn start_faults_and_clients(&mut self) {
+        for action in std::mem::take(&mut self.plan.actions) {
+            self.schedule(self.now + action.at, Event::Fault(action.fault));
+        }
+
+        self.plan.faults_until += self.now;
+        self.schedule(self.now + 100_000, Event::Client);
     }
 
     fn run_to_end(mut self) -> Summary {
@@ -270,9 +286,10 @@ impl Cluster {
             Event::Network(network::Event::Up { pair, end, .. } | network::Event::Down { pair, end, .. }) => {
                 Some(self.network.hosts(*pair)[*end])
             }
-            Event::Network(network::Event::Deliver { pair, direction, .. }) => {
-                Some(self.network.hosts(*pair)[1 - *direction])
-            }
+            Event::Network(
+                network::Event::Deliver { pair, direction, .. }
+                | network::Event::Receiving { pair, direction, .. },
+            ) => Some(self.network.hosts(*pair)[1 - *direction]),
             Event::Network(network::Event::Late { to, .. }) => Some(*to),
             _ => None,
         }
@@ -312,6 +329,7 @@ impl Cluster {
             Event::Operate => self.operate(),
             Event::Manage => self.manage(),
             Event::Look => self.look(),
+            Event::SlowLinks => self.step_slow_links(),
             Event::Coordinate { host, life, group } => self.coordinate(host, life, group),
             Event::Clean { host, life, group } => self.clean(host, life, group),
             Event::Upload { host, life, group } => self.upload(host, life, group),

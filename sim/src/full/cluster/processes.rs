@@ -129,6 +129,10 @@ impl Cluster {
     fn step(&mut self, at: usize) -> Checked<u64> {
         let mut count = 0;
         loop {
+            for room in self.network.rooms(at) {
+                self.make_room(Some(room));
+            }
+
             let Some(process) = &mut self.hosts[at].process else { return Ok(count) };
             process.node.pump(process.clock(self.now));
             self.observe(at)?;

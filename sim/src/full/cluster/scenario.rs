@@ -42,6 +42,7 @@ pub(super) fn calm_plan(nodes: usize) -> Plan {
         actions: Vec::new(),
         membership_requests: Vec::new(),
         broker_events: Vec::new(),
+        slow_links: None,
     }
 }
 

@@ -526,4 +526,24 @@ mutants! {
     LastSnapshotsNotSynced = 220, "last snapshots not synced",
         workload: Applications, invariant: "L11",
         origin: "Pillai et al., All File Systems Are Not Created Equal (OSDI 2014)";
+
+    /// Only a complete frame is a sign of life, so followers campaign while a large record arrives.
+    PartialFrameIgnored = 221, "partial frame ignored",
+        workload: SlowLinks, invariant: "X35", origin: "the design of slow links";
+
+    /// A leader takes a frame for delivered once the frame is sent, and steps down while its append is under way.
+    SentMeansArrived = 222, "sent frame taken for arrived",
+        workload: SlowLinks, invariant: "X35", origin: "the design of slow links";
+
+    /// A follower asks for a piece of a snapshot again after a fixed time, and the copies fill the link.
+    PieceRequestedAgain = 223, "piece requested after a fixed time",
+        workload: SlowLinks, invariant: "X36", origin: "etcd-io/etcd#3568";
+
+    /// A node forwards a command again after a fixed time, although the first copy is under way.
+    CommandForwardedAgain = 224, "command forwarded after a fixed time",
+        workload: SlowLinks, invariant: "X36", origin: "the design of slow links";
+
+    /// All groups share one long queue, so a record waits for the backlog of a follower that catches up.
+    OneLongQueue = 225, "one long queue",
+        workload: SlowLinks, invariant: "X37", origin: "redpanda-data/redpanda#9718";
 }

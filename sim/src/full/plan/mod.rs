@@ -5,6 +5,7 @@
 
 mod broker_events;
 mod membership_requests;
+mod slow_links;
 mod subscribers;
 mod transactions;
 
@@ -19,6 +20,7 @@ use crate::rng::{Rng, Stream};
 
 pub(crate) use broker_events::{BrokerEvent, MANAGERS};
 pub(crate) use membership_requests::MembershipRequest;
+pub(crate) use slow_links::SlowLinksPlan;
 pub(crate) use transactions::{COORDINATOR, OFFSETS, PARTITIONS};
 
 /// Simulated microseconds.
@@ -175,6 +177,8 @@ pub(crate) struct Plan {
     pub(crate) membership_requests: Vec<MembershipRequest>,
     /// What happens to brokers, in this order. Empty unless managers move partitions.
     pub(crate) broker_events: Vec<BrokerEvent>,
+    /// If the links are slow, the times of the faults count from the end of the checks on those links.
+    pub(crate) slow_links: Option<SlowLinksPlan>,
 }
 
 impl Plan {
@@ -269,6 +273,7 @@ impl Plan {
             actions,
             membership_requests,
             broker_events: Vec::new(),
+            slow_links: None,
         }
     }
 }
