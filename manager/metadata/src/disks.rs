@@ -94,6 +94,8 @@ pub struct DiskReport {
     pub other_size: u64,
     /// The managers' unfinished moves of the partitions that this broker leads.
     pub copies: Vec<UnfinishedCopy>,
+    /// The snapshots that this broker is receiving, each with the bytes that have arrived.
+    pub incoming: Vec<(GroupId, u64)>,
 }
 
 impl DiskReport {
@@ -108,7 +110,13 @@ impl DiskReport {
         sizes.sort_unstable();
 
         copies.truncate(MAX_COPIES);
-        Self { usage, sizes, other_size, copies }
+        Self { usage, sizes, other_size, copies, incoming: Vec::new() }
+    }
+
+    /// Adds the first 64 of these incoming snapshots.
+    #[must_use]
+    pub fn with_incoming(self, incoming: impl IntoIterator<Item = (GroupId, u64)>) -> Self {
+        Self { incoming: incoming.into_iter().take(MAX_COPIES).collect(), ..self }
     }
 
     fn listed(&self, group: GroupId) -> Option<u64> {

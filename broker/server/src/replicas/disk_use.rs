@@ -34,7 +34,7 @@ pub(crate) async fn report(client: &ManagerClient, registry: &Registry) -> Optio
         let brokers = metadata.brokers().map(|broker| broker.id()).collect();
         handle.report_to(brokers, Alerts { disk, ..Alerts::default() }.encode()).await;
     }
-    Some(report)
+    Some(report.with_incoming(handle.incoming_snapshots().await))
 }
 
 /// The move of a partition, if the managers began it. A user's reassignment is for the user to cancel.

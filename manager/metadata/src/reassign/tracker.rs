@@ -54,8 +54,11 @@ struct Copying {
     before: Option<BrokerId>,
     /// Whether it was stuck on another broker, too.
     is_second: bool,
-    /// The last entry that it had, and for how long it has had no more.
+    /// The last entry that the copy had.
     last: LogIndex,
+    /// The most bytes of a snapshot that the copy has received since that entry.
+    received: u64,
+    /// For how long neither has grown.
     quiet: Duration,
     /// Whether the disk of `to` is full, or about to be.
     is_full: bool,
@@ -70,6 +73,7 @@ impl Copying {
             before: None,
             is_second: false,
             last: LogIndex::ZERO,
+            received: 0,
             quiet: Duration::ZERO,
             is_full: false,
             voter: None,
@@ -254,11 +258,16 @@ impl MoveTracker {
             let progress = said.get(&(*group, copying.to));
             let last = progress.map_or(LogIndex::ZERO, |progress| progress.last);
             let was_stuck = copying.is_stuck();
-            if last > copying.last || self.away.contains_key(&copying.to) {
+            let mut incoming =
+                self.disks.reports().get(&copying.to).into_iter().flat_map(|report| &report.incoming);
+            let received = incoming.find(|(of, _)| of == group).map_or(0, |(_, bytes)| *bytes);
+
+            if last > copying.last || received > copying.received || self.away.contains_key(&copying.to) {
                 copying.quiet = Duration::ZERO;
             } else if is_led(*group) {
                 copying.quiet += elapsed.min(MAX_STEP);
             }
+            copying.received = if last > copying.last { 0 } else { received.max(copying.received) };
             copying.last = last.max(copying.last);
             copying.is_full =
                 progress.is_some_and(|it| !it.has_room) || self.disks.exceeds(copying.to, CRITICAL);
@@ -423,6 +432,24 @@ mod tests {
         let away = BTreeMap::from([(one, seconds(0)), (two, seconds(1) + MAX_STEP)]);
         assert_eq!(look(&[], seconds(3600)), away);
         assert!(look(&[one, two], seconds(1)).is_empty());
+    }
+
+    #[test]
+    fn a_copy_is_not_stuck_while_its_snapshot_grows() {
+        let metadata = apply_all(&[register(1)]);
+        let broker = NodeId::new(1);
+        let group = GroupId::new(1, 1);
+        let mut tracker = MoveTracker::new(seconds(300));
+        tracker.moving.insert(group, Copying::new(broker));
+
+        let stuck_at = (1..2_000).find(|second: &u64| {
+            let space = raft_net::Space { free: 1 << 40, total: 1 << 40 };
+            let report =
+                DiskReport::new(space, Vec::new(), Vec::new()).with_incoming([(group, 1_000.min(*second))]);
+            tracker.hear_disks(&metadata, [(broker, report)].into(), seconds(1));
+            !tracker.hear(&Answers::new(), seconds(1), |_| true).is_empty()
+        });
+        assert_eq!(stuck_at, Some(1_300));
     }
 
     #[test]
