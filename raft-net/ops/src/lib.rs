@@ -26,4 +26,5 @@ pub mod ready;
 pub mod rounds;
 pub mod table;
 pub mod task;
+pub mod transfer;
 pub mod unlisted;
