@@ -9,6 +9,7 @@ use std::time::Duration;
 
 use async_trait::async_trait;
 use bytes::Bytes;
+use flotilla_ops::transfer::Deadline;
 use tokio::sync::Semaphore;
 
 use super::{Listed, Store, StoreError};
@@ -18,6 +19,9 @@ const UNFINISHED: &str = ".unfinished";
 const ABANDONED: Duration = Duration::from_secs(24 * 3600);
 /// The most requests at a time. A mount that hangs must not occupy all the threads that consumers need for their reads.
 const MAX_REQUESTS: usize = 16;
+/// How long a read may make no progress, and the steps in which it shows progress.
+const READ_RESERVE: Duration = Duration::from_secs(60);
+const READ_BYTES: u64 = 128 << 10;
 
 #[derive(Debug)]
 pub(super) struct Directory {
@@ -73,15 +77,17 @@ impl Store for Directory {
     }
 
     async fn get(&self, key: &str, range: Range<u64>) -> Result<Bytes, StoreError> {
-        self.at(key, move |path| {
-            let mut file = File::open(path)?;
-            let length = range.end.min(file.metadata()?.len()).saturating_sub(range.start);
-            let mut bytes = Vec::with_capacity(length as usize);
-            file.seek(SeekFrom::Start(range.start))?;
-            file.take(length).read_to_end(&mut bytes)?;
-            Ok(bytes.into())
+        let deadline = Deadline::after(READ_RESERVE, READ_RESERVE);
+        let progress = deadline.clone();
+        let reading = self.at(key, move |path| read(path, range, &progress));
+
+        deadline.watch(reading).await.unwrap_or_else(|| {
+            let root = self.root.display();
+            let bytes = deadline.moved_bytes();
+            Err(StoreError::Unavailable(format!(
+                "a read from {root} stalled after {bytes} bytes: check the mount"
+            )))
         })
-        .await
     }
 
     async fn list(&self, folder: &str) -> Result<Vec<Listed>, StoreError> {
@@ -115,6 +121,19 @@ impl Store for Directory {
 
 fn or_nothing<T: Default>(done: Result<T, StoreError>) -> Result<T, StoreError> {
     done.or_else(|error| if error == StoreError::Absent { Ok(T::default()) } else { Err(error) })
+}
+
+fn read(path: &Path, range: Range<u64>, deadline: &Deadline) -> io::Result<Bytes> {
+    let mut file = File::open(path)?;
+    let length = range.end.min(file.metadata()?.len()).saturating_sub(range.start);
+    file.seek(SeekFrom::Start(range.start))?;
+
+    let mut rest = file.take(length);
+    let mut bytes = Vec::with_capacity(length as usize);
+    while let read @ 1.. = rest.by_ref().take(READ_BYTES).read_to_end(&mut bytes)? {
+        deadline.advance(read);
+    }
+    Ok(bytes.into())
 }
 
 /// The disks may drop the records after this, so the file and its name must survive a power cut.

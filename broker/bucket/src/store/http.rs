@@ -1,41 +1,56 @@
-//! Sends one request over a pooled connection, with limits on its time and on the size of the response. It follows no redirect.
+//! Sends one request over a pooled connection, until it completes or stalls. It limits the size of the response, and follows no
+//! redirect.
 
 use std::error::Error;
 use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use flotilla_ops::pool::Pool;
+use flotilla_ops::pool::{Connector, Pool};
+use flotilla_ops::transfer::{Deadline, MIN_RATE, Metered, SENDING_RESERVE};
 use http_body_util::BodyExt;
-use hyper::body::Body;
+use hyper::body::{Body, Incoming};
 use hyper::header::PROXY_AUTHORIZATION;
 use hyper::{Response, StatusCode, Uri};
 use hyper_util::client::legacy;
 use object_store::client::{HttpRequest, HttpRequestBody};
+use tokio::time::Instant;
 
 use super::connector::{Tls, connector, is_https};
 use super::error::{StoreError, causes};
 use super::proxy::Proxies;
 
-/// A request may take this long, and one second more for each `SLOWEST_RATE` bytes.
+/// How long a server may take to begin its response. The body of a request earns more time.
 pub(super) const TIMEOUT: Duration = Duration::from_secs(10);
-const SLOWEST_RATE: usize = 256 << 10;
+/// How long a download may pause. On a congested link, TCP can starve one connection for many seconds.
+const DOWNLOAD_RESERVE: Duration = Duration::from_secs(30);
 /// This much of a body is always read, so that an error response is complete.
 const ERROR_BYTES: usize = 16 << 10;
 /// The most memory that a `Content-Length` can reserve before the bytes arrive.
 const RESERVED_MAX: usize = 64 << 20;
 
+/// Why a request has no complete response.
+enum Failure {
+    Broken(String),
+    NoResponse { waited: Duration },
+    UploadStalled { bytes: usize },
+    DownloadStalled { bytes: usize },
+}
+
 #[derive(Clone, Debug)]
 pub(super) struct Http {
-    client: Pool<HttpRequestBody>,
+    client: Pool<Metered<HttpRequestBody>>,
     proxies: Arc<Proxies>,
 }
 
 impl Http {
     pub(super) fn new(tls: Tls, proxies: Proxies) -> Self {
         let proxies = Arc::new(proxies);
-        let client = connector(tls, proxies.clone()).into_pool();
-        Self { client, proxies }
+        Self::over(connector(tls, proxies.clone()), proxies)
+    }
+
+    pub(super) fn over(connector: Connector, proxies: Arc<Proxies>) -> Self {
+        Self { client: connector.into_pool(), proxies }
     }
 
     /// Stops reading the body of the response once it is longer than `expected`. The caller must check for that.
@@ -54,21 +69,21 @@ impl Http {
             request.headers_mut().insert(PROXY_AUTHORIZATION, password.clone());
         }
 
-        let bytes = request.body().content_length().saturating_add(expected);
-        let limit = TIMEOUT + Duration::from_secs((bytes / SLOWEST_RATE) as u64);
-        let exchange = self.exchange(request, expected.max(ERROR_BYTES));
-
-        let failure = match tokio::time::timeout(limit, exchange).await {
-            Ok(Ok(response)) if response.status() == StatusCode::PROXY_AUTHENTICATION_REQUIRED => {
+        let failure = match self.exchange(request, expected.max(ERROR_BYTES)).await {
+            Ok(response) if response.status() == StatusCode::PROXY_AUTHENTICATION_REQUIRED => {
                 return Err(needs_login(&server, "HTTP_PROXY"));
             }
             // hyper does not export the type of this error.
-            Ok(Err(failure)) if one_line(&*failure).contains("proxy authorization required") => {
+            Err(Failure::Broken(why)) if why.contains("proxy authorization required") => {
                 return Err(needs_login(&server, "HTTPS_PROXY"));
             }
-            Ok(Ok(response)) => return Ok(response),
-            Ok(Err(failure)) => format!("cannot reach {server}: {}", one_line(&*failure)),
-            Err(_) => format!("{server} did not respond within {} s", limit.as_secs()),
+            Ok(response) => return Ok(response),
+            Err(Failure::Broken(why)) => format!("cannot reach {server}: {why}"),
+            Err(Failure::NoResponse { waited }) => {
+                format!("{server} did not respond within {} s", waited.as_secs())
+            }
+            Err(Failure::UploadStalled { bytes }) => stalled("upload to", &server, bytes),
+            Err(Failure::DownloadStalled { bytes }) => stalled("download from", &server, bytes),
         };
 
         let remedy = if proxy.is_some() { ". To connect directly, add the host to NO_PROXY" } else { "" };
@@ -83,23 +98,47 @@ impl Http {
         }
     }
 
-    async fn exchange(
-        &self,
-        request: HttpRequest,
-        most: usize,
-    ) -> Result<Response<Bytes>, Box<dyn Error + Send + Sync>> {
-        let (head, mut body) = self.client.request(request).await?.into_parts();
+    async fn exchange(&self, request: HttpRequest, most: usize) -> Result<Response<Bytes>, Failure> {
+        let begun = Instant::now();
+        let length = request.body().content_length();
+        let deadline = Deadline::after(TIMEOUT, SENDING_RESERVE);
+        let request = request.map(|body| Metered::new(body, deadline.clone()));
 
-        let announced = body.size_hint().lower().min(most.min(RESERVED_MAX) as u64);
-        let mut bytes = Vec::with_capacity(announced as usize);
-        while bytes.len() <= most
-            && let Some(frame) = body.frame().await
-        {
-            bytes.extend_from_slice(&frame?.into_data().unwrap_or_default());
-        }
+        let Some(response) = deadline.watch(self.client.request(request)).await else {
+            return Err(match deadline.moved_bytes() {
+                bytes if (1..length).contains(&bytes) => Failure::UploadStalled { bytes },
+                _ => Failure::NoResponse { waited: begun.elapsed() },
+            });
+        };
 
-        Ok(Response::from_parts(head, bytes.into()))
+        let (head, body) = response.map_err(|why| Failure::Broken(one_line(&why)))?.into_parts();
+        Ok(Response::from_parts(head, download(body, most).await?))
     }
+}
+
+async fn download(mut body: Incoming, most: usize) -> Result<Bytes, Failure> {
+    let announced = body.size_hint().lower().min(most.min(RESERVED_MAX) as u64);
+    let mut bytes = Vec::with_capacity(announced as usize);
+    let deadline = Deadline::after(DOWNLOAD_RESERVE, DOWNLOAD_RESERVE);
+
+    while bytes.len() <= most {
+        let next =
+            deadline.watch(body.frame()).await.ok_or(Failure::DownloadStalled { bytes: bytes.len() })?;
+        let Some(frame) = next else { break };
+
+        let data = frame.map_err(|why| Failure::Broken(one_line(&why)))?.into_data().unwrap_or_default();
+        deadline.advance(data.len());
+        bytes.extend_from_slice(&data);
+    }
+    Ok(bytes.into())
+}
+
+fn stalled(transfer: &str, server: &str, bytes: usize) -> String {
+    format!(
+        "the {transfer} {server} stalled after {bytes} bytes: it stopped, or stayed below {} KiB/s. Check the store and \
+         the network",
+        MIN_RATE >> 10
+    )
 }
 
 fn needs_login(server: &str, variable: &str) -> StoreError {

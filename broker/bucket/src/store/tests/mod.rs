@@ -8,3 +8,4 @@ mod mock;
 mod objects;
 mod proxies;
 mod roles;
+mod slow_links;
