@@ -26,9 +26,10 @@ const LOADS: usize = 16;
 const AHEAD: usize = 8;
 /// How many of those share a GET. Stores charge for each, in time and in money.
 const RUN: usize = 4;
-/// How long a read waits, and how long a load may take with its wait for a permit.
+/// How long a read waits. Its load continues for the next read, until the store completes it or finds it stalled.
 const READ_TIME: Duration = Duration::from_secs(10);
-const LOAD_TIME: Duration = Duration::from_secs(60);
+/// How long a load waits for the broker to find its folder in the bucket.
+const FOLDER_TIME: Duration = Duration::from_secs(60);
 /// How long a chunk waits for its consumer.
 const UNREAD_CHUNK_TTL: Duration = Duration::from_secs(10);
 /// How long a failure is the answer, and how long it is reported.
@@ -110,6 +111,9 @@ impl Cache {
         let number = index.chunk_at(read.from);
         let key = (group, read.object, Some(number));
         let piece = self.piece(entries, key, Some(&index), capacity);
+        if piece.is_err() && entries.contains_key(&key) {
+            keep_following(entries, group, read, number);
+        }
         if reads_ahead {
             self.read_ahead(entries, group, &index, number + 1, AHEAD);
             let left = (number + 1 + AHEAD).saturating_sub(index.chunks.len());
@@ -210,6 +214,11 @@ impl Cache {
         true
     }
 
+    async fn folder(&self) -> Option<ClusterFolder> {
+        let mut folder = self.0.folder.clone();
+        timeout(FOLDER_TIME, folder.wait_for(Option::is_some)).await.ok()?.ok()?.clone()
+    }
+
     async fn load(
         self,
         (group, name, number): Key,
@@ -217,15 +226,15 @@ impl Cache {
         senders: Vec<watch::Sender<Option<Piece>>>,
     ) {
         let late = || {
-            let why = StoreError::Unavailable(format!(
-                "the read did not complete within {} s",
-                LOAD_TIME.as_secs()
-            ));
+            let seconds = FOLDER_TIME.as_secs();
+            let why =
+                StoreError::Unavailable(format!("the broker has not opened the bucket within {seconds} s"));
             ReadError::Store { key: format!("the object {group}/{name}"), why }
         };
         let loading = async {
-            let folder = self.0.folder.clone().wait_for(Option::is_some).await.ok().and_then(|it| it.clone());
-            let (folder, _permit) = (folder.ok_or_else(late)?, self.0.permits.acquire().await);
+            let folder = self.folder().await.ok_or_else(late)?;
+            let _permit = self.0.permits.acquire().await;
+
             let Some((index, number)) = index.zip(number) else {
                 return folder.index(group, name).await.map(|index| vec![Piece::Index(Arc::new(index))]);
             };
@@ -235,17 +244,34 @@ impl Cache {
             let own = |chunk: Bytes| if senders.len() > 1 { Bytes::copy_from_slice(&chunk) } else { chunk };
             Ok(chunks.into_iter().map(own).map(Piece::Chunk).collect())
         };
-        let pieces =
-            timeout(LOAD_TIME, loading).await.unwrap_or_else(|_| Err(late())).unwrap_or_else(|error| {
-                if self.failure().is_none() {
-                    tracing::error!(%error, "fetch: cannot read from the bucket");
-                }
-                *lock(&self.0.failure) = Some((Instant::now(), error));
-                Vec::new()
-            });
+        let pieces = loading.await.unwrap_or_else(|error| {
+            if self.failure().is_none() {
+                tracing::error!(%error, "fetch: cannot read from the bucket");
+            }
+            *lock(&self.0.failure) = Some((Instant::now(), error));
+            Vec::new()
+        });
+
         let mut pieces = pieces.into_iter();
-        for sender in &senders {
+        let mut entries = lock(&self.0.entries);
+        for (nth, sender) in senders.iter().enumerate() {
+            // A piece waits for its consumer from now on, however long the load has taken.
+            let key = (group, name, number.map(|first| first + nth));
+            entries.entry(key).and_modify(|entry| entry.used_at = Instant::now());
             sender.send_replace(Some(pieces.next().unwrap_or_else(|| Piece::Failed(Instant::now()))));
+        }
+    }
+}
+
+/// Keeps what was loaded ahead of a consumer that waits for the chunk `number`. On a slow link, later chunks can arrive long
+/// before that chunk.
+fn keep_following(entries: &mut HashMap<Key, Entry>, group: GroupId, read: RemoteRead, number: usize) {
+    let now = Instant::now();
+    let ahead = Some(number)..Some(number + AHEAD + RUN);
+
+    for ((_, object, chunk), entry) in entries.iter_mut().filter(|(key, it)| key.0 == group && !it.is_read) {
+        if *object == read.object && ahead.contains(chunk) || Some(*object) == read.next {
+            entry.used_at = now;
         }
     }
 }

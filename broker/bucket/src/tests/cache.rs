@@ -101,3 +101,37 @@ async fn a_store_that_hangs_or_lacks_an_object_is_a_failure_until_it_is_back() {
     tokio::time::sleep(Duration::from_secs(1)).await;
     assert!(cache.chunk(GROUP, second, true).await.is_some());
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_slow_load_is_neither_cancelled_nor_evicted_before_its_consumer_returns() {
+    let (leader, slow, cache) = cached(1);
+    let [first, second, third] = [0, 1, 2].map(|from| leader.state.locate_remote(Offset::new(from)).unwrap());
+    assert!(cache.chunk(GROUP, first, false).await.is_some());
+
+    slow.is_up.send_replace(false);
+    let loading = cache.loading(GROUP, second).unwrap();
+    tokio::time::sleep(Duration::from_secs(600)).await;
+    slow.is_up.send_replace(true);
+    loading.await;
+
+    assert!(cache.loading(GROUP, third).is_some(), "another consumer asks for room");
+    assert!(cache.chunk(GROUP, second, false).await.is_some() && cache.failure().is_none());
+    assert_eq!(slow.gets.load(Ordering::Relaxed), 3, "the index and two chunks");
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_chunk_that_overtakes_a_slow_load_is_kept_while_the_consumer_waits() {
+    let (leader, slow, cache) = cached(2);
+    let [first, second, other] =
+        [0, 1, 40].map(|from| leader.state.locate_remote(Offset::new(from)).unwrap());
+    while let Some(loading) = cache.loading(GROUP, second) {
+        loading.await;
+    }
+
+    slow.is_up.send_replace(false);
+    for _ in 0..60 {
+        assert!(cache.loading(GROUP, first).is_some() && cache.loading(GROUP, other).is_some());
+        tokio::time::sleep(Duration::from_secs(1)).await;
+    }
+    assert!(cache.loading(GROUP, second).is_none());
+}
