@@ -14,6 +14,8 @@ use crate::store::{Listed, Store, StoreError};
 /// How long one operation is repeated. A store that has never answered may only have a wrong URL, so it gets less time.
 const TIMEOUT: Duration = Duration::from_secs(120);
 const FIRST_TIMEOUT: Duration = Duration::from_secs(15);
+/// An attempt counts at most this much against those limits, because a longer attempt has made progress before it failed.
+const ATTEMPT_MAX: Duration = Duration::from_secs(10);
 const PAUSE_MIN: Duration = Duration::from_millis(100);
 const PAUSE_MAX: Duration = Duration::from_secs(2);
 
@@ -34,12 +36,16 @@ impl Retrying {
         &self,
         attempt: impl Fn() -> F,
     ) -> Result<T, StoreError> {
-        let begun = Instant::now();
+        let mut waited = Duration::ZERO;
         let mut pause = PAUSE_MIN;
         loop {
             let timeout = if self.has_answered.load(Ordering::Relaxed) { TIMEOUT } else { FIRST_TIMEOUT };
-            match attempt().await {
-                Err(StoreError::Unavailable(_)) if begun.elapsed() < timeout => {}
+            let begun = Instant::now();
+            let outcome = attempt().await;
+            waited += begun.elapsed().min(ATTEMPT_MAX);
+
+            match outcome {
+                Err(StoreError::Unavailable(_)) if waited < timeout => {}
                 done => {
                     self.has_answered.fetch_or(done.is_ok(), Ordering::Relaxed);
                     return done;
@@ -47,6 +53,7 @@ impl Retrying {
             }
 
             sleep(pause).await;
+            waited += pause;
             pause = PAUSE_MAX.min(pause * 2);
         }
     }
@@ -68,5 +75,23 @@ impl Store for Retrying {
 
     async fn delete(&self, key: &str) -> Result<(), StoreError> {
         self.run(|| self.store.delete(key)).await
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::testing::MemoryStore;
+
+    #[tokio::test(start_paused = true)]
+    async fn a_long_transfer_that_breaks_is_repeated() {
+        let has_failed = AtomicBool::new(false);
+        let attempt = || async {
+            sleep(2 * TIMEOUT).await;
+            let is_second = has_failed.swap(true, Ordering::Relaxed);
+            if is_second { Ok(()) } else { Err(StoreError::Unavailable("reset".to_owned())) }
+        };
+
+        assert_eq!(Retrying::new(Arc::new(MemoryStore::default())).run(attempt).await, Ok(()));
     }
 }

@@ -83,7 +83,8 @@ struct Job<'a> {
     /// The copy, as far as it is known and counted.
     copy: LinkState,
     gaps: BTreeSet<Gap>,
-    moved_at: Instant,
+    /// The first failure since the copy has last grown.
+    failed_at: Option<Instant>,
 }
 
 impl<'a> Job<'a> {
@@ -104,7 +105,7 @@ impl<'a> Job<'a> {
             progress,
             copy: LinkState::default(),
             gaps: BTreeSet::new(),
-            moved_at: Instant::now(),
+            failed_at: None,
         }
     }
 
@@ -128,23 +129,22 @@ impl<'a> Job<'a> {
         self.progress.offsets.fetch_add(gained, Ordering::Relaxed);
         self.progress.bytes.fetch_add(bytes as u64, Ordering::Relaxed);
         if copy.end > self.copy.end {
-            self.moved_at = Instant::now();
+            self.failed_at = None;
         }
         self.copy = copy;
     }
 
     /// Copies into a partition, or without one only checks.
     async fn run(mut self, target: Option<(&Client, &Partition)>) -> Result<Copied, Failure> {
-        self.moved_at = Instant::now();
         loop {
             let attempt = match target {
                 Some((client, partition)) => self.copy(client, partition).await,
                 None => self.check().await,
             };
+
+            let failing_for = self.failed_at.get_or_insert_with(Instant::now).elapsed();
             match attempt {
-                Err(failure) if failure.may_pass() && self.moved_at.elapsed() < STALL_TIMEOUT => {
-                    sleep(PAUSE).await
-                }
+                Err(failure) if failure.may_pass() && failing_for < STALL_TIMEOUT => sleep(PAUSE).await,
                 Err(failure) => return Err(failure),
                 Ok(()) => {
                     return Ok(Copied {
