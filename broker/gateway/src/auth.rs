@@ -200,6 +200,7 @@ pub(crate) async fn identify(
                 return HttpError::new(StatusCode::SERVICE_UNAVAILABLE, why).into_response();
             }
             request.extensions_mut().insert(principal);
+            flotilla_ops::http::allow_slow_transfer(&request);
             next.run(request).await
         }
         Err(error) => {

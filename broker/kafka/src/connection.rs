@@ -17,6 +17,7 @@ use std::task::Poll;
 use std::time::Duration;
 
 use bytes::Buf;
+use flotilla_ops::transfer;
 use kafka_protocol::messages::ApiKey;
 use manager_metadata::access::{Access, Mechanism, QuotaKind, UserName};
 use tokio::io::{AsyncRead, AsyncWrite, AsyncWriteExt};
@@ -30,7 +31,7 @@ use crate::authenticate;
 use crate::busy_clients::{Meter, RequestMeter};
 use crate::clients::{ConnectionLimit, Slot};
 use crate::context::ServerContext;
-use crate::limits::{Limits, time_earned};
+use crate::limits::Limits;
 use crate::pace::Pace;
 use crate::response_budget::{Reserved, Response};
 use crate::session::Session;
@@ -73,7 +74,7 @@ pub(crate) enum Closed {
     #[error("no request for {0:?}")]
     Idle(Duration),
     /// The client reads its response too slowly or not at all.
-    #[error("the client read nothing for {0:?}, or read less than 64 KiB per second")]
+    #[error("the client read nothing for {0:?}, or read less than 4 KiB per second")]
     WriteStall(Duration),
     /// The client reads its response slowly, and other clients need its memory.
     #[error("the client reads less than 64 KiB per second, while other clients wait for memory")]
@@ -226,7 +227,7 @@ async fn write_answers(
                 if written == 0 {
                     return Err(Closed::Write(std::io::ErrorKind::WriteZero.into()));
                 }
-                deadline += time_earned(written);
+                deadline += transfer::time_for(written);
                 if answer.reply.has_remaining() {
                     pace.advance(written);
                 }

@@ -29,6 +29,7 @@ pub struct Limits {
     /// Each connection has 16 KiB more, so that logins and other small requests go on.
     pub all_in_flight_bytes: usize,
     /// Time for a request from its first to its last byte, plus one second for each 64 KiB that have arrived.
+    /// A request of more than 64 KiB may take longer, as long as it arrives at 4 KiB per second and never pauses for this time.
     pub unfinished: Duration,
     /// Time for a TLS handshake from its first byte, and the interval at which a connection checks that its login still holds.
     pub login: Duration,
@@ -39,7 +40,7 @@ pub struct Limits {
     /// How long a connection may have no request in flight, until the port follows the cluster configs.
     pub idle: Duration,
     /// How long a client may read nothing of a response. For the whole response it has this time, plus one second for
-    /// each 64 KiB that it has read.
+    /// each 4 KiB that it has read.
     pub write_stall: Duration,
     /// Size of the records in one fetch response, in bytes, unless the first batch alone is larger.
     pub max_fetch_bytes: usize,

@@ -247,6 +247,7 @@ pub(crate) async fn check(
     match auth.authorize(need, request.headers(), from, peer.clone()).await {
         Ok(principal) => {
             request.extensions_mut().insert(principal);
+            flotilla_ops::http::allow_slow_transfer(&request);
             next.run(request).await
         }
         Err(Denied::Unauthenticated) => auth.refusal(request.headers(), from, &peer),

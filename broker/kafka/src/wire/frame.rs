@@ -13,6 +13,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::{Bytes, BytesMut};
+use flotilla_ops::transfer;
 use tokio::io::{AsyncBufReadExt, AsyncRead, AsyncReadExt, BufReader};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use tokio::time::{Instant, timeout, timeout_at};
@@ -52,7 +53,7 @@ pub(crate) enum FrameError {
         limit: usize,
     },
     /// The frame was not complete in time.
-    #[error("a request was not complete within {after:?}, or arrived at less than 64 KiB per second")]
+    #[error("a request was not complete within {after:?}, or arrived at less than 4 KiB per second")]
     Unfinished {
         /// The time that it had.
         after: Duration,
@@ -203,6 +204,10 @@ impl<R: AsyncRead + Unpin> FrameReader<R> {
                 return Err(FrameError::ClosedInside);
             }
             self.deadline += time_earned(read);
+            // A client that has not logged in may send only small frames.
+            if length > SMALL_BYTES {
+                self.deadline = transfer::postponed(self.deadline, read, self.unfinished);
+            }
             pace.iter_mut().for_each(|pace| pace.advance(read));
         }
         Ok((frame.freeze(), taken))
@@ -354,6 +359,25 @@ mod tests {
         assert_eq!(next(&mut reader).await.expect("a whole frame").len(), 1 << 20);
         assert!(begun.elapsed() > Duration::from_secs(15), "it took longer than a small one may");
         sent.await.expect("all is sent");
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn only_a_large_frame_may_arrive_slowly_and_none_may_trickle() {
+        for (length, rate, arrives) in
+            [(1 << 20, 4096, true), (1 << 20, 1024, false), (SMALL_BYTES, 4096, false)]
+        {
+            let (mut client, server) = tokio::io::duplex(2 << 20);
+            let mut reader = reader(server, 1 << 20, Duration::from_secs(10));
+            let sending = tokio::spawn(async move {
+                for piece in framed(&vec![0; length]).chunks(rate) {
+                    client.write_all(piece).await.expect("written");
+                    tokio::time::sleep(Duration::from_secs(1)).await;
+                }
+            });
+
+            assert_eq!(next(&mut reader).await.is_ok(), arrives, "{length} bytes at {rate} per second");
+            sending.abort();
+        }
     }
 
     /// A user without rights filled the memory to the last byte. The operator could not log in to delete that user.

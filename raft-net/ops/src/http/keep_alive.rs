@@ -4,15 +4,27 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use hyper::header::{CONNECTION, USER_AGENT};
-use hyper::{HeaderMap, Version};
+use hyper::{HeaderMap, Request, Version};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use tokio::time::{Instant, sleep_until};
+
+use crate::transfer::Deadline;
 
 /// How long a connection may be idle. Load balancers commonly close theirs after 60 s, and must be the first to do so.
 const IDLE_TIME: Duration = Duration::from_secs(75);
 /// An older connection is closed after its next response. Its client then shows its certificate again, and may reach another
 /// node.
 const MAX_AGE: Duration = Duration::from_secs(300);
+/// The most time that a client can save up by sending or reading a body.
+const RESERVE: Duration = Duration::from_secs(60);
+
+/// Lets the bodies of a request and its response take as long as they [make progress](crate::transfer). Call this once the client
+/// is admitted. Any other client has a fixed deadline.
+pub fn allow_slow_transfer<B>(request: &Request<B>) {
+    if let Some(deadline) = request.extensions().get::<Deadline>() {
+        deadline.set_reserve(RESERVE);
+    }
+}
 
 /// Whether the client of a request expects its connection to stay open.
 ///
@@ -39,7 +51,7 @@ pub(super) struct KeepAlive {
 }
 
 struct State {
-    deadline: Instant,
+    deadline: Deadline,
     /// Held between a response and the next request.
     idle: Option<OwnedSemaphorePermit>,
 }
@@ -47,15 +59,17 @@ struct State {
 impl KeepAlive {
     /// A connection that has `head_time` for the head of its first request.
     pub(super) fn new(head_time: Duration, time: Duration, idle: Arc<Semaphore>) -> Self {
-        let accepted = Instant::now();
-        Self { accepted, time, idle, state: Mutex::new(State { deadline: accepted + head_time, idle: None }) }
+        let state = State { deadline: Deadline::after(head_time, Duration::ZERO), idle: None };
+        Self { accepted: Instant::now(), time, idle, state: Mutex::new(state) }
     }
 
-    /// The head of a request has arrived.
-    pub(super) fn begin(&self) {
+    /// The head of a request has arrived. Returns the deadline of the request and its response.
+    pub(super) fn begin(&self) -> Deadline {
         let mut state = self.lock();
-        let begun = if state.idle.take().is_some() { Instant::now() } else { self.accepted };
-        state.deadline = begun + self.time;
+        let used = if state.idle.take().is_some() { Duration::ZERO } else { self.accepted.elapsed() };
+
+        state.deadline = Deadline::after(self.time.saturating_sub(used), Duration::ZERO);
+        state.deadline.clone()
     }
 
     /// A response is ready. Returns whether the connection stays open after it.
@@ -65,14 +79,18 @@ impl KeepAlive {
         let Some(permit) = self.idle.clone().try_acquire_owned().ok().filter(|_| is_young) else {
             return false;
         };
-        *self.lock() = State { deadline: now + IDLE_TIME, idle: Some(permit) };
+
+        let mut state = self.lock();
+        state.deadline.postpone_to(now + IDLE_TIME);
+        state.idle = Some(permit);
         true
     }
 
     /// Ends at the deadline. Returns whether the connection was between two requests.
     pub(super) async fn expired(&self) -> bool {
         loop {
-            let (now, deadline) = (Instant::now(), self.lock().deadline);
+            let now = Instant::now();
+            let deadline = self.lock().deadline.at();
             if deadline <= now {
                 return self.lock().idle.is_some();
             }
@@ -135,6 +153,21 @@ mod tests {
         assert_eq!(expires_after(&connection).await, (75, true));
         connection.begin();
         assert_eq!(expires_after(&connection).await, (60, false));
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn only_an_admitted_client_gains_time_by_moving_bytes() {
+        for (is_admitted, left) in [(false, 10), (true, 60)] {
+            let connection = connection(&Arc::new(Semaphore::new(1)));
+            let deadline = connection.begin();
+            if is_admitted {
+                allow_slow_transfer(&Request::builder().extension(deadline.clone()).body(()).unwrap());
+            }
+
+            advance(50 * SECOND).await;
+            deadline.advance(1 << 20);
+            assert_eq!(expires_after(&connection).await, (left, false));
+        }
     }
 
     #[tokio::test(start_paused = true)]

@@ -7,6 +7,7 @@ mod linger;
 pub mod query;
 mod server;
 
+pub use keep_alive::allow_slow_transfer;
 pub use server::{CONNECTION_TIME, ConnectionLimits, HttpServer, MAX_CONNECTIONS, Peer};
 pub mod relay;
 

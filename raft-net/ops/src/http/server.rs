@@ -2,6 +2,7 @@
 //!
 //! By default a connection carries one request, and is closed after [`CONNECTION_TIME`] at the latest, at most
 //! [`MAX_CONNECTIONS`] are open, and one address gets half of them. Further ones wait in the listener's backlog.
+//! [`allow_slow_transfer`](super::allow_slow_transfer) gives a request more time.
 
 use std::convert::Infallible;
 use std::error::Error;
@@ -26,6 +27,7 @@ use tokio_util::sync::{CancellationToken, DropGuard};
 
 use super::keep_alive::{self, KeepAlive};
 use super::linger::Linger;
+use crate::transfer::Metered;
 use crate::{listen, task};
 
 /// The longest time from accepting a connection to the last byte of the response.
@@ -214,15 +216,19 @@ impl Site {
                 // A layer would copy all routes for each connection.
                 request.extensions_mut().insert(from);
                 request.extensions_mut().insert(peer.clone());
-                alive.begin();
+                let deadline = alive.begin();
+                request.extensions_mut().insert(deadline.clone());
+
                 let is_wanted = keep_alive::is_wanted(request.version(), request.headers());
-                let (alive, response) = (alive.clone(), routes.call(request.map(|body| linger.watch(body))));
+                let response =
+                    routes.call(request.map(|body| Metered::new(linger.watch(body), deadline.clone())));
+                let alive = alive.clone();
                 async move {
                     let Ok(mut response) = response.await;
                     if !(is_wanted && alive.end()) {
                         response.headers_mut().insert(CONNECTION, HeaderValue::from_static("close"));
                     }
-                    Ok::<_, Infallible>(response)
+                    Ok::<_, Infallible>(response.map(|body| Metered::new(body, deadline)))
                 }
             })
         };
