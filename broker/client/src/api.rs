@@ -22,6 +22,11 @@ pub trait Api: Request + Sync {
     /// The versions that have all fields which our callers set or read.
     fn versions(&self) -> RangeInclusive<i16>;
 
+    /// The size of the records that the request carries.
+    fn record_bytes(&self) -> usize {
+        0
+    }
+
     /// Whether a quota makes the connection's next request wait (KIP-219).
     fn is_throttled(_response: &Self::Response) -> bool {
         false
@@ -110,6 +115,11 @@ impl Api for ProduceRequest {
     /// Version 13 has the ids of topics instead of their names.
     fn versions(&self) -> RangeInclusive<i16> {
         if self.topic_data.iter().any(|topic| !topic.topic_id.is_nil()) { 13..=13 } else { 8..=9 }
+    }
+
+    fn record_bytes(&self) -> usize {
+        let partitions = self.topic_data.iter().flat_map(|topic| &topic.partition_data);
+        partitions.flat_map(|partition| &partition.records).map(Bytes::len).sum()
     }
 
     fn is_throttled(response: &ProduceResponse) -> bool {

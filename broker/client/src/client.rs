@@ -12,6 +12,7 @@ use crate::cluster::bootstrap::Bootstrapped;
 use crate::cluster::peers::{OwnBroker, Peers};
 use crate::cluster::{Cluster, CoordinatorType, IfAbsent, Leaders};
 use crate::error::{Error, ErrorKind};
+use crate::large_requests::extra_time;
 use crate::pool::Call;
 use crate::redrive::Shared;
 use crate::retry::{Retriable, Retry, RetryPolicy};
@@ -250,6 +251,7 @@ impl Client {
             versions: request.versions(),
             is_read: R::IS_READ,
             timeout: self.timeout,
+            extra_time: extra_time(request),
             skip_above: None,
         }
     }

@@ -16,6 +16,7 @@ use tokio::time::{Instant, timeout};
 use crate::api::{Api, Encode, decode};
 use crate::connection::Connection;
 use crate::error::{Endpoint, Error, ErrorKind};
+use crate::large_requests::broker_silent;
 
 /// A connection that was idle for this long must first answer ApiVersions, in [`PROBE_TIMEOUT`].
 const PROBE_AFTER: Duration = Duration::from_secs(2);
@@ -48,6 +49,8 @@ pub(crate) struct Call<'a> {
     pub(crate) is_read: bool,
     /// How long it waits for a connection, and how long the broker may then be silent.
     pub(crate) timeout: Duration,
+    /// How much longer its connection may be silent, if the broker responds on another connection.
+    pub(crate) extra_time: Duration,
     /// Set for a long poll: the size above which its response is skipped. The caller limits the number of these.
     pub(crate) skip_above: Option<usize>,
 }
@@ -143,8 +146,7 @@ impl Pool {
                 self.keep(Idle { connection, since: Instant::now(), has_served });
                 return Err(ErrorKind::Unsupported { endpoint: self.endpoint(), key }.into());
             };
-            let error = match connection.exchange(call.request, version, call.timeout, call.skip_above).await
-            {
+            let error = match self.exchange(&mut connection, call, version).await {
                 Ok(frame) => {
                     let used = Idle { connection, since: Instant::now(), has_served: true };
                     return Ok(Reply { frame, version, used });
@@ -160,6 +162,21 @@ impl Pool {
             if !(error.is_closed() && has_served && call.is_read) {
                 return Err(if call.is_read { error.without_effect() } else { error });
             }
+        }
+    }
+
+    async fn exchange(
+        &self,
+        connection: &mut Connection,
+        call: &Call<'_>,
+        version: i16,
+    ) -> Result<Option<Bytes>, Error> {
+        let within = call.timeout + call.extra_time;
+
+        tokio::select! {
+            biased;
+            response = connection.exchange(call.request, version, within, call.skip_above) => response,
+            error = broker_silent(&*self.connector, call.timeout), if !call.extra_time.is_zero() => Err(error),
         }
     }
 

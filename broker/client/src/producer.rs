@@ -14,6 +14,7 @@ use kafka_protocol::messages::produce_request::{PartitionProduceData, TopicProdu
 use kafka_protocol::messages::{InitProducerIdRequest, ProduceRequest};
 
 use crate::error::Error;
+use crate::large_requests::with_replication_time;
 use crate::retry::{Retriable, Retry};
 use crate::topic::{REQUEST_TIMEOUT_MS, Topic};
 
@@ -178,7 +179,7 @@ impl Producer {
                 let topic =
                     TopicProduceData::default().with_name(self.topic.wire_name()).with_partition_data(data);
                 let request = ProduceRequest::default().with_acks(-1).with_timeout_ms(REQUEST_TIMEOUT_MS);
-                (leader, request.with_topic_data(vec![topic]))
+                (leader, with_replication_time(request.with_topic_data(vec![topic])))
             })
             .collect();
         let responses = self.topic.exchange(&requests).await;

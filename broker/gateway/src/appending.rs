@@ -172,6 +172,10 @@ impl Gateway {
             .with_acks(-1)
             .with_timeout_ms(RETRY_TIMEOUT.as_millis() as i32)
             .with_topic_data(vec![data]);
+        let mut request = broker_client::with_replication_time(request);
+        // The HTTP client must get its response before the server closes the connection.
+        request.timeout_ms = request.timeout_ms.min(3 * RETRY_TIMEOUT.as_millis() as i32);
+
         let response = self.call(leader, &request, 2 * RETRY_TIMEOUT).await?;
         let answered = response.responses.into_iter().flat_map(|topic| topic.partition_responses).next();
         let answered =

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use broker_client::consumer::visibility;
-use broker_client::{Client, Error, ErrorKind, TopicPartition, text};
+use broker_client::{Client, Error, ErrorKind, TopicPartition, text, with_replication_time};
 use broker_core::link::{EpochEnd, Fetched};
 use broker_core::record::{CHUNK_BYTES, Isolation, LeaderEpoch, Offset, now_ms};
 use bytes::Bytes;
@@ -21,7 +21,7 @@ use uuid::Uuid;
 
 use crate::pacer::Pacer;
 
-/// How long a step may take to commit.
+/// How long a small step may take to commit.
 const PRODUCE_TIMEOUT_MS: i32 = 5_000;
 
 /// A topic that is copied.
@@ -212,7 +212,7 @@ pub(crate) async fn produce(destination: &Client, steps: Vec<(&Partition, Bytes)
             .with_acks(-1)
             .with_timeout_ms(PRODUCE_TIMEOUT_MS)
             .with_topic_data(topics.collect());
-        (leader, destination.call(leader, &request).await)
+        (leader, destination.call(leader, &with_replication_time(request)).await)
     });
     let mut failures = BTreeMap::new();
     for (leader, response) in join_all(sending).await {

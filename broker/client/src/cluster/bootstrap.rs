@@ -118,6 +118,7 @@ impl Cluster for Bootstrapped {
             versions: request.versions(),
             is_read: true,
             timeout: within,
+            extra_time: Duration::ZERO,
             skip_above: None,
         };
         let (pool, reply) = self.send_to_any(&call).await?;

@@ -1,6 +1,7 @@
 //! The client against brokers that are old, broken or not Flotilla. `broker-kafka` tests its logins.
 
 mod mock;
+mod slow_links;
 
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicUsize, Ordering};

@@ -18,6 +18,13 @@ const PART_BYTES: usize = 120 << 10;
 /// How long the leader may take to commit the batch, and to answer a call.
 const APPEND_TIME: Duration = Duration::from_secs(4);
 const CALL_TIME: Duration = Duration::from_secs(5);
+/// How much longer a batch may take to cross a link for each full part. That is about half of 1 Mbit/s.
+const PART_TIME: Duration = Duration::from_secs(2);
+
+/// A batch that is given up on its way is usually committed all the same, so each further attempt would store a duplicate.
+fn travel_time(batch: &Bytes) -> Duration {
+    PART_TIME * (batch.len() / PART_BYTES) as u32
+}
 
 impl ClusterBackend {
     /// Returns once the batch is committed. After an error it may be, too.
@@ -45,7 +52,10 @@ impl ClusterBackend {
         for at in (0..batch.len()).step_by(PART_BYTES) {
             let end = batch.len().min(at + PART_BYTES);
             let part = BatchPart { group, at, is_last: end == batch.len(), bytes: batch.slice(at..end) };
-            match caller.send(to, receiver, &Call::Append(part), CALL_TIME).await {
+
+            // After the last part, a relay forwards the whole batch, and the leader replicates it.
+            let within = if part.is_last { CALL_TIME + 2 * travel_time(batch) } else { CALL_TIME };
+            match caller.send(to, receiver, &Call::Append(part), within).await {
                 Ok(Some(Response::Append(appended))) => appended?,
                 Ok(_) => return Err(format!("broker {to} sent an invalid response")),
                 Err(why) => return Err(format!("call to broker {to}: {why}")),
@@ -73,6 +83,7 @@ impl ClusterBackend {
 
     /// Appends a batch under the rules of its topic, as if a producer had sent it.
     async fn append_here(&self, group: GroupId, batch: Bytes) -> Result<(), String> {
+        let within = APPEND_TIME + travel_time(&batch);
         let metadata = self.metadata();
         let (topic, partition) =
             metadata.partition_of(group).ok_or_else(|| PartitionError::Absent.to_string())?;
@@ -88,8 +99,7 @@ impl ClusterBackend {
             return Err("the batch is too large to be checked".to_owned());
         };
         let index = partition.as_u32().try_into().unwrap_or(i32::MAX);
-        let appending =
-            async { self.start_produce(topic.name.as_str(), index, batch, APPEND_TIME).await?.await };
+        let appending = async { self.start_produce(topic.name.as_str(), index, batch, within).await?.await };
         appending.await.map(drop).map_err(|why: PartitionError| why.to_string())
     }
 }
