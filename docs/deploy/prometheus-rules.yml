@@ -101,6 +101,12 @@ groups:
         annotations:
           summary: "{{ $labels.instance }} keeps starting elections. Look for packet loss and overloaded nodes."
 
+      - alert: FlotillaRepeatedElections
+        expr: max by (job) (increase(flotilla_repeated_elections_total[10m])) > 0
+        labels: { severity: warning }
+        annotations:
+          summary: "A partition has held 8 or more elections within a minute. Check the brokers for a saturated network, packet loss, slow disks and a lack of CPU."
+
   - name: flotilla-capacity
     rules:
       - alert: FlotillaDiskFillingUp

@@ -2,7 +2,7 @@
 //! that it sends to the managers for `flotilla cluster status`.
 
 use std::sync::Arc;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use axum::Router;
 use axum::extract::Request;
@@ -131,6 +131,8 @@ pub(super) async fn send_alerts(
         alerts.has_expired_certificate = certificates.expired.is_some();
         alerts.has_refused_certificate = certificates.has_refused_files;
         alerts.busiest_clients = port.busiest_clients();
+        alerts.repeated_elections =
+            backend.handle().read_status(|node| backend.registry().elections.observe(node, Instant::now()));
         alerts.unconfirmed_configs = unconfirmed.map(|it| it.values);
         backend.registry().backups.add_alerts(&mut alerts);
 
@@ -204,6 +206,7 @@ impl Monitor {
             "Consumer groups that this broker coordinates.",
             registry.consumer_groups() as u64,
         );
+        registry.elections.add_metrics(&mut page);
         transactions::metrics::add(registry, &mut page);
         self.backend.shares.setbacks.add_metrics(&mut page);
         Linked::of(&self.backend.metadata(), registry).add_metrics(&mut page);

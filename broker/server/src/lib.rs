@@ -19,6 +19,7 @@ mod calls;
 mod capacity;
 mod config;
 mod config_file;
+mod elections;
 mod findings;
 mod health;
 mod join;

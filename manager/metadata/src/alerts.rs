@@ -35,6 +35,9 @@ pub struct Alerts {
     pub stopped_replicas: BTreeSet<GroupId>,
     /// The partitions in which its cleaner has stopped.
     pub uncleanable: BTreeSet<GroupId>,
+    /// One of its partitions that hold repeated elections, if there are any.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub repeated_elections: Option<GroupId>,
     /// The records that it cannot read in partitions without another replica.
     pub damaged: Vec<DamagedRecords>,
     /// Its disk. `None` from a manager, and from a broker of an earlier version.

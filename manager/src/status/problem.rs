@@ -46,6 +46,8 @@ pub enum ProblemKind {
     ForeignNode,
     /// Replicas are catching up.
     UnderReplicated,
+    /// Partitions hold one election after another.
+    RepeatedElections,
     /// A kind of a later version.
     #[serde(other)]
     Unknown,
@@ -81,6 +83,7 @@ impl Problem {
             | Kind::CompactionStopped
             | Kind::Reported
             | Kind::ForeignNode
+            | Kind::RepeatedElections
             | Kind::UnderReplicated => false,
         }
     }

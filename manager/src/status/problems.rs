@@ -59,6 +59,7 @@ pub(super) fn problems(
     problems.extend(of_managers(view, managers_down).into_iter().map(|text| Kind::Metadata.of_cluster(text)));
     problems.extend(advice.into_iter().map(blocked_move));
     problems.extend(drains_that_wait_for_racks(view, partitions));
+    problems.extend(live().find_map(|(_, alerts)| repeated_elections(view, alerts)));
 
     for (&broker, alerts) in live() {
         let offenders = alerts.offenders.iter().map(|offender| share_exhausted(broker, offender));
@@ -92,6 +93,17 @@ fn blocked_move(advice: &Advice) -> Problem {
         Obstacle::NoBrokerToReplace | Obstacle::NoBrokerToDrainTo | Obstacle::TooFewLive => Kind::MoveBlocked,
     };
     kind.of_broker(advice.broker, advice.to_string())
+}
+
+fn repeated_elections(view: &ClusterView, alerts: &Alerts) -> Option<Problem> {
+    let (topic, partition) = view.metadata.partition_of(alerts.repeated_elections?)?;
+
+    Some(Kind::RepeatedElections.of_cluster(format!(
+        "repeated elections interrupt clients: for example, partition {}/{} has held 8 or more elections within a \
+         minute. Check its brokers for a saturated network, packet loss, slow disks and a lack of CPU",
+        topic.name,
+        partition.as_u32()
+    )))
 }
 
 fn foreign_node(node: &NodeId) -> Problem {

@@ -426,6 +426,17 @@ fn a_partition_that_the_cleaner_cannot_read_is_a_problem() {
 }
 
 #[test]
+fn repeated_elections_are_one_problem_however_many_brokers_report_them() {
+    let report = Alerts { repeated_elections: Some(GroupId::new(2, 1)), ..Alerts::default() };
+    let alerts = [2, 3].map(|broker| (NodeId::new(broker), report.clone())).into();
+
+    let problems = Status::with_alerts(&cluster_view(), &alerts).problem_details;
+    assert_eq!(problems.len(), 1, "{problems:?}");
+    assert_eq!(problems[0].kind, ProblemKind::RepeatedElections);
+    assert!(problems[0].text.contains("partition lines/1 has held 8 or more elections"), "{problems:?}");
+}
+
+#[test]
 fn held_topics_are_named_and_the_cluster_is_healthy() {
     let (manager, knows) = (NodeId::new(101), FeatureLevel::COMPACTION);
     let mut commands: Vec<Command> =

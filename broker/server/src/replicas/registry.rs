@@ -12,6 +12,7 @@ use broker_core::service::PartitionRead;
 use raft_core::GroupId;
 
 use crate::backup::backups::Backups;
+use crate::elections::Elections;
 use crate::overdue::Overdue;
 use crate::transactions::stalls::Stalls;
 
@@ -25,6 +26,8 @@ pub struct Registry {
     pub(crate) stalls: Stalls,
     /// What their leaders cannot get done.
     pub(crate) overdue: Overdue,
+    /// Their recent elections.
+    pub(crate) elections: Elections,
     /// What is read ahead for their consumers.
     pub(crate) read_ahead: Arc<ReadAhead>,
     /// Limits their reads from the disk.

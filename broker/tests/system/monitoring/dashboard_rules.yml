@@ -16,6 +16,20 @@ tests:
           - { labels: '{alertname="FlotillaCertificateExpiring", instance="c"}', value: 1 }
           - { labels: '{alertname="FlotillaCertificateAboutToExpire", instance="c"}', value: 1 }
 
+  - name: a storm of elections in one of two clusters, which ends
+    interval: 1m
+    input_series:
+      - { series: 'flotilla_repeated_elections_total{job="calm"}', values: 0x20 }
+      - { series: 'flotilla_repeated_elections_total{job="storm"}', values: 0 0 24x18 }
+    promql_expr_test:
+      - expr: count by (alertname, job) (ALERTS{alertstate="firing"})
+        eval_time: 3m
+        exp_samples:
+          - { labels: '{alertname="FlotillaRepeatedElections", job="storm"}', value: 1 }
+      - expr: count by (alertname, job) (ALERTS{alertstate="firing"})
+        eval_time: 20m
+        exp_samples: []
+
   - name: limits that are half used, nearly reached and reached
     interval: 1m
     input_series:
