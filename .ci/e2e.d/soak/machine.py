@@ -22,6 +22,7 @@ class Machine:
         self.address = f"{NETWORK}.{node}"
         # This process keeps the namespace while the node is down.
         keeper = stage.process(f"machine-{node}", ["unshare", "--net", "sleep", "infinity"]).start()
+        self.pid = keeper.pid
         space = f"/proc/{keeper.pid}/ns/net"
         until("the namespace exists", lambda: os.readlink(space) != os.readlink("/proc/self/ns/net"), 30)
         self.enter = ["nsenter", f"--net={space}"]
