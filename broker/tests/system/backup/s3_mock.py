@@ -28,8 +28,16 @@ Reply = tuple[int, bytes, dict[str, str]]
 
 
 class MockS3(ThreadingHTTPServer):
-    def __init__(self, port: int, handler: "type[Handler] | None" = None, tls: ssl.SSLContext | None = None) -> None:
-        super().__init__(("127.0.0.1", port), handler or Handler)
+    request_queue_size = 64
+
+    def __init__(
+        self,
+        port: int,
+        handler: "type[Handler] | None" = None,
+        tls: ssl.SSLContext | None = None,
+        host: str = "127.0.0.1",
+    ) -> None:
+        super().__init__((host, port), handler or Handler)
         if tls:
             self.socket = tls.wrap_socket(self.socket, server_side=True, do_handshake_on_connect=False)
 
