@@ -13,6 +13,7 @@ from until import until
 
 from .disk import cut_power
 from .site import BROKERS, HEALED_WITHIN, LONG_LIVED, MANAGERS, RESTORE_AFTER
+from .slow_link import slow_link
 
 
 @contextmanager
@@ -192,6 +193,7 @@ SINGLE = {
     long_absence: MORTAL,
     drain: BROKERS,
     passing_topic: BROKERS,
+    slow_link: BROKERS,
 }
 
 

@@ -4,7 +4,10 @@ The caller runs in a network namespace of its own, so names and addresses here m
 """
 
 import os
+from collections.abc import Iterator
+from contextlib import contextmanager
 
+from shaped.rate import token_bucket
 from stage import run
 from until import until
 
@@ -20,13 +23,14 @@ def make_bridge():
 class Machine:
     def __init__(self, stage, node):
         self.address = f"{NETWORK}.{node}"
+        self._bridge_port = f"to{node}"
         # This process keeps the namespace while the node is down.
         keeper = stage.process(f"machine-{node}", ["unshare", "--net", "sleep", "infinity"]).start()
         self.pid = keeper.pid
         space = f"/proc/{keeper.pid}/ns/net"
         until("the namespace exists", lambda: os.readlink(space) != os.readlink("/proc/self/ns/net"), 30)
         self.enter = ["nsenter", f"--net={space}"]
-        run(f"ip link add to{node} up master hub type veth peer name eth netns {keeper.pid}".split(), check=True)
+        run(f"ip link add {self._bridge_port} up master hub type veth peer name eth netns {keeper.pid}".split(), check=True)
         for words in ("link set lo up", "link set eth up", f"address add {self.address}/24 dev eth"):
             self._run(f"ip {words}")
 
@@ -42,6 +46,14 @@ class Machine:
 
     def lift_limit(self):
         self._run("tc qdisc delete dev eth root")
+
+    @contextmanager
+    def limited_both_ways(self, mbit: float) -> Iterator[None]:
+        self._run(f"tc qdisc replace dev eth root {token_bucket(mbit)}")
+        run(f"tc qdisc replace dev {self._bridge_port} root {token_bucket(mbit)}".split(), check=True)
+        yield
+        self.lift_limit()
+        run(f"tc qdisc delete dev {self._bridge_port} root".split(), check=True)
 
     def _run(self, command):
         run([*self.enter, *command.split()], check=True)
