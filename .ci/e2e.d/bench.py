@@ -49,6 +49,7 @@ PARTS = {
     "links": bench_links.PARTS,
     "bucket": bench_bucket.PARTS,
     "at-scale": bench_at_scale.PARTS,
+    "against": against.PARTS,
 }
 
 
@@ -111,7 +112,7 @@ def main():
         "--warm", type=float, default=60, metavar="S", help="with --kafka, --sustained, --transactions, --queue or --at-scale: the longest warm-up of Kafka under one load (default: 60)"
     )
     words.add_argument(
-        "--against", nargs=2, metavar=("DIR", "ROUNDS"), help="only compare the CPU per record and the rate with those of the programs in DIR"
+        "--against", nargs=2, metavar=("DIR", "ROUNDS"), help="only compare the CPU per record, the rate and the failover with those of the programs in DIR"
     )
     given = words.parse_args()
     if given.against and not (given.against[1].isdecimal() and int(given.against[1]) >= against.MIN_ROUNDS):
@@ -160,7 +161,7 @@ def main():
     if given.transactions:
         return print(bench_transactions.measure(given.seconds, given.transactions, given.warm))
     if given.against:
-        return print(against.measure(given.against[0], int(given.against[1]), given.seconds))
+        return print(against.measure(given.against[0], int(given.against[1]), given.seconds, given.parts))
     if given.slow_disk:
         return print(slow_disk.measure(given.seconds, given.slow_disk))
     if given.distance:

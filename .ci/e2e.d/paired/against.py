@@ -1,4 +1,4 @@
-"""Compares the CPU per record and the rate of our programs with those of another build.
+"""Compares the CPU per record, the rate and the failover of our programs with those of another build.
 
 The speed of a shared machine drifts, so each round runs a load briefly on both sides, and only their ratio counts.
 """
@@ -6,14 +6,15 @@ The speed of a shared machine drifts, so each round runs a load briefly on both 
 import math
 import os
 import random
-from collections.abc import Iterator
+from collections.abc import Collection, Iterator
 from pathlib import Path
 from statistics import fmean, median, quantiles
 
 from stage import Stage
 
-from . import loads, side
+from . import failover, loads, side
 
+PARTS = ("loads", "failover")
 # With fewer rounds, the bootstrap interval is too narrow.
 MIN_ROUNDS = 20
 # New clusters bound the use of the disk, and average out the luck of a process with its memory and its files.
@@ -22,11 +23,13 @@ PARTITIONS = 16
 READ = 100_000
 
 
-def measure(programs: str, rounds: int, seconds: float) -> str:
+def measure(programs: str, rounds: int, seconds: float, parts: Collection[str]) -> str:
     costs: dict[str, list[tuple[float, float]]] = {}
     for first in range(0, rounds, ROUNDS_PER_START):
         count = min(ROUNDS_PER_START, rounds - first)
-        for name, ours, theirs in _rounds(Path(programs), count, seconds):
+        figures = list(_rounds(Path(programs), count, seconds)) if "loads" in parts else []
+        figures += failover.rounds(Path(programs), count) if "failover" in parts else []
+        for name, ours, theirs in figures:
             costs.setdefault(name, []).append((ours, theirs))
         print(f"<!-- {first + count} of {rounds} rounds -->", flush=True)
     lines = [f"| | these | {programs} | paired ratio | 95 % interval |"]
