@@ -20,6 +20,7 @@ import bench_at_scale  # noqa: E402
 import bench_bucket  # noqa: E402
 import bench_compaction  # noqa: E402
 import bench_links  # noqa: E402
+import bench_network  # noqa: E402
 import bench_queue  # noqa: E402
 import bench_schemas  # noqa: E402
 import bench_transactions  # noqa: E402
@@ -30,7 +31,7 @@ import wire  # noqa: E402
 from clients import EAGER, PythonProducer, consumer  # noqa: E402
 from cluster import NOT_YET, Cluster  # noqa: E402
 from confluent_kafka import Producer, TopicPartition  # noqa: E402
-from paired import against, distance, over_http, slow_disk, sustained  # noqa: E402
+from paired import against, over_http, slow_disk, sustained  # noqa: E402
 from stage import Stage, binary, run, target_directory  # noqa: E402
 from until import until  # noqa: E402
 
@@ -58,7 +59,7 @@ def main():
         prog=".ci/bench", description=__doc__, epilog=bench_at_scale.HELP, formatter_class=argparse.RawDescriptionHelpFormatter
     )
     words.add_argument("--no-build", action="store_true", help="use the programs that are already built")
-    words.add_argument("--seconds", type=float, help="of each load (default: 10; with --kafka, --floor, --transactions or --queue 4; with --sustained 60; with --against 0.25; with --at-scale 2)")
+    words.add_argument("--seconds", type=float, help="of each load (default: 10; with --kafka, --floor, --transactions or --queue 4; with --sustained 60; with --against 0.25; with --at-scale 2; with --network 8)")
     words.add_argument("--partitions", type=int, default=6, help="of the topic for throughput (default: 6)")
     words.add_argument("--failovers", type=int, default=5, help="how often a leader is killed (default: 5)")
     words.add_argument(
@@ -104,12 +105,17 @@ def main():
     words.add_argument("--at-scale", type=int, metavar="N", help="only measure the loads of a large deployment, in N rounds; see below")
     words.add_argument("--baseline", metavar="DIR", help="with --at-scale: also measure the program flotilla in DIR")
     words.add_argument("--slow-disk", type=int, metavar="N", help="only compare a disk with the latency of a network volume with the local one, in N rounds")
-    words.add_argument("--distance", type=int, metavar="N", help="only compare nodes that are 2 ms apart with nodes that are not, in N rounds")
+    words.add_argument(
+        "--network", type=int, metavar="N", help="only produce over limited links, beside Apache Kafka and plain TCP, in N rounds; needs root, Java and Maven"
+    )
+    words.add_argument("--mbit", type=float, nargs="+", default=[100, 1000], help="with --network: the rates of the links in Mbit/s (default: 100 1000)")
+    words.add_argument("--round-trip", type=float, nargs="+", default=[1, 30], metavar="MS", help="with --network: the round trips (default: 1 30)")
+    words.add_argument("--encrypted", action="store_true", help="with --network: use TLS for clients and for replication")
     words.add_argument("--schemas", type=int, metavar="N", help="only compare a filter over Avro and Protobuf with one over JSON, in N rounds")
     words.add_argument("--http", type=int, metavar="N", help="only compare producing over HTTP with the Kafka port, in N rounds")
     words.add_argument("--tls", type=int, metavar="N", help="only measure what encryption costs, in N rounds")
     words.add_argument(
-        "--warm", type=float, default=60, metavar="S", help="with --kafka, --sustained, --transactions, --queue or --at-scale: the longest warm-up of Kafka under one load (default: 60)"
+        "--warm", type=float, default=60, metavar="S", help="with --kafka, --sustained, --transactions, --queue, --network or --at-scale: the longest warm-up of Kafka under one load (default: 60)"
     )
     words.add_argument(
         "--against", nargs=2, metavar=("DIR", "ROUNDS"), help="only compare the CPU per record, the rate and the failover with those of the programs in DIR"
@@ -119,6 +125,8 @@ def main():
         words.error(f"--against needs at least {against.MIN_ROUNDS} rounds")
     if given.against and not all(shutil.which(name, path=given.against[0]) for name in ("broker", "manager")):
         words.error(f"{given.against[0]} lacks the program broker or manager")
+    if given.network and (os.geteuid() != 0 or not shutil.which("tc")):
+        words.error("--network needs root, and the program tc from iproute2")
     if given.baseline and not (given.at_scale and shutil.which("flotilla", path=given.baseline)):
         words.error("--baseline needs --at-scale, and a directory with the program flotilla")
     known_parts = next((parts for option, parts in PARTS.items() if getattr(given, option.replace("-", "_"))), ())
@@ -128,7 +136,7 @@ def main():
     if unknown := [part for part in given.parts if part not in known_parts]:
         words.error(f"there is no part {unknown[0]}; choose from {', '.join(known_parts)}")
     given.seconds = given.seconds or (
-        4 if given.kafka or given.floor or given.transactions or given.queue else 60 if given.sustained else 0.25 if given.against else 2 if given.at_scale else 10
+        4 if given.kafka or given.floor or given.transactions or given.queue else 60 if given.sustained else 0.25 if given.against else 2 if given.at_scale else 8 if given.network else 10
     )
     signal.signal(signal.SIGTERM, lambda *_: sys.exit("stopped by SIGTERM"))
 
@@ -164,8 +172,9 @@ def main():
         return print(against.measure(given.against[0], int(given.against[1]), given.seconds, given.parts))
     if given.slow_disk:
         return print(slow_disk.measure(given.seconds, given.slow_disk))
-    if given.distance:
-        return print(distance.measure(given.seconds, given.distance))
+    if given.network:
+        options = bench_network.Options(given.network, given.seconds, given.warm, given.mbit, given.round_trip, given.encrypted)
+        sys.exit(0 if bench_network.measure(options) else 1)
     if given.http:
         return print(over_http.measure(given.seconds, given.http))
     if given.tls:

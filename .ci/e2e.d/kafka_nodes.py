@@ -17,12 +17,12 @@ process.roles=broker,controller
 node.id={node}
 controller.quorum.voters={voters}
 controller.listener.names=CONTROLLER
-listeners=PLAINTEXT://127.0.0.1:{port},CONTROLLER://127.0.0.1:{controller}
+listeners=PLAINTEXT://{host}:{port},CONTROLLER://{host}:{controller}
 log.dirs={data}
 """
 # Of two lines with the same key, Kafka uses the later one.
 TLS_SETTINGS = """
-listeners=PLAINTEXT://127.0.0.1:{port},SSL://127.0.0.1:{tls},CONTROLLER://127.0.0.1:{controller}
+listeners=PLAINTEXT://{host}:{port},SSL://{host}:{tls},CONTROLLER://{host}:{controller}
 listener.security.protocol.map=PLAINTEXT:PLAINTEXT,SSL:SSL,CONTROLLER:PLAINTEXT
 ssl.keystore.type=PEM
 ssl.keystore.location={keystore}
@@ -49,27 +49,31 @@ class KafkaNodes:
 
     `source` is the directory whose pom.xml names the version. With `keystore`, a PEM file with a key and its
     certificate, clients can also connect with TLS, at `tls_bootstrap`.
+
+    With `machines` (soak/machine.py), each node runs on the machine with its number.
     """
 
-    def __init__(self, stage, settings="", java_flags=(), source="kafka", keystore=None):
+    def __init__(self, stage, settings="", java_flags=(), source="kafka", keystore=None, machines=None):
+        hosts = {node: machines[node].address if machines else "127.0.0.1" for node in NODES}
+        enter = {node: machines[node].enter if machines else () for node in NODES}
         java = [*JAVA, *java_flags, "-cp", f"{install(source)}/*"]
         ports = {node: (stage.port(), stage.port()) for node in NODES}
-        voters = ",".join(f"{node}@127.0.0.1:{controller}" for node, (_, controller) in ports.items())
+        voters = ",".join(f"{node}@{hosts[node]}:{controller}" for node, (_, controller) in ports.items())
         tls_ports = {node: stage.port() for node in NODES if keystore}
-        self.tls_bootstrap = ",".join(f"127.0.0.1:{port}" for port in tls_ports.values())
+        self.tls_bootstrap = ",".join(f"{hosts[node]}:{port}" for node, port in tls_ports.items())
         files = []
         for node, (port, controller) in ports.items():
             files.append(stage.dir / f"kafka-{node}.properties")
             data = stage.dir / f"kafka-{node}"
-            tls = TLS_SETTINGS.format(port=port, tls=tls_ports[node], controller=controller, keystore=keystore) if keystore else ""
+            tls = TLS_SETTINGS.format(host=hosts[node], port=port, tls=tls_ports[node], controller=controller, keystore=keystore) if keystore else ""
             files[-1].write_text(
-                SETTINGS.format(node=node, voters=voters, port=port, controller=controller, data=data) + settings + tls,
+                SETTINGS.format(node=node, voters=voters, host=hosts[node], port=port, controller=controller, data=data) + settings + tls,
                 encoding="ascii",
             )
         with ThreadPoolExecutor() as all_at_once:
             formats = ([*java, "kafka.tools.StorageTool", "format", "-t", CLUSTER, "-c", file] for file in files)
             list(all_at_once.map(lambda command: run(command, within=120, check=True), formats))
         self.processes = [
-            stage.process(f"kafka-{node}", [*java, "kafka.Kafka", file]).start() for node, file in zip(NODES, files)
+            stage.process(f"kafka-{node}", [*enter[node], *java, "kafka.Kafka", file]).start() for node, file in zip(NODES, files)
         ]
-        self.bootstrap = ",".join(f"127.0.0.1:{port}" for port, _ in ports.values())
+        self.bootstrap = ",".join(f"{hosts[node]}:{port}" for node, (port, _) in ports.items())

@@ -137,14 +137,20 @@ def kafka(stage: Stage, settings: str = "", java_flags: Sequence[str] = ()) -> S
 
 def kafka_with_tls(stage: Stage) -> tuple[Side, Side]:
     """One cluster, as clients see it without TLS and with TLS. Its brokers replicate without TLS."""
+    keystore = kafka_keystore(stage)
+    nodes = KafkaNodes(stage, keystore=keystore)
+    return _kafka_side(stage, nodes), Side("Kafka", stage, nodes.tls_bootstrap, keystore.with_name("ca.pem"))
+
+
+def kafka_keystore(stage: Stage, hosts: Sequence[str] = ()) -> Path:
+    """Creates a file with a key and a certificate for loopback and `hosts`. ca.pem is in the same folder."""
     certs = stage.dir / "certs"
     run([binary("manager"), "certs", "init", "--dir", certs], check=True)
-    run([binary("manager"), "certs", "node", 1, "--dir", certs], check=True)
+    run([binary("manager"), "certs", "node", 1, "--dir", certs, *(f"--host={it}" for it in hosts)], check=True)
+
     keystore = certs / "keystore.pem"
     keystore.write_text((certs / "node-1.key").read_text() + (certs / "node-1.pem").read_text())
-
-    nodes = KafkaNodes(stage, keystore=keystore)
-    return _kafka_side(stage, nodes), Side("Kafka", stage, nodes.tls_bootstrap, certs / "ca.pem")
+    return keystore
 
 
 def _kafka_side(stage: Stage, nodes: KafkaNodes) -> Side:

@@ -99,7 +99,9 @@ class Kafka4(Source):
 
         controller = case.stage.port()
         voters = f"1@127.0.0.1:{controller}"
-        own = SETTINGS.format(node=1, voters=voters, port=self.port, controller=controller, data=self.data)
+        own = SETTINGS.format(
+            node=1, voters=voters, host="127.0.0.1", port=self.port, controller=controller, data=self.data
+        )
         self.settings.write_text(own + ONE_NODE)
         self._format(self.settings)
 
