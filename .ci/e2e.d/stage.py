@@ -232,6 +232,14 @@ class Stage:
                 return port
         raise OSError("no free port found")
 
+    def consecutive_ports(self, count: int) -> int:
+        """Like `port`, for `count` ports in a row. Returns the first port."""
+        for _ in range(200):
+            first = self.port()
+            if all(self._claim(port) and self.is_free(port) for port in range(first + 1, first + count)):
+                return first
+        raise OSError(f"no {count} free ports in a row found")
+
     def _claim(self, port):
         """A port looks free while its server is down. So tests that run side by side each bind an abstract socket for it."""
         claim = socket.socket(socket.AF_UNIX)

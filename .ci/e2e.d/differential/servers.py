@@ -129,12 +129,7 @@ class Flotilla:
     _PORTS = 9
 
     def __init__(self, stage: Stage) -> None:
-        bases = iter(stage.port, None)
-        base = next(
-            base
-            for base in bases
-            if all(stage.is_free(base + step) for step in range(self._PORTS))
-        )
+        base = stage.consecutive_ports(self._PORTS)
         self.port = self.sasl_port = base
         self._managers = ",".join(f"127.0.0.1:{base + step}" for step in (5, 6, 7))
         flags = [

@@ -194,8 +194,4 @@ def _topics(report, bootstrap):
 
 
 def _fifteen_in_a_row(stage):
-    for _ in range(200):
-        base = stage.port()
-        if all(stage.is_free(base + offset) for offset in range(1, 15)):
-            return base
-    raise OSError("no fifteen free ports in a row")
+    return stage.consecutive_ports(15)

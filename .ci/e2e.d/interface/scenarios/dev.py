@@ -1,14 +1,13 @@
 """`flotilla dev`. Only its nodes have every route, so the routes are discovered here."""
 
 from stage import Stage, binary
-from until import until
 
 from .. import routes, source
 from ..observer import WITHIN, Observer
 
 
 def play(observer: Observer, stage: Stage) -> None:
-    ports = {name: _three_ports(stage) for name in ("kafka", "peer", "manager", "http", "queue")}
+    ports = {name: stage.consecutive_ports(3) for name in ("kafka", "peer", "manager", "http", "queue")}
     flags = ["--brokers", 1, "--verify", "--data", stage.dir / "dev"]
     flags += [f"--{name}-port={port}" for name, port in ports.items()]
     dev = stage.process("dev", [binary("flotilla"), "dev", *flags]).start()
@@ -38,13 +37,3 @@ def _voters(observer: Observer, port: int, stage: Stage) -> None:
     for name in ("flotilla cluster remove-manager", "flotilla cluster add-manager"):
         observer.command(name, 103, *flags)
         observer.command(name, 104, *flags, case="unknown", status=1)
-
-
-def _three_ports(stage: Stage) -> int:
-    """The first of three free ports in a row. It is a multiple of three, so no two results overlap."""
-
-    def candidate() -> int | None:
-        port = stage.port()
-        return port if port % 3 == 0 and stage.is_free(port + 1) and stage.is_free(port + 2) else None
-
-    return until("three ports in a row are free", candidate, WITHIN, every=0)
