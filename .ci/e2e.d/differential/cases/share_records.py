@@ -90,6 +90,8 @@ def deliveries(s: Script) -> None:
     write(s, "retries", 1)
     ann.fetch("a short lock")
     ann.acknowledge("renewals are disabled", (0, 0, RENEW), since=2, IsRenewAck=True)
+    # Only the first lock may expire. The second lock must last until its release, also on a busy machine.
+    configure(s, "retries", {"share.record.lock.duration.ms": "60000"})
     bob.fetch("an expired lock")
     ann.acknowledge("an expired lock", (0, 0, ACCEPT))
     bob.acknowledge("releasing the last delivery", (0, 0, RELEASE))
