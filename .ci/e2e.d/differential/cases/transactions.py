@@ -39,6 +39,8 @@ def coordinators(s: Script) -> None:
     s.wait(
         "FindCoordinator", lambda found: not found["Coordinators"][0]["ErrorCode"], KeyType=1, **find_coordinator("tx")
     )
+    # One coordinator can be ready while Metadata still omits all partitions, because another partition has no leader.
+    s.wait("Metadata", lambda found: found["Topics"][0]["Partitions"], **metadata(STATE))
     s.wait_for_topic(STATE, len(s.call("Metadata", **metadata(STATE))["Topics"][0]["Partitions"]))
     # Kafka lists without an error also before it has begun to load the topic.
     s.wait(
