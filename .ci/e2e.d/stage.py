@@ -24,6 +24,8 @@ from until import until
 
 LOG_LINES_SHOWN = 25
 PR_SET_PDEATHSIG = 1
+SHARED_MEMORY = Path("/dev/shm")
+SHARED_MEMORY_NEEDED = 1 << 30
 _libc = ctypes.CDLL(None, use_errno=True)
 
 
@@ -181,6 +183,7 @@ class Stage:
         self.processes = []
         self.keep = bool(os.environ.get("E2E_KEEP"))
         self._claims = []
+        self._memory_directories: list[Path] = []
         # Also the processes that a test has removed from `processes`.
         self._created: list[Process] = []
         self._failed_before = Stage.count_failures()
@@ -201,11 +204,25 @@ class Stage:
 
         for claim in self._claims:
             claim.close()
+        for directory in self._memory_directories:
+            shutil.rmtree(directory, ignore_errors=True)
         if not self.keep:
             shutil.rmtree(self.dir, ignore_errors=True)
 
         if crashed and not isinstance(error, KeyboardInterrupt):
             raise crashes.Crashed("\n".join(crashed[:LOG_LINES_SHOWN]))
+
+    def memory_directory(self) -> Path:
+        """A directory whose syncs never wait for a disk. It is deleted with the stage, even after a failure.
+
+        If the machine has too little shared memory, as containers often do, returns the stage's own directory.
+        """
+        if not os.access(SHARED_MEMORY, os.W_OK) or shutil.disk_usage(SHARED_MEMORY).free < SHARED_MEMORY_NEEDED:
+            return self.dir
+
+        directory = Path(tempfile.mkdtemp(prefix=f"flotilla-{self.dir.name}-", dir=SHARED_MEMORY))
+        self._memory_directories.append(directory)
+        return directory
 
     def process(self, name, argv, **options):
         """Creates a process without starting it. `options` are those of Process."""

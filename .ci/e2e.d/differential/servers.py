@@ -140,7 +140,8 @@ class Flotilla:
             "--base-port",
             base,
             "--data",
-            stage.dir / "data",
+            # If a disk stalls for seconds, the broker responds with retriable errors, which would count as differences.
+            stage.memory_directory() / "data",
         ]
         stage.process("flotilla", [binary("broker"), "dev", *flags]).start()
         _wait_for_broker(self.port)

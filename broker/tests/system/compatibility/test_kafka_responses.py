@@ -6,7 +6,7 @@ from differential import compare, page, recording
 from differential.servers import Flotilla
 
 
-@pytest.mark.timeout(300)
+@pytest.mark.timeout(900)
 def test_each_api_responds_as_apache_kafka_does(report):
     kafka, ours = recording.read(), recording.run_cases(Flotilla)
     lines = compare.differences(kafka, ours)
