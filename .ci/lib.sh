@@ -41,6 +41,8 @@ record() { # NAME PASSED FAILED
 # The lines of a failed step that say what failed, or else its last lines. Often only the end of a long output is kept.
 reasons() { # NAME
     printf '\n%s\n' "$1"
+    # The end-to-end tests end with one line for each failed test, which includes the reason.
+    if grep -E '^FAILED .+ - ' "$logs/step" | tail -n 10 | grep .; then return; fi
     grep -A 3 -E '^ *[0-9.]+ +FAIL |^FAILED |^test .* FAILED$|panicked at|^error' "$logs/step" | head -n 40 | cut -c 1-300 | grep . || tail -n 15 "$logs/step"
 }
 

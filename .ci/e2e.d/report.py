@@ -33,7 +33,7 @@ class Report:
             self.say(f"ok    {self.point}: {law}{f'  ({detail})' if detail else ''}")
         else:
             self.failed += 1
-            self.failures.append(f"{self.point}: {law}")
+            self.failures.append(f"{self.point}: {law}{f': {detail}' if detail else ''}")
             self.say(f"FAIL  {self.point}: {law}\n          {detail}")
         return bool(holds)
 

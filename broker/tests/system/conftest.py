@@ -17,6 +17,7 @@ from system.backup.case import Case
 # The programs that most tests need, and their Debian packages.
 PACKAGES = {"kcat": "kcat", "strace": "strace", "chromedriver": "chromium-driver"}
 OPEN_STAGE = pytest.StashKey[ExitStack]()
+REASON_LENGTH = 1000
 
 
 @pytest.fixture(autouse=True)
@@ -111,22 +112,29 @@ def _fail_if_skipped(result, config):
     return result
 
 
+def _reason(result):
+    """Why a test has failed, in one line. A forked test reports only text, in which "E" marks the exceptions."""
+    lines = str(result.longrepr).splitlines()
+    errors = [line.removeprefix("E") for line in lines if line.startswith("E ")]
+    return "; ".join(line.strip() for line in errors or lines if line.strip())[:REASON_LENGTH]
+
+
 class Output:
     """Prints what the scripts in .ci and the readers of their logs need."""
 
     def __init__(self, config):
         self._config = config
         self._passed = set()
-        self._failed = set()
+        self._failed = {}
 
     def pytest_collectreport(self, report):
         if report.failed:
-            self._failed.add(report.nodeid)
+            self._failed.setdefault(report.nodeid, _reason(report))
 
     @pytest.hookimpl(trylast=True)
     def pytest_runtest_logreport(self, report):
         if report.failed:
-            self._failed.add(report.nodeid)
+            self._failed.setdefault(report.nodeid, _reason(report))
         elif report.passed and report.when == "call":
             self._passed.add(report.nodeid)
 
@@ -137,4 +145,7 @@ class Output:
 
     def pytest_unconfigure(self):
         if not (self._config.option.collectonly or self._config.option.help):
-            print(f"{len(self._passed - self._failed)} passed, {len(self._failed)} failed")
+            # These lines replace pytest's own, which omit the reason if the test's name fills the terminal's width.
+            for test, reason in self._failed.items():
+                print(f"FAILED {test} - {reason}")
+            print(f"{len(self._passed - self._failed.keys())} passed, {len(self._failed)} failed")

@@ -122,6 +122,26 @@ def test_each_planted_fault_fails_its_test_and_no_other(run_pytest, workers):
     assert verdict(done) == (1, f"{len(PASSING)} passed, {len(FAILING)} failed"), done.stdout
 
 
+def test_the_last_lines_of_a_script_say_why_tests_failed(run_pytest, stage):
+    bodies = {
+        "check": 'report.check_none("the sums are right", ["1 is not 2", "3 is not 4"])',
+        "wait": 'until("the node is ready", bool, 0)',
+        "panic": FAILING["panic_of_one_thread"][0],
+        "sound": "pass",
+    }
+    done, _ = run_pytest(source_of(bodies.items()), "--verbose", "--numprocesses=1")
+    output = stage.dir / "output"
+    output.write_text(done.stdout)
+
+    script = 'set -euo pipefail; . "$0"; counted "end to end" cat "$1"; finish'
+    *_, check, wait, panic, total = run(["bash", "-c", script, repository() / ".ci/lib.sh", output]).stdout.splitlines()
+
+    assert "the sums are right: 1 is not 2; 3 is not 4" in check
+    assert "the node is ready" in wait
+    assert "src/log.rs:7:1: planted" in panic
+    assert total == "1 passed, 3 failed"
+
+
 def test_a_skip_fails_unless_the_caller_allows_skips(run_pytest):
     done, _ = run_pytest(SKIPPING)
     assert verdict(done) == (1, "0 passed, 2 failed")
