@@ -1,6 +1,13 @@
 """ApiVersions, DescribeCluster, DescribeQuorum, log directories, ElectLeaders and reassignments."""
 
-from ..script import TIMEOUT_MS, Script
+from functools import partial
+
+from kafka.errors import NotLeaderForPartitionError
+
+from until import until
+
+from ..codec import Message
+from ..script import TIMEOUT_MS, Script, View
 from .requests import produce
 
 SOFTWARE = {"ClientSoftwareName": "differential", "ClientSoftwareVersion": "1.0"}
@@ -38,18 +45,26 @@ def describe_cluster(s: Script) -> None:
 
 
 def describe_quorum(s: Script) -> None:
-    log = [{"TopicName": "__cluster_metadata", "Partitions": [{}]}]
-    s.wait("DescribeQuorum", lambda response: not response["Topics"][0]["Partitions"][0]["ErrorCode"], Topics=log)
+    version = s.version("DescribeQuorum")
+
+    def outside_election(topics: list[Message]) -> Message | None:
+        """On a busy machine, the managers can hold an election at any time, even right after a successful request."""
+        response = s.call("DescribeQuorum", version=version, Topics=topics)
+        errors = (partition["ErrorCode"] for topic in response["Topics"] for partition in topic["Partitions"])
+        return None if NotLeaderForPartitionError.errno in errors else response
+
     for title, topic, partition in [
         ("the metadata log", "__cluster_metadata", 0),
         ("another partition", "__cluster_metadata", 1),
         ("another topic", "nope", 0),
     ]:
         topics = [{"TopicName": topic, "Partitions": [{"PartitionIndex": partition}]}]
+        response = until("the metadata log has a leader", partial(outside_election, topics), 60)
+
         # Flotilla has three managers here, and Kafka one controller.
         outline = [".", f"Topics[{topic}]", f"Topics[{topic}].Partitions[{partition}]"]
-        ignoring = ["LeaderId", "HighWatermark", "Observers"]
-        s.ask("DescribeQuorum", title, only=outline, ignoring=ignoring, Topics=topics)
+        view = View(only=outline, ignoring=["LeaderId", "HighWatermark", "Observers"])
+        s.record(f"DescribeQuorum v{version}: {title}", response, view)
     s.ask("DescribeQuorum", "no topics")
 
 
