@@ -85,7 +85,6 @@ impl fmt::Debug for DiskId {
 
 /// A replica: a node together with its disk. Votes and quorums count these pairs, never nodes alone.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
-#[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
 pub struct ReplicaId {
     /// The node on which the replica runs.
     pub node: NodeId,

@@ -155,6 +155,8 @@ mod raft;
 mod read_queue;
 mod renamed;
 mod replica;
+#[cfg(feature = "serde")]
+mod replica_id_serde;
 mod rng;
 mod role;
 mod runs;
