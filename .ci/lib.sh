@@ -115,7 +115,7 @@ core_alone() {
 examples() {
     local name
     cargo build --locked --workspace --examples || return
-    for name in three_replicas replace_a_replica checked_host kv seats database; do
+    for name in three_replicas replace_a_replica backup_and_restore checked_host kv seats database; do
         "$target/debug/examples/$name" || return
     done
     timeout 600 python3 .ci/examples.d/kills.py "$target/debug/examples"

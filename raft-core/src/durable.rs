@@ -80,7 +80,8 @@
 //! # Ok::<(), Box<dyn std::error::Error>>(())
 //! ```
 //!
-//! The example `udp_list` is a complete program with a file, UDP and threads.
+//! The example `udp_list` is a complete program with a file, UDP and threads. The example `backup_and_restore` founds a
+//! group from existing data, and recovers from a lost majority with [`salvage()`].
 //!
 //! # Limits
 //!
@@ -97,6 +98,7 @@
 //!   follower, unless the host calls [`DurableReplica::peer_unreachable`].
 
 mod download;
+mod identity;
 mod machine;
 mod output;
 mod packet;
@@ -104,16 +106,21 @@ mod record;
 mod recovery;
 mod replica;
 mod requests;
+mod salvage;
 mod settings;
 mod snapshots;
 mod transfers;
+#[cfg(feature = "serde")]
+mod wire;
 mod writer;
 
+pub use identity::GroupIdentity;
 pub use machine::{RestoreError, StateMachine};
 pub use output::{Outcome, Output, Refusal};
 pub use packet::Packet;
 pub use record::Record;
 pub use recovery::OpenError;
 pub use replica::DurableReplica;
+pub use salvage::{Salvaged, salvage};
 pub use settings::Settings;
 pub use writer::{Receipt, Write};

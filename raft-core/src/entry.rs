@@ -44,7 +44,7 @@ impl<C> Entries<C> {
     }
 
     /// The entries whose index is greater than `index`.
-    pub(crate) fn after(&self, index: LogIndex) -> impl Iterator<Item = &Entry<C>> {
+    pub(crate) fn after(&self, index: LogIndex) -> impl DoubleEndedIterator<Item = &Entry<C>> {
         let skipped = self.0.front().map_or(0, |first| index.since(first.id.index.prev()));
         self.0.range(skipped.min(self.len()) as usize..)
     }

@@ -563,7 +563,7 @@ fn random_groups_stay_correct_and_go_on_once_they_are_healed() {
             break;
         }
     }
-    assert_eq!(failed, [], "these seeds failed");
+    assert_eq!(failed, [0; 0], "these seeds failed");
     eprintln!("number of seeds that reached each state: {seen:#?}");
     assert!(seen.len() == 16 || end - first < 100, "a rare state was never reached: {seen:#?}");
 }

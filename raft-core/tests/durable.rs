@@ -12,7 +12,7 @@ use raft_core::{Configuration, Fault, LogId, NodeId, ProposeError, ReadError, Ti
 
 use crate::hosts::journal::{self, Journal};
 
-/// A history whose `restore` can be made to fail.
+/// A history whose `restore` can be made to fail for every state but the first.
 #[derive(Default)]
 struct Machine {
     history: History,
@@ -32,7 +32,11 @@ impl StateMachine for Machine {
     }
 
     fn restore(&mut self, snapshot: &[u8]) -> Result<(), RestoreError> {
-        if self.is_broken { Err("unknown version".into()) } else { self.history.restore(snapshot) }
+        if self.is_broken && !snapshot.is_empty() {
+            Err("unknown version".into())
+        } else {
+            self.history.restore(snapshot)
+        }
     }
 
     fn command_bytes(_: &u64) -> usize {
@@ -289,7 +293,7 @@ fn commands_that_arrive_during_a_write_share_the_next_write() {
     replica.propose(group.now, 2, 2);
     replica.propose(group.now, 3, 3);
     assert!(next_write(replica).is_none());
-    assert_eq!(replica.stale_state().history.commands(), []);
+    assert_eq!(replica.stale_state().history.commands(), [0; 0]);
 
     replica.stored(group.now, store(first, &mut group.disks[0]));
     assert_eq!(next_write(replica).unwrap().record().entries().len(), 2);
@@ -408,13 +412,49 @@ fn a_snapshot_arrives_in_small_packets_over_a_lossy_network() {
 }
 
 #[test]
+fn the_log_in_memory_stays_within_its_limits_in_bytes() {
+    // Each entry counts as 32 bytes.
+    let mut settings = Settings::default();
+    settings.snapshot_bytes = 50 * 32;
+    settings.max_retained_bytes = 60 * 32;
+    let mut group = Group::new(3, settings);
+    group.network = without(3);
+
+    let mut longest = [0; 2];
+    for command in 0..200 {
+        group.propose(command..command + 1);
+        longest = [0, 1].map(|at| longest[at].max(group.replicas[at].raft().log().len()));
+    }
+    assert_eq!(longest, [60 + 49, 50]);
+
+    group.network = Box::new(|_| true);
+    group.run(500);
+    assert_eq!(group.commands(2).len(), 200);
+}
+
+#[test]
+fn a_leader_refuses_proposals_while_too_many_bytes_are_pending() {
+    let mut settings = Settings::default();
+    settings.max_pending_bytes = 16;
+    let mut group = Group::new(3, settings);
+    group.network = without(1);
+    group.propose(0..3);
+    assert_eq!(group.answers, [Answer::Proposal(2, Outcome::Refused(Refusal::Propose(ProposeError::Full)))]);
+
+    group.network = Box::new(|_| true);
+    group.run(300);
+    group.propose(3..6);
+    assert_eq!(group.commands(0), [0, 1, 3, 4, 5]);
+}
+
+#[test]
 fn a_follower_gives_up_a_download_when_its_leader_is_gone() {
     let mut group = Group::new(3, small_limits());
     group.network = without(3);
     group.propose(0..100);
     group.network = Box::new(|packet| packet.message().is_some());
     group.run(300);
-    assert_eq!(group.commands(2), []);
+    assert_eq!(group.commands(2), [0; 0]);
 
     group.network = without(1);
     group.run(4_000);

@@ -3,6 +3,8 @@
 mod cluster;
 mod host;
 mod hosts;
+#[path = "../examples/backup_and_restore/nodes.rs"]
+mod nodes;
 mod script;
 
 mod chaos;
@@ -12,10 +14,12 @@ mod doubt;
 mod durable;
 mod figure2;
 mod membership;
+mod operators;
 mod properties;
 mod range_ends;
 mod readme;
 mod regressions;
+mod released;
 mod renamed;
 mod robustness;
 mod roles;

@@ -108,8 +108,8 @@ impl Download {
     }
 
     /// Adds a chunk, unless it is repeated or belongs to another download.
-    pub(super) fn accept(&mut self, now: Time, from: NodeId, chunk: Chunk, options: &Options) {
-        if from != self.leader || chunk.position != self.position() {
+    pub(super) fn accept(&mut self, now: Time, chunk: Chunk, options: &Options) {
+        if chunk.position != self.position() {
             return;
         }
 

@@ -2,11 +2,12 @@
 
 use core::fmt;
 
+use super::identity::GroupIdentity;
 use super::machine::{RestoreError, StateMachine};
 use super::packet::Packet;
 use super::writer::Write;
 use crate::effect::{Fault, SoftState};
-use crate::id::{LogIndex, NodeId};
+use crate::id::{LogIndex, NodeId, ReplicaId};
 use crate::raft::lead::ProposeError;
 use crate::raft::reads::ReadError;
 use crate::raft::reconfigure::ChangeError;
@@ -54,6 +55,14 @@ pub enum Output<'a, M: StateMachine, R> {
         fault: Fault,
         /// The error of the state machine, if the reason is a snapshot that the machine could not restore.
         cause: Option<RestoreError>,
+    },
+    /// The replica has dropped a packet of another group. Tell the operator: either an address is wrong, or a node has kept the
+    /// storage of an earlier group, and must be formatted. This output repeats for each such packet.
+    ForeignPacket {
+        /// The replica that sent the packet.
+        sender: ReplicaId,
+        /// The sender's group. `None` if the packet carries no [identity](super::DurableReplica::group).
+        group: Option<GroupIdentity>,
     },
 }
 

@@ -3,16 +3,18 @@
 use alloc::vec::Vec;
 use core::time::Duration;
 
+use super::identity::Label;
 use crate::entry::Entry;
 use crate::id::{LogId, NodeId, ReplicaId, Term};
 use crate::message::Message;
 
 /// A message from one replica to another, with everything that the receiver needs.
 #[derive(Clone, Debug, PartialEq, Eq)]
-#[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
 pub struct Packet<C> {
     pub(super) from: ReplicaId,
     pub(super) to: NodeId,
+    /// Only the core's messages have a label.
+    pub(super) label: Label,
     pub(super) body: Body<C>,
 }
 

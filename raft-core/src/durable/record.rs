@@ -5,6 +5,7 @@
 
 use alloc::vec::Vec;
 
+use super::identity::GroupIdentity;
 use crate::effect::HardState;
 use crate::entry::Entry;
 use crate::id::{DiskId, LogId, LogIndex, NodeId, ReplicaId};
@@ -32,7 +33,22 @@ pub struct Record<C> {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
 pub(super) enum Version {
+    /// The replica belongs to no group yet, or to a group without an identity.
     V1,
+    V2 {
+        group: GroupIdentity,
+        /// Whether a checkpoint before the first entry contains a state.
+        has_first_state: bool,
+    },
+}
+
+impl Version {
+    pub(super) fn group(self) -> Option<GroupIdentity> {
+        match self {
+            Self::V1 => None,
+            Self::V2 { group, .. } => Some(group),
+        }
+    }
 }
 
 /// What comes before the entries of a record.
@@ -50,7 +66,7 @@ pub(super) enum Start {
 #[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
 pub(super) struct Image {
     pub(super) snapshot: Snapshot,
-    /// Empty before the first entry, where the state is the one that the host passes in.
+    /// Before the first entry, only a founder has a state: see [`Version::V2`].
     pub(super) state: Vec<u8>,
 }
 

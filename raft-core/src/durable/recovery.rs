@@ -3,8 +3,8 @@
 use alloc::vec::Vec;
 use core::fmt;
 
-use super::machine::RestoreError;
-use super::record::{Image, Record, Start};
+use super::machine::{RestoreError, StateMachine};
+use super::record::{Image, Record, Start, Version};
 use crate::entry::{Entry, memberships_of};
 use crate::id::{LogIndex, ReplicaId, Term};
 use crate::options::OptionsError;
@@ -72,6 +72,7 @@ impl core::error::Error for OpenError {}
 /// What the records contain in the end.
 pub(super) struct Recovered<C> {
     pub(super) replica: ReplicaId,
+    pub(super) version: Version,
     /// The number of the last record.
     pub(super) sequence: u64,
     pub(super) image: Image,
@@ -84,7 +85,7 @@ pub(super) fn recover<C>(records: impl IntoIterator<Item = Record<C>>) -> Result
     // A gap is an error only if no checkpoint follows: a crash may interrupt the deletion of obsolete records.
     let mut recovered = Err(OpenError::Unformatted);
 
-    for Record { replica, sequence, hard_state, committed, start, entries, .. } in records {
+    for Record { version, replica, sequence, hard_state, committed, start, entries } in records {
         match previous.replace((replica, sequence)) {
             Some((first, _)) if first != replica => return Err(OpenError::Mixed { first, other: replica }),
             Some((_, last)) if last >= sequence => return Err(OpenError::Disorder { sequence }),
@@ -110,6 +111,7 @@ pub(super) fn recover<C>(records: impl IntoIterator<Item = Record<C>>) -> Result
         };
 
         state.append(after, entries).ok_or(OpenError::Damaged { sequence })?;
+        state.version = version;
         state.sequence = sequence;
         state.restored.hard_state = hard_state;
         state.restored.committed = committed;
@@ -124,7 +126,16 @@ pub(super) fn recover<C>(records: impl IntoIterator<Item = Record<C>>) -> Result
 impl<C> Recovered<C> {
     fn new(replica: ReplicaId, image: Image) -> Self {
         let restored = Restored { log: TermRuns::empty(image.snapshot.last), ..Restored::default() };
-        Self { replica, sequence: 0, image, entries: Vec::new(), restored }
+        Self { replica, version: Version::V1, sequence: 0, image, entries: Vec::new(), restored }
+    }
+
+    /// Gives the machine the stored state, if the records contain one.
+    pub(super) fn restore(&self, machine: &mut impl StateMachine) -> Result<(), OpenError> {
+        let has_first_state = matches!(self.version, Version::V2 { has_first_state: true, .. });
+        if has_first_state || self.image.snapshot.last.index > LogIndex::ZERO {
+            machine.restore(&self.image.state).map_err(OpenError::Restore)?;
+        }
+        Ok(())
     }
 
     /// Replaces the entries after `after`. Returns `None` if the result would not be a log.

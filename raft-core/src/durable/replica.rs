@@ -6,10 +6,11 @@ use core::fmt;
 use core::time::Duration;
 
 use super::download::Download;
-use super::machine::{RestoreError, StateMachine};
+use super::identity::{GroupIdentity, Label};
+use super::machine::{RestoreError, StateMachine, entry_bytes};
 use super::output::{Output, Refusal};
 use super::packet::{Body, Packet};
-use super::record::{Image, Record};
+use super::record::{Image, Record, Version};
 use super::recovery::{OpenError, Recovered, recover};
 use super::requests::{Proposal, Proposals, Reads};
 use super::settings::Settings;
@@ -17,14 +18,15 @@ use super::snapshots::Snapshots;
 use super::transfers::{Congestion, Transfers};
 use super::writer::{Receipt, Writer};
 use crate::effect::{Effect, ReadId};
-use crate::entry::{Entries, Entry, Payload, with_memberships};
-use crate::id::{LogId, LogIndex, NodeId, Time};
+use crate::entry::{Entries, Entry, Payload};
+use crate::id::{LogId, LogIndex, NodeId, ReplicaId, Time};
 use crate::membership::{Configuration, MembershipChange};
-use crate::message::{Message, Snapshot};
+use crate::message::Snapshot;
 use crate::raft::Raft;
-use crate::raft::lead::Proposed;
+use crate::raft::lead::{ProposeError, Proposed};
 use crate::raft::reads::ReadError;
 use crate::raft::transfer::TransferError;
+use crate::rng::Rng;
 
 mod receiving;
 mod sending;
@@ -44,6 +46,12 @@ pub struct DurableReplica<M: StateMachine, R = u64> {
     entries: Entries<M::Command>,
     machine: M,
     applied: LogIndex,
+    /// The bytes of the entries that were applied since the latest snapshot.
+    applied_bytes: u64,
+    /// On a leader, the bytes of its proposals that are not applied yet.
+    pending_bytes: u64,
+    /// The last leader that this replica has followed. Chunks have no label, so only the chunks of this leader count.
+    leader: Option<ReplicaId>,
     writer: Writer,
     snapshots: Snapshots,
     download: Option<Download>,
@@ -59,11 +67,12 @@ pub struct DurableReplica<M: StateMachine, R = u64> {
 impl<M: StateMachine, R> DurableReplica<M, R> {
     /// Opens a replica from all records in its storage, oldest first. A new storage contains only [`Record::format`].
     ///
-    /// - `machine` is the state before the first command, and must be equal on all replicas.
+    /// - `machine` is the state before the first command, and must be equal on all founders. A founder stores that state at its
+    ///   first start, and every later member receives the state from its leader. So a group can begin with existing data.
     /// - `founders` are the first voters of the group, and must be equal on all founders. A founder stores the list at its
     ///   first start. A replica that is not in the list waits until a leader adds it, so you can pass the same list on
-    ///   every node and at every start.
-    /// - `seed` must be a fresh random number at each start.
+    ///   every node and at every start. A storage that already belongs to a [group](Self::group) ignores the list.
+    /// - `seed` varies the election timeouts. Use a random number.
     ///
     /// The first output is a write. The replica ignores packets and timeouts until that write is stored.
     ///
@@ -78,15 +87,25 @@ impl<M: StateMachine, R> DurableReplica<M, R> {
         now: Time,
     ) -> Result<Self, OpenError> {
         settings.validate().map_err(OpenError::Settings)?;
-        let Recovered { replica, sequence, mut image, entries, restored } = recover(records)?;
-        let mut writer = Writer::new(seed, sequence, restored.log.last_index());
+        let recovered = recover(records)?;
+        recovered.restore(&mut machine)?;
+        let Recovered { replica, version, sequence, mut image, entries, restored } = recovered;
+
+        // Each run stores a record before it sends a packet, so two runs differ even if the host repeats its seed.
+        let seed = seed ^ Rng::new(sequence ^ replica.disk.as_u128() as u64).next();
+        let mut writer = Writer::new(version, seed, sequence, restored.log.last_index());
 
         let applied = image.snapshot.last.index;
-        if applied > LogIndex::ZERO {
-            machine.restore(&image.state).map_err(OpenError::Restore)?;
-        } else if !has_voters(&image.snapshot) && founders.is_voter(replica) {
-            image.snapshot.membership = founders.clone().into();
-            writer.request_checkpoint();
+        if applied == LogIndex::ZERO && !has_voters(&image.snapshot) && founders.is_voter(replica) {
+            let group = GroupIdentity::of(founders);
+
+            // A replica that has followed a leader stays in the group of that leader.
+            if version.group().map_or(entries.is_empty(), |joined| joined == group) {
+                writer.version = Version::V2 { group, has_first_state: true };
+                image.snapshot.membership = founders.clone().into();
+                image.state = machine.snapshot();
+                writer.request_checkpoint();
+            }
         }
 
         let membership = image.snapshot.membership.clone();
@@ -97,6 +116,9 @@ impl<M: StateMachine, R> DurableReplica<M, R> {
             entries: Entries::new(entries),
             machine,
             applied,
+            applied_bytes: 0,
+            pending_bytes: 0,
+            leader: None,
             writer,
             snapshots: Snapshots::new(image),
             download: None,
@@ -112,8 +134,13 @@ impl<M: StateMachine, R> DurableReplica<M, R> {
     /// Proposes a command. [`Output::Proposal`] follows, also if this replica does not lead.
     pub fn propose(&mut self, now: Time, command: M::Command, request: R) {
         self.advance(now);
-        let proposed = self.raft.propose(1).map_err(Refusal::Propose);
-        let id = self.track(proposed, Proposal::Command(request));
+        let is_full = self.pending_bytes >= self.settings.max_pending_bytes;
+        let proposed = if is_full { Err(ProposeError::Full) } else { self.raft.propose(1) };
+        if proposed.is_ok() {
+            self.pending_bytes = self.pending_bytes.saturating_add(M::command_bytes(&command) as u64);
+        }
+
+        let id = self.track(proposed.map_err(Refusal::Propose), Proposal::Command(request));
         self.absorb(id.map(|id| Entry { id, payload: Payload::Command(command) }));
     }
 
@@ -153,30 +180,22 @@ impl<M: StateMachine, R> DurableReplica<M, R> {
         chosen
     }
 
-    /// Handles a packet of another replica. Drops a packet that is malformed or addressed to another node.
+    /// Handles a packet of another replica. Drops a packet that is malformed or addressed to another node. A packet of
+    /// another group is dropped too, and [`Output::ForeignPacket`] follows.
     pub fn receive(&mut self, now: Time, packet: Packet<M::Command>) {
-        let now = self.advance(now);
-        let Packet { from, to, body } = packet;
+        self.advance(now);
+        let Packet { from, to, label, body } = packet;
         if to != self.raft.me().node || !self.writer.has_synced() {
             return;
         }
 
         match body {
-            Body::Raft { message, entries } => {
-                let Some(message) = with_memberships(message, &entries) else { return };
-                if matches!(message, Message::Append(_)) && entries.is_empty() {
-                    // A heartbeat has passed the announced packets, even if the end of the announcement was lost.
-                    self.on_announcement(from.node, message.term(), Duration::ZERO);
-                }
-
-                self.raft.receive(now, from, message);
-                self.absorb(entries);
-            }
+            Body::Raft { message, entries } => self.on_message(from, label, message, entries),
             Body::Fetch(position) => match position.announced() {
                 Some(time) => self.on_announcement(from.node, position.term, time),
                 None => self.on_fetch(from.node, position),
             },
-            Body::Chunk(chunk) => self.on_chunk(from.node, chunk),
+            Body::Chunk(chunk) => self.on_chunk(from, chunk),
         }
 
         self.finish_download();
@@ -238,8 +257,7 @@ impl<M: StateMachine, R> DurableReplica<M, R> {
             return Some(Output::Read { request, state: Ok(&self.machine) });
         }
 
-        if self.applied.since(self.snapshots.latest().snapshot.last.index) >= self.settings.snapshot_interval
-        {
+        if self.is_snapshot_due() {
             self.take_snapshot();
         }
         self.writer.poll(&self.raft, &self.entries, self.snapshots.latest()).map(Output::Write)
@@ -255,10 +273,11 @@ impl<M: StateMachine, R> DurableReplica<M, R> {
             return;
         };
         self.snapshots.replace(Image { snapshot, state: self.machine.snapshot() });
+        self.applied_bytes = 0;
         self.writer.request_checkpoint();
 
         // The storage keeps the old entries until the checkpoint is durable, so memory can drop them now.
-        let oldest = LogIndex::new(self.applied.as_u64().saturating_sub(self.settings.max_retained_entries));
+        let oldest = self.retention_limit();
         self.raft.compacted(self.raft.compaction_limit(self.now).clamp(oldest, self.applied));
         self.entries.compact(self.raft.log().before().index);
     }
@@ -266,6 +285,12 @@ impl<M: StateMachine, R> DurableReplica<M, R> {
     /// The core, for its role, its leader and its membership.
     pub fn raft(&self) -> &Raft {
         &self.raft
+    }
+
+    /// The identity of this replica's group. `None` until a new member has heard from a leader, and in a group that was founded by a
+    /// version of this crate without identities.
+    pub fn group(&self) -> Option<GroupIdentity> {
+        self.writer.version.group()
     }
 
     /// The last applied entry, inclusive.
@@ -334,7 +359,20 @@ impl<M: StateMachine, R> DurableReplica<M, R> {
     }
 
     fn send(&mut self, to: NodeId, body: Body<M::Command>) {
-        self.outputs.push_back(Output::Send(Packet { from: self.raft.me(), to, body }));
+        let membership = self.raft.membership();
+        let is_recruit = || {
+            membership.voters().voter_on(to).is_none()
+                || membership.learners().iter().any(|it| it.replica.node == to)
+        };
+        let label = match (&body, self.group()) {
+            (Body::Raft { .. }, Some(group)) => Label::Group(group),
+            (Body::Raft { .. }, None) => {
+                Label::Unnamed { is_recruiting: self.raft.matched(to).is_some() && is_recruit() }
+            }
+            _ => Label::None,
+        };
+
+        self.outputs.push_back(Output::Send(Packet { from: self.raft.me(), to, label, body }));
     }
 
     /// Carries out the core's effects. `given` are the entries of the packet or proposal that the core has just received.
@@ -357,6 +395,7 @@ impl<M: StateMachine, R> DurableReplica<M, R> {
                     self.download = Some(Download::begin(earlier, self.now, from, term, snapshot, options));
                 }
                 Effect::RoleChanged(state) => {
+                    self.pending_bytes = 0;
                     self.congestion = None;
                     self.extend_timeouts();
                     self.outputs.push_back(Output::RoleChanged(state));
@@ -395,6 +434,12 @@ impl<M: StateMachine, R> DurableReplica<M, R> {
             Payload::Noop | Payload::Membership(_) => None,
         };
         self.applied = id.index;
+        self.applied_bytes = self.applied_bytes.saturating_add(entry_bytes::<M>(payload));
+        if let Payload::Command(command) = payload
+            && id.term == self.raft.hard_state().term
+        {
+            self.pending_bytes = self.pending_bytes.saturating_sub(M::command_bytes(command) as u64);
+        }
 
         while let Some(proposal) = self.proposals.take_superseded(*id) {
             self.outputs.push_back(proposal.refused(Refusal::Superseded));
@@ -403,6 +448,26 @@ impl<M: StateMachine, R> DurableReplica<M, R> {
             self.outputs.push_back(proposal.done(response));
         }
         true
+    }
+
+    fn is_snapshot_due(&self) -> bool {
+        let latest = self.snapshots.latest();
+        self.applied.since(latest.snapshot.last.index) >= self.settings.snapshot_interval
+            || self.applied_bytes >= self.settings.snapshot_bytes.max(latest.state.len() as u64)
+    }
+
+    /// The last applied entry that the log must drop, even if a slow peer still needs that entry.
+    fn retention_limit(&self) -> LogIndex {
+        let max_bytes = self.settings.max_retained_bytes.max(self.snapshots.latest().state.len() as u64);
+        let mut applied =
+            self.entries.after(LogIndex::ZERO).rev().skip_while(|entry| entry.id.index > self.applied);
+        let mut bytes: u64 = 0;
+
+        let too_old = applied.find(|entry| {
+            bytes = bytes.saturating_add(entry_bytes::<M>(&entry.payload));
+            bytes > max_bytes || self.applied.since(entry.id.index) >= self.settings.max_retained_entries
+        });
+        too_old.map_or(LogIndex::ZERO, |entry| entry.id.index)
     }
 
     /// Describes a snapshot of the present state. `None` on a fenced replica, whose state may be half restored.

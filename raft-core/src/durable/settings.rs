@@ -13,9 +13,18 @@ pub struct Settings {
     /// The replica takes a snapshot when it has applied this many entries since the last snapshot. At least 1. Default
     /// 10,000.
     pub snapshot_interval: u64,
+    /// The replica also takes a snapshot when it has applied this many bytes since the last snapshot, or as many bytes as that
+    /// snapshot has, if they are more. [`StateMachine::command_bytes`](super::StateMachine::command_bytes) gives the size of a
+    /// command. At least 1. Default 64 MiB.
+    pub snapshot_bytes: u64,
     /// The most entries before the latest snapshot that a leader keeps in memory for slow peers. A peer that lags further
     /// receives a snapshot. Default 100,000.
     pub max_retained_entries: u64,
+    /// The same limit in bytes. If the latest snapshot is larger, its size is the limit. Default 64 MiB.
+    pub max_retained_bytes: u64,
+    /// A leader refuses proposals with [`ProposeError::Full`](crate::ProposeError::Full) while this many bytes of its proposals are
+    /// not applied yet. At least 1. By default, only [`Options::max_uncommitted_entries`] limits proposals.
+    pub max_pending_bytes: u64,
     /// After this time, a proposal that is still undecided ends as unknown, and a read is refused. Above zero. Default
     /// 10 s.
     pub request_timeout: Duration,
@@ -26,7 +35,10 @@ impl Default for Settings {
         Self {
             options: Options::default(),
             snapshot_interval: 10_000,
+            snapshot_bytes: 64 << 20,
             max_retained_entries: 100_000,
+            max_retained_bytes: 64 << 20,
+            max_pending_bytes: u64::MAX,
             request_timeout: Duration::from_secs(10),
         }
     }
@@ -40,7 +52,9 @@ impl From<Options> for Settings {
 
 impl Settings {
     pub(super) fn validate(&self) -> Result<(), OptionsError> {
-        if self.snapshot_interval == 0 || self.request_timeout.is_zero() {
+        if [self.snapshot_interval, self.snapshot_bytes, self.max_pending_bytes].contains(&0)
+            || self.request_timeout.is_zero()
+        {
             return Err(OptionsError::ZeroLimit);
         }
         self.options.validate()

@@ -58,6 +58,8 @@ impl<C> Write<C> {
 /// Tracks what the storage lacks.
 #[derive(Debug)]
 pub(super) struct Writer {
+    /// What each further record says about the group.
+    pub(super) version: Version,
     run: u64,
     /// The number of the latest record.
     sequence: u64,
@@ -79,8 +81,16 @@ struct Batch {
 impl Writer {
     /// Each run begins with a write. The last record of a killed process can be readable without being durable, and the
     /// fsync of this first write covers that record.
-    pub(super) fn new(run: u64, sequence: u64, written: LogIndex) -> Self {
-        Self { run, sequence, written, next: Some(Batch::default()), in_flight: None, has_synced: false }
+    pub(super) fn new(version: Version, run: u64, sequence: u64, written: LogIndex) -> Self {
+        Self {
+            version,
+            run,
+            sequence,
+            written,
+            next: Some(Batch::default()),
+            in_flight: None,
+            has_synced: false,
+        }
     }
 
     /// Whether the first write of this run is durable, and so all that the replica has read from its storage.
@@ -121,7 +131,7 @@ impl Writer {
         self.written = raft.log().last_index();
 
         let record = Record {
-            version: Version::V1,
+            version: self.version,
             replica: raft.me(),
             sequence: self.sequence,
             hard_state: raft.hard_state(),

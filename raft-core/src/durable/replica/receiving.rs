@@ -1,16 +1,73 @@
-//! What a follower receives beside the core's messages: the chunks of a snapshot, and the announcements of large packets.
+//! What a replica receives: the core's messages, the chunks of a snapshot, and the announcements of large packets.
 
+use alloc::vec::Vec;
 use core::time::Duration;
 
 use super::DurableReplica;
+use crate::durable::identity::{Label, is_foreign};
 use crate::durable::machine::StateMachine;
+use crate::durable::output::Output;
 use crate::durable::packet::{Body, Chunk};
-use crate::durable::record::Image;
+use crate::durable::record::{Image, Version};
 use crate::durable::requests::Proposal;
 use crate::effect::Fault;
-use crate::id::{NodeId, Term};
+use crate::entry::{Entry, with_memberships};
+use crate::id::{LogIndex, NodeId, ReplicaId, Term};
+use crate::message::Message;
 
 impl<M: StateMachine, R> DurableReplica<M, R> {
+    pub(super) fn on_message(
+        &mut self,
+        from: ReplicaId,
+        label: Label,
+        message: Message,
+        entries: Vec<Entry<M::Command>>,
+    ) {
+        if is_foreign(&self.raft, self.group(), from, label, &message) {
+            return self.outputs.push_back(Output::ForeignPacket { sender: from, group: label.group() });
+        }
+        if self.is_for_founders_only(&message) {
+            return;
+        }
+        let Some(message) = with_memberships(message, &entries) else { return };
+
+        let is_from_leader = matches!(message, Message::Append(_) | Message::Snapshot(_))
+            && message.term() >= self.raft.hard_state().term;
+        if let Some(group) = label.group().filter(|_| self.group().is_none())
+            && (is_from_leader || self.raft.membership().is_voter(from))
+        {
+            // The next record stores the group, at the latest together with the group's first entries.
+            self.writer.version = Version::V2 { group, has_first_state: false };
+        }
+        if is_from_leader {
+            self.follow(from);
+        }
+
+        if matches!(message, Message::Append(_)) && entries.is_empty() {
+            // A heartbeat has passed the announced packets, even if the end of the announcement was lost.
+            self.on_announcement(from.node, message.term(), Duration::ZERO);
+        }
+
+        self.raft.receive(self.now, from, message);
+        self.absorb(entries);
+    }
+
+    /// Whether an append begins the log, and this replica is no founder and so lacks the first state. A leader sends such an append
+    /// to a founder's node until the leader learns of that node's new disk.
+    fn is_for_founders_only(&self, message: &Message) -> bool {
+        let Message::Append(append) = message else { return false };
+        matches!(append.memberships.first(), Some((LogIndex::ZERO, founders)) if !founders.is_voter(self.raft.me()))
+    }
+
+    /// Remembers the leader. A download from another leader ends.
+    fn follow(&mut self, leader: ReplicaId) {
+        if self.leader.replace(leader) != Some(leader)
+            && let Some(download) = self.download.take()
+        {
+            self.raft.snapshot_failed(download.position().last);
+        }
+    }
+
     /// The next packets of a leader may take `time`. Zero means that the announced packets have passed.
     pub(super) fn on_announcement(&mut self, from: NodeId, term: Term, time: Duration) {
         let state = self.raft.soft_state();
@@ -25,9 +82,9 @@ impl<M: StateMachine, R> DurableReplica<M, R> {
         }
     }
 
-    pub(super) fn on_chunk(&mut self, from: NodeId, chunk: Chunk) {
-        if let Some(download) = &mut self.download {
-            download.accept(self.now, from, chunk, &self.settings.options);
+    pub(super) fn on_chunk(&mut self, from: ReplicaId, chunk: Chunk) {
+        if let Some(download) = self.download.as_mut().filter(|_| self.leader == Some(from)) {
+            download.accept(self.now, chunk, &self.settings.options);
         }
         self.continue_download();
     }
@@ -67,6 +124,7 @@ impl<M: StateMachine, R> DurableReplica<M, R> {
             return self.raft.fence(Fault::ApplyFailed);
         }
         self.applied = last.index;
+        self.applied_bytes = 0;
         self.outputs.extend(self.proposals.take_through(last.index).into_iter().map(Proposal::unknown));
 
         // The snapshot is not durable yet. The core acknowledges the snapshot only after the write that restarts the log,

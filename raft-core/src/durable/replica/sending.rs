@@ -5,20 +5,14 @@ use alloc::vec::Vec;
 use core::time::Duration;
 
 use super::DurableReplica;
-use crate::durable::machine::StateMachine;
+use crate::durable::machine::{StateMachine, entry_bytes};
 use crate::durable::packet::{Body, Position};
 use crate::durable::transfers::{Awaited, SMALL_BYTES};
 use crate::effect::RoleKind;
-use crate::entry::{Entries, Entry, Payload};
-use crate::id::NodeId;
+use crate::entry::{Entries, Entry};
+use crate::id::{LogIndex, NodeId};
 use crate::message::Message;
 use crate::runs::TermRuns;
-
-/// What an entry adds to a packet besides its payload, approximately.
-const ENTRY_BYTES: u64 = 24;
-
-/// What each member adds to the payload of a membership, approximately.
-const MEMBER_BYTES: u64 = 64;
 
 /// A packet of more than [`SMALL_BYTES`].
 struct Large<C> {
@@ -37,11 +31,14 @@ impl<M: StateMachine, R> DurableReplica<M, R> {
         for to in peers {
             let has_room = self.transfers.has_room(to, &self.settings.options);
             let is_probing = self.raft.is_probing(to);
+            let is_founder = self.is_founder(to);
+            let mut needs_state = false;
             let mut entries = Vec::new();
             let mut bytes = 0;
 
             let append = self.raft.poll_append(to, |range, max_bytes| {
-                if has_room {
+                needs_state = range.before().index == LogIndex::ZERO && !is_founder;
+                if has_room && !needs_state {
                     bytes = copy_entries::<M>(&self.entries, range, max_bytes, &mut entries);
                 }
                 if is_probing && bytes > SMALL_BYTES {
@@ -50,7 +47,16 @@ impl<M: StateMachine, R> DurableReplica<M, R> {
                 }
                 Some((entries.last()?.id.index, bytes))
             });
-            let Some(append) = append else { continue };
+            if needs_state {
+                self.require_snapshot(to);
+            }
+
+            let Some(mut append) = append else { continue };
+            if entries.first().is_some_and(|first| first.id.index.prev() == LogIndex::ZERO) {
+                // The node may have a new disk. See `is_for_founders_only`.
+                let founders = self.raft.membership_at(LogIndex::ZERO).cloned().unwrap_or_default();
+                append.memberships.insert(0, (LogIndex::ZERO, founders));
+            }
 
             let awaited = Awaited::Entries(append.entries.last_index());
             let body = Body::Raft { message: Message::Append(append), entries };
@@ -65,6 +71,25 @@ impl<M: StateMachine, R> DurableReplica<M, R> {
             self.send_large(large);
         }
         self.absorb(None);
+    }
+
+    /// Whether this peer has the state before the first entry. False once the log has dropped that entry.
+    fn is_founder(&self, peer: NodeId) -> bool {
+        let Some(founder) = self.raft.membership_at(LogIndex::ZERO).and_then(|it| it.voters().voter_on(peer))
+        else {
+            return false;
+        };
+        self.raft.membership().replicas().all(|member| member.node != peer || member == founder)
+    }
+
+    /// Lets a new member begin with a snapshot, because the log does not contain the first state.
+    fn require_snapshot(&mut self, peer: NodeId) {
+        if self.snapshots.latest().snapshot.last.index == LogIndex::ZERO {
+            self.take_snapshot();
+        }
+        if self.snapshots.latest().snapshot.last.index > LogIndex::ZERO {
+            self.raft.require_snapshot(peer);
+        }
     }
 
     pub(super) fn on_fetch(&mut self, to: NodeId, position: Position) {
@@ -136,12 +161,7 @@ fn copy_entries<M: StateMachine>(
 ) -> u64 {
     let mut total: u64 = 0;
     for entry in log.after(range.before().index).take(range.len() as usize) {
-        let payload_bytes = match &entry.payload {
-            Payload::Noop => 0,
-            Payload::Command(command) => M::command_bytes(command) as u64,
-            Payload::Membership(membership) => MEMBER_BYTES * membership.replicas().count() as u64,
-        };
-        let with_entry = total.saturating_add(ENTRY_BYTES).saturating_add(payload_bytes);
+        let with_entry = total.saturating_add(entry_bytes::<M>(&entry.payload));
         if with_entry > max_bytes && !copies.is_empty() {
             break;
         }

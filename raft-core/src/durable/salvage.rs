@@ -1,0 +1,39 @@
+//! Reads the state from the storage of a replica whose group has lost its majority for good.
+
+use super::machine::StateMachine;
+use super::record::Record;
+use super::recovery::{OpenError, recover};
+use crate::entry::{Entry, Payload};
+use crate::id::LogId;
+
+/// The result of [`salvage`].
+#[derive(Debug)]
+#[non_exhaustive]
+pub struct Salvaged<M> {
+    /// The state after the last entry of the log.
+    pub state: M,
+    /// That entry. If several replicas have survived, use the state with the greatest `last`.
+    pub last: LogId,
+}
+
+/// Applies all stored commands of a stopped replica to `machine`, so that you can found a new group with the result.
+///
+/// A replica does not know which of its last entries are committed, so this function applies them all. The state can therefore
+/// contain a command that was never acknowledged. The state lacks any acknowledged command that only the lost replicas had stored.
+///
+/// # Errors
+/// See [`OpenError`].
+pub fn salvage<M: StateMachine>(
+    records: impl IntoIterator<Item = Record<M::Command>>,
+    mut machine: M,
+) -> Result<Salvaged<M>, OpenError> {
+    let recovered = recover(records)?;
+    recovered.restore(&mut machine)?;
+
+    for Entry { id, payload } in &recovered.entries {
+        if let Payload::Command(command) = payload {
+            machine.apply(*id, command);
+        }
+    }
+    Ok(Salvaged { state: machine, last: recovered.restored.log.last_id() })
+}
