@@ -1,4 +1,5 @@
-//! Runs the example `udp_list` as three processes, and kills them with SIGKILL while clients append numbers.
+//! Runs the example `udp_list` as three processes, and kills them with SIGKILL while clients append numbers. A fourth
+//! node joins at the end.
 //!
 //! With a command of the example as its first argument, this program is the example.
 
@@ -13,6 +14,7 @@ use std::sync::mpsc::{self, Receiver, SyncSender};
 use std::thread;
 
 use example::client::Client;
+use raft_core::ReplicaId;
 
 const NAME: &str = "no_acknowledged_command_is_lost_or_doubled_by_kills";
 
@@ -20,6 +22,9 @@ const NAME: &str = "no_acknowledged_command_is_lost_or_doubled_by_kills";
 const BATCH: usize = 40;
 
 const CLIENTS: u64 = 4;
+
+/// The position of the node that joins later. The nodes before that position are the founders.
+const JOINER: usize = 3;
 
 fn main() -> ExitCode {
     let arguments: Vec<String> = std::env::args().skip(1).collect();
@@ -47,7 +52,7 @@ fn no_acknowledged_command_is_lost_or_doubled_by_kills() {
     let (sender, acknowledgements) = mpsc::sync_channel(CLIENTS as usize);
     let clients: Vec<_> = (0..CLIENTS)
         .map(|first| {
-            let client = Client::new(nodes.addresses.clone()).unwrap();
+            let client = Client::new(nodes.addresses[..JOINER].to_vec()).unwrap();
             let sender = sender.clone();
             thread::spawn(move || append_until_stopped(client, first, &sender))
         })
@@ -71,6 +76,12 @@ fn no_acknowledged_command_is_lost_or_doubled_by_kills() {
 
     let acknowledged: Vec<_> = clients.into_iter().flat_map(|client| client.join().unwrap()).collect();
     assert!(acknowledged.len() >= 9 * BATCH);
+
+    nodes.start(&[JOINER]);
+    let mut operator = Client::new(nodes.addresses[..JOINER].to_vec()).unwrap();
+    // After an unknown outcome, the next attempt may be refused. The read on the new node shows whether the node joined.
+    while let Ok(false) = operator.add(nodes.joiner) {}
+
     for address in &nodes.addresses {
         let list = Client::new(vec![*address]).unwrap().list().unwrap();
         for (number, position) in &acknowledged {
@@ -109,8 +120,10 @@ fn await_batch(acknowledgements: &Receiver<()>) {
 struct Nodes {
     directories: Vec<PathBuf>,
     addresses: Vec<SocketAddr>,
-    founders: Vec<String>,
-    processes: [Option<Child>; 3],
+    /// The list of nodes for `serve`.
+    arguments: Vec<String>,
+    joiner: ReplicaId,
+    processes: [Option<Child>; 4],
 }
 
 impl Nodes {
@@ -122,19 +135,25 @@ impl Nodes {
         } else {
             Ipv4Addr::LOCALHOST
         };
-        let sockets = [(); 3].map(|()| UdpSocket::bind((ip, 0)).unwrap());
+        let sockets = [(); 4].map(|()| UdpSocket::bind((ip, 0)).unwrap());
         let addresses: Vec<_> = sockets.iter().map(|socket| socket.local_addr().unwrap()).collect();
 
         let mut directories = Vec::new();
-        let mut founders = Vec::new();
-        for (node, address) in ["1", "2", "3"].into_iter().zip(&addresses) {
+        let mut ids = Vec::new();
+        for node in ["1", "2", "3", "4"] {
             let directory = parent.join(node);
             let output = example().arg("format").arg(&directory).arg(node).output().unwrap();
             assert!(output.status.success(), "{output:?}");
-            founders.push(format!("{}@{address}", String::from_utf8_lossy(&output.stdout).trim()));
+            ids.push(String::from_utf8_lossy(&output.stdout).trim().to_owned());
             directories.push(directory);
         }
-        Self { directories, addresses, founders, processes: [None, None, None] }
+
+        // A node that is listed without its disk is not a founder.
+        let joiner = example::parse_replica(&ids[JOINER]).unwrap();
+        ids[JOINER] = joiner.node.to_string();
+
+        let arguments = ids.iter().zip(&addresses).map(|(id, address)| format!("{id}@{address}")).collect();
+        Self { directories, addresses, arguments, joiner, processes: Default::default() }
     }
 
     fn start(&mut self, nodes: &[usize]) {
@@ -144,7 +163,7 @@ impl Nodes {
                 .arg("serve")
                 .arg(&self.directories[*node])
                 .arg((node + 1).to_string())
-                .args(&self.founders);
+                .args(&self.arguments);
             self.processes[*node] = Some(command.spawn().unwrap());
         }
     }

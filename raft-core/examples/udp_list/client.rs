@@ -5,6 +5,8 @@ use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr, UdpSocket};
 use std::thread;
 use std::time::Duration;
 
+use raft_core::ReplicaId;
+
 use super::wire::{self, Datagram, Reply, Request};
 
 const TIMEOUT: Duration = Duration::from_millis(250);
@@ -34,19 +36,24 @@ impl Client {
         Ok(Self { socket, nodes, last_request: 0 })
     }
 
-    /// Returns the number's position, or `None` if the outcome is unknown. Only a refused number is sent again, because
-    /// a second attempt after a timeout could append the number twice.
+    /// Returns the number's position, or `None` if the outcome is unknown.
     pub(crate) fn append(&mut self, number: u64) -> io::Result<Option<usize>> {
-        for _ in 0..ATTEMPTS {
-            // A read finds a node that is up, so that a node that is down does not leave the outcome unknown.
-            self.page(usize::MAX)?;
-            match self.ask(Request::Append(number))? {
-                Reply::Appended(position) => return Ok(Some(position)),
-                Reply::Refused => {}
-                Reply::Unknown | Reply::Page(_) => return Ok(None),
-            }
+        match self.propose(Request::Append(number))? {
+            Reply::Appended(position) => Ok(Some(position)),
+            Reply::Refused => Err(io::Error::other("no node accepts the number")),
+            _ => Ok(None),
         }
-        Err(io::Error::other("no node accepts the number"))
+    }
+
+    /// Adds a replica, which becomes a voter once it has caught up. Returns `false` if the outcome is unknown.
+    pub(crate) fn add(&mut self, replica: ReplicaId) -> io::Result<bool> {
+        match self.propose(Request::Add(replica))? {
+            Reply::Added => Ok(true),
+            Reply::Refused => {
+                Err(io::Error::other("no node accepts the replica, which may be a member already"))
+            }
+            _ => Ok(false),
+        }
     }
 
     /// Returns a list that contains every number that was acknowledged before this call.
@@ -58,6 +65,19 @@ impl Client {
                 page => list.extend(page),
             }
         }
+    }
+
+    /// Only a refused request is sent again, because a second attempt after a timeout could append a number twice.
+    fn propose(&mut self, request: Request) -> io::Result<Reply> {
+        for _ in 0..ATTEMPTS {
+            // A read finds a node that is up, so that a node that is down does not leave the outcome unknown.
+            self.page(usize::MAX)?;
+            match self.ask(request)? {
+                Reply::Refused => {}
+                reply => return Ok(reply),
+            }
+        }
+        Ok(Reply::Refused)
     }
 
     fn page(&mut self, position: usize) -> io::Result<Vec<u64>> {

@@ -8,7 +8,7 @@ use std::thread;
 use std::time::{Duration, Instant};
 
 use raft_core::durable::{DurableReplica, Output, Receipt, Write};
-use raft_core::{NodeId, Time};
+use raft_core::{Learner, MembershipChange, NodeId, Time};
 
 use super::journal::Journal;
 use super::list::List;
@@ -56,6 +56,9 @@ pub(super) fn run(
                 Output::Proposal { request: (client, id, _), outcome } => {
                     wire::send(&socket, client, &Datagram::Reply(id, outcome.into()));
                 }
+                Output::Change { request: (client, id, _), outcome } => {
+                    wire::send(&socket, client, &Datagram::Reply(id, outcome.into()));
+                }
                 Output::Read { request: (client, id, position), state } => {
                     let reply = state.map_or(Reply::Refused, |list| Reply::Page(list.page(position)));
                     wire::send(&socket, client, &Datagram::Reply(id, reply));
@@ -82,6 +85,11 @@ fn handle(replica: &mut DurableReplica<List, Caller>, now: Time, event: Event) {
             Datagram::Peer(packet) => replica.receive(now, packet),
             Datagram::Request(id, Request::Append(number)) => replica.propose(now, number, (from, id, 0)),
             Datagram::Request(id, Request::Page(position)) => replica.read(now, (from, id, position)),
+            Datagram::Request(id, Request::Add(new)) => {
+                let replaces = replica.raft().membership().voters().voter_on(new.node);
+                let change = MembershipChange::AddLearner(Learner { replica: new, replaces });
+                replica.change_membership(now, change, (from, id, 0));
+            }
             Datagram::Reply(..) => {}
         },
     }

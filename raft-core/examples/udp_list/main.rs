@@ -9,6 +9,15 @@
 //! $list show 127.0.0.1:700{1,2,3}
 //! ```
 //!
+//! `serve` needs the address of every node: `NODE:DISK@ADDRESS` for a founder, and `NODE@ADDRESS` for a node that joins
+//! later. To add node 4, restart the three nodes one by one with the further argument `4@127.0.0.1:7004`, and run:
+//!
+//! ```sh
+//! new=$($list format target/list/4 4)
+//! $list serve target/list/4 4 $founders 4@127.0.0.1:7004 &
+//! $list add $new 127.0.0.1:700{1,2,3}
+//! ```
+//!
 //! The nodes trust every datagram, so run them only on loopback or in a network that you trust.
 
 pub(crate) mod client;
@@ -33,7 +42,8 @@ use self::journal::Journal;
 use self::list::List;
 
 const USAGE: &str = "usage: udp_list format DIRECTORY NODE
-       udp_list serve DIRECTORY NODE NODE:DISK@ADDRESS...
+       udp_list serve DIRECTORY NODE NODE[:DISK]@ADDRESS...
+       udp_list add NODE:DISK ADDRESS...
        udp_list append NUMBER ADDRESS...
        udp_list show ADDRESS...";
 
@@ -52,9 +62,17 @@ pub(crate) fn main() -> ExitCode {
 fn run(arguments: &[&str]) -> Result<(), Box<dyn Error>> {
     match arguments {
         ["format", directory, node] => format(Path::new(directory), NodeId::new(node.parse()?))?,
-        ["serve", directory, node, founders @ ..] => {
-            serve(Path::new(directory), NodeId::new(node.parse()?), founders)?
+        ["serve", directory, node, nodes @ ..] => {
+            serve(Path::new(directory), NodeId::new(node.parse()?), nodes)?
         }
+        ["add", replica, nodes @ ..] => match connect(nodes)?.add(parse_replica(replica)?)? {
+            true => println!("added {replica}"),
+            false => {
+                return Err(
+                    "the node may or may not be added; check with `show` at the node's address".into()
+                );
+            }
+        },
         ["append", number, nodes @ ..] => match connect(nodes)?.append(number.parse()?)? {
             Some(position) => println!("appended at position {position}"),
             None => return Err("the number may or may not be appended; check with `show`".into()),
@@ -73,10 +91,8 @@ fn format(directory: &Path, node: NodeId) -> Result<(), Box<dyn Error>> {
     Ok(())
 }
 
-fn serve(directory: &Path, node: NodeId, founders: &[&str]) -> Result<(), Box<dyn Error>> {
-    let founders = founders.iter().map(|text| parse_founder(text)).collect::<Result<Vec<_>, _>>()?;
-    let addresses: BTreeMap<_, _> = founders.iter().map(|(id, address)| (id.node, *address)).collect();
-    let founders = Configuration::new(founders.iter().map(|(id, _)| *id))?;
+fn serve(directory: &Path, node: NodeId, nodes: &[&str]) -> Result<(), Box<dyn Error>> {
+    let (founders, addresses) = parse_nodes(nodes)?;
 
     let mut settings = Settings::default();
     settings.options.election_timeout = Duration::from_millis(150);
@@ -98,13 +114,27 @@ fn serve(directory: &Path, node: NodeId, founders: &[&str]) -> Result<(), Box<dy
     Ok(host::run(replica, journal, socket, &addresses)?)
 }
 
-fn parse_founder(text: &str) -> Result<(ReplicaId, SocketAddr), Box<dyn Error>> {
-    let malformed = || format!("{text} is not of the form NODE:DISK@ADDRESS");
-    let (id, address) = text.split_once('@').ok_or_else(malformed)?;
-    let (node, disk) = id.split_once(':').ok_or_else(malformed)?;
+/// Returns the founders, and the addresses of all nodes, including the nodes that join later.
+fn parse_nodes(nodes: &[&str]) -> Result<(Configuration, BTreeMap<NodeId, SocketAddr>), Box<dyn Error>> {
+    let mut founders = Vec::new();
+    let mut addresses = BTreeMap::new();
 
-    let id = ReplicaId::new(NodeId::new(node.parse()?), DiskId::new(u128::from_str_radix(disk, 16)?));
-    Ok((id, address.parse()?))
+    for text in nodes {
+        let (id, address) =
+            text.split_once('@').ok_or(format!("{text} is not of the form NODE[:DISK]@ADDRESS"))?;
+        let node = id.split_once(':').map_or(id, |(node, _)| node);
+        addresses.insert(NodeId::new(node.parse()?), address.parse()?);
+
+        if id.contains(':') {
+            founders.push(parse_replica(id)?);
+        }
+    }
+    Ok((Configuration::new(founders)?, addresses))
+}
+
+pub(crate) fn parse_replica(text: &str) -> Result<ReplicaId, Box<dyn Error>> {
+    let (node, disk) = text.split_once(':').ok_or(format!("{text} is not of the form NODE:DISK"))?;
+    Ok(ReplicaId::new(NodeId::new(node.parse()?), DiskId::new(u128::from_str_radix(disk, 16)?)))
 }
 
 fn connect(nodes: &[&str]) -> Result<Client, Box<dyn Error>> {

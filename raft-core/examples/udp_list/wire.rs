@@ -3,6 +3,7 @@
 use std::io::{self, ErrorKind};
 use std::net::{SocketAddr, UdpSocket};
 
+use raft_core::ReplicaId;
 use raft_core::durable::{Outcome, Packet};
 use serde::{Deserialize, Serialize};
 
@@ -19,6 +20,8 @@ pub(super) enum Request {
     Append(u64),
     /// Reads the numbers from this position on.
     Page(usize),
+    /// Makes this replica a voter, in place of an earlier disk of the same node.
+    Add(ReplicaId),
 }
 
 #[derive(Serialize, Deserialize)]
@@ -27,12 +30,23 @@ pub(super) enum Reply {
     Page(Vec<u64>),
     Refused,
     Unknown,
+    Added,
 }
 
 impl From<Outcome<usize>> for Reply {
     fn from(outcome: Outcome<usize>) -> Self {
         match outcome {
             Outcome::Done(position) => Self::Appended(position),
+            Outcome::Refused(_) => Self::Refused,
+            Outcome::Unknown => Self::Unknown,
+        }
+    }
+}
+
+impl From<Outcome<()>> for Reply {
+    fn from(outcome: Outcome<()>) -> Self {
+        match outcome {
+            Outcome::Done(()) => Self::Added,
             Outcome::Refused(_) => Self::Refused,
             Outcome::Unknown => Self::Unknown,
         }
