@@ -27,8 +27,17 @@
 //! Scripted [`cases`] provoke the mistakes that random faults rarely expose, such as a forgotten vote. Random histories
 //! combine the faults. A [`Failure`] names the broken rule and the call that repeats the failure.
 //!
-//! The suite cannot see whether your code calls fsync. It sees only what [`Host::crash`] keeps, so let that function
-//! discard everything that a power cut could discard.
+//! # What the suite cannot see
+//!
+//! - **A missing fsync**, unless [`Host::crash`] discards everything that a power cut could discard.
+//! - **A crash within a write**, unless you implement [`Host::crash_within_write`].
+//! - **A node that joins later**, unless you set [`Host::ACCEPTS_NEW_NODES`].
+//! - **Your timers.** The suite sends [`Input::Tick`] regardless of `next_deadline`.
+//! - **Your threads, sockets and random numbers**, and all other code that your [`Host`] does not call.
+//! - **Your state machine**, and the encoding of your commands. The suite uses [`History`].
+//! - **Larger sizes.** [`check`] reaches about 300 writes on one disk and a snapshot of 64 KiB. Commands have 8 bytes,
+//!   and `max_append_bytes` is 128.
+//! - **Sleeping groups, and logs that may have lost their end.**
 
 mod cases;
 mod cluster;
@@ -39,9 +48,7 @@ mod ledger;
 mod promises;
 mod step;
 
-use alloc::string::String;
 use alloc::vec::Vec;
-use std::panic::{AssertUnwindSafe, catch_unwind};
 
 use self::cluster::Cluster;
 use self::failure::Violation;
@@ -90,7 +97,7 @@ pub fn check_seed<H: Host>(seed: u64) -> Result<(), Failure> {
     let Err(mut violation) = play::<H>(&steps) else { return Ok(()) };
 
     // Each attempt to shorten the history would print the panic again.
-    if violation.rule != Rule::NoPanic {
+    if !matches!(violation.rule, Rule::NoPanic | Rule::Reopen) {
         for at in (0..steps.len()).rev() {
             let shorter = [&steps[..at], &steps[at + 1..]].concat();
             if let Some(same) = play::<H>(&shorter).err().filter(|found| found.rule == violation.rule) {
@@ -117,9 +124,5 @@ fn play<H: Host>(steps: &[Step]) -> Result<(), Violation> {
         cluster.finish()
     };
 
-    catch_unwind(AssertUnwindSafe(run)).unwrap_or_else(|panic| {
-        let text = panic.downcast_ref::<String>().map(String::as_str);
-        let text = text.or(panic.downcast_ref::<&str>().copied()).unwrap_or("no message");
-        Err(Rule::NoPanic.broken(format_args!("a host panicked: {text}")))
-    })
+    Rule::NoPanic.catch(format_args!("a host panicked"), run)?
 }

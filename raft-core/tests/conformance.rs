@@ -5,6 +5,7 @@ use raft_core::conformance::{self, Failure, Origin, Rule, Step};
 
 use crate::hosts::bare::{BareHost, MISTAKE, Mistake};
 use crate::hosts::file::FileHost;
+use crate::hosts::keyed::{self, KeyedHost};
 use crate::hosts::memory::MemoryHost;
 
 const MISTAKES: [(Mistake, Rule); 12] = [
@@ -20,6 +21,18 @@ const MISTAKES: [(Mistake, Rule); 12] = [
     (Mistake::ForgetsItsVote, Rule::RestoreVote),
     (Mistake::NeverOffersSnapshots, Rule::Progress),
     (Mistake::PanicsAtSnapshots, Rule::NoPanic),
+];
+
+const DURABLE_MISTAKES: [(keyed::Mistake, Rule); 9] = [
+    (keyed::Mistake::UsesDecimalKeys, Rule::Reopen),
+    (keyed::Mistake::UsesLittleEndianKeys, Rule::Reopen),
+    (keyed::Mistake::StoresLengthsIn16Bits, Rule::Reopen),
+    (keyed::Mistake::DoesNotSyncVotes, Rule::RestoreVote),
+    (keyed::Mistake::DeletesBeforeTheCheckpoint, Rule::Reopen),
+    (keyed::Mistake::ReportsUnknownAsRefused, Rule::AnswerProposals),
+    (keyed::Mistake::ReadsTheLeadersStaleState, Rule::LinearizableReads),
+    (keyed::Mistake::FoundsAGroupOnAnEmptyDisk, Rule::RestoreMemberships),
+    (keyed::Mistake::SendsOnlyToFounders, Rule::Progress),
 ];
 
 fn with<T>(mistake: Mistake, check: impl FnOnce() -> T) -> T {
@@ -54,6 +67,29 @@ fn a_scripted_case_finds_each_mistake_under_its_rule() {
         let Origin::Case(name) = failure.origin else { panic!("no case finds {mistake:?}: {failure}") };
         assert!(failure.to_string().contains(&format!("check_case::<YourHost>({name:?})")));
         assert_eq!(with(mistake, || conformance::check_case::<BareHost>(name)), Err(failure));
+    }
+}
+
+#[test]
+fn a_correct_host_on_a_key_value_store_passes() -> Result<(), Failure> {
+    conformance::check::<KeyedHost>()
+}
+
+#[test]
+fn a_host_of_three_fixed_nodes_passes() -> Result<(), Failure> {
+    conformance::cases().try_for_each(conformance::check_case::<KeyedHost<false>>)
+}
+
+#[test]
+fn a_scripted_case_finds_each_mistake_with_a_durable_replica_under_its_rule() {
+    for (mistake, rule) in DURABLE_MISTAKES {
+        keyed::MISTAKE.set(Some(mistake));
+        let result = conformance::check::<KeyedHost>();
+        keyed::MISTAKE.set(None);
+
+        let failure = result.expect_err(&format!("{mistake:?}"));
+        assert_eq!(failure.rule, rule, "{mistake:?}: {failure}");
+        assert!(matches!(failure.origin, Origin::Case(_)), "no case finds {mistake:?}: {failure}");
     }
 }
 

@@ -17,6 +17,8 @@ impl Host for MemoryHost {
     type Disk = Vec<Record<u64>>;
     type Packet = Packet<u64>;
 
+    const ACCEPTS_NEW_NODES: bool = true;
+
     fn format(node: NodeId, random: u128) -> (Self::Disk, DiskId) {
         let record = Record::format(node, random);
         let id = record.replica().disk;
@@ -43,10 +45,9 @@ impl Host for MemoryHost {
     fn sync(&mut self, now: Time) -> bool {
         let Some(write) = self.write.take() else { return false };
         let Ok(receipt) = write.store(|record| {
-            if record.is_checkpoint() {
-                self.disk.clear();
-            }
+            let obsolete = if record.is_checkpoint() { self.disk.len() } else { 0 };
             self.disk.push(record);
+            self.disk.drain(..obsolete);
             Ok::<(), Infallible>(())
         });
 
@@ -71,6 +72,15 @@ impl Host for MemoryHost {
     }
 
     fn crash(self) -> Self::Disk {
+        self.disk
+    }
+
+    /// A write has two operations: storing the record, and deleting the records that a checkpoint replaces.
+    fn crash_within_write(mut self, operations: u8) -> Self::Disk {
+        if let Some(write) = self.write.filter(|_| operations >= 1) {
+            self.disk.retain(|_| operations == 1 || !write.record().is_checkpoint());
+            self.disk.push(write.record().clone());
+        }
         self.disk
     }
 

@@ -24,6 +24,13 @@ pub(super) const ALL: &[(&str, &[Step])] = &[
         Stall(3), Isolate(1), Campaign(2),
         Restart(3),
     ]),
+    ("restart after a vote that no entry follows", &[
+        Campaign(1),
+        Stall(3), Isolate(1), Campaign(2),
+        // Node 3 finishes its writes, but node 2 does not learn of the vote.
+        Isolate(3), Sync(3), Sync(3), Sync(3),
+        Restart(3),
+    ]),
     ("restart after a cut", &[
         Campaign(1),
         // The new log of node 1 is shorter than its old log.
@@ -38,6 +45,11 @@ pub(super) const ALL: &[(&str, &[Step])] = &[
         Isolate(1), Propose(1, 3), Run(0),
         Campaign(2), Propose(2, 3), Run(0),
         Heal, Run(300),
+    ]),
+    ("a proposal that times out and is committed", &[
+        Campaign(1),
+        // Node 1 receives nothing, while the next leader commits the entry.
+        Hold(1), Propose(1, 1), Run(11_000),
     ]),
     ("an append that overlaps the log", &[
         Campaign(1),
@@ -85,4 +97,46 @@ pub(super) const ALL: &[(&str, &[Step])] = &[
         Wipe(3), Add(3), Run(1000),
         Restart(3),
     ]),
+    ("crashes within an append", &[
+        Campaign(1),
+        Stall(2), Propose(1, 2), Run(0), Tear(2, 1), Restart(2), Heal, Run(300),
+        Stall(2), Propose(1, 2), Run(0), Tear(2, 2), Restart(2), Heal, Run(300),
+        Stall(2), Propose(1, 2), Run(0), Tear(2, 3), Restart(2), Heal, Run(300),
+        Stall(2), Propose(1, 2), Run(0), Tear(2, 4), Restart(2), Heal, Run(300),
+    ]),
+    ("crashes within the write of a snapshot", &[
+        Campaign(1),
+        Propose(1, 2), Run(300), Snapshot(2), Tear(2, 1), Restart(2),
+        Propose(1, 2), Run(300), Snapshot(2), Tear(2, 2), Restart(2),
+        Propose(1, 2), Run(300), Snapshot(2), Tear(2, 3), Restart(2),
+        Propose(1, 2), Run(300), Snapshot(2), Tear(2, 4), Restart(2),
+    ]),
+    ("a node that joins later", &[
+        Campaign(1), Propose(1, 3), Run(0), Snapshot(1), Run(0),
+        Join, Run(1000),
+        // With node 1 down, a majority needs node 4.
+        Restart(4), Crash(1), Campaign(4), Propose(4, 1), Run(0),
+    ]),
+    ("a large snapshot", &[
+        Campaign(1),
+        Crash(3), Inflate(1), Propose(1, 2), Run(6000), Snapshot(1), Run(0),
+        Restart(3), Run(1000),
+        Restart(1), Restart(3),
+    ]),
+    ("a long log", &LONG_LOG),
 ];
+
+/// Commits 300 commands one by one, so that neither the log indexes nor the numbers of the writes fit into a byte.
+/// Node 3 is down, and catches up before the restart that ends every history.
+const LONG_LOG: [Step; 602] = {
+    let mut steps = [Run(0); 602];
+    steps[0] = Campaign(1);
+    steps[1] = Crash(3);
+
+    let mut at = 2;
+    while at < steps.len() {
+        steps[at] = Propose(1, 1);
+        at += 2;
+    }
+    steps
+};

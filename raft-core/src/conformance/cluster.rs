@@ -1,4 +1,4 @@
-//! Three hosts with a simulated clock and network. Carries out the steps, and passes what the hosts do to the checks.
+//! The hosts with a simulated clock and network. Carries out the steps, and passes what the hosts do to the checks.
 
 use alloc::collections::{BTreeSet, VecDeque};
 use alloc::vec::Vec;
@@ -6,6 +6,7 @@ use core::ops::Range;
 use core::time::Duration;
 
 use super::failure::{Rule, Violation};
+use super::history::INFLATING;
 use super::host::{Host, Input, Output, Start};
 use super::ledger::Ledger;
 use super::promises::Promises;
@@ -18,8 +19,8 @@ use crate::raft::Raft;
 use crate::rng::Rng;
 use crate::runs::TermRuns;
 
-/// The positions of the nodes. The node at position 0 is node 1.
-const NODES: Range<usize> = 0..3;
+/// The number of nodes with which a history begins.
+const FOUNDERS: usize = 3;
 
 /// The clock advances in steps of this many milliseconds.
 const TICK_MILLIS: u16 = 50;
@@ -84,23 +85,22 @@ impl<H: Host> Cluster<H> {
             last_request: 0,
             succeeded: BTreeSet::new(),
         };
-        for at in NODES {
+        for at in 0..FOUNDERS {
             let node = cluster.format(NodeId::new(at as u64 + 1))?;
             cluster.nodes.push(node);
         }
 
         let founders = Configuration::new(cluster.nodes.iter().map(|node| node.id));
         cluster.ledger = Ledger::new(founders.expect("the three nodes differ"));
-        NODES.into_iter().try_for_each(|at| cluster.start(at))?;
+        cluster.positions().try_for_each(|at| cluster.start(at))?;
         Ok(cluster)
     }
 
     pub(super) fn take(&mut self, step: Step) -> Result<(), Violation> {
         let leader = self.leader();
-        let at = |node: u8| match node {
-            1..=3 => usize::from(node) - 1,
-            _ => leader,
-        };
+        let positions = self.positions();
+        let at =
+            |node: u8| usize::from(node).checked_sub(1).filter(|at| positions.contains(at)).unwrap_or(leader);
 
         match step {
             Step::Run(millis) => self.run(millis)?,
@@ -126,9 +126,9 @@ impl<H: Host> Cluster<H> {
             Step::Isolate(node) => self.nodes[at(node)].faults.is_isolated = true,
             Step::Stall(node) => self.nodes[at(node)].faults.is_stalled = true,
             Step::Heal => self.nodes.iter_mut().for_each(|node| node.faults = Faults::default()),
-            Step::Crash(node) => self.crash(at(node)),
+            Step::Crash(node) => self.crash(at(node), H::crash),
             Step::Restart(node) => {
-                self.crash(at(node));
+                self.crash(at(node), H::crash);
                 self.start(at(node))?;
             }
             // With a voter missing, the loss of a second voter could stop the group for good.
@@ -139,6 +139,12 @@ impl<H: Host> Cluster<H> {
                 self.input(leader, Input::Change(change))?;
             }
             Step::Add(node) => self.add(at(node))?,
+            Step::Inflate(node) => {
+                self.last_request += 1;
+                self.input(at(node), Input::Propose(INFLATING | self.last_request))?;
+            }
+            Step::Tear(node, operations) => self.crash(at(node), |host| host.crash_within_write(operations)),
+            Step::Join => self.join()?,
         }
         Ok(())
     }
@@ -148,15 +154,15 @@ impl<H: Host> Cluster<H> {
         self.take(Step::Heal)?;
         self.recover()?;
 
-        NODES.for_each(|at| self.crash(at));
+        self.positions().for_each(|at| self.crash(at, H::crash));
         self.recover()
     }
 
     fn recover(&mut self) -> Result<(), Violation> {
-        NODES.into_iter().try_for_each(|at| self.start(at))?;
+        self.positions().try_for_each(|at| self.start(at))?;
 
-        self.repeat_until("not all three nodes became voters", |cluster| {
-            NODES.into_iter().try_for_each(|at| cluster.add(at))?;
+        self.repeat_until("not all nodes became voters", |cluster| {
+            cluster.positions().try_for_each(|at| cluster.add(at))?;
             Ok(cluster.is_whole())
         })?;
         self.repeat_until("no proposal was answered as done", |cluster| {
@@ -171,7 +177,7 @@ impl<H: Host> Cluster<H> {
                 .all(|state| state.commands() == cluster.ledger.history()))
         })?;
         self.repeat_until("not every node served a read", |cluster| {
-            let reads = NODES.map(|at| cluster.read(at)).collect::<Result<Vec<u64>, _>>()?;
+            let reads = cluster.positions().map(|at| cluster.read(at)).collect::<Result<Vec<u64>, _>>()?;
             cluster.settle()?;
             Ok(reads.iter().all(|read| cluster.succeeded.contains(read)))
         })
@@ -191,18 +197,23 @@ impl<H: Host> Cluster<H> {
         Err(Rule::Progress.broken(format_args!("{failure} within {RECOVERY_SECONDS} s after the last fault")))
     }
 
+    /// The positions of the nodes. The node at position 0 is node 1.
+    fn positions(&self) -> Range<usize> {
+        0..self.nodes.len()
+    }
+
     fn raft(&self, at: usize) -> Option<&Raft> {
         self.nodes[at].running.as_ref().map(|running| running.host.raft())
     }
 
     /// See [`LEADER`](super::LEADER).
     fn leader(&self) -> usize {
-        let states = NODES.filter_map(|at| Some((at, self.raft(at)?.soft_state())));
+        let states = self.positions().filter_map(|at| Some((at, self.raft(at)?.soft_state())));
         let leaders = states.filter(|(_, state)| state.role == RoleKind::Leader);
         leaders.max_by_key(|(_, state)| state.term).map_or(0, |(at, _)| at)
     }
 
-    /// Whether the present disks of all three nodes are voters, and will stay voters.
+    /// Whether the present disks of all nodes are voters, and will stay voters.
     fn is_whole(&self) -> bool {
         self.ledger
             .settled_voters()
@@ -217,7 +228,7 @@ impl<H: Host> Cluster<H> {
         self.settle()?;
         for _ in 0..millis.div_ceil(TICK_MILLIS) {
             self.advance(TICK_MILLIS);
-            NODES.into_iter().try_for_each(|at| self.input(at, Input::Tick))?;
+            self.positions().try_for_each(|at| self.input(at, Input::Tick))?;
             self.settle()?;
         }
         Ok(())
@@ -240,7 +251,7 @@ impl<H: Host> Cluster<H> {
     fn settle(&mut self) -> Result<(), Violation> {
         for _ in 0..MAX_ROUNDS {
             let mut is_busy = false;
-            for at in NODES {
+            for at in self.positions() {
                 let Faults { is_held, is_reversed, is_stalled, .. } = self.nodes[at].faults;
                 let next = if is_reversed { VecDeque::pop_back } else { VecDeque::pop_front };
                 is_busy |= !is_stalled && self.sync(at)?;
@@ -290,6 +301,22 @@ impl<H: Host> Cluster<H> {
         self.input(leader, Input::Change(MembershipChange::AddLearner(learner)))
     }
 
+    fn join(&mut self) -> Result<(), Violation> {
+        let at = self.nodes.len();
+        if !H::ACCEPTS_NEW_NODES || at > FOUNDERS || !self.is_whole() {
+            return Ok(());
+        }
+
+        let joiner = self.format(NodeId::new(at as u64 + 1))?;
+        for running in self.nodes.iter_mut().filter_map(|node| node.running.as_mut()) {
+            running.host.add_peer(joiner.id.node);
+        }
+
+        self.nodes.push(joiner);
+        self.start(at)?;
+        self.add(at)
+    }
+
     fn format(&mut self, node: NodeId) -> Result<Node<H>, Violation> {
         let random = u128::from(self.rng.next()) << 64 | u128::from(self.rng.next());
         let (disk, id) = H::format(node, random);
@@ -308,18 +335,18 @@ impl<H: Host> Cluster<H> {
     }
 
     fn wipe(&mut self, at: usize) -> Result<(), Violation> {
-        self.crash(at);
+        self.crash(at, H::crash);
         let mut empty = self.format(self.nodes[at].id.node)?;
         empty.inbox = core::mem::take(&mut self.nodes[at].inbox);
         self.nodes[at] = empty;
         self.start(at)
     }
 
-    fn crash(&mut self, at: usize) {
+    fn crash(&mut self, at: usize, cut_power: impl FnOnce(H) -> H::Disk) {
         let node = &mut self.nodes[at];
         if let Some(Running { host, promises, .. }) = node.running.take() {
             let crashed = Some((host.raft().clone(), promises));
-            node.stopped = Some(Stopped { disk: host.crash(), crashed });
+            node.stopped = Some(Stopped { disk: cut_power(host), crashed });
         }
     }
 
@@ -336,7 +363,13 @@ impl<H: Host> Cluster<H> {
             now: self.now,
         };
 
-        let host = H::open(disk, start);
+        let rule = if crashed.is_some() { Rule::Reopen } else { Rule::NoPanic };
+        let mut host = rule.catch(format_args!("node {} did not start", id.node), || H::open(disk, start))?;
+        if H::ACCEPTS_NEW_NODES {
+            let peers = self.nodes.iter().filter(|peer| peer.id != id);
+            peers.for_each(|peer| host.add_peer(peer.id.node));
+        }
+
         let raft = host.raft();
         let me = raft.me();
         Rule::NewDiskId.require(me == id, format_args!("replica {id} started as replica {me}"))?;

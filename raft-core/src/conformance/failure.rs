@@ -3,6 +3,7 @@
 use alloc::string::{String, ToString};
 use alloc::vec::Vec;
 use core::fmt;
+use std::panic::{AssertUnwindSafe, catch_unwind};
 
 use super::step::Step;
 
@@ -37,6 +38,8 @@ pub enum Rule {
     Progress,
     /// The host does not panic.
     NoPanic,
+    /// After a crash, the host opens its disk without a panic.
+    Reopen,
 }
 
 impl Rule {
@@ -46,6 +49,19 @@ impl Rule {
 
     pub(super) fn require(self, holds: bool, detail: fmt::Arguments<'_>) -> Result<(), Violation> {
         if holds { Ok(()) } else { Err(self.broken(detail)) }
+    }
+
+    /// Runs `work`, and reports a panic as a violation of this rule.
+    pub(super) fn catch<T>(
+        self,
+        detail: fmt::Arguments<'_>,
+        work: impl FnOnce() -> T,
+    ) -> Result<T, Violation> {
+        catch_unwind(AssertUnwindSafe(work)).map_err(|panic| {
+            let text = panic.downcast_ref::<String>().map(String::as_str);
+            let text = text.or(panic.downcast_ref::<&str>().copied()).unwrap_or("no message");
+            self.broken(format_args!("{detail}: {text}"))
+        })
     }
 }
 
@@ -69,6 +85,7 @@ impl fmt::Display for Rule {
             Self::RaftSafety => "pass only unaltered messages and true reports to the core",
             Self::Progress => "carry out every effect of the core, so that a healthy group makes progress",
             Self::NoPanic => "do not panic",
+            Self::Reopen => "keep the stored data complete, readable and in order, whenever the power fails",
         })
     }
 }

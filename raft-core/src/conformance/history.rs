@@ -1,9 +1,20 @@
 //! The state machine of the hosts under test.
 
 use alloc::vec::Vec;
+use core::iter::once;
+use core::ops::Range;
 
 use crate::durable::{RestoreError, StateMachine};
 use crate::id::LogId;
+
+/// The upper half of a command that is followed by [`padding`] in a snapshot. One such command makes a snapshot as large
+/// as 8,192 other commands would, without their fsyncs.
+pub(super) const INFLATING: u64 = 0x000B_16B1 << 32;
+
+/// The words that follow a command in a snapshot. The words differ, so that a misplaced part of a snapshot shows.
+fn padding(command: u64) -> Range<u64> {
+    if command >> 32 == INFLATING >> 32 { 0..8192 } else { 0..0 }
+}
 
 /// The list of all applied commands, so that every lost, repeated or swapped command shows.
 ///
@@ -34,14 +45,25 @@ impl StateMachine for History {
     }
 
     fn snapshot(&self) -> Vec<u8> {
-        self.0.iter().flat_map(|command| command.to_le_bytes()).collect()
+        let words = self.0.iter().flat_map(|command| once(*command).chain(padding(*command)));
+        words.flat_map(u64::to_le_bytes).collect()
     }
 
     fn restore(&mut self, snapshot: &[u8]) -> Result<(), RestoreError> {
-        let (commands, []) = snapshot.as_chunks() else {
+        let (words, []) = snapshot.as_chunks() else {
             return Err("the length of the snapshot is not a multiple of 8 bytes".into());
         };
-        self.0 = commands.iter().copied().map(u64::from_le_bytes).collect();
+
+        let mut words = words.iter().copied().map(u64::from_le_bytes);
+        let mut commands = Vec::new();
+        while let Some(command) = words.next() {
+            if !padding(command).all(|word| words.next() == Some(word)) {
+                return Err("a part of the snapshot is missing or altered".into());
+            }
+            commands.push(command);
+        }
+
+        self.0 = commands;
         Ok(())
     }
 

@@ -18,6 +18,10 @@ pub trait Host: Sized {
     /// What the host sends to a peer, such as encoded bytes.
     type Packet: Clone;
 
+    /// Set this to `true` if a node that is not a founder can join the group. The suite then adds node 4 at
+    /// [`Step::Join`](super::Step::Join), and calls [`Host::add_peer`].
+    const ACCEPTS_NEW_NODES: bool = false;
+
     /// Prepares an empty disk for a node, and returns the disk with its id. `random` differs in each call.
     fn format(node: NodeId, random: u128) -> (Self::Disk, DiskId);
 
@@ -38,6 +42,24 @@ pub trait Host: Sized {
 
     /// Cuts the power: loses the memory, and the writes that are not synced.
     fn crash(self) -> Self::Disk;
+
+    /// Cuts the power within the write that [`Host::sync`] would finish next. By default, calls [`Host::crash`].
+    ///
+    /// Divide the write into operations between which the power can fail, such as transactions, renames or parts of a
+    /// record. Let the first `operations` of them reach the disk, or the whole write if it has no more operations than
+    /// that. [`check`](super::check) passes 1 to 4. If no write is in progress, only cut the power.
+    fn crash_within_write(self, operations: u8) -> Self::Disk {
+        let _ = operations;
+        self.crash()
+    }
+
+    /// Tells the host of another node, as an operator who configures the node's address would. By default, does nothing.
+    ///
+    /// If [`Host::ACCEPTS_NEW_NODES`] is set, the suite calls this for each other node after each [`Host::open`], and on
+    /// each running host before a new node starts.
+    fn add_peer(&mut self, node: NodeId) {
+        let _ = node;
+    }
 
     /// The host's core.
     fn raft(&self) -> &Raft;

@@ -7,14 +7,14 @@ use crate::rng::Rng;
 /// In a [`Step`], stands for the node that leads in the latest term, or for node 1 if no node leads.
 pub const LEADER: u8 = 0;
 
-/// The number of steps in a random history.
+/// The number of steps in a random history, not counting [`Step::Tear`].
 const RANDOM_STEPS: usize = 150;
 
 /// One event of a history, as plain data.
 ///
-/// The first field of most steps is a node: 1, 2, 3 or [`LEADER`]. Greater numbers count as `LEADER`. A step that is not
-/// possible does nothing, for example a proposal to a node that is down. Packets move and writes finish only in steps
-/// that say so.
+/// The first field of most steps is a node: 1, 2, 3 or [`LEADER`]. Greater numbers count as `LEADER`, except for 4
+/// once that node has [joined](Step::Join). A step that is not possible does nothing, for example a proposal to a node
+/// that is down. Packets move and writes finish only in steps that say so.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum Step {
@@ -54,17 +54,25 @@ pub enum Step {
     Crash(u8),
     /// Cuts the node's power if the node is running, and starts the node again.
     Restart(u8),
-    /// Gives the node an empty disk, if all three nodes are voters.
+    /// Gives the node an empty disk, if all nodes are voters.
     Wipe(u8),
-    /// Asks the leader to remove the node, if all three nodes are voters.
+    /// Asks the leader to remove the node, if all nodes are voters.
     Remove(u8),
     /// Asks the leader to make the node a voter again, after `Wipe` or `Remove`.
     Add(u8),
+    /// Proposes one command to the node that makes each later snapshot of the [`History`](super::History) 64 KiB larger.
+    Inflate(u8),
+    /// Like `Crash`, but a number of operations of the node's oldest write, the second field, reach the disk. See
+    /// [`Host::crash_within_write`](super::Host::crash_within_write).
+    Tear(u8, u8),
+    /// Starts node 4 with an empty disk, and asks the leader to make that node a voter. Possible once, if all nodes are
+    /// voters and the host sets [`Host::ACCEPTS_NEW_NODES`](super::Host::ACCEPTS_NEW_NODES).
+    Join,
 }
 
 impl Step {
     /// Maps any number to a step, with the frequencies of the random histories. Use it with the generator of a property
-    /// test or with a fuzzer.
+    /// test or with a fuzzer. The result is never `Inflate`, `Tear` or `Join`.
     pub fn from_number(number: u32) -> Self {
         let [kind, node, amount, _] = number.to_le_bytes();
         let node = node % 4;
@@ -99,5 +107,20 @@ impl Step {
 
 pub(super) fn draw(seed: u64) -> Vec<Step> {
     let mut rng = Rng::new(seed);
-    (0..RANDOM_STEPS).map(|_| Step::from_number(rng.next() as u32)).collect()
+    let mut steps = Vec::new();
+
+    for _ in 0..RANDOM_STEPS {
+        let number = rng.next();
+        let step = Step::from_number(number as u32);
+
+        // Some power cuts interrupt a write. `LEADER` is left out, as it stands for another node after the cut.
+        let operations = (number >> 32) as u8 % 8;
+        if let Step::Crash(node @ 1..) | Step::Restart(node @ 1..) = step
+            && (1..=4).contains(&operations)
+        {
+            steps.push(Step::Tear(node, operations));
+        }
+        steps.push(step);
+    }
+    steps
 }

@@ -218,6 +218,8 @@ impl Host for BareHost {
     type Disk = Disk;
     type Packet = Packet;
 
+    const ACCEPTS_NEW_NODES: bool = true;
+
     fn format(node: NodeId, random: u128) -> (Disk, DiskId) {
         let id = DiskId::new(if makes(Mistake::KeepsItsDiskId) { node.as_u64().into() } else { random });
         (

@@ -25,6 +25,8 @@ impl Host for FileHost {
     type Disk = TempDir;
     type Packet = Vec<u8>;
 
+    const ACCEPTS_NEW_NODES: bool = true;
+
     fn format(node: NodeId, random: u128) -> (TempDir, DiskId) {
         let (records, id) = MemoryHost::format(node, random);
         let directory = tempfile::tempdir().unwrap();
@@ -65,14 +67,26 @@ impl Host for FileHost {
         })
     }
 
-    /// Leaves a part of the write in progress in the file. Every fourth write arrives whole, but is never reported.
     fn crash(self) -> TempDir {
-        if let Some(write) = &self.inner.write {
-            let frame = journal::encode(write.record()).unwrap();
-            let quarters = 1 + write.record().sequence() as usize % 4;
-            let mut file = File::options().append(true).open(Journal::path(self.directory.path())).unwrap();
-            file.write_all(&frame[..frame.len() * quarters / 4]).unwrap();
+        self.directory
+    }
+
+    /// Each of the first three operations writes a third of the frame. The fourth finishes the write.
+    fn crash_within_write(mut self, operations: u8) -> TempDir {
+        let Some(write) = &self.inner.write else { return self.directory };
+        if operations > 3 {
+            self.journal.store(write.record()).unwrap();
+            return self.directory;
         }
+
+        let path = Journal::path(self.directory.path());
+        let file = match write.record().is_checkpoint() {
+            true => File::create(path.with_extension("new")),
+            false => File::options().append(true).open(path),
+        };
+
+        let frame = journal::encode(write.record()).unwrap();
+        file.unwrap().write_all(&frame[..frame.len() * usize::from(operations) / 3]).unwrap();
         self.directory
     }
 
