@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use raft_core::{Configuration, GroupId, LogId};
+use raft_core::{Configuration, GroupId};
 use raft_wal::DiskRequest;
 use tokio::sync::oneshot;
 
@@ -20,8 +20,25 @@ use crate::state_machine::StateMachine;
 
 /// # Groups
 ///
-/// A node hosts any number of groups beside the root group. Do not cancel a call that opens one: the group may open all the same,
-/// and you have no handle.
+/// A node hosts any number of groups beside the root group. Start with [`host_group`](Self::host_group). Do not cancel a call that
+/// opens a group: the group may still open, and you would have no handle.
+///
+/// ```
+#[doc = include_str!("example_setup.txt")]
+/// let group = GroupId::new(1, 1);
+/// let first_voters = Configuration::new([node.replica()])?;
+/// let shard = node.host_group(group, &first_voters, Counter(0)).await?;
+/// # let shard = shard.with_timeout(timeout);
+/// assert_eq!(shard.submit(5).await?, 5);
+///
+/// // A closed group keeps its log, so the same call restores the state.
+/// node.close_group(group).await;
+/// let shard = node.host_group(group, &first_voters, Counter(0)).await?;
+/// # let shard = shard.with_timeout(timeout);
+/// assert_eq!(shard.submit(1).await?, 6);
+/// # node.stop().await;
+/// # Ok(()) }
+/// ```
 impl NodeHandle {
     /// Reopens, founds or joins a group, whichever this disk calls for. Make the same call on each node that should have a replica,
     /// after each start.
@@ -175,25 +192,8 @@ impl NodeHandle {
         }
     }
 
-    /// Removes the log of an open group that goes on without this node. Returns whether it is gone.
-    ///
-    /// `committed` has the term and the commit index of a leader whose [members](crate::Progress::members) are others. If the log
-    /// here has a later entry, that answer is out of date: the group may have added this node again. Then the log stays.
-    pub async fn remove_replica(&self, group: GroupId, committed: LogId) -> bool {
-        if group == GroupId::ROOT {
-            return false;
-        }
-        let _claim = self.claims.claim(group).await;
-        let (answer, removed) = oneshot::channel();
-        let is_sent = self.inbox.send(Request::RemoveReplica { group, committed, answer }).await.is_ok();
-        let is_removed = is_sent && removed.await.is_ok();
-        self.remove_schema(group).await;
-        self.wait_while(Duration::MAX, move |node| node.is_closing(group)).await;
-        is_removed
-    }
-
     /// Removes the schema file of a group that is gone. One that is left behind does no harm.
-    async fn remove_schema(&self, group: GroupId) {
+    pub(super) async fn remove_schema(&self, group: GroupId) {
         let fs = self.fs.clone();
         let removal = self.look(move |node, _| {
             let path = schema::path(node.wal_mut().dir(), group);
@@ -211,26 +211,5 @@ impl NodeHandle {
     /// again.
     pub fn found_on_disk(&self) -> &[FoundLog] {
         &self.found
-    }
-
-    /// Shortens the next start of this node. Each group that has applied more than 1/64 of the
-    /// [snapshot interval](crate::NodeBuilder::snapshot_interval) since its last snapshot takes one, so that it need not replay those
-    /// entries. Call it after [`hand_over`](Self::hand_over), and before [`stop`](Self::stop).
-    ///
-    /// The groups with the most entries come first. Snapshots begin during the first half of `timeout`, and the second half is left
-    /// for one sync of all their files, and for emptying the log's journal. On a disk that is nearly full, the call does nothing.
-    pub async fn prepare_restart(&self, timeout: Duration) {
-        self.look(|node, _| node.take_last_states()).await;
-        self.wait_while(timeout / 2, |node| node.is_taking_last_states()).await;
-
-        self.look(|node, _| node.end_last_states()).await;
-        self.wait_while(timeout / 2, |node| node.is_taking_last_states()).await;
-    }
-
-    /// Lets a group on this node take a snapshot of what it has applied, however short its log is. Normally it does so by
-    /// itself as the log grows ([`NodeBuilder::snapshot_interval`](crate::NodeBuilder::snapshot_interval)).
-    /// [`GroupStatus::snapshot`](crate::GroupStatus::snapshot) shows when the snapshot is there.
-    pub async fn take_snapshot(&self, group: GroupId) {
-        self.look(move |node, _| node.take_snapshot(group)).await;
     }
 }

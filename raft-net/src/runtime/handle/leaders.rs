@@ -1,22 +1,35 @@
-//! Who leads a group, and which version it writes.
+//! Who leads a group.
 
 use std::time::Duration;
 
 use raft_core::{GroupId, NodeId, Term};
-use tokio::task::JoinSet;
 
-use crate::node::NodeStatus;
 use crate::outcome::Outcome;
 use crate::runtime::handle::NodeHandle;
 use crate::runtime::inbox::Request;
 use crate::runtime::leadership::Leadership;
 
-/// How many groups [`NodeHandle::hand_over`] hands over at the same time.
-const TRANSFERS_AT_ONCE: usize = 64;
-/// How long [`NodeHandle::finish_upgrade`] waits for a connected node, which may not have opened a group.
-const TOLD_WITHIN: Duration = Duration::from_secs(2);
-
-/// # Leaders and upgrades
+/// # Leaders
+///
+/// Groups elect their leaders automatically. Use these methods to prefer a node, or to run a task only on the leader.
+///
+/// ```
+#[doc = include_str!("example_setup.txt")]
+/// # let (node_2, counter_2) = start_node_2().await?;
+/// node.add_voter(GroupId::ROOT, node_2.id(), None, timeout).await?;
+/// node_2.set_priority(GroupId::ROOT, 2).await;
+///
+/// // Node 1 has the default priority of 1, and therefore hands leadership to node 2.
+/// let leadership = node_2.leadership(GroupId::ROOT).await.ok_or("node 2 has stopped")?;
+///
+/// // A task that must run only on the leader ends when `lost` returns.
+/// node_2.stop().await;
+/// leadership.lost().await;
+/// assert!(!leadership.is_held());
+/// # node_2.stop().await;
+/// # node.stop().await;
+/// # Ok(()) }
+/// ```
 impl NodeHandle {
     /// Waits until this node leads a group and is [serving](crate::GroupStatus::serving). The state of a typed group then has
     /// every command of earlier leaders. Cancel safe.
@@ -79,47 +92,5 @@ impl NodeHandle {
         timeout: Duration,
     ) -> Outcome {
         self.request(|answer| Request::Transfer { group, to, timeout, answer }).await
-    }
-
-    /// Hands leadership of all groups that this node leads to other voters. Call it before [`stop`](Self::stop), so that the
-    /// groups need not notice that their leader is gone. Takes at most `timeout`, and returns how many groups this node still
-    /// leads, for example because no other voter answers.
-    ///
-    /// It lowers each [priority](Self::set_priority) of this node to at most 1, so that the groups do not hand back. If the node keeps
-    /// running, set its priorities again.
-    pub async fn hand_over(&self, timeout: Duration) -> usize {
-        let led = |status: &NodeStatus| -> Vec<GroupId> {
-            let led = status.groups.iter().filter(|(_, group)| group.leader == Some(self.id()));
-            led.filter(|(_, group)| group.fenced.is_none()).map(|(id, _)| *id).collect()
-        };
-        let groups = self.read_status(led);
-        let handing_over = async {
-            self.look(|node, _| node.suspend_priorities()).await;
-
-            let mut transfers = JoinSet::new();
-            for group in groups {
-                if transfers.len() >= TRANSFERS_AT_ONCE {
-                    transfers.join_next().await;
-                }
-                let handle = self.clone();
-                transfers.spawn(async move { handle.transfer_leadership(group, None, timeout).await });
-            }
-            while transfers.join_next().await.is_some() {}
-        };
-        let _ = tokio::time::timeout(timeout, handing_over).await;
-        self.read_status(led).len()
-    }
-
-    /// Ends what [`NodeBuilder::write_version`](crate::NodeBuilder::write_version) has begun. Once all nodes that run have had this
-    /// call, their groups write the new version, and no node can go back. Remove that option before the next start.
-    /// [`Health::write_version`](crate::Health::write_version) shows when a group has begun.
-    pub async fn finish_upgrade(&self) {
-        let told = self.look(|node, _| {
-            node.set_write_version(u32::MAX);
-            node.version_listeners()
-        });
-
-        // A node handles its frames in order. Once it has answered, it no longer refuses commands for the sake of this node.
-        self.ask_replicas(told.await.into_iter().flatten().collect(), TOLD_WITHIN).await;
     }
 }

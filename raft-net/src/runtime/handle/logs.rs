@@ -17,7 +17,41 @@ use crate::runtime::proposal::{INLINE_BYTES, Proposal, ProposeOptions};
 
 /// # Logs as data
 ///
-/// For a [`LogMachine`](crate::LogMachine), whose requests and responses are bytes.
+/// These methods serve a [`LogMachine`](crate::LogMachine), whose requests and responses are bytes. With a
+/// [`StateMachine`](crate::StateMachine), use [`Group::submit`](crate::Group::submit) and [`Group::read`](crate::Group::read) instead.
+///
+/// ```
+#[doc = include_str!("example_setup.txt")]
+/// use raft_net::bytes::Bytes;
+/// use raft_net::{Body, CannotApply, Consistency, GroupSpec, LogMachine};
+///
+/// /// Counts the batches. Their content stays in the log.
+/// struct Queue(u64);
+///
+/// impl LogMachine for Queue {
+///     fn apply(&mut self, _: LogId, body: &Body) -> Result<Bytes, CannotApply> {
+///         self.0 += u64::from(matches!(body, Body::Batch(_)));
+///         Ok(Bytes::new())
+///     }
+///
+///     fn query(&self, _: &[u8]) -> Bytes {
+///         self.0.to_string().into()
+///     }
+/// }
+///
+/// let group = GroupId::new(1, 1);
+/// let genesis = Some(Configuration::new([node.replica()])?);
+/// node.open_log(GroupSpec { group, genesis, note: "orders".into(), machine: Box::new(Queue(0)) }).await?;
+///
+/// // Only the leader accepts a batch.
+/// node.leadership(group).await.ok_or("the node has stopped")?;
+/// node.propose(group, "two teas".into(), timeout).await.into_result()?;
+///
+/// let length = node.query(group, Bytes::new(), Consistency::Linearizable, timeout).await;
+/// assert_eq!(length.into_result()?, "1");
+/// # node.stop().await;
+/// # Ok(()) }
+/// ```
 impl NodeHandle {
     /// Opens a group whose state machine sees the whole log: from its log on disk, or as a new group with the first
     /// voters `spec.genesis`. Returns a reader of its log.
@@ -137,7 +171,28 @@ impl NodeHandle {
         };
         self.request(|answer| Request::Query { group, query, consistency, timeout, answer }).await
     }
+}
 
+/// # Segments and disk space
+///
+/// A node shortens its logs automatically after snapshots. Use these methods if your program has its own rules for retention.
+///
+/// ```
+#[doc = include_str!("example_setup.txt")]
+/// counter.submit(5).await?;
+/// let status = || node.status(GroupId::ROOT).ok_or("the group is not open");
+/// let old_start = status()?.start;
+///
+/// // The first call takes a snapshot, and a later call drops the log before that snapshot.
+/// // A real program repeats the call from a periodic task.
+/// while status()?.start == old_start {
+///     node.discard_log(GroupId::ROOT).await;
+/// }
+/// assert_eq!(counter.read(|counter| counter.0).await?, 5);
+/// # node.stop().await;
+/// # Ok(()) }
+/// ```
+impl NodeHandle {
     /// Takes a step towards dropping the whole log of a group on this node, with its segment files: the first call takes a
     /// snapshot, and a later one drops the log before it. Repeat the call until
     /// [`GroupStatus::start`](crate::GroupStatus::start) has advanced. The group then has only that one snapshot.
@@ -187,15 +242,5 @@ impl NodeHandle {
     /// segment. [`LogReader::salvage`] tells which of these entries are lost.
     pub async fn damaged_segments(&self) -> BTreeMap<GroupId, Vec<RangeInclusive<LogIndex>>> {
         self.look(|node, _| node.damaged_segments()).await.unwrap_or_default()
-    }
-
-    /// The groups that are receiving a snapshot on this node, each with the bytes that have arrived.
-    pub async fn incoming_snapshots(&self) -> BTreeMap<GroupId, u64> {
-        self.look(|node, _| node.incoming_snapshots()).await.unwrap_or_default()
-    }
-
-    /// The most bytes of commands and batches that wait for the node: see [`NodeBuilder::queue_bytes`](crate::NodeBuilder::queue_bytes).
-    pub fn queue_bytes(&self) -> usize {
-        self.inbox.bytes()
     }
 }

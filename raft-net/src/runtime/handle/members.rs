@@ -12,6 +12,25 @@ use crate::runtime::handle::NodeHandle;
 use crate::runtime::inbox::Request;
 
 /// # Members
+///
+/// Each group has its own voters. To add a node, start the node with [`NodeConfig::learner`](crate::NodeConfig::learner), and
+/// then give the node a vote.
+///
+/// ```
+#[doc = include_str!("example_setup.txt")]
+/// # let (node_2, counter_2) = start_node_2().await?;
+/// let has_vote = |id| node.membership(GroupId::ROOT).is_some_and(|members| members.voters().voter_on(id).is_some());
+///
+/// node.add_voter(GroupId::ROOT, node_2.id(), None, timeout).await?;
+/// assert!(has_vote(node_2.id()));
+///
+/// node.remove_voter(GroupId::ROOT, node_2.id(), timeout).await?;
+/// # counter.read_barrier().await?;
+/// assert!(!has_vote(node_2.id()));
+/// # node_2.stop().await;
+/// # node.stop().await;
+/// # Ok(()) }
+/// ```
 impl NodeHandle {
     /// Makes a node a voter of a group, in place of the voter `replaces` if there is one. Returns when it votes,
     /// and the group no longer needs the replaced voter.

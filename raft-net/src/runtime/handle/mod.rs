@@ -1,15 +1,17 @@
-//! The embedding API: a handle to a running node. Each file has one titled block of its methods.
+//! The embedding API: a handle to a running node. The methods are in titled blocks, one for each task.
 
-// The documentation shows the blocks in this order.
-mod groups;
+// The documentation shows the blocks in this order. The blank lines keep rustfmt from sorting the modules.
+mod stopping;
+
+pub(super) mod watching;
 
 mod members;
 
-mod observers;
-
 mod leaders;
 
-pub(super) mod watching;
+mod groups;
+
+mod observers;
 
 mod nodes;
 
@@ -54,9 +56,27 @@ pub struct FoundLog {
 
 /// A handle to a running node. Clones are cheap and can be used from any task.
 ///
-/// A program with typed machines needs the first six blocks of methods: [groups](#groups), [members](#members), [observers](#observers),
-/// [leaders and upgrades](#leaders-and-upgrades), [status](#status) and [nodes](#nodes). The others are for [tests](#faults-for-tests),
-/// for programs [whose data is the log](#logs-as-data), and for those that [place replicas](#placing-replicas) themselves.
+/// [`NodeBuilder::start`](crate::NodeBuilder::start) returns this handle and a [`Group`](crate::Group). Submit commands and read
+/// the state through the group, and manage the node through this handle. Most programs need only the first four sections:
+///
+/// | to | see | start with |
+/// |---|---|---|
+/// | stop, restart or upgrade the node | [Stopping and upgrading](#stopping-and-upgrading) | [`stop`](Self::stop) |
+/// | monitor the node | [Status](#status) | [`health`](Self::health) |
+/// | add, replace or remove a voter | [Members](#members) | [`add_voter`](Self::add_voter) |
+/// | find or choose the leader | [Leaders](#leaders) | [`leadership`](Self::leadership) |
+/// | shard the state | [Groups](#groups) | [`host_group`](Self::host_group) |
+/// | add a replica without a vote | [Observers](#observers) | [`add_observer`](Self::add_observer) |
+/// | move or retire a node | [Addresses](#addresses) | [`advertise`](Self::advertise) |
+/// | reach your program on another node | [Calls between nodes](#calls-between-nodes) | [`call`](Self::call) |
+/// | try a network partition | [Faults for tests](#faults-for-tests) | [`cut`](Self::cut) |
+///
+/// The last three sections serve programs such as a message broker: [Logs as data](#logs-as-data),
+/// [Segments and disk space](#segments-and-disk-space) and [Placing replicas](#placing-replicas).
+///
+/// In the examples, `node` is the only founder, was started with `config`, and admits learners. `node_2` has joined as a learner.
+/// `counter` and `counter_2` are the two nodes' handles to the root group. The state machine, `Counter(u64)`, adds each
+/// submitted number and answers with the sum. `timeout` is 60 seconds.
 ///
 /// Every request ends with one [`Outcome`] within its `timeout`, unless a [`LogMachine`](crate::LogMachine) keeps the node's
 /// thread busy for longer. While the disk is behind, commands and batches wait in the node, in order. If too many wait there, the callers

@@ -1,4 +1,4 @@
-//! The other nodes, and the end of this one.
+//! Reaching other nodes: addresses, calls, and faults for tests.
 
 use std::time::Duration;
 
@@ -15,24 +15,25 @@ use crate::runtime::cuts::Cut;
 use crate::runtime::handle::NodeHandle;
 use crate::runtime::inbox::Request;
 
-/// # Nodes
+/// # Addresses
+///
+/// Nodes learn each other's addresses automatically. Use these methods when you move or retire a node.
+///
+/// ```
+#[doc = include_str!("example_setup.txt")]
+/// # let (node_2, counter_2) = start_node_2().await?;
+/// // Node 2 tells the cluster at which address other nodes reach it.
+/// node_2.advertise(node_2.address().to_string().parse()?, timeout).await?;
+///
+/// // Node 2 has no vote to remove, so two calls retire the node.
+/// node_2.stop().await;
+/// node.forget_peer(node_2.id()).await;
+/// assert_eq!(counter.submit(1).await?, 1);
+/// # node_2.stop().await;
+/// # node.stop().await;
+/// # Ok(()) }
+/// ```
 impl NodeHandle {
-    /// Stops the node as soon as its pending writes are on disk. Its directory and its port are free on return.
-    pub async fn stop(&self) {
-        let (answer, stopped) = oneshot::channel();
-        if self.inbox.send(Request::Stop { answer }).await.is_ok() {
-            let _ = stopped.await;
-        }
-        self.ended().await; // A node that is closing its log already takes no request.
-    }
-
-    /// Waits until the node has ended, because of [`NodeHandle::stop`] or because its disk has failed, or after a
-    /// panic of a task that the node needs. Its directory and its port
-    /// are free then.
-    pub async fn ended(&self) {
-        self.ended.cancelled().await;
-    }
-
     /// Tells the cluster where this node is reached from now on. Returns when a majority of the root group's voters has stored
     /// that.
     ///
@@ -65,7 +66,30 @@ impl NodeHandle {
     pub async fn add_peer(&self, node: NodeId, address: HostPort) {
         let _ = self.inbox.send(Request::AddPeer { node, address }).await;
     }
+}
 
+/// # Calls between nodes
+///
+/// Your program can send its own requests over the nodes' connections. These requests are neither stored nor replicated.
+///
+/// ```
+#[doc = include_str!("example_setup.txt")]
+/// # let (node_2, counter_2) = start_node_2().await?;
+/// let mut calls = node_2.incoming_calls();
+/// let server = node_2.clone();
+/// tokio::spawn(async move {
+///     while let Some(call) = calls.recv().await {
+///         let greeting = format!("hello, node {}", call.caller().as_u64());
+///         server.respond(call, greeting.into()).await;
+///     }
+/// });
+///
+/// assert_eq!(node.call(node_2.id(), "hello".into(), timeout).await?, "hello, node 1");
+/// # node_2.stop().await;
+/// # node.stop().await;
+/// # Ok(()) }
+/// ```
+impl NodeHandle {
     /// Sends a request to the program on another node, and waits for its response. That program takes it from
     /// [`incoming_calls`](Self::incoming_calls). The request is delivered at most once. Each direction takes up to 128 KiB.
     ///
@@ -106,6 +130,22 @@ impl NodeHandle {
 }
 
 /// # Faults for tests
+///
+/// These methods disturb real nodes. For repeatable faults in a simulated cluster, use the module `testing`.
+///
+/// ```
+#[doc = include_str!("example_setup.txt")]
+/// # let (node_2, counter_2) = start_node_2().await?;
+/// node.cut(node_2.id(), Some(raft_net::Cut::Both)).await;
+/// counter.submit(5).await?;
+/// assert_eq!(counter_2.read_local(|counter| counter.0)?, 0, "node 2 has missed the command");
+///
+/// node.cut(node_2.id(), None).await;
+/// assert_eq!(counter_2.read(|counter| counter.0).await?, 5);
+/// # node_2.stop().await;
+/// # node.stop().await;
+/// # Ok(()) }
+/// ```
 impl NodeHandle {
     /// Loses messages between this node and another one from now on, or none if `cut` is `None`: for tests, and for people
     /// who want to see what a partition does. The cut ends with the process.

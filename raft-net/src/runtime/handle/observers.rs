@@ -16,6 +16,24 @@ const POLL: Duration = Duration::from_millis(50);
 ///
 /// An observer takes commands and reads like any member, but it has no vote, and no commit waits for it. Observers are not in the
 /// log: each asks every leader for its entries. A typed replica that is no member does so as soon as its node opens the group.
+///
+/// ```
+#[doc = include_str!("example_setup.txt")]
+/// # let (node_2, counter_2) = start_node_2().await?;
+/// let group = GroupId::new(1, 1);
+/// let first_voters = Configuration::new([node.replica()])?;
+/// let shard = node.host_group(group, &first_voters, Counter(0)).await?;
+/// # let shard = shard.with_timeout(timeout);
+/// shard.submit(5).await?;
+///
+/// let copy = node_2.host_group(group, &first_voters, Counter(0)).await?;
+/// node.add_observer(group, node_2.id(), timeout).await?;
+/// assert_eq!(copy.read_local(|counter| counter.0)?, 5);
+/// assert_eq!(node.observers(group, timeout).await, [node_2.id()]);
+/// # node_2.stop().await;
+/// # node.stop().await;
+/// # Ok(()) }
+/// ```
 impl NodeHandle {
     /// Lets a node follow a group without a vote. Returns when the node has applied all entries that were committed before this
     /// call. [`add_voter`](Self::add_voter) can promote it later.

@@ -4,7 +4,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
-use raft_core::{DiskId, GroupId, NodeId, ReplicaId};
+use raft_core::{DiskId, GroupId, LogId, NodeId, ReplicaId};
+use tokio::sync::oneshot;
 
 use crate::control::ControlMessage;
 use crate::node::Node;
@@ -15,7 +16,21 @@ use crate::runtime::inbox::Request;
 
 /// # Placing replicas
 ///
-/// For a program that keeps its own registry of nodes, and moves replicas by itself.
+/// These methods serve a program that keeps its own registry of nodes and moves replicas by itself, as Flotilla's broker does.
+/// For example, such a program checks that a replica is complete before removing another copy:
+///
+/// ```
+#[doc = include_str!("example_setup.txt")]
+/// # let (node_2, counter_2) = start_node_2().await?;
+/// let replica = (GroupId::ROOT, node.id());
+/// let answers = node_2.ask_replicas(vec![replica], timeout).await;
+///
+/// assert!(answers[&replica].is_complete());
+/// assert_eq!(answers[&replica].members, [node.id()]);
+/// # node_2.stop().await;
+/// # node.stop().await;
+/// # Ok(()) }
+/// ```
 impl NodeHandle {
     /// Asks replicas of any groups how far they are, also of groups that this node does not hold. Waits until all
     /// connected ones have answered, but at most `timeout`, and returns the answers. A node that does not hold the group
@@ -42,6 +57,23 @@ impl NodeHandle {
     /// allow it. Replaces the throttles of an earlier call, and is forgotten at a restart.
     pub async fn throttle_learners(&self, throttles: Vec<crate::Throttle>) {
         self.look(move |node, now| node.throttle_learners(now, throttles)).await;
+    }
+
+    /// Removes the log of an open group that goes on without this node. Returns whether it is gone.
+    ///
+    /// `committed` has the term and the commit index of a leader whose [members](crate::Progress::members) are others. If the log
+    /// here has a later entry, that answer is out of date: the group may have added this node again. Then the log stays.
+    pub async fn remove_replica(&self, group: GroupId, committed: LogId) -> bool {
+        if group == GroupId::ROOT {
+            return false;
+        }
+        let _claim = self.claims.claim(group).await;
+        let (answer, removed) = oneshot::channel();
+        let is_sent = self.inbox.send(Request::RemoveReplica { group, committed, answer }).await.is_ok();
+        let is_removed = is_sent && removed.await.is_ok();
+        self.remove_schema(group).await;
+        self.wait_while(Duration::MAX, move |node| node.is_closing(group)).await;
+        is_removed
     }
 
     /// Names the right disks of nodes that do not vote in the root group. Replaces the names of an earlier call.

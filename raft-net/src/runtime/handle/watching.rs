@@ -1,5 +1,6 @@
 //! What a handle tells about its node, the groups there, and their other members.
 
+use std::collections::BTreeMap;
 use std::net::SocketAddr;
 use std::sync::PoisonError;
 use std::time::Duration;
@@ -29,6 +30,23 @@ pub struct Heard {
 }
 
 /// # Status
+///
+/// Use these methods for readiness probes, metrics and diagnosis. To wait for a condition, subscribe to
+/// [`changes`](Self::changes) before you check the condition.
+///
+/// ```
+#[doc = include_str!("example_setup.txt")]
+/// let mut changes = node.changes();
+/// while !node.status(GroupId::ROOT).is_some_and(|status| status.serving) {
+///     changes.changed().await?;
+/// }
+///
+/// let health = node.health(GroupId::ROOT).await.ok_or("the node has stopped")?;
+/// assert_eq!(health.fenced, None);
+/// assert!(node.waiting_for().is_empty(), "the cluster has formed");
+/// # node.stop().await;
+/// # Ok(()) }
+/// ```
 impl NodeHandle {
     /// The node's id.
     pub fn id(&self) -> NodeId {
@@ -126,5 +144,15 @@ impl NodeHandle {
     /// When the certificates of this node expire. `None` if it has none.
     pub fn certificate_expiry(&self) -> Option<CertificateExpiry> {
         self.certificates.as_ref().map(|certificates| certificates.expiry())
+    }
+
+    /// The groups that are receiving a snapshot on this node, each with the bytes that have arrived.
+    pub async fn incoming_snapshots(&self) -> BTreeMap<GroupId, u64> {
+        self.look(|node, _| node.incoming_snapshots()).await.unwrap_or_default()
+    }
+
+    /// The most bytes of commands and batches that wait for the node: see [`NodeBuilder::queue_bytes`](crate::NodeBuilder::queue_bytes).
+    pub fn queue_bytes(&self) -> usize {
+        self.inbox.bytes()
     }
 }
