@@ -2,9 +2,89 @@
 //!
 //! # Where to start
 //!
+//! **Start with [`durable::DurableReplica`].** This replica owns the log and your state machine, and handles restarts, snapshots,
+//! proposals and reads. Your program stores the replica's records and delivers its packets.
+//!
+//! Depend on a clone of Flotilla's repository, here in `../flotilla`. You need Rust 1.88 or later.
+//! **Do not run `cargo add raft-core`: that command installs another project from crates.io.**
+//!
+//! ```toml
+//! [dependencies]
+//! raft-core = { path = "../flotilla/raft-core", features = ["serde"] }
+//! ```
+//!
+//! # Example: a replicated counter
+//!
+//! ```
+//! use raft_core::durable::{DurableReplica, Output, Record, RestoreError, Settings, StateMachine};
+//! use raft_core::{Configuration, LogId, NodeId, Time};
+//!
+//! struct Counter(u64);
+//!
+//! impl StateMachine for Counter {
+//!     type Command = u64;
+//!     type Response = u64;
+//!
+//!     fn apply(&mut self, _: LogId, amount: &u64) -> u64 {
+//!         self.0 += amount;
+//!         self.0
+//!     }
+//!
+//!     fn snapshot(&self) -> Vec<u8> {
+//!         self.0.to_le_bytes().into()
+//!     }
+//!
+//!     fn restore(&mut self, snapshot: &[u8]) -> Result<(), RestoreError> {
+//!         self.0 = u64::from_le_bytes(snapshot.try_into()?);
+//!         Ok(())
+//!     }
+//!
+//!     fn command_bytes(_: &u64) -> usize {
+//!         8
+//!     }
+//! }
+//!
+//! // A `Vec` stands in for the disk. A real program draws random numbers for the format and for each start's seed.
+//! let mut disk = vec![Record::format(NodeId::new(1), 0x5eed)];
+//! let seed = 42;
+//! let now = Time::ZERO;
+//!
+//! let founders = Configuration::new([disk[0].replica()])?;
+//! let mut replica = DurableReplica::open(disk.clone(), Counter(0), &founders, Settings::default(), seed, now)?;
+//!
+//! // After each input, handle all outputs.
+//! let mut drain = |replica: &mut DurableReplica<Counter>| {
+//!     let mut totals = Vec::new();
+//!     while let Some(output) = replica.poll() {
+//!         match output {
+//!             Output::Write(write) => {
+//!                 let Ok(receipt) = write.store(|record| {
+//!                     disk.push(record); // A real program writes the record and calls fsync.
+//!                     Ok::<(), core::convert::Infallible>(())
+//!                 });
+//!                 replica.stored(now, receipt);
+//!                 replica.tick(now);
+//!             }
+//!             Output::Proposal { outcome, .. } => totals.extend(outcome.done()),
+//!             _ => {} // A group of one sends no packets.
+//!         }
+//!     }
+//!     totals
+//! };
+//! drain(&mut replica); // The only voter elects itself.
+//!
+//! replica.propose(now, 5, 0);
+//! assert_eq!(drain(&mut replica), [5]);
+//! # Ok::<(), Box<dyn std::error::Error>>(())
+//! ```
+//!
+//! The module [`durable`] lists your program's duties and shows a restart. The example `udp_list` is a complete program with a
+//! file, UDP and threads.
+//!
+//! # If you need another layer
+//!
 //! | you want | use | you write |
 //! |---|---|---|
-//! | Raft on your own storage and network | [`durable::DurableReplica`]: **start here** | code that stores records and carries packets |
 //! | to try Raft in one process, without restarts | [`Replica`], as in the example `three_replicas` | code that carries envelopes |
 //! | a log or a state larger than memory, or thousands of groups | [`Raft`] | a host with [eleven duties](#what-the-host-must-do) |
 //! | a finished node, with a log on disk and TCP | the crate `raft-net` | a state machine |
@@ -22,7 +102,7 @@
 //! bytes. So an idle replica takes about 500 bytes, and a payload can go from a socket to the log and to other nodes
 //! without a copy.
 //!
-//! # Example: a group of one
+//! ## The core in a group of one
 //!
 //! ```
 //! use raft_core::*;

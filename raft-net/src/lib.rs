@@ -3,6 +3,22 @@
 //! You write a [`StateMachine`] and give it to a [`NodeBuilder`]. A command submitted to any node is applied on all nodes, in
 //! the same order and once. What was answered survives the loss of a minority of the nodes.
 //!
+//! # Where to start
+//!
+//! **Start with [`NodeBuilder::start`]**, as the example below does. The call returns a [`NodeHandle`], which manages the node, and
+//! a [`Group`], which accepts commands and reads.
+//!
+//! Depend on a clone of Flotilla's repository, here in `../flotilla`. You need Rust 1.88 or later.
+//! **Do not run `cargo add raft-core`: that command installs another project from crates.io.**
+//!
+//! ```toml
+//! [dependencies]
+//! raft-core = { path = "../flotilla/raft-core" }
+//! raft-net = { path = "../flotilla/raft-net" }
+//! serde = { version = "1", features = ["derive"] }
+//! tokio = { version = "1", features = ["macros", "rt-multi-thread"] }
+//! ```
+//!
 //! # Example: a replicated map
 //!
 //! This cluster has one node. For three, list three founders, and run three processes, as 1, 2 and 3, each with its own

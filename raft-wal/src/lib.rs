@@ -10,22 +10,22 @@
 //! The log makes no decisions for Raft, and only [`RealFs`] starts threads or reads a clock. One fdatasync makes the small writes of all
 //! groups durable, with their votes: that of the journal. Segments get these writes later, in the background.
 //!
-//! # What the host must do
+//! # Where to start
 //!
-//! 1. Execute the requests of a flush in order or in [`Lanes`], then report it. There is one flush at a time.
-//! 2. Run each [`Maintenance`] on a thread that may block, and report it.
-//! 3. After the first error of a [`DiskRequest`] or of [`Maintenance::run`], send nothing more and end the process. Do not
-//!    retry: after a failed fdatasync, the kernel may report the next one as a success although the data is lost.
-//! 4. Send no vote and no acknowledgement that depends on a round before that round is durable.
-//! 5. Call [`Wal::mark`] every 100 ms, and [`Wal::close`] before a clean exit. Without these marks, recovery cannot tell
-//!    damage to the newest large writes from a torn write.
-//! 6. Pass [`GroupState::doubt`] to the core, and call [`Batch::repaired`] once the core has no doubt any more.
+//! **Start with [`Wal::open`] on a [`RealFs`]**, as the example below does. A program that keeps running must also fulfil
+//! [the duties of a host](#what-the-host-must-do). For a complete Raft node that includes this log, use the crate `raft-net`.
 //!
-//! # Features
+//! Depend on a clone of Flotilla's repository, here in `../flotilla`. You need Rust 1.88 or later.
+//! **Do not run `cargo add raft-core`: that command installs another project from crates.io.**
 //!
-//! - `memory-disk`: the module `memory_disk`, a disk in memory that loses unsynced data, for tests and simulators.
+//! ```toml
+//! [dependencies]
+//! bytes = "1"
+//! raft-core = { path = "../flotilla/raft-core" }
+//! raft-wal = { path = "../flotilla/raft-wal" }
+//! ```
 //!
-//! # Example
+//! # Example: one durable entry
 //!
 //! ```
 //! use std::sync::Arc;
@@ -56,6 +56,21 @@
 //! # Ok(())
 //! # }
 //! ```
+//!
+//! # What the host must do
+//!
+//! 1. Execute the requests of a flush in order or in [`Lanes`], then report it. There is one flush at a time.
+//! 2. Run each [`Maintenance`] on a thread that may block, and report it.
+//! 3. After the first error of a [`DiskRequest`] or of [`Maintenance::run`], send nothing more and end the process. Do not
+//!    retry: after a failed fdatasync, the kernel may report the next one as a success although the data is lost.
+//! 4. Send no vote and no acknowledgement that depends on a round before that round is durable.
+//! 5. Call [`Wal::mark`] every 100 ms, and [`Wal::close`] before a clean exit. Without these marks, recovery cannot tell
+//!    damage to the newest large writes from a torn write.
+//! 6. Pass [`GroupState::doubt`] to the core, and call [`Batch::repaired`] once the core has no doubt any more.
+//!
+//! # Features
+//!
+//! - `memory-disk`: the module `memory_disk`, a disk in memory that loses unsynced data, for tests and simulators.
 #![forbid(unsafe_code)]
 
 mod batch;
