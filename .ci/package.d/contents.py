@@ -1,6 +1,6 @@
 """Unpacks the archives, the Debian packages and the images of both architectures, and rehearses their publication.
 
-The arguments are `files` or `publication`, and the directory that docs/deploy/release has filled. The image is
+The arguments are `files` or `publication`, and the directory that the release script has filled. The image is
 published to a directory, and a script stands in for GitHub's command `gh`.
 """
 
@@ -90,7 +90,8 @@ def debian_packages(stage):
 
 
 def publish(stage, tag=f"v{VERSION}"):
-    command = [repository() / "docs/deploy/publish", tag, stage.dir / "packages", f"oci:{stage.dir}/registry"]
+    script = repository() / "broker/flotilla/packaging/publish"
+    command = [script, tag, stage.dir / "packages", f"oci:{stage.dir}/registry"]
     return run(command, 600, {"PATH": f"{stage.dir}/bin:{os.environ['PATH']}", "BUILDAH_ISOLATION": "chroot"})
 
 

@@ -1,6 +1,6 @@
 """Installs the archive or the Debian package with the commands of the manual, and uses it as the manual says.
 
-The arguments are `archive` or `debian`, and the directory that docs/deploy/release has filled. Overlays take all
+The arguments are `archive` or `debian`, and the directory that the release script has filled. Overlays take all
 changes to the system's directories, and end with the test. The test starts the unit's command itself; service.py
 lets systemd do it.
 """

@@ -1,6 +1,6 @@
 """Boots a minimal Debian with its systemd in a container, and runs the Debian package's services there.
 
-The arguments are the root directory of that Debian, which stays unchanged, and the directory that docs/deploy/release
+The arguments are the root directory of that Debian, which stays unchanged, and the directory that the release script
 has filled. The container has no network but its loopback address.
 """
 

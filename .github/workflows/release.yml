@@ -15,7 +15,7 @@ jobs:
       - uses: actions/checkout@v5
         with:
           persist-credentials: false
-      - run: docs/deploy/publish --check "$GITHUB_REF_NAME"
+      - run: broker/flotilla/packaging/publish --check "$GITHUB_REF_NAME"
 
   checks:
     needs: tag
@@ -62,4 +62,4 @@ jobs:
       - run: tar -xf packages.tar
       - run: buildah login --username "$GITHUB_ACTOR" --password-stdin "${IMAGE%%/*}" <<<"$GH_TOKEN"
       # The name of an image must be in lower case.
-      - run: docs/deploy/publish "$GITHUB_REF_NAME" packages "docker://${IMAGE,,}"
+      - run: broker/flotilla/packaging/publish "$GITHUB_REF_NAME" packages "docker://${IMAGE,,}"

@@ -8,7 +8,7 @@ WORKDIR /flotilla
 COPY . .
 # The build context has no .git, so `flotilla --version` needs this argument to print the commit.
 ARG FLOTILLA_COMMIT
-RUN docs/deploy/release && mv target/packages/image/static /static
+RUN broker/flotilla/packaging/release && mv target/packages/image/static /static
 
 FROM scratch
 # Under the names `broker` and `manager`, the program takes their commands and flags.
