@@ -218,18 +218,11 @@ mod tests {
     }
 
     #[test]
-    fn a_variable_does_not_take_a_typed_profile_to_another_cluster() {
+    fn a_variable_overrides_a_typed_profile_too() {
         let file = "[prod]\nbootstrap = 'p,q'\n[login]\nuser = 'ann'";
         let local = [("bootstrap", "v"), ("admin", "w")];
-        for (id, line) in
-            [("bootstrap", "f topic list --profile prod"), ("http", "f cluster status --profile prod")]
-        {
-            assert!(
-                flag(id, file, &local, line)
-                    .unwrap_err()
-                    .contains("override the address from --profile prod")
-            );
-        }
+        assert_eq!(flag("bootstrap", file, &local, "f topic list --profile prod").unwrap(), "v");
+        assert_eq!(flag("http", file, &local, "f cluster status --profile prod").unwrap(), "w");
         assert_eq!(flag("bootstrap", file, &local, "f topic list --profile prod -b x").unwrap(), "x");
         assert_eq!(flag("bootstrap", file, &local, "f topic list --profile login").unwrap(), "v");
         assert!(flag("bootstrap", file, &[("bootstrap", "q:9092")], "f topic list --profile prod").is_ok());
@@ -241,7 +234,7 @@ mod tests {
         assert_eq!(flag("token_file", file, &[("token-file", "/t")], "f cluster status").unwrap(), "");
         assert_eq!(flag("client_key", file, &[("user", "bob")], "f cluster status").unwrap(), "");
         let typed = flag("user", file, &[("user", "bob")], "f cluster status --profile default");
-        assert!(typed.unwrap_err().contains("FLOTILLA_USER would override the login"));
+        assert_eq!(typed.unwrap(), "bob");
         assert_eq!(flag("no_local_token", file, &[], "f cluster status --profile sso").unwrap(), "true");
     }
 

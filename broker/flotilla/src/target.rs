@@ -40,7 +40,7 @@ pub(crate) enum Choice {
     Default,
     /// By `FLOTILLA_PROFILE`.
     Variable(String),
-    /// By `--profile`. Like any flag, it must not lose to a variable.
+    /// By `--profile`.
     Flag(String),
 }
 
@@ -149,17 +149,8 @@ fn overridden_addresses(choice: &Choice, profile: &Values, variables: &Values) -
 }
 
 fn overridden(choice: &Choice, key: &str, id: &'static str, what: &str) -> Option<Doubt> {
-    let variable = variable(key);
-    let text = match choice {
-        Choice::Default => return None,
-        Choice::Variable(name) => {
-            format!("{variable} overrides the {what} from the profile '{name}'")
-        }
-        Choice::Flag(name) => format!(
-            "{variable} would override the {what} from --profile {name}: unset the variable, or pass the {what} as a flag"
-        ),
-    };
-    Some(Doubt { id, text, is_fatal: matches!(choice, Choice::Flag(_)) })
+    let text = format!("{} overrides the {what} from the profile '{}'", variable(key), choice.name()?);
+    Some(Doubt { id, text, is_fatal: false })
 }
 
 /// The address that would fall back to this machine, although the other address is that of another cluster.

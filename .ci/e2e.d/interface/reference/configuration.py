@@ -80,8 +80,8 @@ mixing two clusters or two identities:
 - If a profile has `bootstrap` but not `admin`, `flotilla cluster` exits with 2 instead of connecting to 127.0.0.1. If a
   profile has only `admin`, the other commands exit with 2. A profile for the default port on 127.0.0.1 needs only one
   of the two keys.
-- If a variable specifies a different address or login than `--profile NAME`, the command exits with 2. If you select
-  the profile with `FLOTILLA_PROFILE` instead, the variable applies, and the command prints a warning.
+- If a variable specifies a different address or login than the profile that you have selected, the variable applies,
+  and the command prints a warning.
 - A login from a flag or a variable replaces the whole login of the profile.
 - If a profile has a login, commands ignore `FLOTILLA_TOKEN_FILE`, and do not look for the admin token on this machine.
   If that profile also has `token-file`, `flotilla cluster` uses this token, and the other commands use the login."""  # noqa: E501
@@ -108,7 +108,7 @@ def page(serve: Command) -> Iterator[str]:
 
 
 def settings(serve: Command) -> list[Option]:
-    return [option for option in serve.options if option.flags[-1] not in ("--config", "--profile")]
+    return [option for option in serve.options if option.flags[-1] not in ("--config", "--ephemeral", "--profile")]
 
 
 def _row(option: Option) -> tuple[str, ...]:
