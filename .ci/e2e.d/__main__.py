@@ -51,6 +51,7 @@ POINTS = {
     "upgrade": "upgrades/test_rolling_upgrade.py",
     "interface": "upgrades/test_recorded_interface.py",
     "dev": "commands/test_dev_cluster.py",
+    "ephemeral": "commands/test_ephemeral_nodes.py",
     "dev-broken": "commands/test_dev_faults.py",
     "standalone": "commands/test_separate_programs.py",
     "habits": "commands/test_familiar_spellings.py",

@@ -9,10 +9,12 @@
 //! | [`layers`] | file, environment and flags, in this order |
 //! | [`plan`] | the nodes that the settings describe, with all derived defaults |
 //! | [`serve`], [`reload`] | runs them, and reads the settings again at SIGHUP |
+//! | [`ephemeral`] | free ports and a temporary directory, for the node of a test |
 //! | [`profile`], [`target`] | addresses and credentials for the commands that are clients |
 //! | [`subject`] | `--topic` and `--group` as Kafka's tools take them |
 #![forbid(unsafe_code)]
 
+mod ephemeral;
 mod file;
 mod layers;
 mod plan;
@@ -44,6 +46,7 @@ const EXAMPLES: &str = "\
 Examples:
   flotilla dev                                     run a local test cluster
   flotilla serve                                   run a durable single node on 127.0.0.1:9092
+  flotilla serve --ephemeral                       run a temporary node on free ports, for a test
   flotilla serve --config flotilla.toml            run a node of a cluster
   flotilla topic create orders -p 6 -c retention.ms=7d
   echo 'ann:paid' | flotilla produce orders -K :
@@ -77,7 +80,7 @@ enum Command {
     ///
     /// The config file and the environment can also set cluster configs, such as log.retention.ms or
     /// FLOTILLA_NUM_PARTITIONS: see `flotilla cluster config`. SIGHUP reloads the config file.
-    Serve(ConfigArgs),
+    Serve(Serve),
     /// Check the settings of `serve`.
     #[command(subcommand)]
     Config(ConfigCommand),
@@ -90,6 +93,17 @@ enum Command {
     Certs(CertsCommand),
     #[command(flatten)]
     Manual(ManualCommand),
+}
+
+#[derive(Args)]
+struct Serve {
+    /// Run a single node for a test, on free ports and in a temporary directory that is removed when the node stops.
+    /// Once the node is ready, print one line of JSON with the fields kafka, gateway, admin and data. This flag has no
+    /// variable and no key in the config file.
+    #[arg(long, conflicts_with = "data")]
+    ephemeral: bool,
+    #[command(flatten)]
+    config: ConfigArgs,
 }
 
 #[derive(Subcommand)]
@@ -141,10 +155,17 @@ fn run() -> Result<ExitCode, String> {
     let matches = program.get_matches_from(args);
     doubts.check(leaf(&matches))?;
     Ok(match Cli::from_arg_matches(&matches).unwrap_or_else(|error| error.exit()).command {
-        Command::Serve(args) => {
-            let read = || Layers::read(&args, leaf(&matches), &environment);
+        Command::Serve(Serve { ephemeral, config }) => {
+            let read = || Layers::read(&config, leaf(&matches), &environment);
             let started = read()?;
-            serve::run(Plan::new(started.settings()?)?, &Reloader { started, read: Box::new(read) })
+            let settings = started.settings()?;
+            let reloader = Reloader { started, read: Box::new(read) };
+
+            if ephemeral {
+                ephemeral::run(settings, &reloader)?
+            } else {
+                serve::run(Plan::new(settings)?, &reloader, None)
+            }
         }
         Command::Config(ConfigCommand::Check(Check { config, json })) => {
             let mut layers = Layers::read(&config, leaf(&matches), &environment)?;

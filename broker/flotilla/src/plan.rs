@@ -37,10 +37,20 @@ pub(crate) struct Plan {
 /// The names and addresses of this machine.
 pub(crate) struct Machine {
     pub(crate) host: String,
-    bind: IpAddr,
+    pub(crate) bind: IpAddr,
 }
 
 impl Machine {
+    pub(crate) fn new(settings: &Settings) -> Result<Self, String> {
+        let (role, manager_id) = role(settings)?;
+        let host = host(settings, role, manager_id)?;
+
+        let all =
+            if host.contains(':') { Ipv6Addr::UNSPECIFIED.into() } else { Ipv4Addr::UNSPECIFIED.into() };
+        let bind = settings.bind.or_else(|| loopback(&host)).unwrap_or(all);
+        Ok(Self { host, bind })
+    }
+
     fn listen(&self, chosen: Option<Listen>, port: u16) -> SocketAddr {
         match chosen.unwrap_or(Listen::Port(port)) {
             Listen::Port(port) => SocketAddr::new(self.bind, port),
@@ -61,10 +71,7 @@ impl Plan {
     /// Derives the defaults, and checks all that can be checked without a start. Reads certificates and keys.
     pub(crate) fn new(settings: Settings) -> Result<Self, String> {
         let (role, manager_id) = role(&settings)?;
-        let host = host(&settings, role, manager_id)?;
-        let all =
-            if host.contains(':') { Ipv6Addr::UNSPECIFIED.into() } else { Ipv4Addr::UNSPECIFIED.into() };
-        let machine = Machine { bind: settings.bind.or_else(|| loopback(&host)).unwrap_or(all), host };
+        let machine = Machine::new(&settings)?;
         let listed = settings.managers.as_ref().and_then(|managers| managers.address(manager_id));
         let manager_listen =
             machine.listen(settings.manager_listen, listed.map_or(MANAGER_PEER_PORT, HostPort::port));

@@ -10,14 +10,15 @@ use broker::cli::Failure;
 use broker::cli::serve::{self as broker_node, as_server};
 use broker_server::Broker;
 use flotilla_ops::directory_watch::DirectoryWatch;
-use flotilla_ops::note;
 use flotilla_ops::process::{ReloadSignal, StopSignals};
-use manager::serve::Manager;
+use flotilla_ops::{note, output};
+use manager::serve::{Manager, ManagerConfig};
 
 use crate::plan::Plan;
 use crate::reload::Reloader;
 
-pub(crate) fn run(plan: Plan, reloader: &Reloader<'_>) -> ExitCode {
+/// `ready_output` is written to standard output once the node serves clients.
+pub(crate) fn run(plan: Plan, reloader: &Reloader<'_>, ready_output: Option<String>) -> ExitCode {
     as_server(plan.log, async {
         flotilla_ops::optimisation::note_if_missing();
 
@@ -25,7 +26,7 @@ pub(crate) fn run(plan: Plan, reloader: &Reloader<'_>) -> ExitCode {
         let reload = (reloader, ReloadSignal::listen()?);
         let (mut manager, mut broker) = (None, None);
         let ended = tokio::select! {
-            ended = serve(plan, reload, &mut manager, &mut broker) => ended,
+            ended = serve(plan, ready_output, reload, &mut manager, &mut broker) => ended,
             () = stop.next() => Ok(()),
         };
         let stopping = async {
@@ -47,9 +48,15 @@ pub(crate) fn run(plan: Plan, reloader: &Reloader<'_>) -> ExitCode {
     })
 }
 
+/// The scheme of the node's HTTP ports.
+pub(crate) fn scheme(config: &ManagerConfig) -> &'static str {
+    if config.trust.certificates().is_some() { "https" } else { "http" }
+}
+
 /// Starts the nodes, and returns when the process should end. The caller stops those that are left.
 async fn serve(
     plan: Plan,
+    ready_output: Option<String>,
     (reloader, mut hangup): (&Reloader<'_>, ReloadSignal),
     manager: &mut Option<Manager>,
     broker: &mut Option<Broker>,
@@ -59,7 +66,7 @@ async fn serve(
     let mut broker_watch = None;
 
     if let Some(config) = plan.manager {
-        let scheme = if config.trust.certificates().is_some() { "https" } else { "http" };
+        let scheme = scheme(&config);
         addresses.push(format!("console on {scheme}://{}", plan.machine.reach(config.http)));
         addresses.push(format!("manager {} in {}", config.id, config.dir.display()));
 
@@ -80,6 +87,10 @@ async fn serve(
     let announce = || {
         let founding = manager.as_ref().map_or("", Manager::founding_note);
         note!("Flotilla is ready: {}{founding}", addresses.join(", "));
+
+        if let Some(Err(why)) = ready_output.as_ref().map(output::print) {
+            note!("Warning: cannot print the addresses: {why}");
+        }
     };
     let broker_ends = async {
         let Some(running) = broker else {
