@@ -23,6 +23,7 @@ import bench_links  # noqa: E402
 import bench_network  # noqa: E402
 import bench_queue  # noqa: E402
 import bench_schemas  # noqa: E402
+import bench_start  # noqa: E402
 import bench_transactions  # noqa: E402
 import beside_etcd  # noqa: E402
 import beside_kafka  # noqa: E402
@@ -112,6 +113,7 @@ def main():
     words.add_argument("--round-trip", type=float, nargs="+", default=[1, 30], metavar="MS", help="with --network: the round trips (default: 1 30)")
     words.add_argument("--encrypted", action="store_true", help="with --network: use TLS for clients and for replication")
     words.add_argument("--schemas", type=int, metavar="N", help="only compare a filter over Avro and Protobuf with one over JSON, in N rounds")
+    words.add_argument("--start", type=int, metavar="N", help="only compare the start and the idle memory of one node with Apache Kafka's, in N rounds")
     words.add_argument("--http", type=int, metavar="N", help="only compare producing over HTTP with the Kafka port, in N rounds")
     words.add_argument("--tls", type=int, metavar="N", help="only measure what encryption costs, in N rounds")
     words.add_argument(
@@ -147,6 +149,9 @@ def main():
     if given.bucket:
         say(machine)
         return print(bench_bucket.measure(given.bucket, given.scale, given.parts))
+    if given.start:
+        say(machine)
+        return print(bench_start.measure(given.start, given.seconds))
     if given.schemas:
         say(machine)
         return print(bench_schemas.measure(given.schemas))
