@@ -1,4 +1,5 @@
-# A link that copies another cluster into the cluster of flotilla.yaml. docs/operate/move-in.md explains the flags.
+# Generated from docs/deploy/chart by `UPDATE_DOCS=1 .ci/package chart`. See docs/operate/kubernetes.md.
+# A link that copies another cluster into this cluster. docs/operate/move-in.md explains the flags.
 # The secret `link-source` contains the source's address, the login and the authority of the source's certificates:
 #   kubectl -n flotilla create secret generic link-source --from-literal=bootstrap=kafka.example:9093 \
 #       --from-literal=user=link --from-file=password --from-file=ca.pem
@@ -18,17 +19,22 @@ spec:
       automountServiceAccountToken: false
       securityContext:
         runAsNonRoot: true
+        fsGroup: 900
+        fsGroupChangePolicy: OnRootMismatch
         seccompProfile: { type: RuntimeDefault }
       containers:
         # The link has no port to probe. The brokers report its lag and its problems in their metrics.
         - name: link
           image: localhost/flotilla:0.1.0
+          securityContext:
+            allowPrivilegeEscalation: false
+            readOnlyRootFilesystem: true
+            capabilities: { drop: [ALL] }
           command: [flotilla, link, run]
           args:
             - --from=$(SOURCE_BOOTSTRAP)
             - --from-user=$(SOURCE_USER)
             - --from-password-file=/source/password
-            # The image contains no authorities, so a source with a public certificate needs ca.pem too.
             - --from-certs=/source
             - --bootstrap=broker:9092
             - --certs=/certs
@@ -41,10 +47,6 @@ spec:
                 secretKeyRef: { name: link-source, key: user }
           resources:
             requests: { cpu: 250m, memory: 256Mi }
-          securityContext:
-            allowPrivilegeEscalation: false
-            readOnlyRootFilesystem: true
-            capabilities: { drop: [ALL] }
           volumeMounts:
             - { name: source, mountPath: /source, readOnly: true }
             - { name: authority, mountPath: /certs, readOnly: true }
@@ -53,5 +55,5 @@ spec:
           secret: { secretName: link-source }
         - name: authority
           secret:
-            secretName: certs
+            secretName: "certs"
             items: [{ key: ca.pem, path: ca.pem }]

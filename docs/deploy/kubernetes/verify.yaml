@@ -1,3 +1,4 @@
+# Generated from docs/deploy/chart by `UPDATE_DOCS=1 .ci/package chart`. See docs/operate/kubernetes.md.
 # Sends numbered records for 15 minutes, or until the pod is deleted. Then its log says whether one was lost.
 apiVersion: v1
 kind: Pod
@@ -7,19 +8,24 @@ spec:
   restartPolicy: Never
   terminationGracePeriodSeconds: 120
   automountServiceAccountToken: false
+  securityContext:
+    runAsNonRoot: true
+    fsGroup: 900
+    fsGroupChangePolicy: OnRootMismatch
+    seccompProfile: { type: RuntimeDefault }
   containers:
     - name: verify
       image: localhost/flotilla:0.1.0
-      command: [flotilla, verify, --seconds=900, "--bootstrap=broker:9092", --certs=/certs]
       securityContext:
-        runAsNonRoot: true
         allowPrivilegeEscalation: false
+        readOnlyRootFilesystem: true
         capabilities: { drop: [ALL] }
-        seccompProfile: { type: RuntimeDefault }
+      command: [flotilla, verify, --seconds=900, "--bootstrap=broker:9092"]
+      args: [--certs=/certs]
       volumeMounts:
         - { name: authority, mountPath: /certs, readOnly: true }
   volumes:
     - name: authority
       secret:
-        secretName: certs
+        secretName: "certs"
         items: [{ key: ca.pem, path: ca.pem }]

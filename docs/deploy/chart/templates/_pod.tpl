@@ -1,0 +1,174 @@
+{{/* The pod of a node. Each template takes the dictionary that nodes.yaml builds. */}}
+
+{{- define "flotilla.pod" -}}
+{{- $values := .root.Values -}}
+{{- $hasBucketKeys := and (eq .role "broker") $values.bucket.keysSecret -}}
+{{ include "flotilla.podDefaults" .root }}
+{{- range $field, $value := pick .own "serviceAccountName" "nodeSelector" "tolerations" }}
+{{- if $value }}
+{{ $field }}: {{ toJson $value }}
+{{- end }}
+{{- end }}
+{{- if not .single }}
+topologySpreadConstraints:
+  {{- include "flotilla.spread" . | nindent 2 }}
+{{- end }}
+containers:
+  - name: {{ .role }}
+    {{- include "flotilla.containerDefaults" .root | nindent 4 }}
+    command: [flotilla, serve, --config=/config/flotilla.toml]
+    env:
+      {{- include "flotilla.env" . | nindent 6 }}
+    ports:
+      {{- range $name, $port := .ports }}
+      - { name: {{ $name }}, containerPort: {{ $port }} }
+      {{- end }}
+    # There is no liveness probe: a node exits if it cannot continue, and /healthz also fails if other nodes are down.
+    readinessProbe:
+      httpGet: { path: /readyz, port: https, scheme: {{ $values.tls.enabled | ternary "HTTPS" "HTTP" }} }
+      {{- if not .single }}
+      # DNS caches may still give other nodes the old address of this pod.
+      initialDelaySeconds: {{ $values.readinessDelaySeconds }}
+      {{- end }}
+      periodSeconds: 2
+      timeoutSeconds: 2
+      successThreshold: 3
+      failureThreshold: 3
+    resources:
+      {{- toYaml .own.resources | nindent 6 }}
+    volumeMounts:
+      - { name: data, mountPath: /data }
+      - { name: config, mountPath: /config, readOnly: true }
+      {{- if $values.tls.enabled }}
+      {{- include "flotilla.certsMounts" . | nindent 6 }}
+      {{- end }}
+      {{- if eq .role "manager" }}
+      - { name: token, mountPath: /token, readOnly: true }
+      {{- end }}
+      {{- if $hasBucketKeys }}
+      - { name: bucket-keys, mountPath: /bucket-keys, readOnly: true }
+      {{- end }}
+      {{- range .own.volumeMounts }}
+      - {{ toJson . }}
+      {{- end }}
+volumes:
+  - name: config
+    configMap: { name: flotilla }
+  {{- if $values.tls.enabled }}
+  {{- include "flotilla.certsVolume" . | nindent 2 }}
+  {{- end }}
+  {{- if eq .role "manager" }}
+  - name: token
+    secret: { secretName: {{ quote .own.tokenSecret }} }
+  {{- end }}
+  {{- if $hasBucketKeys }}
+  - name: bucket-keys
+    secret: { secretName: {{ quote $values.bucket.keysSecret }} }
+  {{- end }}
+  {{- range .own.volumes }}
+  - {{ toJson . }}
+  {{- end }}
+{{- end }}
+
+{{- define "flotilla.spread" -}}
+- topologyKey: kubernetes.io/hostname
+  maxSkew: 1
+  {{- if .root.Values.separateMachines }}
+  # Without minDomains, the pod of a drained machine would join another pod, and stay there.
+  minDomains: {{ get .ids .role | len }}
+  {{- end }}
+  whenUnsatisfiable: DoNotSchedule
+  nodeTaintsPolicy: Honor
+  labelSelector:
+    matchLabels: { app: flotilla-{{ .role }} }
+{{- if .root.Values.zones.spread }}
+- topologyKey: topology.kubernetes.io/zone
+  maxSkew: 1
+  minDomains: 3
+  whenUnsatisfiable: DoNotSchedule
+  labelSelector:
+    matchLabels: { app: flotilla-{{ .role }} }
+{{- end }}
+{{- end }}
+
+{{- define "flotilla.env" -}}
+{{- $values := .root.Values -}}
+- name: FLOTILLA_ID
+  valueFrom:
+    fieldRef: { fieldPath: "metadata.labels['apps.kubernetes.io/pod-index']" }
+- name: NAMESPACE
+  valueFrom:
+    fieldRef: { fieldPath: metadata.namespace }
+- { name: FLOTILLA_ROLE, value: {{ .single | ternary "both" .role }} }
+{{- if not (or $values.tls.enabled (hasKey $values.settings "allow-host")) }}
+- { name: FLOTILLA_ALLOW_HOST, value: "*.$(NAMESPACE).svc" }
+{{- end }}
+{{- if eq .role "manager" }}
+- name: FLOTILLA_BROKER_HTTP
+  value: broker-1.$(NAMESPACE).svc,broker-2.$(NAMESPACE).svc,broker-3.$(NAMESPACE).svc
+{{- else }}
+- { name: FLOTILLA_HOST, value: "broker-$(FLOTILLA_ID).$(NAMESPACE).svc" }
+- { name: FLOTILLA_ADVERTISE_PEER, value: "broker-$(FLOTILLA_ID)" }
+{{- if $values.zones.racks }}
+- name: FLOTILLA_RACK
+  valueFrom:
+    fieldRef: { fieldPath: "metadata.labels['topology.kubernetes.io/zone']" }
+{{- end }}
+{{- with $values.outside.addresses }}
+- { name: FLOTILLA_OUTSIDE, value: "0.0.0.0:9094" }
+- name: FLOTILLA_OUTSIDE_BROKERS
+  value: {{ range $index, $address := . }}{{ if $index }},{{ end }}{{ add1 $index }}={{ $address }}{{ end }}
+{{- end }}
+{{- with $values.bucket.url }}
+- { name: FLOTILLA_BUCKET, value: {{ quote . }} }
+{{- end }}
+{{- if $values.bucket.keysSecret }}
+- { name: FLOTILLA_BUCKET_KEYS, value: /bucket-keys/keys }
+{{- end }}
+{{- end }}
+{{- range .own.env }}
+- {{ toJson . }}
+{{- end }}
+{{- end }}
+
+{{/* These are mounts of files, because Kubernetes empties a mounted subdirectory when the secret changes. */}}
+{{- define "flotilla.certsMounts" -}}
+{{- if and .root.Values.tls.ownKeyOnly (not .single) -}}
+- { name: certs, mountPath: /certs/ca.pem, subPath: ca.pem, readOnly: true }
+# A mountPath cannot contain a variable, so the pod's own two files appear under every node's name.
+{{- range get .ids .role }}
+- { name: certs, mountPath: /certs/node-{{ . }}.pem, subPathExpr: node-$(FLOTILLA_ID).pem, readOnly: true }
+- { name: certs, mountPath: /certs/node-{{ . }}.key, subPathExpr: node-$(FLOTILLA_ID).key, readOnly: true }
+{{- end }}
+{{- else -}}
+- { name: certs, mountPath: /certs, readOnly: true }
+{{- end }}
+{{- end }}
+
+{{- define "flotilla.certsVolume" -}}
+{{- $nodes := .single | ternary (concat .ids.broker .ids.manager) (get .ids .role) -}}
+- name: certs
+  {{- if .root.Values.tls.certManager.issuerRef }}
+  projected:
+    sources:
+      {{- range $nodes }}
+      - secret:
+          name: node-{{ . }}-tls
+          items:
+            {{- if eq . (first $nodes) }}
+            - { key: ca.crt, path: ca.pem }
+            {{- end }}
+            - { key: tls.crt, path: node-{{ . }}.pem }
+            - { key: tls.key, path: node-{{ . }}.key }
+      {{- end }}
+  {{- else }}
+  secret:
+    secretName: {{ quote .root.Values.tls.secret }}
+    items:
+      - { key: ca.pem, path: ca.pem }
+      {{- range $nodes }}
+      - { key: node-{{ . }}.pem, path: node-{{ . }}.pem }
+      - { key: node-{{ . }}.key, path: node-{{ . }}.key }
+      {{- end }}
+  {{- end }}
+{{- end }}

@@ -1,0 +1,34 @@
+{{- /* The services of each broker, for clients inside and outside Kubernetes. */ -}}
+{{- $outside := .Values.outside }}
+{{- range (include "flotilla.ids" . | fromYaml).broker }}
+---
+# This address outlives the pod, whose old address clients may still have cached.
+apiVersion: v1
+kind: Service
+metadata:
+  name: broker-{{ . }}
+spec:
+  publishNotReadyAddresses: true
+  selector: { statefulset.kubernetes.io/pod-name: broker-{{ . }} }
+  ports: [{ name: peers, port: 7001 }, { name: kafka, port: 9092 }, { name: https, port: 8001 }]
+{{- end }}
+{{- range $index, $address := $outside.addresses }}
+{{- $port := splitList ":" $address | last }}
+---
+apiVersion: v1
+kind: Service
+metadata:
+  name: broker-{{ add1 $index }}-outside
+  annotations: {{ toJson $outside.annotations }}
+spec:
+  type: {{ $outside.serviceType }}
+  publishNotReadyAddresses: true
+  selector: { statefulset.kubernetes.io/pod-name: broker-{{ add1 $index }} }
+  ports:
+    - name: kafka
+      port: {{ $port }}
+      targetPort: 9094
+      {{- if eq $outside.serviceType "NodePort" }}
+      nodePort: {{ $port }}
+      {{- end }}
+{{- end }}

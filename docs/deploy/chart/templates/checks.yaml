@@ -1,0 +1,76 @@
+{{- /* Refuses the mistakes that values.schema.json cannot express. Renders nothing. */ -}}
+{{- $ids := include "flotilla.ids" . | fromYaml }}
+{{- $tls := .Values.tls }}
+
+{{- if and (eq .Values.mode "cluster") (lt (len $ids.broker) 3) }}
+  {{- fail "brokers.replicas must be at least 3. For one node, set mode=single" }}
+{{- end }}
+
+{{- $reserved := list "id" "role" "managers" "data" "host" "certs" "insecure-listen" "token-file" "kafka" "listen"
+  "http" "manager-listen" "manager-http" "broker-http" "advertise" "advertise-peer" "outside" "outside-brokers" "rack"
+  "bucket" "bucket-keys" }}
+{{- range $key, $_ := .Values.settings }}
+  {{- if has $key $reserved }}
+    {{- fail (printf "settings.%s is controlled by the chart: remove the key, and see `helm show values`" $key) }}
+  {{- end }}
+{{- end }}
+
+{{- with $tls.certManager.issuerRef }}
+  {{- $_ := required "tls.certManager.issuerRef needs a name" .name }}
+  {{- if not $tls.enabled }}
+    {{- fail "tls.certManager.issuerRef needs tls.enabled=true" }}
+  {{- end }}
+{{- end }}
+
+{{- with .Values.outside.addresses }}
+  {{- if ne (len .) (len $ids.broker) }}
+    {{- fail (printf "outside.addresses needs one address for each broker: %d, not %d" (len $ids.broker) (len .)) }}
+  {{- end }}
+
+  {{- $ports := list }}
+  {{- range . }}
+    {{- $port := splitList ":" . | last | atoi }}
+    {{- if or (not (regexMatch "^[A-Za-z0-9.-]+:[1-9][0-9]*$" .)) (gt $port 65535) }}
+      {{- fail (printf "outside.addresses: %q is not HOST:PORT with a host name or an IPv4 address" .) }}
+    {{- end }}
+    {{- if and (eq $.Values.outside.serviceType "NodePort") (has $port $ports) }}
+      {{- fail (printf "outside.addresses repeats the port %d, but each broker needs its own node port" $port) }}
+    {{- end }}
+    {{- $ports = append $ports $port }}
+  {{- end }}
+{{- end }}
+
+{{- if and .Values.bucket.keysSecret (not .Values.bucket.url) }}
+  {{- fail "bucket.keysSecret needs bucket.url" }}
+{{- end }}
+
+{{- $labelsZones := .Values.zones.featureGate | ternary ">=1.34.0-0" ">=1.35.0-0" }}
+{{- if and .Values.zones.racks (not (semverCompare $labelsZones .Capabilities.KubeVersion.Version)) }}
+  {{- fail "zones.racks needs Kubernetes 1.35, or 1.34 with PodTopologyLabelsAdmission and zones.featureGate=true" }}
+{{- end }}
+
+{{- if ne (empty .Values.recover.pods) (empty .Values.recover.command) }}
+  {{- fail "set both recover.pods and recover.command" }}
+{{- end }}
+
+{{- /* The remaining checks read the cluster, so `helm template` skips them. */}}
+{{- with lookup "v1" "ConfigMap" .Release.Namespace "flotilla" }}
+  {{- if not (get .data "flotilla.toml" | contains (include "flotilla.managers" $)) }}
+    {{- fail "mode and managers.replicas cannot change after the installation: set their previous values" }}
+  {{- end }}
+{{- end }}
+
+{{- if and $tls.enabled (not $tls.certManager.issuerRef) }}
+  {{- with $secret := lookup "v1" "Secret" .Release.Namespace $tls.secret }}
+    {{- $files := list "ca.pem" }}
+    {{- range concat $ids.manager $ids.broker }}
+      {{- $files = concat $files (list (printf "node-%s.pem" .) (printf "node-%s.key" .)) }}
+    {{- end }}
+
+    {{- range $files }}
+      {{- if not (hasKey ($secret.data | default dict) .) }}
+        {{- fail (printf "the secret %s lacks %s: create the file with `flotilla certs`, and add it" $tls.secret .) }}
+      {{- end }}
+    {{- end }}
+  {{- end }}
+{{- end }}

@@ -1,0 +1,54 @@
+{{- if .Values.link.enabled }}
+# A link that copies another cluster into this cluster. docs/operate/move-in.md explains the flags.
+# The secret `link-source` contains the source's address, the login and the authority of the source's certificates:
+#   kubectl -n flotilla create secret generic link-source --from-literal=bootstrap=kafka.example:9093 \
+#       --from-literal=user=link --from-file=password --from-file=ca.pem
+apiVersion: apps/v1
+kind: Deployment
+metadata:
+  name: link
+spec:
+  # A second link would do no harm, but would fetch every record again.
+  replicas: 1
+  selector:
+    matchLabels: { app: flotilla-link }
+  template:
+    metadata:
+      labels: { app: flotilla-link }
+    spec:
+      {{- include "flotilla.podDefaults" . | nindent 6 }}
+      containers:
+        # The link has no port to probe. The brokers report its lag and its problems in their metrics.
+        - name: link
+          {{- include "flotilla.containerDefaults" . | nindent 10 }}
+          command: [flotilla, link, run]
+          args:
+            - --from=$(SOURCE_BOOTSTRAP)
+            - --from-user=$(SOURCE_USER)
+            - --from-password-file=/source/password
+            - --from-certs=/source
+            - --bootstrap=broker:9092
+            {{- if .Values.tls.enabled }}
+            - --certs=/certs
+            {{- end }}
+          env:
+            - name: SOURCE_BOOTSTRAP
+              valueFrom:
+                secretKeyRef: { name: link-source, key: bootstrap }
+            - name: SOURCE_USER
+              valueFrom:
+                secretKeyRef: { name: link-source, key: user }
+          resources:
+            requests: { cpu: 250m, memory: 256Mi }
+          volumeMounts:
+            - { name: source, mountPath: /source, readOnly: true }
+            {{- if .Values.tls.enabled }}
+            - { name: authority, mountPath: /certs, readOnly: true }
+            {{- end }}
+      volumes:
+        - name: source
+          secret: { secretName: link-source }
+        {{- if .Values.tls.enabled }}
+        {{- include "flotilla.authorityVolume" . | nindent 8 }}
+        {{- end }}
+{{- end }}

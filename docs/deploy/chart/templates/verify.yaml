@@ -1,0 +1,22 @@
+{{- if .Values.verify.enabled }}
+# Sends numbered records for 15 minutes, or until the pod is deleted. Then its log says whether one was lost.
+apiVersion: v1
+kind: Pod
+metadata:
+  name: verify
+spec:
+  restartPolicy: Never
+  terminationGracePeriodSeconds: 120
+  {{- include "flotilla.podDefaults" . | nindent 2 }}
+  containers:
+    - name: verify
+      {{- include "flotilla.containerDefaults" . | nindent 6 }}
+      command: [flotilla, verify, --seconds=900, "--bootstrap=broker:9092"]
+  {{- if .Values.tls.enabled }}
+      args: [--certs=/certs]
+      volumeMounts:
+        - { name: authority, mountPath: /certs, readOnly: true }
+  volumes:
+    {{- include "flotilla.authorityVolume" . | nindent 4 }}
+  {{- end }}
+{{- end }}

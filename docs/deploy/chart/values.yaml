@@ -1,0 +1,113 @@
+# The chart's values with their defaults. docs/operate/kubernetes.md is the guide.
+
+# `cluster` runs managers and brokers in separate pods. `single` runs both in the pod broker-1, and ignores
+# brokers.replicas and the section `managers`. The mode cannot change after the installation.
+mode: cluster
+
+image:
+  repository: localhost/flotilla
+  # Default: the chart's appVersion.
+  tag: ""
+  # For example: [{ name: registry-login }]
+  pullSecrets: []
+
+# Keys of the config file of all nodes: see docs/reference/configuration.md.
+settings:
+  auto-create-topics: false
+
+managers:
+  # 3 or 5. The chart cannot change the number after the installation.
+  replicas: 3
+  # The secret that contains the key admin-token.
+  tokenSecret: token
+  storage: 2Gi
+  storageClass: ""
+  resources:
+    requests: { cpu: 100m, memory: 256Mi }
+  # These values have the same form as in a pod.
+  serviceAccountName: ""
+  nodeSelector: {}
+  tolerations: []
+  env: []
+  volumes: []
+  volumeMounts: []
+
+brokers:
+  # At least 3. Before you lower the number, drain and decommission the brokers with the highest ids.
+  replicas: 3
+  storage: 20Gi
+  storageClass: ""
+  resources:
+    requests: { cpu: 250m, memory: 1Gi }
+    # The broker sizes its pools by this limit. Without a limit, the broker plans with the machine's whole memory.
+    limits: { memory: 2Gi }
+  serviceAccountName: ""
+  nodeSelector: {}
+  tolerations: []
+  env: []
+  volumes: []
+  volumeMounts: []
+
+# Never put two brokers, or two managers, on one machine. A pod stays pending until a machine is free.
+separateMachines: true
+
+# A new pod of a cluster is not ready before this time, because DNS caches may still return the pod's old address.
+# CoreDNS usually caches for 30 seconds.
+readinessDelaySeconds: 35
+
+zones:
+  # Spread the pods over at least three zones.
+  spread: false
+  # Use each broker's zone as its rack. Kubernetes must copy the zone to the pod's labels, as 1.35 and later do.
+  racks: false
+  # Set this if Kubernetes 1.34 runs with the feature gate PodTopologyLabelsAdmission.
+  featureGate: false
+
+tls:
+  # Without TLS, anyone who reaches a pod can join the cluster and change everything.
+  enabled: true
+  # The secret with ca.pem, and node-ID.pem and node-ID.key for each node. Not used with cert-manager.
+  secret: certs
+  # With true, a pod of a cluster mounts only its own key, and needs a restart to load a renewed certificate.
+  # With false, a pod mounts all keys of its StatefulSet, and loads a renewed certificate by itself.
+  ownKeyOnly: true
+  certManager:
+    # For example: { name: flotilla-ca, kind: Issuer }. The issuer must write ca.crt, as a CA issuer does.
+    # Use the issuer only for this cluster, because whoever gets a certificate from the issuer can act as a node.
+    issuerRef: {}
+    duration: 8760h
+
+outside:
+  # HOST:PORT for each broker, in the order of the ids. Each address must lead to the service broker-ID-outside.
+  addresses: []
+  # LoadBalancer, NodePort or ClusterIP. With NodePort, PORT is the node port.
+  serviceType: LoadBalancer
+  annotations: {}
+
+bucket:
+  # For example: https://s3.eu-west-1.amazonaws.com/acme-backups/flotilla
+  url: ""
+  # The secret whose key `keys` contains the credentials, in the format of the setting bucket-keys.
+  # For a cloud role, set brokers.serviceAccountName instead.
+  keysSecret: ""
+
+podMonitor:
+  enabled: false
+  # The labels by which your Prometheus selects PodMonitors.
+  labels: {}
+  # Once clients must log in: a secret with the keys username and password.
+  loginSecret: ""
+
+link:
+  # Copy another cluster into this cluster. templates/link.yaml describes the secret that the link needs.
+  enabled: false
+
+# The last two sections describe pods that run once. Use them with `helm template --show-only`.
+verify:
+  enabled: false
+
+recover:
+  # The stopped pods whose volumes to mount. For example, the volume of broker-1 appears at /broker-1.
+  pods: []
+  # The arguments of `flotilla`, separated by spaces.
+  command: ""
