@@ -173,6 +173,20 @@ def epochs(s: Script) -> None:
     s.ask("OffsetForLeaderEpoch", "no topics", ReplicaId=-1)
 
 
+def epoch_zero(s: Script) -> None:
+    """Go clients send the leader epoch 0 if a program leaves the field unset."""
+    s.ask("Fetch", "the current epoch 0", since=9, **fetch(s, "read", 6, CurrentLeaderEpoch=0))
+    s.ask("Fetch", "the last fetched epoch 0", since=12, **fetch(s, "read", 6, LastFetchedEpoch=0))
+    s.ask("ListOffsets", "the current epoch 0", since=4, **list_offsets("read", CurrentLeaderEpoch=0))
+
+    for title, partition in {
+        "the epoch 0": {"LeaderEpoch": 0},
+        "the epoch 0 of an empty partition": {"Partition": 1, "LeaderEpoch": 0},
+        "the current epoch 0": {"LeaderEpoch": 0, "CurrentLeaderEpoch": 0},
+    }.items():
+        s.ask("OffsetForLeaderEpoch", title, ReplicaId=-1, Topics=[{"Topic": "read", "Partitions": [partition]}])
+
+
 def deleting(s: Script) -> None:
     fill(s, "trim")
     s.ask("DeleteRecords", "inside a batch", **delete_records("trim", 2))
@@ -221,4 +235,4 @@ def deleting(s: Script) -> None:
         s.ask("DeleteRecords", f"cleanup.policy={policy}", **delete_records(topic, 1))
 
 
-SCENARIOS = [fetching, sessions, searching, epochs, deleting]
+SCENARIOS = [fetching, sessions, searching, epochs, epoch_zero, deleting]

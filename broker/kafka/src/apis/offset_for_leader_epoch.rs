@@ -16,7 +16,7 @@ use kafka_protocol::messages::offset_for_leader_epoch_response::{
 use manager_metadata::access::Operation;
 
 use super::call::{Call, CallError};
-use super::leader_epoch::check_leader_epoch;
+use super::leader_epoch::{UNSET_EPOCH, check_leader_epoch};
 use super::list_offsets::confirm_leaders;
 use crate::error_code;
 use crate::need::Need;
@@ -86,7 +86,14 @@ fn end(
     let partition = backend.partition(topic.into(), requested.partition)?;
     let current = partition.watch().borrow().serving()?;
     check_leader_epoch(current, requested.current_leader_epoch)?;
-    Ok(LeaderEpoch::from_wire(requested.leader_epoch).and_then(|epoch| partition.end_of_epoch(epoch)))
+
+    let Some(epoch) = LeaderEpoch::from_wire(requested.leader_epoch) else { return Ok(None) };
+    if requested.leader_epoch == UNSET_EPOCH {
+        // A committed offset with this epoch can be anywhere in the log. If the epoch ended before that offset, the
+        // consumer would conclude that the log was truncated, and read the records again.
+        return Ok(partition.end_of_epoch(current).map(|(_, end)| (epoch, end)));
+    }
+    Ok(partition.end_of_epoch(epoch))
 }
 
 #[cfg(any(test, feature = "testing"))]

@@ -509,9 +509,14 @@ async fn only_a_serving_leader_lists_offsets() {
 async fn a_consumer_learns_where_the_records_of_a_leader_epoch_end() {
     let (server, _) = two_batches().await;
     let mut client = server.client().await;
-    for (current, epoch, expected) in
-        [(-1, 1, (0, 1, 0)), (3, 2, (0, 2, 3)), (3, 3, (0, 3, 5)), (2, 2, (74, -1, -1)), (3, -1, (0, -1, -1))]
-    {
+    for (current, epoch, expected) in [
+        (-1, 1, (0, 1, 0)),
+        (3, 2, (0, 2, 3)),
+        (3, 3, (0, 3, 5)),
+        (2, 2, (74, -1, -1)),
+        (3, -1, (0, -1, -1)),
+        (0, 0, (0, 0, 5)),
+    ] {
         let partition =
             OffsetForLeaderPartition::default().with_current_leader_epoch(current).with_leader_epoch(epoch);
         let topic =
