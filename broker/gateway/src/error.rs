@@ -41,7 +41,7 @@ impl From<TopicError> for HttpError {
     fn from(error: TopicError) -> Self {
         let status = match error {
             TopicError::Denied(_) => StatusCode::FORBIDDEN,
-            TopicError::Exists { .. } => StatusCode::CONFLICT,
+            TopicError::Exists { .. } | TopicError::DeletionDisabled => StatusCode::CONFLICT,
             TopicError::Absent { .. } | TopicError::AbsentId { .. } => StatusCode::NOT_FOUND,
             TopicError::BeingCreated { .. }
             | TopicError::TooFewBrokers { .. }

@@ -154,6 +154,7 @@ pub(crate) fn of_topic(error: &TopicError) -> ResponseError {
         | TopicError::TooFewBrokers { .. }
         | TopicError::TooFewLive { .. } => ResponseError::InvalidReplicationFactor,
         TopicError::InvalidAssignment(_) => ResponseError::InvalidReplicaAssignment,
+        TopicError::DeletionDisabled => ResponseError::TopicDeletionDisabled,
         TopicError::NoReassignment => ResponseError::NoReassignmentInProgress,
         TopicError::ReplicationFactorChange { .. } => ResponseError::InvalidReplicationFactor,
         TopicError::Unsupported { .. } => ResponseError::InvalidRequest,

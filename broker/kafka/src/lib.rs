@@ -50,7 +50,7 @@ mod traffic;
 pub mod wire;
 
 pub use apis::alter_user_scram_credentials::set_password;
-pub use apis::configs::{check_promise, of_new_topic};
+pub use apis::configs::of_new_topic;
 pub use broker_core::protocol::acl;
 pub use limits::Limits;
 pub use outside::{Listeners, OutsideAddresses, OutsideAddressesError};

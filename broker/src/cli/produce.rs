@@ -261,6 +261,9 @@ fn refusal(why: ResponseError, message: Option<&str>, line: u64, args: &ProduceA
     let topic = &args.topic;
     let what = match why {
         ResponseError::MessageTooLarge => match max_message_bytes(topic, &args.at) {
+            Some(limit) if limit > MAX_BATCH_BYTES => {
+                format!("line {line} is too long: {}", reason(why, message))
+            }
             Some(limit) => format!(
                 "line {line} is too long: topic '{topic}' has max.message.bytes={limit}, which includes the key and about 70 \
                  bytes of overhead"

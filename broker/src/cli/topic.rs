@@ -12,6 +12,7 @@ use flotilla_ops::note;
 use flotilla_ops::table::{Table, count};
 use kafka_protocol::ResponseError;
 use kafka_protocol::messages::metadata_response::MetadataResponseTopic;
+use manager_metadata::configs::cluster::defaults::batch_limit_warning;
 use manager_metadata::{CONSUMER_OFFSETS, TRANSACTION_STATE};
 use serde_json::json;
 
@@ -32,7 +33,7 @@ pub(super) fn run(command: TopicCommand, out: &mut impl Write) -> Result<(), Fai
                 configs: config.clone(),
             };
             for_each(&name, |name| create(name, topic.clone(), if_not_exists, &at, out))?;
-            say_in_words(&config);
+            explain_configs(&config);
             Ok(())
         }
         TopicCommand::Alter { name, partitions: Some(partitions), at, .. } => {
@@ -54,6 +55,14 @@ pub(super) fn run(command: TopicCommand, out: &mut impl Write) -> Result<(), Fai
         TopicCommand::Delete { name, if_exists, yes, at } => {
             for_each(&name, |name| delete(name, if_exists, yes, &at, out))
         }
+    }
+}
+
+/// Tells the user what these topic configs mean, and whether a lower limit applies.
+pub(super) fn explain_configs(configs: &[(String, String)]) {
+    say_in_words(configs);
+    for warning in configs.iter().filter_map(|(name, value)| batch_limit_warning(name, value)) {
+        note!("Warning: {warning}.");
     }
 }
 
@@ -96,6 +105,9 @@ pub(super) fn refusal(what: &str, code: i16, message: Option<&str>) -> Option<Fa
         ),
         ResponseError::InvalidTopicException => {
             failure.hint("choose another name: 1 to 249 letters, digits, '.', '_' and '-'")
+        }
+        ResponseError::TopicDeletionDisabled => {
+            failure.hint("to allow deletions, run `flotilla cluster config set delete.topic.enable=true`")
         }
         ResponseError::RequestTimedOut => {
             failure.hint("check with `flotilla topic describe NAME` before you try again")

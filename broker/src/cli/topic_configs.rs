@@ -7,7 +7,7 @@ use broker_client::admin::ConfigEntry;
 use broker_client::retention::{Deletion, Limits};
 use broker_client::retry::RetryPolicy;
 use broker_core::protocol::{ConfigResource, ConfigSource};
-use flotilla_ops::confirm::{WHAT_COMPACTION_KEEPS, confirmed, say_in_words};
+use flotilla_ops::confirm::{WHAT_COMPACTION_KEEPS, confirmed};
 use flotilla_ops::input::units::config_value;
 use flotilla_ops::note;
 use serde_json::json;
@@ -35,7 +35,7 @@ impl Alteration<'_> {
         let refused = |error| failure(&format!("cannot alter topic '{name}'"), error);
 
         client(at).validate_configs(ConfigResource::Topic, name, &changes).wait().map_err(refused)?;
-        say_in_words(config);
+        super::topic::explain_configs(config);
         let deletion = self.deletion()?;
         match deletion {
             Some(deletion) if deletion.is_harmless() && deletion.compacts => {

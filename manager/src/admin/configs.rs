@@ -20,6 +20,10 @@ use serde::{Deserialize, Serialize};
 use super::auth::Principal;
 use super::kafka_keys;
 
+/// In Kafka's `server.properties`, every negative value of these configs means the same as -1.
+const UNLIMITED_IF_NEGATIVE: [&str; 4] =
+    ["connections.max.idle.ms", "log.retention.hours", "log.retention.minutes", "log.retention.ms"];
+
 /// A status, and the reason for it.
 pub(super) type Refusal = (StatusCode, String);
 
@@ -142,6 +146,10 @@ fn parse(uri: &Uri) -> Result<(Vec<ConfigChange>, bool), String> {
 /// # Errors
 /// A message that says which values the config takes.
 pub fn parse_value(config: &ConfigDef, text: &str) -> Result<String, String> {
+    if UNLIMITED_IF_NEGATIVE.contains(&config.name) && text.trim().parse().is_ok_and(i64::is_negative) {
+        return Ok("-1".to_owned());
+    }
+
     let value = units::config_value(config.name, text)
         .map_err(|why| format!("invalid value '{}' for {}: {why}", text.escape_debug(), config.name))?;
     config
@@ -231,6 +239,7 @@ mod tests {
         let found =
             parsed("set=Log_Retention_MS=1d&set=log-level=DEBUG&reset=num.partitions&dry_run").unwrap();
         assert_eq!(found, "log.retention.ms=86400000, log.level=debug, num.partitions is the default");
+        assert_eq!(parsed("set=log.retention.hours=-2").unwrap(), "log.retention.hours=-1");
     }
 
     #[test]
@@ -240,7 +249,7 @@ mod tests {
             ("set=retention.ms=1", "The closest match is log.retention.ms"),
             ("set=num.network.threads=3", "Flotilla does not need it"),
             ("set=num.partitions=0", "use 1 to 10000"),
-            ("set=message.max.bytes=1GiB", "use 0 to 15728640"),
+            ("set=message.max.bytes=2GiB", "use 0 to 2147483647"),
             ("set=num.partitions=2&reset=num-partitions", "specified twice"),
         ] {
             assert!(parsed(query).unwrap_err().contains(expected), "{query}: {:?}", parsed(query));

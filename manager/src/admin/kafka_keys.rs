@@ -44,7 +44,7 @@ const NOT_NEEDED: &[(&[&str], &str)] = &[
         "the setting 'certs' turns on TLS for all ports. See docs/operate/security.md",
     ),
     (
-        &["sasl.", "authorizer.class.", "super.users", "allow.everyone.", "principal.builder."],
+        &["sasl.", "authorizer.class.", "super.users", "principal.builder."],
         "`flotilla cluster access on` turns on authentication and ACLs. See docs/operate/security.md",
     ),
     (
@@ -72,8 +72,8 @@ const NOT_NEEDED: &[(&[&str], &str)] = &[
     ),
     (&["log.cleaner.io.max."], "the setting 'cleaner-rate' limits the cleaner"),
     (
-        &["log.retention.check.", "log.cleaner.enable", "log.cleaner.backoff.", "delete.topic.enable"],
-        "retention, compaction and the deletion of topics always run",
+        &["log.retention.check.", "log.cleaner.enable", "log.cleaner.backoff."],
+        "retention and compaction always run",
     ),
     (
         &["log.flush.offset.", "log.flush.scheduler.", "log.flush.start."],
@@ -84,6 +84,16 @@ const NOT_NEEDED: &[(&[&str], &str)] = &[
         "the setting 'bucket' turns on backups and tiered storage",
     ),
     (&["metric.reporters", "metrics.", "kafka.metrics."], "every node serves Prometheus metrics at /metrics"),
+    (&["group.streams."], "Kafka Streams uses classic groups with Flotilla"),
+    (
+        &[
+            "group.consumer.min.assignment.",
+            "group.consumer.max.assignment.",
+            "group.share.min.assignment.",
+            "group.share.max.assignment.",
+        ],
+        "the coordinator decides when it computes assignments",
+    ),
     (&["group.coordinator.", "group.share.enable"], "consumer groups and share groups are always available"),
 ];
 
@@ -100,6 +110,13 @@ pub fn explain(typed: &str) -> Option<String> {
             "'{typed}' is an Apache Kafka config. The closest equivalent in Flotilla is the node setting '{ours}'"
         ));
     }
+    if key.starts_with("allow.everyone.") {
+        return Some(format!(
+            "'{typed}' is an Apache Kafka config that Flotilla does not support: with access control on, only \
+             superusers can use a resource that has no ACL. See docs/operate/security.md"
+        ));
+    }
+
     let (_, why) = NOT_NEEDED.iter().find(|(starts, _)| starts.iter().any(|start| key.starts_with(start)))?;
     Some(format!("'{typed}' is an Apache Kafka config, and Flotilla does not need it: {why}"))
 }

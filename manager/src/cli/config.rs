@@ -9,6 +9,7 @@ use clap::{Args, Subcommand};
 use flotilla_ops::confirm::{WHAT_COMPACTION_KEEPS, confirmed, say_in_words};
 use flotilla_ops::table::{self, Table};
 use flotilla_ops::{note, output};
+use manager_metadata::configs::cluster::defaults::batch_limit_warning;
 use percent_encoding::{NON_ALPHANUMERIC, utf8_percent_encode};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
@@ -119,6 +120,9 @@ fn alter(
     let request = format!("PATCH /v1/configs?{}", query.join("&"));
     let altered: Configs = ask(managers, &format!("{request}&dry_run"))?;
     say_in_words(&altered.configs.iter().map(|it| (it.name.clone(), it.value.clone())).collect::<Vec<_>>());
+    for warning in altered.configs.iter().filter_map(|it| batch_limit_warning(&it.name, &it.value)) {
+        note!("Warning: {warning}.");
+    }
     let deletions = guard(managers, &altered.affected, how)?;
 
     let altered = if how.dry_run { altered } else { ask(managers, &request)? };

@@ -1,5 +1,6 @@
 //! Creates, grows and deletes topics.
 
+use kafka_protocol::ResponseError;
 use kafka_protocol::messages::create_partitions_request::CreatePartitionsTopic;
 use kafka_protocol::messages::create_topics_request::{CreatableTopic, CreatableTopicConfig};
 pub use kafka_protocol::messages::create_topics_response::CreatableTopicResult as CreatedTopic;
@@ -81,6 +82,17 @@ impl Client {
             |it| it.name.as_str(),
             |it| Error::check(it.error_code, it.error_message.as_deref()),
         ))
+    }
+
+    /// Fails if the cluster has `delete.topic.enable=false`. Unlike reading that config, this needs no permission: the
+    /// request is for a name that no topic can have, and a broker checks the config before the name and the ACLs.
+    pub(crate) async fn check_deletion_enabled(&self) -> Result<(), Error> {
+        match self.delete_topic("").await {
+            Err(error) if matches!(error.code(), None | Some(ResponseError::TopicDeletionDisabled)) => {
+                Err(error)
+            }
+            _ => Ok(()),
+        }
     }
 
     /// Deletes a topic.

@@ -50,6 +50,9 @@ impl Client {
     /// # Errors
     /// If a step fails. A second attempt deletes the rest.
     pub async fn delete_queue(&self, name: &str, topics: &[String]) -> Result<(), QueueError> {
+        // A queue that lost its group but kept its topic would deliver all finished jobs again.
+        self.check_deletion_enabled().await?;
+
         // The group comes first: it refuses while it has members, or dead letters that are not written.
         for group in [name.to_owned(), format!("{name}{REDRIVE_INFIX}{name}")] {
             if self.describe_group(&group).await?.is_some() {

@@ -132,6 +132,9 @@ pub enum TopicError {
     /// The brokers that a user has chosen cannot hold the partitions.
     #[error("invalid replica assignment: {0}")]
     InvalidAssignment(#[from] AssignmentError),
+    /// `delete.topic.enable` is false.
+    #[error("{}", manager_metadata::DeleteTopicRefused::Disabled)]
+    DeletionDisabled,
     /// There is no reassignment to cancel.
     #[error("no reassignment of the partition is in progress")]
     NoReassignment,

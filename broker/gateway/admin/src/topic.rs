@@ -12,7 +12,6 @@ use broker_core::service::{ConfigTarget, Intent, TopicConfigs, TopicInfo};
 use broker_gateway::auth::Principal;
 use broker_gateway::error::{HttpError, json};
 use broker_gateway::query::Query;
-use broker_kafka::check_promise;
 use manager_metadata::TopicName;
 use manager_metadata::access::{Operation, Resource};
 use manager_metadata::configs::table::{PROVENANCE, TOPIC_CONFIGS};
@@ -135,7 +134,6 @@ pub(crate) async fn alter(
         (None, Some(configs)) => {
             let values = configs.values()?;
             let changes: Vec<_> = values.iter().map(config_change).collect();
-            changes.iter().try_for_each(check_promise).map_err(HttpError::invalid)?;
             let deletes = match gateway.may(&principal, Operation::Describe, &Resource::Topic(&name)) {
                 true => {
                     let _turn = gateway.reading.acquire(&principal.client(), 1).await;

@@ -203,7 +203,6 @@ pub(super) fn of_broker(settings: &BrokerSettings, needs_sasl: bool) -> Vec<Entr
             "The security protocol of each listener.",
             listeners(&|name, _| format!("{name}:{protocol}")),
         ),
-        ("delete.topic.enable", Kind::Boolean, "Whether clients can delete topics.", "true".to_owned()),
     ];
     let rack = settings.rack.as_ref().map(|rack| {
         ("broker.rack", Kind::String, "The rack or availability zone of the broker.", rack.to_string())

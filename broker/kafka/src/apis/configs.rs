@@ -1,10 +1,9 @@
 //! What the requests that set configs have in common.
 
-use broker_core::record::MAX_BATCH_BYTES;
 use broker_core::service::{Backend, ConfigTarget, Intent, TopicError};
 use manager_metadata::access::Operation;
 use manager_metadata::configs::{ConfigChange, ConfigOperation, cluster, group_table, table};
-use manager_metadata::{SettingError, TopicName, TopicSettings};
+use manager_metadata::{TopicName, TopicSettings};
 use raft_core::NodeId;
 
 use super::call::ADMIN_TIMEOUT;
@@ -31,21 +30,7 @@ pub fn of_new_topic<'a>(
         (value, _) => Ok(ConfigChange::set(name, value.unwrap_or_default())),
     };
     let changes = configs.map(change).collect::<Result<Vec<_>, _>>()?;
-    changes.iter().try_for_each(check_promise)?;
     Ok(TopicSettings::default().altered(&changes)?)
-}
-
-/// Refuses a valid value that promises what this broker does not do.
-pub fn check_promise(change: &ConfigChange) -> Result<(), SettingError> {
-    let ConfigOperation::Set(value) = &change.operation else { return Ok(()) };
-    let batches = &table::MAX_MESSAGE_BYTES;
-    if change.name == batches.name
-        && batches.normalize(value)?.parse().is_ok_and(|bytes: usize| bytes > MAX_BATCH_BYTES)
-    {
-        return Err(batches
-            .invalid(value, format!("at most {MAX_BATCH_BYTES}, the largest batch that the log can store")));
-    }
-    Ok(())
 }
 
 /// The broker that a resource names: `None` for the default of all brokers. As in Kafka, a broker serves only its own id.
@@ -133,7 +118,6 @@ impl Alteration<'_> {
                 feature: "changing a broker config other than a cluster config or a throttle",
             });
         }
-        changes.iter().try_for_each(check_promise)?;
         for change in changes.iter().filter(|_| self.kind == GROUP) {
             if let ConfigOperation::Set(value) = &change.operation
                 && let Some(topic) = group_table::dead_letter_topic(&change.name, value)

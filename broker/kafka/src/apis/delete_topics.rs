@@ -4,6 +4,7 @@ use std::collections::HashSet;
 use std::sync::Arc;
 
 use broker_core::service::{Backend, TopicError, TopicInfo};
+use kafka_protocol::ResponseError;
 use kafka_protocol::messages::delete_topics_request::DeleteTopicsRequest;
 use kafka_protocol::messages::delete_topics_response::{DeletableTopicResult, DeleteTopicsResponse};
 use kafka_protocol::messages::{ApiKey, TopicName as WireTopicName};
@@ -44,6 +45,13 @@ pub(super) async fn answer(mut call: Call<'_>) -> Result<Response, CallError> {
     let (backend, authorizer, deadline) =
         (call.backend(), call.authorizer(), RequestDeadline::new(request.timeout_ms));
     let version = call.request.version;
+
+    // As in Kafka, this refusal precedes all other checks. The managers enforce the config too.
+    if !backend.cluster_configs().allows_topic_deletion() {
+        let results = requested.iter().map(|topic| result(version, topic, Err(TopicError::DeletionDisabled)));
+        return call.answer(&DeleteTopicsResponse::default().with_responses(results.collect()));
+    }
+
     let topics = distinct(&requested, |topic| topic).into_iter();
     let mut topics: Vec<_> = topics.map(|(topic, is_repeated)| (topic.clone(), is_repeated)).collect();
     merge_names_into_ids(backend, authorizer, &mut topics);
@@ -137,10 +145,15 @@ fn result(
                 Requested::Id(id) => (None, *id),
                 Requested::Both(name, id) => (Some(WireTopicName(name.clone())), *id),
             };
+            let code = match error {
+                // These versions are older than TOPIC_DELETION_DISABLED.
+                TopicError::DeletionDisabled if version < 3 => ResponseError::InvalidRequest,
+                _ => error_code::of_topic(&error),
+            };
             DeletableTopicResult::default()
                 .with_name(name)
                 .with_topic_id(id)
-                .with_error_code(error_code::of_topic(&error).code())
+                .with_error_code(code.code())
                 .with_error_message((version >= 5).then(|| text(&error)))
         }
     }

@@ -25,7 +25,8 @@ pub(super) const API: Api = Api {
 pub(super) async fn answer(mut call: Call<'_>) -> Result<Response, CallError> {
     let request: SaslHandshakeRequest = call.decode().await?;
     let session = call.session;
-    let offered = || Method::offered(session.is_encrypted(), &call.context.authenticator);
+    let configs = call.backend().cluster_configs();
+    let offered = || Method::offered(session.is_encrypted(), &call.context.authenticator, &configs);
     let chosen = offered()
         .find(|method| method.name() == request.mechanism.as_str())
         .ok_or(ResponseError::UnsupportedSaslMechanism);

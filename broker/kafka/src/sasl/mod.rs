@@ -1,8 +1,8 @@
 //! The server's side of a login (SASL), without I/O: it turns messages of a client into messages for it.
 //!
 //! - `scram`: the client proves that it knows the password, and does not send it. Takes two messages.
-//! - [`PlainLogin`]: the client sends the password. Offered only on encrypted connections.
-//! - `token`: the client sends a token of an identity provider. Offered likewise, and only if the broker has its keys.
+//! - [`PlainLogin`]: the client sends the password. Needs TLS or `sasl.plain.without.tls.enable`.
+//! - `token`: the client sends a token of an identity provider. Needs TLS, and the provider's keys.
 //!
 //! The requests SaslHandshake and SaslAuthenticate carry these messages. `SaslState` is what a connection remembers
 //! between them.
@@ -17,6 +17,7 @@ pub(crate) mod token;
 use std::sync::Arc;
 
 use manager_metadata::access::Mechanism;
+use manager_metadata::configs::ClusterConfigs;
 
 use token::Tokens;
 
@@ -58,10 +59,15 @@ pub(crate) enum Method {
 
 impl Method {
     /// The methods for a connection, the best one first.
-    pub(crate) fn offered(is_encrypted: bool, authenticator: &Authenticator) -> impl Iterator<Item = Self> {
+    pub(crate) fn offered(
+        is_encrypted: bool,
+        authenticator: &Authenticator,
+        configs: &ClusterConfigs,
+    ) -> impl Iterator<Item = Self> {
         let scram = Mechanism::ALL.into_iter().rev().map(Self::Scram);
         let has_tokens = is_encrypted && authenticator.tokens.is_some();
-        scram.chain(is_encrypted.then_some(Self::Plain)).chain(has_tokens.then_some(Self::Token))
+        let has_plain = is_encrypted || configs.allows_plain_without_tls();
+        scram.chain(has_plain.then_some(Self::Plain)).chain(has_tokens.then_some(Self::Token))
     }
 
     /// Its registered name.

@@ -276,9 +276,9 @@ async fn a_change_that_is_refused_says_what_is_allowed() {
         (set("retention.s", "1"), 40, "unknown config 'retention.s'"),
         (set("retention.ms", "soon"), 40, "invalid value 'soon' for retention.ms: use a number from -1 up"),
         (
-            set("max.message.bytes", "99999999"),
+            set("max.message.bytes", "2147483648"),
             40,
-            "invalid value '99999999' for max.message.bytes: use at most",
+            "invalid value '2147483648' for max.message.bytes: use 0 to 2147483647",
         ),
         (
             [set("remote.storage.enable", "True"), set("cleanup.policy", "compact")].concat(),

@@ -11,6 +11,7 @@ use broker_client::{Client, Error, TopicPartition};
 use broker_core::protocol::ConfigResource;
 use broker_core::service::group::GroupType;
 use manager_metadata::configs::cluster::bucket::RESTORED_FROM;
+use manager_metadata::configs::cluster::switches::DELETE_TOPIC_ENABLE;
 use tokio::time::{Instant, sleep};
 
 use super::target::{RETRY, Target};
@@ -24,7 +25,11 @@ const POLL: Duration = Duration::from_millis(50);
 
 /// They come before the topics, because they have the limits of the cluster.
 pub(super) async fn restore_configs(client: &Client, catalog: &Catalog) -> Vec<String> {
-    let failure = set(client, (ConfigResource::Broker, ""), &catalog.cluster_configs).await.err();
+    // The restore may have to delete an incomplete copy, so `restore_access` sets this config later.
+    let mut configs = catalog.cluster_configs.clone();
+    configs.remove(DELETE_TOPIC_ENABLE.name);
+
+    let failure = set(client, (ConfigResource::Broker, ""), &configs).await.err();
     failure.map(|error| format!("cannot set the cluster configs: {error}")).into_iter().collect()
 }
 
@@ -48,6 +53,11 @@ async fn set(
 /// They come after the records, which they could slow down or deny.
 pub(super) async fn restore_access(client: &Client, catalog: &Catalog) -> Vec<String> {
     let mut failures = Vec::new();
+    if let Some((name, value)) = catalog.cluster_configs.get_key_value(DELETE_TOPIC_ENABLE.name) {
+        let configs = [(name.clone(), value.clone())].into();
+        let failure = set(client, (ConfigResource::Broker, ""), &configs).await.err();
+        failures.extend(failure.map(|error| format!("cannot set {name}: {error}")));
+    }
     for (group, configs) in &catalog.group_configs {
         let failure = set(client, (ConfigResource::Group, group), configs).await.err();
         failures.extend(failure.map(|error| format!("cannot set the configs of group '{group}': {error}")));

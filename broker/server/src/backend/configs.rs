@@ -6,7 +6,10 @@ use std::time::Duration;
 use async_trait::async_trait;
 use broker_core::service::{ConfigTarget, Configs, Intent, TopicConfigs, TopicError};
 use manager_metadata::client::RequestError;
-use manager_metadata::configs::{Author, BrokerConfigs, ClusterConfigs, ConfigChange, ConfigResource};
+use manager_metadata::configs::cluster::defaults::batch_limit_warning;
+use manager_metadata::configs::{
+    Author, BrokerConfigs, ClusterConfigs, ConfigChange, ConfigOperation, ConfigResource,
+};
 use manager_metadata::groups::{GroupChange, GroupSettings};
 use manager_metadata::{FeatureLevel, ManagerClient, Metadata};
 use raft_core::NodeId;
@@ -102,12 +105,19 @@ impl Configs for ClusterBackend {
             return Ok(());
         }
         let listed = changes.iter().map(ToString::to_string).collect::<Vec<_>>().join(", ");
+        let warning = changes.iter().find_map(|change| match &change.operation {
+            ConfigOperation::Set(value) => batch_limit_warning(&change.name, value),
+            _ => None,
+        });
         let altered = match of_level_1 {
             Some((topic, changes)) => client().alter_settings(topic, changes).await,
             None => client().alter_configs(resource, changes).await,
         };
         altered.map_err(|error| settings_error(&name, timeout, error))?;
         tracing::info!(of = %name, changes = %listed, by = %author, "change configs");
+        if let Some(warning) = warning {
+            tracing::warn!(of = %name, "change configs: {warning}");
+        }
         Ok(())
     }
 }

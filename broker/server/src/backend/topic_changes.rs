@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use broker_core::service::{CreatedTopic, Intent, NewTopic, TopicError, TopicInfo, parse_assignment};
 use manager_metadata::client::RequestError;
+use manager_metadata::configs::cluster::defaults::batch_limit_warning;
 use manager_metadata::placement::{check_total_room, place, place_beside};
 use manager_metadata::{
     DeleteTopicRefused, FeatureLevel, InternalTopic, MAX_PARTITIONS_PER_TOPIC, ManagerClient, NewGroups,
@@ -95,6 +96,12 @@ impl TopicChanges {
             return Err(TopicError::Exists { name });
         }
         self.client.view().current().check_bucket(&topic.settings)?;
+        if intent == Intent::Do
+            && let Some(warning) =
+                topic.settings.values().find_map(|(name, value)| batch_limit_warning(name, value))
+        {
+            tracing::warn!(topic = %name, "create topic: {warning}");
+        }
         if let Some(assignment) = assignment {
             return self.create_assigned(topic, assignment, intent, timeout).await;
         }
@@ -267,6 +274,9 @@ impl TopicChanges {
         let deleted = match self.client.with_timeout(timeout).delete_topic(topic).await {
             Ok(deleted) => deleted,
             Err(RequestError::Refused(DeleteTopicRefused::Unknown { .. })) => return Err(absent),
+            Err(RequestError::Refused(DeleteTopicRefused::Disabled)) => {
+                return Err(TopicError::DeletionDisabled);
+            }
             Err(error) => return Err(request_error(error, timeout)),
         };
         tracing::info!(topic = %deleted.name, partitions = deleted.partitions, "delete topic");

@@ -8,6 +8,7 @@ mod guard;
 use std::time::Duration;
 
 use broker_client::Client;
+use manager_metadata::configs::cluster::defaults::batch_limit_warning;
 use manager_metadata::configs::{ConfigValues, Origin, cluster};
 use manager_metadata::join::until_decided;
 use manager_metadata::{FeatureLevel, ManagerClient, Metadata};
@@ -51,6 +52,15 @@ impl Reporter {
                     }
                 }
             }
+            self.warn_of_waiting(&values.borrow());
+        }
+    }
+
+    /// Logs the values of a reloaded file that the cluster cannot store yet.
+    fn warn_of_waiting(&self, values: &ConfigValues) {
+        let storable = self.managers.view().current().storable_file(self.managers.handle().id(), values);
+        for (name, value) in values.iter().filter(|(name, value)| storable.get(*name) != Some(value)) {
+            tracing::warn!("config file: {name}={value} takes effect once the cluster has feature level 12");
         }
     }
 
@@ -78,6 +88,7 @@ impl Reporter {
     }
 
     async fn report(&self, values: &ConfigValues) -> Option<()> {
+        let values = &self.managers.view().current().storable_file(self.managers.handle().id(), values);
         let request = |client: ManagerClient| {
             let values = values.clone();
             async move { client.report_config_file(client.handle().id(), values).await }
@@ -89,6 +100,9 @@ impl Reporter {
 
         tracing::info!(configs = ?values, "config file: the managers stored the file's cluster configs");
         warn_of_overridden(&self.managers.view().current(), values);
+        for warning in values.iter().filter_map(|(name, value)| batch_limit_warning(name, value)) {
+            tracing::warn!("config file: {warning}");
+        }
         Some(())
     }
 }
@@ -113,7 +127,7 @@ fn is_due(client: &ManagerClient, metadata: &Metadata, values: &ConfigValues) ->
     let me = client.handle().replica();
     metadata.level() >= FeatureLevel::CLUSTER_CONFIGS
         && metadata.broker(me.node).is_some_and(|known| known.replica == me)
-        && metadata.cluster_configs().file_of(me.node) != *values
+        && metadata.cluster_configs().file_of(me.node) != metadata.storable_file(me.node, values)
 }
 
 fn warn_of_overridden(metadata: &Metadata, values: &ConfigValues) {

@@ -10,7 +10,9 @@ use serde::{Deserialize, Serialize};
 
 use super::access::{AccessChange, Resource};
 use super::assignments::AssignmentChange;
-use super::configs::{Author, ConfigChange, ConfigEdit, ConfigResource, ConfigValues, came_with_timelines};
+use super::configs::{
+    Author, ConfigChange, ConfigEdit, ConfigResource, ConfigValues, came_with_timelines, needs_wider_configs,
+};
 use super::groups::{GroupChange, GroupRefused};
 use super::level::FeatureLevel;
 use super::model::{BrokerState, ProducerIdBlock, TopicKind};
@@ -306,6 +308,17 @@ impl Command {
                 (name, level.max(FeatureLevel::TIMELINES))
             }
             Self::BeginTimeline { .. } => ("begin a timeline", FeatureLevel::TIMELINES),
+            Self::AlterConfigs { changes, .. }
+            | Self::ChangeGroup { change: GroupChange::Configs(changes), .. }
+                if changes.iter().any(ConfigChange::needs_wider_configs) =>
+            {
+                ("use this config value", FeatureLevel::WIDER_CONFIGS)
+            }
+            Self::ReportConfigFile { values, .. }
+                if values.iter().any(|(name, value)| needs_wider_configs(name, value)) =>
+            {
+                ("use this config value", FeatureLevel::WIDER_CONFIGS)
+            }
             Self::AlterConfigs { changes, .. } if changes.iter().any(ConfigChange::needs_timelines) => {
                 ("use this backup config", FeatureLevel::TIMELINES)
             }

@@ -58,8 +58,11 @@ impl FeatureLevel {
     /// Adds the postponed and cancelled jobs of share groups, the reasons of releases, the limit of a fetch, and jitter.
     pub const QUEUES: Self = Self::TIMELINES;
 
+    /// Adds `delete.topic.enable`, the switch for PLAIN without TLS, and Kafka's wider ranges of some configs.
+    pub const WIDER_CONFIGS: Self = Self(12);
+
     /// The highest level that this program knows.
-    pub const NEWEST: Self = Self::TIMELINES;
+    pub const NEWEST: Self = Self::WIDER_CONFIGS;
 
     /// The level with this number.
     pub const fn new(number: u16) -> Self {

@@ -199,6 +199,9 @@ pub enum DeleteTopicRefused {
         /// The topic that was to be deleted.
         topic: TopicRef,
     },
+    /// `delete.topic.enable` is false.
+    #[error("topic deletion is disabled, because the cluster config delete.topic.enable is false")]
+    Disabled,
 }
 
 /// Why a topic got no more partitions.

@@ -8,6 +8,7 @@ use crate::state::configs::cluster::bucket::BUCKET_ID;
 use crate::state::configs::table::REMOTE_STORAGE_ENABLE;
 use crate::state::configs::{
     ClusterConfigs, ConfigChange, ConfigDef, ConfigOperation, ConfigResource, ConfigValues, DynamicConfigs,
+    needs_wider_configs,
 };
 use crate::state::internal::InternalTopic;
 use crate::state::{
@@ -55,6 +56,22 @@ impl Metadata {
                 .retain(|change| !(change.needs_timelines() && change.operation == ConfigOperation::Delete));
         }
         Ok(changes)
+    }
+
+    /// The part of a broker's config file that the cluster's feature level can store. A config whose value has to wait
+    /// for feature level 12 keeps the value that the broker has reported before.
+    pub fn storable_file(&self, broker: BrokerId, values: &ConfigValues) -> ConfigValues {
+        if self.level >= FeatureLevel::WIDER_CONFIGS {
+            return values.clone();
+        }
+
+        let reported = self.cluster_configs.file_of(broker);
+        let storable = values.iter().filter_map(|(name, value)| {
+            let value = if needs_wider_configs(name, value) { reported.get(name)? } else { value };
+            Some((name.clone(), value.clone()))
+        });
+        // An earlier bound can contradict a new one. The whole file then waits.
+        ClusterConfigs::check_file(&storable.collect()).unwrap_or(reported)
     }
 
     /// The number of the marker in the cluster's bucket. `None` if no broker has used one.

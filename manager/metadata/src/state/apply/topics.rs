@@ -128,6 +128,10 @@ impl Metadata {
         at: LogIndex,
         topic: TopicRef,
     ) -> Result<TopicDeleted, DeleteTopicRefused> {
+        if !self.cluster_configs.allows_topic_deletion() {
+            return Err(DeleteTopicRefused::Disabled);
+        }
+
         let found = match &topic {
             TopicRef::Name(name) => self.topic(name.as_str()),
             TopicRef::Id(id) => self.topic_by_id(*id),

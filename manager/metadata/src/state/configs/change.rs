@@ -79,6 +79,11 @@ impl ConfigChange {
         came_with_timelines(&self.name) && (self.operation != ConfigOperation::Delete || self.is_of_cluster())
     }
 
+    /// Whether it needs feature level 12.
+    pub(in crate::state) fn needs_wider_configs(&self) -> bool {
+        matches!(&self.operation, ConfigOperation::Set(value) if super::needs_wider_configs(&self.name, value))
+    }
+
     /// Whether it changes a cluster config.
     pub fn is_of_cluster(&self) -> bool {
         super::cluster::find(&self.name).is_some()

@@ -127,6 +127,7 @@ impl ClusterConfigs {
         }
         let altered = Self::from(stored);
         changes.iter().try_for_each(|change| altered.check_bounds(&change.name))?;
+        changes.iter().try_for_each(|change| altered.check_group_default(&change.name))?;
         Ok(altered)
     }
 
@@ -213,6 +214,27 @@ impl ClusterConfigs {
             );
         }
         all
+    }
+
+    /// If `name` is the default or a bound of a group config, checks that default against the bounds that are not set.
+    /// A bound that is set overrides the default instead: see [`Self::overriding`].
+    fn check_group_default(&self, name: &str) -> Result<(), SettingError> {
+        for (config, lower, upper) in defaults::BOUNDED {
+            let Some(default) = config.broker_synonym.and_then(cluster::find) else { continue };
+            let Some((min, max)) = defaults::default_bounds(config) else { continue };
+            if ![default.name, *lower, *upper].contains(&name) {
+                continue;
+            }
+
+            let value = default.number(self.get(default.name));
+            if value < i64::from(min) && self.get(lower).is_none() {
+                return Err(default.invalid(&value.to_string(), format!("at least {lower}, which is {min}")));
+            }
+            if value > i64::from(max) && self.get(upper).is_none() {
+                return Err(default.invalid(&value.to_string(), format!("at most {upper}, which is {max}")));
+            }
+        }
+        Ok(())
     }
 
     /// Checks the pair of bounds to which a config belongs. Their names differ in `.min.` and `.max.`.

@@ -61,7 +61,7 @@ pub const CONSUMER_HEARTBEAT_INTERVAL_MS: ConfigDef = config(
 pub const CONSUMER_SESSION_TIMEOUT_MS: ConfigDef = config(
     "consumer.session.timeout.ms",
     Some("group.consumer.session.timeout.ms"),
-    int(45_000, 2000, 1_800_000),
+    SESSION_TIMEOUT,
     "A member with `group.protocol=consumer` is removed from the group after this long without a heartbeat. The timeout \
      must exceed the heartbeat interval.",
 );
@@ -197,14 +197,21 @@ pub const SHARE_RETRY_BACKOFF_MS: ConfigDef = config(
 pub const SHARE_SESSION_TIMEOUT_MS: ConfigDef = config(
     "share.session.timeout.ms",
     Some("group.share.session.timeout.ms"),
-    int(45_000, 2000, 60_000),
+    SESSION_TIMEOUT,
     "A member of a share group is removed after this long without a heartbeat. The timeout must exceed the heartbeat interval.",
 );
 
-const HEARTBEAT_INTERVAL: Syntax = int(1000, 100, 15_000);
+// The bounds of the cluster narrow these two ranges.
+const HEARTBEAT_INTERVAL: Syntax = int(1000, 1, i32::MAX);
+const SESSION_TIMEOUT: Syntax = int(45_000, 1, i32::MAX);
 
 const OWN_PACE: &str = "No effect: the coordinator decides when and where it computes assignments.";
 const NO_STREAMS: &str = "No effect: Flotilla does not support streams groups.";
+
+/// Whether this is a group config that is only stored.
+pub(super) fn has_no_effect(config: &ConfigDef) -> bool {
+    config.name.starts_with("streams.") || config.name.ends_with(".assignment.interval.ms")
+}
 
 const fn assignment_interval(name: &'static str, synonym: &'static str, why: &'static str) -> ConfigDef {
     config(name, Some(synonym), int(1000, 0, 15_000), why)

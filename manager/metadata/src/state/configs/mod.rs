@@ -15,6 +15,7 @@ pub mod group_table;
 mod offset_reset;
 pub mod table;
 mod topic;
+mod widened;
 
 pub use authored::{Author, ConfigEdit};
 pub(super) use change::came_with_timelines;
@@ -24,3 +25,4 @@ pub use definition::{ConfigDef, MAX_CONFIG_VALUE_BYTES, Syntax};
 pub use dynamic::{BrokerConfigs, DynamicConfigs};
 pub use offset_reset::AutoOffsetReset;
 pub use topic::TopicSettings;
+pub use widened::needs_wider_configs;

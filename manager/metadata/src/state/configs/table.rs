@@ -192,8 +192,8 @@ pub const MAX_MESSAGE_BYTES: ConfigDef = config(
     "max.message.bytes",
     Some("message.max.bytes"),
     int(1_048_588, 0, i32::MAX),
-    "The maximum size of a record batch. Larger batches are refused. The value cannot exceed 15 MiB, the largest batch that \
-     the log can store.",
+    "The maximum size of a record batch. Larger batches are refused. A value above 15 MiB is treated as 15 MiB, the \
+     largest batch that the log can store.",
 );
 
 /// `message.timestamp.after.max.ms`

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
 
-use crate::state::configs::cluster::defaults::BOUNDED;
+use crate::state::configs::cluster::defaults::{BOUNDED, default_bounds};
 use crate::state::configs::group_table::{self as names, GROUP_CONFIGS};
 use crate::state::configs::{AutoOffsetReset, ClusterConfigs, ConfigChange, ConfigDef, table};
 use crate::state::{SettingError, TopicName};
@@ -58,7 +58,7 @@ pub struct GroupConfigs {
 pub struct GroupSettings {
     /// The values by name, normalized.
     values: BTreeMap<&'static str, String>,
-    /// Derived from `values`.
+    /// Derived from `values`, for a cluster that sets no defaults and no bounds.
     configs: GroupConfigs,
 }
 
@@ -115,9 +115,10 @@ impl GroupSettings {
 
     /// The configs that count for the group in this cluster.
     pub fn configs(&self, cluster: &ClusterConfigs) -> GroupConfigs {
-        if !cluster.concerns_groups() {
-            return self.configs.clone();
-        }
+        if cluster.concerns_groups() { self.derive(cluster) } else { self.configs.clone() }
+    }
+
+    fn derive(&self, cluster: &ClusterConfigs) -> GroupConfigs {
         let values =
             GROUP_CONFIGS.iter().filter_map(|config| Some((config.name, self.in_force(config, cluster)?)));
         let mut configs = GroupConfigs::of(&values.collect());
@@ -158,7 +159,9 @@ impl GroupSettings {
             if let (Some(value), Some((min, max))) = (self.get(config), bounds(config, cluster))
                 && !(min..=max).contains(&config.number(Some(value)))
             {
-                return Err(config.invalid(value, format!("a value from {lower} to {upper}")));
+                return Err(
+                    config.invalid(value, format!("{min} to {max}, the range from {lower} to {upper}"))
+                );
             }
         }
         Ok(())
@@ -180,7 +183,8 @@ impl GroupSettings {
                 values.insert(config.name, value);
             }
         }
-        let altered = Self { configs: GroupConfigs::of(&values), values };
+        let mut altered = Self { configs: self.configs.clone(), values };
+        altered.configs = altered.derive(&ClusterConfigs::default());
         altered.check_session(&names::SHARE_SESSION_TIMEOUT_MS, &names::SHARE_HEARTBEAT_INTERVAL_MS)?;
         altered.check_session(&names::CONSUMER_SESSION_TIMEOUT_MS, &names::CONSUMER_HEARTBEAT_INTERVAL_MS)?;
         Ok(altered)
@@ -200,7 +204,8 @@ impl GroupSettings {
 fn bounds(config: &ConfigDef, cluster: &ClusterConfigs) -> Option<(i64, i64)> {
     let (_, lower, upper) = BOUNDED.iter().find(|(bounded, ..)| bounded.name == config.name)?;
     let set = |name| cluster.get(name).and_then(|value| value.parse().ok());
-    Some((set(lower).unwrap_or(i64::MIN), set(upper).unwrap_or(i64::MAX)))
+    let (min, max) = default_bounds(config)?;
+    Some((set(lower).unwrap_or(min.into()), set(upper).unwrap_or(max.into())))
 }
 
 impl TryFrom<Vec<(String, String)>> for GroupSettings {

@@ -163,6 +163,67 @@ fn groups_inherit_defaults_and_stay_within_the_bounds() {
     assert_eq!(metadata.group_configs("plain").consumer_heartbeat_interval, Duration::from_secs(2));
 }
 
+#[test]
+fn exactly_the_values_that_level_11_refuses_need_level_12() {
+    for (name, old, new) in [
+        ("message.max.bytes", "15728640", " +15728641"),
+        ("group.consumer.heartbeat.interval.ms", "100", "99"),
+        ("group.share.session.timeout.ms", "60000", "60001"),
+        ("group.share.min.session.timeout.ms", "60000", "60001"),
+        ("group.consumer.max.session.timeout.ms", "2000", "1999"),
+        ("group.streams.session.timeout.ms", "45000", "44999"),
+        ("group.share.assignment.interval.ms", "15000", "15001"),
+        ("delete.topic.enable", "", "true"),
+        ("sasl.plain.without.tls.enable", "", "true"),
+    ] {
+        assert!(cluster::find(name).unwrap().normalize(new).is_ok(), "{name}");
+        assert_eq!(set(None, &[(name, old)]).level(), FeatureLevel::CLUSTER_CONFIGS, "{name}");
+        assert_eq!(set(None, &[(name, new)]).level(), FeatureLevel::WIDER_CONFIGS, "{name}");
+        assert_eq!(file(1, &[(name, new)]).level(), FeatureLevel::WIDER_CONFIGS, "{name}");
+    }
+}
+
+#[test]
+fn a_value_that_waits_for_level_12_does_not_hold_back_the_rest_of_its_file() {
+    let mut metadata = cluster_at(FeatureLevel::TIMELINES);
+    apply(&mut metadata, file(1, &[("message.max.bytes", "5000000")]));
+
+    let wanted = values(&[
+        ("message.max.bytes", "16000000"),
+        ("delete.topic.enable", "true"),
+        ("num.partitions", "2"),
+    ]);
+    let storable = values(&[("message.max.bytes", "5000000"), ("num.partitions", "2")]);
+    assert_eq!(metadata.storable_file(NodeId::new(1), &wanted), storable);
+    assert_eq!(cluster_at(FeatureLevel::WIDER_CONFIGS).storable_file(NodeId::new(1), &wanted), wanted);
+}
+
+#[test]
+fn a_bound_widens_the_range_of_a_session_timeout_while_it_is_set() {
+    let mut metadata = cluster_at(FeatureLevel::WIDER_CONFIGS);
+    let change = GroupChange::Configs(changes(&[("share.session.timeout.ms", "120000")]));
+    let of_group = Command::ChangeGroup { name: "own".to_owned(), change };
+    let of_cluster = set(None, &[("group.share.session.timeout.ms", "90000")]);
+    let sessions = |metadata: &Metadata| {
+        ["plain", "own"].map(|group| metadata.group_configs(group).share_session_timeout.as_secs())
+    };
+    assert_eq!(of_group.level(), FeatureLevel::WIDER_CONFIGS);
+    assert!(matches!(refuse(&metadata, of_group.clone()), Response::ChangeGroup(Err(_))));
+    assert!(matches!(refuse(&metadata, of_cluster.clone()), Response::AlterSettings(Err(_))));
+
+    apply(&mut metadata, set(None, &[("group.share.max.session.timeout.ms", "120000")]));
+    apply(&mut metadata, of_group);
+    apply(&mut metadata, of_cluster);
+    assert_eq!(sessions(&metadata), [90, 120]);
+
+    apply(
+        &mut metadata,
+        set(None, &[("group.share.max.session.timeout.ms", ""), ("group.share.session.timeout.ms", "")]),
+    );
+    assert_eq!(sessions(&metadata), [45, 60]);
+    assert_eq!(Metadata::decode(&metadata.encode()), Ok(metadata));
+}
+
 /// A line for each command, and the state after them. Never change this file.
 const VERSION_10: &str = include_str!("version-10-configs.txt");
 

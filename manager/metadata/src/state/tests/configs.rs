@@ -259,7 +259,16 @@ fn the_reference_lists_every_config() {
                 value if value == i64::MAX.to_string() => "no limit".to_owned(),
                 value => format!("`{value}`"),
             };
-            let values = config.syntax.expected().replace('*', "`*`");
+            let values = match (defaults::default_bounds(config), config.syntax) {
+                (Some((min, max)), crate::state::configs::Syntax::Int { max: widest, .. })
+                    if max < widest =>
+                {
+                    format!(
+                        "{min} to {max} with the default [bounds](cluster-configs.md#bounds-of-group-configs)"
+                    )
+                }
+                _ => config.syntax.expected().replace('*', "`*`"),
+            };
             writeln!(rows, "| `{}` | {default} | {values} | {} |", config.name, config.documentation)
                 .unwrap();
         }
@@ -284,9 +293,11 @@ fn the_reference_lists_every_config() {
                 .unwrap();
         }
     }
-    let mut bounds = "| group config | lower bound | upper bound |\n|---|---|---|\n".to_owned();
+    let mut bounds =
+        "| group config | lower bound | upper bound | default range |\n|---|---|---|---|\n".to_owned();
     for (config, lower, upper) in defaults::BOUNDED {
-        writeln!(bounds, "| `{}` | `{lower}` | `{upper}` |", config.name).unwrap();
+        let (min, max) = defaults::default_bounds(config).unwrap();
+        writeln!(bounds, "| `{}` | `{lower}` | `{upper}` | {min} to {max} |", config.name).unwrap();
     }
     let cluster = include_str!("cluster-configs.in")
         .replace("{others}\n", &table(&others))

@@ -69,6 +69,14 @@ pub(in crate::state) const BOUNDED: &[(&ConfigDef, &str, &str)] = &[
     ),
 ];
 
+/// The default bounds that an operator can also widen. Below feature level 12, they were the ranges of these configs.
+const MOVABLE_BOUNDS: &[(&str, (i32, i32))] = &[
+    (group_table::CONSUMER_HEARTBEAT_INTERVAL_MS.name, (100, 15_000)),
+    (group_table::CONSUMER_SESSION_TIMEOUT_MS.name, (2000, 1_800_000)),
+    (group_table::SHARE_HEARTBEAT_INTERVAL_MS.name, (100, 15_000)),
+    (group_table::SHARE_SESSION_TIMEOUT_MS.name, (2000, 60_000)),
+];
+
 static CONFIGS: LazyLock<Vec<ConfigDef>> = LazyLock::new(|| {
     let defaults = TOPIC_CONFIGS.iter().chain(GROUP_CONFIGS).filter_map(default_of);
     let coarse = COARSE.iter().map(|(.., config)| config.clone());
@@ -93,11 +101,34 @@ pub fn contains(config: &ConfigDef) -> bool {
     CONFIGS.iter().any(|known| known.name == config.name)
 }
 
+/// The lowest and the highest value of a group config while the cluster sets no bounds. `None` unless the config is
+/// a number of 32 bits.
+pub(in crate::state) fn default_bounds(config: &ConfigDef) -> Option<(i32, i32)> {
+    let Syntax::Int { min, max, .. } = config.syntax else { return None };
+    let movable = MOVABLE_BOUNDS.iter().find(|(name, _)| *name == config.name);
+    Some(movable.map_or((min, max), |(_, bounds)| *bounds))
+}
+
+/// A warning if this value of a topic or cluster config allows larger batches than the log can store.
+pub fn batch_limit_warning(name: &str, value: &str) -> Option<String> {
+    let config = &table::MAX_MESSAGE_BYTES;
+    let is_batch_limit = name == config.name || Some(name) == config.broker_synonym;
+    let bytes: i32 = value.trim().parse().ok()?;
+
+    (is_batch_limit && bytes > MAX_BATCH_BYTES).then(|| {
+        format!(
+            "{name}={bytes} is accepted, but the limit that applies is {MAX_BATCH_BYTES} bytes (15 MiB), the largest \
+             batch that Flotilla stores. A larger batch gets MESSAGE_TOO_LARGE"
+        )
+    })
+}
+
 fn default_of(config: &ConfigDef) -> Option<ConfigDef> {
     let (name, _) = synonyms(config).next()?;
     let syntax = match config.syntax {
-        Syntax::Int { default, min, .. } if *config == table::MAX_MESSAGE_BYTES => {
-            int(default, min, MAX_BATCH_BYTES)
+        // Kafka's bounds for these can be moved, and a value without an effect must not keep a node from starting.
+        Syntax::Int { default, min, .. } if group_table::has_no_effect(config) => {
+            int(default, min.min(1), i32::MAX)
         }
         // A majority of any number of replicas satisfies these.
         Syntax::Int { default, min, .. } if *config == table::MIN_INSYNC_REPLICAS => int(default, min, 2),
@@ -108,18 +139,19 @@ fn default_of(config: &ConfigDef) -> Option<ConfigDef> {
 
 fn bounds_of((bounded, lower, upper): &(&ConfigDef, &'static str, &'static str)) -> [ConfigDef; 2] {
     let Syntax::Int { min, max, .. } = bounded.syntax else { unreachable!("{} is an Int", bounded.name) };
+    let (lowest, highest) = default_bounds(bounded).unwrap_or((min, max));
     [
         config(
             lower,
             None,
-            int(min, 1, max),
+            int(lowest, 1, max),
             "The minimum for the corresponding group config. For example, \
              `group.share.min.session.timeout.ms` limits `share.session.timeout.ms`.",
         ),
         config(
             upper,
             None,
-            int(max, min, i32::MAX),
+            int(highest, min, i32::MAX),
             "The maximum for the corresponding group config. For example, \
              `group.share.max.session.timeout.ms` limits `share.session.timeout.ms`.",
         ),

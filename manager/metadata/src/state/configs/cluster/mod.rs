@@ -11,6 +11,7 @@ pub mod limits;
 pub mod network;
 pub mod nodes;
 pub mod producers;
+pub mod switches;
 pub mod transactions;
 
 use std::collections::BTreeMap;
@@ -27,6 +28,7 @@ static BY_NAME: LazyLock<BTreeMap<&str, &ConfigDef>> = LazyLock::new(|| {
         network::CONFIGS,
         nodes::CONFIGS,
         producers::CONFIGS,
+        switches::CONFIGS,
         transactions::CONFIGS,
     ];
     tables.into_iter().flatten().map(|config| (config.name, config)).collect()
