@@ -3,6 +3,7 @@
 //! All values stay text until clap parses them together, as if they had been flags.
 
 use std::collections::BTreeMap;
+use std::collections::btree_map::Entry;
 use std::error::Error;
 use std::fmt::{self, Write};
 use std::path::{Path, PathBuf};
@@ -21,6 +22,7 @@ use manager_metadata::configs::{ClusterConfigs, ConfigChange, ConfigDef, cluster
 use serde_json::{Map, Value, json};
 
 use crate::file::{self, Dots, Place};
+use crate::kafka_variables::{self, KafkaVariables, OwnSettings, Variable};
 use crate::settings::{Settings, boolean};
 use crate::{profile, unknown};
 
@@ -28,11 +30,18 @@ use crate::{profile, unknown};
 pub(crate) type Environment = BTreeMap<String, String>;
 
 pub(crate) fn environment() -> Environment {
-    let variables = std::env::vars_os().filter_map(|(name, value)| {
-        let key = name.to_str()?.strip_prefix("FLOTILLA_")?.to_ascii_lowercase().replace('_', "-");
-        Some((key, unquoted(input::trim(&value.to_string_lossy())).to_owned()))
+    let own = variables().filter_map(|(name, value)| {
+        Some((name.strip_prefix("FLOTILLA_")?.to_ascii_lowercase().replace('_', "-"), value))
     });
-    variables.filter(|(_, value)| !value.is_empty()).collect()
+    own.collect()
+}
+
+/// All variables of the process that are not empty.
+pub(crate) fn variables() -> impl Iterator<Item = (String, String)> {
+    let variables = std::env::vars_os().filter_map(|(name, value)| {
+        Some((name.into_string().ok()?, unquoted(input::trim(&value.to_string_lossy())).to_owned()))
+    });
+    variables.filter(|(_, value)| !value.is_empty())
 }
 
 /// Docker's env files leave quotes in a value. They stay only in the name of a file that exists.
@@ -86,6 +95,8 @@ enum Source {
     Default,
     /// A default that the system has told.
     System(String),
+    /// The full name of a variable of Kafka's images.
+    Kafka(String),
     File(Place),
     Variable(String),
     Flag(String),
@@ -96,6 +107,7 @@ impl fmt::Display for Source {
         match self {
             Self::Default => f.write_str("default"),
             Self::System(origin) => write!(f, "default: {origin}"),
+            Self::Kafka(name) => f.write_str(name),
             Self::File(place) => place.fmt(f),
             Self::Variable(key) => f.write_str(&variable(key)),
             Self::Flag(key) => write!(f, "--{key}"),
@@ -108,6 +120,8 @@ pub(crate) struct Layers {
     definition: Command,
     values: BTreeMap<String, (String, Source)>,
     cluster_configs: BTreeMap<&'static str, (String, Source)>,
+    /// Messages to print at the start, and not again for a reload.
+    pub(crate) notes: Vec<String>,
 }
 
 impl Layers {
@@ -170,7 +184,41 @@ impl Layers {
                 None => {}
             }
         }
-        Ok(Self { definition, values, cluster_configs })
+        Ok(Self { definition, values, cluster_configs, notes: Vec::new() })
+    }
+
+    /// Adds Kafka's variables below all other layers, if the setting `kafka-variables` is on.
+    pub(crate) fn add_kafka_variables(&mut self, variables: KafkaVariables) -> Result<(), String> {
+        let chosen = self.iter().filter(|(.., source)| **source != Source::Default);
+        let own: OwnSettings<'_> = chosen.map(|(arg, text, _)| (key_of(arg), text)).collect();
+        if own.get("kafka-variables").is_none_or(|text| boolean(text) != Ok(true)) {
+            self.notes.extend(variables.warning_if_ignored());
+            return Ok(());
+        }
+
+        let mounts = std::fs::read_to_string("/proc/mounts").unwrap_or_default();
+        let translation = variables.translate(&own, &mounts)?;
+        if let Some(data) = translation.settings.get("data") {
+            kafka_variables::check_no_kafka_data(Path::new(&data.value))?;
+        }
+
+        for (key, Variable { name, value }) in translation.settings {
+            self.values.insert(key.to_owned(), (value, Source::Kafka(name)));
+        }
+        for (config, Variable { name, value }) in translation.cluster_configs {
+            if let Entry::Vacant(entry) = self.cluster_configs.entry(config.name) {
+                entry.insert(parsed(config, &value, Source::Kafka(name))?);
+            }
+        }
+
+        self.notes.extend(translation.notes);
+        Ok(())
+    }
+
+    pub(crate) fn print_notes(&self) {
+        for text in &self.notes {
+            note!("{text}");
+        }
     }
 
     /// Parses all values. An error names the line, the variable or the flag.

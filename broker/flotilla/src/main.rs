@@ -7,6 +7,7 @@
 //! |---|---|
 //! | [`settings`] | each setting of a server once, as its flag, its variable and its key in the config file |
 //! | [`layers`] | file, environment and flags, in this order |
+//! | [`kafka_variables`] | the variables of Kafka's container images, as an optional lowest layer |
 //! | [`plan`] | the nodes that the settings describe, with all derived defaults |
 //! | [`serve`], [`reload`] | runs them, and reads the settings again at SIGHUP |
 //! | [`ephemeral`] | free ports and a temporary directory, for the node of a test |
@@ -16,6 +17,7 @@
 
 mod ephemeral;
 mod file;
+mod kafka_variables;
 mod layers;
 mod plan;
 mod profile;
@@ -35,7 +37,8 @@ use flotilla_ops::flags::manual::ManualCommand;
 use flotilla_ops::{note, output};
 use manager::cli::{CertsCommand, ClusterCommand, LogCommand};
 
-use crate::layers::{ConfigArgs, Layers};
+use crate::kafka_variables::KafkaVariables;
+use crate::layers::{ConfigArgs, Environment, Layers};
 use crate::plan::Plan;
 use crate::reload::Reloader;
 
@@ -156,19 +159,24 @@ fn run() -> Result<ExitCode, String> {
     doubts.check(leaf(&matches))?;
     Ok(match Cli::from_arg_matches(&matches).unwrap_or_else(|error| error.exit()).command {
         Command::Serve(Serve { ephemeral, config }) => {
-            let read = || Layers::read(&config, leaf(&matches), &environment);
+            let read = || read_layers(&config, leaf(&matches), &environment);
             let started = read()?;
+            started.print_notes();
+
             let settings = started.settings()?;
             let reloader = Reloader { started, read: Box::new(read) };
 
             if ephemeral {
                 ephemeral::run(settings, &reloader)?
             } else {
-                serve::run(Plan::new(settings)?, &reloader, None)
+                let ready = settings.kafka_variables.then(|| kafka_variables::ready_line(settings.id));
+                serve::run(Plan::new(settings)?, &reloader, ready)
             }
         }
         Command::Config(ConfigCommand::Check(Check { config, json })) => {
-            let mut layers = Layers::read(&config, leaf(&matches), &environment)?;
+            let mut layers = read_layers(&config, leaf(&matches), &environment)?;
+            layers.print_notes();
+
             let plan = Plan::new(layers.settings()?)?;
             layers.explain_cluster_configs();
             layers.add_defaults(plan.derived());
@@ -183,6 +191,12 @@ fn run() -> Result<ExitCode, String> {
         Command::Certs(command) => command.run(),
         Command::Manual(command) => command.run(Cli::command()),
     })
+}
+
+fn read_layers(config: &ConfigArgs, flags: &ArgMatches, environment: &Environment) -> Result<Layers, String> {
+    let mut layers = Layers::read(config, flags, environment)?;
+    layers.add_kafka_variables(KafkaVariables::new(layers::variables()))?;
+    Ok(layers)
 }
 
 /// The matches of the innermost command.

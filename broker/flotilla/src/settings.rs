@@ -107,6 +107,11 @@ pub(crate) struct Settings {
     /// start a node on the original again.
     #[arg(long)]
     pub(crate) moved: bool,
+    /// Behave like a container image of Kafka: read KAFKA_* and KAFKA_CFG_* variables, listen for Kafka clients on all
+    /// interfaces, and store data in Kafka's directory. All other settings take precedence. The development image turns
+    /// this setting on.
+    #[arg(long)]
+    pub(crate) kafka_variables: bool,
     /// These are keys and variables, but no flags.
     #[arg(skip)]
     pub(crate) cluster_configs: ConfigValues,

@@ -1,0 +1,180 @@
+//! Maps Kafka's named listeners to the two listeners of a broker, `kafka` and `outside`.
+
+use super::{KafkaVariables, OwnSettings, Translation, Variable};
+
+pub(super) const NO_PROTECTION: &str = "Flotilla cannot take certificates, users or ACLs from Kafka's variables, and \
+    does not start without the requested protection. To configure Flotilla's own, see docs/operate/security.md";
+
+const PROTOCOLS: [&str; 4] = ["PLAINTEXT", "SSL", "SASL_PLAINTEXT", "SASL_SSL"];
+const ALL_INTERFACES: &str = "0.0.0.0";
+
+/// Testcontainers always adds a listener with this name, for traffic between brokers.
+const BETWEEN_BROKERS: &str = "BROKER";
+
+/// An item of `listeners` or `advertised.listeners`.
+#[derive(Clone)]
+struct Endpoint {
+    name: String,
+    /// Empty for all interfaces.
+    host: String,
+    port: u16,
+    source: Variable,
+}
+
+impl Endpoint {
+    fn parse(item: &str, source: &Variable) -> Option<Self> {
+        let (name, address) = item.split_once("://")?;
+        let (host, port) = address.rsplit_once(':')?;
+        let host = if host == ALL_INTERFACES { "" } else { host };
+
+        Some(Self {
+            name: name.to_ascii_uppercase(),
+            host: host.to_owned(),
+            port: port.parse().ok().filter(|port| *port != 0)?,
+            source: source.clone(),
+        })
+    }
+
+    fn address(&self, default_host: &str) -> Variable {
+        let host = if self.host.is_empty() { default_host } else { &self.host };
+        self.source.with_value(format!("{host}:{}", self.port))
+    }
+
+    /// Where to listen. Flotilla's own setting `bind` overrides the host.
+    fn socket(&self, own: &OwnSettings<'_>) -> Variable {
+        let host = match own.get("bind") {
+            Some(ip) if ip.contains(':') => format!("[{}]", ip.trim_matches(['[', ']'])),
+            Some(ip) => (*ip).to_owned(),
+            None => return self.address(ALL_INTERFACES),
+        };
+        self.source.with_value(format!("{host}:{}", self.port))
+    }
+
+    fn error(&self, what: &str) -> String {
+        format!("{}: the listener {} {what}", self.source.name, self.name.escape_debug())
+    }
+}
+
+/// Adds the settings for the listeners of the broker `id`.
+pub(super) fn translate(
+    variables: &mut KafkaVariables,
+    own: &OwnSettings<'_>,
+    id: &str,
+    translation: &mut Translation,
+) -> Result<(), String> {
+    let (mut listening, advertised) = client_endpoints(variables)?;
+    let is_default = advertised.is_empty() && listening.is_empty();
+    if is_default {
+        listening = parse_list(Some(Variable::default_of("PLAINTEXT://:9092")))?;
+    }
+
+    let protocols = variables.take("listener.security.protocol.map");
+    for endpoint in &listening {
+        check_plaintext(endpoint, protocols.as_ref())?;
+    }
+
+    let internal = variables.take("inter.broker.listener.name").map(|name| name.value.to_ascii_uppercase());
+    if listening.len() > 2 && internal.as_deref() == Some(BETWEEN_BROKERS) {
+        listening.retain(|endpoint| endpoint.name != BETWEEN_BROKERS);
+        translation.notes.push(format!(
+            "Warning: the listener {BETWEEN_BROKERS} stays closed, because a broker has at most two listeners."
+        ));
+    }
+
+    // The listener for other containers comes first. The host's address may be unreachable inside the container.
+    let public = |endpoint: &Endpoint| {
+        advertised.iter().find(|other| other.name == endpoint.name).unwrap_or(endpoint).clone()
+    };
+    listening.sort_by_key(|endpoint| {
+        let is_for_host = matches!(&*public(endpoint).host, "localhost" | "127.0.0.1" | "[::1]");
+        (is_for_host, internal.as_ref() != Some(&endpoint.name))
+    });
+
+    if let Some(third) = listening.get(2) {
+        return Err(format!(
+            "{} lists {} listeners for clients, but a broker has at most two. Keep one listener for the host and one \
+             for other containers",
+            third.source.name,
+            listening.len()
+        ));
+    }
+
+    let settings = &mut translation.settings;
+    if let Some(inside) = listening.first() {
+        settings.insert("kafka", inside.socket(own));
+        if !is_default && !own.contains_key("host") {
+            settings.insert("advertise", public(inside).address(&variables.hostname));
+        }
+    }
+    if let Some(outside) = listening.get(1) {
+        let address = public(outside).address(&variables.hostname);
+        settings.insert("outside", outside.socket(own));
+        settings.insert("outside-brokers", address.with_value(format!("{id}={}", address.value)));
+    }
+    Ok(())
+}
+
+/// The endpoints to listen on and the advertised endpoints, without those of the controller.
+fn client_endpoints(variables: &mut KafkaVariables) -> Result<(Vec<Endpoint>, Vec<Endpoint>), String> {
+    let controllers =
+        variables.take("controller.listener.names").unwrap_or_else(|| Variable::default_of("CONTROLLER"));
+    let is_for_clients =
+        |endpoint: &Endpoint| !controllers.items().any(|name| name.eq_ignore_ascii_case(&endpoint.name));
+
+    let mut advertised = parse_list(variables.take("advertised.listeners"))?;
+    let mut listening = parse_list(variables.take("listeners"))?;
+    if listening.is_empty() {
+        // Confluent's image derives the listeners in the same way.
+        listening
+            .extend(advertised.iter().map(|endpoint| Endpoint { host: String::new(), ..endpoint.clone() }));
+    }
+
+    if let Some(first) = listening.first().filter(|_| !listening.iter().any(is_for_clients)) {
+        return Err(first.error("is for controllers: add a listener for clients"));
+    }
+    listening.retain(is_for_clients);
+    advertised.retain(is_for_clients);
+
+    match advertised.iter().find(|endpoint| listening.iter().all(|other| other.name != endpoint.name)) {
+        Some(missing) => Err(missing.error("is advertised, but is missing from the list of listeners")),
+        None => Ok((listening, advertised)),
+    }
+}
+
+fn parse_list(variable: Option<Variable>) -> Result<Vec<Endpoint>, String> {
+    let Some(variable) = variable else { return Ok(Vec::new()) };
+    let mut endpoints: Vec<Endpoint> = Vec::new();
+
+    for item in variable.items() {
+        let endpoint = Endpoint::parse(item, &variable).ok_or_else(|| {
+            format!(
+                "{}: invalid listener {item:?}: use NAME://HOST:PORT, with a port from 1 to 65535",
+                variable.name
+            )
+        })?;
+        if endpoints.iter().any(|other| other.name == endpoint.name) {
+            return Err(endpoint.error("is listed twice"));
+        }
+        endpoints.push(endpoint);
+    }
+
+    Ok(endpoints)
+}
+
+/// The map decides, so a listener with the name PLAINTEXT can require a login.
+fn check_plaintext(endpoint: &Endpoint, protocols: Option<&Variable>) -> Result<(), String> {
+    let pairs = protocols.into_iter().flat_map(Variable::items).map(|item| item.split_once(':').ok_or(item));
+    let pairs: Vec<_> = pairs
+        .collect::<Result<_, _>>()
+        .map_err(|item| format!("invalid item {item:?} in the listeners' protocol map: use NAME:PROTOCOL"))?;
+
+    // As in Kafka, the last pair for a name applies.
+    let mapped = pairs.iter().rfind(|(name, _)| name.trim().eq_ignore_ascii_case(&endpoint.name));
+    let protocol = mapped.map_or(endpoint.name.as_str(), |(_, protocol)| protocol.trim());
+
+    match PROTOCOLS.into_iter().find(|known| known.eq_ignore_ascii_case(protocol)) {
+        Some("PLAINTEXT") => Ok(()),
+        Some(secured) => Err(endpoint.error(&format!("uses {secured}. {NO_PROTECTION}"))),
+        None => Err(endpoint.error("has no known protocol: check KAFKA_LISTENER_SECURITY_PROTOCOL_MAP")),
+    }
+}
