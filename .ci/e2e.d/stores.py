@@ -24,7 +24,8 @@ def install() -> bool:
     """Gets rclone, SeaweedFS and MinIO from conda-forge, unless that was done before. Returns whether they exist."""
     if not (PROGRAMS / "minio").exists() and shutil.which("micromamba"):
         action = "install" if PROGRAMS.exists() else "create"
-        wanted = ["--override-channels", "-c", "conda-forge", "rclone", "seaweedfs", "minio-server"]
+        servers = ["rclone=1.73.3", "seaweedfs=4.18", "minio-server=2025.01.20.14.49.07"]
+        wanted = ["--override-channels", "-c", "conda-forge", *servers]
         run(["micromamba", action, "-q", "-y", "-p", PROGRAMS.parent, *wanted], within=900, check=True)
     return bool((PROGRAMS / "minio").exists())
 
