@@ -1,18 +1,17 @@
 """Runs the Compose file and the `docker run` of the manual, on a Docker engine of its own that needs no registry.
 
-The argument is an image archive.
+The argument is the directory with the image archives.
 """
 
 import json
-import os
-import sys
 
-from network import fake_sysctls, isolate, overlay, sh
+from engine import play_with_engine
+from network import sh
 from stage import CommandFailed, Stage, http_get, repository
-from story import DEPLOY, INSTALL, blocks, play, report
+from story import DEPLOY, INSTALL, blocks, report
+from tls_store import tls_store
 from until import until
 
-SOCKET = "unix:///run/engine.sock"
 FILE = repository() / "docs/deploy/compose.yaml"
 
 
@@ -26,21 +25,6 @@ def health():
 
 def wait_until_healthy():
     until("the cluster is healthy", lambda: sh("flotilla cluster status"), 180, every=1, ignoring=CommandFailed)
-
-
-def engine(stage):
-    overlay("/etc")
-    overlay("/opt")
-    fake_sysctls("kernel/keys/root_maxkeys", "kernel/keys/root_maxbytes")
-    os.environ.update(DOCKER_HOST=SOCKET, DOCKER_CONFIG="/run/client")
-    os.environ.pop("DOCKER_CONTEXT", None)
-    sh("""mkdir -p /run/client/cli-plugins /etc/docker; ln -s "$(command -v docker-compose)" /run/client/cli-plugins
-        echo {} > /etc/docker/daemon.json""")
-    # With this parent, the containers stay within our cgroups.
-    flags = [f"--host={SOCKET}", "--data-root=/run/engine", "--storage-driver=vfs", "--cgroup-parent=."]
-    stage.process("dockerd", ["dockerd", *flags]).start()
-    until("Docker answers", lambda: sh("docker version"), 180, every=0.5, ignoring=CommandFailed)
-    sh(f"docker load --input '{sys.argv[1]}'; docker tag localhost/flotilla:0.1.0 flotilla")
 
 
 def up(stage):
@@ -127,20 +111,5 @@ def docker_run(stage):
     report.check("it stops cleanly", code == "0", code)
 
 
-def all_stories(stage):
-    engine(stage)
-    try:
-        for story in up, clients, schemas, link, restarts, docker_run:
-            report.point = story.__name__
-            story(stage)
-    except Exception:
-        print(compose("logs --tail 25"), flush=True)
-        raise
-    finally:
-        # The cgroups of containers would outlive the namespaces.
-        sh("docker ps --all --quiet | xargs -r docker rm --force")
-
-
 if __name__ == "__main__":
-    isolate()
-    play(all_stories)
+    play_with_engine(up, clients, schemas, link, restarts, docker_run, tls_store)

@@ -1,23 +1,19 @@
-"""Unpacks the archives, the Debian packages and the images of both architectures, and rehearses their publication.
+"""Unpacks the archives and the Debian packages of both architectures.
 
-The arguments are `files` or `publication`, and the directory that the release script has filled. The image is
-published to a directory, and a script stands in for GitHub's command `gh`.
+The argument is the directory that the release script has filled.
 """
 
-import json
-import os
 import platform
 import re
-import shutil
 import sys
 import tomllib
 from pathlib import Path
 
 from network import isolate, sh
-from stage import repository, run
+from stage import repository
 from story import play, report
 
-PACKAGES = Path(sys.argv[2])
+PACKAGES = Path(sys.argv[1])
 MACHINES = {"amd64": "x86_64", "arm64": "aarch64"}
 DESCRIPTIONS = {"amd64": "x86-64", "arm64": "ARM aarch64"}
 VERSION = tomllib.loads((repository() / "Cargo.toml").read_text())["workspace"]["package"]["version"]
@@ -89,73 +85,6 @@ def debian_packages(stage):
         report.check("dpkg reads the architecture and version", fields == expected, fields)
 
 
-def publish(stage, tag=f"v{VERSION}"):
-    script = repository() / "broker/flotilla/packaging/publish"
-    command = [script, tag, stage.dir / "packages", f"oci:{stage.dir}/registry"]
-    return run(command, 600, {"PATH": f"{stage.dir}/bin:{os.environ['PATH']}", "BUILDAH_ISOLATION": "chroot"})
-
-
-def check_refused(stage, law, reason, **options):
-    done = publish(stage, **options)
-    is_published = (stage.dir / "registry").exists() or (stage.dir / "gh-arguments").exists()
-    report.check(law, done.returncode == 1 and reason in done.stderr and not is_published, done.stderr.strip())
-
-
-def refusals(stage):
-    copy = shutil.copytree(PACKAGES, stage.dir / "packages", symlinks=True)
-    gh = stage.dir / "bin/gh"
-    gh.parent.mkdir()
-    gh.write_text(f"#!/bin/sh\nprintf '%s\\n' \"$@\" > '{stage.dir}/gh-arguments'\n")
-    gh.chmod(0o755)
-
-    check_refused(stage, "the tag must equal the version", "the tag is v9.9.9", tag="v9.9.9")
-
-    # The packages may be older than the last commit, so the test decides which commit they report.
-    commit = sh("git rev-parse HEAD", repository())[:8]
-    (copy / "image-amd64/version").write_text(f"flotilla {VERSION} ({commit})\n")
-    (copy / "image-arm64/version").write_text(f"flotilla {VERSION} ({commit}-dirty)\n")
-    check_refused(stage, "a build with uncommitted changes is refused", "-dirty")
-    shutil.copy(copy / "image-amd64/version", copy / "image-arm64")
-
-    (copy / package("arm64")).write_text("damaged")
-    check_refused(stage, "a damaged package is refused", "differ from SHA256SUMS")
-    shutil.copy(PACKAGES / package("arm64"), copy)
-
-
-def release(stage):
-    done = publish(stage)
-    report.require("the script publishes", done.returncode == 0, done.stderr[-500:] if done.returncode else "")
-
-    arguments = (stage.dir / "gh-arguments").read_text().splitlines()
-    report.check("the script creates the release of the tag", arguments[:3] == ["release", "create", f"v{VERSION}"])
-    uploaded = sorted(name for name in arguments if (PACKAGES / name).is_file())
-    report.check("the release has all files", uploaded == ["SHA256SUMS", *FILES], uploaded)
-
-
-def images(stage):
-    def blob(descriptor):
-        return stage.dir / "registry/blobs" / descriptor["digest"].replace(":", "/")
-
-    def read(descriptor):
-        return json.loads(blob(descriptor).read_text())
-
-    (tagged,) = json.loads((stage.dir / "registry/index.json").read_text())["manifests"]
-    tag = tagged["annotations"]["org.opencontainers.image.ref.name"]
-    report.check("the image's tag is the version", tag == VERSION, tag)
-
-    listed = {it["platform"]["architecture"]: read(it) for it in read(tagged)["manifests"]}
-    report.require("the tag has an image for each architecture", listed.keys() == MACHINES.keys(), list(listed))
-
-    for architecture, manifest in listed.items():
-        configured = read(manifest["config"])["architecture"]
-        report.check("the image's config has the architecture", configured == architecture, configured)
-
-        root = stage.dir / f"image-{architecture}"
-        for layer in manifest["layers"]:
-            sh(f"mkdir -p '{root}'; tar -xf '{blob(layer)}' -C '{root}'")
-        check_contents("the image", architecture, root / "usr/local/bin/flotilla", root / "usr/share/doc/flotilla")
-
-
 if __name__ == "__main__":
     isolate()
-    play(*{"files": [checksums, archives, debian_packages], "publication": [refusals, release, images]}[sys.argv[1]])
+    play(checksums, archives, debian_packages)

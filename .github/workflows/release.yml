@@ -1,4 +1,4 @@
-# Publishes the archives, the Debian packages, their checksums and the image for a version tag.
+# Publishes the archives, the Debian packages, the images, the Helm chart and the manifests for a version tag.
 name: Release
 
 on:
@@ -27,7 +27,7 @@ jobs:
     timeout-minutes: 240
     # The scripts install their tools from Debian, and the tests create namespaces.
     container:
-      image: rust:1.95-bookworm
+      image: rust:1.95.0-bookworm
       options: --init --privileged
     steps:
       - uses: actions/checkout@v5
@@ -59,7 +59,7 @@ jobs:
       - uses: actions/download-artifact@v5
         with:
           name: packages
-      - run: tar -xf packages.tar
+      - run: tar -xpf packages.tar
       - run: buildah login --username "$GITHUB_ACTOR" --password-stdin "${IMAGE%%/*}" <<<"$GH_TOKEN"
       # The name of an image must be in lower case.
       - run: broker/flotilla/packaging/publish "$GITHUB_REF_NAME" packages "docker://${IMAGE,,}"

@@ -1,0 +1,161 @@
+"""Runs the development image as users of Kafka's images do, and the examples of docs/test-with-flotilla.md.
+
+The argument is the directory with the image archives.
+"""
+
+import json
+import re
+import shlex
+
+import pages
+from engine import DEV_IMAGE, play_with_engine
+from network import bash, sh
+from stage import CommandFailed, Stage, repository, run
+from story import READY, blocks, report
+from until import until
+
+PAGE = "docs/test-with-flotilla.md"
+EXAMPLES = repository() / "docs/deploy/testing"
+
+# For each image: the volume, a usual health check, and the variables. The host's port 29092 leads to port 9094.
+SETUPS = {
+    "apache": (
+        "/tmp/kraft-combined-logs",
+        "/opt/kafka/bin/kafka-broker-api-versions.sh --bootstrap-server localhost:9094",
+        """KAFKA_NODE_ID=1 KAFKA_PROCESS_ROLES=broker,controller KAFKA_CONTROLLER_QUORUM_VOTERS=1@kafka:9093
+        KAFKA_LISTENERS=CONTROLLER://:9093,PLAINTEXT_HOST://:9094,PLAINTEXT://kafka:9092
+        KAFKA_ADVERTISED_LISTENERS=PLAINTEXT_HOST://localhost:29092,PLAINTEXT://kafka:9092
+        KAFKA_LISTENER_SECURITY_PROTOCOL_MAP=CONTROLLER:PLAINTEXT,PLAINTEXT:PLAINTEXT,PLAINTEXT_HOST:PLAINTEXT
+        KAFKA_LOG_DIRS=/tmp/kraft-combined-logs KAFKA_GROUP_INITIAL_REBALANCE_DELAY_MS=0""",
+    ),
+    "confluent": (
+        "/var/lib/kafka/data",
+        "nc -z localhost 9092 && bash -c '</dev/tcp/localhost/9092'",
+        """KAFKA_BROKER_ID=1 KAFKA_ZOOKEEPER_CONNECT=zookeeper:2181 KAFKA_LISTENERS=PLAINTEXT://:9092,HOST://:9094
+        KAFKA_ADVERTISED_LISTENERS=PLAINTEXT://kafka:9092,HOST://localhost:29092
+        KAFKA_LISTENER_SECURITY_PROTOCOL_MAP=PLAINTEXT:PLAINTEXT,HOST:PLAINTEXT KAFKA_JMX_PORT=9101
+        KAFKA_DEFAULT_REPLICATION_FACTOR=3 KAFKA_MIN_INSYNC_REPLICAS=2 KAFKA_LOG_RETENTION_HOURS=24""",
+    ),
+    "bitnami": (
+        "/bitnami",
+        "kafka-topics.sh --bootstrap-server=localhost:9092 --list",
+        """KAFKA_CFG_NODE_ID=0 KAFKA_CFG_PROCESS_ROLES=controller,broker KAFKA_CFG_CONTROLLER_LISTENER_NAMES=CONTROLLER
+        KAFKA_CFG_LISTENERS=PLAINTEXT://:9092,CONTROLLER://:9093,EXTERNAL://:9094
+        KAFKA_CFG_ADVERTISED_LISTENERS=PLAINTEXT://:9092,EXTERNAL://localhost:29092
+        KAFKA_CFG_LISTENER_SECURITY_PROTOCOL_MAP=CONTROLLER:PLAINTEXT,EXTERNAL:PLAINTEXT,PLAINTEXT:PLAINTEXT""",
+    ),
+}
+
+
+def wait_until_healthy() -> None:
+    status = "docker inspect --format '{{.State.Health.Status}}' kafka"
+    until("the container is healthy", lambda: sh(status) == "healthy\n", 120, every=0.5)
+
+
+def remove() -> None:
+    sh("docker rm --force --volumes kafka")
+
+
+def page(stage: Stage) -> None:
+    shown = [code for _, code in pages.blocks(pages.read(PAGE))]
+    for name in "test_with_fixture.py", "compose.yaml", "workflow.yml":
+        report.check(f"the page shows {name}", (EXAMPLES / name).read_text() in shown)
+
+
+def docker_run(stage: Stage) -> None:
+    """The page's first line builds the image, and the workflow's first step installs kcat."""
+    sh(blocks(PAGE, "The development image")[0].partition("\n")[2])
+    wait_until_healthy()
+
+    steps = re.findall(r"- run: (.*)", (EXAMPLES / "workflow.yml").read_text())[1:]
+    report.check("the steps of the workflow write and read", sh("\n".join(steps)) == "paid\n")
+
+    sockets = [line.split()[3] for line in sh("docker exec kafka netstat -ltn").splitlines()[2:]]
+    opened = [socket for socket in sockets if not socket.startswith("127.")]
+    report.check("only the Kafka port is open", opened == ["0.0.0.0:9092"], opened)
+
+    sh("docker exec --detach kafka zookeeper-server-start")
+    probe = "docker exec kafka nc -z localhost 2181; echo"
+    until("ZooKeeper's port accepts connections", lambda: sh(probe), 60, ignoring=CommandFailed)
+
+    code = sh("docker stop --time 60 kafka > /dev/null; docker wait kafka").strip()
+    report.check("the node stops cleanly", code == "0", code)
+    remove()
+
+    for check in "/etc/kafka/docker/healthcheck", "kafka-topics --list", "kafka-broker-api-versions":
+        code = run(bash(f"docker run --rm {DEV_IMAGE} {check}", "/"), 120).returncode
+        report.check(f"{check} fails without a node", 0 < code < 125, code)
+
+
+def compose(stage: Stage) -> None:
+    sh("docker compose up --wait; echo paid | kcat -P -b localhost:29092 -t orders", EXAMPLES)
+    (topic,) = json.loads(sh("kcat -L -J -b localhost:29092 -t orders"))["topics"]
+    report.check("KAFKA_NUM_PARTITIONS applies", len(topic["partitions"]) == 3)
+
+    beside = f"docker run --rm --network testing_default {DEV_IMAGE}"
+    read = sh(f"{beside} flotilla consume orders --from-beginning -b kafka:19092")
+    report.check("another container reads the host's record", read == "paid\n", read.strip())
+
+    tool = f"{beside} kafka-topics --bootstrap-server kafka:19092"
+    sh(f"{tool} --create --if-not-exists --topic jobs --partitions 2 --replication-factor 1 --config retention.ms=1")
+    report.check("a setup container creates a topic", sh(f"{tool} --list") == "jobs\norders\n")
+    report.check("and describes the topic", "retention.ms" in sh(f"{tool} --topic jobs --describe"))
+    sh("docker compose down --volumes", EXAMPLES)
+
+
+def other_images(stage: Stage) -> None:
+    sh("docker network create shop")
+
+    for name, (volume, check, variables) in SETUPS.items():
+        flags = " ".join(f"-e {pair}" for pair in variables.split())
+        start = f"""docker run --detach --name kafka --network shop -p 29092:9094 -v {name}:{volume} {flags} \
+            --health-cmd {shlex.quote(check)} {DEV_IMAGE}"""
+        sh(start)
+        wait_until_healthy()
+        sh("echo host | kcat -P -b localhost:29092 -t orders")
+        remove()
+
+        sh(start)
+        wait_until_healthy()
+        sh("docker run --rm --network shop flotilla flotilla produce orders container -b kafka")
+        read = sh("kcat -C -b localhost:29092 -t orders -e").split()
+        report.check(f"{name}: both listeners work, and the volume keeps records", read == ["host", "container"], read)
+        remove()
+
+
+def users(stage: Stage) -> None:
+    for user in "root:root", "1001":
+        sh(f"docker run --detach --name kafka --user {user} --read-only {DEV_IMAGE}")
+        wait_until_healthy()
+        report.check(f"user {user} runs an empty node", sh("docker exec kafka kafka-topics --list") == "")
+        remove()
+
+
+def refusals(stage: Stage) -> None:
+    sh("mkdir /run/kafka; touch /run/kafka/{meta,server}.properties")
+
+    for flags, reason in {
+        "-e KAFKA_LISTENERS=SASL_SSL://:9092": "uses SASL_SSL",
+        "-e KAFKA_CONTROLLER_QUORUM_VOTERS=1@a:9093,2@b:9093": "several nodes",
+        "-v /run/kafka:/var/lib/kafka/data": "the files of Apache Kafka",
+        "-v /run/kafka:/mnt/shared/config": "cannot read /mnt/shared/config/server.properties",
+    }.items():
+        done = run(bash(f"docker run --rm {flags} {DEV_IMAGE}", "/"))
+        report.check(f"{flags} is refused", done.returncode == 2 and reason in done.stderr, done.stderr.strip())
+
+
+def production_image(stage: Stage) -> None:
+    def log() -> str:
+        return sh("docker logs kafka 2>&1")
+
+    sh("docker run --detach --name kafka -e KAFKA_LISTENERS=PLAINTEXT://:19092 flotilla")
+    until("the node starts", lambda: READY in log(), 120, every=0.5)
+    sh("docker kill --signal HUP kafka")
+    until("the node reloads", lambda: "Reloaded" in log(), 120, every=0.5)
+
+    report.check("the node keeps its defaults", "Kafka on 127.0.0.1:9092" in log())
+    report.check("the node warns once", log().count("ignores KAFKA_LISTENERS") == 1)
+
+
+if __name__ == "__main__":
+    play_with_engine(page, docker_run, compose, other_images, users, refusals, production_image)
