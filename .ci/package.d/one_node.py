@@ -35,6 +35,15 @@ COREDNS = """cluster.local {
 }
 """
 
+STORAGE_CLASS = """apiVersion: storage.k8s.io/v1
+kind: StorageClass
+metadata:
+  name: local
+  annotations: { storageclass.kubernetes.io/is-default-class: "true" }
+provisioner: kubernetes.io/no-provisioner
+allowVolumeExpansion: true
+"""
+
 # The kubelet would write these settings.
 SYSCTLS = "vm/overcommit_memory vm/panic_on_oom kernel/panic kernel/panic_on_oops kernel/keys/root_maxkeys kernel/keys/root_maxbytes"
 
@@ -84,9 +93,11 @@ def start_control_plane(home):
     # The cache of the API server needs a newer etcd than 3.4.
     daemon(f"""kube-apiserver --etcd-servers=http://127.0.0.1:2379 --cert-dir=api --token-auth-file=tokens.csv --watch-cache=false
         --advertise-address={ADDRESS} --service-cluster-ip-range=10.98.0.0/24 --kubelet-preferred-address-types=InternalIP
-        --service-account-key-file=accounts.key --service-account-signing-key-file=accounts.key --service-account-issuer=test""")
+        --service-account-key-file=accounts.key --service-account-signing-key-file=accounts.key --service-account-issuer=test
+        --feature-gates=PodTopologyLabelsAdmission=true""")
     wait_for("kubectl get --raw /readyz")
-    for program in "kube-controller-manager", "kube-scheduler":
+    # Simulated nodes send no heartbeats.
+    for program in "kube-controller-manager --node-monitor-grace-period=1h", "kube-scheduler":
         daemon(f"{program} --kubeconfig=kubeconfig --leader-elect=false --secure-port=0")
     Path("Corefile").write_text(COREDNS)
     daemon("coredns")
@@ -132,7 +143,8 @@ def add_volume(directory):
     (directory / "lost+found").mkdir(parents=True)
     anywhere = {"matchExpressions": [{"key": "kubernetes.io/hostname", "operator": "Exists"}]}
     spec = {
-        "capacity": {"storage": "20Gi"},
+        "capacity": {"storage": "100Gi"},
+        "storageClassName": "local",
         "accessModes": ["ReadWriteOnce"],
         "local": {"path": str(directory)},
         "nodeAffinity": {"required": {"nodeSelectorTerms": [anywhere]}},
@@ -149,5 +161,6 @@ def start(images, volumes):
     isolate()
     start_control_plane(home)
     start_kubelet(home, images)
+    sh("kubectl create -f -", STORAGE_CLASS)
     for number in range(volumes):
         add_volume(home / f"volume-{number}")

@@ -9,42 +9,33 @@ import ssl
 import subprocess
 import sys
 from http.client import HTTPSConnection
-from pathlib import Path
 
 import one_node
+from kubernetes_drains import drains
+from kubernetes_guide import (
+    BEFORE_CHART,
+    DOCS,
+    KUBECTL,
+    UPGRADE,
+    addresses,
+    broker,
+    check_own_keys,
+    commands,
+    play,
+    pods,
+    released_manifest,
+    report,
+    set_values,
+    uninstall,
+    wait_until_ready,
+)
+from kubernetes_maintenance import grow, lost_claims, lost_majority, refused_upgrades, scale
+from kubernetes_options import development, options
 from one_node import CommandFailed, sh
-from report import Report
 from until import until
 
-DOCS = Path(__file__).resolve().parents[2] / "docs"
-KUBECTL = "kubectl -n flotilla"
 ROLL = "docs/deploy/kubernetes/roll flotilla broker"
 RELEASE = "0d83df4"
-report = Report()
-
-
-def commands(section):
-    """The blocks of commands in a section of the page."""
-    text = (DOCS / "operate/kubernetes.md").read_text().partition(f"## {section}\n")[2].partition("\n## ")[0]
-    return re.findall(r"```sh\n(.*?)```", text, re.DOTALL)
-
-
-def play(block):
-    printed = sh(block)
-    print(printed, end="", flush=True)
-    return printed
-
-
-def pods():
-    return {pod["metadata"]["name"]: pod for pod in json.loads(sh(f"{KUBECTL} get pods -l app -o json"))["items"]}
-
-
-def addresses():
-    return {name: pod["status"].get("podIP") for name, pod in pods().items()}
-
-
-def wait_until_ready(name, count):
-    sh(f"{KUBECTL} wait poddisruptionbudget {name} --for=jsonpath='{{.status.currentHealthy}}'={count} --timeout=10m")
 
 
 def may_evict(pod):
@@ -66,16 +57,12 @@ def http_status(address, path, port=8001):
     return connection.getresponse().status
 
 
-def broker(command):
-    return sh(f"{KUBECTL} exec broker-2 -- flotilla {command} --certs /certs --bootstrap broker.flotilla.svc:9092")
-
-
 def start():
     printed = [play(block) for block in commands("Start a cluster")]
     report.require("the cluster is healthy", "The cluster is healthy." in printed[-1])
     # Idle groups sleep. A restarted broker must get ready in those, too.
     broker("topic create idle --partitions 3")
-    broker("produce idle kept")
+    broker("produce idle kept", service="broker")
     status = http_status(addresses()["manager-101"], "/v1/data/topics/idle", port=8101)
     report.check("the console reaches the brokers", status == 200, status)
 
@@ -105,9 +92,17 @@ def link() -> None:
     source.wait()
 
 
+def renew_certificate() -> None:
+    """Gives broker 3 a new key. The commands are those for a new broker, without the upgrade."""
+    renew = commands("Add a broker")[0].replace("4", "3").replace(UPGRADE, "")
+    sh(f"rm certs/node-3.*; {renew}")
+
+
 def update():
     load, replace, result = commands("A rolling update")
     play(load)
+    set_values(image={"tag": "next"})
+    renew_certificate()
     before = addresses()
     watching = f"{KUBECTL} get poddisruptionbudgets --watch --no-headers -o custom-columns=:.status.currentHealthy"
     watch = subprocess.Popen(watching.split(), stdout=subprocess.PIPE, text=True)
@@ -120,6 +115,7 @@ def update():
     report.check("each pod has a new address", not set(before.values()) & set(addresses().values()))
     images = [pod["spec"]["containers"][0]["image"] for pod in pods().values()]
     report.check("each pod has the new image", images == ["localhost/flotilla:next"] * 6)
+    check_own_keys()
     report.check("the client still runs", sh(f"{KUBECTL} get pod verify -o jsonpath={{.status.phase}}") == "Running")
     printed = play(result)
     report.figure("longest time without an acknowledgement", float(re.search(r"([\d.]+) s longest", printed)[1]), 1)
@@ -147,24 +143,23 @@ def cut_off():
 
 def bad_image():
     before = addresses()
-    sh(f"{KUBECTL} set image statefulset broker broker=localhost/flotilla:missing")
+    sh(f"{UPGRADE} --set image.tag=missing")
     roll = subprocess.Popen(ROLL.split())
     until("a pod lacks its image", lambda: "ImagePullBackOff" in sh(f"{KUBECTL} get pods"), within=300, every=2)
     roll.terminate()
     roll.wait()
-    play(f"{KUBECTL} set image statefulset broker broker=localhost/flotilla:next; {ROLL}")
+    play(f"helm -n flotilla rollback flotilla; {ROLL}")
     replaced = [name for name, address in addresses().items() if address != before[name]]
     report.check("the update and its undoing stop one pod", len(replaced) == 1, replaced)
 
 
-def replace_all():
+def all_at_once():
+    # From here on, no client writes during a restart.
+    set_values(readinessDelaySeconds=10)
+    sh(UPGRADE)
     sh(f"{KUBECTL} delete pods -l app")
     wait_until_ready("manager broker", 0)
     wait_until_ready("manager broker", 3)
-
-
-def all_at_once():
-    replace_all()
     report.check("the cluster returns with its records", broker("consume idle --from-beginning") == "kept\n")
 
 
@@ -173,34 +168,50 @@ def programs():
 
 
 def switch():
-    """The released manifest runs `broker serve` and `manager serve`."""
-    sh(f"git -C '{DOCS}' show {RELEASE}:docs/deploy/kubernetes/flotilla.yaml | {KUBECTL} apply -f -")
+    """Applies the plain manifest over two released ones. The older runs `broker serve` and `manager serve`."""
+    uninstall("flotilla")
+    sh(f"{KUBECTL} apply -f -", released_manifest(RELEASE))
+    wait_until_ready("manager broker", 3)
+    report.require("the image runs the released manifest", programs() == ["broker"] * 3 + ["manager"] * 3, programs())
+    broker("topic create idle --partitions 3")
+    broker("produce idle earlier")
+
+    sh(f"{KUBECTL} apply -f -", released_manifest(BEFORE_CHART))
     for name in "manager", "broker":
         sh(f"{KUBECTL} wait statefulset {name} --for=jsonpath={{.status.observedGeneration}}="
            f"$({KUBECTL} get statefulset {name} -o jsonpath={{.metadata.generation}})")
-    replace_all()
-    report.require("the image runs the released manifest", programs() == ["broker"] * 3 + ["manager"] * 3, programs())
-    broker("produce idle earlier")
-    play(*commands("Switch from `broker serve` and `manager serve`"))
+    sh(f"{KUBECTL} delete pod manager-101 broker-1")
+    wait_until_ready("manager broker", 3)
+    report.require("two pods run the later manifest", programs().count("flotilla") == 2, programs())
+    broker("produce idle kept")
+
+    manifest = "docs/deploy/kubernetes/flotilla.yaml"
+    sh(f"{KUBECTL} apply --dry-run=server -f {manifest} -f docs/deploy/kubernetes/verify.yaml")
+    sh(f"sed -i '/minDomains/d; s/initialDelaySeconds: 35/initialDelaySeconds: 10/' {manifest}")
+    play(*commands("Without Helm"))
+    check_own_keys()
     report.check("each pod runs flotilla", programs() == ["flotilla"] * 6, programs())
     records = sorted(broker("consume idle --from-beginning").split())
     report.check("the records of both are there", records == ["earlier", "kept"], records)
 
 
 def main():
-    one_node.start(images=sys.argv[1:], volumes=6)
-    Path("docs").symlink_to(DOCS)
+    one_node.start(images=sys.argv[1:], volumes=25)
+    sh(f"mkdir docs; cp -r '{DOCS}/deploy' docs")
+    set_values(separateMachines=False)
     sh("ctr -n k8s.io images tag localhost/flotilla:0.1.0 localhost/flotilla:next")
+    updates = start, link, update, cut_off, bad_image, all_at_once
+    maintenance = refused_upgrades, scale, grow, lost_claims, lost_majority
     try:
-        for story in start, link, update, cut_off, bad_image, all_at_once, switch:
+        for story in drains, development, options, *updates, *maintenance, switch:
             report.point = story.__name__
             story()
     except Exception:
-        play(f"{KUBECTL} get events,pods; tail -n 20 log/pods/*/*/*.log || true")
+        play("kubectl get events,pods -A; tail -n 20 log/pods/*/*/*.log || true")
         raise
     finally:
         # The cgroups of containers would outlive the namespaces.
-        sh(f"{KUBECTL} delete deployments,statefulsets,pods --all")
+        sh("kubectl delete deployments,statefulsets,pods --all -A")
     report.summary()
     return bool(report.failed)
 

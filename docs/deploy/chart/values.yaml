@@ -73,7 +73,7 @@ tls:
   ownKeyOnly: true
   certManager:
     # For example: { name: flotilla-ca, kind: Issuer }. The issuer must write ca.crt, as a CA issuer does.
-    # Use the issuer only for this cluster, because whoever gets a certificate from the issuer can act as a node.
+    # Use the issuer only for this cluster, because a client with a certificate from the issuer could pose as a node.
     issuerRef: {}
     duration: 8760h
 

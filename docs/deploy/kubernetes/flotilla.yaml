@@ -144,7 +144,7 @@ spec:
           ports:
             - { name: https, containerPort: 8101 }
             - { name: peers, containerPort: 7101 }
-          # There is no liveness probe: a node exits if it cannot continue, and /healthz also fails if other nodes are down.
+          # No liveness probe: a node exits if it cannot continue, and /healthz also fails if other nodes are down.
           readinessProbe:
             httpGet: { path: /readyz, port: https, scheme: HTTPS }
             # DNS caches may still give other nodes the old address of this pod.
@@ -251,7 +251,7 @@ spec:
             - { name: https, containerPort: 8001 }
             - { name: kafka, containerPort: 9092 }
             - { name: peers, containerPort: 7001 }
-          # There is no liveness probe: a node exits if it cannot continue, and /healthz also fails if other nodes are down.
+          # No liveness probe: a node exits if it cannot continue, and /healthz also fails if other nodes are down.
           readinessProbe:
             httpGet: { path: /readyz, port: https, scheme: HTTPS }
             # DNS caches may still give other nodes the old address of this pod.

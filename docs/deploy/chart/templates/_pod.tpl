@@ -23,7 +23,7 @@ containers:
       {{- range $name, $port := .ports }}
       - { name: {{ $name }}, containerPort: {{ $port }} }
       {{- end }}
-    # There is no liveness probe: a node exits if it cannot continue, and /healthz also fails if other nodes are down.
+    # No liveness probe: a node exits if it cannot continue, and /healthz also fails if other nodes are down.
     readinessProbe:
       httpGet: { path: /readyz, port: https, scheme: {{ $values.tls.enabled | ternary "HTTPS" "HTTP" }} }
       {{- if not .single }}

@@ -1,0 +1,79 @@
+"""What the tests in Kubernetes share: the commands of the guide, its file values.yaml, and the cluster's pods."""
+
+import json
+import re
+from pathlib import Path
+from typing import Any
+
+from one_node import sh
+from report import Report
+
+DOCS = Path(__file__).resolve().parents[2] / "docs"
+KUBECTL = "kubectl -n flotilla"
+UPGRADE = "helm -n flotilla upgrade flotilla docs/deploy/chart -f values.yaml"
+# The last release whose manifest did not come from the chart.
+BEFORE_CHART = "1ec1b76b"
+Json = dict[str, Any]
+report = Report()
+
+
+def commands(section: str) -> list[str]:
+    """The blocks of commands in a section of the page."""
+    text = (DOCS / "operate/kubernetes.md").read_text().partition(f"## {section}\n")[2].partition("\n## ")[0]
+    return re.findall(r"```sh\n(.*?)```", text, re.DOTALL)
+
+
+def play(block: str) -> str:
+    printed = sh(block)
+    print(printed, end="", flush=True)
+    return printed
+
+
+def set_values(**values: object) -> None:
+    """Replaces these top-level keys in values.yaml."""
+    file = Path("values.yaml")
+    before = json.loads(file.read_text()) if file.exists() else {}
+    file.write_text(json.dumps(before | values))
+
+
+def released_manifest(commit: str) -> str:
+    return sh(f"git -C '{DOCS}' show {commit}:docs/deploy/kubernetes/flotilla.yaml")
+
+
+def objects(what: str, namespace: str = "flotilla") -> dict[str, Json]:
+    items = json.loads(sh(f"kubectl -n {namespace} get {what} -o json"))["items"]
+    return {item["metadata"]["name"]: item for item in items}
+
+
+def pods() -> dict[str, Json]:
+    return objects("pods -l app")
+
+
+def addresses() -> dict[str, str | None]:
+    return {name: pod["status"].get("podIP") for name, pod in pods().items()}
+
+
+def wait_until_ready(name: str, count: int, namespace: str = "flotilla") -> None:
+    sh(f"kubectl -n {namespace} wait pdb {name} --for=jsonpath='{{.status.currentHealthy}}'={count} --timeout=10m")
+
+
+def broker(command: str, service: str = "broker-2") -> str:
+    """The default service keeps its address, whereas DNS may still list replaced pods under `broker`."""
+    return sh(f"{KUBECTL} exec broker-2 -- flotilla {command} --certs /certs --bootstrap {service}.flotilla.svc:9092")
+
+
+def uninstall(namespace: str) -> None:
+    sh(f"helm -n {namespace} uninstall flotilla; kubectl -n {namespace} delete pods,pvc --all")
+
+
+def mounted_keys(pod: Json) -> set[bytes]:
+    """The private keys that the pod's process can see."""
+    container = pod["status"]["containerStatuses"][0]["containerID"].removeprefix("containerd://")
+    process = next(line.split()[1] for line in sh("ctr -n k8s.io tasks list").splitlines() if container in line)
+    return {file.read_bytes() for file in Path("/proc", process, "root", "certs").rglob("*.key")}
+
+
+def check_own_keys(namespace: str = "flotilla", folder: str = "certs") -> None:
+    for name, pod in objects("pods -l app", namespace).items():
+        own = Path(folder, f"node-{name.partition('-')[2]}.key").read_bytes()
+        report.check(f"{name} sees only its own key", mounted_keys(pod) == {own})

@@ -1,0 +1,155 @@
+"""Installs the chart with its options, and acts as cert-manager, Prometheus, the bucket and an outside client.
+
+To validate against the real definitions of Certificate and PodMonitor, set KUBERNETES_CRDS to a folder with both.
+"""
+
+import base64
+import json
+import os
+import socket
+import ssl
+import sys
+from http.client import HTTPConnection
+from pathlib import Path
+
+from kubernetes_guide import DOCS, Json, check_own_keys, commands, objects, play, report, uninstall, wait_until_ready
+from one_node import ADDRESS, sh, wait_for
+
+sys.path.append(str(DOCS.parent / "broker/tests/system/backup"))
+import s3_mock
+
+USAGES = {"server auth": "serverAuth", "client auth": "clientAuth"}
+
+
+def development() -> None:
+    play(*commands("One node"))
+    inside = "kubectl -n dev exec broker-1 -- flotilla"
+    sh(f"{inside} produce orders hello --bootstrap broker.dev.svc:9092")
+
+    sh("""helm -n dev upgrade flotilla docs/deploy/chart --reuse-values --wait \\
+        --set-json 'settings.log\\.retention\\.ms=1209600000'""")
+    report.check("an upgrade applies a setting", "1209600000" in sh(f"{inside} cluster config --json"))
+    report.check("the node keeps its record", sh(f"{inside} consume orders --from-beginning") == "hello\n")
+    uninstall("dev")
+
+
+def define_resources() -> None:
+    if folder := os.environ.get("KUBERNETES_CRDS"):
+        sh(f"kubectl create -f '{folder}'")
+        return
+
+    report.skip("KUBERNETES_CRDS is not set, so Kubernetes accepts any Certificate and PodMonitor")
+    anything = {"openAPIV3Schema": {"type": "object", "x-kubernetes-preserve-unknown-fields": True}}
+    for kind, group in ("Certificate", "cert-manager.io"), ("PodMonitor", "monitoring.coreos.com"):
+        plural = f"{kind.lower()}s"
+        definition = {
+            "apiVersion": "apiextensions.k8s.io/v1",
+            "kind": "CustomResourceDefinition",
+            "metadata": {"name": f"{plural}.{group}"},
+            "spec": {
+                "group": group,
+                "scope": "Namespaced",
+                "names": {"kind": kind, "plural": plural},
+                "versions": [{"name": "v1", "served": True, "storage": True, "schema": anything}],
+            },
+        }
+        sh("kubectl create -f -", json.dumps(definition))
+
+
+def issue(namespace: str, name: str, request: Json) -> None:
+    """Fulfils a Certificate with the CA in the folder of the namespace's name."""
+    names = [f"DNS:{host}" for host in request["dnsNames"]] + [f"IP:{host}" for host in request["ipAddresses"]]
+    usages = [USAGES[usage] for usage in request["usages"] if usage in USAGES]
+
+    sh(f"""cd {namespace}
+        openssl req -x509 -CA ca.pem -CAkey ca.key -newkey ec -pkeyopt ec_paramgen_curve:P-256 -noenc -days 365 \\
+            -subj /CN={request["commonName"]} -addext basicConstraints=CA:FALSE -keyout {name}.key -out {name}.pem \\
+            -addext subjectAltName={",".join(names)} -addext extendedKeyUsage={",".join(usages)}
+        kubectl -n {namespace} create secret generic {request["secretName"]} --type=kubernetes.io/tls \\
+            --from-file=ca.crt=ca.pem --from-file=tls.crt={name}.pem --from-file=tls.key={name}.key""")
+
+
+def get(namespace: str, pod: Json, endpoint: Json, path: str) -> str:
+    """Sends a request as the endpoint of a PodMonitor specifies."""
+    source = endpoint["tlsConfig"]["ca"]["secret"]
+    authority = objects("secrets", namespace)[source["name"]]["data"][source["key"]]
+    tls = ssl.create_default_context(cadata=base64.b64decode(authority).decode())
+
+    ports = {port["name"]: port["containerPort"] for port in pod["spec"]["containers"][0]["ports"]}
+    address = pod["status"]["podIP"], ports[endpoint["port"]]
+    connection = HTTPConnection(*address)
+    plain = socket.create_connection(address, timeout=30)
+    connection.sock = tls.wrap_socket(plain, server_hostname=endpoint["tlsConfig"]["serverName"])
+
+    connection.request("GET", path)
+    return connection.getresponse().read().decode()
+
+
+def check_monitors(namespace: str, count: int) -> None:
+    jobs = []
+    for role, monitor in objects("podmonitors", namespace).items():
+        (endpoint,) = monitor["spec"]["podMetricsEndpoints"]
+        pods = list(objects(f"pods -l app={monitor['spec']['selector']['matchLabels']['app']}", namespace).values())
+        scraped = sum("\nflotilla_" in get(namespace, pod, endpoint, "/metrics") for pod in pods)
+        report.check(f"each {role} can be scraped", scraped == count, scraped)
+        jobs += [rule["replacement"] for rule in endpoint["relabelings"] if rule["targetLabel"] == "job"]
+
+        if role == "manager":
+            answer = get(namespace, pods[0], endpoint, "/v1/data/topics/orders")
+            report.check("the console reaches the brokers", '"partitions"' in answer, answer[:100])
+
+    report.check("both roles form one job for the alerts", jobs == [f"flotilla-{namespace}"] * 2, jobs)
+
+
+def with_options(mode: str, count: int) -> None:
+    """The mode is also the name of the namespace."""
+    store = s3_mock.MockS3(0, host=ADDRESS)
+    url = f"http://{ADDRESS}:{store.server_port}/{s3_mock.NAME}/{mode}?region={s3_mock.REGION}"
+    keys = f"[default]\naws_access_key_id = {s3_mock.KEY}\naws_secret_access_key = {s3_mock.SECRET}\n"
+    Path("keys").write_text(keys)
+    sh(f"""flotilla certs init --dir {mode}
+        kubectl create namespace {mode}
+        kubectl -n {mode} create secret generic bucket --from-file=keys
+        kubectl -n {mode} create secret generic token --from-literal=admin-token=$(openssl rand -hex 32)""")
+
+    values = {
+        "mode": mode,
+        "readinessDelaySeconds": 0,
+        "settings": {"backup-interval": 1},
+        "zones": {"racks": True, "featureGate": True},
+        "tls": {"certManager": {"issuerRef": {"name": "ca"}}},
+        "outside": {"serviceType": "NodePort", "addresses": [f"{ADDRESS}:{30001 + index}" for index in range(count)]},
+        "bucket": {"url": url, "keysSecret": "bucket"},
+        "podMonitor": {"enabled": True},
+    }
+    sh(f"helm -n {mode} install flotilla docs/deploy/chart -f values.yaml -f -", json.dumps(values))
+    for name, certificate in objects("certificates", mode).items():
+        issue(mode, name, certificate["spec"])
+    wait_until_ready("--all", count, mode)
+
+    # This process cannot resolve the names of services, so only the outside addresses work.
+    client = f"--bootstrap {ADDRESS}:30001 --certs {mode}"
+    sh(f"flotilla topic create orders --partitions 3 {client}; flotilla produce orders outside {client}")
+    records = sh(f"flotilla consume orders --from-beginning {client}")
+    report.check(f"{mode}: an outside client writes and reads", records == "outside\n")
+    wait_for(f"flotilla backup list --bucket '{url}' --bucket-keys keys | grep orders")
+
+    manager = "broker-1" if mode == "single" else "manager-101"
+    cluster = f"kubectl -n {mode} exec {manager} -- flotilla cluster"
+    wait_for(f"{cluster} status --certs /certs | grep 'The cluster is healthy'")
+    brokers = play(f"{cluster} brokers --certs /certs")
+    report.check("each broker has its zone as its rack", brokers.count("north") == count)
+
+    check_monitors(mode, count)
+    if mode == "cluster":
+        check_own_keys(mode, folder=mode)
+    uninstall(mode)
+
+
+def options() -> None:
+    define_resources()
+    wait_for("kubectl get certificates,podmonitors -o json")
+    sh("kubectl label node one topology.kubernetes.io/zone=north")
+
+    with_options("single", 1)
+    with_options("cluster", 3)
