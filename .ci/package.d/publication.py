@@ -99,6 +99,13 @@ def refusals(stage: Stage) -> None:
 
 
 def releases(stage: Stage) -> None:
+    set_version(CANDIDATE)
+    done = as_user(f"checkout/docs/deploy/publish v{CANDIDATE} packages oci:{HOME}/layout")
+    report.require("the destination can be a directory", done.returncode == 0, done.stderr[-300:])
+    index = json.loads((HOME / "layout/index.json").read_text())
+    names = {entry.get("annotations", {}).get("org.opencontainers.image.ref.name") for entry in index["manifests"]}
+    report.check("the directory has both images", names >= {CANDIDATE, f"{CANDIDATE}-dev"}, names)
+
     expected = set()
 
     for version, new_tags in (CANDIDATE, [CANDIDATE]), (RELEASE, [RELEASE, "latest"]):
