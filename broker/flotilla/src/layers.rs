@@ -17,6 +17,7 @@ use flotilla_ops::memory::Memory;
 use flotilla_ops::{input, note};
 use manager::admin::configs::parse_value;
 use manager::admin::kafka_keys;
+use manager_metadata::configs::cluster::defaults::batch_limit_warning;
 use manager_metadata::configs::deleting::can_delete_records;
 use manager_metadata::configs::{ClusterConfigs, ConfigChange, ConfigDef, cluster};
 use serde_json::{Map, Value, json};
@@ -300,6 +301,9 @@ impl Layers {
         let values = self.cluster_configs.iter().map(|(name, (value, _))| (name.to_string(), value.clone()));
         let values: Vec<_> = values.collect();
         say_in_words(&values);
+        for warning in values.iter().filter_map(|(name, value)| batch_limit_warning(name, value)) {
+            note!("Warning: {warning}.");
+        }
 
         let changes: Vec<_> = values.iter().map(|(name, value)| ConfigChange::set(name, value)).collect();
         let configs = ClusterConfigs::default().altered(None, &changes).unwrap_or_default();
