@@ -200,7 +200,7 @@ async fn report(handle: NodeHandle, session: Arc<Session>, announcer: Announcer,
     let mut changes = handle.changes();
     let mut news = News::since(session.view());
     let mut drawn = session.view().prompt();
-    while changes.changed().await.is_ok() {
+    loop {
         let view = session.view();
         let prompt = view.prompt();
         let sentences = news.read(Instant::now(), view);
@@ -210,6 +210,10 @@ async fn report(handle: NodeHandle, session: Arc<Session>, announcer: Announcer,
         if prompt != drawn {
             redraw();
             drawn = prompt;
+        }
+
+        if changes.changed().await.is_err() {
+            return;
         }
     }
 }

@@ -136,6 +136,15 @@ pub enum CommandError {
         /// The command with its arguments.
         usage: &'static str,
     },
+    /// The command has more words than its accounts and its amount need.
+    #[error(
+        "a name or an amount cannot contain spaces, because spaces separate the words of a command: write Mary_Ann \
+         or 1,000. Usage: {usage}"
+    )]
+    Spaces {
+        /// The command with its arguments.
+        usage: &'static str,
+    },
     /// An account name is invalid.
     #[error(transparent)]
     Account(#[from] AccountNameError),
@@ -176,11 +185,15 @@ impl FromStr for Command {
         if line.len() > MAX_LINE_BYTES {
             return Err(CommandError::TooLong);
         }
-        let words: Vec<&str> = content(line).split_whitespace().collect();
+        let words = without_fillers(content(line).split_whitespace().collect());
         let Some((&first, rest)) = words.split_first() else {
             return Err(CommandError::Empty);
         };
         let form = |usage| Err(CommandError::Form { usage });
+        let form_with_names = |usage, expected: usize| {
+            let values = rest.iter().filter(|word| !word.starts_with("--"));
+            if values.count() > expected { Err(CommandError::Spaces { usage }) } else { form(usage) }
+        };
         // Only account names are case-sensitive.
         let is = |word: &str, keyword| word.eq_ignore_ascii_case(keyword);
         Ok(match (first.to_ascii_lowercase().as_str(), rest) {
@@ -190,21 +203,21 @@ impl FromStr for Command {
             ("deposit", [account, amount, flag] | [flag, account, amount]) if is(flag, "--new") => {
                 Command::Open(account.parse()?, amount.parse()?)
             }
-            ("deposit", _) => return form("deposit ACCOUNT AMOUNT"),
+            ("deposit", _) => return form_with_names("deposit ACCOUNT AMOUNT", 2),
             ("withdraw" | "withdrawal", [account, amount]) => {
                 Command::Operate(Operation::Withdraw { account: account.parse()?, amount: amount.parse()? })
             }
-            ("withdraw" | "withdrawal", _) => return form("withdraw ACCOUNT AMOUNT"),
+            ("withdraw" | "withdrawal", _) => return form_with_names("withdraw ACCOUNT AMOUNT", 2),
             ("transfer", [from, to, amount]) => {
                 let (from, to, amount) = (from.parse()?, to.parse()?, amount.parse::<Cents>()?);
                 Command::Operate(Operation::Transfer { from, to, amount })
             }
-            ("transfer", _) => return form("transfer FROM TO AMOUNT"),
+            ("transfer", _) => return form_with_names("transfer FROM TO AMOUNT", 3),
             ("balance", [account]) => Command::Balance(account.parse()?),
             ("balance", [account, flag] | [flag, account]) if is(flag, "--local") => {
                 Command::LocalBalance(account.parse()?)
             }
-            ("balance", _) => return form("balance ACCOUNT [--local]"),
+            ("balance", _) => return form_with_names("balance ACCOUNT [--local]", 1),
             ("history", []) => Command::History { account: None, last: DEFAULT_HISTORY },
             ("history", [word]) if is_number(word) => Command::HistoryOfNumber(word.parse()?),
             ("history", [account]) => {
@@ -219,7 +232,9 @@ impl FromStr for Command {
             ("history", [account, last]) => {
                 Command::History { account: Some(account.parse()?), last: number(last)? }
             }
-            ("history", _) => return form("history [ACCOUNT] [N], or history [ACCOUNT] --last N"),
+            ("history", _) => {
+                return form_with_names("history [ACCOUNT] [N], or history [ACCOUNT] --last N", 2);
+            }
             ("retry", []) => Command::Retry(None),
             ("retry", [ticket]) => Command::Retry(Some(Ticket::new(number(ticket)?.into()))),
             ("retry", _) => return form("retry [N]"),
@@ -297,6 +312,23 @@ impl fmt::Display for Failure {
         atm.map_or(Ok(()), |atm| write!(f, " {atm}"))?;
         if let Failure::Cut(_, Direction::Outgoing) = self { f.write_str(" one-way") } else { Ok(()) }
     }
+}
+
+/// Shortens a phrase such as `transfer alice to bob 20`. An account may be named `to` or `inquiry`, so a word is a
+/// filler only where the command has no place for another name.
+fn without_fillers(words: Vec<&str>) -> Vec<&str> {
+    let folded: Vec<String> = words.iter().map(|word| word.to_ascii_lowercase()).collect();
+    let folded: Vec<&str> = folded.iter().map(String::as_str).collect();
+
+    let kept: &[usize] = match folded[..] {
+        ["transfer", _, "to", _, _] => &[0, 1, 3, 4],
+        ["transfer", "from", _, "to", _, _] => &[0, 2, 4, 5],
+        ["transfer", _, "from", _, "to", _] => &[0, 3, 5, 1],
+        ["balance", "inquiry" | "enquiry", account] if account != "--local" => &[0, 2],
+        ["balance", "inquiry" | "enquiry", _, _] => &[0, 2, 3],
+        _ => return words,
+    };
+    kept.iter().map(|&position| words[position]).collect()
 }
 
 /// The commands in a line of input, which `;` separates. A blank line or a comment has none.
@@ -382,6 +414,34 @@ mod tests {
         assert_eq!(read("replace 3"), Ok(Command::Replace(3)));
         assert_eq!(read("help"), Ok(Command::Help));
         assert_eq!(read("quit"), Ok(Command::Quit));
+    }
+
+    #[test]
+    fn a_phrase_means_the_same_as_the_short_command() {
+        for (phrase, short) in [
+            ("transfer alice to Bob 20", "transfer alice Bob 20"),
+            ("Transfer FROM alice TO bob 20", "transfer alice bob 20"),
+            ("transfer 20 from 7 to 8", "transfer 7 8 20"),
+            ("transfer to to from 20", "transfer to from 20"),
+            ("Balance Inquiry Alice", "balance Alice"),
+            ("balance inquiry alice --local", "balance alice --local"),
+        ] {
+            assert_eq!(read(phrase), Ok(read(short).unwrap()), "{phrase}");
+        }
+        assert_eq!(read("balance inquiry"), Ok(Command::Balance(name("inquiry"))));
+        assert_eq!(read("balance inquiry --local"), Ok(Command::LocalBalance(name("inquiry"))));
+    }
+
+    #[test]
+    fn a_name_with_spaces_is_refused_with_the_reason() {
+        for line in [
+            "deposit \"Mary Ann\" 30",
+            "withdraw Mary Ann 30",
+            "transfer Mary Ann to bob 1",
+            "balance Mary Ann",
+        ] {
+            assert!(matches!(read(line), Err(CommandError::Spaces { .. })), "{line}");
+        }
     }
 
     #[test]

@@ -49,3 +49,4 @@ pub mod session;
 pub mod timeout;
 pub mod unsettled;
 pub mod view;
+pub mod warnings;

@@ -259,9 +259,14 @@ fn exec(config: &Config, line: &str) -> anyhow::Result<ExitCode> {
 }
 
 fn run(config: Config) -> anyhow::Result<ExitCode> {
-    // At a terminal, log only warnings, because the log shares the screen with the prompt.
-    let level = if std::io::stdin().is_terminal() { LevelFilter::WARN } else { LevelFilter::INFO };
-    process::log_through(|| LogLines, level);
+    if !std::io::stdin().is_terminal() {
+        process::log_through(|| LogLines, LevelFilter::INFO);
+    } else if std::io::stderr().is_terminal() && std::env::var_os("RUST_LOG").is_none() {
+        atm_cli::warnings::log_beside_prompt();
+    } else {
+        process::log_through(|| LogLines, LevelFilter::WARN);
+    }
+
     let runtime = runtime()?;
     let ending = runtime.block_on(atm::run(config));
     runtime.shutdown_timeout(Duration::from_secs(1));

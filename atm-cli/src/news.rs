@@ -17,7 +17,8 @@ pub struct News {
 impl News {
     /// Begins with this view.
     pub fn since(view: View) -> Self {
-        Self { leader: leader(&view), seen: view, lost_at: None }
+        // Missing data is news even if the ATM has noticed the loss before this view.
+        Self { leader: leader(&view), seen: View { has_new_disk: false, ..view }, lost_at: None }
     }
 
     /// The sentences about what has changed. Empty if nothing worth a sentence has.
@@ -32,8 +33,7 @@ impl News {
             sentences.push(format!("ATM {atm} is connected."));
         }
         if !before.has_new_disk && view.has_new_disk {
-            let id = view.id;
-            sentences.push(format!("This ATM has lost its data. Type \"replace {id}\" at another ATM."));
+            sentences.push(format!("This ATM {}.", missing_data(view.id)));
         }
         if before.majority && !view.majority {
             sentences.push("This ATM sees no majority, so it cannot move money or show balances.".to_owned());
@@ -59,6 +59,14 @@ impl News {
         }
         sentences.join(" ")
     }
+}
+
+/// Continues the words "this ATM". The default data directory is relative, so a wrong folder is the likeliest cause.
+pub(crate) fn missing_data(id: u64) -> String {
+    format!(
+        "does not find its data. Did it start in the wrong folder? Then quit, and start it in the same folder and \
+         with the same --data as before. Only if the data is lost, type replace {id} at another ATM"
+    )
 }
 
 fn leader(view: &View) -> Option<(u64, u64)> {

@@ -14,9 +14,10 @@ use reedline::{
 };
 use rustix::termios::{InputModes, LocalModes, OptionalActions, Termios, tcgetattr, tcsetattr};
 
-use crate::command::{CommandError, MAX_LINE_BYTES};
+use crate::command::{Command, CommandError, MAX_LINE_BYTES, commands_in};
 use crate::console::Typing;
 use crate::session::Session;
+use crate::warnings;
 
 /// Whether the prompt has colours.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -38,6 +39,11 @@ impl Colors {
 
 /// Prints the log of this process while there is a prompt.
 static LOG: OnceLock<Announcer> = OnceLock::new();
+
+/// Whether a prompt shares the screen with the log.
+pub(crate) fn has_started() -> bool {
+    LOG.get().is_some()
+}
 
 /// Standard error, for the log. Each write must be whole lines. If there is a prompt, they appear above it.
 #[derive(Clone, Copy, Debug)]
@@ -128,6 +134,13 @@ impl Editor {
                     return;
                 }
             };
+
+            if commands_in(&line).any(|command| command.parse() == Ok(Command::Status)) {
+                for warning in warnings::take() {
+                    self.announcer.say(warning);
+                }
+            }
+
             let line = if line.len() > MAX_LINE_BYTES { Err(CommandError::TooLong) } else { Ok(line) };
             let blank = line.as_ref().is_ok_and(|line| line.trim().is_empty());
             if !blank && !typing.pass(line) {

@@ -64,9 +64,8 @@ impl Session {
     pub async fn execute(&self, command: Command, timeout: Timeout) -> Reply {
         let timeout = timeout.duration();
         if command.needs_the_bank() && self.view().has_new_disk {
-            let id = self.bank.node().id();
-            let what = format_args!("refused: this ATM has lost its data; type replace {id} at another ATM");
-            return Reply::refused(RefusedBy::Atm, what);
+            let advice = crate::news::missing_data(self.view().id);
+            return Reply::refused(RefusedBy::Atm, format_args!("refused: this ATM {advice}"));
         }
         if let Some((twin, confirmed)) = self.twin(&command) {
             let what = format_args!(
@@ -305,7 +304,7 @@ fn history_of_number(bank: &Bank, word: &AccountName) -> Result<HistoryPage, Com
 fn why_outdated(view: &View, age: Option<Duration>) -> Option<&'static str> {
     match age {
         _ if view.replica.as_ref().is_some_and(|replica| replica.stopped) => Some("its replica has stopped"),
-        _ if view.has_new_disk => Some("it has lost its data"),
+        _ if view.has_new_disk => Some("it does not find its data"),
         None => Some("it has not caught up since it started"),
         Some(age) => (age > RECENT).then_some("it has lost contact with the majority"),
     }

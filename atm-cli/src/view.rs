@@ -85,7 +85,7 @@ impl View {
             _ if self.replica.as_ref().is_some_and(|replica| replica.stopped) => {
                 "out of order: see its log".to_owned()
             }
-            _ if self.has_new_disk => format!("{seen}, has lost its data"),
+            _ if self.has_new_disk => format!("{seen}, data not found"),
             _ if !self.waiting_for.is_empty() => format!("{seen}, waiting for {}", list(&self.waiting_for)),
             _ if !self.majority => format!("{seen}, no majority"),
             None => format!("{seen}, no leader yet"),
@@ -169,7 +169,7 @@ pub(crate) mod tests {
         status.memberships.insert(GroupId::ROOT, voters.into());
         assert!(!View::of(replica(3, 1), &founders, &status).has_new_disk);
         let prompt = View::of(replica(3, 2), &founders, &status).prompt();
-        assert_eq!(prompt, "atm 3 (sees 2 of 3, has lost its data)");
+        assert_eq!(prompt, "atm 3 (sees 2 of 3, data not found)");
     }
 
     #[test]

@@ -138,7 +138,7 @@ def _type_ahead(bank, report):
     keyboard, terminal = os.openpty()
     termios.tcsetwinsize(terminal, (50, 200))
     modes = termios.tcgetattr(terminal)
-    command = [*map(str, bank.flags[3]), "--timeout", "1s"]
+    command = ["env", "RUST_LOG=warn", *map(str, bank.flags[3]), "--timeout", "1s"]
     atm = subprocess.Popen(command, stdin=terminal, stdout=terminal, stderr=terminal, start_new_session=True)
     screen = bytearray()
 
