@@ -22,6 +22,7 @@ mod tokens;
 mod topics;
 mod transactions;
 mod users;
+mod work;
 
 pub(super) use acl::pattern;
 pub use acl::{AclCommand, RightArgs};
@@ -34,7 +35,7 @@ pub(crate) use dev::DEFAULT_HTTP;
 pub use dev::{ClusterArgs, DevArgs, DevCommand, DevNodeArgs};
 pub use groups::{GroupCommand, RedriveArgs, RedriveOptions, ResetArgs};
 pub use links::{LinkArgs, LinkCommand, SaslMechanism, SourceArgs, TopicPatterns};
-pub use queues::{CreateQueueArgs, JobQueueCommand, WorkArgs};
+pub use queues::{CreateQueueArgs, JobQueueCommand};
 pub use quotas::{QuotaCommand, WhoseArgs};
 pub use records::{ConsumeArgs, ProduceArgs};
 pub use schemas::SchemaArgs;
@@ -43,6 +44,7 @@ pub use tokens::TokenArgs;
 pub use topics::{TopicCommand, TrimArgs};
 pub use transactions::TransactionCommand;
 pub use users::UserCommand;
+pub use work::WorkArgs;
 
 /// A Kafka-protocol broker in which every partition is a Raft group.
 #[derive(Debug, Parser)]
