@@ -221,7 +221,15 @@ groups:
         for: 5m
         labels: { severity: warning }
         annotations:
-          summary: "A job of {{ $labels.topic }} has waited {{ $value | humanizeDuration }} for a worker of the share group {{ $labels.group }}. Start or add workers."
+          summary: "A job of {{ $labels.topic }} has waited {{ $value | humanizeDuration }} for a worker of the share group {{ $labels.group }}. Start or add workers, or resume the queue if it is paused."
+
+      # Retries free the limit for a moment, which must not restart the wait.
+      - alert: FlotillaJobsHeldBack
+        expr: max_over_time(flotilla_share_held_back_records[2m]) > 0
+        for: 5m
+        labels: { severity: warning }
+        annotations:
+          summary: "{{ $value | humanize }} jobs on {{ $labels.instance }} wait behind the limit on delayed jobs, even if they are due. `flotilla cluster status` lists the groups. Raise `share.partition.max.delayed.records`, fix failing workers, or use a separate queue for jobs that are scheduled far ahead."
 
       - alert: FlotillaJobsFailed
         expr: max by (job, group, topic) (flotilla_share_group_awaiting_redrive_records) > 0

@@ -158,6 +158,8 @@ invariants! {
     X36 = "the payloads on slow links are at most 1.5 times the useful bytes",
     /// It waits for the buffer and for a few frames.
     X37 = "a small record does not wait for the backlog of other groups",
+    /// From the moment at which its leader knows of the pause.
+    X38 = "a paused share group delivers no record",
 }
 
 impl fmt::Display for Invariant {

@@ -45,6 +45,7 @@ impl Findings {
         ));
         findings.problems.extend(registry.overdue.problems());
         findings.problems.extend(cleaner.problems());
+        findings.problems.extend(backend.shares.setbacks.problems());
         findings.notices.extend(certificates.notices);
         findings.notices.extend(backend.address_notice.borrow().clone());
         findings.notices.extend(registry.stalls.notice(&metadata));

@@ -57,6 +57,12 @@ pub fn total(partitions: impl IntoIterator<Item = ShareProgress>) -> ShareProgre
         next_due_ms: sum.next_due_ms.into_iter().chain(it.next_due_ms).min(),
         is_at_delay_bound: sum.is_at_delay_bound || it.is_at_delay_bound,
         oldest_waiting_ms: sum.oldest_waiting_ms.max(it.oldest_waiting_ms),
+        held_back: sum.held_back.saturating_add(it.held_back),
+        is_stalled: sum.is_stalled || it.is_stalled,
+        is_paused: sum.is_paused || it.is_paused,
+        dropped: sum.dropped.saturating_add(it.dropped),
+        last_dropped_ms: sum.last_dropped_ms.max(it.last_dropped_ms),
+        clock_ms: None,
     })
 }
 

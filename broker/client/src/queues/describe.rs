@@ -1,5 +1,6 @@
 //! Finds queues, and reads their settings and their numbers of jobs.
 
+use std::collections::BTreeMap;
 use std::time::Duration;
 
 use broker_core::protocol::ConfigResource;
@@ -44,6 +45,9 @@ pub struct QueueSettings {
     /// 0 if there is no limit.
     pub max_fetch: u64,
     pub dead_letter_topic: Option<String>,
+    pub paused: bool,
+    /// The limit on delayed jobs in each partition.
+    pub max_delayed: u64,
 }
 
 impl Client {
@@ -87,16 +91,24 @@ impl Client {
             max_backoff_ms: setting("share.retry.backoff.max.ms"),
             max_fetch: setting("share.fetch.max.records"),
             dead_letter_topic: (!letters.is_empty()).then(|| letters.to_owned()),
+            paused: value(&group, "share.delivery.paused") == "true",
+            max_delayed: setting("share.partition.max.delayed.records"),
         };
 
-        let progress = match self.group_offsets(name, GroupType::Share).await? {
-            GroupOffsets::Shared(all) => {
-                let own = all.into_iter().filter(|((topic, _), _)| topic == name);
-                own.map(|(_, progress)| progress).collect::<Option<Vec<_>>>().map(total)
-            }
-            GroupOffsets::Committed(_) => None,
-        };
+        let progress = self.queue_progress(name).await?.into_values().collect::<Option<Vec<_>>>().map(total);
         Ok(Queue { settings, progress, workers: view.members.len() })
+    }
+
+    /// The jobs of each partition. `None` where the leader has not answered.
+    pub(super) async fn queue_progress(
+        &self,
+        name: &str,
+    ) -> Result<BTreeMap<i32, Option<ShareProgress>>, Error> {
+        let GroupOffsets::Shared(all) = self.group_offsets(name, GroupType::Share).await? else {
+            return Ok(BTreeMap::new());
+        };
+        let own = all.into_iter().filter(|((topic, _), _)| topic == name);
+        Ok(own.map(|((_, partition), progress)| (partition, progress)).collect())
     }
 
     /// The group of a queue. It needs only the rights of a worker.

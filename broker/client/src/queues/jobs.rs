@@ -1,16 +1,17 @@
-//! Lists the unfinished jobs of a share group, and cancels one. The leaders know the states, and the topic has the contents.
+//! Lists the unfinished jobs of a share group, and cancels them. The leaders know the states, and the topic has the contents.
 
 use std::fmt;
 use std::str::FromStr;
 use std::time::Duration;
 
-use broker_core::protocol::tags::JOBS_TAG;
+use broker_core::protocol::tags::{JOBS_TAG, PURGE_TAG};
 use broker_core::record::{Content, Isolation};
 use broker_core::service::share::{CANCEL_TYPE, JobRange, JobState, NO_SESSION, Remarks, UnfinishedJobs};
 use bytes::Bytes;
 use kafka_protocol::ResponseError;
-use kafka_protocol::messages::ShareFetchRequest;
+use kafka_protocol::messages::share_acknowledge_request::{AcknowledgePartition, AcknowledgeTopic};
 use kafka_protocol::messages::share_fetch_request::{FetchPartition, FetchTopic};
+use kafka_protocol::messages::{ShareAcknowledgeRequest, ShareFetchRequest};
 use serde::Serialize;
 use tokio::time::Instant;
 use uuid::Uuid;
@@ -187,6 +188,61 @@ impl Topic {
                 Err(QueueError::Conflict(error.to_string()))
             }
             Err(error) => Err(error.into()),
+        }
+    }
+
+    /// Cancels all jobs that wait for a worker or for their time. Running jobs continue, and no record is deleted.
+    /// Returns the number of cancelled jobs, which is too low if a leader's response was lost.
+    ///
+    /// # Errors
+    /// [`QueueError::Unknown`] if only some partitions were purged.
+    pub async fn purge_jobs(&self, group: &str) -> Result<u64, QueueError> {
+        let topic_id = self.id_for(group).await?;
+        let mut total = 0u64;
+
+        for partition in self.partitions() {
+            match self.clone().purge_partition(group, topic_id, partition).await {
+                Ok(jobs) => total = total.saturating_add(jobs),
+                Err(error) if total == 0 => return Err(error),
+                Err(error) => {
+                    let why =
+                        format!("the purge stopped at partition {partition}, after {total} of the jobs");
+                    return Err(QueueError::Unknown(format!("{why}: {error}")));
+                }
+            }
+        }
+        Ok(total)
+    }
+
+    async fn purge_partition(
+        mut self,
+        group: &str,
+        topic_id: Uuid,
+        partition: i32,
+    ) -> Result<u64, QueueError> {
+        let partitions = vec![AcknowledgePartition::default().with_partition_index(partition)];
+        let request = ShareAcknowledgeRequest::default()
+            .with_group_id(Some(text(group).into()))
+            .with_member_id(Some(text("operator")))
+            .with_share_session_epoch(NO_SESSION)
+            .with_topics(vec![
+                AcknowledgeTopic::default().with_topic_id(topic_id).with_partitions(partitions),
+            ])
+            .with_unknown_tagged_field(PURGE_TAG, Bytes::new());
+
+        let mut failing = None;
+        loop {
+            let leader =
+                self.by_leader([(partition, ())]).into_keys().map(|leader| (leader, request.clone()));
+            for response in self.exchange(&leader.collect::<Vec<_>>()).await {
+                if is_answered(response.error_code, response.error_message.as_deref())? {
+                    let jobs =
+                        response.unknown_tagged_fields.get(&PURGE_TAG).and_then(|it| it[..].try_into().ok());
+                    let why = "the partition's leader cannot purge jobs: upgrade all brokers";
+                    return jobs.map(u64::from_be_bytes).ok_or_else(|| QueueError::Conflict(why.to_owned()));
+                }
+            }
+            self.find_leader(&mut failing, partition, true).await?;
         }
     }
 

@@ -3,7 +3,9 @@
 //!
 //! - `create`, `delete`: each step can be repeated, so a second attempt completes an interrupted one.
 //! - `describe`: the settings and the numbers of jobs.
-//! - `jobs`: lists and cancels the unfinished jobs of any share group.
+//! - `jobs`: lists, cancels and purges the unfinished jobs of any share group.
+//! - `pause`: stops and resumes deliveries.
+//! - `outlook`: what a sender should know about a queue.
 //! - `dead_letters`: checks that a topic can take the dead letters of a group.
 
 mod create;
@@ -11,10 +13,13 @@ mod dead_letters;
 mod delete;
 mod describe;
 mod jobs;
+mod outlook;
+mod pause;
 
 pub use self::create::NewQueue;
 pub use self::describe::{Queue, QueueSettings};
 pub use self::jobs::{Job, JobId, JobList};
+pub use self::outlook::QueueOutlook;
 use crate::admin::ConfigEntry;
 use crate::error::Error;
 

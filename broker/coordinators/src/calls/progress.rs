@@ -1,11 +1,12 @@
-//! The encoding of [`ShareProgress`] between brokers: a list with the fields of feature level 9, and then one with the later
-//! fields. A broker of level 9 does not send the second list, and ignores it.
+//! The encoding of [`ShareProgress`] between brokers: a list with the fields of feature level 9, one with those of
+//! level 10, and one with those of level 12. An older broker does not send the later lists, and ignores them.
 
 use broker_core::service::share::ShareProgress;
 use serde::Serialize;
 
 type Counts = (Option<i64>, [u64; 6]);
 type Delays = (u64, Option<i64>, bool, u64);
+type Setbacks = (u64, bool, bool, u64, Option<i64>, Option<i64>);
 
 pub(super) fn encoded(all: &[Option<ShareProgress>]) -> impl Serialize {
     let counts = |it: ShareProgress| {
@@ -13,16 +14,26 @@ pub(super) fn encoded(all: &[Option<ShareProgress>]) -> impl Serialize {
     };
     let delays =
         |it: &ShareProgress| (it.delayed, it.next_due_ms, it.is_at_delay_bound, it.oldest_waiting_ms);
+    let setbacks = |it: &ShareProgress| {
+        (it.held_back, it.is_stalled, it.is_paused, it.dropped, it.last_dropped_ms, it.clock_ms)
+    };
+
+    let setbacks: Vec<Setbacks> = all.iter().flatten().map(setbacks).collect();
     let counts: Vec<Option<Counts>> = all.iter().map(|it| it.map(counts)).collect();
-    (counts, all.iter().flatten().map(delays).collect::<Vec<Delays>>())
+    (counts, all.iter().flatten().map(delays).collect::<Vec<Delays>>(), setbacks)
 }
 
 pub(super) fn decode(bytes: &[u8]) -> Option<Vec<Option<ShareProgress>>> {
     let (counts, rest): (Vec<Option<Counts>>, _) = postcard::take_from_bytes(bytes).ok()?;
-    let mut delays = postcard::from_bytes::<Vec<Delays>>(rest).unwrap_or_default().into_iter();
+    let (delays, rest) = postcard::take_from_bytes::<Vec<Delays>>(rest).unwrap_or_default();
+    let mut delays = delays.into_iter();
+    let mut setbacks = postcard::from_bytes::<Vec<Setbacks>>(rest).unwrap_or_default().into_iter();
+
     let progress = |counts: Option<Counts>| {
         let (start_offset, [lag, locked, retried, archived, dead_lettered, archiving]) = counts?;
         let (delayed, next_due_ms, is_at_delay_bound, oldest_waiting_ms) = delays.next().unwrap_or_default();
+        let (held_back, is_stalled, is_paused, dropped, last_dropped_ms, clock_ms) =
+            setbacks.next().unwrap_or_default();
         Some(ShareProgress {
             start_offset,
             lag,
@@ -35,6 +46,12 @@ pub(super) fn decode(bytes: &[u8]) -> Option<Vec<Option<ShareProgress>>> {
             next_due_ms,
             is_at_delay_bound,
             oldest_waiting_ms,
+            held_back,
+            is_stalled,
+            is_paused,
+            dropped,
+            last_dropped_ms,
+            clock_ms,
         })
     };
     Some(counts.into_iter().map(progress).collect())
@@ -51,7 +68,8 @@ mod tests {
         let new = ShareProgress { delayed: 4, next_due_ms: Some(5), oldest_waiting_ms: 6, ..old };
         let (level_9, delays) = ([2, 0, 1, 1, 2, 9, 2, 0, 0, 0, 3], [1, 4, 1, 10, 0, 6]);
         let bytes = postcard::to_allocvec(&encoded(&[None, Some(new)])).unwrap();
-        assert_eq!(bytes, [&level_9[..], &delays].concat());
+        assert_eq!(bytes, [&level_9[..], &delays, &[1, 0, 0, 0, 0, 0, 0]].concat());
+        assert_eq!(decode(&[&level_9[..], &delays].concat()), Some(vec![None, Some(new)]));
         assert_eq!(decode(&bytes), Some(vec![None, Some(new)]));
         assert_eq!(decode(&level_9), Some(vec![None, Some(old)]));
     }

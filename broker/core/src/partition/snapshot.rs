@@ -19,6 +19,7 @@ use super::share::deliveries::Deliveries;
 use super::transactions::open::Transactions;
 use crate::link::LinkState;
 use crate::record::Offset;
+use crate::share::DropsByGroup;
 
 /// The first byte of a snapshot is its format. Only the log chooses it, never the feature level, which replicas learn at different
 /// times. In this one, a list of tagged [`Section`]s follows the other fields. A new feature adds a tag, and no format.
@@ -68,7 +69,9 @@ pub(crate) struct Sections {
 impl Stored {
     pub(super) fn write(&self, out: &mut dyn io::Write) -> io::Result<()> {
         let written = match (&self.sections, &self.ages) {
-            (Sections { seals, base, transactions, deliveries, link: None, remote: None }, None) => {
+            (Sections { seals, base, transactions, deliveries, link: None, remote: None }, None)
+                if drops(deliveries).is_none() =>
+            {
                 self.write_for_level_9((seals, base, transactions, deliveries), out)
             }
             _ => self
@@ -152,6 +155,7 @@ impl Stored {
             tagged(link),
             tagged(remote),
             tagged(&remote.as_ref().and_then(Remote::timelines)),
+            tagged(&drops(deliveries)),
         ];
 
         sections.into_iter().flatten().collect()
@@ -171,6 +175,7 @@ impl Stored {
                 LinkState::TAG => *link = Some(decode(bytes)?),
                 Remote::TAG => *remote = Some(decode(bytes)?),
                 RowTimelines::TAG => *remote = Some(remote.take()?.with_timelines(decode(bytes)?)?),
+                DropsByGroup::TAG => deliveries.as_mut()?.ledger.restore_drops(decode(bytes)?)?,
                 _ => return None,
             }
         }
@@ -189,6 +194,10 @@ impl Stored {
             && fits(link, offsets)
             && fits(remote, offsets)
     }
+}
+
+fn drops(deliveries: &Option<Deliveries>) -> Option<DropsByGroup> {
+    Some(deliveries.as_ref()?.ledger.drops()).filter(|drops| !drops.is_empty())
 }
 
 fn fits(section: &Option<impl Section>, offsets: &Range<Offset>) -> bool {

@@ -42,3 +42,7 @@ pub const MERGED_LEASES_TAG: i32 = 10_009;
 /// In a ShareFetch of one partition without a session: an offset in 8 big-endian bytes. The response has the
 /// [`UnfinishedJobs`](crate::service::share::UnfinishedJobs) from that offset on, in JSON.
 pub const JOBS_TAG: i32 = 10_010;
+
+/// In a ShareAcknowledge without a session, empty. It asks to [purge](crate::service::share::SharePartition::purge) the
+/// request's only partition. The response has the number of cancelled records, in 8 big-endian bytes.
+pub const PURGE_TAG: i32 = 10_011;

@@ -31,7 +31,12 @@ impl ShareRuntime {
             let view = self.serving()?;
             let wanted = self.with(|leader, _| {
                 leader.start_at(group, view.log_start);
-                let ((offsets, room), policy) = leader.wanted(group, &view).zip(leader.policy(group))?;
+                let next = if limit.records == 0 {
+                    leader.readable(group, &view)
+                } else {
+                    leader.wanted(group, &view)
+                };
+                let ((offsets, room), policy) = next.zip(leader.policy(group))?;
                 let records = limit.records.min(room);
                 Some((offsets, records, policy.isolation, leader.returned(group, records)))
             });
@@ -185,6 +190,6 @@ fn size(read: &CommittedRead) -> usize {
     read.batches.iter().map(|it| it.len()).sum()
 }
 
-fn batches_of(read: &CommittedRead) -> impl Iterator<Item = Batch> {
+pub(super) fn batches_of(read: &CommittedRead) -> impl Iterator<Item = Batch> {
     read.batches.iter().cloned().flat_map(Batches::new).map_while(Result::ok)
 }

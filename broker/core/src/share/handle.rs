@@ -38,7 +38,7 @@ impl ShareRuntime {
         auto_offset_reset: AutoOffsetReset,
     ) -> Box<dyn SharePartition> {
         let of = Subscription { group, reset: start.reset };
-        self.lock().configure(group, policy);
+        self.configure(group, policy);
         Box::new(Handle { runtime: self.clone(), of, start: start.at, auto_offset_reset, policy })
     }
 }
@@ -144,6 +144,23 @@ impl SharePartition for Handle {
             wall_ms: host.wall_ms(),
             reads_committed: self.policy.isolation == Isolation::ReadCommitted,
         })
+    }
+
+    async fn purge(&self) -> Result<u64, ShareError> {
+        self.begin().await?;
+        let view = self.runtime.serving()?;
+        let mut records = 0;
+
+        // The second round finds the records whose delay or release was being committed during the first.
+        for _ in 0..2 {
+            let number = self.runtime.with(|leader, _| {
+                leader.start_at(self.of.group, view.log_start);
+                records += leader.purge(self.of.group, view.end(self.policy.isolation));
+                leader.issued()
+            });
+            self.runtime.commit_of(number).await?;
+        }
+        Ok(records)
     }
 
     async fn cancel(&self, offset: Offset) -> Result<(), ShareError> {

@@ -32,8 +32,8 @@ pub enum Work {
     DeadLetters(u64),
 }
 
-/// Why a group has given up records without a dead letter.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+/// Why a group has given up records without a dead letter. It is stored, so never reorder the variants.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub enum Dropped {
     /// They were rejected or ran out of deliveries, and the group has no dead-letter topic.
     Archived,

@@ -177,6 +177,11 @@ impl ShareLeader {
 
     /// The offsets among which a group's next records are, and how many it may lock. `None` if it can acquire nothing now.
     pub fn wanted(&self, group: u64, view: &PartitionView) -> Option<(Range<Offset>, u64)> {
+        self.readable(group, view).filter(|_| !self.groups[&group].queue.policy.local.is_paused)
+    }
+
+    /// Like [`wanted`](Self::wanted), but also for a paused group, whose scheduled records must still be counted.
+    pub(super) fn readable(&self, group: u64, view: &PartitionView) -> Option<(Range<Offset>, u64)> {
         let queue = &self.groups.get(&group).filter(|group| group.begun <= self.committed)?.queue;
         let offsets = queue.first_available().max(view.log_start)..queue.end(view, self.is_in_doubt);
         (!offsets.is_empty() && queue.room() > 0).then(|| (offsets, queue.room()))
@@ -239,6 +244,11 @@ impl ShareLeader {
         self.begun(of).ok_or(ShareError::NotSubscribed)?;
         self.change(of.group, |queue| queue.cancel(offset)).ok_or(ShareError::NotSubscribed)??;
         Ok(self.issued())
+    }
+
+    /// Cancels all records before `end` that wait for a worker or for their time. Returns their number.
+    pub(super) fn purge(&mut self, group: u64, end: Offset) -> u64 {
+        self.change(group, |queue| queue.purge(end)).unwrap_or(0)
     }
 
     /// How many locks of each group have expired since the last call.
@@ -320,6 +330,24 @@ impl ShareLeader {
         (!changes.is_empty()).then_some(Settle { epoch: self.epoch, changes })
     }
 
+    /// The command to replicate in place of `settle`, if that drops records which the ledger should count.
+    pub(super) fn with_drop_times(&self, settle: &Settle, wall_ms: i64) -> Option<Settle> {
+        let mut dated = None;
+        let mut seen = BTreeSet::new();
+
+        for (position, Change { of, transition }) in settle.changes.iter().enumerate() {
+            if let Transition::Records(_, outcome) = transition
+                && let Some(why) = outcome.dropped()
+                && self.policy(of.group).is_some_and(|policy| policy.local.counts_drops)
+                && seen.insert((*of, why))
+            {
+                let change = Change { of: *of, transition: Transition::Dropping(why, wall_ms) };
+                dated.get_or_insert_with(|| settle.clone()).changes.insert(position + seen.len() - 1, change);
+            }
+        }
+        dated
+    }
+
     /// Takes note that the command from [`next_settle`](Self::next_settle) is applied in this epoch.
     pub fn settled(&mut self, settle: &Settle) {
         for Change { of, transition } in self.changes.drain(..settle.changes.len()) {
@@ -366,7 +394,7 @@ impl ShareLeader {
         }
     }
 
-    fn change<T>(&mut self, number: u64, change: impl FnOnce(&mut Queue) -> T) -> Option<T> {
+    pub(super) fn change<T>(&mut self, number: u64, change: impl FnOnce(&mut Queue) -> T) -> Option<T> {
         let known = self.issued();
         let group = self.groups.get_mut(&number)?;
         let result = change(&mut group.queue);

@@ -6,6 +6,7 @@ use std::ops::Range;
 use rangemap::RangeMap;
 use serde::{Deserialize, Serialize};
 
+use super::host::Dropped;
 use super::settle::{Cause, Change, Delay, Outcome, Subscription, Transition};
 use crate::record::Offset;
 use crate::service::share::ShareProgress;
@@ -27,7 +28,22 @@ pub struct GroupLedger {
     states: RangeMap<Offset, RecordState>,
     archived: u64,
     dead_lettered: u64,
+    /// A snapshot stores these in a section of their own, which only feature level 12 reads.
+    #[serde(skip)]
+    drops: BTreeMap<Dropped, DropCount>,
 }
+
+/// The records that a group has dropped for one reason since its last reset.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct DropCount {
+    /// How many.
+    pub records: u64,
+    /// When the last record was dropped, in milliseconds since 1970.
+    pub last_ms: i64,
+}
+
+/// The dropped records by the number of their group, and by reason.
+pub type DropsByGroup = BTreeMap<u64, BTreeMap<Dropped, DropCount>>;
 
 /// The replicated state of a record. Snapshots have its postcard encoding, so never reorder the variants.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -83,6 +99,10 @@ impl Ledger {
             (Transition::Records(offsets, outcome), Some(known)) if known.reset == reset => {
                 known.advance(offsets, outcome);
             }
+            (Transition::Dropping(why, wall_ms), Some(known)) if known.reset == reset => {
+                let drops = known.drops.entry(*why).or_default();
+                drops.last_ms = drops.last_ms.max(*wall_ms);
+            }
             _ => {}
         }
     }
@@ -99,6 +119,20 @@ impl Ledger {
             .map(|(group, ledger)| (Subscription { group: *group, reset: ledger.reset }, ledger))
     }
 
+    /// The counts of the groups that have dropped records.
+    pub fn drops(&self) -> DropsByGroup {
+        let groups = self.groups.iter().filter(|(_, group)| !group.drops.is_empty());
+        groups.map(|(number, group)| (*number, group.drops.clone())).collect()
+    }
+
+    /// Adds the counts from a snapshot. `None` if a group is unknown.
+    pub(crate) fn restore_drops(&mut self, all: DropsByGroup) -> Option<()> {
+        for (number, drops) in all {
+            self.groups.get_mut(&number)?.drops = drops;
+        }
+        Some(())
+    }
+
     /// Whether commands can lead to this state.
     pub fn is_sound(&self) -> bool {
         self.groups.values().all(|group| {
@@ -112,7 +146,7 @@ impl Ledger {
 impl GroupLedger {
     /// The state of a group that starts at `start`.
     pub fn new(reset: u64, start: Offset) -> Self {
-        Self { reset, start, states: RangeMap::new(), archived: 0, dead_lettered: 0 }
+        Self { reset, start, states: RangeMap::new(), archived: 0, dead_lettered: 0, drops: BTreeMap::new() }
     }
 
     /// The number of the reset that it belongs to.
@@ -146,11 +180,17 @@ impl GroupLedger {
     /// still delayed.
     pub fn progress(&self, readable: Range<Offset>) -> ShareProgress {
         let from = self.start.max(readable.start);
+        // Archived records were also counted below feature level 12.
+        let archived = self.archived.saturating_sub(self.dead_lettered);
+        let deleted = self.drops.iter().filter(|(why, _)| **why != Dropped::Archived);
+
         let mut progress = ShareProgress {
             start_offset: Some(from.as_i64()),
             lag: readable.end.since(from),
             archived: self.archived,
             dead_lettered: self.dead_lettered,
+            dropped: deleted.fold(archived, |sum, (_, drops)| sum.saturating_add(drops.records)),
+            last_dropped_ms: self.drops.values().map(|drops| drops.last_ms).max(),
             ..ShareProgress::default()
         };
         for (offsets, state) in self.states() {
@@ -196,6 +236,9 @@ impl GroupLedger {
         }
         if *outcome == Outcome::DeadLettered {
             self.dead_lettered = self.dead_lettered.saturating_add(moved);
+        }
+        if let Some(drops) = outcome.dropped().and_then(|why| self.drops.get_mut(&why)) {
+            drops.records = drops.records.saturating_add(moved);
         }
         while let Some((first, _)) = self.states.get_key_value(&self.start).filter(|(_, it)| it.is_final()) {
             let first = first.clone();

@@ -41,13 +41,19 @@ pub struct SharePolicy {
     pub local: LocalPolicy,
 }
 
-/// What a leader takes from its own metadata. An old value does no harm, so the managers never confirm it.
+/// What a leader takes from its own metadata. An old value loses no record, so the managers never confirm it.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct LocalPolicy {
     /// `share.retry.backoff.jitter.percent`
     pub jitter_percent: u8,
     /// Whether the cluster has feature level 11, so that every replica can read all outcomes.
     pub has_all_outcomes: bool,
+    /// Whether the cluster has feature level 12, so that the ledger can count dropped records.
+    pub counts_drops: bool,
+    /// `share.delivery.paused`
+    pub is_paused: bool,
+    /// The version of the broker's metadata. A request that has read an older version must not undo a pause.
+    pub version: u64,
 }
 
 impl SharePolicy {
@@ -56,6 +62,8 @@ impl SharePolicy {
         let mut policy = Self::from(configs);
         policy.as_of = metadata.changed_at();
         policy.local.has_all_outcomes = metadata.level() >= FeatureLevel::QUEUES;
+        policy.local.counts_drops = metadata.level() >= FeatureLevel::WIDER_CONFIGS;
+        policy.local.version = policy.as_of.as_u64();
         policy
     }
 
@@ -98,7 +106,11 @@ impl From<&GroupConfigs> for SharePolicy {
             isolation: Isolation::from_wire(configs.reads_committed.into()),
             has_dead_letters: configs.dead_letter_topic.is_some(),
             as_of: LogIndex::ZERO,
-            local: LocalPolicy { jitter_percent: configs.retry_jitter_percent, has_all_outcomes: false },
+            local: LocalPolicy {
+                jitter_percent: configs.retry_jitter_percent,
+                is_paused: configs.is_paused,
+                ..LocalPolicy::default()
+            },
         }
     }
 }

@@ -8,9 +8,10 @@ use std::time::Duration;
 use tokio::sync::{Notify, Semaphore, watch};
 
 use super::delayed::Moment;
-use super::host::{Dropped, ShareHost, Work};
+use super::host::{ShareHost, Work};
 use super::leader::ShareLeader;
 use super::ledger::count;
+use super::policy::SharePolicy;
 use super::settle::{Change, Outcome, Settle, Transition};
 use crate::clock::within;
 use crate::record::LeaderEpoch;
@@ -107,6 +108,22 @@ impl ShareRuntime {
         result
     }
 
+    /// Gives a group the configs that this broker knows. Requests that wait for a resume or a higher limit wake up.
+    pub fn configure(&self, group: u64, policy: SharePolicy) {
+        let mut leader = self.lock();
+        let before = leader.policy(group);
+        if before == Some(policy) {
+            return;
+        }
+
+        leader.configure(group, policy);
+        let has_changed = leader.policy(group) != before;
+        drop(leader);
+        if has_changed {
+            self.has_records.notify_waiters();
+        }
+    }
+
     /// Whether the leadership has ended.
     pub fn has_ended(&self) -> bool {
         self.committed.borrow().is_none()
@@ -164,7 +181,8 @@ impl ShareRuntime {
                 let mut leader = self.lock();
                 let has_due = leader.tick(now, log_start);
                 self.wake_for_question(&leader);
-                (has_due, leader.take_expired_locks(), leader.next_settle(), pause(&leader, now))
+                let settle = leader.next_settle().map(|it| (leader.with_drop_times(&it, now.wall_ms), it));
+                (has_due, leader.take_expired_locks(), settle, pause(&leader, now))
             };
             for (group, records) in expired_locks {
                 self.host.locks_expired(group, records);
@@ -173,7 +191,9 @@ impl ShareRuntime {
                 self.has_records.notify_waiters();
             }
             match settle {
-                Some(settle) if self.host.settle(&settle).await => self.settled(&settle),
+                Some((dated, settle)) if self.host.settle(dated.as_ref().unwrap_or(&settle)).await => {
+                    self.settled(&settle)
+                }
                 Some(_) => self.host.clock().sleep(SETTLE_BACKOFF).await,
                 None => tokio::select! {
                     biased;
@@ -232,12 +252,10 @@ impl ShareRuntime {
         }
         for Change { of, transition } in &settle.changes {
             let Transition::Records(offsets, outcome) = transition else { continue };
-            match outcome {
-                Outcome::Archiving(_) => self.has_dead_letters.notify_one(),
-                Outcome::Archived => self.host.dropped(of.group, Dropped::Archived, count(offsets)),
-                Outcome::Expired => self.host.dropped(of.group, Dropped::Expired, count(offsets)),
-                Outcome::Compacted => self.host.dropped(of.group, Dropped::Compacted, count(offsets)),
-                _ => {}
+            if let Some(why) = outcome.dropped() {
+                self.host.dropped(of.group, why, count(offsets));
+            } else if matches!(outcome, Outcome::Archiving(_)) {
+                self.has_dead_letters.notify_one();
             }
         }
     }

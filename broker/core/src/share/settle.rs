@@ -4,12 +4,13 @@ use std::ops::Range;
 
 use serde::{Deserialize, Serialize};
 
+use super::host::Dropped;
 use crate::record::{LeaderEpoch, Offset};
 
 /// Changes of any share groups of a partition. Applying it twice changes nothing.
 ///
 /// Propose it only from feature level 9 on, with a delay or the reason of a rejection only from level 10 on, and with the
-/// variants that say so only from level 11 on.
+/// variants that say so only from level 11 or 12 on.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Settle {
     /// The leader that made it. It is ignored in an entry of another one, to which a node may have forwarded it.
@@ -45,6 +46,9 @@ pub enum Transition {
     Forget,
     /// These records move on, if the group is at this reset. None moves back.
     Records(Range<Offset>, Outcome),
+    /// The next changes drop records for this reason, at this time of the leader's wall clock. From the first such change
+    /// on, the ledger counts the records that are dropped for this reason. Needs level 12.
+    Dropping(Dropped, i64),
 }
 
 /// What has become of a record.
@@ -70,6 +74,18 @@ pub enum Outcome {
     Cancelled,
     /// Compaction has removed it before it was finished. Needs level 11.
     Compacted,
+}
+
+impl Outcome {
+    /// Why the record is dropped, if it is.
+    pub(super) fn dropped(&self) -> Option<Dropped> {
+        match self {
+            Self::Archived => Some(Dropped::Archived),
+            Self::Expired => Some(Dropped::Expired),
+            Self::Compacted => Some(Dropped::Compacted),
+            _ => None,
+        }
+    }
 }
 
 /// Until when a record waits.

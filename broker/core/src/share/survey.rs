@@ -15,7 +15,7 @@ const NO_RECORDS: AcquireLimit = AcquireLimit { records: 0, is_strict: true, byt
 
 impl ShareRuntime {
     /// Delays the next records of a group up to the first one that is due, as a member's fetch would. So they count as delayed
-    /// also while the group has no members. It can be cancelled at any time.
+    /// also while the group has no members. Then examines the records behind the bound. It can be cancelled at any time.
     pub async fn look_ahead(self: &Arc<Self>, of: Subscription) {
         let unseen = || self.lock().queue(of).map(|queue| queue.unseen);
         while self.host.delivery_delay().is_some()
@@ -23,6 +23,7 @@ impl ShareRuntime {
             && self.acquire(of.group, LockOwner(0), NO_RECORDS).await.is_ok()
             && unseen() > Some(before)
         {}
+        self.examine_held_back(of).await;
     }
 
     /// Passes the markers and the aborted records that come next for a group, so that they do not count as waiting jobs. It can be
@@ -33,19 +34,31 @@ impl ShareRuntime {
 
     /// Adds the locks and the delays to the counts of the ledger.
     pub fn count(&self, of: Subscription, committed: ShareProgress) -> ShareProgress {
+        let view = *self.view.borrow();
+        let delay = self.host.delivery_delay();
+        let wall_ms = self.host.wall_ms();
         let leader = self.lock();
         let Some(queue) = leader.queue(of) else { return committed };
+
+        let held_back = queue.held_back(&view);
+        let earliest_ms = queue.examined.earliest_ms(queue.unseen).filter(|_| held_back > 0);
+        let due_ms = earliest_ms.map(|earliest_ms| later(earliest_ms, delay.unwrap_or_default()));
+        let overdue_ms = due_ms.and_then(|due_ms| u64::try_from(wall_ms.saturating_sub(due_ms)).ok());
+
         ShareProgress {
             locked: queue.locked(),
             delayed: queue.delayed_count(),
             next_due_ms: queue.delayed.next_due_ms(),
             is_at_delay_bound: queue.room_to_delay() == 0,
+            held_back,
+            is_stalled: overdue_ms.is_some(),
+            oldest_waiting_ms: overdue_ms.unwrap_or(0),
             ..committed
         }
     }
 
     /// Reads the first record that waits for a member, and adds its age to the [counts](Self::count). If it is not due and the
-    /// group is at its bound, it and all later ones count as delayed.
+    /// group is at its bound, it and all later ones count as delayed, except for one if the group is stalled.
     pub async fn with_age(&self, of: Subscription, mut progress: ShareProgress) -> ShareProgress {
         let Ok(view) = self.serving() else { return progress };
         let first = self.lock().queue(of).map(Queue::first_available);
@@ -56,8 +69,10 @@ impl ShareRuntime {
         let Some(timestamp_ms) = self.timestamp_at(first.max(view.log_start)).await else { return progress };
         let due_ms = later(timestamp_ms, self.host.delivery_delay().unwrap_or_default());
         match u64::try_from(self.host.wall_ms().saturating_sub(due_ms)) {
-            Ok(age_ms) => progress.oldest_waiting_ms = age_ms,
-            Err(_) if progress.is_at_delay_bound => progress.delayed += progress.waiting(),
+            Ok(age_ms) => progress.oldest_waiting_ms = age_ms.max(progress.oldest_waiting_ms),
+            Err(_) if progress.is_at_delay_bound => {
+                progress.delayed += progress.waiting() - u64::from(progress.is_stalled)
+            }
             Err(_) => {}
         }
         progress

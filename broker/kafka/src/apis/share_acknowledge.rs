@@ -1,6 +1,7 @@
 //! ShareAcknowledge: a member of a share group accepts, releases, rejects or renews records (KIP-932). The response waits until that
 //! is committed.
 
+use broker_core::protocol::tags::PURGE_TAG;
 use kafka_protocol::messages::share_acknowledge_response::{
     LeaderIdAndEpoch, NodeEndpoint, PartitionData, ShareAcknowledgeResponse, ShareAcknowledgeTopicResponse,
 };
@@ -57,6 +58,12 @@ async fn acknowledge(
             Named::new(key, batches, &partition.unknown_tagged_fields)
         })
     }));
+    if request.unknown_tagged_fields.contains_key(&PURGE_TAG) {
+        let records = consumer.purge(call, &named).await?.to_be_bytes().to_vec();
+        let base = ShareAcknowledgeResponse::default().with_unknown_tagged_field(PURGE_TAG, records.into());
+        return Ok(Extended { base, added: [0; 4] });
+    }
+
     named.retain(|named| !named.batches.is_empty());
     let results = gather::each(&named, AT_ONCE, |named| consumer.acknowledge(call, named)).await;
     consumer.finish();

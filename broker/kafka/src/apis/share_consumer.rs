@@ -150,6 +150,17 @@ impl ShareConsumer {
         call.backend().share_partition(&self.group, topic, index)
     }
 
+    /// Cancels all waiting and delayed records of the only partition. Returns their number.
+    pub(super) async fn purge(&self, call: &Call<'_>, named: &[Named<'_>]) -> Result<u64, Failure> {
+        check_queues(call)?;
+        match named {
+            [only] if self.session.is_none() && only.batches.is_empty() => {
+                Ok(self.open(call, only.key)?.purge().await?)
+            }
+            _ => Err(Failure::invalid("a purge must have one partition, no session and no acknowledgements")),
+        }
+    }
+
     /// Applies the acknowledgements for one partition, and waits for their commit.
     pub(super) async fn acknowledge(&self, call: &Call<'_>, named: &Named<'_>) -> Result<(), Failure> {
         if let [(first, last, &[CANCEL_TYPE])] = named.batches[..]

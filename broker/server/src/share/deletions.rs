@@ -1,4 +1,5 @@
 //! Finds the unfinished jobs that retention or a trim has deleted, or is about to delete, also while a group has no workers.
+//! The same round finds the paused groups.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -15,7 +16,7 @@ use tokio::time::Instant;
 
 use super::partitions::{policy, until};
 use super::progress::READ_TIME;
-use super::setbacks::Endangered;
+use super::setbacks::{Endangered, Standing};
 use crate::backend::ClusterBackend;
 
 const INTERVAL: Duration = Duration::from_secs(2);
@@ -43,6 +44,7 @@ impl ClusterBackend {
             let deadline = Instant::now() + READ_TIME;
             let before = std::mem::take(&mut begun);
             let mut endangered = BTreeMap::new();
+            let mut standing = Standing::default();
 
             for led in self.led_for_share_groups(&metadata) {
                 let key = (led.topic.id, led.partition);
@@ -52,6 +54,7 @@ impl ClusterBackend {
                 }
 
                 led.drop_deleted();
+                led.report(&metadata, &mut standing);
                 for (group, records) in led.endangered(&metadata, deadline).await {
                     *endangered.entry((group, led.topic.name.as_str())).or_default() += records;
                 }
@@ -62,6 +65,7 @@ impl ClusterBackend {
                 Some(Endangered { group, topic: topic.to_owned(), records })
             });
             self.shares.setbacks.set_endangered(named.collect());
+            self.shares.setbacks.set_standing(standing);
         }
     }
 
@@ -107,6 +111,21 @@ impl SharedPartition<'_> {
             });
         }
         is_complete
+    }
+
+    /// Adds the dropped records in the ledger. A topic's first partition also adds the paused groups.
+    fn report(&self, metadata: &Metadata, standing: &mut Standing) {
+        for (number, drops) in self.reader.state().ledger(|ledger| ledger.drops()) {
+            let Some(group) = metadata.share_group_by_number(number) else { continue };
+            for (why, drops) in drops {
+                standing.add_drops(&group.name, self.topic.name.as_str(), why, drops);
+            }
+        }
+
+        if self.partition.as_u32() == 0 {
+            let names = metadata.share_groups_of(self.topic.id).map(|group| &group.name);
+            standing.paused.extend(names.filter(|name| metadata.group_configs(name).is_paused).cloned());
+        }
     }
 
     /// Has the leader give up the records before the start of the log, which reports them.

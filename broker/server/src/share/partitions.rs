@@ -66,9 +66,13 @@ impl ClusterBackend {
             return Ok(ShareProgress::default());
         };
         let of = Subscription { group: number, reset: start.reset };
+        // Whoever sees a pause in the result relies on it being in force.
+        let policy = policy(&metadata, number);
+        runtime.configure(number, policy);
+
         until(deadline, runtime.look_ahead(of)).await;
         let view = *reader.watch().borrow();
-        let readable = view.log_start..view.end(policy(&metadata, number).isolation);
+        let readable = view.log_start..view.end(policy.isolation);
         let committed = reader.state().ledger(|ledger| {
             ledger
                 .group(number)
@@ -83,7 +87,8 @@ impl ClusterBackend {
             (None, StartAt::Earliest) => GroupLedger::new(start.reset, Offset::ZERO).progress(readable),
             (None, StartAt::Configured) => ShareProgress::default(),
         };
-        Ok(until(deadline, runtime.with_age(of, counted)).await.unwrap_or(counted))
+        let progress = until(deadline, runtime.with_age(of, counted)).await.unwrap_or(counted);
+        Ok(ShareProgress { is_paused: policy.local.is_paused, clock_ms: Some(now_ms()), ..progress })
     }
 }
 

@@ -1,11 +1,13 @@
 //! Tells the operator of jobs that share groups have dropped, that have outlasted their locks, that retention is about to delete,
-//! or that wait behind too many delayed ones.
+//! or that wait behind too many delayed ones or in a paused group.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
-use broker_core::share::Dropped;
+use broker_core::record::now_ms;
+use broker_core::service::share::DELAY_LIMIT_REMEDY;
+use broker_core::share::{DropCount, Dropped};
 use flotilla_ops::metrics::MetricsText;
 use flotilla_ops::table::{count, printable};
 use tokio::time::Instant;
@@ -37,13 +39,41 @@ pub(super) struct Endangered {
     pub(super) records: u64,
 }
 
+/// The records of a partition that the limit on delayed records keeps unread.
+pub(super) struct HeldBack {
+    pub(super) group: String,
+    pub(super) partition: String,
+    pub(super) records: u64,
+    /// Whether one of the records would be delivered without that limit.
+    pub(super) is_stalled: bool,
+}
+
+/// What the replicated state says, so that a restart does not erase it.
+#[derive(Default)]
+pub(super) struct Standing {
+    pub(super) paused: BTreeSet<String>,
+    /// By group and reason: the number of records, and a topic.
+    dropped: BTreeMap<(String, Setback), (u64, String)>,
+}
+
+impl Standing {
+    /// Adds the dropped records of a partition, if the last of them is recent.
+    pub(super) fn add_drops(&mut self, group: &str, topic: &str, why: Dropped, drops: DropCount) {
+        if now_ms().saturating_sub(drops.last_ms) < REMEMBERED.as_millis() as i64 {
+            let entry = self.dropped.entry((group.to_owned(), Setback::Dropped(why)));
+            entry.or_insert_with(|| (0, topic.to_owned())).0 += drops.records;
+        }
+    }
+}
+
 #[derive(Default)]
 struct State {
     /// By the number of the group.
     recent: BTreeMap<(u64, Setback), Loss>,
     /// Since the broker has started.
     totals: BTreeMap<Setback, u64>,
-    held_back: Option<String>,
+    held_back: Vec<HeldBack>,
+    standing: Standing,
     endangered: Vec<Endangered>,
 }
 
@@ -83,6 +113,32 @@ fn quoted(group: &str) -> String {
     format!("'{}'", printable(&group.chars().take(NAME_CHARS).collect::<String>()))
 }
 
+impl State {
+    fn held_back(&self, is_stalled: bool) -> impl Iterator<Item = &HeldBack> {
+        self.held_back.iter().filter(move |it| it.is_stalled == is_stalled)
+    }
+
+    /// Describes one partition of each group that is stalled, or of each group that is not.
+    fn describe_held_back(&self, is_stalled: bool) -> Vec<String> {
+        let due = if is_stalled {
+            "at least one of them due"
+        } else {
+            "and will hold back new jobs even if they are due"
+        };
+        let mut seen = BTreeSet::new();
+        let texts = self.held_back(is_stalled).filter(|it| seen.insert(it.group.as_str())).map(|it| {
+            format!(
+                "holds back {} in {}, {due}, because share group {} has reached its limit on delayed jobs: \
+                 {DELAY_LIMIT_REMEDY}",
+                count(it.records, "job"),
+                it.partition,
+                quoted(&it.group)
+            )
+        });
+        first_of(texts, |others| format!("holds back jobs of {others}: see flotilla queue list"))
+    }
+}
+
 impl Loss {
     fn log(&mut self, why: Setback) {
         let (records, group, topic) = (self.records - self.logged.0, &self.group, &self.topic);
@@ -114,9 +170,8 @@ impl Setbacks {
         }
     }
 
-    /// Logs the records that have come since the last line, and forgets old ones. `held_back` is a group and a partition in which
-    /// a record that is due waits at the bound.
-    pub(super) fn review(&self, held_back: Option<(&str, String)>) {
+    /// Logs the records that have come since the last line, and forgets old ones. Replaces the list of held-back records.
+    pub(super) fn review(&self, held_back: Vec<HeldBack>) {
         let mut state = self.lock();
         state.recent.retain(|(_, why), loss| {
             if loss.records > loss.logged.0 && loss.logged.1.elapsed() >= WARN_EVERY {
@@ -124,14 +179,7 @@ impl Setbacks {
             }
             loss.at.elapsed() < REMEMBERED
         });
-        state.held_back = held_back.map(|(group, partition)| {
-            format!(
-                "holds back records that are due, because share group {} has reached share.partition.max.delayed.records \
-                 in {partition}: fix the group's workers, raise that config, or use a separate topic for jobs \
-                 scheduled far ahead",
-                quoted(group)
-            )
-        });
+        state.held_back = held_back;
     }
 
     /// Ends the notices of deleted groups, once the log has all their records.
@@ -144,12 +192,29 @@ impl Setbacks {
         self.lock().endangered = endangered;
     }
 
+    pub(super) fn set_standing(&self, standing: Standing) {
+        self.lock().standing = standing;
+    }
+
+    /// The stalled groups. Each text continues "broker 1 ".
+    pub(crate) fn problems(&self) -> Vec<String> {
+        self.lock().describe_held_back(true)
+    }
+
     /// Each text continues "broker 1 ".
     pub(crate) fn notices(&self) -> Vec<String> {
         let state = self.lock();
-        let dropped = state.recent.iter().filter(|((_, why), _)| *why != Setback::LockExpired);
-        let dropped = dropped.map(|((_, why), loss)| {
-            let (records, group, topic) = (count(loss.records, "record"), quoted(&loss.group), &loss.topic);
+
+        // Below feature level 12, only this broker's memory has the dropped records.
+        let mut dropped = state.standing.dropped.clone();
+        for ((_, why), loss) in state.recent.iter().filter(|((_, why), _)| *why != Setback::LockExpired) {
+            let known = dropped.entry((loss.group.clone(), *why)).or_default();
+            *known = (known.0.max(loss.records), loss.topic.clone());
+        }
+
+        let dropped = dropped.iter().map(|((group, why), (records, topic))| {
+            let records = count(records, "record");
+            let group = quoted(group);
             format!(
                 "has dropped {records} of share group {group}, the last in topic '{topic}': {}",
                 advice(*why)
@@ -168,7 +233,14 @@ impl Setbacks {
             first_of(dropped, |others| format!("has dropped records of {others}: see the broker's log"));
         let endangered =
             first_of(endangered, |others| format!("will soon delete unfinished jobs of {others}"));
-        [dropped, endangered, state.held_back.iter().cloned().collect()].concat()
+        let paused = state.standing.paused.iter().map(|group| {
+format!(
+                "delivers no jobs of share group {}, because the group is paused. To continue, run flotilla queue \
+                 resume, or reset the group's share.delivery.paused",
+quoted(group))
+});
+        let paused = first_of(paused, |others| format!("has paused {others}"));
+        [dropped, endangered, state.describe_held_back(false), paused].concat()
     }
 
     pub(crate) fn add_metrics(&self, page: &mut MetricsText) {
@@ -190,6 +262,12 @@ impl Setbacks {
             "flotilla_share_expired_locks_total",
             "Share group records whose lock expired before a worker acknowledged them, in the partitions that this broker leads.",
             total(Setback::LockExpired),
+        );
+        page.gauge(
+            "flotilla_share_held_back_records",
+            "Records that share groups do not read because they have reached share.partition.max.delayed.records, in \
+             the partitions that this broker leads.",
+            state.held_back.iter().map(|it| it.records).sum::<u64>(),
         );
         page.gauge(
             "flotilla_share_endangered_records",
@@ -241,14 +319,14 @@ mod tests {
         advance(REMEMBERED / 2).await;
         setbacks.note(7, archived, 3, names);
         advance(REMEMBERED / 2).await;
-        setbacks.review(None);
+        setbacks.review(Vec::new());
         let [notice] = &setbacks.notices()[..] else { panic!("{:?}", setbacks.notices()) };
         assert!(
             notice.starts_with("has dropped 5 records of share group 'a?b', the last in topic 'jobs'"),
             "{notice}"
         );
         advance(REMEMBERED / 2).await;
-        setbacks.review(None);
+        setbacks.review(Vec::new());
         assert_eq!(setbacks.notices().len(), 0);
         assert_eq!(setbacks.lock().totals, [(archived, 5), (Setback::LockExpired, 9)].into());
     }

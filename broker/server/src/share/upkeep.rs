@@ -16,15 +16,13 @@ use tokio::time::Instant;
 
 use super::partitions::policy;
 use super::progress::READ_TIME;
+use super::setbacks::HeldBack;
 use crate::backend::ClusterBackend;
 use crate::overdue::describe_partition;
 
 const INTERVAL: Duration = Duration::from_secs(1);
 /// The rounds after which a leader frees the memory of groups that no client has used in all of them.
 const ROUNDS_TO_REST: u32 = 300;
-
-/// A record that was due this long ago, and waits at the bound of delayed records, is a notice in the status.
-const HELD_BACK_MS: u64 = 10_000;
 
 /// The state of a share group in a partition.
 type Found = (GroupId, Arc<ShareRuntime>, Subscription);
@@ -60,18 +58,24 @@ impl ClusterBackend {
             let groups = runtime.with(|leader, _| leader.at_delay_bound());
             full.extend(groups.into_iter().map(|of| (*partition, of.group)));
         }
+        full.sort_unstable();
+
+        let mut held_back = Vec::new();
         for (partition, number) in full {
             if let (Some(group), Some((topic, id))) =
                 (metadata.share_group_by_number(number), metadata.partition_of(partition))
                 && let Ok(progress) = self.share_progress(&group.name, (topic.id, id), deadline).await
-                && progress.is_at_delay_bound
-                && progress.oldest_waiting_ms >= HELD_BACK_MS
+                && progress.held_back > 0
             {
-                let partition = describe_partition(&metadata, self.handle(), partition);
-                return self.shares.setbacks.review(Some((&group.name, partition)));
+                held_back.push(HeldBack {
+                    group: group.name.clone(),
+                    partition: describe_partition(&metadata, self.handle(), partition),
+                    records: progress.held_back,
+                    is_stalled: progress.is_stalled && !progress.is_paused,
+                });
             }
         }
-        self.shares.setbacks.review(None);
+        self.shares.setbacks.review(held_back);
     }
 
     /// Returns the states that this broker's metadata does not know.
@@ -91,7 +95,7 @@ impl ClusterBackend {
                     reader.state().ledger(|ledger| ledger.groups().map(|(of, _)| of).collect());
                 for of in states {
                     if is_current(&metadata, group, of) {
-                        runtime.with(|leader, _| leader.configure(of.group, policy(&metadata, of.group)));
+                        runtime.configure(of.group, policy(&metadata, of.group));
                     } else {
                         unknown.push((group, runtime.clone(), of));
                     }

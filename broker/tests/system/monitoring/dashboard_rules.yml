@@ -89,6 +89,20 @@ tests:
           - { labels: '{alertname="FlotillaJobsFailed", group="failed"}', value: 1 }
           - { labels: '{alertname="FlotillaJobWaitingLong", group="stopped"}', value: 1 }
 
+  - name: the limit on delayed jobs holds jobs back for good, with gaps, briefly, or never
+    interval: 1m
+    input_series:
+      - { series: 'flotilla_share_held_back_records{instance="scheduled"}', values: 1x10 }
+      - { series: 'flotilla_share_held_back_records{instance="failing"}', values: 9 9 0 9 9 0 9 9 0 9 9 }
+      - { series: 'flotilla_share_held_back_records{instance="burst"}', values: 0x7 9 9 0 }
+      - { series: 'flotilla_share_held_back_records{instance="idle"}', values: 0x10 }
+    promql_expr_test:
+      - expr: count by (alertname, instance) (ALERTS{alertstate="firing"})
+        eval_time: 10m
+        exp_samples:
+          - { labels: '{alertname="FlotillaJobsHeldBack", instance="scheduled"}', value: 1 }
+          - { labels: '{alertname="FlotillaJobsHeldBack", instance="failing"}', value: 1 }
+
   - name: backups and links that keep up, fall behind and stop
     interval: 1m
     input_series:

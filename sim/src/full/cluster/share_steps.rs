@@ -20,7 +20,7 @@ use super::share_host::Leader;
 use super::tasks::{Place, Then};
 use crate::full::mutant::Mutant;
 use crate::full::plan::Micros;
-use crate::invariant::Checked;
+use crate::invariant::{Checked, Invariant};
 
 /// How late a timer may be. So an acknowledgement can find a lock that has expired and is still there.
 const TIMER_SLACK: Micros = 60_000;
@@ -83,7 +83,17 @@ impl Cluster {
         {
             policy.max_delayed_records = u32::MAX;
         }
-        (running.runtime.open(group, ShareStart { reset, at }, policy, AutoOffsetReset::Earliest), reset)
+        (policy.local.version, policy.local.is_paused) = self.share_pause();
+        let partition =
+            running.runtime.open(group, ShareStart { reset, at }, policy, AutoOffsetReset::Earliest);
+
+        // Another request has read the metadata just before the pause.
+        if policy.local.is_paused {
+            policy.local.is_paused = false;
+            policy.local.version -= u64::from(self.mutant != Some(Mutant::OldMetadataEndsPause));
+            running.runtime.configure(group, policy);
+        }
+        (partition, reset)
     }
 
     /// The delayed ranges in the ledger of a host, for mutants.
@@ -116,10 +126,15 @@ impl Cluster {
         let ((partition, reset), known_owner) =
             (self.open_shared(host, group, &running), self.as_leader_knows(owner));
         running.resets.borrow_mut().entry(group).and_modify(|it| *it = reset.max(*it)).or_insert(reset);
+        let (version, _) = self.share_pause();
         self.spawn(host, async move { partition.acquire(known_owner, limit).await }, move |it, acquired| {
             let Some(mut acquired) = acquired.ok().filter(|it| !it.records.is_empty()) else {
                 return respond(it, None);
             };
+            if it.share_pause() == (version, true) {
+                let seen = format!("delivers {:?} to the paused group {group}", acquired.records);
+                return Err(it.share_violation(host, (Invariant::X38, seen)));
+            }
             if it.mutant == Some(Mutant::ScheduleCountsAsDelivery) {
                 let (delays, first) = (it.delays(host, group), &mut acquired.records[0]);
                 let is_scheduled =

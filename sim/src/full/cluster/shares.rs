@@ -29,6 +29,8 @@ use crate::rng::{Rng, Stream};
 
 /// The longest time between two resets, or two changes of configs.
 const RESETS: Micros = 3_000_000;
+/// How long a pause lasts. Every fourth period of this length is a pause.
+const PAUSE: Micros = 300_000;
 
 pub(super) struct Shares {
     pub(super) rng: Rng,
@@ -52,6 +54,8 @@ pub(super) struct Shares {
     pub(super) refusals: u64,
     /// Whether the last read has met a damaged log. The groups cannot go on then.
     pub(super) is_unreadable: bool,
+    /// Whether the operator pauses the groups.
+    has_pauses: bool,
 }
 
 impl Shares {
@@ -76,7 +80,13 @@ impl Shares {
                 },
                 has_dead_letters: rng.chance(600),
                 as_of: LogIndex::ZERO,
-                local: LocalPolicy { jitter_percent: 0, has_all_outcomes: true },
+                local: LocalPolicy {
+                    jitter_percent: 0,
+                    has_all_outcomes: true,
+                    counts_drops: true,
+                    is_paused: false,
+                    version: 0,
+                },
             })
             .map(|policy| delays.of_group(policy))
             .collect();
@@ -92,6 +102,7 @@ impl Shares {
             mishaps: rng.between(10, 120),
             refusals: rng.below(900),
             is_unreadable: false,
+            has_pauses: mutant.map_or(seed % 4 == 3, |mutant| mutant == Mutant::OldMetadataEndsPause),
             rng,
             delays,
         }
@@ -184,6 +195,15 @@ impl Cluster {
             }
             Ok(())
         });
+    }
+
+    /// The version of the metadata that has last paused or resumed the groups, and whether they are paused.
+    pub(super) fn share_pause(&self) -> (u64, bool) {
+        if self.healing.is_some() || !self.shares.has_pauses {
+            return (u64::MAX, false);
+        }
+        let period = self.now / PAUSE;
+        (period, period % 4 == 3)
     }
 
     fn shared_offsets(&mut self) -> Range<Offset> {

@@ -546,4 +546,8 @@ mutants! {
     /// All groups share one long queue, so a record waits for the backlog of a follower that catches up.
     OneLongQueue = 225, "one long queue",
         workload: SlowLinks, invariant: "X37", origin: "redpanda-data/redpanda#9718";
+
+    /// A request that has read the metadata before a pause ends that pause.
+    OldMetadataEndsPause = 226, "old metadata ends a pause",
+        workload: Shares, invariant: "X38", origin: "the design of job queues";
 }

@@ -6,7 +6,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::partition::section::Section;
 use crate::record::Offset;
-use crate::share::{Ledger, Settle};
+use crate::share::{DropsByGroup, Ledger, Settle};
 
 /// What an entry takes in the log beside its changes, and what a change takes, in bytes.
 const ENTRY_BYTES: u64 = 100;
@@ -27,6 +27,14 @@ impl Section for Deliveries {
 
     fn fits(&self, _: &Range<Offset>) -> bool {
         self.ledger.is_sound()
+    }
+}
+
+impl Section for DropsByGroup {
+    const TAG: u8 = 9;
+
+    fn fits(&self, _: &Range<Offset>) -> bool {
+        true
     }
 }
 
@@ -61,7 +69,7 @@ mod tests {
     use crate::partition::{BatchRead, PartitionMachine};
     use crate::record::{LeaderEpoch, Offset};
     use crate::service::ReadLimit;
-    use crate::share::{Cause, Change, Delay, Outcome, RecordState, Subscription, Transition};
+    use crate::share::{Cause, Change, Delay, Dropped, Outcome, RecordState, Subscription, Transition};
     use crate::testing::sample::{self, Sample};
 
     fn settle(term: u64, transitions: impl IntoIterator<Item = Transition>) -> Body {
@@ -135,6 +143,31 @@ mod tests {
         let outcomes = [Outcome::Delayed(delay), Outcome::Expired, Outcome::Archiving(cause)];
         let bytes = postcard::to_allocvec(&(outcomes, RecordState::Delayed(delay))).expect("bytes");
         assert_eq!(bytes, [5, 2, 200, 1, 6, 3, 2, 1, 1, b'x', 3, 2, 200, 1]);
+    }
+
+    #[test]
+    fn dropped_records_are_counted_once_and_outlast_a_snapshot() {
+        let body = settle(
+            2,
+            [
+                Transition::Begin(Offset::ZERO),
+                Transition::Dropping(Dropped::Expired, 50),
+                record(0, Outcome::Expired),
+                record(1, Outcome::Cancelled),
+            ],
+        );
+        let mut machine = PartitionMachine::new(1);
+        commit(&mut machine, 1, &body);
+        commit(&mut machine, 2, &body);
+
+        let state = snapshot(&machine);
+        assert!(state.ends_with(&[9, 6, 1, 7, 1, 1, 1, 100]), "later versions must read {state:?}");
+
+        let mut restored = PartitionMachine::new(1);
+        restored.restore(&mut &state[..]).expect("its own format");
+        let progress =
+            restored.state().ledger(|it| it.group(7).unwrap().progress(Offset::ZERO..Offset::ZERO));
+        assert_eq!((progress.dropped, progress.last_dropped_ms), (1, Some(50)));
     }
 
     #[test]

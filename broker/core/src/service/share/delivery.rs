@@ -230,6 +230,9 @@ pub trait SharePartition: Send + Sync + 'static {
 
     /// Finishes a record that waits for a worker or for its time. Returns once that is committed. It needs feature level 11.
     async fn cancel(&self, offset: Offset) -> Result<(), ShareError>;
+
+    /// Cancels all records that wait for a worker or for their time. Returns their number once that is committed.
+    async fn purge(&self) -> Result<u64, ShareError>;
 }
 
 /// The share-partitions that this broker leads.

@@ -15,4 +15,4 @@ pub use groups::{
     ShareMemberDescription, ShareMembership,
 };
 pub use jobs::{JobRange, JobState, UnfinishedJobs};
-pub use progress::ShareProgress;
+pub use progress::{DELAY_LIMIT_REMEDY, ShareProgress};

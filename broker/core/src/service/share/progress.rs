@@ -2,6 +2,10 @@
 
 use serde::{Deserialize, Serialize};
 
+/// What an operator can do about records that are [held back](ShareProgress::held_back).
+pub const DELAY_LIMIT_REMEDY: &str = "raise the group's share.partition.max.delayed.records, fix the workers if jobs \
+    are failing, or use a separate queue for jobs that are scheduled far ahead";
+
 /// The records of a share-partition, as its leader counts them.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default, rename_all = "kebab-case")]
@@ -28,6 +32,18 @@ pub struct ShareProgress {
     pub is_at_delay_bound: bool,
     /// How long ago the first record that waits for a member was due by its timestamp. 0 if none waits.
     pub oldest_waiting_ms: u64,
+    /// The offsets that the group does not read, because it is at the limit on delayed records. Part of `lag`.
+    pub held_back: u64,
+    /// Whether a record that is held back is due.
+    pub is_stalled: bool,
+    /// Whether the leader applies `share.delivery.paused`.
+    pub is_paused: bool,
+    /// The unfinished records that were given up without a dead letter since the last reset, unless they were cancelled.
+    pub dropped: u64,
+    /// When a record was last dropped, in milliseconds since 1970. `None` below feature level 12.
+    pub last_dropped_ms: Option<i64>,
+    /// The leader's wall clock, which decides when records are due.
+    pub clock_ms: Option<i64>,
 }
 
 impl ShareProgress {

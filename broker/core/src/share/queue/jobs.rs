@@ -1,11 +1,11 @@
-//! What an operator can do with single records: list the unfinished ones, and cancel one.
+//! What an operator can do with unfinished records: list them, and cancel one or all.
 
 use std::ops::Range;
 
 use super::{END, Queue};
 use crate::record::Offset;
 use crate::service::share::{JobRange, JobState, ShareError};
-use crate::share::ledger::overlap;
+use crate::share::ledger::{count, overlap};
 use crate::share::settle::Outcome;
 
 /// Into how many ranges cancellations may split the records that the group has not read. Each range is replicated state.
@@ -58,6 +58,19 @@ impl Queue {
         self.settling.contains_key(&offset)
     }
 
+    /// Cancels all records before `end` that wait for a worker or for their time. Returns their number.
+    pub(in crate::share) fn purge(&mut self, end: Offset) -> u64 {
+        let mut ranges = self.delayed.take_before(end);
+        ranges.extend(std::iter::from_fn(|| self.take_before(end)));
+        let records = ranges.iter().map(count).sum();
+
+        for offsets in ranges {
+            self.remember(offsets.clone(), None);
+            self.outcomes.push((offsets, Outcome::Cancelled));
+        }
+        records
+    }
+
     /// Finishes a record that waits for a worker or for its time.
     pub(in crate::share) fn cancel(&mut self, offset: Offset) -> Result<(), ShareError> {
         let offsets = offset..offset.plus(1);
@@ -83,6 +96,7 @@ impl Queue {
         } else if !self.delayed.remove(offset) {
             return refusal("the job is already finished or cancelled");
         }
+        self.examined.forget(offset);
         self.remember(offsets.clone(), None);
         self.outcomes.push((offsets, Outcome::Cancelled));
         Ok(())

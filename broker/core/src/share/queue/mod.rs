@@ -10,6 +10,7 @@ use raft_core::Time;
 use rangemap::{RangeMap, RangeSet};
 
 use super::delayed::{Delayed, Moment};
+use super::held_back::Examined;
 use super::ledger::{GroupLedger, RecordState, count, overlap};
 use super::offer::{Offer, Run};
 use super::policy::SharePolicy;
@@ -53,6 +54,8 @@ pub(super) struct Queue {
     delaying: u64,
     /// The group has not come to the records from here on. Only their timestamps count, and only they wait at the bound.
     pub(super) unseen: Offset,
+    /// The timestamps of the records that wait at the bound.
+    pub(super) examined: Examined,
     /// They have failed this often, which is the limit unless the managers know a higher one.
     exhausted: RangeMap<Offset, u16>,
     archiving: RangeMap<Offset, Cause>,
@@ -87,6 +90,7 @@ impl Queue {
             delayed: Delayed::default(),
             delaying: 0,
             unseen: ledger.end(),
+            examined: Examined::default(),
             exhausted: RangeMap::new(),
             archiving: RangeMap::new(),
             reasons: RangeMap::new(),
@@ -166,12 +170,20 @@ impl Queue {
         if self.room_to_delay() == 0 { end.min(self.unseen) } else { end }
     }
 
-    /// Takes a policy, unless it has a newer one. The local part always counts.
+    /// The available offsets among these that the group has not read.
+    pub(super) fn unread(&self, offsets: Range<Offset>) -> impl Iterator<Item = Range<Offset>> {
+        let offsets = offsets.start.max(self.unseen)..offsets.end;
+        let ranges = self.available.overlapping(offsets.clone());
+        ranges.map(move |(range, _)| overlap(range, &offsets)).filter(|range| !range.is_empty())
+    }
+
+    /// Takes each of the two parts of a policy, unless it has a newer one.
     pub(super) fn configure(&mut self, policy: SharePolicy) {
+        let local = std::cmp::max_by_key(self.policy.local, policy.local, |local| local.version);
         if policy.as_of >= self.policy.as_of {
             self.policy = policy;
         }
-        self.policy.local = policy.local;
+        self.policy.local = local;
     }
 
     /// Whether records wait for the managers to confirm the delivery count limit.
@@ -263,7 +275,7 @@ impl Queue {
                     // If it crashes its consumer again, no other record is archived with it.
                     let is_last = failures >= self.policy.delivery_count_limit.saturating_sub(1).max(2);
                     let room = self.room().min(most.saturating_sub(taken));
-                    if room == 0 || is_last && (taken > 0 || !limit.is_first) {
+                    if room == 0 || self.policy.local.is_paused || is_last && (taken > 0 || !limit.is_first) {
                         return acquired;
                     }
                     let room = if is_last { 1 } else { u32::try_from(room).unwrap_or(u32::MAX) };

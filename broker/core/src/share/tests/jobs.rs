@@ -6,8 +6,10 @@ use super::*;
 use crate::service::share::JobState;
 
 const SECOND: Duration = Duration::from_secs(1);
-const OLD_LEVEL: SharePolicy =
-    SharePolicy { local: LocalPolicy { jitter_percent: 0, has_all_outcomes: false }, ..POLICY };
+const OLD_LEVEL: SharePolicy = SharePolicy {
+    local: LocalPolicy { has_all_outcomes: false, counts_drops: false, ..POLICY.local },
+    ..POLICY
+};
 
 impl Bench {
     fn cancel(&mut self, offset: i64) -> bool {
@@ -168,5 +170,48 @@ fn a_gap_is_a_dropped_job_only_in_a_compacted_topic() {
         let offer = Offer::new(offsets(0..4), log, None).unwrap().of_compacted(is_compacted);
         bench.leader.acquire(bench.now, 7, ANN, &offer, strictly(9));
         assert_eq!(bench.proposed(), [(1, 3, outcome)]);
+    }
+}
+
+#[test]
+fn a_purge_cancels_waiting_and_delayed_jobs_and_spares_running_and_later_ones() {
+    let mut bench = Bench::new(&[6], SharePolicy { retry_backoff: SECOND, ..POLICY });
+    bench.acquire(ANN, 2);
+    bench.settle(ANN, 0..1, Release);
+
+    assert_eq!(bench.leader.purge(7, Offset::new(5)), 4);
+    bench.settle(ANN, 1..2, Accept);
+    bench.elect();
+    bench.pass(2 * SECOND);
+    assert_eq!(bench.acquire(ANN, 9), [(5, 5, 1)]);
+}
+
+#[test]
+fn a_pause_lets_running_jobs_finish_and_old_metadata_does_not_end_it() {
+    let at = |version, is_paused| SharePolicy {
+        local: LocalPolicy { version, is_paused, ..POLICY.local },
+        ..POLICY
+    };
+    let mut bench = Bench::new(&[2], POLICY);
+    bench.acquire(ANN, 1);
+
+    bench.leader.configure(7, at(2, true));
+    bench.leader.configure(7, at(1, false));
+    assert_eq!(bench.acquire(BOB, 1), []);
+    bench.settle(ANN, 0..1, Renew);
+    bench.settle(ANN, 0..1, Accept);
+
+    bench.leader.configure(7, at(3, false));
+    assert_eq!(bench.acquire(BOB, 1), [(1, 1, 1)]);
+}
+
+#[test]
+fn drops_are_dated_only_if_all_replicas_can_read_that() {
+    for (policy, is_dated) in [(POLICY, true), (OLD_LEVEL, false)] {
+        let bench = Bench::new(&[1], policy);
+        let change =
+            Change { of: bench.of, transition: Transition::Records(offsets(0..1), Outcome::Archived) };
+        let settle = Settle { epoch: epoch(1), changes: vec![change] };
+        assert_eq!(bench.leader.with_drop_times(&settle, 5).is_some(), is_dated);
     }
 }

@@ -36,7 +36,13 @@ const POLICY: SharePolicy = SharePolicy {
     isolation: Isolation::ReadUncommitted,
     has_dead_letters: false,
     as_of: LogIndex::ZERO,
-    local: LocalPolicy { jitter_percent: 0, has_all_outcomes: true },
+    local: LocalPolicy {
+        jitter_percent: 0,
+        has_all_outcomes: true,
+        counts_drops: true,
+        is_paused: false,
+        version: 0,
+    },
 };
 
 fn offsets(range: Range<i64>) -> Range<Offset> {

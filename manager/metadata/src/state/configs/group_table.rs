@@ -17,6 +17,7 @@ pub const GROUP_CONFIGS: &[ConfigDef] = &[
     offload("share.assignor.offload.enable", "group.share.assignor.offload.enable", OWN_PACE),
     SHARE_AUTO_OFFSET_RESET,
     SHARE_DELIVERY_COUNT_LIMIT,
+    SHARE_DELIVERY_PAUSED,
     SHARE_FETCH_MAX_RECORDS,
     SHARE_HEARTBEAT_INTERVAL_MS,
     SHARE_ISOLATION_LEVEL,
@@ -102,8 +103,17 @@ pub const SHARE_AUTO_OFFSET_RESET: ConfigDef = config(
 pub const SHARE_DELIVERY_COUNT_LIMIT: ConfigDef = config(
     "share.delivery.count.limit",
     Some("group.share.delivery.count.limit"),
-    int(5, 2, 25),
+    int(5, 1, 25),
     "The maximum number of times that a share group delivers a record.",
+);
+
+/// `share.delivery.paused`
+pub const SHARE_DELIVERY_PAUSED: ConfigDef = config(
+    "share.delivery.paused",
+    None,
+    Syntax::Boolean,
+    "Not in Kafka. While this is true, a share group delivers no records. Workers can still acknowledge the records \
+     that they hold, and renew their locks.",
 );
 
 /// `share.fetch.max.records`

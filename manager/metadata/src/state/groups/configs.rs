@@ -20,6 +20,8 @@ pub struct GroupConfigs {
     pub lock_duration: Duration,
     /// `share.delivery.count.limit`
     pub delivery_count_limit: u16,
+    /// `share.delivery.paused`
+    pub is_paused: bool,
     /// `share.partition.max.record.locks`
     pub max_record_locks: u32,
     /// `share.fetch.max.records`, unless it is 0.
@@ -82,6 +84,7 @@ impl GroupConfigs {
             retry_backoff: time(&names::SHARE_RETRY_BACKOFF_MS),
             retry_backoff_max: time(&names::SHARE_RETRY_BACKOFF_MAX_MS),
             retry_jitter_percent: number(&names::SHARE_RETRY_JITTER_PERCENT) as u8,
+            is_paused: text(&names::SHARE_DELIVERY_PAUSED) == Some("true"),
             is_renew_enabled: text(&names::SHARE_RENEW_ENABLE) != Some("false"),
             reads_committed: text(&names::SHARE_ISOLATION_LEVEL) == Some("read_committed"),
             auto_offset_reset: text(&names::SHARE_AUTO_OFFSET_RESET)

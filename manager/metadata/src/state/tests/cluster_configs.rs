@@ -173,6 +173,8 @@ fn exactly_the_values_that_level_11_refuses_need_level_12() {
         ("group.consumer.max.session.timeout.ms", "2000", "1999"),
         ("group.streams.session.timeout.ms", "45000", "44999"),
         ("group.share.assignment.interval.ms", "15000", "15001"),
+        ("group.share.delivery.count.limit", "2", "1"),
+        ("group.share.max.delivery.count.limit", "2", "1"),
         ("delete.topic.enable", "", "true"),
         ("sasl.plain.without.tls.enable", "", "true"),
     ] {
@@ -181,6 +183,20 @@ fn exactly_the_values_that_level_11_refuses_need_level_12() {
         assert_eq!(set(None, &[(name, new)]).level(), FeatureLevel::WIDER_CONFIGS, "{name}");
         assert_eq!(file(1, &[(name, new)]).level(), FeatureLevel::WIDER_CONFIGS, "{name}");
     }
+}
+
+#[test]
+fn a_pause_and_a_single_delivery_need_level_12() {
+    let mut metadata = cluster_at(FeatureLevel::WIDER_CONFIGS);
+    for config in [("share.delivery.paused", "true"), ("share.delivery.count.limit", "1")] {
+        let change = GroupChange::Configs(changes(&[config]));
+        let command = Command::ChangeGroup { name: "g".to_owned(), change };
+        assert_eq!(command.level(), FeatureLevel::WIDER_CONFIGS);
+        apply(&mut metadata, command);
+    }
+
+    assert!(metadata.group_configs("g").is_paused);
+    assert_eq!(metadata.group_configs("g").delivery_count_limit, 1);
 }
 
 #[test]

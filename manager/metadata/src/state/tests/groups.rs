@@ -245,6 +245,7 @@ fn configs_count_before_their_group_exists() {
     let defaults = GroupConfigs {
         lock_duration: seconds(30),
         delivery_count_limit: 5,
+        is_paused: false,
         max_record_locks: 2000,
         max_fetch_records: None,
         retry_jitter_percent: 0,
@@ -283,6 +284,7 @@ fn configs_count_before_their_group_exists() {
     let set = GroupConfigs {
         lock_duration: seconds(1),
         delivery_count_limit: 10,
+        is_paused: false,
         max_record_locks: 100,
         max_fetch_records: Some(4),
         retry_jitter_percent: 20,

@@ -1,0 +1,40 @@
+//! Pauses and resumes a queue.
+
+use std::time::Duration;
+
+use manager_metadata::configs::group_table::SHARE_DELIVERY_PAUSED;
+use tokio::time::{Instant, sleep};
+
+use super::QueueError;
+use crate::client::Client;
+
+/// How long the leaders may take to apply the change, and how often they are asked.
+const CONFIRM_WITHIN: Duration = Duration::from_secs(10);
+const ASK_EVERY: Duration = Duration::from_millis(100);
+
+impl Client {
+    /// Stops or resumes the deliveries to all workers. Returns once the leader of each partition applies the change.
+    ///
+    /// # Errors
+    /// [`QueueError::Unknown`] if the change is stored, but a leader has not confirmed it.
+    pub async fn set_queue_paused(&self, name: &str, is_paused: bool) -> Result<(), QueueError> {
+        self.queue_group(name).await?;
+        let change = (SHARE_DELIVERY_PAUSED.name, is_paused.then(|| "true".to_owned()));
+        self.alter_group_configs(name, &[change]).await?;
+
+        let deadline = Instant::now() + CONFIRM_WITHIN;
+        loop {
+            let mut partitions = self.queue_progress(name).await?.into_iter();
+            let behind = partitions.find(|(_, progress)| progress.is_none_or(|it| it.is_paused != is_paused));
+            let Some((partition, _)) = behind else { return Ok(()) };
+
+            if Instant::now() >= deadline {
+                return Err(QueueError::Unknown(format!(
+                    "the change is stored, but the leader of partition {partition} has not confirmed it: see flotilla \
+                     cluster status"
+                )));
+            }
+            sleep(ASK_EVERY).await;
+        }
+    }
+}
