@@ -32,7 +32,8 @@ ACCEPTED = {
     "brokers.replicas=4": "minDomains: 4",
     "brokers.storageClass=fast": 'storageClassName: "fast"',
     "brokers.serviceAccountName=backup": 'serviceAccountName: "backup"',
-    "tls.ownKeyOnly=false": "{ name: certs, mountPath: /certs, readOnly: true }",
+    "tls.resources.limits.cpu=70m": "cpu: 70m",
+    "tls.certManager.issuerRef.name=ca,brokers.replicas=4": "node-4-tls\n                  optional: true",
     "tls.certManager.issuerRef.name=ca,outside.addresses={a:1,b.example:1,c:1}": '.svc","b.example"]',
 }
 

@@ -2,11 +2,15 @@
 
 import json
 import re
+import ssl
+from collections.abc import Iterator
+from contextlib import contextmanager
 from pathlib import Path
 from typing import Any
 
 from one_node import sh
 from report import Report
+from until import until
 
 DOCS = Path(__file__).resolve().parents[2] / "docs"
 KUBECTL = "kubectl -n flotilla"
@@ -67,13 +71,40 @@ def uninstall(namespace: str) -> None:
 
 
 def mounted_keys(pod: Json) -> set[bytes]:
-    """The private keys that the pod's process can see."""
+    """The private keys that the pod's server can see in any of its mounts."""
     container = pod["status"]["containerStatuses"][0]["containerID"].removeprefix("containerd://")
     process = next(line.split()[1] for line in sh("ctr -n k8s.io tasks list").splitlines() if container in line)
-    return {file.read_bytes() for file in Path("/proc", process, "root", "certs").rglob("*.key")}
+    mounts = [mount["mountPath"] for mount in pod["spec"]["containers"][0]["volumeMounts"]]
+    return {file.read_bytes() for mount in mounts for file in Path(f"/proc/{process}/root{mount}").rglob("*.key")}
 
 
 def check_own_keys(namespace: str = "flotilla", folder: str = "certs") -> None:
     for name, pod in objects("pods -l app", namespace).items():
         own = Path(folder, f"node-{name.partition('-')[2]}.key").read_bytes()
         report.check(f"{name} sees only its own key", mounted_keys(pod) == {own})
+
+
+def containers(namespace: str) -> set[str]:
+    return set(sh(f"kubectl -n {namespace} get pods -l app -o jsonpath={{..containerID}}").split())
+
+
+def serves_certificate(pod: Json, folder: str) -> bool:
+    role, _, node = pod["metadata"]["name"].partition("-")
+    served = ssl.get_server_certificate((pod["status"]["podIP"], 9092 if role == "broker" else 8101), timeout=30)
+    return served == Path(folder, f"node-{node}.pem").read_text()
+
+
+@contextmanager
+def renewal(namespace: str = "flotilla", folder: str = "certs") -> Iterator[None]:
+    """Adds a new CA to the folder, lets the caller issue all certificates again, and checks that the pods use them.
+
+    A node refuses a certificate from an unknown CA, so the check also covers ca.pem.
+    """
+    before = containers(namespace)
+    running = objects("pods -l app", namespace).values()
+    sh(f"flotilla certs init --dir new-ca; cat {folder}/ca.pem >> new-ca/ca.pem; mv new-ca/* {folder}")
+    sh(f"rm {folder}/node-*")
+
+    yield
+    until("new certificates are in use", lambda: all(serves_certificate(pod, folder) for pod in running), 300, every=2)
+    report.check("a new CA, key and certificate need no restart", before and containers(namespace) == before)

@@ -1,18 +1,28 @@
 """Installs the chart with its options, and acts as cert-manager, Prometheus, the bucket and an outside client.
 
-To validate against the real definitions of Certificate and PodMonitor, set KUBERNETES_CRDS to a folder with both.
+KUBERNETES_CRDS is a folder with the definitions of Certificate and PodMonitor, which .ci/package downloads.
 """
 
 import base64
 import json
-import os
 import socket
 import ssl
 import sys
 from http.client import HTTPConnection
 from pathlib import Path
 
-from kubernetes_guide import DOCS, Json, check_own_keys, commands, objects, play, report, uninstall, wait_until_ready
+from kubernetes_guide import (
+    DOCS,
+    Json,
+    check_own_keys,
+    commands,
+    objects,
+    play,
+    renewal,
+    report,
+    uninstall,
+    wait_until_ready,
+)
 from one_node import ADDRESS, sh, wait_for
 
 sys.path.append(str(DOCS.parent / "broker/tests/system/backup"))
@@ -33,29 +43,6 @@ def development() -> None:
     uninstall("dev")
 
 
-def define_resources() -> None:
-    if folder := os.environ.get("KUBERNETES_CRDS"):
-        sh(f"kubectl create -f '{folder}'")
-        return
-
-    report.skip("KUBERNETES_CRDS is not set, so Kubernetes accepts any Certificate and PodMonitor")
-    anything = {"openAPIV3Schema": {"type": "object", "x-kubernetes-preserve-unknown-fields": True}}
-    for kind, group in ("Certificate", "cert-manager.io"), ("PodMonitor", "monitoring.coreos.com"):
-        plural = f"{kind.lower()}s"
-        definition = {
-            "apiVersion": "apiextensions.k8s.io/v1",
-            "kind": "CustomResourceDefinition",
-            "metadata": {"name": f"{plural}.{group}"},
-            "spec": {
-                "group": group,
-                "scope": "Namespaced",
-                "names": {"kind": kind, "plural": plural},
-                "versions": [{"name": "v1", "served": True, "storage": True, "schema": anything}],
-            },
-        }
-        sh("kubectl create -f -", json.dumps(definition))
-
-
 def issue(namespace: str, name: str, request: Json) -> None:
     """Fulfils a Certificate with the CA in the folder of the namespace's name."""
     names = [f"DNS:{host}" for host in request["dnsNames"]] + [f"IP:{host}" for host in request["ipAddresses"]]
@@ -66,7 +53,13 @@ def issue(namespace: str, name: str, request: Json) -> None:
             -subj /CN={request["commonName"]} -addext basicConstraints=CA:FALSE -keyout {name}.key -out {name}.pem \\
             -addext subjectAltName={",".join(names)} -addext extendedKeyUsage={",".join(usages)}
         kubectl -n {namespace} create secret generic {request["secretName"]} --type=kubernetes.io/tls \\
-            --from-file=ca.crt=ca.pem --from-file=tls.crt={name}.pem --from-file=tls.key={name}.key""")
+            --from-file=ca.crt=ca.pem --from-file=tls.crt={name}.pem --from-file=tls.key={name}.key \\
+            --dry-run=client -o yaml | kubectl apply -f -""")
+
+
+def issue_all(namespace: str) -> None:
+    for name, certificate in objects("certificates", namespace).items():
+        issue(namespace, name, certificate["spec"])
 
 
 def get(namespace: str, pod: Json, endpoint: Json, path: str) -> str:
@@ -123,8 +116,7 @@ def with_options(mode: str, count: int) -> None:
         "podMonitor": {"enabled": True},
     }
     sh(f"helm -n {mode} install flotilla docs/deploy/chart -f values.yaml -f -", json.dumps(values))
-    for name, certificate in objects("certificates", mode).items():
-        issue(mode, name, certificate["spec"])
+    issue_all(mode)
     wait_until_ready("--all", count, mode)
 
     # This process cannot resolve the names of services, so only the outside addresses work.
@@ -141,13 +133,15 @@ def with_options(mode: str, count: int) -> None:
     report.check("each broker has its zone as its rack", brokers.count("north") == count)
 
     check_monitors(mode, count)
+    with renewal(mode, folder=mode):
+        issue_all(mode)
     if mode == "cluster":
         check_own_keys(mode, folder=mode)
     uninstall(mode)
 
 
 def options() -> None:
-    define_resources()
+    sh('kubectl create -f "$KUBERNETES_CRDS"')
     wait_for("kubectl get certificates,podmonitors -o json")
     sh("kubectl label node one topology.kubernetes.io/zone=north")
 

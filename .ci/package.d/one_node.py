@@ -129,6 +129,8 @@ def start_kubelet(home, images):
         "imageGCHighThresholdPercent": 100,
         "makeIPTablesUtilChains": False,
         "oomScoreAdj": 0,
+        # By default, a changed secret takes over a minute to reach a pod.
+        "syncFrequency": "10s",
         "volumePluginDir": f"{home}/plugins",
     }
     Path("kubelet.json").write_text(json.dumps(settings))

@@ -24,6 +24,7 @@ from kubernetes_guide import (
     play,
     pods,
     released_manifest,
+    renewal,
     report,
     set_values,
     uninstall,
@@ -92,17 +93,19 @@ def link() -> None:
     source.wait()
 
 
-def renew_certificate() -> None:
-    """Gives broker 3 a new key. The commands are those for a new broker, without the upgrade."""
-    renew = commands("Add a broker")[0].replace("4", "3").replace(UPGRADE, "")
-    sh(f"rm certs/node-3.*; {renew}")
+def renew() -> None:
+    with renewal():
+        sh("mv certs/ca.key .")
+        play(*commands("Renew certificates"))
+
+    check_own_keys()
+    report.check("a client reads with the new CA", broker("consume idle --from-beginning") == "kept\n")
 
 
 def update():
     load, replace, result = commands("A rolling update")
     play(load)
     set_values(image={"tag": "next"})
-    renew_certificate()
     before = addresses()
     watching = f"{KUBECTL} get poddisruptionbudgets --watch --no-headers -o custom-columns=:.status.currentHealthy"
     watch = subprocess.Popen(watching.split(), stdout=subprocess.PIPE, text=True)
@@ -200,7 +203,7 @@ def main():
     sh(f"mkdir docs; cp -r '{DOCS}/deploy' docs")
     set_values(separateMachines=False)
     sh("ctr -n k8s.io images tag localhost/flotilla:0.1.0 localhost/flotilla:next")
-    updates = start, link, update, cut_off, bad_image, all_at_once
+    updates = start, link, renew, update, cut_off, bad_image, all_at_once
     maintenance = refused_upgrades, scale, grow, lost_claims, lost_majority
     try:
         for story in drains, development, options, *updates, *maintenance, switch:

@@ -68,9 +68,10 @@ tls:
   enabled: true
   # The secret with ca.pem, and node-ID.pem and node-ID.key for each node. Not used with cert-manager.
   secret: certs
-  # With true, a pod of a cluster mounts only its own key, and needs a restart to load a renewed certificate.
-  # With false, a pod mounts all keys of its StatefulSet, and loads a renewed certificate by itself.
-  ownKeyOnly: true
+  # For the containers copy-certs and watch-certs, which give each server of a cluster only its own key.
+  resources:
+    requests: { cpu: 10m, memory: 16Mi }
+    limits: { memory: 64Mi }
   certManager:
     # For example: { name: flotilla-ca, kind: Issuer }. The issuer must write ca.crt, as a CA issuer does.
     # Use the issuer only for this cluster, because a client with a certificate from the issuer could pose as a node.

@@ -106,6 +106,7 @@ spec:
     metadata:
       labels: { app: flotilla-manager }
       annotations:
+        kubectl.kubernetes.io/default-container: manager
         checksum/config: "9e849a6198bfa4a373a848140e3c1ccb9a14537bf7d0eda4e2d580e8d736f6a9"
     spec:
       automountServiceAccountToken: false
@@ -123,6 +124,49 @@ spec:
           nodeTaintsPolicy: Honor
           labelSelector:
             matchLabels: { app: flotilla-manager }
+      initContainers:
+        # The server sees only its own key. These copy the files before the start, and after each renewal.
+        - name: copy-certs
+          image: localhost/flotilla:0.1.0
+          securityContext:
+            allowPrivilegeEscalation: false
+            readOnlyRootFilesystem: true
+            capabilities: { drop: [ALL] }
+          command: [flotilla, certs, copy, $(FLOTILLA_ID), --dir=/all-certs, --to=/certs]
+          env:
+            - name: FLOTILLA_ID
+              valueFrom:
+                fieldRef: { fieldPath: "metadata.labels['apps.kubernetes.io/pod-index']" }
+          resources:
+            limits:
+              memory: 64Mi
+            requests:
+              cpu: 10m
+              memory: 16Mi
+          volumeMounts:
+            - { name: certs, mountPath: /all-certs, readOnly: true }
+            - { name: own-certs, mountPath: /certs }
+        - name: watch-certs
+          image: localhost/flotilla:0.1.0
+          securityContext:
+            allowPrivilegeEscalation: false
+            readOnlyRootFilesystem: true
+            capabilities: { drop: [ALL] }
+          command: [flotilla, certs, copy, $(FLOTILLA_ID), --dir=/all-certs, --to=/certs, --watch]
+          restartPolicy: Always
+          env:
+            - name: FLOTILLA_ID
+              valueFrom:
+                fieldRef: { fieldPath: "metadata.labels['apps.kubernetes.io/pod-index']" }
+          resources:
+            limits:
+              memory: 64Mi
+            requests:
+              cpu: 10m
+              memory: 16Mi
+          volumeMounts:
+            - { name: certs, mountPath: /all-certs, readOnly: true }
+            - { name: own-certs, mountPath: /certs }
       containers:
         - name: manager
           image: localhost/flotilla:0.1.0
@@ -160,14 +204,7 @@ spec:
           volumeMounts:
             - { name: data, mountPath: /data }
             - { name: config, mountPath: /config, readOnly: true }
-            - { name: certs, mountPath: /certs/ca.pem, subPath: ca.pem, readOnly: true }
-            # A mountPath cannot contain a variable, so the pod's own two files appear under every node's name.
-            - { name: certs, mountPath: /certs/node-101.pem, subPathExpr: node-$(FLOTILLA_ID).pem, readOnly: true }
-            - { name: certs, mountPath: /certs/node-101.key, subPathExpr: node-$(FLOTILLA_ID).key, readOnly: true }
-            - { name: certs, mountPath: /certs/node-102.pem, subPathExpr: node-$(FLOTILLA_ID).pem, readOnly: true }
-            - { name: certs, mountPath: /certs/node-102.key, subPathExpr: node-$(FLOTILLA_ID).key, readOnly: true }
-            - { name: certs, mountPath: /certs/node-103.pem, subPathExpr: node-$(FLOTILLA_ID).pem, readOnly: true }
-            - { name: certs, mountPath: /certs/node-103.key, subPathExpr: node-$(FLOTILLA_ID).key, readOnly: true }
+            - { name: own-certs, mountPath: /certs, readOnly: true }
             - { name: token, mountPath: /token, readOnly: true }
       volumes:
         - name: config
@@ -175,14 +212,8 @@ spec:
         - name: certs
           secret:
             secretName: "certs"
-            items:
-              - { key: ca.pem, path: ca.pem }
-              - { key: node-101.pem, path: node-101.pem }
-              - { key: node-101.key, path: node-101.key }
-              - { key: node-102.pem, path: node-102.pem }
-              - { key: node-102.key, path: node-102.key }
-              - { key: node-103.pem, path: node-103.pem }
-              - { key: node-103.key, path: node-103.key }
+        - name: own-certs
+          emptyDir: { medium: Memory }
         - name: token
           secret: { secretName: "token" }
   volumeClaimTemplates:
@@ -212,6 +243,7 @@ spec:
     metadata:
       labels: { app: flotilla-broker }
       annotations:
+        kubectl.kubernetes.io/default-container: broker
         checksum/config: "9e849a6198bfa4a373a848140e3c1ccb9a14537bf7d0eda4e2d580e8d736f6a9"
     spec:
       automountServiceAccountToken: false
@@ -229,6 +261,49 @@ spec:
           nodeTaintsPolicy: Honor
           labelSelector:
             matchLabels: { app: flotilla-broker }
+      initContainers:
+        # The server sees only its own key. These copy the files before the start, and after each renewal.
+        - name: copy-certs
+          image: localhost/flotilla:0.1.0
+          securityContext:
+            allowPrivilegeEscalation: false
+            readOnlyRootFilesystem: true
+            capabilities: { drop: [ALL] }
+          command: [flotilla, certs, copy, $(FLOTILLA_ID), --dir=/all-certs, --to=/certs]
+          env:
+            - name: FLOTILLA_ID
+              valueFrom:
+                fieldRef: { fieldPath: "metadata.labels['apps.kubernetes.io/pod-index']" }
+          resources:
+            limits:
+              memory: 64Mi
+            requests:
+              cpu: 10m
+              memory: 16Mi
+          volumeMounts:
+            - { name: certs, mountPath: /all-certs, readOnly: true }
+            - { name: own-certs, mountPath: /certs }
+        - name: watch-certs
+          image: localhost/flotilla:0.1.0
+          securityContext:
+            allowPrivilegeEscalation: false
+            readOnlyRootFilesystem: true
+            capabilities: { drop: [ALL] }
+          command: [flotilla, certs, copy, $(FLOTILLA_ID), --dir=/all-certs, --to=/certs, --watch]
+          restartPolicy: Always
+          env:
+            - name: FLOTILLA_ID
+              valueFrom:
+                fieldRef: { fieldPath: "metadata.labels['apps.kubernetes.io/pod-index']" }
+          resources:
+            limits:
+              memory: 64Mi
+            requests:
+              cpu: 10m
+              memory: 16Mi
+          volumeMounts:
+            - { name: certs, mountPath: /all-certs, readOnly: true }
+            - { name: own-certs, mountPath: /certs }
       containers:
         - name: broker
           image: localhost/flotilla:0.1.0
@@ -269,28 +344,15 @@ spec:
           volumeMounts:
             - { name: data, mountPath: /data }
             - { name: config, mountPath: /config, readOnly: true }
-            - { name: certs, mountPath: /certs/ca.pem, subPath: ca.pem, readOnly: true }
-            # A mountPath cannot contain a variable, so the pod's own two files appear under every node's name.
-            - { name: certs, mountPath: /certs/node-1.pem, subPathExpr: node-$(FLOTILLA_ID).pem, readOnly: true }
-            - { name: certs, mountPath: /certs/node-1.key, subPathExpr: node-$(FLOTILLA_ID).key, readOnly: true }
-            - { name: certs, mountPath: /certs/node-2.pem, subPathExpr: node-$(FLOTILLA_ID).pem, readOnly: true }
-            - { name: certs, mountPath: /certs/node-2.key, subPathExpr: node-$(FLOTILLA_ID).key, readOnly: true }
-            - { name: certs, mountPath: /certs/node-3.pem, subPathExpr: node-$(FLOTILLA_ID).pem, readOnly: true }
-            - { name: certs, mountPath: /certs/node-3.key, subPathExpr: node-$(FLOTILLA_ID).key, readOnly: true }
+            - { name: own-certs, mountPath: /certs, readOnly: true }
       volumes:
         - name: config
           configMap: { name: flotilla }
         - name: certs
           secret:
             secretName: "certs"
-            items:
-              - { key: ca.pem, path: ca.pem }
-              - { key: node-1.pem, path: node-1.pem }
-              - { key: node-1.key, path: node-1.key }
-              - { key: node-2.pem, path: node-2.pem }
-              - { key: node-2.key, path: node-2.key }
-              - { key: node-3.pem, path: node-3.pem }
-              - { key: node-3.key, path: node-3.key }
+        - name: own-certs
+          emptyDir: { medium: Memory }
   volumeClaimTemplates:
     - metadata:
         name: data

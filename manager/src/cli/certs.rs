@@ -12,6 +12,8 @@ use raft_core::NodeId;
 use raft_net::Authority;
 use tokio_rustls::rustls::pki_types::ServerName;
 
+use super::certs_copy::CopyArgs;
+
 /// Create the TLS certificates with which nodes and clients authenticate each other.
 ///
 /// For a small cluster, this is all that you need: your own certificate authority (CA), and a certificate for each node. Keep
@@ -42,6 +44,10 @@ pub enum CertsCommand {
         #[command(flatten)]
         validity: Validity,
     },
+    /// Copy only the files that one node needs to another directory: ca.pem, node-ID.pem and node-ID.key.
+    ///
+    /// Only the user who runs the command can read the copies.
+    Copy(CopyArgs),
 }
 
 /// The folder of an authority.
@@ -104,6 +110,7 @@ impl CertsCommand {
             Self::Client { name, validity } => {
                 print(Authority::open(&validity.place.dir)?.client(input::user_of(&name), validity.days)?)?;
             }
+            Self::Copy(args) => args.run()?,
         }
         Ok(())
     }

@@ -3,6 +3,7 @@
 //! Exit codes: 0 done, stopped on request or healthy; 1 failed or not healthy; 2 wrong usage.
 
 mod certs;
+mod certs_copy;
 mod cluster;
 mod config;
 mod log;

@@ -13,6 +13,10 @@
 topologySpreadConstraints:
   {{- include "flotilla.spread" . | nindent 2 }}
 {{- end }}
+{{- if and $values.tls.enabled (not .single) }}
+initContainers:
+  {{- include "flotilla.certsContainers" . | nindent 2 }}
+{{- end }}
 containers:
   - name: {{ .role }}
     {{- include "flotilla.containerDefaults" .root | nindent 4 }}
@@ -40,7 +44,7 @@ containers:
       - { name: data, mountPath: /data }
       - { name: config, mountPath: /config, readOnly: true }
       {{- if $values.tls.enabled }}
-      {{- include "flotilla.certsMounts" . | nindent 6 }}
+      - { name: {{ .single | ternary "certs" "own-certs" }}, mountPath: /certs, readOnly: true }
       {{- end }}
       {{- if eq .role "manager" }}
       - { name: token, mountPath: /token, readOnly: true }
@@ -56,6 +60,10 @@ volumes:
     configMap: { name: flotilla }
   {{- if $values.tls.enabled }}
   {{- include "flotilla.certsVolume" . | nindent 2 }}
+  {{- if not .single }}
+  - name: own-certs
+    emptyDir: { medium: Memory }
+  {{- end }}
   {{- end }}
   {{- if eq .role "manager" }}
   - name: token
@@ -91,11 +99,15 @@ volumes:
 {{- end }}
 {{- end }}
 
-{{- define "flotilla.env" -}}
-{{- $values := .root.Values -}}
+{{- define "flotilla.idVariable" -}}
 - name: FLOTILLA_ID
   valueFrom:
     fieldRef: { fieldPath: "metadata.labels['apps.kubernetes.io/pod-index']" }
+{{- end }}
+
+{{- define "flotilla.env" -}}
+{{- $values := .root.Values -}}
+{{ include "flotilla.idVariable" . }}
 - name: NAMESPACE
   valueFrom:
     fieldRef: { fieldPath: metadata.namespace }
@@ -131,20 +143,27 @@ volumes:
 {{- end }}
 {{- end }}
 
-{{/* These are mounts of files, because Kubernetes empties a mounted subdirectory when the secret changes. */}}
-{{- define "flotilla.certsMounts" -}}
-{{- if and .root.Values.tls.ownKeyOnly (not .single) -}}
-- { name: certs, mountPath: /certs/ca.pem, subPath: ca.pem, readOnly: true }
-# A mountPath cannot contain a variable, so the pod's own two files appear under every node's name.
-{{- range get .ids .role }}
-- { name: certs, mountPath: /certs/node-{{ . }}.pem, subPathExpr: node-$(FLOTILLA_ID).pem, readOnly: true }
-- { name: certs, mountPath: /certs/node-{{ . }}.key, subPathExpr: node-$(FLOTILLA_ID).key, readOnly: true }
-{{- end }}
-{{- else -}}
-- { name: certs, mountPath: /certs, readOnly: true }
+{{/* All pods of a StatefulSet mount the same secrets, and Kubernetes never updates a mount with a subPath. */}}
+{{- define "flotilla.certsContainers" -}}
+# The server sees only its own key. These copy the files before the start, and after each renewal.
+{{- range $watches := list false true }}
+- name: {{ $watches | ternary "watch-certs" "copy-certs" }}
+  {{- include "flotilla.containerDefaults" $.root | nindent 2 }}
+  command: [flotilla, certs, copy, $(FLOTILLA_ID), --dir=/all-certs, --to=/certs{{ if $watches }}, --watch{{ end }}]
+  {{- if $watches }}
+  restartPolicy: Always
+  {{- end }}
+  env:
+    {{- include "flotilla.idVariable" . | nindent 4 }}
+  resources:
+    {{- toYaml $.root.Values.tls.resources | nindent 4 }}
+  volumeMounts:
+    - { name: certs, mountPath: /all-certs, readOnly: true }
+    - { name: own-certs, mountPath: /certs }
 {{- end }}
 {{- end }}
 
+{{/* Kubernetes stops updating a volume that lacks a required file, so a removable broker's files are optional. */}}
 {{- define "flotilla.certsVolume" -}}
 {{- $nodes := .single | ternary (concat .ids.broker .ids.manager) (get .ids .role) -}}
 - name: certs
@@ -154,6 +173,9 @@ volumes:
       {{- range $nodes }}
       - secret:
           name: node-{{ . }}-tls
+          {{- if and (not $.single) (eq $.role "broker") (gt (atoi .) 3) }}
+          optional: true
+          {{- end }}
           items:
             {{- if eq . (first $nodes) }}
             - { key: ca.crt, path: ca.pem }
@@ -164,11 +186,13 @@ volumes:
   {{- else }}
   secret:
     secretName: {{ quote .root.Values.tls.secret }}
+    {{- if .single }}
     items:
       - { key: ca.pem, path: ca.pem }
       {{- range $nodes }}
       - { key: node-{{ . }}.pem, path: node-{{ . }}.pem }
       - { key: node-{{ . }}.key, path: node-{{ . }}.key }
       {{- end }}
+    {{- end }}
   {{- end }}
 {{- end }}

@@ -55,6 +55,7 @@ spec:
     metadata:
       labels: { app: flotilla-{{ $role }} }
       annotations:
+        kubectl.kubernetes.io/default-container: {{ $role }}
         checksum/config: {{ include "flotilla.config" $ | sha256sum | quote }}
     spec:
       {{- $pod := dict "root" $ "role" $role "own" $own "ids" $ids "ports" $ports "single" $single }}
