@@ -74,6 +74,8 @@ POINTS = {
     "job-queue-http": "queues/test_http_workers.py",
     "example-workers": "queues/test_example_workers.py",
     "job-faults": "queues/test_job_faults.py",
+    "worker-commands": "queues/test_worker_commands.py",
+    "worker-drill": "queues/test_worker_drill.py",
     "http": "queues/test_http_gateway.py",
     "transactions": "transactions/test_clients_and_operators.py",
     "transactional-ids": "transactions/test_many_transactional_ids.py",

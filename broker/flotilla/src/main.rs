@@ -139,7 +139,7 @@ fn main() -> ExitCode {
     // The image has links with these names, in place of two more programs.
     let called = std::env::args_os().next().map(PathBuf::from).unwrap_or_default();
     match called.file_name().and_then(|name| name.to_str()) {
-        Some("broker") => broker::cli::main(),
+        Some("broker" | broker::cli::JOB_GUARD) => broker::cli::main(),
         Some("manager") => manager::cli::main(),
         _ => run().unwrap_or_else(|why| {
             note!("error: {why}");

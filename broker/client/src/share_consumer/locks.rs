@@ -67,6 +67,7 @@ pub(crate) struct Answer {
 }
 
 /// One locked record.
+#[derive(Clone)]
 pub struct LockedJob {
     pub(super) holder: Holder,
     pub(super) leader_epoch: i32,
@@ -81,6 +82,11 @@ pub struct LockedJob {
 }
 
 impl LockedJob {
+    /// The job's id, as `PARTITION:OFFSET`.
+    pub fn id(&self) -> String {
+        format!("{}:{}", self.partition, self.record.offset)
+    }
+
     /// Ends or renews the lock. Returns once that is committed.
     ///
     /// # Errors

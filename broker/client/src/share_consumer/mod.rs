@@ -4,6 +4,7 @@
 //! whole batches, and each record that it did not want would lose a delivery.
 
 mod locks;
+mod regain;
 
 use std::time::Duration;
 
@@ -85,6 +86,36 @@ impl Lease {
         }
         Ok(Self { partition, leader, leader_epoch, lock, acquired, records })
     }
+
+    fn split(self, holder: &Holder) -> Vec<LockedJob> {
+        let Self { partition, leader_epoch, lock, acquired, records, .. } = self;
+        let job = |record: Content| {
+            let range = acquired.iter().find(|it| record.offset.as_i64() <= it.last_offset);
+            let attempt = range.map_or(1, |it| it.delivery_count);
+            LockedJob { holder: holder.clone(), leader_epoch, partition, record, attempt, lock }
+        };
+        records.into_iter().map(job).collect()
+    }
+}
+
+impl Holder {
+    fn fetch_request(&self, partitions: &[i32], most: i32, wait: Duration) -> ShareFetchRequest {
+        let mut partitions: Vec<_> =
+            partitions.iter().map(|it| FetchPartition::default().with_partition_index(*it)).collect();
+        // A backlog in one partition must not starve the others.
+        let first = Uuid::new_v4().as_fields().0 as usize % partitions.len();
+        partitions.rotate_left(first);
+        ShareFetchRequest::default()
+            .with_group_id(Some(self.group.clone().into()))
+            .with_member_id(Some(self.member.clone()))
+            .with_share_session_epoch(NO_SESSION)
+            .with_max_wait_ms(wait.as_millis() as i32)
+            .with_min_bytes(1)
+            .with_max_bytes(FETCH_BYTES)
+            .with_max_records(most)
+            .with_batch_size(most)
+            .with_topics(vec![FetchTopic::default().with_topic_id(self.topic_id).with_partitions(partitions)])
+    }
 }
 
 impl ShareConsumer {
@@ -132,7 +163,7 @@ impl ShareConsumer {
         self.polls += 1;
         if let Some((leader, partitions)) = leaders.iter().nth(self.polls % leaders.len().max(1)) {
             let wait = if self.idle_polls >= leaders.len() { WAIT } else { Duration::ZERO };
-            let request = self.fetch_request(partitions, most, wait);
+            let request = self.holder().fetch_request(partitions, most, wait);
             let mut unanswered = partitions.clone();
             for response in self.topic.exchange(&[(*leader, request)]).await {
                 is_answered(response.error_code, response.error_message.as_deref())?;
@@ -166,13 +197,7 @@ impl ShareConsumer {
 
     /// The records of a lease, each to be acknowledged by itself.
     pub fn split(&self, lease: Lease) -> Vec<LockedJob> {
-        let Lease { partition, leader_epoch, lock, acquired, records, .. } = lease;
-        let job = |record: Content| {
-            let range = acquired.iter().find(|it| record.offset.as_i64() <= it.last_offset);
-            let attempt = range.map_or(1, |it| it.delivery_count);
-            LockedJob { holder: self.holder(), leader_epoch, partition, record, attempt, lock }
-        };
-        records.into_iter().map(job).collect()
+        lease.split(&self.holder())
     }
 
     /// Unlocks the records, and their delivery does not count. If that fails, their locks expire.
@@ -226,24 +251,6 @@ impl ShareConsumer {
             }
         }
         Ok(())
-    }
-
-    fn fetch_request(&self, partitions: &[i32], most: i32, wait: Duration) -> ShareFetchRequest {
-        let mut partitions: Vec<_> =
-            partitions.iter().map(|it| FetchPartition::default().with_partition_index(*it)).collect();
-        // A backlog in one partition must not starve the others.
-        let first = Uuid::new_v4().as_fields().0 as usize % partitions.len();
-        partitions.rotate_left(first);
-        ShareFetchRequest::default()
-            .with_group_id(Some(self.group.clone().into()))
-            .with_member_id(Some(self.member.clone()))
-            .with_share_session_epoch(NO_SESSION)
-            .with_max_wait_ms(wait.as_millis() as i32)
-            .with_min_bytes(1)
-            .with_max_bytes(FETCH_BYTES)
-            .with_max_records(most)
-            .with_batch_size(most)
-            .with_topics(vec![FetchTopic::default().with_topic_id(self.topic_id).with_partitions(partitions)])
     }
 
     fn holder(&self) -> Holder {

@@ -15,7 +15,7 @@ pub struct WorkArgs {
     /// The queue's name.
     pub name: String,
     /// The program and its arguments, after `--`. The program gets the environment variables JOB_QUEUE, JOB_ID, JOB_ATTEMPT
-    /// and JOB_KEY.
+    /// and JOB_KEY. No newline is added to the job, so in a shell use `job=$(cat)` instead of `read`.
     #[arg(last = true, required = true, value_name = "COMMAND")]
     pub command: Vec<OsString>,
     /// How many jobs run at the same time.
@@ -24,9 +24,13 @@ pub struct WorkArgs {
     /// Exit after running this many attempts in total.
     #[arg(long, short = 'n', value_name = "N", value_parser = value_parser!(u64).range(1..))]
     pub count: Option<u64>,
-    /// Kill the command if it runs longer than this, and count the attempt as failed. Default: no limit.
+    /// Stop the command if it runs longer than this, and count the attempt as failed. Default: no limit.
     #[arg(long, value_name = "DURATION", value_parser = units::seconds)]
     pub timeout: Option<Duration>,
+    /// How long a command and its children may take to exit after SIGTERM, before they get SIGKILL. Applies after
+    /// --timeout, after a lost lock, and when the worker ends.
+    #[arg(long, value_name = "DURATION", default_value = "5s", value_parser = units::seconds)]
+    pub grace: Duration,
     /// The exit status that sends the job to the dead-letter topic immediately, without further attempts.
     #[arg(long, value_name = "STATUS", value_parser = value_parser!(i32).range(1..=255))]
     pub reject_status: Option<i32>,

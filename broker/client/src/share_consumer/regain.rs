@@ -1,0 +1,51 @@
+//! Fetches a job whose lock is lost. The protocol cannot ask for a particular record: a leader delivers the first ones.
+
+use std::time::Duration;
+
+use broker_core::service::share::JobState;
+use tokio::time::Instant;
+
+use super::{Lease, LockedJob, Verdict};
+use futures_util::future::join_all;
+
+/// How long a search may withhold earlier jobs from other workers.
+const SEARCH_FOR: Duration = Duration::from_millis(500);
+/// How many of the first waiting jobs are examined.
+const LISTED_MAX: usize = 1_000;
+
+impl LockedJob {
+    /// Locks the available jobs of the partition up to this job, and offers each to `keep`. The jobs that `keep`
+    /// returns are unlocked, and their delivery does not count.
+    pub async fn fetch_again(mut self, keep: impl Fn(Self) -> Option<Self>) {
+        let deadline = Instant::now() + SEARCH_FOR.min(self.lock / 4);
+        let mut unwanted = Vec::new();
+
+        while let Some(found) = self.fetch_first().await {
+            let is_last = found.record.offset >= self.record.offset || Instant::now() >= deadline;
+            unwanted.extend(keep(found));
+            if is_last {
+                break;
+            }
+        }
+
+        join_all(unwanted.iter().map(|job| job.acknowledge(&Verdict::Return))).await;
+    }
+
+    /// Whether the leader lists the job among the first that wait for a worker.
+    pub async fn is_waiting(&self) -> bool {
+        let mut topic = self.holder.topic.clone();
+        topic.select(&[self.partition]);
+
+        let listed = topic.jobs(&self.holder.group, Some(JobState::Waiting), LISTED_MAX).await;
+        listed.is_ok_and(|list| list.jobs.iter().any(|job| job.id.offset == self.record.offset.as_i64()))
+    }
+
+    async fn fetch_first(&mut self) -> Option<Self> {
+        let leader = self.holder.topic.by_leader([(self.partition, ())]).into_keys().next()?;
+        let request = self.holder.fetch_request(&[self.partition], 1, Duration::ZERO);
+        let mut response = self.holder.topic.exchange(&[(leader, request)]).await.pop()?;
+
+        let fetched = response.responses.pop()?.partitions.pop()?;
+        Lease::of(leader, self.lock, fetched).ok()?.split(&self.holder).pop()
+    }
+}

@@ -1,0 +1,195 @@
+"""What happens to the command of `flotilla queue work` when its lock, its worker or its output ends."""
+
+import json
+import os
+import signal
+from collections.abc import Iterator
+from contextlib import closing
+
+import pytest
+
+from single_node import SingleNode
+from stage import Stage, run
+from system.queues.commands import WITHIN, Shop
+from until import until
+
+GATED = 'echo "$JOB_ID" >> started; until [ -e gate ]; do sleep 0.1; done; echo "$JOB_ID" >> finished'
+# The child leaves the process group and ignores SIGTERM. The shell cleans up, and claims success.
+STUBBORN = """
+trap 'echo cleaning >&2; echo >> cleaned; exit 0' TERM
+setsid sh -c 'trap "" TERM; echo >> started; exec sleep 600' &
+wait
+"""
+
+
+@pytest.fixture
+def node(stage: Stage) -> SingleNode:
+    node = SingleNode(stage, "true")
+    node.start()
+    return node
+
+
+@pytest.fixture
+def shop(stage: Stage, node: SingleNode) -> Iterator[Shop]:
+    with closing(Shop(stage, node.bootstrap)) as shop:
+        shop.queue("create", "--lock=4s", "--backoff=0")
+        yield shop
+
+
+def start_again(node: SingleNode) -> None:
+    position = node.process.log_size()
+    node.process.start()
+    until("the node is ready", lambda: "Flotilla is ready" in node.process.log_since(position), WITHIN)
+
+
+@pytest.mark.parametrize(("concurrency", "workers"), [(1, 3), (3, 1), (8, 1)])
+def test_commands_continue_through_a_restart(node: SingleNode, shop: Shop, concurrency: int, workers: int) -> None:
+    shop.queue("send", "a", "b", "c")
+    for number in range(workers):
+        shop.worker(f"worker-{number}", GATED, f"--concurrency={concurrency}")
+    shop.wait_lines("started", 3)
+
+    node.process.terminate(WITHIN)
+    start_again(node)
+    until("the jobs are locked again", lambda: shop.states() == ["running"] * 3, WITHIN)
+    (shop.stage.dir / "gate").touch()
+
+    until("the jobs are finished", lambda: not shop.states(), WITHIN)
+    assert sorted(shop.lines("started")) == sorted(shop.lines("finished")) == ["0:0", "0:1", "0:2"]
+
+
+def test_a_command_continues_through_a_restart_of_a_paused_queue(node: SingleNode, shop: Shop) -> None:
+    shop.queue("send", "a")
+    # The job outlasts the attempts after which the worker would give up a job that is taken.
+    worker = shop.worker("worker", f"{GATED}; sleep 8; echo >> survived", "--count=1")
+    shop.wait_lines("started")
+
+    shop.queue("pause")
+    node.process.terminate(WITHIN)
+    start_again(node)
+    (shop.stage.dir / "gate").touch()
+    shop.wait_lines("survived")
+    shop.queue("resume")
+
+    assert worker.child.wait(WITHIN) == 0
+    assert shop.states() == []
+
+
+def test_a_job_that_ends_during_an_outage_is_accepted(node: SingleNode, shop: Shop) -> None:
+    shop.queue("send", "a")
+    worker = shop.worker("worker", GATED, "--count=1")
+    shop.wait_lines("started")
+
+    node.process.kill()
+    (shop.stage.dir / "gate").touch()
+    shop.wait_lines("finished")
+    start_again(node)
+
+    assert worker.child.wait(WITHIN) == 0
+    assert shop.states() == []
+
+
+@pytest.mark.parametrize("fate", ["cancelled", "taken"])
+def test_a_lost_lock_stops_the_command(shop: Shop, fate: str) -> None:
+    shop.queue("send", "a")
+    worker = shop.worker("worker", STUBBORN, "--grace=2s")
+    shop.wait_lines("started")
+
+    worker.pause()
+    until("the lock expires", lambda: shop.states() == ["waiting"], WITHIN, every=0.5)
+    if fate == "cancelled":
+        shop.queue("cancel", "0:0")
+    else:
+        shop.worker("other", GATED)
+        shop.wait_lines("started", 2)
+    worker.resume()
+
+    shop.wait_no_command(worker)
+    assert "lost the lock of job 0:0" in worker.log_since()
+    assert shop.lines("cleaned")
+    assert worker.alive
+
+
+def test_commands_end_with_a_killed_worker_even_after_its_guard_was_killed(shop: Shop) -> None:
+    shop.queue("send", "a")
+    worker = shop.worker("worker", STUBBORN, "--grace=2s")
+    shop.wait_lines("started")
+
+    known = {worker.pid, *shop.processes("JOB_QUEUE=jobs")}
+    (guard,) = set(shop.processes()) - known
+    os.kill(guard, signal.SIGKILL)
+    (guard,) = until("a new guard starts", lambda: set(shop.processes()) - known - {guard}, WITHIN)
+    until("the guard has its own session", lambda: os.getsid(guard) == guard, WITHIN)
+    worker.kill()
+
+    until("no process remains", lambda: not shop.processes(), WITHIN)
+    assert shop.lines("cleaned")
+
+
+def test_a_command_reads_the_whole_job_after_its_worker_was_killed(shop: Shop) -> None:
+    shop.queue("send", "x" * 120_000)
+    worker = shop.worker("worker", f"trap '' TERM; {GATED}; wc -c > size", "--grace=1m")
+    shop.wait_lines("started")
+
+    worker.kill()
+    (shop.stage.dir / "gate").touch()
+    shop.wait_lines("size")
+    assert shop.lines("size") == ["120000"]
+
+
+def test_a_hangup_drains_the_worker_except_under_nohup(shop: Shop) -> None:
+    shop.queue("send", "a", "b", "c")
+    plain = shop.worker("plain", GATED)
+    immune = shop.worker("immune", GATED, "--count=2", wrapper=("nohup",))
+    shop.wait_lines("started", 2)
+
+    immune.signal(signal.SIGHUP)
+    plain.signal(signal.SIGHUP)
+    until("the worker drains", lambda: "Finishing" in plain.log_since(), WITHIN)
+    (shop.stage.dir / "gate").touch()
+
+    assert [plain.child.wait(WITHIN), immune.child.wait(WITHIN)] == [0, 0]
+    assert shop.states() == []
+
+
+def test_a_timeout_allows_cleanup_and_fails_the_attempt(shop: Shop) -> None:
+    shop.queue("send", "a")
+    worker = shop.worker("worker", STUBBORN, "--count=1", "--timeout=2s")
+
+    assert worker.child.wait(WITHIN) == 0
+    assert "failed after 1 attempt: killed after --timeout: cleaning" in worker.log_since()
+    assert not shop.processes()
+
+
+def test_children_end_before_the_next_attempt_and_with_the_worker(shop: Shop) -> None:
+    shop.queue("send", "a")
+    script = 'exec 9> lock; flock -n 9 && echo "$JOB_ATTEMPT" >> alone; sleep 600 & [ "$JOB_ATTEMPT" = 3 ]'
+
+    assert shop.worker("worker", script, "--count=3", "--concurrency=4").child.wait(WITHIN) == 0
+    assert shop.lines("alone") == ["1", "2", "3"]
+    assert not shop.processes()
+
+
+def test_a_closed_output_stops_the_worker_and_costs_no_attempt(shop: Shop) -> None:
+    shop.queue("send", "a", "b", "c")
+    done = run(["bash", "-o", "pipefail", "-c", '"$@" | head -1', "bash", *shop.argv("work", "--", "yes")])
+
+    assert done.returncode == 1
+    assert "standard output is closed" in done.stderr
+    assert [job["attempts"] for job in json.loads(shop.queue("jobs", "--json"))["jobs"]] == [0, 0, 0]
+
+
+def test_the_reason_keeps_the_message_and_the_end(shop: Shop) -> None:
+    def reason(stderr: str) -> str:
+        shop.queue("send", "a")
+        done = run(shop.argv("work", "--count=1", "--json", "--", "sh", "-c", 'echo "$0" >&2; exit 1', stderr))
+        return str(json.loads(done.stderr.splitlines()[-1])["reason"])
+
+    assert reason(" ") == "exit status 1"
+    assert reason("first\r\n\n  second") == "exit status 1: first | second"
+    assert reason("Error: no\n" + "    at f\n" * 200 + "\nNode.js") == "exit status 1: Error: no | at f | Node.js"
+    assert reason("a" + "é" * 900 + "z") == f"exit status 1: a{'é' * 59}...{'é' * 59}z"
+
+    long = reason("日本語\n" * 9000 + "the end")
+    assert long.endswith("日本語 | the end")
+    assert 500 < len(long.encode()) <= 512
