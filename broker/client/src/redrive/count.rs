@@ -25,7 +25,7 @@ use crate::topic::Topic;
 /// How many owners are counted at the same time.
 const OWNERS_AT_ONCE: usize = 16;
 /// How long [`Client::awaiting_redrive`] reads.
-const READ_WITHIN: Duration = Duration::from_secs(10);
+pub(super) const READ_WITHIN: Duration = Duration::from_secs(10);
 
 /// A share group and one of its topics.
 #[derive(Clone, Copy, Debug)]
@@ -148,7 +148,7 @@ impl Client {
     }
 }
 
-fn timed_out() -> Error {
+pub(super) fn timed_out() -> Error {
     let message = Some("the dead letters could not be read in time".to_owned());
     ErrorKind::Response { error: ResponseError::RequestTimedOut, message }.into()
 }
@@ -157,7 +157,7 @@ async fn until<T>(deadline: Instant, work: impl Future<Output = Result<T, Error>
     timeout_at(deadline, work).await.unwrap_or_else(|_| Err(timed_out()))
 }
 
-async fn count(
+pub(super) async fn count(
     owner: LetterOwner<'_>,
     (letters, bounds): &Stored,
     deadline: Instant,

@@ -5,12 +5,15 @@
 //!
 //! - `letter`: which job a letter stands for. `cursor`: which letters are done. `index`: whose letters are where. No I/O.
 //! - `mailbox`: finds the topics and the cursors of a group. `read`: reads letters and their originals.
-//! - `plan`: refuses a redrive that would do harm. `steps`, `outbox`: send and commit.
+//! - `plan`: refuses a redrive that would do harm. `steps`, `outbox`, `commit`: send and commit.
+//! - `discard`: commits without sending.
 //! - `count`, `list`: the letters that await a redrive.
 //! - `shared`: what the clones of a client keep between calls.
 
+mod commit;
 mod count;
 mod cursor;
+mod discard;
 mod index;
 mod letter;
 mod list;
@@ -26,6 +29,7 @@ use broker_core::service::share::REDRIVE_INFIX;
 use serde::Serialize;
 
 pub use self::count::{Awaiting, LetterOwner};
+pub use self::discard::Discard;
 pub use self::list::{FailedJob, FailedJobs, JobStatus};
 pub use self::mailbox::Mailbox;
 pub(crate) use self::shared::Shared;
@@ -153,7 +157,7 @@ pub enum RedriveError {
     NotTaken { topic: String, why: String },
     #[error("topic '{topic}' has no dead letter of this group and topic at {letter}")]
     NoSuchLetter { topic: String, letter: LetterId },
-    #[error("the dead letter at {letter} was already redriven or skipped")]
+    #[error("the dead letter at {letter} was already redriven or discarded")]
     AlreadyRedriven { letter: LetterId },
     #[error(
         "the job of the dead letter at {letter} was deleted from its topic, and the dead letter has no copy of the job"

@@ -73,7 +73,7 @@ impl Client {
 }
 
 /// Checks that a single letter awaits a redrive, and that the position can record it.
-async fn check_awaits(mailbox: &Mailbox, letter: LetterId) -> Result<(), RedriveError> {
+pub(super) async fn check_awaits(mailbox: &Mailbox, letter: LetterId) -> Result<(), RedriveError> {
     let LetterId { partition, offset } = letter;
     let absent = || RedriveError::NoSuchLetter { topic: mailbox.dead_letter_topic().to_owned(), letter };
 

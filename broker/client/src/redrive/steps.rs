@@ -2,22 +2,17 @@
 
 use std::collections::{BTreeMap, HashSet};
 use std::ops::Range;
-use std::time::Duration;
 
 use tokio::sync::OwnedMutexGuard;
-use tokio::time::{Instant, sleep};
 
 use super::letter::{JobSource, Letter};
-use super::mailbox::{Mailbox, committed_in};
+use super::mailbox::Mailbox;
 use super::outbox::Outbox;
 use super::{LetterId, RedriveCounts, RedriveError, RedriveRequest};
 
 /// The most letters of one step, and how many jobs a redrive remembers to skip their repeats.
 const STEP_LETTERS: u64 = 1_000;
 const REMEMBERED_MAX: usize = 100_000;
-/// How often the commit of a single letter is made at most, and the least pause before it is checked.
-const COMMITS_MAX: usize = 8;
-const CHECK_AFTER: Duration = Duration::from_millis(50);
 
 /// A redrive that [was planned](crate::Client::plan_redrive).
 pub struct Redrive {
@@ -96,7 +91,7 @@ impl Redrive {
 
         // Without the right to commit, each attempt would send the same jobs.
         if !std::mem::replace(&mut self.has_begun, true) {
-            self.commit().await?;
+            self.mailbox.commit(true).await?;
         }
 
         let first = pending[0].start;
@@ -111,9 +106,9 @@ impl Redrive {
             uncertain.into_iter().for_each(|offset| slot.cursor.reopen(offset..offset + 1));
         }
         if self.single.is_some() {
-            self.commit_until_kept().await?;
+            self.mailbox.commit_until_kept().await?;
         } else {
-            self.commit().await?;
+            self.mailbox.commit(false).await?;
         }
 
         self.unread.entry(partition).and_modify(|unread| unread.start = found.end);
@@ -172,46 +167,6 @@ impl Redrive {
 
         counts.uncertain += uncertain.len() as u64;
         Ok(uncertain)
-    }
-
-    /// Kafka has no conditional commit, so another program that redrives a single letter at the same moment can overwrite this
-    /// one's. Its commit arrives within about the time that a commit takes. Each program then adds its own letter again.
-    async fn commit_until_kept(&mut self) -> Result<(), RedriveError> {
-        for _ in 0..COMMITS_MAX {
-            let begun = Instant::now();
-            if !self.commit().await? {
-                break;
-            }
-            sleep(CHECK_AFTER + begun.elapsed()).await;
-        }
-        Ok(())
-    }
-
-    /// Commits the cursors that have changed, and returns whether there were any. Until a job is sent it commits all of them, which
-    /// checks the right to commit.
-    async fn commit(&mut self) -> Result<bool, RedriveError> {
-        let Mailbox { letters, position_group, slots, .. } = &mut self.mailbox;
-        let latest = committed_in(letters, position_group).await?;
-        let is_check = !self.outbox.may_have_sent;
-
-        let mut positions = BTreeMap::new();
-        for (&partition, slot) in slots {
-            // Another program has redriven letters meanwhile. Overwriting its commit would repeat their jobs.
-            let latest = latest.get(&partition);
-            if let Some(foreign) = latest.filter(|latest| slot.committed.as_ref() != Some(latest)) {
-                slot.cursor.merge(foreign);
-            }
-
-            let too_many = || RedriveError::TooManyGaps { group: position_group.clone(), partition };
-            let position = slot.cursor.position().ok_or_else(too_many)?;
-            if is_check || latest != Some(&position) {
-                positions.insert((letters.name().to_owned(), partition), position.clone());
-            }
-            slot.committed = Some(position);
-        }
-
-        letters.client.alter_consumer_group_offsets(position_group, &positions).await?;
-        Ok(!positions.is_empty())
     }
 }
 
