@@ -36,14 +36,14 @@ fn jobs(shell: &Shell, words: &str) -> Vec<String> {
 fn a_job_fails_with_its_reason_is_redriven_and_leaves_with_its_queue() {
     let shell = Shell::start();
     shell.fails("queue send mail hello", "queue 'mail' does not exist");
-    shell.fails("queue create mail --attempts 1", "share.delivery.count.limit");
+    shell.fails("queue create mail --attempts 0", "share.delivery.count.limit");
     assert_eq!(shell.ok("topic list"), "");
 
     assert_eq!(shell.json("queue create mail --attempts 2 --backoff 0")["created"], true);
     let again = shell.json("queue create mail --lock 1s");
     let settings = ["attempts", "backoff_ms", "lock_ms", "max_fetch"].map(|name| &again["settings"][name]);
     assert_eq!(json!([again["created"], settings]), json!([false, [2, 0, 1_000, 1]]));
-    shell.fails("queue create mail --retention 1s", "already exists with a different retention");
+    shell.fails("queue create mail --partitions 2", "already exists with a different number of partitions");
 
     shell.ok("queue send mail good bad");
     let script = r#"job=$(cat); echo "$job $JOB_ID $JOB_ATTEMPT"; [ "$job" = good ] || { printf 'first\nno such user\n' >&2; exit 3; }"#;

@@ -133,6 +133,9 @@ pub(super) fn reason(error: ResponseError, message: Option<&str>) -> String {
         ResponseError::TopicAuthorizationFailed => {
             "this user is not authorized for the topic: see `flotilla acl`"
         }
+        ResponseError::GroupAuthorizationFailed => {
+            "this user is not authorized for the group: see `flotilla acl`"
+        }
         ResponseError::ClusterAuthorizationFailed => {
             "this user is not authorized for the cluster: see `flotilla acl`"
         }

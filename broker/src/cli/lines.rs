@@ -7,6 +7,7 @@ use broker_core::record::MAX_BATCH_BYTES;
 use broker_core::record::builder::NewRecord;
 use bytes::Bytes;
 use flotilla_ops::input::is_utf16;
+use flotilla_ops::note;
 
 use super::args::ProduceArgs;
 use super::encoding::Encoding;
@@ -95,13 +96,20 @@ pub(super) struct Lines<R> {
     syntax: Syntax,
     /// The rest of the last line.
     parsed: VecDeque<Line>,
+    has_warned: bool,
     /// The number of the line that was read last.
     pub(super) number: u64,
 }
 
 impl<R: Read> Lines<R> {
     pub(super) fn new(input: R, syntax: Syntax) -> Self {
-        Self { input: BufReader::with_capacity(1 << 16, input), syntax, parsed: VecDeque::new(), number: 0 }
+        Self {
+            input: BufReader::with_capacity(1 << 16, input),
+            syntax,
+            parsed: VecDeque::new(),
+            has_warned: false,
+            number: 0,
+        }
     }
 
     /// Whether [`Lines::next`] returns without waiting for input.
@@ -137,10 +145,31 @@ impl<R: Read> Lines<R> {
                 if text.is_empty() || self.syntax.is_json && text.trim_ascii().is_empty() {
                     continue;
                 }
+                self.warn_of_whole_file(&text);
             }
             self.syntax.parse(self.number, text.into(), &mut self.parsed)?;
         }
         Ok(self.parsed.pop_front())
+    }
+
+    /// Warns once if the input does not seem to have one record in each line.
+    fn warn_of_whole_file(&mut self, line: &[u8]) {
+        if self.has_warned || self.syntax.is_json {
+            return;
+        }
+
+        let sign = if line.contains(&0) || std::str::from_utf8(line).is_err() {
+            "is binary, or not UTF-8"
+        } else if self.number == 1 && matches!(line.trim_ascii(), b"{" | b"[") {
+            "begins a JSON document of several lines"
+        } else {
+            return;
+        };
+        note!(
+            "Warning: line {} {sign}, but each line is sent separately. To send a whole file, use --file FILE.",
+            self.number
+        );
+        self.has_warned = true;
     }
 }
 

@@ -18,6 +18,7 @@ mod dump;
 mod encoding;
 mod expiring;
 mod failure;
+mod files;
 mod format;
 mod group;
 mod held_back;
@@ -54,16 +55,21 @@ use flotilla_ops::task::ServerRuntime;
 pub use args::{
     AclCommand, BackupCommand, BackupLocation, BenchArgs, Bootstrap, BrokerCli, BrokerOptions, BucketArgs,
     ClusterArgs, Command, ConsumeArgs, CreateQueueArgs, DevArgs, DevCommand, DevNodeArgs, GroupCommand,
-    JobQueueCommand, LinkArgs, LinkCommand, LogCommand, ProduceArgs, QueueCommand, QuotaCommand, RedriveArgs,
-    RedriveOptions, ResetArgs, RestoreArgs, RightArgs, SaslMechanism, SchemaArgs, ServeArgs, SourceArgs,
-    TokenArgs, TopicCommand, TopicPatterns, TransactionCommand, TrimArgs, UserCommand, VerifyArgs, WhoseArgs,
-    WorkArgs,
+    JobFilter, JobQueueCommand, LinkArgs, LinkCommand, LogCommand, ProduceArgs, QueueCommand, QuotaCommand,
+    RedriveArgs, RedriveOptions, ResetArgs, RestoreArgs, RightArgs, SaslMechanism, SchemaArgs, ServeArgs,
+    SourceArgs, TokenArgs, TopicCommand, TopicPatterns, TransactionCommand, TrimArgs, UserCommand,
+    VerifyArgs, WhoseArgs, WorkArgs,
 };
 pub use failure::Failure;
 pub use flotilla_ops::password::{Password, PasswordError};
+pub use queue::work::guard::JOB_GUARD;
 
 /// Runs the command line of this process.
 pub fn main() -> ExitCode {
+    if std::env::args_os().next().is_some_and(|name| name == JOB_GUARD) {
+        return queue::work::guard::main();
+    }
+
     match BrokerCli::parse().command {
         Command::Serve(args) => {
             serve::as_server((args.options.log_format, args.options.log_level), serve::run(*args))

@@ -8,27 +8,30 @@ use std::cell::OnceCell;
 use std::collections::{BTreeMap, VecDeque};
 use std::io::{self, IsTerminal, Write};
 use std::mem::take;
+use std::path::PathBuf;
 use std::sync::mpsc::{Receiver, SyncSender, sync_channel};
+use std::time::Duration;
 
 use broker_client::producer::{Outcome, Producer};
+use broker_client::queues::{JobId, QueueOutlook};
 use broker_client::{ErrorKind, IfAbsent};
+use broker_core::record::MAX_BATCH_BYTES;
 use broker_core::record::builder::{MAX_BATCH_SIZE, NewRecord};
 use broker_core::record::partitioner::partition_of;
 use broker_core::record::timestamp::{unit_mistake, with_topic_name};
-use broker_core::record::{MAX_BATCH_BYTES, now_ms};
 use flotilla_ops::input::time;
 use flotilla_ops::note;
 use flotilla_ops::table::count;
 use kafka_protocol::ResponseError;
-use serde_json::json;
+use serde_json::{Value, json};
 
 use super::args::ProduceArgs;
 use super::connect::{Wait, check_partition, check_topic_name, client, find_topic, reason};
-use super::expiring;
 use super::failure::Failure;
 use super::lines::{Line, LineError, Lines, Syntax};
 use super::schedule::{Schedule, delays_delivery};
 use super::topic::{configs, max_message_bytes, request_partitions};
+use super::{expiring, files};
 
 /// How many batches may wait to be sent.
 const WAITING: usize = 4;
@@ -36,9 +39,44 @@ const WAITING: usize = 4;
 /// Some lines, or the number of the one that ends the input with an error.
 type Chunk = Result<Vec<Line>, (u64, LineError)>;
 
+/// What `queue send` adds to `produce`.
+#[derive(Default)]
+pub(super) struct SendOptions {
+    /// The source of the timestamps. The default is this machine's clock.
+    pub(super) clock: QueueOutlook,
+    /// How many ids to keep. The input may be endless.
+    pub(super) most_ids: usize,
+}
+
+impl SendOptions {
+    fn now_ms(&self) -> i64 {
+        self.clock.timestamp_ms(Duration::ZERO)
+    }
+}
+
+/// The records that were acknowledged.
+pub(super) struct Sent {
+    /// The summary as a line of text.
+    pub(super) text: String,
+    /// The summary for `--json`.
+    pub(super) json: Value,
+    /// The ids of the first records, in the order of the input. `None` if the broker has not reported the offset.
+    pub(super) ids: Vec<Option<JobId>>,
+    /// The number of records in each partition.
+    pub(super) stored: BTreeMap<i32, usize>,
+}
+
+pub(super) fn run(args: ProduceArgs, out: &mut impl Write) -> Result<(), Failure> {
+    let is_json = args.at.json;
+    let sent = send(args, SendOptions::default())?;
+
+    Ok(writeln!(out, "{}", if is_json { sent.json.to_string() } else { sent.text })?)
+}
+
 /// Sends all records. Returns when each is acknowledged.
-pub(super) fn run(mut args: ProduceArgs, out: &mut impl Write) -> Result<(), Failure> {
+pub(super) fn send(mut args: ProduceArgs, options: SendOptions) -> Result<Sent, Failure> {
     check_topic_name(&args.topic)?;
+    files::check(&args.file)?;
     let syntax = Syntax::of(&args)?;
     let is_absent = || {
         let found = client(&args.at).topic(&args.topic, IfAbsent::Fail).wait();
@@ -48,9 +86,9 @@ pub(super) fn run(mut args: ProduceArgs, out: &mut impl Write) -> Result<(), Fai
     // A topic that is created on first use would not delay the records.
     let if_absent = if Schedule::is_wanted(&args) { IfAbsent::Fail } else { IfAbsent::Create };
     let topic = find_topic(&args.topic, if_absent, &args.at)?;
-    let schedule = Schedule::of(&args, topic.client())?;
+    let schedule = Schedule::of(&args, topic.client(), options.now_ms())?;
     args.partition.map_or(Ok(()), |partition| check_partition(&topic, partition))?;
-    let mut chunks = read(take(&mut args.records), syntax);
+    let mut chunks = read(take(&mut args.records), args.file.clone(), syntax);
     let mut sender = Sender {
         args: &args,
         partitions: (topic.partitions().count() as u32).max(1),
@@ -64,6 +102,8 @@ pub(super) fn run(mut args: ProduceArgs, out: &mut impl Write) -> Result<(), Fai
         delays_delivery: OnceCell::new(),
         due_ms: None,
         stored: BTreeMap::new(),
+        options,
+        ids: Vec::new(),
     };
     while let Some(chunk) = chunks.next() {
         let sent = match chunk {
@@ -73,7 +113,7 @@ pub(super) fn run(mut args: ProduceArgs, out: &mut impl Write) -> Result<(), Fai
                 Err(refusal(ResponseError::MessageTooLarge, Some(&message), line, &args))
             }
             Err((line, LineError::Invalid(why))) => {
-                Err(Failure::new(format!("cannot read line {line}: {why}")))
+                Err(Failure::new(format!("cannot read {}: {why}", origin(line, &args))))
             }
         };
         sent.map_err(|failure| failure.hint(sender.progress()))?;
@@ -81,20 +121,24 @@ pub(super) fn run(mut args: ProduceArgs, out: &mut impl Write) -> Result<(), Fai
     let records: usize = sender.stored.values().sum();
     let first = || sender.partition_of(args.key.as_deref().map(str::as_bytes), None);
     let only = (sender.stored.len() <= 1).then(|| sender.stored.keys().copied().next().unwrap_or_else(first));
-    if args.at.json {
-        let mut summary = json!({"topic": args.topic, "partition": only, "records": records});
-        if let Some(due_ms) = sender.due_ms {
-            summary["due-ms"] = due_ms.into();
-        }
-        writeln!(out, "{summary}")?;
-    } else {
-        let place =
-            only.map_or_else(|| count(sender.stored.len(), "partition"), |only| format!("partition {only}"));
-        let due = sender.due_ms.map(|due_ms| format!(", due at {}", time::show(due_ms - due_ms % 1000)));
-        let due = due.unwrap_or_default();
-        writeln!(out, "sent {} to {}, {place}{due}", count(records, "record"), args.topic)?;
+
+    let mut json = json!({"topic": args.topic, "partition": only, "records": records});
+    let place =
+        only.map_or_else(|| count(sender.stored.len(), "partition"), |only| format!("partition {only}"));
+    let mut text = format!("sent {} to {}, {place}", count(records, "record"), args.topic);
+    if let Some(due_ms) = sender.due_ms {
+        json["due-ms"] = due_ms.into();
+        text = format!("{text}, due at {}", time::show(due_ms - due_ms % 1000));
     }
-    Ok(())
+
+    let ids = sender.ids.into_iter().map(|(_, id)| id).collect();
+    Ok(Sent { text, json, ids, stored: sender.stored })
+}
+
+/// Names the line with this number, or the file if files are sent.
+fn origin(number: u64, args: &ProduceArgs) -> String {
+    let file = number.checked_sub(1).and_then(|index| args.file.get(index as usize));
+    file.map_or_else(|| format!("line {number}"), |path| format!("file {path:?}"))
 }
 
 struct Sender<'a> {
@@ -118,6 +162,9 @@ struct Sender<'a> {
     due_ms: Option<i64>,
     /// How many records each partition has acknowledged.
     stored: BTreeMap<i32, usize>,
+    options: SendOptions,
+    /// The line numbers and the ids of the first records.
+    ids: Vec<(u64, Option<JobId>)>,
 }
 
 impl Sender<'_> {
@@ -147,7 +194,7 @@ impl Sender<'_> {
                 Some(configs.iter().find(|it| it.name.as_str() == name)?.value.as_ref()?.to_string())
             })
         };
-        let now = now_ms();
+        let now = self.options.now_ms();
         let warning = |line: &Line| {
             Some((
                 line.number,
@@ -163,7 +210,7 @@ impl Sender<'_> {
     /// Sets the timestamps that `--delay` or `--at` ask for. They replace those of JSON lines.
     fn apply_schedule(&mut self, lines: &mut [Line]) {
         let Some(schedule) = self.schedule else { return };
-        let timestamp_ms = schedule.timestamp_ms();
+        let timestamp_ms = schedule.timestamp_ms(&self.options.clock);
 
         lines.iter_mut().for_each(|line| line.record.timestamp_ms = Some(timestamp_ms));
         self.due_ms = Some(schedule.due_ms(timestamp_ms));
@@ -194,6 +241,9 @@ impl Sender<'_> {
 
         self.grow(&lines)?;
         self.check_timestamps(&lines);
+        let now = Some(self.options.now_ms());
+        lines.iter_mut().for_each(|line| line.record.timestamp_ms = line.record.timestamp_ms.or(now));
+
         let (mut unsent, mut ended) = (BTreeMap::<i32, VecDeque<Line>>::new(), Ok(()));
         for line in lines {
             let partition = self.partition_of(line.record.key.as_deref(), line.partition);
@@ -207,10 +257,15 @@ impl Sender<'_> {
             }
             unsent.entry(partition).or_default().push_back(line);
         }
+
+        let earlier = self.ids.len();
         while !unsent.is_empty() {
             self.send_once(&mut unsent)?;
             unsent.retain(|_, lines| !lines.is_empty());
         }
+
+        self.ids[earlier..].sort_by_key(|(line, _)| *line);
+        self.ids.truncate(self.options.most_ids);
         ended
     }
 
@@ -221,7 +276,12 @@ impl Sender<'_> {
             let Some(lines) = unsent.get_mut(&delivery.partition) else { continue };
             let first = lines.front().map_or(0, |line| line.number);
             match delivery.outcome {
-                Outcome::Acknowledged { .. } => {
+                Outcome::Acknowledged { offset } => {
+                    let partition = delivery.partition;
+                    let id = |index: i64| Some(JobId { partition, offset: offset?.checked_add(index)? });
+                    let kept = lines.iter().take(delivery.records.min(self.options.most_ids));
+                    self.ids.extend(kept.zip(0..).map(|(line, index)| (line.number, id(index))));
+
                     *self.stored.entry(delivery.partition).or_default() +=
                         lines.drain(..delivery.records).len();
                 }
@@ -233,8 +293,9 @@ impl Sender<'_> {
                 }
                 Outcome::Unknown => {
                     let records = count(delivery.records, "record");
+                    let first = origin(first, self.args);
                     let unknown = Failure::new(format!(
-                        "no leader acknowledged the last {records}, starting at line {first}: the write may or may not have \
+                        "no leader acknowledged the last {records}, starting at {first}: the write may or may not have \
                          succeeded"
                     ));
                     let cause = self.producer.topic().leader_failure(delivery.partition);
@@ -252,24 +313,26 @@ impl Sender<'_> {
         if self.args.partition.is_none() && (self.args.json_lines || self.args.key_separator.is_some()) {
             return format!("{records} {are} stored, in the order of their lines within each partition");
         }
-        format!("{records} before that line {are} stored")
+        let unit = if self.args.file.is_empty() { "line" } else { "file" };
+        format!("{records} before that {unit} {are} stored")
     }
 }
 
 /// Why a line is not stored. `message` is that of the broker.
 fn refusal(why: ResponseError, message: Option<&str>, line: u64, args: &ProduceArgs) -> Failure {
     let topic = &args.topic;
+    let line = origin(line, args);
     let what = match why {
         ResponseError::MessageTooLarge => match max_message_bytes(topic, &args.at) {
             Some(limit) if limit > MAX_BATCH_BYTES => {
-                format!("line {line} is too long: {}", reason(why, message))
+                format!("{line} is too long: {}", reason(why, message))
             }
             Some(limit) => format!(
-                "line {line} is too long: topic '{topic}' has max.message.bytes={limit}, which includes the key and about 70 \
+                "{line} is too long: topic '{topic}' has max.message.bytes={limit}, which includes the key and about 70 \
                  bytes of overhead"
             ),
             None => format!(
-                "line {line} is too long for max.message.bytes of topic '{topic}': {}",
+                "{line} is too long for max.message.bytes of topic '{topic}': {}",
                 reason(why, message)
             ),
         },
@@ -282,7 +345,7 @@ fn refusal(why: ResponseError, message: Option<&str>, line: u64, args: &ProduceA
             )
         }
         _ => format!(
-            "the brokers rejected line {line} for topic '{topic}': {}",
+            "the brokers rejected {line} for topic '{topic}': {}",
             with_topic_name(&reason(why, message), topic)
         ),
     };
@@ -328,19 +391,21 @@ impl Chunks {
     }
 }
 
-/// Reads the records from the command line, or else from standard input.
-fn read(records: Vec<String>, syntax: Syntax) -> Chunks {
+/// Reads the records from the command line or from files, or else from standard input.
+fn read(records: Vec<String>, paths: Vec<PathBuf>, syntax: Syntax) -> Chunks {
     let (sender, chunks) = sync_channel(WAITING);
     std::thread::spawn(move || {
-        if records.is_empty() {
+        if records.is_empty() && paths.is_empty() {
             if io::stdin().is_terminal() {
                 note!("Each line becomes a record. Press Ctrl-D to finish.");
             }
             return split(Lines::new(io::stdin().lock(), syntax), &sender);
         }
-        for (number, record) in (1..).zip(records) {
+
+        let records = records.into_iter().map(|record| Ok(record.into()));
+        for (number, record) in (1..).zip(records.chain(paths.iter().map(|path| files::read(path)))) {
             let mut lines = Vec::new();
-            let parsed = syntax.parse(number, record.into(), &mut lines);
+            let parsed = record.and_then(|record| syntax.parse(number, record, &mut lines));
             sender.send(parsed.map(|()| lines).map_err(|why| (number, why))).ok()?;
         }
         Some(())

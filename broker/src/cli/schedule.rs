@@ -1,7 +1,9 @@
 //! Gives the records of `produce` the timestamps that `--delay` and `--at` ask for, on a topic that delays jobs.
 
+use std::time::Duration;
+
 use broker_client::Client;
-use broker_core::record::now_ms;
+use broker_client::queues::QueueOutlook;
 use flotilla_ops::input::time;
 use flotilla_ops::note;
 
@@ -22,7 +24,7 @@ pub(super) struct Schedule {
 #[derive(Clone, Copy)]
 enum Time {
     At(i64),
-    FromNow(i64),
+    FromNow(Duration),
 }
 
 impl Schedule {
@@ -32,7 +34,7 @@ impl Schedule {
     }
 
     /// `None` without the flags. Fails if the topic would ignore them.
-    pub(super) fn of(args: &ProduceArgs, client: &Client) -> Result<Option<Self>, Failure> {
+    pub(super) fn of(args: &ProduceArgs, client: &Client, now_ms: i64) -> Result<Option<Self>, Failure> {
         let Some(time) = Time::of(args) else { return Ok(None) };
         let topic = &args.topic;
         let configs = configs(topic, client)?;
@@ -63,7 +65,7 @@ impl Schedule {
         };
 
         // With an old timestamp, retention could delete the jobs before a worker gets them.
-        let due_now = now_ms().saturating_sub(topic_delay_ms);
+        let due_now = now_ms.saturating_sub(topic_delay_ms);
         if let Time::At(timestamp_ms) = time
             && timestamp_ms < due_now
         {
@@ -74,11 +76,10 @@ impl Schedule {
     }
 
     /// The timestamp of a record that is sent now. So each line of a slow pipe waits for the whole delay.
-    pub(super) fn timestamp_ms(&self) -> i64 {
+    pub(super) fn timestamp_ms(&self, clock: &QueueOutlook) -> i64 {
         match self.time {
             Time::At(timestamp_ms) => timestamp_ms,
-            // The clock has dropped the fraction of the present millisecond.
-            Time::FromNow(millis) => millis.saturating_add(now_ms() + 1),
+            Time::FromNow(delay) => clock.timestamp_ms(delay),
         }
     }
 
@@ -90,8 +91,7 @@ impl Schedule {
 
 impl Time {
     fn of(args: &ProduceArgs) -> Option<Self> {
-        let delay_ms = args.delay.map(|delay| i64::try_from(delay.as_millis()).unwrap_or(i64::MAX));
-        args.due_ms.map(Self::At).or(delay_ms.filter(|millis| *millis > 0).map(Self::FromNow))
+        args.due_ms.map(Self::At).or(args.delay.filter(|delay| !delay.is_zero()).map(Self::FromNow))
     }
 }
 

@@ -181,14 +181,16 @@ impl Client {
 
         let partitions = self.metadata(Some(&[name])).await?.topics.pop().unwrap_or_default().partitions;
         let replicas = partitions.first().map(|partition| partition.replica_nodes.len() as u64);
+        let alter = format!("`flotilla topic alter {name}`");
+        let alter_both = format!("{alter} and `flotilla topic alter {}`", dead_letter_topic(name));
         let settings = [
-            ("number of partitions", wanted.partitions.map(u64::from), Some(partitions.len() as u64)),
-            ("number of replicas", wanted.replicas.map(u64::from), replicas),
-            ("retention", wanted.retention_ms, number(&configs, "retention.ms")),
+            ("number of partitions", wanted.partitions.map(u64::from), Some(partitions.len() as u64), &alter),
+            ("number of replicas", wanted.replicas.map(u64::from), replicas, &alter_both),
+            ("retention", wanted.retention_ms, number(&configs, "retention.ms"), &alter_both),
         ];
-        match settings.iter().find(|(_, wanted, found)| wanted.is_some() && wanted != found) {
-            Some((what, ..)) => Err(QueueError::Conflict(format!(
-                "queue '{name}' already exists with a different {what}. Change it with `flotilla topic alter {name}`"
+        match settings.iter().find(|(_, wanted, found, _)| wanted.is_some() && wanted != found) {
+            Some((what, .., remedy)) => Err(QueueError::Conflict(format!(
+                "queue '{name}' already exists with a different {what}. Change it with {remedy}"
             ))),
             None => Ok(()),
         }

@@ -16,9 +16,11 @@ pub enum JobQueueCommand {
     /// Create a queue, which consists of the topic NAME, the share group NAME and the dead-letter topic NAME.dead. If the
     /// queue exists, change only the settings that you specify.
     Create(CreateQueueArgs),
-    /// Send jobs to a queue. Each argument, or each line of standard input, becomes a job.
+    /// Send jobs to a queue. Each argument, or each line of standard input, becomes a job, without a final newline.
+    /// The ids of the jobs are printed to standard error, or as part of --json.
     #[command(
         mut_arg("topic", |arg| arg.value_name("NAME").help("The queue's name")),
+        mut_arg("file", |arg| arg.help("Send this whole file as one job. - is standard input. May be repeated")),
         mut_arg("records", |arg| arg.value_name("JOB").help("The jobs. If none are given, each line of standard input is a job"))
     )]
     Send(ProduceArgs),
@@ -39,13 +41,14 @@ pub enum JobQueueCommand {
         #[command(flatten)]
         at: Bootstrap,
     },
-    /// List the unfinished jobs of a queue, with their ids, states and due times.
+    /// List the unfinished jobs of a queue, with their ids, states and due times, or list its failed jobs.
     Jobs {
         /// The queue's name.
         name: String,
-        /// List only the jobs in this state: waiting, scheduled, retrying, running or failing.
-        #[arg(long)]
-        state: Option<JobState>,
+        /// List only the jobs in this state: waiting, delayed, running or failed. A delayed job is either scheduled or
+        /// retrying. A job is failing until its dead letter is written.
+        #[arg(long, value_parser = job_filter)]
+        state: Option<JobFilter>,
         /// List at most this many jobs.
         #[arg(long, short = 'n', value_name = "N", default_value_t = 100, value_parser = value_parser!(u32).range(1..=100_000))]
         max: u32,
@@ -57,7 +60,7 @@ pub enum JobQueueCommand {
     Cancel {
         /// The queue's name.
         name: String,
-        /// The job's id from `queue jobs`, such as 0:17.
+        /// The job's id from `queue send` or `queue jobs`, such as 0:17.
         job: JobId,
         /// The broker to connect to.
         #[command(flatten)]
@@ -70,6 +73,51 @@ pub enum JobQueueCommand {
         /// Which jobs to send where.
         #[command(flatten)]
         options: RedriveOptions,
+        /// The broker to connect to.
+        #[command(flatten)]
+        at: Bootstrap,
+    },
+    /// Discard failed jobs, so that no redrive sends them again. Asks for confirmation in a terminal.
+    Discard {
+        /// The queue's name.
+        name: String,
+        /// The job's id from `queue jobs --state failed`, such as 0:17.
+        #[arg(required_unless_present = "all")]
+        job: Option<JobId>,
+        /// Discard all failed jobs.
+        #[arg(long, conflicts_with = "job")]
+        all: bool,
+        /// Delete without confirmation.
+        #[arg(long)]
+        yes: bool,
+        /// The broker to connect to.
+        #[command(flatten)]
+        at: Bootstrap,
+    },
+    /// Stop delivering jobs to all workers. Running jobs finish, and the queue still accepts new jobs.
+    Pause {
+        /// The queue's name.
+        name: String,
+        /// The broker to connect to.
+        #[command(flatten)]
+        at: Bootstrap,
+    },
+    /// Deliver the jobs of a paused queue again.
+    Resume {
+        /// The queue's name.
+        name: String,
+        /// The broker to connect to.
+        #[command(flatten)]
+        at: Bootstrap,
+    },
+    /// Cancel all waiting and delayed jobs of a queue. Running jobs finish, and failed jobs are kept.
+    /// Asks for confirmation in a terminal.
+    Purge {
+        /// The queue's name.
+        name: String,
+        /// Delete without confirmation.
+        #[arg(long)]
+        yes: bool,
         /// The broker to connect to.
         #[command(flatten)]
         at: Bootstrap,
@@ -92,7 +140,7 @@ pub enum JobQueueCommand {
 pub struct CreateQueueArgs {
     /// The queue's name.
     pub name: String,
-    /// How many attempts a job gets before it becomes a dead letter, from 2 to 25. Default: 5.
+    /// How many attempts a job gets before it becomes a dead letter, from 1 to 25. Default: 5.
     #[arg(long, value_name = "N")]
     pub attempts: Option<u64>,
     /// How long a job waits after its first failure. The wait doubles with each further failure. Default: 5s.
@@ -107,7 +155,7 @@ pub struct CreateQueueArgs {
     /// The maximum number of jobs that a worker locks with one fetch, or 0 for as many as the worker requests. Default: 1.
     #[arg(long, value_name = "N")]
     pub max_fetch: Option<u64>,
-    /// How long jobs and dead letters are kept. Default: 14d.
+    /// How long jobs and dead letters are kept, even if they are unfinished. 0 does not mean forever. Default: 14d.
     #[arg(long, value_name = "DURATION", value_parser = millis)]
     pub retention: Option<u64>,
     /// The number of partitions. Default: 1.
@@ -116,9 +164,34 @@ pub struct CreateQueueArgs {
     /// The replication factor. Default: the cluster's default replication factor.
     #[arg(long, short, value_name = "N", value_parser = value_parser!(u8).range(1..))]
     pub replicas: Option<u8>,
+    /// Shorten the retention of an existing queue without confirmation, even if that deletes jobs.
+    #[arg(long)]
+    pub yes: bool,
     /// The broker to connect to.
     #[command(flatten)]
     pub at: Bootstrap,
+}
+
+/// The jobs that `flotilla queue jobs --state` selects.
+#[derive(Clone, Copy, Debug)]
+pub enum JobFilter {
+    /// The unfinished jobs in one state.
+    State(JobState),
+    /// The jobs that are scheduled or retrying.
+    Delayed,
+    /// The jobs whose dead letters await a redrive.
+    Failed,
+}
+
+fn job_filter(text: &str) -> Result<JobFilter, &'static str> {
+    match text.trim().to_ascii_lowercase().as_str() {
+        "delayed" => Ok(JobFilter::Delayed),
+        "failed" => Ok(JobFilter::Failed),
+        state => state
+            .parse()
+            .map(JobFilter::State)
+            .or(Err("use waiting, delayed, running, failed, scheduled, retrying or failing")),
+    }
 }
 
 /// A duration with a unit, or 0.

@@ -1,5 +1,6 @@
 //! The flags of the commands that send and read records.
 
+use std::path::PathBuf;
 use std::time::Duration;
 
 use broker_client::offsets::Target;
@@ -22,6 +23,9 @@ pub struct ProduceArgs {
     /// CRLF line endings, and empty lines are dropped from the input.
     #[arg(value_name = "RECORD")]
     pub records: Vec<String>,
+    /// Send this whole file as one record, byte for byte. - is standard input. May be repeated.
+    #[arg(long, value_name = "FILE", conflicts_with_all = ["records", "key_separator", "json_lines"])]
+    pub file: Vec<PathBuf>,
     /// The key for all records. Records with the same key go to the same partition.
     #[arg(long, short)]
     pub key: Option<String>,

@@ -16,21 +16,21 @@ use crate::cli::failure::Failure;
 
 /// How many jobs of a topic are listed without `--max`.
 const LISTED_DEFAULT: u64 = 100;
-const PAGE: u64 = 1_000;
-const PAGE_WITHIN: Duration = Duration::from_secs(10);
+pub(crate) const PAGE: u64 = 1_000;
+pub(crate) const PAGE_WITHIN: Duration = Duration::from_secs(10);
 /// How much of a reason or a value the table shows.
 const CELL_CHARS: usize = 60;
 
 /// The first failed jobs of one topic.
-pub(super) struct Listed {
+pub(crate) struct Listed {
     topic: String,
     dead_letter_topic: String,
-    jobs: Vec<FailedJob>,
-    has_more: bool,
+    pub(crate) jobs: Vec<FailedJob>,
+    pub(crate) has_more: bool,
 }
 
 /// Reads up to `most` jobs, or only that of `letter`.
-pub(super) fn find(
+pub(crate) fn find(
     client: &Client,
     group: &str,
     topic: &str,
@@ -115,7 +115,7 @@ pub(super) fn print(topics: &[Listed], out: &mut impl Write) -> Result<(), Failu
     Ok(())
 }
 
-fn cell(text: Option<&str>) -> String {
+pub(crate) fn cell(text: Option<&str>) -> String {
     let text = text.unwrap_or("-").trim();
     match text.char_indices().nth(CELL_CHARS) {
         Some((end, _)) => format!("{}…", &text[..end]),

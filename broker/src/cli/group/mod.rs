@@ -4,7 +4,7 @@ mod awaiting;
 mod configs;
 mod delete;
 mod describe;
-mod failed_jobs;
+pub(super) mod failed_jobs;
 mod list;
 pub(super) mod redrive;
 mod refusal;

@@ -1,33 +1,58 @@
-//! `queue create`, `queue cancel` and `queue delete`.
+//! `queue create`, `pause`, `resume`, `cancel`, `purge` and `delete`.
 
-use std::io::{IsTerminal, Write};
+use std::io::Write;
 
 use broker_client::IfAbsent;
-use broker_client::queues::{JobId, NewQueue};
-use flotilla_ops::confirm::confirmed;
+use broker_client::queues::{JobId, NewQueue, QueueError};
+use flotilla_ops::note;
 use flotilla_ops::table::count;
+use kafka_protocol::ResponseError;
 use serde_json::json;
 
-use super::show::{settings_table, unfinished};
-use super::{check_exists, failure};
+use super::retention::RetentionChange;
+use super::show::{in_words, settings_table, unfinished};
+use super::{check_exists, confirm, failure};
 use crate::cli::args::{Bootstrap, CreateQueueArgs};
 use crate::cli::connect::{Wait, connect, find_topic};
 use crate::cli::failure::Failure;
 
+/// With a shorter retention, even a restart of the workers loses jobs.
+const SHORT_RETENTION_MS: u64 = 60_000;
+
 pub(super) fn create(args: CreateQueueArgs, out: &mut impl Write) -> Result<(), Failure> {
+    let client = connect(&args.at)?;
+    let refused = |error| failure("create", &args.name, error);
+    if let Some(millis) = args.retention.filter(|millis| *millis < SHORT_RETENTION_MS) {
+        note!(
+            "Warning: a retention of {} deletes jobs and dead letters within seconds, even if no worker has run the \
+             jobs. To keep jobs, choose a long retention, such as --retention 365d.",
+            in_words(millis)
+        );
+    }
+
+    let change = match args.retention.map(|millis| (millis, client.describe_queue(&args.name).wait())) {
+        None | Some((_, Err(QueueError::Absent(_)))) => None,
+        Some((millis, queue)) => {
+            Some(RetentionChange::plan(&client, &queue.map_err(refused)?.settings, millis, args.yes)?)
+        }
+    };
     let wanted = NewQueue {
-        name: args.name,
+        name: args.name.clone(),
         partitions: args.partitions,
         replicas: args.replicas,
-        retention_ms: args.retention,
+        retention_ms: change.as_ref().map_or(args.retention, RetentionChange::present_ms),
         lock_ms: args.lock,
         attempts: args.attempts,
         backoff_ms: args.backoff,
         max_backoff_ms: args.max_backoff,
         max_fetch: args.max_fetch,
     };
-    let created = connect(&args.at)?.create_queue(&wanted).wait();
-    let (queue, is_new) = created.map_err(|error| failure("create", &wanted.name, error))?;
+
+    let (mut queue, is_new) = client.create_queue(&wanted).wait().map_err(refused)?;
+    if let Some(change) = change {
+        change.apply(&client)?;
+        queue = client.describe_queue(&args.name).wait().map_err(refused)?;
+    }
 
     if args.at.json {
         return Ok(writeln!(out, "{}", json!({"created": is_new, "settings": queue.settings}))?);
@@ -36,7 +61,53 @@ pub(super) fn create(args: CreateQueueArgs, out: &mut impl Write) -> Result<(), 
         true => writeln!(out, "created queue {}", wanted.name)?,
         false => writeln!(out, "queue {} already existed, and now has these settings", wanted.name)?,
     }
-    Ok(write!(out, "{}", settings_table(&queue.settings))?)
+    Ok(write!(out, "{}", settings_table(&client, &queue.settings))?)
+}
+
+pub(super) fn set_paused(
+    name: &str,
+    is_paused: bool,
+    at: &Bootstrap,
+    out: &mut impl Write,
+) -> Result<(), Failure> {
+    let verb = if is_paused { "pause" } else { "resume" };
+    connect(at)?.set_queue_paused(name, is_paused).wait().map_err(|error| {
+        let code = if let QueueError::Client(error) = &error { error.code() } else { None };
+        let failure = failure(verb, name, error);
+        match code {
+            Some(ResponseError::InvalidConfig) => {
+                failure.hint("pausing needs feature level 12: upgrade all nodes")
+            }
+            Some(ResponseError::GroupAuthorizationFailed) => {
+                failure.hint(format!("grant describe and alter-configs on group '{name}'"))
+            }
+            _ => failure,
+        }
+    })?;
+
+    if at.json {
+        return Ok(writeln!(out, "{}", json!({"queue": name, "paused": is_paused}))?);
+    }
+    Ok(writeln!(out, "{verb}d queue {name}")?)
+}
+
+pub(super) fn purge(name: &str, yes: bool, at: &Bootstrap, out: &mut impl Write) -> Result<(), Failure> {
+    check_exists(name, at)?;
+    let topic = find_topic(name, IfAbsent::Fail, at)?;
+    let progress = topic.client().queue_outlook(name).wait().progress;
+
+    let jobs: u64 = progress.values().map(|it| it.waiting() + it.delayed).sum();
+    let at_least = if progress.len() < topic.partitions().count() { "at least " } else { "" };
+    confirm(
+        yes,
+        &format!("all waiting and delayed jobs of queue {name} (now {at_least}{})", count(jobs, "job")),
+    )?;
+
+    let purged = topic.purge_jobs(name).wait().map_err(|error| failure("purge", name, error))?;
+    if at.json {
+        return Ok(writeln!(out, "{}", json!({"queue": name, "purged": purged}))?);
+    }
+    Ok(writeln!(out, "purged {} of queue {name}", count(purged, "job"))?)
 }
 
 pub(super) fn cancel(name: &str, job: JobId, at: &Bootstrap, out: &mut impl Write) -> Result<(), Failure> {
@@ -56,28 +127,23 @@ pub(super) fn delete(name: &str, yes: bool, at: &Bootstrap, out: &mut impl Write
     let topics = client.plan_queue_deletion(name).wait().map_err(refused)?;
     let listed = if topics.is_empty() { String::new() } else { format!(" (topics: {})", topics.join(", ")) };
 
-    if !yes && std::io::stdin().is_terminal() {
-        let jobs = client
-            .describe_queue(name)
-            .wait()
-            .ok()
-            .and_then(|queue| queue.progress)
-            .map(|it| unfinished(&it));
-        let letters = client.awaiting_redrive(name, name).wait().ok();
-        let [jobs, letters] = [(jobs, "unfinished job"), (letters, "failed job")].map(|(number, noun)| {
-            number.map_or_else(|| format!("all {noun}s"), |number| count(number, noun))
-        });
-
-        if !confirmed(&format!("queue {name}{listed} with {jobs} and {letters}"))? {
-            return Err(Failure::new("nothing was deleted"));
-        }
-    }
+    let jobs =
+        client.describe_queue(name).wait().ok().and_then(|queue| queue.progress).map(|it| unfinished(&it));
+    let letters = client.awaiting_redrive(name, name).wait().ok();
+    let contents = [(jobs, "unfinished job"), (letters, "failed job")]
+        .map(|(number, noun)| number.map_or_else(|| format!("all {noun}s"), |number| count(number, noun)))
+        .join(" and ");
+    confirm(yes, &format!("queue {name}{listed} with {contents}"))?;
 
     let deleted = client.delete_queue(name, &topics).wait();
     deleted
         .map_err(|error| refused(error).hint("the queue may be partially deleted: run the command again"))?;
     if at.json {
-        return Ok(writeln!(out, "{}", json!({"queue": name, "deleted": true, "topics": topics}))?);
+        let shown =
+            json!({"queue": name, "deleted": true, "topics": topics, "unfinished": jobs, "failed": letters});
+        return Ok(writeln!(out, "{shown}")?);
     }
-    Ok(writeln!(out, "deleted queue {name}{listed}")?)
+    writeln!(out, "deleted queue {name}{listed}")?;
+    note!("Deleted {contents}.");
+    Ok(())
 }

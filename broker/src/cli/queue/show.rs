@@ -2,18 +2,19 @@
 
 use std::io::Write;
 
-use broker_client::queues::{Queue, QueueError, QueueSettings};
+use broker_client::queues::{JobList, Queue, QueueError, QueueSettings};
 use broker_client::{Client, IfAbsent};
-use broker_core::service::share::{JobState, ShareProgress};
+use broker_core::service::share::{DELAY_LIMIT_REMEDY, JobState, ShareProgress};
 use flotilla_ops::input::time;
 use flotilla_ops::input::units::config_in_words;
 use flotilla_ops::note;
-use flotilla_ops::table::Table;
+use flotilla_ops::table::{Table, count};
 use serde::Serialize;
 use serde_json::json;
 
+use super::retention::limits_of;
 use super::{check_exists, failure};
-use crate::cli::args::Bootstrap;
+use crate::cli::args::{Bootstrap, JobFilter};
 use crate::cli::connect::{Wait, connect, find_topic};
 use crate::cli::failure::Failure;
 
@@ -32,6 +33,12 @@ struct Summary {
     failed: Option<u64>,
     oldest_waiting_ms: Option<u64>,
     workers: usize,
+    /// The unread jobs behind the limit on delayed jobs.
+    held_back: Option<u64>,
+    /// Whether one of those jobs is due.
+    stalled: Option<bool>,
+    dropped: Option<u64>,
+    last_dropped_ms: Option<i64>,
 }
 
 impl Summary {
@@ -49,8 +56,44 @@ impl Summary {
             failed: letters.ok().zip(progress).map(|(letters, progress)| letters + progress.archiving),
             oldest_waiting_ms: progress.map(|it| it.oldest_waiting_ms),
             workers,
+            held_back: progress.map(|it| it.held_back),
+            stalled: progress.map(|it| it.is_stalled),
+            dropped: progress.map(|it| it.dropped),
+            last_dropped_ms: progress.and_then(|it| it.last_dropped_ms),
         })
     }
+
+    /// Says why jobs do not run, or never will.
+    fn warn(&self) {
+        let QueueSettings { name, paused, max_delayed, .. } = &self.settings;
+        if *paused {
+            note!("Warning: {}", pause_notice(name));
+        }
+
+        if let Some(jobs) = self.held_back.filter(|jobs| *jobs > 0) {
+            let state = if self.stalled == Some(true) { "is stalled" } else { "reads no new jobs" };
+            note!(
+                "Warning: queue {name} {state}: the limit of {max_delayed} delayed jobs in a partition holds back {}. \
+                 To deliver such jobs, {DELAY_LIMIT_REMEDY}.",
+                count(jobs, "job")
+            );
+        }
+
+        if let Some(jobs) = self.dropped.filter(|jobs| *jobs > 0) {
+            let last =
+                self.last_dropped_ms.map(|ms| format!(", most recently at {}", time::show(ms - ms % 1_000)));
+            note!(
+                "Warning: queue {name} has dropped {}{}. A job is dropped if retention or a trim deletes the job \
+                 before it finishes, or if it fails without a dead-letter topic.",
+                count(jobs, "job"),
+                last.unwrap_or_default()
+            );
+        }
+    }
+}
+
+pub(super) fn pause_notice(name: &str) -> String {
+    format!("queue {name} is paused. To deliver its jobs, run `flotilla queue resume {name}`.")
 }
 
 /// The jobs that are waiting, delayed or running.
@@ -58,7 +101,7 @@ pub(super) fn unfinished(progress: &ShareProgress) -> u64 {
     progress.lag.saturating_sub(progress.archiving)
 }
 
-fn in_words(millis: u64) -> String {
+pub(super) fn in_words(millis: u64) -> String {
     config_in_words("retention.ms", &millis.to_string()).unwrap_or_else(|| format!("{millis} ms"))
 }
 
@@ -85,23 +128,37 @@ fn counts_table(queues: &[Summary]) -> Table {
     table
 }
 
-pub(super) fn settings_table(settings: &QueueSettings) -> Table {
+fn backoff_in_words(settings: &QueueSettings) -> String {
+    let first = in_words(settings.backoff_ms);
+    match settings.backoff_ms {
+        0 => "none".to_owned(),
+        millis if millis >= settings.max_backoff_ms => {
+            format!("{first} each time (to double it, raise --max-backoff)")
+        }
+        _ => format!("{first}, doubling up to {}", in_words(settings.max_backoff_ms)),
+    }
+}
+
+fn retention_in_words(client: &Client, settings: &QueueSettings) -> String {
+    let kept = |millis: Option<u64>| millis.map_or("forever".to_owned(), in_words);
+    let letters = settings.dead_letter_topic.as_ref().and_then(|topic| limits_of(client, topic));
+
+    match letters.filter(|letters| letters.ms() != settings.retention_ms) {
+        Some(letters) => format!("{} (dead letters: {})", kept(settings.retention_ms), kept(letters.ms())),
+        None => kept(settings.retention_ms),
+    }
+}
+
+pub(super) fn settings_table(client: &Client, settings: &QueueSettings) -> Table {
     let rows = [
         ("attempts", settings.attempts.to_string()),
-        (
-            "backoff",
-            format!(
-                "{}, doubling up to {}",
-                in_words(settings.backoff_ms),
-                in_words(settings.max_backoff_ms)
-            ),
-        ),
+        ("backoff", backoff_in_words(settings)),
         ("lock", in_words(settings.lock_ms)),
         (
             "max-fetch",
             if settings.max_fetch == 0 { "no limit".to_owned() } else { settings.max_fetch.to_string() },
         ),
-        ("retention", settings.retention_ms.map_or("forever".to_owned(), in_words)),
+        ("retention", retention_in_words(client, settings)),
         ("partitions", settings.partitions.to_string()),
         (
             "dead letters",
@@ -133,37 +190,59 @@ pub(super) fn list(at: &Bootstrap, out: &mut impl Write) -> Result<(), Failure> 
         note!("{}", at.none("queues"));
     } else {
         write!(out, "{}", counts_table(&queues))?;
+        queues.iter().for_each(Summary::warn);
     }
     Ok(())
 }
 
 pub(super) fn describe(name: &str, at: &Bootstrap, out: &mut impl Write) -> Result<(), Failure> {
-    let summary = Summary::of(&connect(at)?, name).map_err(|error| failure("describe", name, error))?;
+    let client = connect(at)?;
+    let summary = Summary::of(&client, name).map_err(|error| failure("describe", name, error))?;
     if at.json {
         return Ok(writeln!(out, "{}", json!(summary))?);
     }
 
-    let settings = settings_table(&summary.settings);
-    let has_failed = summary.failed.is_some_and(|failed| failed > 0);
-    write!(out, "{}\n{settings}", counts_table(&[summary]))?;
-    if has_failed {
-        note!("Hint: `flotilla queue redrive {name} --dry-run` lists the failed jobs");
+    let settings = settings_table(&client, &summary.settings);
+    write!(out, "{}\n{settings}", counts_table(std::slice::from_ref(&summary)))?;
+    summary.warn();
+    if summary.failed.is_some_and(|failed| failed > 0) {
+        note!("Hint: `flotilla queue jobs {name} --state failed` lists the failed jobs");
     }
     Ok(())
 }
 
 pub(super) fn jobs(
     name: &str,
-    state: Option<JobState>,
+    filter: Option<JobFilter>,
     most: usize,
     at: &Bootstrap,
     out: &mut impl Write,
 ) -> Result<(), Failure> {
     check_exists(name, at)?;
-    let listed = find_topic(name, IfAbsent::Fail, at)?.jobs(name, state, most).wait();
-    let list = listed.map_err(|error| failure("list the jobs of", name, error))?;
+    let (adjective, states) = match filter {
+        None => ("unfinished", vec![None]),
+        Some(JobFilter::State(state)) => (state.as_str(), vec![Some(state)]),
+        Some(JobFilter::Delayed) => ("delayed", vec![Some(JobState::Scheduled), Some(JobState::Retrying)]),
+        Some(JobFilter::Failed) => return super::failed::list(name, most, at, out),
+    };
+
+    let topic = find_topic(name, IfAbsent::Fail, at)?;
+    let mut list = JobList::default();
+    for state in states {
+        let part =
+            topic.jobs(name, state, most).wait().map_err(|error| failure("list the jobs of", name, error))?;
+        list.jobs.extend(part.jobs);
+        list.more |= part.more || list.jobs.len() > most;
+    }
+    list.jobs.sort_by_key(|job| (job.id.partition, job.id.offset));
+    list.jobs.truncate(most);
+
     if at.json {
-        return Ok(writeln!(out, "{}", json!(list))?);
+        let mut shown = json!(list);
+        for (index, job) in list.jobs.iter().enumerate() {
+            shown["jobs"][index]["id"] = job.id.to_string().into();
+        }
+        return Ok(writeln!(out, "{shown}")?);
     }
 
     let mut table = Table::new(["ID", "STATE", "ATTEMPTS", "DUE", "JOB"]).aligned_by_column();
@@ -176,7 +255,7 @@ pub(super) fn jobs(
     if !list.jobs.is_empty() {
         write!(out, "{table}")?;
     } else if !list.more {
-        note!("Queue {name} has no {} jobs.", state.map_or("unfinished", JobState::as_str));
+        note!("Queue {name} has no {adjective} jobs.");
     }
     if list.more {
         note!("The list is incomplete: it ends after {most} jobs (--max), or after 10 seconds of searching.");

@@ -1,0 +1,165 @@
+"""The commands of `flotilla queue` that send, hold back and delete jobs."""
+
+import json
+import os
+import subprocess
+from typing import Any
+
+import pytest
+
+from single_node import SingleNode
+from stage import Stage, binary
+from until import until
+
+WITHIN = 60
+DAY_MS = 86_400_000
+
+
+class Mail:
+    """The queue `mail` on a new node. Each job has one attempt."""
+
+    def __init__(self, stage: Stage) -> None:
+        self.node = SingleNode(stage, "true")
+        self.node.start()
+        self.run("create", "--attempts=1")
+
+    def argv(self, verb: str, *words: str) -> list[str]:
+        return [str(binary("flotilla")), "queue", verb, "mail", "--bootstrap", self.node.bootstrap, *words]
+
+    def run(self, *words: str, status: int = 0, data: bytes = b"") -> str:
+        done = subprocess.run(self.argv(*words), input=data, capture_output=True, timeout=WITHIN, check=False)
+        assert done.returncode == status, done
+        return (done.stdout + done.stderr).decode()
+
+    def answer(self, answer: str, *words: str) -> str:
+        """Runs a command in a terminal, and returns its question."""
+        keyboard, terminal = os.openpty()
+        os.write(keyboard, f"{answer}\n".encode())
+        done = subprocess.run(self.argv(*words), stdin=terminal, capture_output=True, timeout=WITHIN, check=False)
+        os.close(keyboard)
+        os.close(terminal)
+
+        assert done.returncode == (0 if answer == "y" else 1), done
+        return done.stderr.decode()
+
+    def json(self, verb: str, *words: str) -> Any:
+        return json.loads(self.node.command("queue", verb, "mail", "--json", *words))
+
+    def jobs(self, state: str) -> list[str]:
+        return [job["value"] for job in self.json("jobs", "--state", state)["jobs"]]
+
+    def fail(self, *jobs: str) -> None:
+        self.run("send", *jobs)
+        self.run("work", f"--count={len(jobs)}", "--", "sh", "-c", "echo no such user >&2; exit 1")
+        until("the jobs have failed", lambda: set(jobs) <= set(self.jobs("failed")), WITHIN)
+
+    def keeps_days(self, days: int) -> bool:
+        config = f"retention.ms={days * DAY_MS}"
+        return all(config in self.node.command("topic", "describe", topic) for topic in ("mail", "mail.dead"))
+
+
+@pytest.fixture
+def mail(stage: Stage) -> Mail:
+    return Mail(stage)
+
+
+def test_a_file_is_one_job_and_each_job_has_an_id(stage: Stage, mail: Mail) -> None:
+    image = stage.dir / "image"
+    image.write_bytes(b"\x89PNG\r\n" + bytes(range(256)) + b"\n")
+
+    assert "cannot read file" in mail.run("send", f"--file={image}", f"--file={image}.absent", status=1)
+    assert 'file "-" is too long' in mail.run("send", "--file=-", data=bytes(2 << 20), status=1)
+    assert mail.json("send", f"--file={image}") == {"topic": "mail", "partition": 0, "records": 1, "ids": ["0:0"]}
+    mail.run("work", "--count=1", "--", "sh", "-c", 'cat > "$0"', f"{image}.copy")
+    assert image.with_suffix(".copy").read_bytes() == image.read_bytes()
+
+    assert mail.run("send", data="é\nb\n".encode()) == "sent 2 records to mail, partition 0\nJob ids: 0:1 0:2\n"
+    for whole in (image.read_bytes(), b'{\n  "a": 1\n}\n'):
+        assert mail.run("send", data=whole).count("use --file") == 1
+
+    mail.run("delete")
+    mail.run("create", "--partitions=3")
+    ids = mail.json("send", "--key-separator=:", *(f"{key}:{key}" for key in "abcdefgh"))["ids"]
+    values = {job["id"]: job["value"] for job in mail.json("jobs")["jobs"]}
+    assert [values[job] for job in ids] == list("abcdefgh")
+
+
+def test_a_purge_spares_running_failed_and_later_jobs(stage: Stage, mail: Mail) -> None:
+    mail.fail("broken")
+    gate = stage.dir / "gate"
+    script = 'until [ -e "$0" ]; do sleep 0.1; done; echo "ran $(cat)"'
+    worker = stage.process("worker", mail.argv("work", "--", "sh", "-c", script, str(gate))).start()
+    mail.run("send", "long")
+    until("the job runs", lambda: mail.jobs("running") == ["long"], WITHIN)
+
+    for _ in range(2):
+        assert mail.json("pause")["paused"]
+    assert "is paused" in mail.run("send", "a", "b")
+    assert "is paused" in mail.run("describe")
+    mail.run("send", "--delay=1d", "tomorrow")
+    mail.run("cancel", *mail.json("send", "unwanted")["ids"])
+
+    assert "now 3 jobs" in mail.answer("n", "purge")
+    assert (mail.jobs("WAITING"), mail.jobs("DELAYED")) == (["a", "b"], ["tomorrow"])
+    assert [mail.json("purge")["purged"] for _ in range(2)] == [3, 0]
+    assert (mail.jobs("running"), mail.jobs("failed")) == (["long"], ["broken"])
+
+    gate.touch()
+    mail.run("send", "later")
+    for _ in range(2):
+        assert not mail.json("resume")["paused"]
+    until("the later job runs", lambda: "ran later" in worker.log_since(), WITHIN)
+    assert [line for line in worker.log_since().splitlines() if line.startswith("ran ")] == ["ran long", "ran later"]
+    assert mail.json("describe")["dropped"] == 0
+
+
+def test_discarded_jobs_are_never_redriven(mail: Mail) -> None:
+    # The ids of the failed jobs now differ from the offsets of their dead letters.
+    mail.run("cancel", *mail.json("send", "unwanted")["ids"])
+    mail.fail("a", "b", "c")
+    assert "no such user" in mail.run("jobs", "--state=failed")
+
+    mail.run("discard", status=2)
+    assert "3 failed jobs" in mail.answer("n", "discard", "--all")
+    assert "failed job 0:2" in mail.answer("y", "discard", "0:2")
+    assert "no failed job 0:2" in mail.run("discard", "0:2", status=1)
+    assert mail.jobs("failed") == ["a", "c"]
+    assert [mail.json("discard", "--all")["discarded"] for _ in range(2)] == [2, 0]
+
+    mail.fail("d")
+    mail.run("redrive")
+    assert mail.jobs("waiting") == ["d"]
+
+
+def test_retention_covers_dead_letters_and_deletes_jobs_only_with_consent(mail: Mail) -> None:
+    mail.fail("broken")
+    mail.run("send", "a", "b")
+    assert "1 hour each time" in mail.run("create", "--retention=60d", "--backoff=1h")
+    assert mail.keeps_days(60)
+
+    assert "add --yes" in mail.run("create", "--retention=0", status=1)
+    assert "3 of 3 records" in mail.answer("n", "create", "--retention=0")
+    mail.run("create", "--retention=0", "--yes", "--attempts=99", status=1)
+    assert mail.keeps_days(60)
+
+    mail.node.command("topic", "alter", "mail.dead", "--config", "retention.ms=90d")
+    assert "60 days (dead letters: 90 days)" in mail.run("create", "--retention=60d")
+
+    assert "within seconds" in mail.run("create", "--retention=0", "--yes")
+    until("the jobs count as dropped", lambda: "has dropped 2 jobs" in mail.run("describe"), WITHIN, every=0.5)
+
+
+def test_a_stall_is_reported_and_a_deleted_queue_leaves_nothing(mail: Mail) -> None:
+    mail.fail("broken")
+    mail.run("send", "--delay=1d", data=b"tomorrow\n" * 10_001)
+    assert "share.partition.max.delayed.records" in mail.run("send", "urgent")
+    until("the stall is shown", lambda: "is stalled" in mail.run("describe"), WITHIN, every=0.5)
+
+    mail.run("pause")
+    assert "10002 unfinished jobs and 1 failed job" in mail.answer("n", "delete")
+    assert "10002 unfinished jobs and 1 failed job" in mail.run("delete")
+    assert "does not exist" in mail.run("pause", status=1)
+
+    mail.run("create")
+    queue = mail.json("describe")
+    assert not any(queue[field] for field in ("waiting", "delayed", "failed", "paused", "stalled", "dropped"))
