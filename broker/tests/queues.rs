@@ -50,7 +50,7 @@ fn a_job_fails_with_its_reason_is_redriven_and_leaves_with_its_queue() {
     assert_eq!(text(&work(&shell, "mail -n 3", script).stdout), "good 0:0 1\nbad 0:1 1\nbad 0:1 2\n");
     until("the job is a dead letter", || {
         let letter = shell.ok("consume mail.dead --from-beginning -f %v~%h");
-        letter.contains("__dlq.errors.reason=exit status 3: no such user").then_some(())
+        letter.contains("__dlq.errors.reason=exit status 3: first | no such user").then_some(())
     });
     until("it counts as failed", || (counts(&shell, "mail") == json!([0, 0, 0, 1])).then_some(()));
 
