@@ -15,6 +15,8 @@ use crate::state::{BrokerId, Command, Metadata};
 const MAX_RECORDS: usize = 256;
 /// How many configs one record lists. It counts the others.
 const MAX_LISTED: usize = 12;
+/// If a group starts or ends with more configs than this, as every queue does, the record only counts them.
+const FEW_CONFIGS: usize = 3;
 const MAX_VALUE_CHARS: usize = 100;
 
 /// One command that has changed configs. It is displayed as a sentence without a full stop.
@@ -97,7 +99,17 @@ impl ConfigRecord {
             _ => None,
         };
 
-        let changes = differences(&values(&edit, before), &values(&edit, after));
+        let old = values(&edit, before);
+        let new = values(&edit, after);
+        let changes = match subject {
+            Subject::Group(_) if old.is_empty() && new.len() > FEW_CONFIGS => {
+                format!("{} initial values", new.len())
+            }
+            Subject::Group(_) if new.is_empty() && old.len() > FEW_CONFIGS => {
+                format!("all {} values reset", old.len())
+            }
+            _ => differences(&old, &new),
+        };
         (!changes.is_empty()).then(|| Self { at: after.changed_at(), subject, author, changes })
     }
 }
