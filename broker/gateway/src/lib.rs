@@ -87,6 +87,7 @@ POST   /queues                       {\"name\": \"jobs\"}
 POST   /topics/TOPIC/messages        ?delay_ms=  or  ?timestamp_ms=
 GET    /topics/TOPIC/dead-letters    ?consumer=  &max=  the failed jobs that await a redrive
 POST   /topics/TOPIC/redrive         ?consumer=  sends them again, or only one: &partition=  &offset=
+POST   /topics/TOPIC/discard         ?consumer=  &partition=  &offset=  discards a failed job
 
 For operators:
 

@@ -686,6 +686,27 @@ paths:
         '404': {$ref: '#/components/responses/NotFound'}
         '409': {$ref: '#/components/responses/Conflict'}
         '503': {$ref: '#/components/responses/Unavailable'}
+  /topics/{topic}/discard:
+    parameters: [{$ref: '#/components/parameters/topic'}]
+    post:
+      operationId: discardFailedJob
+      summary: Discards a failed job, so that no redrive sends the job. 409 if already redriven or discarded
+      x-access: '`read` on the topic, the dead-letter topic, the group and the group `GROUP.redrive.TOPIC`'
+      parameters:
+        - {name: consumer, in: query, required: true, schema: {type: string}, description: The consumer's name}
+        - {name: partition, in: query, required: true, schema: {type: integer}, description: The dead letter's partition}
+        - {name: offset, in: query, required: true, schema: {type: integer}, description: The dead letter's offset}
+      responses:
+        '200':
+          description: OK
+          content: {application/json: {schema: {type: object, properties: {discarded: {type: integer}}}}}
+        '400': {$ref: '#/components/responses/Invalid'}
+        '401': {$ref: '#/components/responses/Unauthenticated'}
+        '403': {$ref: '#/components/responses/Forbidden'}
+        '404': {$ref: '#/components/responses/NotFound'}
+        '409': {$ref: '#/components/responses/Conflict'}
+        '503': {$ref: '#/components/responses/Unavailable'}
+        '504': {$ref: '#/components/responses/OutcomeUnknown'}
   /topics/{topic}/redrive:
     parameters: [{$ref: '#/components/parameters/topic'}]
     post:
@@ -969,6 +990,7 @@ paths:
                           additionalProperties: {type: [integer, 'null']}
                           description: The lag in each topic in which the group has offsets or assignments
                         records: {$ref: '#/components/schemas/Records'}
+                        jobs: {$ref: '#/components/schemas/JobCounts'}
                         awaiting_redrive:
                           type: [integer, 'null']
                           description: The dead letters that await a redrive. Null if unknown, or for a consumer group
@@ -999,6 +1021,7 @@ paths:
                   group_type: {$ref: '#/components/schemas/GroupType'}
                   state: {type: string}
                   assignor: {type: string}
+                  jobs: {$ref: '#/components/schemas/JobCounts'}
                   awaiting_redrive:
                     type: [integer, 'null']
                     description: The dead letters that await a redrive. Null if unknown, or for a consumer group
@@ -1520,6 +1543,24 @@ components:
         is_default: {type: boolean}
         documentation: {type: string}
     GroupType: {type: string, enum: [classic, consumer, share]}
+    JobCounts:
+      description: >-
+        The jobs of a share group in all its topics, counted as by `flotilla queue list`. Missing for other groups, and
+        if a leader does not respond
+      type: object
+      required: [waiting, delayed, running, failed, oldest_waiting_ms, dropped, held_back, stalled, paused]
+      properties:
+        waiting: {type: integer, description: Jobs that are waiting for a worker}
+        delayed: {type: integer, description: Jobs that are not due yet}
+        running: {type: integer, description: Jobs that a worker has locked}
+        failed: {type: [integer, 'null'], description: Failed jobs that were not redriven or discarded. Null if unknown}
+        oldest_waiting_ms: {type: integer, description: How long the first waiting job has been due}
+        dropped:
+          type: integer
+          description: Jobs that were deleted unfinished or that failed without a dead letter, since the last reset
+        held_back: {type: integer, description: Jobs that are unread because of the limit on delayed jobs}
+        stalled: {type: boolean, description: Whether a job that is held back is due}
+        paused: {type: boolean, description: Whether the delivery of jobs is paused}
     Records:
       description: The records of a share group. Null for other groups, and if a leader does not respond
       type: [object, 'null']

@@ -430,6 +430,10 @@ paths:
                           type: [object, 'null']
                           additionalProperties: {type: integer}
                           description: The records of a share group by state, as in the broker's OpenAPI document
+                        jobs:
+                          type: object
+                          additionalProperties: {type: [integer, boolean, 'null']}
+                          description: The figures of a queue, as in the broker's OpenAPI document
                         awaiting_redrive:
                           type: [integer, 'null']
                           description: The dead letters that await a redrive. Null if unknown, or for a consumer group

@@ -43,12 +43,15 @@ def play(observer: Observer, cluster: Cluster) -> None:
     group("alter", "workers", "--config", "errors.deadletterqueue.topic.name=failed")
     named = ("group=workers", "topic=jobs", "partition=0", "offset=0", "delivery.count=1", "reason=r", "message=m")
     headers = "&".join(f"header=__dlq.errors.{header}" for header in named)
-    for _ in range(2):
+    for _ in range(3):
         request(f"POST /topics/{{topic}}/messages?partition=0&key=k&{headers}", b"text", topic="failed", status=201)
     letters = "GET /topics/{topic}/dead-letters?consumer=workers&max=1&partition=0&offset=0"
     request(letters, filled=".dead_letters[] .next.")
     group("redrive", "workers", "--dry-run", case="dry run", filled=".topics[].dead-letters[]")
     request("POST /topics/{topic}/redrive?consumer=workers&partition=0&offset=1&include_uncertain=true", case="single")
+    discard = partial(request, "POST /topics/{topic}/discard?consumer=workers&partition=0&offset=2")
+    discard()
+    discard(case="already discarded", status=409)
     redrive()
     request("DELETE /groups/{group}", group="workers.redrive.jobs", case="redrive position")
     group("redrive", "workers", filled=".topics[]")

@@ -1,4 +1,4 @@
-//! The dead letters that await a redrive: their number, and `GET /topics/T/dead-letters`, which lists them.
+//! The dead letters that await a redrive: their number, `GET /topics/T/dead-letters` and `POST /topics/T/discard`.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -9,6 +9,7 @@ use axum::http::{StatusCode, Uri};
 use axum::response::Response;
 use broker_client::groups::{GroupLag, GroupSummary};
 use broker_client::redrive::{Awaiting, FailedJobs, LetterOwner};
+use broker_core::service::share::REDRIVE_INFIX;
 use broker_gateway::auth::Principal;
 use broker_gateway::error::{HttpError, json};
 use broker_gateway::offsets::consumer;
@@ -16,6 +17,7 @@ use broker_gateway::query::Query;
 use manager_metadata::access::{Operation, Resource};
 use manager_metadata::configs::group_table::DEAD_LETTER_TOPIC;
 use serde::Serialize;
+use serde_json::json;
 use tokio::time::Instant;
 
 use crate::admin::Admin;
@@ -117,4 +119,32 @@ pub(crate) async fn list(
 
     let jobs = mailbox.list(from, most, Instant::now() + LIST_WITHIN).await?;
     Ok(json(StatusCode::OK, &Listed { dead_letter_topic, jobs }))
+}
+
+pub(crate) async fn discard(
+    State(gateway): State<Admin>,
+    Extension(principal): Extension<Principal>,
+    Path(topic): Path<String>,
+    uri: Uri,
+) -> Result<Response, HttpError> {
+    let query = Query::parse(&uri, &["consumer", "partition", "offset"])?;
+    let group = consumer(query.text("consumer"))?;
+    let letter = letter(&query)?
+        .ok_or_else(|| HttpError::invalid("specify the dead letter's partition and offset"))?;
+
+    gateway.check_reader(&principal, &topic, group)?;
+    gateway.check(&principal, Operation::Read, Resource::Group(&format!("{group}{REDRIVE_INFIX}{topic}")))?;
+    gateway.check_letter_reader(&principal, group)?;
+    gateway.topic(&topic).await?;
+
+    let _turn = gateway.reading.acquire(&principal.client(), 1).await;
+    let planned = gateway.client.plan_discard(group, &topic, Some(letter)).await.map_err(refusal)?;
+    let discarded = planned.commit().await.map_err(|error| match refusal(error) {
+        error if error.status == StatusCode::SERVICE_UNAVAILABLE => {
+            let why = format!("the job may or may not have been discarded: {}", error.message);
+            HttpError::new(StatusCode::GATEWAY_TIMEOUT, why)
+        }
+        error => error,
+    })?;
+    Ok(json(StatusCode::OK, &json!({"discarded": discarded.letters})))
 }

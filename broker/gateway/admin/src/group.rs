@@ -24,6 +24,7 @@ use serde::Deserialize;
 use serde_json::{Value, json};
 
 use crate::admin::Admin;
+use crate::job_counts::JobCounts;
 
 impl Admin {
     /// The group with this name, of whichever type.
@@ -101,6 +102,8 @@ pub(crate) async fn describe(
     let by_topic: Value =
         pairs.iter().map(|(group, topic)| (*topic, awaiting.of(group, topic).known())).collect();
     let total = is_share.then(|| awaiting.total(&name));
+    let progress: Option<Vec<_>> = partitions.values().map(|lag| lag.records).collect();
+    let jobs = progress.zip(total).map(|(all, letters)| JobCounts::of(&share::total(all), letters.known()));
 
     let partitions = partitions.into_iter().map(|((topic, number), lag)| {
         let PartitionLag { committed, end, lag, members, records } = lag;
@@ -113,12 +116,15 @@ pub(crate) async fn describe(
         })
     });
     let partitions: Value = partitions.collect();
-    let described = json!({
+    let mut described = json!({
         "group": name, "group_type": group.group_type.as_str(), "state": group.state, "assignor": group.assignor,
         "members": group.members, "partitions": partitions, "configs": configs,
         "awaiting_redrive": total.and_then(|it| it.known()), "awaiting_redrive_complete": total.map(|it| it.is_complete),
         "awaiting_redrive_by_topic": by_topic, "redrive_position": group.is_redrive_position(),
     });
+    if let Some(jobs) = jobs {
+        described["jobs"] = json!(jobs);
+    }
     Ok(json(StatusCode::OK, &described))
 }
 

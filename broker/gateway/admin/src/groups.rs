@@ -19,6 +19,7 @@ use tokio::time::Instant;
 
 use crate::admin::Admin;
 use crate::dead_letters::AwaitingCounts;
+use crate::job_counts::JobCounts;
 
 /// The most groups of one broker in an answer. A search by name finds the others.
 const MAX_GROUPS: usize = 5_000;
@@ -34,6 +35,8 @@ struct Group {
     lag: Option<i64>,
     topics: BTreeMap<String, Option<i64>>,
     records: Option<BTreeMap<String, u64>>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    jobs: Option<JobCounts>,
     awaiting_redrive: Option<u64>,
     redrive_position: bool,
 }
@@ -42,8 +45,11 @@ impl Group {
     /// `None` if its coordinator has not described it in time.
     fn of((group, lag): (GroupSummary, GroupLag), awaiting: &AwaitingCounts) -> Option<Self> {
         let has_topics = group.group_type == GroupType::Share && group.offsets.is_some();
+        let awaiting_redrive = awaiting.total(&group.name).known().filter(|_| has_topics);
+
         Some(Self {
-            awaiting_redrive: awaiting.total(&group.name).known().filter(|_| has_topics),
+            jobs: lag.records.map(|records| JobCounts::of(&records, awaiting_redrive)),
+            awaiting_redrive,
             redrive_position: group.is_redrive_position(),
             group: group.name,
             group_type: group.group_type.as_str(),

@@ -2,8 +2,9 @@
 //! own.
 //!
 //! - `topics`, `topic`, `groups`, `group`, `group_configs`, `cluster`, `transactions`, `access`: list, describe and change.
-//! - `consumers`, `shared`: register a consumer. `dead_letters`: counts and lists its failed jobs. `redrive`: sends them again.
-//! - `queues`: creates a queue, and lists and cancels jobs.
+//! - `consumers`, `shared`: register a consumer. `dead_letters`: counts, lists and discards its failed jobs.
+//!   `redrive`: sends them again.
+//! - `queues`: creates a queue, and lists and cancels jobs. `job_counts`: the figures of a queue.
 //! - `monitor`, `metrics`, `uncommitted`: the series and the notice that name a topic or a group.
 #![forbid(unsafe_code)]
 
@@ -15,6 +16,7 @@ mod dead_letters;
 mod group;
 mod group_configs;
 mod groups;
+mod job_counts;
 mod metrics;
 mod monitor;
 mod queues;
@@ -40,6 +42,7 @@ pub fn routes(gateway: Arc<Gateway>) -> Router {
         .route("/topics", get(topics::list).post(topics::create))
         .route("/topics/{topic}", get(topic::describe).patch(topic::alter).delete(topics::delete))
         .route("/topics/{topic}/dead-letters", get(dead_letters::list))
+        .route("/topics/{topic}/discard", post(dead_letters::discard))
         .route("/topics/{topic}/redrive", post(redrive::redrive))
         .route("/topics/{topic}/jobs", get(queues::jobs))
         .route("/topics/{topic}/cancel", post(queues::cancel))

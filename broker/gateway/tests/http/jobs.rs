@@ -26,6 +26,7 @@ async fn a_bad_request_of_a_worker_is_refused_with_its_cause() {
         ("/topics/lines/acks?consumer=workers&wait_ms=1", json!({}), "wait_ms needs lease"),
         ("/topics/lines/cancel?consumer=workers&offset=1", json!({}), "partition and offset"),
         ("/queues", json!({"name": "jobs", "retries": 3}), "unknown field `retries`"),
+        ("/topics/lines/discard?consumer=workers", json!({}), "partition and offset"),
         ("/topics/lines/redrive?consumer=workers&max=1001", json!({}), "use 1 to 1000"),
         ("/topics/lines/redrive?consumer=workers&offset=7", json!({}), "both partition and offset"),
         ("/consumers", json!({"topic": "lines", "lock_ms": 5000}), r#"need "shared": true"#),

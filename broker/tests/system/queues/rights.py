@@ -69,6 +69,13 @@ def play(stage, report):
         acl = dict(zip(("operation", "resource", "name"), right.split(), strict=True), user="owner", effect="allow")
         assert send("root", "/acls", {"add": [acl]}, "PATCH")[0] == 200
     soon(report, "and no more", lambda: allowed(redrive), ["owner"])
+    discard = "/topics/jobs/discard?consumer=workers&partition=0&offset=0"
+    for resource, name in (("group", "workers.redrive.jobs"), ("topic", "failed")):
+        soon(report, "with these rights, a discard looks for the letter", lambda: send("owner", discard)[0], 404)
+        acl = {"operation": "read", "resource": resource, "name": name, "user": "owner", "effect": "allow"}
+        assert send("root", "/acls", {"remove": [acl]}, "PATCH")[0] == 200
+        soon(report, f"a discard needs read {resource} {name}", lambda: send("owner", discard)[0], 403)
+        assert send("root", "/acls", {"add": [acl]}, "PATCH")[0] == 200
     seen = {user: send(user, "/groups/workers", method="GET")[1] for user in ("worker", "owner", "group-only")}
     same(report, "configs need DescribeConfigs", [user for user in seen if seen[user]["configs"]], ["owner"])
     same(report, "partitions need a right to their topic", [user for user in seen if seen[user]["partitions"]], both)

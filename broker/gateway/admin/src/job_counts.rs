@@ -1,0 +1,35 @@
+//! The jobs of a share group in the words of `flotilla queue list`, for `GET /groups` and `GET /groups/G`.
+
+use broker_core::service::share::ShareProgress;
+use serde::Serialize;
+
+/// The schema `JobCounts` of the OpenAPI document describes the fields.
+#[derive(Serialize)]
+pub(crate) struct JobCounts {
+    waiting: u64,
+    delayed: u64,
+    running: u64,
+    failed: Option<u64>,
+    oldest_waiting_ms: u64,
+    dropped: u64,
+    held_back: u64,
+    stalled: bool,
+    paused: bool,
+}
+
+impl JobCounts {
+    /// `progress` is the sum of all partitions, and `letters` counts the dead letters that await a redrive.
+    pub(crate) fn of(progress: &ShareProgress, letters: Option<u64>) -> Self {
+        Self {
+            waiting: progress.waiting(),
+            delayed: progress.delayed,
+            running: progress.locked,
+            failed: letters.map(|letters| letters.saturating_add(progress.archiving)),
+            oldest_waiting_ms: progress.oldest_waiting_ms,
+            dropped: progress.dropped,
+            held_back: progress.held_back,
+            stalled: progress.is_stalled,
+            paused: progress.is_paused,
+        }
+    }
+}
