@@ -112,14 +112,15 @@ class Visitor:
 
 
 class Api:
-    def __init__(self, port):
+    def __init__(self, port, host="127.0.0.1"):
         self.port = port
+        self.host = host
 
     def __call__(self, method, path, **body):
         """Returns the JSON, or None for status 404."""
 
         def ask():
-            connection = http.client.HTTPConnection("127.0.0.1", self.port, timeout=WITHIN)
+            connection = http.client.HTTPConnection(self.host, self.port, timeout=WITHIN)
             try:
                 connection.request(method, path, json.dumps(body) if body else None)
                 response = connection.getresponse()

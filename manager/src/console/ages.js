@@ -11,7 +11,7 @@ const MAX_TOPICS = 5;
 /** @param {Position} position */
 const place = ({ topic, partition, committed }) => `${topic}/${partition}/${committed}`;
 
-/** The ages of one group. */
+/** The ages of one consumer group. */
 export class Ages {
   /** The timestamp at each place. @type {Map<string, number>} */
   #times = new Map();
@@ -20,7 +20,6 @@ export class Ages {
 
   /** In milliseconds, or null if it is not known. @param {Position} position */
   of(position) {
-    if (position.records) return position.oldest_waiting_ms ?? null;
     const time = this.#times.get(place(position));
     if (position.lag === 0) return 0;
     return time === undefined || time < 0 ? null : Math.max(0, Date.now() - time);
@@ -34,7 +33,7 @@ export class Ages {
 
   /** Finds the timestamps that it lacks. A failure leaves them unknown. @param {Position[]} positions */
   async look(positions) {
-    const lagging = positions.filter(({ lag, records, topic }) => lag && !records && !this.#denied.has(topic));
+    const lagging = positions.filter(({ lag, topic }) => lag && !this.#denied.has(topic));
     const worst = lagging.sort((one, other) => Number(other.lag) - Number(one.lag)).slice(0, MAX_PARTITIONS);
     const current = new Set(worst.map(place));
     this.#times = new Map([...this.#times].filter(([key]) => current.has(key)));

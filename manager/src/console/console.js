@@ -93,6 +93,7 @@ function showSign(inTitle, words) {
 function whatMayStop(brokers) {
   const needed = brokers.filter((broker) => !broker.may_stop).map((broker) => broker.id);
   if (!brokers.length) return "Start a broker, and it joins the cluster automatically.";
+  if (brokers.length === 1) return "This cluster has a single broker, which stores the only copy of each partition.";
   return needed.length
     ? `Do not stop broker ${needed.join(" or ")} now: some partitions depend on it.`
     : "You may stop any one broker now.";

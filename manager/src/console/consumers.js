@@ -2,6 +2,8 @@
 
 import { data, poll } from "./api.js";
 import { contains } from "./format.js";
+import { make } from "./page.js";
+import { queueBadges } from "./queue.js";
 import { extendLag, remembered } from "./series.js";
 import { numeric, Table } from "./table.js";
 import { badge, card, finder, heading, hint, link, links, notice } from "./widgets.js";
@@ -15,6 +17,7 @@ import { badge, card, finder, heading, hint, link, links, notice } from "./widge
  * @property {number | null} lag
  * @property {Record<string, number | null>} topics The lag in each.
  * @property {number | null} [awaiting_redrive] The failed jobs of a share group.
+ * @property {import("./queue.js").KnownJobs} [jobs]
  * @property {boolean} [redrive_position] Whether it only records which dead letters were redriven.
  */
 
@@ -24,8 +27,16 @@ const INTERVAL_MS = 3000;
 export const typeOf = ({ group_type, redrive_position }) =>
   redrive_position ? "redrive position" : (group_type ?? "classic");
 
-/** @param {string} state As Kafka names it. */
-const stateBadge = (state) => badge(state, state === "Stable" ? "good" : state === "Empty" ? "" : "warn");
+/** What a queue does, or a consumer group's state as Kafka names it. @param {Listed} group */
+function stateBadges(group) {
+  const warnings = queueBadges(group);
+  if (warnings.length) return make("span", { className: "badges" }, ...warnings);
+
+  const { state, jobs } = group;
+  // "Empty" would suggest a queue without jobs.
+  if (jobs) return jobs.running ? badge("running", "good") : badge("idle");
+  return badge(state, state === "Stable" ? "good" : state === "Empty" ? "" : "warn");
+}
 
 /**
  * @param {AbortSignal} signal
@@ -41,7 +52,7 @@ function groupList(signal, isShown, empty, columns, typed = () => "") {
   const table = new Table("Groups", ({ group }) => group, [
     { title: "Group", cell: ({ group }) => link("groups", group), order: ({ group }) => group, className: "long" },
     { title: "Type", cell: typeOf, order: typeOf, className: "minor word" },
-    { title: "State", cell: ({ state }) => stateBadge(state), order: ({ state }) => state },
+    { title: "State", cell: stateBadges, order: (group) => stateBadges(group).textContent },
     ...columns,
   ]);
   const problem = notice();
@@ -77,7 +88,7 @@ export function groupsPage(signal) {
       { title: "Topics", cell: ({ topics }) => links("topics", Object.keys(topics)), className: "minor long" },
       members,
       numeric("Lag", ({ lag, redrive_position }) => (redrive_position ? null : lag)),
-      numeric("To redrive", ({ awaiting_redrive }) => awaiting_redrive),
+      numeric("Failed", ({ jobs, awaiting_redrive }) => jobs?.failed ?? awaiting_redrive),
     ],
     () => box.value.trim(),
   );

@@ -2,6 +2,7 @@
 
 import { href, recordHref } from "./address.js";
 import { data, isTransient, path, poll } from "./api.js";
+import { openDialog, warning } from "./dialog.js";
 import { moment, number, printable, sentence } from "./format.js";
 import { jobSummary } from "./jobs.js";
 import { make, write } from "./page.js";
@@ -66,6 +67,30 @@ async function failedJobs({ group, topic }, most, signal) {
   return { jobs, hasMore: next !== null };
 }
 
+/** @param {FailedJob} job */
+function summary(job) {
+  const place = recordHref(job.dead_letter_topic, job.partition, job.offset);
+  return jobSummary(job.status === "missing" ? "The job was deleted" : job, place, `dead letter ${job.offset}`);
+}
+
+/** @param {FailedJob} job @param {() => void} reload */
+function discard(job, reload) {
+  const { group, topic, partition, offset } = job;
+  openDialog({
+    title: `Discard a failed job of ${group}?`,
+    content: [summary(job), warning("The job will no longer count as failed, and no redrive will send the job again.")],
+    action: "Discard the job",
+    dismiss: "Keep the job",
+    destroys: true,
+    async submit() {
+      const query = new URLSearchParams({ consumer: group, partition: String(partition), offset: String(offset) });
+      await data(`${path`/topics/${topic}/discard`}?${query}`, { method: "POST" });
+      reload();
+      return "Discarded 1 failed job.";
+    },
+  });
+}
+
 /** @param {boolean} namesGroup @param {() => void} reload @returns {import("./table.js").Column<FailedJob>[]} */
 function columns(namesGroup, reload) {
   /** @param {FailedJob} job */
@@ -75,13 +100,11 @@ function columns(namesGroup, reload) {
       : make("a", { href: href("topics", topic), className: "name clamped" }, topic);
 
   /** @param {FailedJob} job */
-  function summary(job) {
-    const place = recordHref(job.dead_letter_topic, job.partition, job.offset);
-    return jobSummary(job.status === "missing" ? "The job was deleted" : job, place, `dead letter ${job.offset}`);
+  function action(job) {
+    const again = job.status === "missing" ? "" : button("Redrive", () => redriveOne(job, reload));
+    const remove = button("Discard", () => discard(job, reload), { className: "danger" });
+    return make("span", { className: "badges" }, again, remove);
   }
-
-  /** @param {FailedJob} job */
-  const action = (job) => (job.status === "missing" ? "" : button("Redrive", () => redriveOne(job, reload)));
 
   return [
     {

@@ -10,7 +10,8 @@ import { openDialog, warning } from "./dialog.js";
 import { failedTab } from "./failed.js";
 import { contains, duration, number, printable, runs, total } from "./format.js";
 import { jobsTab } from "./jobs.js";
-import { count, make, write } from "./page.js";
+import { count, make, show, write } from "./page.js";
+import { queueFigures, queueWarnings } from "./queue.js";
 import { redrive } from "./redrive.js";
 import { resetOffsets } from "./reset.js";
 import { extendLag } from "./series.js";
@@ -31,9 +32,7 @@ import { bar, button, figures, finder, heading, link, meter, subject, summary } 
  * @property {number | null} end
  * @property {number | null} lag
  * @property {Record<string, number> | null} [records] Those of a share group, by their state.
- * @property {number | null} [oldest_waiting_ms]
  * @property {number | null} [next_due_ms]
- * @property {boolean | null} [at_delay_bound]
  */
 
 /**
@@ -48,20 +47,14 @@ import { bar, button, figures, finder, heading, link, meter, subject, summary } 
  * @property {number | null} [awaiting_redrive]
  * @property {boolean | null} [awaiting_redrive_complete]
  * @property {Record<string, number | null>} [awaiting_redrive_by_topic]
+ * @property {import("./queue.js").KnownJobs} [jobs]
  * @property {boolean} [redrive_position]
  */
 
 /** A member's line names this many of its topics. */
 const MAX_TOPICS = 5;
 /** The states of a share group's records, by their titles. */
-const RECORDS = Object.entries({
-  Waiting: "waiting",
-  Locked: "locked",
-  Delayed: "delayed",
-  Retried: "retried",
-  Archived: "archived",
-  "Dead-lettered": "dead_lettered",
-});
+const RECORDS = Object.entries({ Waiting: "waiting", Delayed: "delayed", Running: "locked" });
 
 /** @param {Group} group */
 const isShare = (group) => typeOf(group) === "share";
@@ -86,35 +79,43 @@ function grouped(positions, keys) {
   return groups;
 }
 
-/** The age of the oldest waiting record, and when the next delayed one is due. @param {Position[]} positions */
-function times(positions) {
-  const oldest = positions.reduce((most, position) => Math.max(most, position.oldest_waiting_ms ?? 0), 0);
-  const next = positions.reduce((least, position) => Math.min(least, position.next_due_ms ?? Infinity), Infinity);
+/** @param {Group} group @param {Ages} ages */
+function groupFigures(group, ages) {
+  const { state, assignor, members, partitions, jobs } = group;
+  if (isShare(group)) {
+    const values = queueFigures(jobs, members.length);
+    if (jobs?.failed && !group.awaiting_redrive_complete) values.Failed += "+";
+    if (jobs?.dropped) values.Dropped = number(jobs.dropped);
+    return values;
+  }
+
   return {
-    "Oldest waiting": recordsIn(positions, "waiting") ? duration(oldest) : "\u2013",
-    "Next due in": next < Infinity ? duration(Math.max(0, next - Date.now())) : "\u2013",
+    Lag: number(lagOf(partitions)),
+    Members: number(members.length),
+    State: state.replace(/.*Rebalance/, "Rebalancing"),
+    Type: typeOf(group),
+    "Oldest unread": age(ages.oldest(partitions)),
+    Topics: number(new Set(partitions.map(({ topic }) => topic)).size),
+    Partitions: number(partitions.length),
+    Assignor: printable(assignor) || "\u2013",
   };
 }
 
-/** @param {Group} group */
-const awaitingRedrive = ({ awaiting_redrive, awaiting_redrive_complete }) =>
-  `${number(awaiting_redrive)}${awaiting_redrive && !awaiting_redrive_complete ? "+" : ""}`;
-
-/** What the figures do not tell. Empty if there is nothing. @param {Group} group */
-function trouble(group) {
-  if (group.redrive_position) return "This group only records which jobs were redriven, so it has no lag.";
+/** What the figures do not tell. @param {Group} group */
+function troubles(group) {
+  if (group.redrive_position) return ["This group only records which jobs were redriven, so it has no lag."];
   if (isShare(group)) {
-    const archiving = recordsIn(group.partitions, "archiving");
-    if (archiving) {
-      return `Not yet in the dead-letter topic: ${count(archiving, "record")}. If this persists, check that topic.`;
+    const texts = queueWarnings(group).map(({ text }) => text);
+    const failing = recordsIn(group.partitions, "archiving");
+    if (failing) {
+      texts.push(`Not yet in the dead-letter topic: ${count(failing, "job")}. If this persists, check that topic.`);
     }
-    const { length } = group.partitions.filter((position) => position.at_delay_bound);
-    if (!length) return "";
-    return `Too many delayed records in ${count(length, "partition")}: no new records are read until some are due.`;
+    return texts;
   }
+
   const { length } = group.partitions.filter(({ committed, lag }) => committed === null && lag);
-  if (!length) return "";
-  return `The group has no committed offset in ${count(length, "partition")}, so all records there count as lag.`;
+  if (!length) return [];
+  return [`The group has no committed offset in ${count(length, "partition")}, so all records there count as lag.`];
 }
 
 /** @param {AbortSignal} signal @param {string} name */
@@ -123,15 +124,18 @@ export function groupPage(signal, name) {
   let group;
   const ages = new Ages();
   const facts = figures();
-  const chart = new Chart("Lag", number, signal);
+  const top = summary(facts.element);
+  /** @type {Chart | undefined} */
+  let chart;
   const views = tabs(signal, [
     { name: "partitions", title: "Partitions", open: (_, group) => positionsTab(group, ages) },
     { name: "jobs", title: "Jobs", isShown: isShare, open: (signal, it) => jobsTab(signal, it, reload) },
     { name: "failed", title: "Failed jobs", isShown: isShare, open: (signal, it) => failedTab(signal, it, reload) },
-    { name: "members", title: "Members", open: membersTab },
+    { name: "members", title: "Members", isShown: (it) => !isShare(it), open: membersTab },
+    { name: "members", title: "Workers", isShown: isShare, open: membersTab },
     { name: "configs", title: "Configs", open: () => configsTab("group", name, reload) },
   ]);
-  const again = button("Redrive dead letters", () => redrive(name, group.partitions, reload));
+  const again = button("Redrive failed jobs", () => redrive(name, group.partitions, reload));
   const letters = make("a", { className: "name", hidden: true }, "Dead letters");
   const actions = [
     letters,
@@ -139,53 +143,36 @@ export function groupPage(signal, name) {
     button("Reset offsets", () => resetOffsets(group, reload)),
     button("Delete group", () => deleteGroup(group), { className: "danger" }),
   ];
-  const stuck = warning("");
+  const warnings = make("div", { className: "warnings" });
   const failedJobs = make("a", { href: href("groups", name, "failed") });
-  const page = subject(actions, summary(facts.element, chart.element), views.element);
+  const page = subject(actions, top, views.element);
   const reload = poll(
     signal,
     () => offsetsInterval(group?.partitions),
     page.report,
     async () => {
       group = await data(path`/groups/${name}`, { signal });
-      const { state, assignor, members, partitions } = group;
-      await ages.look(group.redrive_position ? [] : partitions);
+      await ages.look(group.redrive_position || isShare(group) ? [] : group.partitions);
       page.reveal();
-      const lag = lagOf(partitions);
-      const records = RECORDS.map(([title, state]) => [title, number(recordsIn(partitions, state))]);
-      const assigned = {
-        "Oldest unread": age(ages.oldest(partitions)),
-        Topics: number(new Set(partitions.map(({ topic }) => topic)).size),
-        Partitions: number(partitions.length),
-        Assignor: printable(assignor) || "\u2013",
-      };
-      const queued = {
-        ...Object.fromEntries(records),
-        "Awaiting redrive": awaitingRedrive(group),
-        ...times(partitions),
-      };
-      facts.update({
-        Lag: number(lag),
-        Members: number(members.length),
-        State: isShare(group) && state === "Empty" ? "No Kafka clients" : state.replace(/.*Rebalance/, "Rebalancing"),
-        Type: typeOf(group),
-        ...(isShare(group) ? queued : assigned),
-      });
+      facts.update(groupFigures(group, ages));
       again.hidden = !isShare(group);
       const failed = group.configs?.find((config) => config.name === "errors.deadletterqueue.topic.name")?.value;
       Object.assign(letters, { hidden: !failed, href: href("topics", failed ?? "") });
       const awaiting = group.awaiting_redrive;
       const verb = awaiting === 1 ? "awaits" : "await";
       write(failedJobs, awaiting ? `${count(awaiting, "failed job")} ${verb} a redrive.` : "");
-      write(stuck, trouble(group));
-      stuck.hidden = !stuck.textContent;
-      chart.update(extendLag(name, lag));
+      show(warnings, troubles(group), { create: warning });
+
+      if (!chart) {
+        chart = new Chart(isShare(group) ? "Unfinished jobs" : "Lag", number, signal);
+        top.append(chart.element);
+      }
+      chart.update(extendLag(name, lagOf(group.partitions)));
       views.update(group);
     },
   );
-  stuck.hidden = true;
   again.hidden = true;
-  return [heading(name, ...actions), stuck, make("p", { className: "failures" }, failedJobs), ...page.content];
+  return [heading(name, ...actions), warnings, make("p", { className: "failures" }, failedJobs), ...page.content];
 }
 
 /** The offset at which the group continues. It opens that record. @param {string} title */
@@ -211,9 +198,10 @@ function positionsTab(group, ages) {
     ? [
         offsetColumn("Start"),
         numeric("End", ({ end }) => end, number, "minor"),
-        ...RECORDS.map(([title, state], at) =>
-          numeric(title, (/** @type {Position} */ { records }) => records?.[state], number, at < 2 ? "" : "minor"),
+        ...RECORDS.map(([title, state]) =>
+          numeric(title, (/** @type {Position} */ { records }) => records?.[state]),
         ),
+        numeric("Next due in", ({ next_due_ms }) => next_due_ms && Math.max(0, next_due_ms - Date.now()), age, "minor"),
       ]
     : [
         { title: "Client", cell: client, order: client, className: "minor" },
@@ -230,7 +218,7 @@ function positionsTab(group, ages) {
     {
       title: "",
       cell: ({ lag }) => meter((lag ?? 0) / Math.max(1, most), "Lag relative to the largest lag"),
-      className: "gauge",
+      className: isShare(group) ? "gauge minor" : "gauge",
     },
   ]);
   const box = finder("Find topics", draw);
@@ -275,7 +263,7 @@ function membersTab(_, group) {
     return make("div", { className: "stack" }, ...lines, make("small", {}, topics.length ? more : "no partitions"));
   }
   /** @type {Table<Member>} */
-  const table = new Table("Members", ({ member }) => member, [
+  const table = new Table(isShare(group) ? "Workers" : "Members", ({ member }) => member, [
     { title: "Client", cell: who, order: ({ client }) => client },
     {
       title: "Host",
@@ -290,7 +278,7 @@ function membersTab(_, group) {
     content: [table.element],
     update({ members, partitions }) {
       owned = grouped(partitions, ({ member, members }) => members ?? [member]);
-      const none = isShare(group) ? "No Kafka client is a member. HTTP workers are not listed." : undefined;
+      const none = isShare(group) ? "No worker is connected. HTTP workers are not listed." : undefined;
       table.update(members, none ?? "No consumer of this group is running.");
     },
   };

@@ -67,6 +67,7 @@ const FILES: &[(&str, &str, &str)] = &[
     ("/notices.js", SCRIPT, include_str!("notices.js")),
     ("/page.js", SCRIPT, include_str!("page.js")),
     ("/partition.js", SCRIPT, include_str!("partition.js")),
+    ("/queue.js", SCRIPT, include_str!("queue.js")),
     ("/rates.js", SCRIPT, include_str!("rates.js")),
     ("/record.js", SCRIPT, include_str!("record.js")),
     ("/records.js", SCRIPT, include_str!("records.js")),

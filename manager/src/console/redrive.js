@@ -38,7 +38,7 @@ export function redrive(group, partitions, reload) {
   const force = forceChoice();
   topic.required = true;
   openDialog({
-    title: `Redrive the dead letters of ${group}`,
+    title: `Redrive the failed jobs of ${group}`,
     content: [
       warning("This sends up to 1,000 failed jobs again, as new records. It continues where the last redrive stopped."),
       row(field("Jobs of topic", topic), field("To topic", to)),

@@ -92,7 +92,7 @@ export function resetOffsets({ group, group_type, members, partitions }, reload)
         return `The offsets of ${number(partitions.length)} of the group's partitions were reset.`;
       }
       table.update(partitions, "");
-      const forgets = " Its locks are released, and settled records after the new offsets are delivered again.";
+      const forgets = " Its locks are released, and finished jobs after the new offsets are delivered again.";
       write(outcome, effect(partitions) + (group_type === "share" ? forgets : ""));
       // A field may have changed while the broker answered.
       showPreview(JSON.stringify(json) === JSON.stringify(wanted()));

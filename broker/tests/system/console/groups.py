@@ -37,7 +37,7 @@ def _uncommitted(visitor):
     visitor.sees("the lag before the first commit", lambda: visitor.rows(3, 5), [[TOPIC, "20"]])
     visitor.click(GROUP, "#page a")
     visitor.sees("it in each partition", lambda: [visitor.figure("Lag"), visitor.column(5)], ["20", ["10", "10"]])
-    visitor.reads("why all records count", "#page > .warning", "no committed offset in 2 partitions")
+    visitor.reads("why all records count", ".warnings", "no committed offset in 2 partitions")
 
 
 def _running(visitor, api):

@@ -2,7 +2,7 @@
 
 LONG = "a-long-name-" * 20
 PAGES = {
-    "": "#topics tr",
+    "": "#cluster:has(#topics tr) #queues td",
     "#/topics": "#page td",
     f"#/topics/{LONG}/records?from=offset&offset=0&partition=0": ".record",
     f"#/topics/{LONG}/partitions": "#page td",

@@ -39,10 +39,10 @@ def _share_group(visitor, api):
     receipts = leased(6)
     api("POST", f"/topics/{TOPIC}/acks?consumer={NAME}", reject=receipts[:1], release=receipts[1:3])
     visitor.visit(f"#/groups/{NAME}")
-    counts = [["1", "10", "6", "3", "0", "2", "1", "1"]]
-    visitor.sees("the records of a share group's partition", lambda: visitor.rows(*range(2, 10)), counts)
-    titles = ("Type", "Waiting", "Locked", "Retried", "Dead-lettered")
-    visitor.sees("their sums", lambda: [*map(visitor.figure, titles)], ["share", "6", "3", "2", "1"])
+    counts = [["1", "10", "6", "0", "3"]]
+    visitor.sees("the records of a share group's partition", lambda: visitor.rows(*range(2, 7)), counts)
+    titles = ("Waiting", "Running", "Failed")
+    visitor.sees("their sums", lambda: [*map(visitor.figure, titles)], ["6", "3", "1"])
     visitor.check_no_markup("the name of a share group")
     visitor.click("Dead letters", "#page a")
     visitor.click("failed", ".heading h2")
@@ -53,14 +53,14 @@ def _share_group(visitor, api):
     original = f"#/topics/{TOPIC}/records?from=offset&offset=0&partition=0"
     visitor.sees("its original", lambda: [visitor.address(), visitor.browser.count(".record")], [original, 1])
     visitor.visit("")
-    visitor.reads("a queue in the overview", "#queue-list li", "3 locked9 unsettled")
+    visitor.sees("a queue in the overview", lambda: visitor.rows(0, 1, 3, within="#queues"), [[GROUP, "6", "3"]])
     visitor.visit(f"#/topics/{TOPIC}/groups")
     visitor.sees("a share group in a list", lambda: visitor.rows(0, 1, 4), [[GROUP, "share", "9"]])
 
     visitor.visit(f"#/groups/{NAME}")
     api("POST", f"/topics/{TOPIC}/acks?consumer={NAME}", release=receipts[3:4], delay_ms=7_200_000)
-    visitor.sees("a delayed record", lambda: [*map(visitor.figure, ("Delayed", "Next due in"))], ["1", "2 h"])
-    visitor.click("Redrive dead letters")
+    visitor.sees("a delayed record", lambda: visitor.rows(5, 7), [["1", "2 h"]])
+    visitor.click("Redrive failed jobs")
     visitor.completes("that a dead letter is redriven", "Redrove 1 job.")
 
     visitor.visit(f"#/groups/{NAME}/configs?q=count.limit")
@@ -71,7 +71,7 @@ def _share_group(visitor, api):
     visitor.submit(to="latest")
     visitor.reads("what a reset of a share group would do", ".preview", "Its locks are released")
     visitor.completes("that a share group is reset", "were reset")
-    visitor.sees("that nothing waits any more", lambda: visitor.figure("Lag"), "0")
+    visitor.sees("that nothing waits any more", lambda: visitor.figure("Waiting"), "0")
 
 
 def _single_jobs(visitor: Any, api: Any) -> None:
@@ -84,7 +84,7 @@ def _single_jobs(visitor: Any, api: Any) -> None:
     api("POST", "/topics/images/acks?consumer=resizers", reject=receipts, reason=MARKUP)
 
     visitor.visit("")
-    visitor.reads("a queue whose jobs have all failed", "#queue-list li", "0 unsettled, 3 failed")
+    visitor.sees("that all jobs failed", lambda: visitor.rows(0, 1, 4, within="#queues")[:1], [["resizers", "0", "3"]])
     visitor.report.check("a redrive's position is no lagging group", "redrive" not in visitor.browser.text("#groups"))
     visitor.click("Failed jobs")
     visitor.sees("the failed jobs", lambda: visitor.rows(0, 2, 3), [["resizers", MARKUP, "1"]] * 3)
@@ -93,7 +93,7 @@ def _single_jobs(visitor: Any, api: Any) -> None:
     visitor.completes("that one job is redriven", "Redrove 1 job.")
 
     visitor.visit("#/groups/resizers/failed")
-    visitor.sees("the other two", lambda: [visitor.figure("Awaiting redrive"), len(visitor.rows(0))], ["2", 2])
+    visitor.sees("the other two", lambda: [visitor.figure("Failed"), len(visitor.rows(0))], ["2", 2])
     visitor.click("Jobs", ".tabs a")
     visitor.sees("the redriven job", lambda: visitor.rows(1, 2), [["waiting", "0"]])
     visitor.click("Cancel job")

@@ -1,0 +1,122 @@
+"""On a single node, the console agrees with `flotilla queue list`, and shows why the jobs of a queue do not run."""
+
+import json
+import random
+import time
+
+import pytest
+
+from browser import Browser
+from console.visitor import WITHIN, Api, Visitor
+from report import Report
+from stage import Stage, binary, run
+from until import until
+
+COUNTS = ("waiting", "delayed", "running", "failed", "workers")
+HOUR_MS = 3_600_000
+
+
+class Node:
+    """`flotilla serve` on a loopback address of its own."""
+
+    def __init__(self, stage: Stage) -> None:
+        self.stage = stage
+        self.host = f"127.{random.randrange(1, 255)}.{random.randrange(255)}.1"
+        self.api = Api(8001, self.host)
+        process = stage.process("node", [binary("flotilla"), "serve", "--host", self.host], cwd=stage.dir).start()
+        until("the node is ready", lambda: "Flotilla is ready" in process.log_since(), WITHIN)
+
+    def run(self, command: str) -> str:
+        return run([binary("flotilla"), *command.split(), "-b", self.host], check=True).stdout
+
+    def listed(self, name: str) -> dict:
+        return next(queue for queue in json.loads(self.run("queue list --json"))["queues"] if queue["name"] == name)
+
+
+@pytest.mark.timeout(300)
+def test_the_console_shows_queues_as_the_commands_do(stage: Stage, report: Report) -> None:
+    node = Node(stage)
+    visitor = Visitor(Browser(stage), report, f"http://{node.host}:8101")
+    for name in ("archive", "billing", "mail", "reminders", "spare"):
+        node.run(f"queue create {name}")
+    node.run("queue delete spare --yes")
+
+    visitor.visit("")
+    visitor.reads("no warning about the only broker", "#problems", "This cluster has a single broker")
+    visitor.reads("the event of a new queue", "#events span", "group 'reminders'")
+    visitor.reads("the event of a deleted queue", "#events span", "group 'spare': all")
+    report.check_none("the events are short", [it for it in visitor.browser.texts("#events span") if len(it) > 120])
+
+    _figures(visitor, node)
+    _discard(visitor, node)
+    _warnings(visitor, node)
+    visitor.check_no_complaints()
+
+
+def _figures(visitor: Visitor, node: Node) -> None:
+    """Each figure has another value, so that two figures cannot be swapped unnoticed."""
+    node.run("queue send billing a b c d e f")
+    node.run("queue send mail a b c d --delay 1d")
+    for number in range(10):
+        node.api("POST", f"/topics/mail/messages?timestamp_ms={int(time.time() * 1000) - 48 * HOUR_MS}", n=number)
+    for _ in range(3):
+        jobs = until("a job", lambda: node.api("POST", "/topics/mail/leases?consumer=mail&max=1")["messages"], WITHIN)
+        node.api("POST", "/topics/mail/acks?consumer=mail", reject=[jobs[0]["receipt"]], reason="no such mailbox")
+    work = ["queue", "work", "mail", "-b", node.host, "--concurrency", 2, "--", "sleep", 300]
+    node.stage.process("worker", [binary("flotilla"), *work]).start()
+
+    counts = [5, 4, 2, 3, 1]
+    until("queue list has the figures", lambda: [*map(node.listed("mail").get, COUNTS)] == counts, WITHIN)
+    assert node.listed("mail")["oldest_waiting_ms"] // HOUR_MS == 48
+    titles = [title.capitalize() for title in node.run("queue list").split()[1:7]]
+    values = [*map(str, counts), "2 d"]
+
+    visitor.sees("the titles of queue list", lambda: visitor.browser.texts("#queues th")[1:], titles)
+    visitor.sees("the values of queue list", lambda: visitor.rows(*range(1, 7), within="#queues")[:1], [values])
+    visitor.sees("failed and waiting jobs first", lambda: _names(visitor), ["mail", "billing", "archive", "reminders"])
+    visitor.visit("#/groups/mail")
+    visitor.sees("only these titles on the queue's page", lambda: visitor.browser.texts(".figures dt"), titles)
+    visitor.sees("the same values", lambda: visitor.browser.texts(".figures dd"), values)
+
+
+def _discard(visitor: Visitor, node: Node) -> None:
+    visitor.visit("#/groups/mail/failed")
+    visitor.click("Discard")
+    visitor.click("Keep the job")
+    assert node.listed("mail")["failed"] == 3
+
+    visitor.click("Discard")
+    visitor.completes("that a job is discarded", "Discarded 1 failed job.")
+    visitor.sees("the other jobs", lambda: visitor.browser.texts(".job a"), ["dead letter 1", "dead letter 2"])
+    visitor.sees("their number", lambda: visitor.figure("Failed"), "2")
+    assert [*map(node.listed("mail").get, ("failed", "waiting"))] == [2, 5]
+
+
+def _warnings(visitor: Visitor, node: Node) -> None:
+    node.run("queue pause billing")
+    node.run("group alter reminders --config share.partition.max.delayed.records=2")
+    node.run("queue send reminders a b c --delay 1d")
+    node.run("queue send reminders now")
+    node.api("POST", "/topics/reminders/leases?consumer=reminders")
+    node.run("queue send archive a b c")
+    node.run("topic trim archive --to end --yes")
+
+    visitor.visit("")
+    labelled = ["billingpaused", "remindersstalled", "mail", "archive3 dropped"]
+    visitor.sees("paused and stalled queues first", lambda: _names(visitor), labelled)
+    visitor.visit("#/groups/archive")
+    visitor.sees("the dropped jobs", lambda: visitor.figure("Dropped"), str(node.listed("archive")["dropped"]))
+    visitor.visit("#/groups/reminders")
+    visitor.reads("the remedy for a stall", ".warnings", "Raise share.partition.max.delayed.records")
+    node.run("group alter reminders --config share.partition.max.delayed.records=10")
+    visitor.sees("that the remedy ends the stall", lambda: visitor.browser.text(".warnings"), "")
+
+    visitor.visit("#/groups/billing")
+    visitor.reads("how to end a pause", ".warnings", "flotilla queue resume billing")
+    node.run("queue resume billing")
+    visitor.sees("that the pause has ended", lambda: visitor.browser.text(".warnings"), "")
+
+
+def _names(visitor: Visitor) -> list[str]:
+    """The queues of the overview, each with its labels."""
+    return visitor.browser.texts("#queues td:first-child")

@@ -1,0 +1,107 @@
+// A queue in the words of `flotilla queue list`: its six figures, its warnings, and the overview's table of queues.
+
+import { href } from "./address.js";
+import { duration, number } from "./format.js";
+import { count, make } from "./page.js";
+import { Table } from "./table.js";
+import { badge, link } from "./widgets.js";
+
+/**
+ * @typedef {object} Jobs
+ * @property {number} waiting
+ * @property {number} delayed
+ * @property {number} running
+ * @property {number | null} failed
+ * @property {number} oldest_waiting_ms
+ * @property {number} dropped Jobs that were deleted unfinished, or that failed without a dead letter.
+ * @property {number} held_back Unread jobs behind the limit on delayed jobs.
+ * @property {boolean} stalled Whether a job that is held back is due.
+ * @property {boolean} paused
+ */
+
+/** @typedef {Jobs | null | undefined} KnownJobs Missing if a leader does not respond, or the broker is older. */
+/** @typedef {{group: string, members: number, jobs?: KnownJobs}} Queue */
+
+/** @param {KnownJobs} jobs @param {number} workers @returns {Record<string, string>} */
+export const queueFigures = (jobs, workers) => ({
+  Waiting: number(jobs?.waiting),
+  Delayed: number(jobs?.delayed),
+  Running: number(jobs?.running),
+  Failed: number(jobs?.failed),
+  Workers: number(workers),
+  Oldest: jobs?.waiting ? duration(Math.max(1, Math.ceil(jobs.oldest_waiting_ms / 1000)) * 1000) : "\u2013",
+});
+
+/** A name that is safe in a command that a person copies into a shell. @param {string} name */
+const argument = (name) => (/^\w[\w.-]*$/.test(name) ? name : "NAME");
+
+/** Why jobs do not run or are lost, each as a label and as a longer text. @param {Omit<Queue, "members">} _ */
+export function queueWarnings({ group, jobs }) {
+  if (!jobs) return [];
+
+  const all = [
+    {
+      applies: jobs.paused,
+      label: "paused",
+      text: `The queue is paused, so workers get no jobs. To continue, run: flotilla queue resume ${argument(group)}`,
+    },
+    {
+      applies: jobs.held_back > 0,
+      label: jobs.stalled ? "stalled" : `${number(jobs.held_back)} held back`,
+      text:
+        `The limit on delayed jobs keeps ${count(jobs.held_back, "job")} unread` +
+        (jobs.stalled ? ", and at least one is due. " : ". ") +
+        "Raise share.partition.max.delayed.records under Configs, fix the workers if jobs are failing, " +
+        "or use a separate queue for jobs that are scheduled far ahead.",
+    },
+    {
+      applies: jobs.dropped > 0,
+      label: `${number(jobs.dropped)} dropped`,
+      text:
+        `The queue has dropped ${count(jobs.dropped, "job")}. A job is dropped if retention, a trim or compaction ` +
+        "deletes the job before it is finished, or if the job fails and the queue has no dead-letter topic.",
+    },
+  ];
+  return all.filter(({ applies }) => applies);
+}
+
+/** The labels of a queue's warnings. @param {Queue} queue */
+export const queueBadges = (queue) =>
+  queueWarnings(queue).map(({ label, text }) => Object.assign(badge(label, "warn"), { title: text }));
+
+/** @param {Queue} queue */
+const isStopped = ({ jobs }) => Boolean(jobs?.stalled || jobs?.paused);
+
+/** Stalled and paused queues first, and then by failed, dropped and waiting jobs. @param {Queue[]} queues */
+export const worstFirst = (queues) =>
+  [...queues].sort(
+    (one, other) =>
+      Number(isStopped(other)) - Number(isStopped(one)) ||
+      (other.jobs?.failed ?? 0) - (one.jobs?.failed ?? 0) ||
+      (other.jobs?.dropped ?? 0) - (one.jobs?.dropped ?? 0) ||
+      (other.jobs?.waiting ?? 0) - (one.jobs?.waiting ?? 0),
+  );
+
+/** @param {string} title @returns {import("./table.js").Column<Queue>} */
+function figureColumn(title) {
+  /** @param {Queue} queue */
+  function cell({ group, jobs, members }) {
+    const text = queueFigures(jobs, members)[title];
+    const failed = make("a", { href: href("groups", group, "failed"), className: "name failed" }, text);
+    // A phone has no room for the table's head, and shows the title with each figure.
+    return make("span", { title }, title === "Failed" && jobs?.failed ? failed : text);
+  }
+
+  return { title, cell, className: "number" };
+}
+
+/** @returns {Table<Queue>} */
+export function queueTable() {
+  /** @param {Queue} queue */
+  const name = (queue) => make("span", { className: "badges" }, link("groups", queue.group), ...queueBadges(queue));
+
+  return new Table("Queues", ({ group }) => group, [
+    { title: "Queue", cell: name, className: "long" },
+    ...Object.keys(queueFigures(null, 0)).map(figureColumn),
+  ]);
+}
