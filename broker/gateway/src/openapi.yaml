@@ -1612,6 +1612,8 @@ components:
         max_fetch: {type: integer, description: 'How many jobs one lease locks at most, or 0 for no limit. Default: 1'}
         replicas: {type: integer, writeOnly: true}
         dead_letter_topic: {type: string, readOnly: true}
+        paused: {type: boolean, readOnly: true}
+        max_delayed: {type: integer, readOnly: true, description: The limit on delayed jobs in each partition}
     Message:
       description: >-
         A key or value that is not UTF-8 is returned as `key_base64` or `value_base64`. The same applies to headers
