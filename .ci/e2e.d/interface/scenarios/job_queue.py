@@ -84,4 +84,12 @@ def _play_queue(observer: Observer, cluster: Cluster) -> None:
     queue("describe", "mail")
     queue("list", filled=".queues[]")
     queue("redrive", "mail", filled=".topics[]")
+
+    queue("pause", "mail")
+    queue("resume", "mail")
+    queue("purge", "mail", "--yes")
+    queue("send", "mail", "f")
+    queue("work", "mail", "--count", 1, "--reject-status", 1, "--", "false")
+    queue("jobs", "mail", "--state", "failed", case="failed", filled=".jobs[]")
+    queue("discard", "mail", "--all", "--yes")
     queue("delete", "mail", "--yes")

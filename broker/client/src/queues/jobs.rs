@@ -1,4 +1,5 @@
-//! Lists the unfinished jobs of a share group, and cancels them. The leaders know the states, and the topic has the contents.
+//! Lists the unfinished jobs of a share group, and cancels them. The leaders know the states, and the topic has the
+//! contents.
 
 use std::fmt;
 use std::str::FromStr;

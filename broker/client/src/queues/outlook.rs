@@ -62,7 +62,8 @@ impl QueueOutlook {
 }
 
 impl Client {
-    /// Asks the leaders of a queue. The result is empty if they do not answer, or if the user may not describe the group.
+    /// Asks the leaders of a queue. The result is empty if they do not answer, or if the user may not describe the
+    /// group.
     pub async fn queue_outlook(&self, name: &str) -> QueueOutlook {
         let asked_ms = now_ms();
         let Ok(Ok(partitions)) = timeout(ASK_WITHIN, self.queue_progress(name)).await else {

@@ -46,7 +46,7 @@ pub enum Transition {
     Forget,
     /// These records move on, if the group is at this reset. None moves back.
     Records(Range<Offset>, Outcome),
-    /// The next changes drop records for this reason, at this time of the leader's wall clock. From the first such change
+    /// The next changes drop records for this reason, at this time of the leader's clock. From the first such change
     /// on, the ledger counts the records that are dropped for this reason. Needs level 12.
     Dropping(Dropped, i64),
 }

@@ -15,7 +15,7 @@ const NO_RECORDS: AcquireLimit = AcquireLimit { records: 0, is_strict: true, byt
 
 impl ShareRuntime {
     /// Delays the next records of a group up to the first one that is due, as a member's fetch would. So they count as delayed
-    /// also while the group has no members. Then examines the records behind the bound. It can be cancelled at any time.
+    /// also while the group has no members. Then examines the records behind the limit. It is safe to cancel.
     pub async fn look_ahead(self: &Arc<Self>, of: Subscription) {
         let unseen = || self.lock().queue(of).map(|queue| queue.unseen);
         while self.host.delivery_delay().is_some()

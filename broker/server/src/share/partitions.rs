@@ -66,7 +66,7 @@ impl ClusterBackend {
             return Ok(ShareProgress::default());
         };
         let of = Subscription { group: number, reset: start.reset };
-        // Whoever sees a pause in the result relies on it being in force.
+        // A client that sees a pause in the result relies on it being in force.
         let policy = policy(&metadata, number);
         runtime.configure(number, policy);
 

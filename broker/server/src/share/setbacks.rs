@@ -170,7 +170,7 @@ impl Setbacks {
         }
     }
 
-    /// Logs the records that have come since the last line, and forgets old ones. Replaces the list of held-back records.
+    /// Logs the records that have come since the last line, and forgets old ones. Replaces the held-back records.
     pub(super) fn review(&self, held_back: Vec<HeldBack>) {
         let mut state = self.lock();
         state.recent.retain(|(_, why), loss| {

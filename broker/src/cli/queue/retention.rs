@@ -95,7 +95,7 @@ fn topics_to_change(client: &Client, queue: &QueueSettings, millis: u64) -> Vec<
         return letters.into_iter().chain([queue.name.clone()]).collect();
     }
 
-    // Repeating the present value does not undo a longer retention that somebody has chosen for the dead letters.
+    // Repeating the present value does not undo a longer retention that a user has chosen for the dead letters.
     let is_shorter =
         |topic: &String| limits_of(client, topic).and_then(Limits::ms).is_some_and(|kept| kept < millis);
     letters.into_iter().filter(is_shorter).collect()

@@ -38,7 +38,7 @@ pub struct ShareProgress {
     pub is_stalled: bool,
     /// Whether the leader applies `share.delivery.paused`.
     pub is_paused: bool,
-    /// The unfinished records that were given up without a dead letter since the last reset, unless they were cancelled.
+    /// The unfinished records that were given up without a dead letter since the last reset, except cancelled jobs.
     pub dropped: u64,
     /// When a record was last dropped, in milliseconds since 1970. `None` below feature level 12.
     pub last_dropped_ms: Option<i64>,

@@ -1,4 +1,4 @@
-//! What makes a worker stop: signals, and a standard output that nobody reads any more.
+//! What makes a worker stop: signals, and a standard output without a reader.
 
 use std::os::fd::AsFd;
 use std::time::Duration;
