@@ -18,7 +18,6 @@ use super::partitions::policy;
 use super::progress::READ_TIME;
 use super::setbacks::HeldBack;
 use crate::backend::ClusterBackend;
-use crate::overdue::describe_partition;
 
 const INTERVAL: Duration = Duration::from_secs(1);
 /// The rounds after which a leader frees the memory of groups that no client has used in all of them.
@@ -69,7 +68,7 @@ impl ClusterBackend {
             {
                 held_back.push(HeldBack {
                     group: group.name.clone(),
-                    partition: describe_partition(&metadata, self.handle(), partition),
+                    partition: format!("partition {} of '{}'", id.as_u32(), topic.name),
                     records: progress.held_back,
                     is_stalled: progress.is_stalled && !progress.is_paused,
                 });
