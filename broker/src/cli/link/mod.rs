@@ -1,5 +1,6 @@
 //! `flotilla link`: the flags and the output of [`broker_link`].
 
+mod copied_back;
 mod results;
 mod status;
 
@@ -54,7 +55,7 @@ pub(super) async fn run(command: LinkCommand) -> Result<(), Failure> {
         LinkCommand::Promote { link: args, accepted, .. } => {
             results::show_promotion(&link(&args)?.promote(&accepted.accept).await?, args.at.json)
         }
-        LinkCommand::CopyBack { link: args, dry_run, accepted } => results::show_copied_back(
+        LinkCommand::CopyBack { link: args, dry_run, accepted } => copied_back::show(
             &link(&args)?.copy_back(&accepted.accept, dry_run).await?,
             dry_run,
             args.at.json,

@@ -1,9 +1,9 @@
-//! Prints the results of a dry run, a comparison, a promotion and a copy back.
+//! Prints the results of a dry run, a comparison and a promotion.
 
 use std::collections::BTreeSet;
 use std::io::{Write, stdout};
 
-use broker_link::{Blocked, CopiedBack, Depth, Difference, Preview, Promotion, Report, Verification};
+use broker_link::{Blocked, Depth, Difference, Preview, Promotion, Report, Verification};
 use flotilla_ops::note;
 use flotilla_ops::table::{Table, count, printable};
 use serde_json::{Value, json};
@@ -74,31 +74,13 @@ pub(super) fn show_promotion(Promotion { topics, report }: &Promotion, as_json: 
     finish(report, as_json.then(|| json!({"promoted": topics})), &summary, refusal)
 }
 
-pub(super) fn show_copied_back(result: &CopiedBack, is_dry_run: bool, as_json: bool) -> Result<(), Failure> {
-    let CopiedBack { topics, groups, report } = result;
-    let listed = topics.iter().map(|(name, records)| json!({"topic": name, "records": records}));
-    let fields = json!({"topics": listed.collect::<Value>(), "groups": groups});
-
-    let mut table = Table::new(["TOPIC", "RECORDS"]);
-    for (name, records) in topics {
-        table.row([name.clone(), records.to_string()]);
-    }
-    let what = format!(
-        "{} and the offsets of {}",
-        count(topics.values().sum::<u64>(), "record"),
-        count(groups.len(), "group")
-    );
-    let summary = match is_dry_run {
-        true => format!("{table}The command would copy back {what}."),
-        false => format!(
-            "{table}Copied back {what}. The source cluster has every record, and clients can switch back to it."
-        ),
-    };
-    finish(report, as_json.then_some(fields), &summary, "the copy back to the source cluster is not complete")
-}
-
 /// Prints the report, and then the `summary` or the `refusal`. With `fields`, it prints these and the report as JSON.
-fn finish(report: &Report, fields: Option<Value>, summary: &str, refusal: &str) -> Result<(), Failure> {
+pub(super) fn finish(
+    report: &Report,
+    fields: Option<Value>,
+    summary: &str,
+    refusal: &str,
+) -> Result<(), Failure> {
     let accepted =
         report.differences.iter().filter(|difference| difference.is_accepted).map(|it| it.text.clone());
     let warnings: Vec<String> = accepted.chain(report.warnings.iter().cloned()).collect();
