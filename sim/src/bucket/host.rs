@@ -187,7 +187,7 @@ impl StateHost for Host {
 
         LedPartitions {
             uploaders: lock(&self.uploaders).values().cloned().collect(),
-            share_starts: backed_up.map(|(group, _)| (group, BTreeMap::new())).collect(),
+            share_states: backed_up.map(|(group, _)| (group, BTreeMap::new())).collect(),
             coordinators: (history.coordinator == self.me.broker).then_some(offsets).into_iter().collect(),
         }
     }

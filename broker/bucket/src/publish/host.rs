@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use async_trait::async_trait;
 use broker_core::partition::TimelineId;
-use broker_core::record::Offset;
+use broker_core::share::QueueState;
 use raft_core::GroupId;
 use serde::{Deserialize, Serialize};
 
@@ -68,8 +68,8 @@ pub struct ClusterState {
 pub struct LedPartitions {
     /// The uploader of each partition.
     pub uploaders: Vec<Arc<Uploader>>,
-    /// The partitions that are backed up, each with the start offsets of its share groups.
-    pub share_starts: BTreeMap<GroupId, BTreeMap<String, Offset>>,
+    /// The partitions that are backed up, each with the states of its share groups.
+    pub share_states: BTreeMap<GroupId, BTreeMap<String, QueueState>>,
     /// The offsets in each partition that coordinates consumer groups.
     pub coordinators: BTreeMap<GroupId, CoordinatorEntry>,
 }

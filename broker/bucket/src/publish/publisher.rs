@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use broker_core::partition::TimelineId;
+use broker_core::record::Offset;
 
 use super::host::{Checkpoint, ClusterState, Identity, LedPartitions, StateHost};
 use super::peers::Peers;
@@ -432,13 +433,15 @@ impl Publisher {
         let skew_ms = self.ask_peers(|peers| peers.skew_ms(now));
         let mut seen_ticks = BTreeMap::new();
         let partitions = led.uploaders.iter().filter_map(|uploader| {
-            let share_starts = led.share_starts.remove(&uploader.group())?;
+            let states = led.share_states.remove(&uploader.group())?;
             let (mut entry, seen) = uploader.entry(now);
             if let Some(seen) = seen {
                 seen_ticks.entry(seen.tick).or_insert_with(|| seen.ticks.clone());
             }
 
-            entry.share_starts = share_starts;
+            entry.share_starts =
+                states.iter().map(|(group, state)| (group.clone(), Offset::new(state.start()))).collect();
+            entry.share_states = states;
             entry.complete_ms = entry.complete_ms.map(|ms| ms.saturating_sub_unsigned(skew_ms));
             Some((uploader.group(), entry))
         });

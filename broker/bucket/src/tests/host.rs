@@ -145,7 +145,7 @@ impl StateHost for Host<'_> {
 
         LedPartitions {
             uploaders: leader.uploader.iter().cloned().collect(),
-            share_starts: leader
+            share_states: leader
                 .policy
                 .is_backed_up
                 .then_some((GROUP, BTreeMap::new()))

@@ -163,6 +163,7 @@ impl Uploader {
                 last_object: tiers.last_id(),
                 inherited,
                 share_starts: BTreeMap::new(),
+                share_states: BTreeMap::new(),
             };
             (entry, schedule.vouched().map(|sample| sample.seen.clone()))
         })

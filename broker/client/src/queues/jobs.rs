@@ -215,12 +215,21 @@ impl Topic {
         Ok(total)
     }
 
-    async fn purge_partition(
+    async fn purge_partition(self, group: &str, topic_id: Uuid, partition: i32) -> Result<u64, QueueError> {
+        let answer = self.change_jobs(group, (topic_id, partition), PURGE_TAG, Bytes::new()).await?;
+        let jobs = answer.and_then(|it| it[..].try_into().ok());
+        let why = "the partition's leader cannot purge jobs: upgrade all brokers";
+        jobs.map(u64::from_be_bytes).ok_or_else(|| QueueError::Conflict(why.to_owned()))
+    }
+
+    /// Sends the leader a ShareAcknowledge that consists of a tagged field. Returns the same field of the response.
+    pub(crate) async fn change_jobs(
         mut self,
         group: &str,
-        topic_id: Uuid,
-        partition: i32,
-    ) -> Result<u64, QueueError> {
+        (topic_id, partition): (Uuid, i32),
+        tag: i32,
+        value: Bytes,
+    ) -> Result<Option<Bytes>, Error> {
         let partitions = vec![AcknowledgePartition::default().with_partition_index(partition)];
         let request = ShareAcknowledgeRequest::default()
             .with_group_id(Some(text(group).into()))
@@ -229,7 +238,7 @@ impl Topic {
             .with_topics(vec![
                 AcknowledgeTopic::default().with_topic_id(topic_id).with_partitions(partitions),
             ])
-            .with_unknown_tagged_field(PURGE_TAG, Bytes::new());
+            .with_unknown_tagged_field(tag, value);
 
         let mut failing = None;
         loop {
@@ -237,10 +246,7 @@ impl Topic {
                 self.by_leader([(partition, ())]).into_keys().map(|leader| (leader, request.clone()));
             for response in self.exchange(&leader.collect::<Vec<_>>()).await {
                 if is_answered(response.error_code, response.error_message.as_deref())? {
-                    let jobs =
-                        response.unknown_tagged_fields.get(&PURGE_TAG).and_then(|it| it[..].try_into().ok());
-                    let why = "the partition's leader cannot purge jobs: upgrade all brokers";
-                    return jobs.map(u64::from_be_bytes).ok_or_else(|| QueueError::Conflict(why.to_owned()));
+                    return Ok(response.unknown_tagged_fields.get(&tag).cloned());
                 }
             }
             self.find_leader(&mut failing, partition, true).await?;

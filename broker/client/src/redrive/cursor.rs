@@ -6,6 +6,7 @@
 use std::fmt::Write;
 use std::ops::Range;
 
+use broker_core::service::share::REDRIVE_INFIX;
 use rangemap::RangeSet;
 
 use crate::groups::Position;
@@ -78,6 +79,22 @@ impl Cursor {
     }
 }
 
+impl Position {
+    /// The position of `group` in a copy of the partition that ends at `end`. A redrive forgets the letters from there
+    /// on, because new letters will get their offsets.
+    #[must_use]
+    pub fn clamped(mut self, group: &str, end: i64) -> Self {
+        if group.contains(REDRIVE_INFIX) && self.metadata.starts_with(PREFIX) {
+            let mut cursor = Cursor::default();
+            cursor.merge(&self);
+            cursor.reopen(end..i64::MAX);
+            let kept = cursor.position().unwrap_or(Self::at(self.offset));
+            self = Self { leader_epoch: self.leader_epoch, ..kept };
+        }
+        Self { offset: self.offset.min(end), ..self }
+    }
+}
+
 fn range_after(end: i64, pair: &str) -> Option<Range<i64>> {
     let (pending, done) = pair.split_once('+')?;
     let start = end.checked_add_unsigned(pending.parse().ok()?)?;
@@ -94,6 +111,17 @@ mod tests {
         let position = Position { metadata: metadata.to_owned(), ..Position::at(offset) };
         let ranges = Cursor::within(BOUNDS, Some(&position)).pending(&(0..BOUNDS.end));
         ranges.into_iter().map(|range| (range.start, range.end)).collect()
+    }
+
+    #[test]
+    fn a_shorter_copy_hides_no_future_letter() {
+        let at = |offset, metadata: &str| Position { metadata: metadata.to_owned(), ..Position::at(offset) };
+        let whole = at(3, "redriven=3+2,4+1");
+
+        assert_eq!(whole.clone().clamped("q.redrive.q", 13), whole);
+        assert_eq!(whole.clone().clamped("q.redrive.q", 7), at(3, "redriven=3+1"));
+        assert_eq!(whole.clone().clamped("q.redrive.q", 2), at(2, ""));
+        assert_eq!(whole.clone().clamped("other", 2), at(2, &whole.metadata));
     }
 
     #[test]

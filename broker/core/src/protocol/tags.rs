@@ -46,3 +46,8 @@ pub const JOBS_TAG: i32 = 10_010;
 /// In a ShareAcknowledge without a session, empty. It asks to [purge](crate::service::share::SharePartition::purge) the
 /// request's only partition. The response has the number of cancelled records, in 8 big-endian bytes.
 pub const PURGE_TAG: i32 = 10_011;
+
+/// In a DescribeShareGroupOffsets of one partition, sent to its leader: empty. The response has no groups, but a JSON
+/// array of an error code and the [`QueueState`](crate::share::QueueState), or null. In a ShareAcknowledge without a
+/// session: the state to [install](crate::service::share::SharePartition::install) in the request's only partition.
+pub const QUEUE_STATE_TAG: i32 = 10_012;

@@ -8,6 +8,7 @@ use manager_metadata::groups::{AutoOffsetReset, ShareStart, StartAt};
 
 use super::delayed::later;
 use super::policy::SharePolicy;
+use super::portable::QueueState;
 use super::runtime::ShareRuntime;
 use super::settle::Subscription;
 use crate::record::{Isolation, LeaderEpoch, Offset, now_ms};
@@ -161,6 +162,22 @@ impl SharePartition for Handle {
             self.runtime.commit_of(number).await?;
         }
         Ok(records)
+    }
+
+    async fn install(&self, state: &QueueState) -> Result<(), ShareError> {
+        self.begin().await?;
+        let end = self.runtime.serving()?.high_watermark;
+
+        // As in a purge, the second round finds the records that were changing during the first.
+        for _ in 0..2 {
+            let number = self.runtime.with(|leader, now| {
+                leader.change(self.of.group, |queue| queue.install(state, end, now.wall_ms));
+                leader.issued()
+            });
+            // Nothing is lost if the client tries again.
+            self.runtime.commit_of(number).await.map_err(|_| PartitionError::NotReady)?;
+        }
+        Ok(())
     }
 
     async fn cancel(&self, offset: Offset) -> Result<(), ShareError> {

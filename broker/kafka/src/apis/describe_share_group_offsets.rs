@@ -5,10 +5,11 @@
 use std::collections::{BTreeMap, BTreeSet, HashSet};
 use std::time::Duration;
 
-use broker_core::protocol::tags::SHARE_PROGRESS_TAG;
+use broker_core::protocol::tags::{QUEUE_STATE_TAG, SHARE_PROGRESS_TAG};
 use broker_core::service::PartitionError;
 use broker_core::service::group::GroupError;
 use broker_core::service::share::ShareProgress;
+use broker_core::share::QueueState;
 use bytes::{Buf, BufMut};
 use kafka_protocol::ResponseError;
 use kafka_protocol::messages::ApiKey;
@@ -56,11 +57,42 @@ pub(super) async fn answer(mut call: Call<'_>) -> Result<Response, CallError> {
     let mut seen = HashSet::new();
     request.groups.retain(|wanted| seen.insert(wanted.group_id.clone()));
     let _ = call.backend().catch_up(CATCH_UP).await;
-    let is_alone = request.groups.len() == 1;
-    let groups = gather::each(&request.groups, GROUPS_AT_ONCE, |it| describe(&call, it, is_alone)).await;
-    let reply = encode(call.request, &request, groups);
+    let reply = if request.unknown_tagged_fields.contains_key(&QUEUE_STATE_TAG) {
+        encode_state(call.request, queue_state(&call, &request))
+    } else {
+        let is_alone = request.groups.len() == 1;
+        let groups = gather::each(&request.groups, GROUPS_AT_ONCE, |it| describe(&call, it, is_alone)).await;
+        encode(call.request, &request, groups)
+    };
     let memory = call.context.responses.groups(reply.remaining()).await.ok_or(CallError::NoMemory)?;
     Ok(call.answer_encoded(reply, memory))
+}
+
+/// The state of the request's only group in its only partition, which this broker must lead.
+fn queue_state(
+    call: &Call<'_>,
+    request: &DescribeShareGroupOffsetsRequest,
+) -> Result<Option<QueueState>, ResponseError> {
+    let [wanted] = &request.groups[..] else { return Err(ResponseError::InvalidRequest) };
+    let Some([topic]) = wanted.topics.as_deref() else { return Err(ResponseError::InvalidRequest) };
+    let [index] = topic.partitions[..] else { return Err(ResponseError::InvalidRequest) };
+
+    call.authorizer().group(Operation::Describe, &wanted.group_id).map_err(error_code::of_denied)?;
+    call.authorizer().topic(Operation::Describe, &topic.topic_name).map_err(error_code::of_denied)?;
+
+    let (id, _) = call.backend().topic_id(&topic.topic_name).ok_or(ResponseError::UnknownTopicOrPartition)?;
+    call.backend().queue_state(&wanted.group_id, id, index).map_err(|error| error_code::of_partition(&error))
+}
+
+fn encode_state(header: &Request, found: Result<Option<QueueState>, ResponseError>) -> Reply {
+    let code = found.as_ref().err().map_or(0, |error| error.code());
+    let json = serde_json::to_vec(&(code, found.ok().flatten())).unwrap_or_default();
+
+    let mut writer = ReplyWriter::new(header.correlation_id, Layout::Flexible, Layout::Flexible);
+    writer.millis(Duration::ZERO);
+    writer.count(Some(0));
+    writer.one_tag(QUEUE_STATE_TAG as u32, |tag| tag.body().put_slice(&json));
+    writer.finish().with_error(code != 0)
 }
 
 async fn describe(

@@ -1,7 +1,7 @@
 //! ShareAcknowledge: a member of a share group accepts, releases, rejects or renews records (KIP-932). The response waits until that
 //! is committed.
 
-use broker_core::protocol::tags::PURGE_TAG;
+use broker_core::protocol::tags::{PURGE_TAG, QUEUE_STATE_TAG};
 use kafka_protocol::messages::share_acknowledge_response::{
     LeaderIdAndEpoch, NodeEndpoint, PartitionData, ShareAcknowledgeResponse, ShareAcknowledgeTopicResponse,
 };
@@ -11,7 +11,7 @@ use manager_metadata::access::Operation;
 
 use super::call::{Call, CallError};
 use super::share_consumer::{
-    AT_ONCE, Failure, Hints, Named, ShareConsumer, TOPIC, by_topic, lock_timeout_ms,
+    AT_ONCE, CATCH_UP, Failure, Hints, Named, ShareConsumer, TOPIC, by_topic, lock_timeout_ms,
 };
 use crate::broker_id::broker_id;
 use crate::gather;
@@ -31,6 +31,9 @@ pub(super) const API: Api = Api {
         Field::new("topics", Shape::Structs(TOPIC)),
     ],
 };
+
+/// About twice the JSON of a group that has reached the highest limits on locks and delayed records.
+const STATE_BYTES_MAX: usize = 8 << 20;
 
 pub(super) async fn answer(mut call: Call<'_>) -> Result<Response, CallError> {
     let request = call.decode().await?;
@@ -59,9 +62,20 @@ async fn acknowledge(
         })
     }));
     if request.unknown_tagged_fields.contains_key(&PURGE_TAG) {
-        let records = consumer.purge(call, &named).await?.to_be_bytes().to_vec();
+        let records = consumer.open_only(call, &named)?.purge().await?.to_be_bytes().to_vec();
         let base = ShareAcknowledgeResponse::default().with_unknown_tagged_field(PURGE_TAG, records.into());
         return Ok(Extended { base, added: [0; 4] });
+    }
+
+    if let Some(json) = request.unknown_tagged_fields.get(&QUEUE_STATE_TAG) {
+        // The client has usually just reset the group through another broker.
+        let _ = call.backend().catch_up(CATCH_UP).await;
+        let partition = consumer.open_only(call, &named)?;
+
+        let state = (json.len() <= STATE_BYTES_MAX).then(|| serde_json::from_slice(json).ok()).flatten();
+        let state = state.ok_or_else(|| Failure::invalid("the queue's state is invalid or too large"))?;
+        partition.install(&state).await?;
+        return Ok(Extended { base: ShareAcknowledgeResponse::default(), added: [0; 4] });
     }
 
     named.retain(|named| !named.batches.is_empty());

@@ -150,14 +150,18 @@ impl ShareConsumer {
         call.backend().share_partition(&self.group, topic, index)
     }
 
-    /// Cancels all waiting and delayed records of the only partition. Returns their number.
-    pub(super) async fn purge(&self, call: &Call<'_>, named: &[Named<'_>]) -> Result<u64, Failure> {
+    /// Opens the only partition of a request that purges jobs or installs their state.
+    pub(super) fn open_only(
+        &self,
+        call: &Call<'_>,
+        named: &[Named<'_>],
+    ) -> Result<Box<dyn SharePartition>, Failure> {
         check_queues(call)?;
         match named {
-            [only] if self.session.is_none() && only.batches.is_empty() => {
-                Ok(self.open(call, only.key)?.purge().await?)
-            }
-            _ => Err(Failure::invalid("a purge must have one partition, no session and no acknowledgements")),
+            [only] if self.session.is_none() && only.batches.is_empty() => Ok(self.open(call, only.key)?),
+            _ => Err(Failure::invalid(
+                "this request must have one partition, no session and no acknowledgements",
+            )),
         }
     }
 

@@ -7,9 +7,9 @@ use std::time::Duration;
 use async_trait::async_trait;
 use broker_core::clock::{Clock, TokioClock};
 use broker_core::service::share::{LockOwner, ShareError, SharePartition, SharePartitions};
-use broker_core::service::{PartitionRead, TopicKey};
+use broker_core::service::{PartitionError, PartitionRead, TopicKey};
 use broker_core::share::{
-    Archiving, Ledger, Settle, ShareConfigs, ShareHost, ShareLeader, SharePolicy, ShareRuntime,
+    Archiving, Ledger, QueueState, Settle, ShareConfigs, ShareHost, ShareLeader, SharePolicy, ShareRuntime,
 };
 use manager_metadata::TopicId;
 use manager_metadata::groups::{ShareStart, StartAt};
@@ -83,6 +83,11 @@ impl SharePartitions for FakeBroker {
             SharePolicy::from(&configs),
             configs.auto_offset_reset,
         ))
+    }
+
+    /// This broker keeps no ledger.
+    fn queue_state(&self, _: &str, topic: TopicId, index: i32) -> Result<Option<QueueState>, PartitionError> {
+        self.find(TopicKey::Id(topic), index).map(|_| None)
     }
 
     fn lock_duration(&self, group: &str) -> Duration {

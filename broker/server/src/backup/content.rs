@@ -7,11 +7,10 @@ use broker_bucket::publish::LedPartitions;
 use broker_bucket::state::{Catalog, CatalogTopic, Committed, Configs, CoordinatorEntry, Quota};
 use broker_coordinators::group::GroupStore;
 use broker_core::protocol::acl::Acl;
-use broker_core::record::Offset;
+use broker_core::share::QueueState;
 use broker_kafka::client_quota;
 use manager_metadata::configs::table::{CLEANUP_POLICY, TOPIC_CONFIGS};
 use manager_metadata::configs::{Origin, cluster};
-use manager_metadata::groups::StartAt;
 use manager_metadata::{InternalTopic, Metadata, Topic};
 
 use super::backups::PartitionBackup;
@@ -29,10 +28,10 @@ pub(super) fn led(metadata: &Metadata, registry: &Registry) -> LedPartitions {
 
     LedPartitions {
         uploaders: all.iter().filter_map(|led| led.uploader.clone()).collect(),
-        share_starts: all
+        share_states: all
             .iter()
             .filter(is_backed_up)
-            .map(|led| (led.group, share_starts(metadata, led)))
+            .map(|led| (led.group, share_states(metadata, led)))
             .collect(),
         coordinators: coordinators.collect(),
     }
@@ -62,22 +61,14 @@ fn offsets(store: &GroupStore) -> CoordinatorEntry {
 }
 
 /// A group that has not begun to read, and was not reset, has none.
-fn share_starts(metadata: &Metadata, led: &PartitionBackup) -> BTreeMap<String, Offset> {
+fn share_states(metadata: &Metadata, led: &PartitionBackup) -> BTreeMap<String, QueueState> {
     let Some((topic, number)) = metadata.partition_of(led.group) else { return BTreeMap::new() };
-    let starts = metadata.share_groups_of(topic.id).filter_map(|group| {
+    let states = metadata.share_groups_of(topic.id).filter_map(|group| {
         let chosen = group.start(topic.id, number)?;
-        let reached = led
-            .reader
-            .state()
-            .ledger(|it| Some(it.group(group.number).filter(|it| it.reset() == chosen.reset)?.start()));
-        let start = reached.or(match chosen.at {
-            StartAt::Configured => None,
-            StartAt::Earliest => Some(Offset::ZERO),
-            StartAt::Offset(offset) => Some(Offset::new(offset)),
-        });
-        Some((group.name.clone(), start?))
+        let state = led.reader.state().ledger(|it| it.queue_state(group.number, chosen))?;
+        Some((group.name.clone(), state))
     });
-    starts.collect()
+    states.collect()
 }
 
 pub(super) fn catalog(metadata: &Metadata) -> Catalog {

@@ -10,7 +10,7 @@ use broker_core::partition::PartitionReader;
 use broker_core::record::{Offset, now_ms};
 use broker_core::service::share::{LockOwner, ShareError, SharePartition, SharePartitions, ShareProgress};
 use broker_core::service::{PartitionError, PartitionRead, TopicKey};
-use broker_core::share::{GroupLedger, ShareLeader, SharePolicy, ShareRuntime, Subscription};
+use broker_core::share::{GroupLedger, QueueState, ShareLeader, SharePolicy, ShareRuntime, Subscription};
 use manager_metadata::groups::{ShareStart, StartAt};
 use manager_metadata::{Metadata, PartitionId, TopicId};
 use raft_core::GroupId;
@@ -116,6 +116,20 @@ impl SharePartitions for ClusterBackend {
         let configs = metadata.group_configs(group);
         let policy = SharePolicy::new(&configs, &metadata);
         Ok(runtime.open(number, start, policy, configs.auto_offset_reset))
+    }
+
+    fn queue_state(
+        &self,
+        group: &str,
+        topic: TopicId,
+        partition: i32,
+    ) -> Result<Option<QueueState>, PartitionError> {
+        let (_, reader) = self.hosted(TopicKey::Id(topic), partition, Usage::Share)?;
+        reader.watch().borrow().serving()?;
+
+        let partition = PartitionId::from_kafka(partition).ok_or(PartitionError::Absent)?;
+        let chosen = start_of(&self.metadata(), group, topic, partition);
+        Ok(chosen.and_then(|(number, start)| reader.state().ledger(|it| it.queue_state(number, start))))
     }
 
     fn lock_duration(&self, group: &str) -> Duration {

@@ -213,7 +213,7 @@ impl StateHost for Broker {
 
         LedPartitions {
             uploaders: uploaders.values().cloned().collect(),
-            share_starts: uploaders.keys().map(|group| (*group, BTreeMap::new())).collect(),
+            share_states: uploaders.keys().map(|group| (*group, BTreeMap::new())).collect(),
             coordinators: uploaders.keys().map(coordinator).collect(),
         }
     }

@@ -15,6 +15,7 @@ use super::jobs::UnfinishedJobs;
 use crate::protocol::tags::{REJECT_REASON_TAG, RELEASE_DELAY_TAG};
 use crate::record::{LeaderEpoch, Offset};
 use crate::service::PartitionError;
+use crate::share::QueueState;
 
 /// The session epoch of a ShareFetch or ShareAcknowledge without a share session, as the HTTP API sends them. The member id is
 /// then the owner of the locks, which outlive the connection.
@@ -233,6 +234,10 @@ pub trait SharePartition: Send + Sync + 'static {
 
     /// Cancels all records that wait for a worker or for their time. Returns their number once that is committed.
     async fn purge(&self) -> Result<u64, ShareError>;
+
+    /// Moves the records that wait for a worker or for their time forward to their state in another cluster. Returns
+    /// once that is committed. It needs feature level 11.
+    async fn install(&self, state: &QueueState) -> Result<(), ShareError>;
 }
 
 /// The share-partitions that this broker leads.
@@ -248,6 +253,17 @@ pub trait SharePartitions: Send + Sync + 'static {
         topic: TopicId,
         partition: i32,
     ) -> Result<Box<dyn SharePartition>, ShareError>;
+
+    /// The committed state of a group in a partition. `None` if the group has no start offset there.
+    ///
+    /// # Errors
+    /// Unless this broker leads the partition.
+    fn queue_state(
+        &self,
+        group: &str,
+        topic: TopicId,
+        partition: i32,
+    ) -> Result<Option<QueueState>, PartitionError>;
 
     /// How long an acquisition lock of the group lasts.
     fn lock_duration(&self, group: &str) -> Duration;

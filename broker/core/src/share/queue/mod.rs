@@ -1,6 +1,7 @@
 //! The records of one share group on the leader: which are available, which are delayed, and who has locked the others.
 
 mod failures;
+mod install;
 mod jobs;
 
 use std::collections::VecDeque;

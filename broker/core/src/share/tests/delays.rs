@@ -9,7 +9,7 @@ const BACKOFF: SharePolicy = SharePolicy { retry_backoff: SECOND, ..POLICY };
 
 impl Bench {
     /// One batch with these timestamps, in a topic whose delay is 0.
-    fn scheduled(timestamps: &[i64], attributes: i16, policy: SharePolicy) -> Self {
+    pub(super) fn scheduled(timestamps: &[i64], attributes: i16, policy: SharePolicy) -> Self {
         let batch = sample::batch(&Sample {
             timestamps: timestamps.to_vec(),
             attributes,

@@ -6,6 +6,7 @@ mod jobs;
 mod letters;
 mod locks;
 mod model;
+mod portable;
 mod reading;
 mod runtime;
 
