@@ -104,6 +104,7 @@ POINTS = {
     "tiered": "backup/test_tiered_storage.py",
     "backup-faults": "backup/test_faults.py",
     "backup-drill": "backup/test_drill.py",
+    "backup-streams": "backup/test_kafka_streams.py",
     "backup-timelines": "backup/test_timelines.py",
     "backup-restores": "backup/test_incomplete_restores.py",
     "backup-undo": "backup/test_undo.py",

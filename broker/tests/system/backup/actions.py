@@ -1,10 +1,12 @@
 """What the operator does in a drill. Each action begins and ends with a running cluster under load."""
 
 from collections.abc import Callable
+from contextlib import closing
 from functools import partial
 
 from clock import DAY
 from recovery.bucket import Directory, now_ms, timeline_folder
+from system.applications import relay
 
 from .copies import ColdCopy
 from .drill import UNDO_WINDOW_MS, Drill, Request, Saved
@@ -232,14 +234,19 @@ def prune(drill: Drill) -> None:
 
 def lose_all_disks(drill: Drill) -> None:
     """Restores a new cluster, which has the same bucket, and goes on with that cluster."""
-    restore_after_disaster(drill)
+    restore_after_disaster(drill, is_hasty=drill.luck.random() < 0.5)
     drill.live.resume()
     drill.live.settle()
 
 
-def restore_after_disaster(drill: Drill) -> None:
-    """Leaves the new cluster without a load."""
+def restore_after_disaster(drill: Drill, is_hasty: bool = False) -> None:
+    """Leaves the new cluster without a load. A hasty relay deletes its last input without waiting for the upload."""
     lost = drill.live
+    if is_hasty:
+        lost.load.deletable_ms = now_ms() + 1000 * DAY
+    else:
+        _outrun_backup(drill)
+
     lost.load.wait_rounds(drill.luck.randint(1, 10))
     drill.end(lost)
     lost.site.discard()
@@ -249,8 +256,10 @@ def restore_after_disaster(drill: Drill) -> None:
 
     site = drill.new_cluster().start()
     site.wait_bucket()
-    found = drill.restore(site, Request(lost.history))
-    drill.live = Running(site, lost.history.restored(site.cluster_id(), found.bounds, now_ms()), drill.luck)
+    found = drill.restore(site, Request(lost.history, may_skip_input=is_hasty))
+    history = lost.history.restored(site.cluster_id(), found.bounds, now_ms())
+    history.journal = found.journal
+    drill.live = Running(site, history, drill.luck)
 
 
 ALL: tuple[Action, ...] = (
@@ -266,6 +275,18 @@ ALL: tuple[Action, ...] = (
     prune,
     lose_all_disks,
 )
+
+
+def _outrun_backup(drill: Drill) -> None:
+    """Lets the relay delete uploaded input whose output can never be uploaded."""
+    live = drill.live
+    with live.held(), closing(live.site.raw_client()) as client:
+        relay.hold_back(client)
+        *_, last = live.history.journal.inputs.values()
+
+    drill.bucket.wait_stored(last.value)
+    live.load.deletable_ms = last.sent_ms + 1
+    live.load.wait_rounds(10)
 
 
 def _stop_and_copy(drill: Drill, nodes: list[int]) -> Saved:

@@ -1,9 +1,10 @@
 """The invariant of the drill: the data after a successful restore is exactly what the command says it has restored."""
 
 from collections.abc import Iterator
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 
 from recovery.contents import Partition
+from system.applications.journal import Journal
 
 from .history import History, Place, Write
 
@@ -31,6 +32,8 @@ class Found:
 
     topics: dict[str, list[Partition]]
     position: tuple[int, str | None] | None = None
+    # The journal with which the applications can continue in that cluster.
+    journal: Journal = field(default_factory=Journal)
 
     @property
     def bounds(self) -> dict[Place, tuple[int, int]]:

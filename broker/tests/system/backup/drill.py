@@ -11,6 +11,8 @@ from recovery.bucket import Directory, Outcome, now_ms
 from recovery.site import Site
 from report import Report
 from stage import Stage
+from system.applications import job_queue, relay
+from system.applications.checker import Checker
 
 from . import checker
 from .checker import Claim, Found
@@ -22,6 +24,8 @@ from .running import Running
 
 # Short enough that brokers delete objects during a drill, and long enough for a restore on a busy machine.
 UNDO_WINDOW_MS = 60_000
+# These topics have their own checker.
+APPLICATION_TOPICS = {job_queue.QUEUE, relay.INPUT, relay.OUTPUT}
 
 
 @dataclass(frozen=True)
@@ -35,6 +39,8 @@ class Request:
     names_timeline: bool = False
     # Whether the command has a reason to report a problem.
     may_fail: bool = False
+    # Whether the relay may have deleted input before its upload.
+    may_skip_input: bool = False
 
 
 @dataclass
@@ -61,6 +67,7 @@ class Drill:
 
         self.bucket = Directory(stage.dir / self.name("bucket"))
         self.custody = Custody()
+        self.applications = Checker(report)
         self.clocks = {node: Clock(stage, f"clock-{node}") for node in (1, 2, 3)}
         self.saved: Saved | None = None
         # The histories whose cluster has stopped, until they are pruned.
@@ -116,7 +123,14 @@ class Drill:
         records = sum(len(partition.records) for partitions in found.topics.values() for partition in partitions)
         law = f"the restore of {request.topic or 'the cluster'} has exactly what it says: {records} records"
         self.report.check_none(law, problems and [*problems, str(outcome)])
-        return found
+
+        if request.may_skip_input and relay.INPUT in outcome.said.get("skipped-input", []):
+            self.report.say("      the restore warns that it skips input")
+            history.journal.inputs.clear()
+        if claim.is_whole:
+            with closing(target.raw_client()) as client:
+                self.applications.check(client, target.bootstrap, history.journal, claim.point_ms)
+        return replace(found, journal=history.journal.fork(claim.point_ms))
 
     def check_unharmed(self) -> None:
         """The running cluster must have all its records, and no history may have touched the files of another."""
@@ -156,7 +170,7 @@ def _claim(request: Request, outcome: Outcome) -> Claim:
     bounds = {
         (request.topic or entry["topic"], entry["partition"]): (entry["start"], entry["end"])
         for entry in outcome.said.get("partitions", [])
-        if request.topic or entry["topic"] not in request.history.copies
+        if request.topic or entry["topic"] not in request.history.copies | APPLICATION_TOPICS
     }
     return Claim(outcome.said["recovery-point-ms"], now_ms(), request.topic is None, request.at_ms, bounds)
 
@@ -165,7 +179,7 @@ def _read(target: Site, request: Request) -> Found:
     if request.topic:
         return Found({request.topic: target.read(request.name)})
 
-    topics = {name: target.read(name) for name in target.topics() - request.history.copies}
+    topics = {name: target.read(name) for name in target.topics() - request.history.copies - APPLICATION_TOPICS}
     return Found(topics, _position(target))
 
 

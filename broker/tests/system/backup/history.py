@@ -3,6 +3,7 @@
 from dataclasses import dataclass, field, replace
 
 from recovery.contents import Pair
+from system.applications.journal import Journal
 
 # A topic and the number of a partition.
 Place = tuple[str, int]
@@ -56,6 +57,7 @@ class History:
     commits: dict[str, Commit] = field(default_factory=dict)
     # The latest recovery point that the status has shown.
     promised_ms: int = 0
+    journal: Journal = field(default_factory=Journal)
 
     def add_topic(self, name: str, topic: Topic) -> None:
         self.topics[name] = topic
@@ -71,6 +73,7 @@ class History:
             writes={place: dict(writes) for place, writes in self.writes.items()},
             deletions=list(self.deletions),
             commits=dict(self.commits),
+            journal=self.journal.snapshot(),
         )
 
     def fork(self, ends: dict[Place, int]) -> "History":
@@ -78,6 +81,7 @@ class History:
         child = self.snapshot()
         child.timelines = []
         child.promised_ms = 0
+        child.journal = self.journal.fork(self.promised_ms)
         child.topics = {name: topic for name, topic in self.topics.items() if (name, 0) in ends}
         child.writes = {
             place: {offset: write for offset, write in self.writes[place].items() if offset < end}

@@ -4,7 +4,7 @@ import itertools
 import random
 import threading
 from collections.abc import Callable, Iterator
-from contextlib import contextmanager, suppress
+from contextlib import closing, contextmanager, suppress
 from dataclasses import dataclass
 
 from confluent_kafka import KafkaError, KafkaException, Message, Producer
@@ -16,6 +16,7 @@ from raw_members import TransactionalProducer
 from recovery.bucket import WITHIN, now_ms
 from recovery.contents import Pair
 from recovery.site import Site
+from system.applications import job_queue, relay
 from until import until
 
 from .history import Commit, History, Place, Topic, Write
@@ -53,13 +54,15 @@ def create_topics(site: Site, history: History) -> None:
         site.create(name, *configs, partitions=PARTITIONS)
         history.add_topic(name, Topic(now_ms(), PARTITIONS, is_compacted=name == TABLE))
 
-    # This creates the topic of the groups' offsets.
-    site.position(GROUP, EVENTS)
+    with closing(site.raw_client()) as client:
+        job_queue.create(client)
+        relay.create(client)
 
 
 class Load:
     """Each round writes to a tiered topic and to a compacted table. It then books the new events in the ledger, in a
     transaction that also commits a group's offset. That transaction stays open until the next round ends it.
+    The job queue and the relay also take a step in each round.
     """
 
     def __init__(self, site: Site, history: History, seed: float) -> None:
@@ -76,6 +79,10 @@ class Load:
         self._client = site.raw_client()
         self._teller: TransactionalProducer | None = None
         self._open: _OpenTransaction | None = None
+        self._queue = job_queue.JobQueue(self._client, history.journal, self._luck)
+        self._relay = relay.Relay(self._client, history.journal, self._luck)
+        # The relay deletes only the input from before this time or the recovery point, so a skip has no excuse.
+        self.deletable_ms = 0
 
         self._threads = [self._repeat(self._round), self._repeat(self._note_promise)]
 
@@ -131,6 +138,10 @@ class Load:
     def _round(self) -> None:
         with self._working:
             self._end_transaction()
+            self._queue.step()
+            deletable_ms = max(self._history.promised_ms, self.deletable_ms)
+            self._relay.step(self._history.journal.input_end_at(deletable_ms))
+
             events_end = self._write_plain()
             try:
                 self._begin_transaction(events_end)

@@ -1,6 +1,7 @@
 """An operator makes a random series of restores, rollbacks and mistakes on three nodes under load.
 
 After each restore, the command has either reported a problem, or the data is exactly what it says it has restored.
+A job queue and a pipeline that deletes its input must also keep their state.
 
 Every drill has a rollback, an undo and a prune, and ends with the loss of all disks. Random actions fill the rest of
 `E2E_DRILL_SECONDS`. `E2E_SEED=N` repeats the choices of a run. `E2E_DRILL_ACTIONS=NAME,...` runs only those functions
@@ -46,6 +47,9 @@ def test_a_restore_is_exact_or_reports_a_problem(stage, report):
     finally:
         if drill.live.load:
             drill.live.load.abandon()
+
+    if not os.environ.get("E2E_DRILL_ACTIONS"):
+        drill.applications.check_applied()
 
 
 def _plan(luck: random.Random, end: float) -> Iterator[actions.Action]:

@@ -3,6 +3,7 @@
 from concurrent.futures import ThreadPoolExecutor
 
 from linked import WITHIN
+from recovery.bucket import now_ms
 from until import until
 
 from . import checker
@@ -41,6 +42,7 @@ def cut_over(drill: Drill) -> None:
     drill.heal_source()
     judge_promotion(drill, outcome)
     require_verified(drill, "`verify` confirms the promotion")
+    drill.applications.check(drill.destination, now_ms())
 
 
 def judge_promotion(drill: Drill, outcome: Outcome, topic: str | None = None) -> None:

@@ -6,13 +6,16 @@ from collections.abc import Callable, Collection, Iterator
 from contextlib import contextmanager
 
 from linked import WITHIN, Link
+from recovery.bucket import now_ms
 from recovery.site import Site
 from report import Report
 from stage import Stage, binary, run
+from system.applications import relay
 from until import until
 
 from . import rights
 from .apache import ApacheKafka
+from .applications import Applications
 from .load import Load, create_topic
 from .names import CONSUMER_GROUPS, CREW, JOBS, PARTITIONS
 from .outcome import Outcome
@@ -42,6 +45,9 @@ class Drill:
             self.link = Link(stage, self.source.bootstrap, self.destination.bootstrap)
         self._link_process = stage.process("link", self.link.argv("run"))
         self.load: Load | None = None
+        self.applications = Applications(report, has_queue=kafka is None)
+        # The destination has the records and the state of the groups from this time or later.
+        self.recovery_point_ms = 0
 
         # A release without these subcommands must still get as far as its first wrong result.
         subcommands = run([binary("flotilla"), "link", "--help"], check=True).stdout.split()
@@ -74,7 +80,7 @@ class Drill:
 
     def work(self, rounds: int = 5) -> None:
         """Lets the load run at the source for some rounds, and leaves it running."""
-        self.load = self.load or Load(self.source, self.luck.random(), self.moved)
+        self.load = self.load or Load(self.source, self.luck.random(), self.moved, self.applications)
         self.load.wait_rounds(rounds)
 
     def halt(self) -> None:
@@ -123,6 +129,8 @@ class Drill:
             return all(end >= wanted[place] for place, end in self.destination.ends(wanted).items())
 
         until(f"the link copies {sorted(names)}", is_copied, WITHIN, every=0.2)
+        if relay.INPUT in names:
+            self.applications.copied_input = wanted[relay.INPUT, 0]
 
     def _restart_link_if_asked(self) -> None:
         """A running link does not bring back a promoted topic that was deleted."""
@@ -168,13 +176,16 @@ class Drill:
             side.delete(topics)
             side.wait_deleted(topics)
 
+        self.applications.create(self.source)
         self.work()
+        self.recovery_point_ms = now_ms()
         self.wait_copied()
 
         def have_offsets() -> bool:
             return all(self.destination.positions(group) for group in CONSUMER_GROUPS)
 
         until("the link copies the offsets of all consumer groups", have_offsets, WITHIN, every=0.2)
+        until("the link copies the queue", lambda: self.applications.has_queue_arrived(self.destination), WITHIN)
 
 
 def _deleting(topics: Collection[str]) -> str:

@@ -1,7 +1,11 @@
 """The promotions. After each ending, the applications belong to the source again."""
 
+from contextlib import closing
+
 from linked import WITHIN, Link
+from recovery.bucket import now_ms
 from stage import binary, run
+from system.applications import relay
 from until import until
 
 from . import checker
@@ -42,13 +46,20 @@ def fail_back_and_keep_copies(drill: Drill) -> None:
 
 
 def force(drill: Drill) -> None:
-    """The link dies in the middle of its work, while a transaction holds back the pipeline's output."""
+    """The link dies in the middle of its work, while transactions hold back the output of both pipelines."""
     drill.heal_source()
     drill.start_link()
+    if not drill.remedies:
+        _advance_recovery_point(drill)
     if END_TRANSACTION not in drill.remedies:
         leave_transaction_open(drill)
-    drill.work(ROUNDS_PER_OFFSET_COPY)
-    drill.kill_link()
+
+    with closing(drill.source.raw_client()) as client:
+        obstacle = relay.hold_back(client)
+        drill.wait_copied([relay.INPUT])
+        drill.work(ROUNDS_PER_OFFSET_COPY)
+        drill.kill_link()
+        obstacle.end(committed=False)
 
     if drill.toss():
         done = drill.link.command("promote", "--force")
@@ -64,6 +75,15 @@ def force(drill: Drill) -> None:
 
     drill.remedies[END_TRANSACTION]()
     drill.halt()
+    drill.applications.check(drill.destination, drill.recovery_point_ms)
+
+
+def _advance_recovery_point(drill: Drill) -> None:
+    """If `verify` succeeds, the destination has everything from before the command began."""
+    drill.work()
+    begun_ms = now_ms()
+    if Outcome.of(drill.link, "verify").code == 0:
+        drill.recovery_point_ms = begun_ms
 
 
 def _move_again(drill: Drill) -> None:

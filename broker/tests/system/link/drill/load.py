@@ -8,6 +8,7 @@ from linked import CODECS, WITHIN
 from raw_members import ShareMember
 from until import until
 
+from .applications import Applications
 from .names import CONFIGS, CREW, EVENTS, JOBS, ORDERS, PARTITIONS, READS, TABLE
 from .pipeline import Pipeline
 from .side import Side
@@ -33,7 +34,10 @@ def read_on(side: Side, group: str, count: int) -> None:
 class Load:
     """Runs in a thread until it is stopped. The groups in `idle` do not read."""
 
-    def __init__(self, side: Side, seed: float, idle: Collection[str] = ()) -> None:
+    def __init__(
+        self, side: Side, seed: float, idle: Collection[str] = (), applications: Applications | None = None
+    ) -> None:
+        self._applications = applications
         self._side = side
         self._luck = random.Random(seed)
         self._idle = set(idle)
@@ -74,6 +78,7 @@ class Load:
         pipeline = Pipeline(self._side, self._luck)
         client = self._side.raw_client()
         worker = None if CREW in self._idle else ShareMember(client, CREW, [JOBS])
+        steps = self._applications.start(client, self._luck) if self._applications else []
 
         # The groups read before the producer writes, so each group always has records left.
         while not self._enough.wait(TICK):
@@ -82,7 +87,8 @@ class Load:
             if worker:
                 worker.wait_assigned()
                 worker.take()
-            pipeline.step()
+            for step in (pipeline.step, *steps):
+                step()
             self._write(writer, event_partitions)
             self._rounds += 1
 

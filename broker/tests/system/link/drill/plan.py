@@ -70,12 +70,17 @@ def play(stage: Stage, report: Report, plan: Plan, with_kafka: bool) -> None:
             drill.load.abandon()
 
     report.check_none("the program has all subcommands of the drill", sorted(drill.lacking))
+    if not _named_rounds():
+        drill.applications.checker.check_applied()
 
 
-def random_rounds(luck: random.Random, seconds: float) -> Iterator[Round]:
-    """No round begins after that time."""
+def random_rounds(luck: random.Random, seconds: float, with_kafka: bool) -> Iterator[Round]:
+    """No round begins after that time. The first is a forced promotion, which puts the relay's input at risk."""
     end = time.monotonic() + seconds
-    mishap_deck = _deck(luck, MISHAPS)
+    yield [endings.force]
+
+    possible = [mishap for mishap in MISHAPS if with_kafka or mishap.__module__ != outages.__name__]
+    mishap_deck = _deck(luck, possible)
     ending_deck = _deck(luck, ENDINGS)
 
     waiting: list[Action] = []
