@@ -65,7 +65,8 @@ impl Rejection {
     pub(super) fn is_transient(&self) -> bool {
         let codes =
             ["RequestTimeout", "BadDigest", "Md5Mismatch", "SlowDown", "Throttling", "IDPCommunicationError"];
-        matches!(self.status, 408 | 429 | 500 | 502..=504) || codes.contains(&self.code.as_str())
+        // 501 and 505 say that the server does not support the request.
+        matches!(self.status, 408 | 429 | 500 | 502..=504 | 506..=599) || codes.contains(&self.code.as_str())
     }
 
     /// `region` is the one for which the request was signed. Only a GET or a DELETE `may_be_absent`.

@@ -130,6 +130,21 @@ async fn a_garbled_put_is_repeated_with_its_whole_body() {
 }
 
 #[tokio::test]
+async fn the_server_errors_of_proxies_are_repeated() {
+    for status in [507, 509, 520, 524, 599] {
+        let count = AtomicUsize::new(0);
+        let mock = Mock::start(move |_| match count.fetch_add(1, Ordering::Relaxed) {
+            0 => reply(status, ""),
+            _ => reply(200, ""),
+        })
+        .await;
+
+        mock.s3("").put("k", vec!["1".into()]).await.unwrap();
+        assert_eq!(mock.seen().len(), 2);
+    }
+}
+
+#[tokio::test]
 async fn throttling_and_outages_are_unavailable_after_a_few_retries() {
     let mock = Mock::always(503, error("SlowDown")).await;
     let throttled = mock.s3("");
