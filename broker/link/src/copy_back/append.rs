@@ -5,7 +5,6 @@
 //! batch that arrives first.
 
 use std::collections::BTreeSet;
-use std::hash::{DefaultHasher, Hash, Hasher};
 
 use broker_client::IfAbsent;
 use broker_client::producer::{Outcome, Producer};
@@ -14,13 +13,11 @@ use broker_core::record::{DEFAULT_MAX_BATCH_BYTES, DecodedBatch, HEADER_BYTES, O
 use kafka_protocol::ResponseError;
 use manager_metadata::configs::table::MAX_MESSAGE_BYTES;
 
+use super::producers::{FIRST_DERIVED_ID, Role};
 use super::records::{Failure, Matched};
 use super::topics::Returning;
 use crate::link::Link;
 use crate::reader::LEADER_RETRY;
-
-/// No cluster hands out producer ids from here on: Kafka counts from 0, and Flotilla from less than 2^52.
-pub(super) const FIRST_DERIVED_ID: i64 = 1 << 62;
 
 impl Link {
     /// Appends the committed records that the source lacks. Returns their number.
@@ -31,7 +28,8 @@ impl Link {
         is_dry_run: bool,
     ) -> Result<u64, Failure> {
         let mut from = matched.next;
-        let mut sequence = Some(matched.sequence.unwrap_or_else(|| first_sequence(it, matched)));
+        let first = Role::Copies.first_sequence(it, (from.as_i64(), matched.source_end));
+        let mut sequence = Some(matched.sequence.unwrap_or(first));
 
         loop {
             let outcome = self.append_from(it, from, sequence, is_dry_run).await;
@@ -125,22 +123,13 @@ impl Link {
     }
 }
 
-/// The sequence of a partition's first batch. The source would assign a different producer id to each run, so the id is derived
-/// from the positions at which the copy begins.
-fn first_sequence(it: &Returning, matched: &Matched) -> Sequence {
-    let mut hasher = DefaultHasher::new();
-    (it.topic.id, &it.partition, matched.next.as_i64(), matched.source_end).hash(&mut hasher);
-
-    Sequence { producer: FIRST_DERIVED_ID + (hasher.finish() >> 3) as i64, epoch: 0, first: 0 }
-}
-
 /// Whether the refusal shows that the source has another run's batch with this sequence. A new id would duplicate that batch.
 fn is_used_by_other_run(refused: Sequence, error: ResponseError) -> bool {
     error == ResponseError::OutOfOrderSequenceNumber && refused.producer >= FIRST_DERIVED_ID
 }
 
 /// The size of a batch before compression. A codec can add a little to records that do not compress.
-fn batch_bytes(it: &Returning) -> usize {
+pub(super) fn batch_bytes(it: &Returning) -> usize {
     let limit = it.at_source.as_ref().and_then(|topic| topic.config(&MAX_MESSAGE_BYTES)?.parse().ok());
     limit.unwrap_or(DEFAULT_MAX_BATCH_BYTES).min(DEFAULT_MAX_BATCH_BYTES).saturating_sub(HEADER_BYTES) / 4 * 3
 }

@@ -51,6 +51,7 @@ impl Link {
     ) -> Vec<String> {
         report.extend(groups.unknown("destination", |partition| matched.contains_key(partition)));
         let cutovers: BTreeMap<_, _> = partitions.iter().map(|it| (&it.partition, it.cutover)).collect();
+        let ends: BTreeMap<_, _> = partitions.iter().map(|it| (&it.partition, it.offsets.end)).collect();
 
         let mut returned = Vec::new();
         for name in moved_groups(groups, partitions) {
@@ -62,14 +63,27 @@ impl Link {
                 report.add(Kind::Group, name, text);
             }
 
-            let translated = own_positions(group).filter_map(|(partition, position)| {
-                let offset = *matched.get(partition)?.translated.get(&position.offset)?;
-                Some((
-                    partition.clone(),
-                    Position { offset, leader_epoch: -1, metadata: position.metadata.clone() },
-                ))
-            });
-            let wanted = translated.collect();
+            let mut wanted = BTreeMap::new();
+            for (partition, position) in own_positions(group) {
+                let Some(found) = matched.get(partition) else { continue };
+                let Some(&offset) = found.translated.get(&position.offset) else { continue };
+                let mut moved = Position { offset, leader_epoch: -1, metadata: position.metadata.clone() };
+
+                // A redrive lists dead letters by their distance from its offset. Other distances would hide wrong ones.
+                let keeps_distances =
+                    found.foreign.is_none() && found.source_end - offset == ends[partition] - position.offset;
+                if !keeps_distances {
+                    moved = moved.clamped(name, offset);
+                }
+                if moved.metadata != position.metadata {
+                    report.warnings.push(format!(
+                        "dead letters of {}/{} that were redriven or discarded individually are listed again at the \
+                         source, because their offsets have changed",
+                        partition.0, partition.1
+                    ));
+                }
+                wanted.insert(partition.clone(), moved);
+            }
 
             match RETRY.run_idempotent(|| self.return_group(name, group.group_type, &wanted, &cutovers)).await
             {

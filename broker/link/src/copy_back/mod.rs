@@ -4,13 +4,22 @@
 //! of an earlier run by their contents, and so it can be repeated after an interruption.
 //!
 //! - `topics`: which partitions go back, and from which offset on.
+//! - `history`: how far the clusters have the same offsets.
 //! - `records`: matches the records of both clusters.
 //! - `append`: appends the records that the source lacks.
+//! - `keys`, `table`: compare compacted partitions by key, and repeat the deletions whose tombstones have expired.
+//! - `producers`: the ids by which a run recognises the records of earlier runs.
 //! - `groups`: translates and sets the positions.
+//! - `queues`: counts the jobs that may run again.
 
 mod append;
 mod groups;
+mod history;
+mod keys;
+mod producers;
+mod queues;
 mod records;
+mod table;
 mod topics;
 
 use std::collections::BTreeMap;
@@ -34,6 +43,8 @@ const PARTITIONS_AT_ONCE: usize = 8;
 pub struct CopiedBack {
     /// How many records this run has appended to each topic.
     pub topics: BTreeMap<String, u64>,
+    /// How many keys of each topic this run has deleted, because their tombstones have expired in the destination.
+    pub deleted_keys: BTreeMap<String, u64>,
     /// The groups whose positions are set at the source.
     pub groups: Vec<String>,
     /// What has not gone back. The command has failed unless all of that is accepted.
@@ -52,30 +63,47 @@ impl Link {
         let groups = Groups::read(&self.destination, &self.groups, true).await;
         let mut partitions = self.returning(&mut result.report).await?;
         let mut matched = self.match_all(&partitions, &groups, &mut result.report).await;
-        for ((name, number), found) in &matched {
-            let Some((first, records)) = found.foreign else { continue };
-            let text = format!(
+        for it in &partitions {
+            let (name, number) = &it.partition;
+            let Some((first, records)) = matched.get(&it.partition).and_then(|found| found.foreign) else {
+                continue;
+            };
+            let mut text = format!(
                 "{name}/{number} has {} at the source, starting at offset {first}, that the destination cluster lacks. \
                  Stop the producers at the source. If you accept this difference, the records of the destination cluster \
                  are appended after these records, and groups read both sets",
                 count(records, "record")
             );
+            if it.is_restored && it.is_compacted() {
+                text +=
+                    ". The topic was restored, so these may also be old values of changed or deleted keys";
+            }
             result.report.add(Kind::Foreign, name, text);
         }
         if !result.report.is_accepted() {
             return Ok(result);
         }
 
+        partitions.retain(|it| matched.contains_key(&it.partition));
+        self.warn_of_repeated_jobs(&groups, &partitions, &matched, &mut result.report).await;
+
         if !is_dry_run && partitions.iter().any(|partition| !partition.exists) {
             self.create_at_source(&mut partitions).await?;
         }
         self.append_all(&partitions, &matched, is_dry_run, &mut result).await;
         if is_dry_run {
+            self.return_all_keys(&partitions, &matched, is_dry_run, &mut result).await;
             result.groups = groups::moved_groups(&groups, &partitions).map(str::to_owned).collect();
             return Ok(result);
         }
 
         if result.report.is_accepted() {
+            matched = self.check_result(&partitions, &groups, &matched, &mut result.report).await?;
+        }
+        if result.report.is_accepted() {
+            self.return_all_keys(&partitions, &matched, is_dry_run, &mut result).await;
+        }
+        if result.report.is_accepted() && !result.deleted_keys.is_empty() {
             matched = self.check_result(&partitions, &groups, &matched, &mut result.report).await?;
         }
         if result.report.is_accepted() {
@@ -128,6 +156,21 @@ impl Link {
                     );
                     result.report.add(Kind::Records, name, text);
                 }
+            }
+        }
+    }
+
+    /// Compares one partition at a time, which limits the memory.
+    async fn return_all_keys(
+        &self,
+        partitions: &[Returning],
+        matched: &BTreeMap<TopicPartition, Matched>,
+        is_dry_run: bool,
+        result: &mut CopiedBack,
+    ) {
+        for it in partitions.iter().filter(|it| it.is_compacted() && !it.is_linked) {
+            if let Some(matched) = matched.get(&it.partition) {
+                self.return_keys(it, matched, is_dry_run, result).await;
             }
         }
     }

@@ -9,8 +9,9 @@ use broker_core::record::builder::Sequence;
 use broker_core::record::{Isolation, Offset};
 use kafka_protocol::ResponseError;
 
-use super::append::FIRST_DERIVED_ID;
+use super::producers::{FIRST_DERIVED_ID, Role};
 use super::topics::Returning;
+use crate::inventory::Topic;
 use crate::link::Link;
 use crate::origin::Origin;
 use crate::pacer::Pacer;
@@ -30,12 +31,31 @@ pub(super) enum Failure {
     OtherHistory(Offset),
     #[error("a transaction is open at the source, starting at offset {0}")]
     OpenTransaction(i64),
-    #[error("the source rejected the records after offset {at}: {why}")]
+    #[error("the source rejected the records after offset {at}: {why}{}", remedy(*.error))]
     Refused { at: Offset, error: ResponseError, why: String },
     #[error("the leader at the source did not acknowledge the records after offset {at}")]
     Unanswered { at: Offset },
     #[error("the source has not yet committed the records after offset {at}, which another run has sent")]
     Uncommitted { at: Offset },
+    #[error(
+        "the topic was restored, and its cutover is unknown, because the clusters have no record in common"
+    )]
+    UnknownCutover,
+    #[error("{0}")]
+    NotDeleted(String),
+}
+
+/// A sentence to append to a refusal that a repetition alone does not overcome.
+fn remedy(error: ResponseError) -> &'static str {
+    match error {
+        ResponseError::InvalidTimestamp => {
+            ". At the source, raise the topic's message.timestamp.after.max.ms for scheduled jobs, or its \
+             message.timestamp.before.max.ms for old records (before Kafka 3.6: message.timestamp.difference.max.ms)"
+        }
+        ResponseError::MessageTooLarge => ". At the source, raise the topic's max.message.bytes",
+        ResponseError::RecordListTooLarge => ". At the source, raise the topic's segment.bytes",
+        _ => "",
+    }
 }
 
 /// How the records since the cutover correspond.
@@ -52,30 +72,41 @@ pub(super) struct Matched {
     pub(super) foreign: Option<(i64, u64)>,
     /// The offset at the source for each offset of the destination that was asked for.
     pub(super) translated: BTreeMap<i64, i64>,
+    /// The producers of the source's records that equal records of the destination.
+    producers: BTreeSet<i64>,
+}
+
+impl Matched {
+    /// Whether this producer of the source is a run of the command.
+    pub(super) fn is_own(&self, it: &Returning, producer: i64) -> bool {
+        // An id that the source has assigned shows only in the records that the destination's cleaner has kept.
+        let is_matched = it.topic.is_compacted() && producer >= 0 && self.producers.contains(&producer);
+        is_matched || Role::Copies.includes(it, producer) || Role::Deletes.includes(it, producer)
+    }
 }
 
 /// A record, and the sequence that its producer uses after the record's batch.
 #[derive(Clone, Copy)]
-struct Written {
-    record: RecordDigest,
-    sequence: Sequence,
+pub(super) struct Written {
+    pub(super) record: RecordDigest,
+    pub(super) sequence: Sequence,
     is_transactional: bool,
 }
 
 /// The committed records of a range, one at a time.
-struct Records {
+pub(super) struct Records {
     reader: Reader,
     unread: Range<Offset>,
     ahead: VecDeque<Written>,
 }
 
 impl Records {
-    fn new(reader: Reader, offsets: Range<i64>) -> Self {
+    pub(super) fn new(reader: Reader, offsets: Range<i64>) -> Self {
         Self { reader, unread: Offset::new(offsets.start)..Offset::new(offsets.end), ahead: VecDeque::new() }
     }
 
     /// The record that comes after `skipped` others.
-    async fn peek(&mut self, skipped: usize) -> Result<Option<Written>, Error> {
+    pub(super) async fn peek(&mut self, skipped: usize) -> Result<Option<Written>, Error> {
         while self.ahead.len() <= skipped && !self.unread.is_empty() {
             let from = self.unread.start;
             let (batches, end) = self.reader.batches(from).await?;
@@ -94,6 +125,11 @@ impl Records {
             self.unread.start = end;
         }
         Ok(self.ahead.get(skipped).copied())
+    }
+
+    pub(super) async fn take(&mut self) -> Result<Option<Written>, Error> {
+        self.peek(0).await?;
+        Ok(self.ahead.pop_front())
     }
 
     /// Takes the first of the next `most` records that `is_wanted`, and drops the records before it.
@@ -129,19 +165,25 @@ impl Link {
             is_complete: false,
             foreign: None,
             translated: BTreeMap::new(),
+            producers: BTreeSet::new(),
         };
         let mut later = offsets.split_off(&(it.cutover + 1));
         matched.translated.extend(offsets.into_iter().map(|offset| (offset, offset)));
 
         let mut expected = it.cutover;
         let mut unmatched: BTreeMap<i64, (i64, u64)> = BTreeMap::new();
-        let mut own_producers = BTreeSet::new();
+        // How many records the source may have removed since the last match.
+        let mut removed = 0_usize;
         if let Some(mut theirs) = self.since_cutover(it).await? {
             let end = theirs.unread.end.as_i64();
-            while let Some(Written { record, sequence, is_transactional }) = theirs.find(1, |_| true).await? {
-                let removed =
-                    usize::try_from(record.offset.as_i64() - expected).unwrap_or(0).min(MAX_REMOVED);
+            while let Some(Written { record, sequence, is_transactional }) = theirs.take().await? {
+                let gap = usize::try_from(record.offset.as_i64() - expected).unwrap_or(0);
+                removed = removed.saturating_add(gap).min(MAX_REMOVED);
                 expected = record.offset.as_i64() + 1;
+                if Role::Deletes.includes(it, sequence.producer) {
+                    continue;
+                }
+
                 let is_same = |ours: &RecordDigest| {
                     ours.content == record.content
                         && (ours.timestamp_ms == record.timestamp_ms || it.loses_timestamps())
@@ -158,7 +200,8 @@ impl Link {
                     }
                     continue;
                 };
-                own_producers.insert(sequence.producer);
+                removed = 0;
+                matched.producers.insert(sequence.producer);
                 matched.sequence = Some(sequence).filter(|it| it.producer >= 0 && !is_transactional);
                 matched.next = same.offset.plus(1);
                 while let Some(offset) =
@@ -172,10 +215,8 @@ impl Link {
         }
         matched.translated.extend(later.into_iter().map(|offset| (offset, matched.source_end)));
 
-        // The destination's cleaner may remove a record after it has gone back. Its producer id shows that this command wrote it.
-        if it.topic.is_compacted() {
-            unmatched.retain(|producer, _| *producer < 0 || !own_producers.contains(producer));
-        }
+        // The destination may remove a record after it has gone back.
+        unmatched.retain(|producer, _| !matched.is_own(it, *producer));
         matched.foreign = unmatched.into_values().reduce(|one, other| (one.0.min(other.0), one.1 + other.1));
 
         // No group has read the records that only the source has.
@@ -190,6 +231,18 @@ impl Link {
         Reader::new(&self.destination, &Pacer::default(), &it.partition, it.topic.id)
     }
 
+    pub(super) fn source_reader(&self, it: &Returning, topic: &Topic) -> Reader {
+        Reader::new(&self.source, &self.pacer, &it.partition, topic.id)
+    }
+
+    /// The committed offsets of the partition at the source.
+    pub(super) async fn source_offsets(&self, it: &Returning) -> Result<Range<i64>, Error> {
+        let source = self.source.with_retry(LEADER_RETRY);
+        let bounds =
+            source.bounds(std::slice::from_ref(&it.partition), Isolation::ReadCommitted).await.complete()?;
+        Ok(bounds[&it.partition].start..bounds[&it.partition].end)
+    }
+
     /// The records that the source has received since the cutover. `None` if it cannot have any that matter.
     async fn since_cutover(&self, it: &Returning) -> Result<Option<Records>, Failure> {
         let Some(topic) = it.at_source.as_ref().filter(|_| it.exists && !it.is_linked) else {
@@ -202,7 +255,7 @@ impl Link {
         let source = self.source.with_retry(LEADER_RETRY);
         let partition = std::slice::from_ref(&it.partition);
         let all = source.bounds(partition, Isolation::ReadUncommitted).await.complete()?[&it.partition];
-        let stable = source.bounds(partition, Isolation::ReadCommitted).await.complete()?[&it.partition];
+        let stable = self.source_offsets(it).await?;
 
         if stable.end < all.end {
             return Err(Failure::OpenTransaction(stable.end));
@@ -212,16 +265,14 @@ impl Link {
         }
 
         // Without an origin, only the records show that this is the topic that was copied.
-        if Origin::recorded(&it.topic).is_none() {
+        if Origin::recorded(&it.topic).is_none() && !it.is_restored {
             let logs = self.logs(&it.partition, [topic.id, it.topic.id]);
-            if let Some(offset) =
-                logs.last_mismatch(it.cutover, topic.is_compacted() || it.topic.is_compacted()).await?
-            {
+            if let Some(offset) = logs.last_mismatch(it.cutover, it.is_compacted()).await? {
                 return Err(Failure::OtherHistory(offset));
             }
         }
 
-        let reader = Reader::new(&self.source, &self.pacer, &it.partition, topic.id);
+        let reader = self.source_reader(it, topic);
         Ok(Some(Records::new(reader, it.cutover.max(stable.start)..stable.end)))
     }
 }

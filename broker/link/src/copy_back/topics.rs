@@ -7,6 +7,8 @@ use std::sync::Arc;
 use broker_client::admin::NewTopic;
 use broker_client::{ErrorKind, TopicPartition};
 use broker_core::record::Isolation;
+use kafka_protocol::ResponseError;
+use manager_metadata::configs::table::{ORIGIN, TIMESTAMP_AFTER_MAX_MS};
 
 use crate::configs::LOCAL;
 use crate::inventory::{Inventory, Topic};
@@ -26,6 +28,9 @@ const PORTABLE: [&str; 7] = [
     "segment.ms",
 ];
 
+/// How far ahead of its clock Kafka 4 accepts a timestamp by default.
+const DEFAULT_AHEAD_MS: i64 = 3_600_000;
+
 /// A partition of the destination whose records and positions go back.
 pub(super) struct Returning {
     pub(super) partition: TopicPartition,
@@ -36,6 +41,12 @@ pub(super) struct Returning {
     pub(super) exists: bool,
     /// Whether the topic is still read-only, so that only groups go back.
     pub(super) is_linked: bool,
+    /// Whether a restore has overwritten the link's record of the cutover.
+    pub(super) is_restored: bool,
+    /// Whether a link or a restore may have left out records after `start`.
+    pub(super) has_gaps: bool,
+    /// The log start offset in the destination.
+    pub(super) start: i64,
     /// Where the link has ended. Both clusters have the same offsets before that.
     pub(super) cutover: i64,
     /// The committed offsets to copy.
@@ -43,6 +54,19 @@ pub(super) struct Returning {
 }
 
 impl Returning {
+    pub(super) fn is_compacted(&self) -> bool {
+        self.topic.is_compacted() || self.at_source.as_ref().is_some_and(|topic| topic.is_compacted())
+    }
+
+    /// Whether share groups wait for a record's timestamp in the destination, but not at the source.
+    fn loses_delays(&self) -> bool {
+        let delays = |topic: &Topic| {
+            let delay = topic.configs.get("share.delivery.delay.ms");
+            delay.is_some_and(|config| config.value.parse::<u64>().is_ok())
+        };
+        delays(&self.topic) && !self.at_source.as_deref().is_some_and(delays)
+    }
+
     /// Whether the source replaces the timestamps of the records that it receives.
     pub(super) fn loses_timestamps(&self) -> bool {
         let config = self.at_source.as_ref().and_then(|topic| topic.configs.get("message.timestamp.type"));
@@ -70,29 +94,64 @@ impl Link {
             let is_linked = topic.source().is_some();
             let first = returning.len();
 
-            for partition in topic.partitions(&name) {
-                let cutover = states[&partition].map_or(0, |state| state.end.as_i64());
-                let bounds = bounds[&partition];
-                if bounds.start > cutover && !is_linked {
-                    let text = format!(
-                        "{name}/{}: the destination cluster has deleted the offsets {cutover} to {}, which were written after the cutover",
-                        partition.1,
-                        bounds.start - 1
-                    );
-                    report.add(Kind::Missed, &name, text);
-                }
+            // A restore from the source's own backup ends at the cutover, as a link does.
+            let is_restored = !is_linked
+                && Origin::is_of_restore(&topic)
+                && !origin_has(&topic, &format!("cluster={}", source.cluster));
 
-                returning.push(Returning {
-                    exists: at_source.as_ref().is_some_and(|topic| partition.1 < topic.partitions),
-                    offsets: if is_linked { cutover..cutover } else { cutover.max(bounds.start)..bounds.end },
+            for partition in topic.partitions(&name) {
+                let number = partition.1;
+                let state = states[&partition];
+                let bounds = bounds[&partition];
+                let cutover = state.map_or(0, |state| state.end.as_i64());
+                let mut it = Returning {
+                    exists: at_source.as_ref().is_some_and(|topic| number < topic.partitions),
+                    has_gaps: state.is_some_and(|state| state.missed > 0 || state.stop.is_some())
+                        || origin_has(&topic, "gaps=allowed"),
+                    start: bounds.start,
+                    offsets: cutover..cutover,
                     topic: topic.clone(),
                     at_source: at_source.clone(),
                     partition,
                     is_linked,
+                    is_restored,
                     cutover,
-                });
+                };
+
+                if is_restored {
+                    match self.find_cutover(&it).await {
+                        Ok(found) => it.cutover = found,
+                        Err(why) => {
+                            report.add(
+                                Kind::Records,
+                                &name,
+                                format!("{name}/{number} cannot be copied back: {why}"),
+                            );
+                            continue;
+                        }
+                    }
+                }
+                if !is_linked {
+                    it.offsets = it.cutover.max(bounds.start)..bounds.end;
+                }
+
+                if it.offsets.start > it.cutover {
+                    let text = format!(
+                        "{name}/{number}: the destination cluster has deleted the offsets {} to {}, which were written \
+                         after the cutover",
+                        it.cutover,
+                        bounds.start - 1
+                    );
+                    report.add(Kind::Missed, &name, text);
+                }
+                returning.push(it);
             }
 
+            if returning[first..].iter().any(|it| it.loses_delays() && !it.offsets.is_empty()) {
+                report.warnings.push(format!(
+                    "topic '{name}' has no share.delivery.delay.ms at the source, so scheduled jobs run immediately"
+                ));
+            }
             if returning[first..].iter().any(|it| it.loses_timestamps() && !it.offsets.is_empty()) {
                 report.warnings.push(format!(
                     "topic '{name}' uses LogAppendTime at the source, so the records that are copied back get new timestamps"
@@ -113,7 +172,13 @@ impl Link {
         for (name, it) in &absent {
             let created = match it.at_source {
                 Some(_) => admin.create_partitions(name, it.topic.partitions).await,
-                None => admin.create_topic(new_topic(name, &it.topic)).await.map(drop),
+                None => match admin.create_topic(new_topic(name, &it.topic, true)).await {
+                    // Before 3.6, Kafka lacks the limit on future timestamps, and accepts them by default.
+                    Err(error) if error.code() == Some(ResponseError::InvalidConfig) => {
+                        admin.create_topic(new_topic(name, &it.topic, false)).await.map(drop)
+                    }
+                    created => created.map(drop),
+                },
             };
             created.map_err(|error| Error::NotCreated { topic: name.clone(), error })?;
         }
@@ -183,6 +248,16 @@ fn choose(source: &Inventory, destination: Inventory, report: &mut Report) -> BT
     chosen
 }
 
+fn origin_has(topic: &Topic, item: &str) -> bool {
+    topic.config(&ORIGIN).is_some_and(|origin| origin.split(',').any(|it| it == item))
+}
+
+/// The name of the config that admits scheduled jobs, if the topic has raised that limit.
+fn raised_limit(topic: &Topic) -> Option<&'static str> {
+    let ahead_ms: i64 = topic.config(&TIMESTAMP_AFTER_MAX_MS)?.parse().ok()?;
+    (ahead_ms > DEFAULT_AHEAD_MS).then_some(TIMESTAMP_AFTER_MAX_MS.name)
+}
+
 fn warn_of_new_topic(name: &str, topic: &Topic, report: &mut Report) {
     let is_lost = |name: &&String| !PORTABLE.contains(&name.as_str()) && !LOCAL.contains(&name.as_str());
     let lost: Vec<&str> = topic
@@ -192,16 +267,16 @@ fn warn_of_new_topic(name: &str, topic: &Topic, report: &mut Report) {
         .map(|(name, _)| name)
         .filter(is_lost)
         .map(String::as_str)
+        .filter(|name| Some(*name) != raised_limit(topic))
         .collect();
     let without =
         if lost.is_empty() { String::new() } else { format!(", without the configs {}", lost.join(", ")) };
     report.warnings.push(format!("topic '{name}' is new, and is created at the source{without}"));
 }
 
-fn new_topic(name: &str, topic: &Topic) -> NewTopic {
-    let configs = PORTABLE
-        .iter()
-        .filter_map(|name| Some(((*name).to_owned(), topic.configs.get(*name)?.value.clone())));
+fn new_topic(name: &str, topic: &Topic, with_limit: bool) -> NewTopic {
+    let names = PORTABLE.into_iter().chain(raised_limit(topic).filter(|_| with_limit));
+    let configs = names.filter_map(|name| Some((name.to_owned(), topic.configs.get(name)?.value.clone())));
     NewTopic {
         name: name.to_owned(),
         partitions: Some(topic.partitions),

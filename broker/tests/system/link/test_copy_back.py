@@ -17,6 +17,7 @@ from until import until
 from .cutover.move import Move
 from .cutover.records import Record, committed, send, without_offsets
 from .cutover.sources import Kafka4, Source
+from .cutover.way_back import check_deleted_keys, check_new_queue
 
 BULK_RECORDS = 40_000
 KILLS = 3
@@ -86,6 +87,13 @@ def test_every_field(case: Case) -> None:
     send(destination.bootstrap, "orders", [Record(b"straggler")])
     move.succeed("copy-back")
     _check_returned(move, "orders")
+
+
+def test_application_state(case: Case) -> None:
+    kafka = Kafka4(case).start()
+    move = Move(case, kafka.bootstrap)
+    check_deleted_keys(move)
+    check_new_queue(move)
 
 
 def test_killed(case: Case) -> None:
