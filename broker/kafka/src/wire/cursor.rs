@@ -197,6 +197,15 @@ impl<'a> Cursor<'a> {
 
     /// Skips the tagged fields at the end of a struct. The classic layout has none.
     pub(crate) fn skip_tags(&mut self, layout: Layout) -> Result<(), Malformed> {
+        self.visit_tags(layout, |_, _| {})
+    }
+
+    /// Skips the tagged fields, and passes the tag and the size of each to `visit`.
+    pub(super) fn visit_tags(
+        &mut self,
+        layout: Layout,
+        mut visit: impl FnMut(u32, usize),
+    ) -> Result<(), Malformed> {
         const FIELD: &str = "tagged fields";
         if layout == Layout::Classic {
             return Ok(());
@@ -207,9 +216,10 @@ impl<'a> Cursor<'a> {
             return Err(Malformed::CutOff { field: FIELD, at });
         }
         for _ in 0..count {
-            self.uvarint(FIELD)?;
+            let tag = self.uvarint(FIELD)?;
             let size = self.uvarint(FIELD)? as usize;
             self.skip(size, FIELD)?;
+            visit(tag, size);
         }
         Ok(())
     }

@@ -7,6 +7,7 @@
 
 use std::ops::Range;
 
+use broker_core::protocol::tags::QUEUE_STATE_TAG;
 use bytes::Bytes;
 
 use super::cursor::{Cursor, Layout, Malformed};
@@ -18,6 +19,8 @@ pub(crate) const ELEMENTS_MAX: usize = 200_000;
 /// The most bytes of names in a request, if each counts once for every element that belongs to it. Code that handles a
 /// partition may hash or copy the name of its topic. A name of 249 bytes with [`ELEMENTS_MAX`] partitions fits.
 const NAME_BYTES_MAX: usize = 64 << 20;
+/// How many bytes of a queue's state count as one element. The generated decoders do not look into that tagged field.
+const STATE_BYTES_PER_ELEMENT: usize = 48;
 
 /// Checks the body of a request, as the fields of its API describe it. Returns the number of its elements, and
 /// where in the frame it ends.
@@ -75,8 +78,15 @@ impl Walk<'_> {
         }
         // A tagged field can be a struct with tagged fields of its own, each of two bytes or more.
         let before = self.cursor.position();
-        self.cursor.skip_tags(self.layout)?;
-        self.count_elements((self.cursor.position() - before) / 2)
+        let mut state_bytes = 0;
+        self.cursor.visit_tags(self.layout, |tag, size| {
+            if tag == QUEUE_STATE_TAG as u32 {
+                state_bytes += size;
+            }
+        })?;
+
+        let other_bytes = self.cursor.position() - before - state_bytes;
+        self.count_elements(other_bytes / 2 + state_bytes / STATE_BYTES_PER_ELEMENT)
     }
 
     fn field(&mut self, field: &'static Field) -> Result<(), Malformed> {
