@@ -208,7 +208,7 @@ fn records_that_the_source_has_deleted_first_must_be_accepted() {
     let [source, destination] = clusters();
     copy(&source, &destination, "a\nb\nc\n");
     source.ok("topic trim orders --to 1 --yes");
-    assert_eq!(refusal(&destination, &promote(&source)), ["start:orders"]);
+    assert_eq!(refusal(&destination, &link("verify", &source)), ["start:orders"]);
 
     source.ok("produce orders d e");
     source.ok("topic trim orders --to 4 --yes");

@@ -12,6 +12,7 @@ use tokio::time::sleep;
 
 use crate::configs::delete_retention_ms;
 use crate::diff::{Pair, TopicDiff};
+use crate::groups::LogStarts;
 use crate::link::Link;
 use crate::requests::{LinkedTopic, Partition};
 use crate::worker::{Assignment, Worker};
@@ -63,7 +64,11 @@ pub(crate) fn by_leader(plan: &Plan, source: &MetadataResponse) -> BTreeMap<Brok
 
 impl Link {
     /// Copies the records of the linked topics, until there are no more diffs.
-    pub(crate) async fn dispatch(&self, mut diffs: watch::Receiver<Arc<TopicDiff>>) {
+    pub(crate) async fn dispatch(
+        &self,
+        mut diffs: watch::Receiver<Arc<TopicDiff>>,
+        log_starts: watch::Receiver<LogStarts>,
+    ) {
         // A worker goes on with its other partitions instead of waiting for one.
         let once = RetryPolicy::ONCE;
         let link = Self {
@@ -89,7 +94,8 @@ impl Link {
                 for (lane, partitions) in lanes {
                     let assignments = workers.entry(lane).or_insert_with(|| {
                         let (sender, receiver) = watch::channel(Assignment::default());
-                        tasks.spawn(Worker::new(link.clone(), lane.0, is_stale.clone()).run(receiver));
+                        let worker = Worker::new(link.clone(), lane.0, is_stale.clone(), log_starts.clone());
+                        tasks.spawn(worker.run(receiver));
                         sender
                     });
                     assignments.send_replace(Assignment { partitions, max_bytes });

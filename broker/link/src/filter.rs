@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 use std::str::FromStr;
 
 use broker_core::service::group::GroupType;
+use broker_core::service::share::REDRIVE_INFIX;
 use regex::bytes::{Regex, RegexBuilder};
 
 /// A regular expression that must match a whole name.
@@ -86,6 +87,21 @@ impl Filter {
         let matches =
             |patterns: &[Pattern]| patterns.iter().any(|pattern| pattern.regex.is_match(name.as_bytes()));
         (self.include.is_empty() || matches(&self.include)) && !matches(&self.exclude)
+    }
+
+    /// A share group comes with the group that records which of its dead letters were redriven.
+    pub(crate) fn takes_group(&self, name: &str) -> bool {
+        let is_excluded = self.exclude.iter().any(|pattern| pattern.regex.is_match(name.as_bytes()));
+        let is_implied = name.split_once(REDRIVE_INFIX).is_some_and(|(owner, _)| self.takes(owner));
+        self.takes(name) || (is_implied && !is_excluded)
+    }
+
+    /// The FNV-1a hash of the patterns.
+    pub(crate) fn fingerprint(&self) -> String {
+        let included = self.include.iter().flat_map(|pattern| pattern.text.bytes().chain([0]));
+        let excluded = self.exclude.iter().flat_map(|pattern| pattern.text.bytes().chain([1]));
+        let mix = |hash: u32, byte: u8| (hash ^ u32::from(byte)).wrapping_mul(0x0100_0193);
+        format!("{:08x}", included.chain(excluded).fold(0x811c_9dc5, mix))
     }
 
     /// What to ask a cluster for, to learn whether it shows the user all names that the filter takes.

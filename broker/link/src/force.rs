@@ -1,15 +1,17 @@
 //! `link promote --force`: promotes copies as they are, and reports what the destination knows that they lack.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
-use broker_client::Client;
+use broker_client::{Client, TopicPartition};
 use broker_core::link::LinkState;
 use broker_core::record::now_ms;
+use broker_core::service::group::GroupType;
 
 use crate::filter::Filter;
-use crate::inventory::{cluster_id, stores_origins};
+use crate::groups::{Groups, configs_warning, repeats_warning};
+use crate::inventory::{Inventory, cluster_id, stores_origins};
 use crate::link::Error;
-use crate::origin::{Origin, Stage};
+use crate::origin::{Lacks, Origin, Stage};
 use crate::promote::Promotion;
 use crate::report::{Difference, Kind, Report};
 use crate::status::{Status, TopicStatus, status};
@@ -52,7 +54,9 @@ pub async fn force_promote(
         ))]);
     }
     if !status.topics.is_empty() {
-        report.warnings.push(general_warning(report.differences.iter().any(|it| it.kind == Kind::Missing)));
+        report.warnings.push(general_warning(&report));
+        report.warnings.extend(separate_links(destination, &status).await?);
+        report.warnings.extend(queue_warnings(destination, &status).await);
     }
 
     let forced = |topic: &TopicStatus| {
@@ -125,17 +129,76 @@ fn add_losses(topic: &TopicStatus, report: &mut Report) {
     }
 }
 
+/// A link holds positions and deletions back only for its own topics. The other link's topics may not be chosen now.
+async fn separate_links(destination: &Client, status: &Status) -> Result<Option<String>, Error> {
+    let inventory = Inventory::read(destination, &Filter::default()).await.map_err(Error::Destination)?;
+    let sources: BTreeSet<&String> = status.topics.iter().map(|topic| &topic.source).collect();
+
+    let mut examples = BTreeMap::new();
+    for (name, topic) in inventory.topics.iter().filter(|(_, topic)| topic.source().is_some()) {
+        if let Some(origin) = Origin::recorded(topic).filter(|origin| sources.contains(&origin.cluster)) {
+            examples.entry((origin.cluster, origin.selections)).or_insert_with(|| format!("'{name}'"));
+        }
+    }
+
+    let mut names: Vec<String> = examples.into_values().collect();
+    names.sort_unstable();
+    Ok((names.len() > 1).then(|| {
+        format!(
+            "separate links copied the topics, for example {}. A program whose input and output were copied by \
+             different links may skip work",
+            names.join(" and ")
+        )
+    }))
+}
+
+/// The share groups of which only the start offsets were copied, or no configs.
+async fn queue_warnings(destination: &Client, status: &Status) -> Vec<String> {
+    // A link of an earlier release records no selection, and copies neither jobs nor configs.
+    let lacks = |topic: &TopicStatus| match &topic.origin {
+        Some(origin) if origin.selections.is_empty() => Lacks { jobs: true, configs: true },
+        Some(origin) => origin.lacks,
+        None => Lacks::default(),
+    };
+    let lacking = status.topics.iter().filter(|topic| lacks(topic) != Lacks::default());
+    let topics: BTreeMap<&String, &TopicStatus> = lacking.map(|topic| (&topic.name, topic)).collect();
+    if topics.is_empty() {
+        return Vec::new();
+    }
+
+    let end = |(name, number): &TopicPartition| {
+        let topic = topics.get(name).filter(|topic| lacks(topic).jobs)?;
+        Some(topic.partitions.get(usize::try_from(*number).ok()?)?.as_ref()?.end.as_i64())
+    };
+    let groups = Groups::read(destination, &Filter::default(), false).await;
+    let unknown = groups.unknown("destination", |(name, _)| topics.contains_key(name));
+    let mut warnings: Vec<String> =
+        unknown.iter().map(|it| format!("cannot count the jobs that may run again: {}", it.text)).collect();
+
+    for (name, group) in groups.all.iter().filter(|(_, group)| group.group_type == GroupType::Share) {
+        warnings.extend(repeats_warning(name, group, end));
+        if group.known().any(|((topic, _), _)| topics.get(topic).is_some_and(|topic| lacks(topic).configs)) {
+            warnings.push(configs_warning(name));
+        }
+    }
+    warnings
+}
+
 fn accepted(difference: Difference) -> Difference {
     Difference { is_accepted: true, ..difference }
 }
 
-fn general_warning(lacks_topics: bool) -> String {
+fn general_warning(report: &Report) -> String {
+    let has = |kind| report.differences.iter().any(|it| it.kind == kind);
     let mut warning =
         "a transaction may have been copied to only some of its partitions, and groups may read records \
         again. A group that was created just before the link stopped copying has no offsets"
             .to_owned();
-    if lacks_topics {
+    if has(Kind::Missing) {
         warning.push_str(". A program whose output topic or offsets were not copied may skip work");
+    }
+    if has(Kind::Missed) {
+        warning.push_str(". A program whose input was deleted before it was copied may skip work");
     }
     warning
 }

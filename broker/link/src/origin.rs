@@ -2,6 +2,7 @@
 //!
 //! The offsets at which the copy ended are not in the config: each partition keeps its last [`LinkState`](broker_core::link::LinkState).
 
+use std::collections::BTreeSet;
 use std::fmt;
 
 use manager_metadata::configs::table::ORIGIN;
@@ -23,6 +24,13 @@ pub(crate) enum Stage {
     Forced,
 }
 
+/// What a link cannot copy of the share groups that read a topic.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(crate) struct Lacks {
+    pub(crate) jobs: bool,
+    pub(crate) configs: bool,
+}
+
 /// As text, such as `link=CLUSTER,topic=ID,address=kafka-1:9092,state=promoted`.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Origin {
@@ -32,12 +40,22 @@ pub(crate) struct Origin {
     /// What `--from` was. A forced promotion uses it to recognise a source that no longer answers.
     pub(crate) addresses: Vec<String>,
     pub(crate) stage: Stage,
+    /// The fingerprint of the topic filter of each link that copies the topic. Earlier releases record none.
+    pub(crate) selections: BTreeSet<String>,
+    pub(crate) lacks: Lacks,
 }
 
 impl Origin {
     pub(crate) fn new(cluster: &str, topic: Uuid, addresses: &[String]) -> Self {
         let addresses = addresses.iter().take(MAX_ADDRESSES).cloned().collect();
-        Self { cluster: cluster.to_owned(), topic, addresses, stage: Stage::Linked }
+        Self {
+            cluster: cluster.to_owned(),
+            topic,
+            addresses,
+            stage: Stage::Linked,
+            selections: BTreeSet::new(),
+            lacks: Lacks::default(),
+        }
     }
 
     /// The origin in the config. `None` unless a link has created or adopted the topic at feature level 11.
@@ -55,6 +73,11 @@ impl Origin {
             topic: values("topic=").next()?.parse().ok()?,
             addresses: values("address=").map(str::to_owned).collect(),
             stage,
+            selections: values("selection=").map(str::to_owned).collect(),
+            lacks: Lacks {
+                jobs: values("lacks=").any(|it| it == "jobs"),
+                configs: values("lacks=").any(|it| it == "configs"),
+            },
         })
     }
 
@@ -86,7 +109,11 @@ impl fmt::Display for Origin {
             write!(f, ",address={address}")?;
         }
         match self.stage {
-            Stage::Linked => Ok(()),
+            Stage::Linked => {
+                self.selections.iter().try_for_each(|selection| write!(f, ",selection={selection}"))?;
+                f.write_str(if self.lacks.jobs { ",lacks=jobs" } else { "" })?;
+                f.write_str(if self.lacks.configs { ",lacks=configs" } else { "" })
+            }
             Stage::Promoted => f.write_str(",state=promoted"),
             Stage::Forced => f.write_str(",state=forced"),
         }

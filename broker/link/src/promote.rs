@@ -1,10 +1,13 @@
 //! `link promote`: makes linked topics ordinary ones, after a comparison of both clusters.
 
 use std::collections::BTreeMap;
+use std::sync::Arc;
 use std::time::Duration;
 
 use broker_client::TopicPartition;
 use broker_client::offsets::OffsetSpec;
+use broker_core::link::CopyStep;
+use broker_core::record::Offset;
 use broker_core::service::group::GroupType;
 use tokio::time::{Instant, sleep_until};
 
@@ -13,9 +16,10 @@ use crate::groups::{Copier, Groups, is_from_link};
 use crate::link::{Error, Link};
 use crate::origin::{Origin, Stage};
 use crate::report::{Accept, Kind, Report};
+use crate::requests::{self, LinkedTopic, Partition};
 use crate::topics::Changes;
 use crate::unlink::unlink;
-use crate::verify::{Copies, Depth, GroupCheck};
+use crate::verify::{Copies, Deletions, Depth, GroupCheck};
 
 /// How long a running link may take for the last records, and the leaders to learn of a share group's new start offsets.
 const WAIT: Duration = Duration::from_secs(5);
@@ -42,7 +46,8 @@ impl Link {
         let diff = self.diff().await?;
         self.check_topics(&diff, &mut report).await;
 
-        let mut copies = self.check_offsets(&diff, Instant::now() + WAIT, &mut report).await;
+        let mut copies =
+            self.check_offsets(&diff, Instant::now() + WAIT, Deletions::Defer, &mut report).await;
         let caught_up_at = Instant::now();
         self.check_records(&diff, &copies, Depth::Compacted, &mut report).await;
         sleep_until(caught_up_at + STANDSTILL).await;
@@ -63,6 +68,9 @@ impl Link {
         self.align_copies(&diff, &mut changes).await;
         report.extend(changes.failures);
         report.extend(self.copy_acls().await);
+        if report.is_accepted() {
+            self.copy_deletions(&diff, &copies, &mut report).await;
+        }
         if !report.is_accepted() {
             return Ok(Promotion { topics: Vec::new(), report });
         }
@@ -76,6 +84,31 @@ impl Link {
             report.add(Kind::Records, &name, text);
         }
         Ok(Promotion { topics: topics.into_iter().map(|(name, _)| name).collect(), report })
+    }
+
+    /// Gives the copies the log start offsets of the source, which a running link may still hold back.
+    async fn copy_deletions(&self, diff: &TopicDiff, copies: &Copies, report: &mut Report) {
+        let mut due = Vec::new();
+        for (at @ (name, number), copy) in copies {
+            let Some((pair, difference)) = diff.linked.get(name).zip(copy.undeleted(at, copy.shared.start))
+            else {
+                continue;
+            };
+            if report.accepts(&difference) {
+                report.extend([difference]);
+                continue;
+            }
+
+            let topic = Arc::new(LinkedTopic::by_id(name, pair.copy.id, pair.copy.partitions));
+            let start = Offset::new(copy.shared.start).min(copy.state.end);
+            let step = CopyStep { start, stop: copy.state.stop, ..CopyStep::idle(&copy.state) };
+            due.push((Partition { topic, number: *number, leader_epoch: -1 }, step, difference));
+        }
+
+        let steps = due.iter().map(|(partition, step, _)| (partition, step.encode(&[])));
+        let answers = requests::produce(&self.destination, steps.collect()).await;
+        let failed = due.into_iter().zip(answers).filter(|(_, answer)| answer.is_err());
+        report.extend(failed.map(|((.., difference), _)| difference));
     }
 
     /// The partitions whose source has received records since the last look.
@@ -110,10 +143,10 @@ impl Link {
         let lacks_records = report.open().any(|difference| difference.kind.is_about_records());
         if !lacks_records {
             let before = Groups::read(&self.destination, &self.groups, false).await;
-            report.extend(
-                Copier::new(diff.has_origins).copy(self, source, &partitions, |_, _| Some(i64::MAX)).await,
-            );
-            self.note_changes(&before, source, copies, report).await;
+            let outcome = Copier::new(diff.has_origins).copy(self, source, &partitions, Some(source)).await;
+            report.extend(outcome.failures);
+            report.warnings.extend(outcome.replaced);
+            self.delete_stale_offsets(&before, source, copies, report).await;
         }
 
         let check = GroupCheck { earlier: source, source, copies, expects_copy: lacks_records };
@@ -128,34 +161,28 @@ impl Link {
         }
     }
 
-    /// Deletes the link's own offsets that the source no longer has, and names the offsets of clients that were overwritten.
-    async fn note_changes(&self, before: &Groups, source: &Groups, copies: &Copies, report: &mut Report) {
+    /// Deletes the link's own offsets that the source no longer has.
+    async fn delete_stale_offsets(
+        &self,
+        before: &Groups,
+        source: &Groups,
+        copies: &Copies,
+        report: &mut Report,
+    ) {
         for (name, group) in before.all.iter().filter(|(_, group)| group.group_type != GroupType::Share) {
             let mut stale: BTreeMap<&str, Vec<i32>> = BTreeMap::new();
-            let mut overwritten = None;
 
             for (partition @ (topic, number), position) in group.known() {
                 if copies.get(partition).is_none_or(|copy| copy.is_promoted) || group.has_members {
                     continue;
                 }
-                match source.all.get(name).map(|group| group.position(partition)) {
-                    Some(Ok(None)) if is_from_link(position) => stale.entry(topic).or_default().push(*number),
-                    Some(Ok(Some(wanted)))
-                        if position.leader_epoch >= 0
-                            && !is_from_link(position)
-                            && position.offset < wanted.offset =>
-                    {
-                        overwritten.get_or_insert((partition, position.offset, wanted.offset));
-                    }
-                    _ => {}
+                let is_gone =
+                    source.all.get(name).is_some_and(|group| matches!(group.position(partition), Ok(None)));
+                if is_gone && is_from_link(position) {
+                    stale.entry(topic).or_default().push(*number);
                 }
             }
 
-            if let Some(((topic, number), from, to)) = overwritten {
-                report.warnings.push(format!(
-                    "group '{name}' was at offset {from} of {topic}/{number} in the destination cluster, and now has the source's offset {to}"
-                ));
-            }
             for (topic, numbers) in stale {
                 // The comparison that follows names an offset that is left.
                 if self.destination.delete_offsets(name, group.group_type, topic, &numbers).await.is_ok() {

@@ -20,7 +20,7 @@ pub enum Kind {
     Missed,
     /// Records differ.
     Contents,
-    /// The configs of a topic differ.
+    /// The configs of a topic or a share group differ.
     Configs,
     /// The position of a group differs, or cannot be read.
     Group,
@@ -147,17 +147,19 @@ impl Report {
         self.open().next().is_none()
     }
 
+    pub(crate) fn accepts(&self, difference: &Difference) -> bool {
+        self.accepted.iter().any(|accept| {
+            accept.kind == difference.kind && accept.name.as_ref().is_none_or(|name| *name == difference.name)
+        })
+    }
+
     pub(crate) fn add(&mut self, kind: Kind, name: &str, text: String) {
         self.extend([Difference::new(kind, name, text)]);
     }
 
     pub(crate) fn extend(&mut self, differences: impl IntoIterator<Item = Difference>) {
         for mut difference in differences {
-            let covers = |accept: &Accept| {
-                accept.kind == difference.kind
-                    && accept.name.as_ref().is_none_or(|name| *name == difference.name)
-            };
-            difference.is_accepted |= self.accepted.iter().any(covers);
+            difference.is_accepted |= self.accepts(&difference);
             self.differences.push(difference);
         }
     }

@@ -13,6 +13,7 @@ use tokio::sync::watch;
 use tokio::time::{Instant, sleep};
 
 use crate::diff::{Promoted, TopicDiff};
+use crate::groups::LogStarts;
 use crate::inventory::Topic;
 use crate::link::{Error, Link};
 use crate::problems::{Board, Reporter};
@@ -47,10 +48,11 @@ impl Link {
         self.unknown_starts(&first).for_each(|warning| self.notes.warn(&warning));
 
         let (sender, diffs) = watch::channel(Arc::new(first));
+        let (release, log_starts) = watch::channel(LogStarts::new());
         tokio::join!(
             self.follow_topics(sender, board),
-            self.dispatch(diffs.clone()),
-            self.follow_groups(diffs.clone(), board),
+            self.dispatch(diffs.clone(), log_starts),
+            self.follow_groups(diffs.clone(), release, board),
             self.publish_problems(diffs.clone(), board),
             self.show_progress(diffs),
         );

@@ -64,12 +64,14 @@ impl Link {
         }
     }
 
-    /// The origin that a linked topic must have. It keeps the addresses and the topic id that are recorded.
+    /// The origin that a linked topic must have. It keeps what is already recorded.
     pub(crate) fn origin_of(&self, diff: &TopicDiff, Pair { source, copy }: &Pair) -> Origin {
         let mut origin = Origin::new(&diff.cluster, source.id, &self.source_addresses);
         if let Some(known) = Origin::of(copy) {
             origin.topic = if known.topic.is_nil() { source.id } else { known.topic };
             origin.addresses = if known.addresses.is_empty() { origin.addresses } else { known.addresses };
+            origin.selections = known.selections;
+            origin.lacks = known.lacks;
         }
         origin
     }
@@ -77,7 +79,8 @@ impl Link {
     fn new_copy(&self, diff: &TopicDiff, name: &str, topic: &Topic) -> NewTopic {
         let mut configs = self.copy_configs(name, topic).initial();
         if diff.has_origins {
-            let origin = Origin::new(&diff.cluster, topic.id, &self.source_addresses);
+            let mut origin = Origin::new(&diff.cluster, topic.id, &self.source_addresses);
+            origin.selections.insert(self.topics.fingerprint());
             configs.insert(ORIGIN.name.to_owned(), origin.to_string());
         }
         linked(name, topic.partitions, configs, (&diff.cluster, topic.id))

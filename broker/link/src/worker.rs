@@ -18,6 +18,7 @@ use kafka_protocol::messages::BrokerId;
 use tokio::sync::{Notify, watch};
 use tokio::time::{Instant, sleep_until};
 
+use crate::groups::LogStarts;
 use crate::link::Link;
 use crate::requests::{self, FetchLimits, Partition, each, is_omitted, is_out_of_range};
 
@@ -85,12 +86,18 @@ pub(crate) struct Worker {
     leader: BrokerId,
     /// Asks for new metadata.
     is_stale: Arc<Notify>,
+    log_starts: watch::Receiver<LogStarts>,
     copying: Vec<Copying>,
 }
 
 impl Worker {
-    pub(crate) fn new(link: Link, leader: BrokerId, is_stale: Arc<Notify>) -> Self {
-        Self { link, leader, is_stale, copying: Vec::new() }
+    pub(crate) fn new(
+        link: Link,
+        leader: BrokerId,
+        is_stale: Arc<Notify>,
+        log_starts: watch::Receiver<LogStarts>,
+    ) -> Self {
+        Self { link, leader, is_stale, log_starts, copying: Vec::new() }
     }
 
     /// Runs until it gets no more assignments.
@@ -247,8 +254,13 @@ impl Worker {
                     it.check = Check::Done
                 }
                 Ok(fetched) => {
-                    let (step, chunk) =
+                    let (mut step, chunk) =
                         state.copying(fetched, it.partition.topic.delete_retention_ms, &mut it.catch_up);
+                    let key = (it.partition.topic.id, it.partition.number);
+                    let released =
+                        self.log_starts.borrow().get(&key).copied().map_or(state.start, Offset::new);
+                    step.start = step.start.min(released.max(state.start));
+
                     let is_news = step.to > step.from || step.stop != state.stop || step.start > state.start;
                     if is_news || it.heard_at.is_none_or(|heard| heard.elapsed() >= HEARTBEAT) {
                         steps.push((at, step, step.encode(&chunk)));

@@ -1,8 +1,11 @@
-//! Copies the positions of groups while a link runs.
+//! Copies the positions of groups and the log start offsets while a link runs.
 //!
 //! A program may read one topic and write another. If its position reached the destination before its output, it would skip that
 //! work after a forced promotion. So the link reads the positions, then the high watermarks of all partitions, and sets the
 //! positions only once every copy has reached its high watermark. No clock takes part.
+//!
+//! The program may also delete the input that it has read. So the link reads the log start offsets before the
+//! positions, and releases them to the workers only after it has set those positions.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -12,9 +15,11 @@ use broker_client::offsets::{OffsetSpec, partitions};
 use broker_client::{Error, TopicPartition};
 use tokio::sync::watch;
 use tokio::time::{Instant, sleep, sleep_until};
+use uuid::Uuid;
 
 use super::Ends;
 use super::copy::{Copier, Destination};
+use super::marks::Marker;
 use super::read::Groups;
 use crate::diff::TopicDiff;
 use crate::inventory::chosen;
@@ -28,8 +33,13 @@ const POLL: Duration = Duration::from_millis(200);
 /// After this time, the link says which partition holds the positions back.
 const HELD_NOTICE: Duration = Duration::from_secs(60);
 
+/// The offset before which each copy may delete its records, by the id of its topic and its number.
+pub(crate) type LogStarts = BTreeMap<(Uuid, i32), i64>;
+
 /// The positions at the source, and the high watermarks just after they were read.
 struct Snapshot {
+    /// The log start offsets just before.
+    starts: LogStarts,
     groups: Groups,
     ends: Ends,
     taken_at: Instant,
@@ -38,14 +48,23 @@ struct Snapshot {
 #[derive(Default)]
 struct Follower {
     copier: Copier,
+    marker: Marker,
+    release: watch::Sender<LogStarts>,
+    /// The partition that is behind, the end of its copy, and since when that end has not moved.
+    stall: Option<(TopicPartition, Option<i64>, Instant)>,
     /// The oldest snapshot that the copies have not reached. Newer ones do not replace it, or a busy link would never reach any.
     waiting: Option<Snapshot>,
 }
 
 impl Link {
     /// Runs until it is dropped.
-    pub(crate) async fn follow_groups(&self, mut diffs: watch::Receiver<Arc<TopicDiff>>, board: &Board) {
-        let mut follower = Follower::default();
+    pub(crate) async fn follow_groups(
+        &self,
+        mut diffs: watch::Receiver<Arc<TopicDiff>>,
+        release: watch::Sender<LogStarts>,
+        board: &Board,
+    ) {
+        let mut follower = Follower { release, ..Follower::default() };
         loop {
             let begun = Instant::now();
             let diff = diffs.borrow_and_update().clone();
@@ -86,26 +105,36 @@ impl Link {
 impl Follower {
     /// Returns what cannot be copied.
     async fn round(&mut self, link: &Link, diff: &TopicDiff) -> Vec<String> {
+        let starts = link.source.offsets(&diff.linked_partitions(), OffsetSpec::Start).await.known;
         let mut groups = Groups::read(&link.source, &link.groups, false).await;
         groups.add_unlisted(&link.source, link.groups.literal_groups(), false).await;
         let is_wanted =
             |(name, _): &TopicPartition| diff.linked.contains_key(name) || diff.promoted.contains_key(name);
+        groups.add_queues(&link.source, None, is_wanted).await;
         let mut problems: Vec<String> =
             groups.unknown("source", is_wanted).into_iter().map(|it| it.text).collect();
-        if groups.reading(is_wanted).next().is_none() {
+
+        let mut copied = link.copied(diff).await;
+        let has_deletions =
+            starts.iter().any(|(at, start)| copied.get(at).is_some_and(|it| it.start < *start));
+        if !has_deletions && groups.reading(is_wanted).next().is_none() {
+            self.waiting = None;
+            // While the source is down, the diff is not refreshed.
+            if !starts.is_empty() {
+                problems.extend(self.marker.mark(link, diff, &BTreeMap::new()).await);
+            }
             return problems;
         }
 
-        let ends = link.source_ends(diff).await;
-        let mut copied = link.copied(diff).await;
-        let fresh = match ends {
-            Ok(ends) if diff.denied.is_empty() => Snapshot { groups, ends, taken_at: Instant::now() },
+        let starts = starts.iter().filter_map(|(at, start)| Some((by_id(diff, at)?, *start))).collect();
+        let fresh = match link.source_ends(diff).await {
+            Ok(ends) if diff.denied.is_empty() => Snapshot { starts, groups, ends, taken_at: Instant::now() },
             outcome => {
                 let why = outcome
                     .err()
                     .map_or("a linked topic is hidden from the link".to_owned(), |it| it.to_string());
                 problems.push(format!(
-                    "copying of group offsets is held back, because an end offset of the source is \
+                    "copying of group offsets and deletions is held back, because an end offset of the source is \
                     unknown: {why}"
                 ));
                 problems.extend(self.copy(link, diff, &groups, &copied, None).await);
@@ -121,39 +150,70 @@ impl Follower {
 
         if fresh.first_behind(&fresh, diff, &copied).is_none() {
             self.waiting = None;
-            problems.extend(self.copy(link, diff, &fresh.groups, &copied, Some(&fresh.groups)).await);
+            problems.extend(self.copy(link, diff, &fresh.groups, &copied, Some(&fresh)).await);
             return problems;
         }
 
         let reached = self.waiting.take_if(|older| older.first_behind(&fresh, diff, &copied).is_none());
-        problems.extend(
-            self.copy(link, diff, &fresh.groups, &copied, reached.as_ref().map(|it| &it.groups)).await,
-        );
-        if let Some(older) = self.waiting.as_ref().filter(|older| older.taken_at.elapsed() > HELD_NOTICE)
-            && let Some((topic, number)) = older.first_behind(&fresh, diff, &copied)
-        {
-            link.notes
-                .warn(&format!("copying of group offsets is held back until {topic}/{number} has caught up"));
+        problems.extend(self.copy(link, diff, &fresh.groups, &copied, reached.as_ref()).await);
+        let oldest = self.waiting.as_ref().unwrap_or(&fresh);
+        if let Some(behind @ (topic, number)) = oldest.first_behind(&fresh, diff, &copied) {
+            let end = copied.get(behind).map(|copy| copy.end);
+            self.stall.take_if(|(at, last, _)| at != behind || *last != end);
+            let (.., since) = self.stall.get_or_insert((behind.clone(), end, Instant::now()));
+
+            let held = format!(
+                "copying of group offsets and deletions is held back until {topic}/{number} has caught up"
+            );
+            if has_deletions && since.elapsed() > HELD_NOTICE {
+                problems.push(format!(
+                    "{held}, so the destination's disks can fill up. Fix that partition, or leave its topic out with \
+                     --exclude-topics"
+                ));
+            } else if oldest.taken_at.elapsed() > HELD_NOTICE {
+                link.notes.warn(&held);
+            }
         }
         self.waiting.get_or_insert(fresh);
         problems
     }
 
-    /// Copies the positions of `source`, but lets none advance beyond that in `safe`.
+    /// Copies the positions of `source` as far as `safe` allows, and then releases the log start offsets of `safe`.
     async fn copy(
         &mut self,
         link: &Link,
         diff: &TopicDiff,
         source: &Groups,
         copied: &BTreeMap<TopicPartition, Destination>,
-        safe: Option<&Groups>,
-    ) -> impl Iterator<Item = String> + use<> {
-        let limit = |name: &str, partition: &TopicPartition| {
-            Some(safe?.all.get(name)?.position(partition).ok()??.offset)
-        };
+        safe: Option<&Snapshot>,
+    ) -> Vec<String> {
         self.copier.marks_offsets = diff.has_origins;
-        self.copier.copy(link, source, copied, limit).await.into_iter().map(|failure| failure.text)
+        let outcome = self.copier.copy(link, source, copied, safe.map(|it| &it.groups)).await;
+        outcome.replaced.iter().chain(&outcome.denied).for_each(|warning| link.notes.warn(warning));
+        let mut problems: Vec<String> = outcome.failures.into_iter().map(|failure| failure.text).collect();
+        problems.extend(self.marker.mark(link, diff, &outcome.lacks).await);
+
+        // A consumer whose position lies before the log start follows `auto.offset.reset`, and may skip to the end.
+        let Some(safe) = safe else { return problems };
+        let mut starts = safe.starts.clone();
+        for partition in &outcome.outdated {
+            let start = by_id(diff, partition).and_then(|key| starts.remove(&key));
+            if start.zip(copied.get(partition)).is_some_and(|(start, copy)| copy.start < start) {
+                problems.push(format!(
+                    "deletions in topic '{}' are held back until the offsets of its groups are copied, so the \
+                     destination's disks can fill up",
+                    partition.0
+                ));
+            }
+        }
+        self.release.send_replace(starts);
+        problems.dedup();
+        problems
     }
+}
+
+fn by_id(diff: &TopicDiff, (name, number): &TopicPartition) -> Option<(Uuid, i32)> {
+    Some((diff.linked.get(name)?.copy.id, *number))
 }
 
 impl Snapshot {

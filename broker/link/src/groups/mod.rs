@@ -2,16 +2,22 @@
 //!
 //! - `read`: all chosen groups of a cluster, and why some may be missing.
 //! - `copy`: sets positions in the destination, without harm to a group that has moved.
-//! - `follow`: the loop of a running link, which never lets a position overtake the records.
+//! - `follow`: the loop of a running link, which never lets a position or a deletion overtake the records.
+//! - `queues`: the configs and the settled jobs of share groups.
+//! - `marks`: records what a forced promotion must warn of.
 
 mod copy;
 mod follow;
+mod marks;
+mod queues;
 mod read;
 
 use std::collections::BTreeMap;
 
 use broker_client::TopicPartition;
 pub(crate) use copy::{Copier, Destination, has_moved, is_from_link, set_positions};
+pub(crate) use follow::LogStarts;
+pub(crate) use queues::{Queue, configs_warning, is_denied, repeats_warning};
 pub(crate) use read::{Group, Groups};
 
 /// An offset for each partition.

@@ -9,6 +9,7 @@ use broker_core::service::group::GroupType;
 use futures_util::{StreamExt, stream};
 use tokio::time::Instant;
 
+use super::queues::Queue;
 use crate::filter::Filter;
 use crate::report::{Difference, Kind};
 
@@ -17,7 +18,7 @@ const LIST_WITHIN: Duration = Duration::from_secs(10);
 /// How many groups one request names.
 const GROUPS_AT_ONCE: usize = 250;
 /// How many requests about single groups are in flight.
-const REQUESTS_AT_ONCE: usize = 8;
+pub(super) const REQUESTS_AT_ONCE: usize = 8;
 
 /// One group in one cluster.
 #[derive(Clone)]
@@ -60,6 +61,8 @@ impl Group {
 #[derive(Clone, Default)]
 pub(crate) struct Groups {
     pub(crate) all: BTreeMap<String, Group>,
+    /// Empty until [`Groups::add_queues`] is called.
+    pub(crate) queues: BTreeMap<String, Queue>,
     /// Why groups may be missing.
     pub(crate) gaps: Vec<String>,
 }
@@ -68,11 +71,13 @@ impl Groups {
     /// With `is_stable`, a partition has an error while an open transaction has offsets for it.
     pub(crate) async fn read(client: &Client, filter: &Filter, is_stable: bool) -> Self {
         let mut groups = Self::default();
-        let mut list =
-            match client.list_group_names(|name| filter.takes(name), Instant::now() + LIST_WITHIN).await {
-                Ok(list) => list,
-                Err(error) => return Self { gaps: vec![error.to_string()], ..groups },
-            };
+        let mut list = match client
+            .list_group_names(|name| filter.takes_group(name), Instant::now() + LIST_WITHIN)
+            .await
+        {
+            Ok(list) => list,
+            Err(error) => return Self { gaps: vec![error.to_string()], ..groups },
+        };
         groups.gaps.extend(list.gaps.iter().map(ToString::to_string));
         groups.gaps.extend(list.silent.iter().map(|broker| format!("broker {} does not respond", broker.0)));
 
@@ -138,6 +143,8 @@ impl Groups {
             let mut wanted = group.positions.iter().flatten().filter(|(partition, _)| is_wanted(partition));
             let error =
                 group.positions.as_ref().err().or_else(|| wanted.find_map(|(_, it)| it.as_ref().err()));
+            let mut states = self.queues.get(name).into_iter().flat_map(|queue| queue.states.values());
+            let error = error.or_else(|| states.find_map(|state| state.as_ref().err()));
             found.extend(error.map(|error| {
                 let text = format!(
                     "cannot read the offsets of group '{name}' in the {cluster} cluster: {}",

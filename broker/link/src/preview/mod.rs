@@ -15,6 +15,7 @@ pub use scan::Blocked;
 
 use crate::configs::{CopyConfigs, delete_retention_ms};
 use crate::diff::TopicDiff;
+use crate::groups::{Queue, repeats_warning};
 use crate::inventory::Topic;
 use crate::link::{Error, Link};
 use crate::report::Report;
@@ -80,6 +81,14 @@ impl Link {
                 preview.warnings.push(format!("group '{name}' has group.protocol=streams: run it with group.protocol=classic after the move"));
             }
             preview.groups.push(name.clone());
+        }
+        for (name, queue) in groups.queues.iter().filter(|(_, queue)| queue.states.keys().any(is_wanted)) {
+            let end =
+                |at: &TopicPartition| bounds.get(at).filter(|_| queue.is_unsupported(at)).map(|it| it.end);
+            let copy = Queue::read(&self.destination, name, Vec::new()).await;
+            preview.warnings.extend(repeats_warning(name, &groups.all[name], end));
+            preview.warnings.extend(self.config_difference(name, queue, &copy).await.err());
+            preview.warnings.extend(self.queue_warnings(name, queue));
         }
         for pattern in self.groups.unmatched(&preview.groups.iter().map(String::as_str).collect()) {
             preview

@@ -40,11 +40,11 @@ enum Relation {
 }
 
 #[derive(Default)]
-struct Findings {
-    differences: Vec<Difference>,
-    warnings: Vec<String>,
+pub(super) struct Findings {
+    pub(super) differences: Vec<Difference>,
+    pub(super) warnings: Vec<String>,
     /// Whether a running link, or an election, may still remove a difference.
-    is_pending: bool,
+    pub(super) is_pending: bool,
 }
 
 impl Link {
@@ -65,13 +65,16 @@ impl Link {
                 group.positions = Ok(Default::default());
             }
         }
+        source.add_queues(&self.source, None, |at| is_wanted(at) || diff.absent.contains_key(&at.0)).await;
         source
     }
 
     /// Compares until the positions are equal, or until the deadline.
     pub(crate) async fn await_groups(&self, check: &GroupCheck<'_>, deadline: Instant, report: &mut Report) {
         loop {
-            let findings = check.compare(&self.destination_groups(check).await);
+            let present = self.destination_groups(check).await;
+            let mut findings = check.compare(&present);
+            self.compare_queues(check, &present, &mut findings).await;
             if !findings.is_pending || Instant::now() >= deadline {
                 return self.add_findings(findings, check.source, report);
             }
@@ -95,8 +98,9 @@ impl Link {
                 .await;
             let source = self.source_groups(diff, false).await;
             let unknown = source.unknown("source", |partition| copies.contains_key(partition));
-            let findings =
-                GroupCheck { earlier, source: &source, copies, expects_copy: false }.compare(&present);
+            let check = GroupCheck { earlier, source: &source, copies, expects_copy: false };
+            let mut findings = check.compare(&present);
+            self.compare_queues(&check, &present, &mut findings).await;
 
             if !findings.is_pending || Instant::now() >= deadline {
                 report.extend(unknown);
@@ -111,6 +115,7 @@ impl Link {
         let mut present = Groups::read(&self.destination, &self.groups, false).await;
         let wanted = check.source.reading(|partition| check.copies.contains_key(partition));
         present.add_unlisted(&self.destination, wanted, false).await;
+        present.add_queues(&self.destination, Some(check.source), |at| check.copies.contains_key(at)).await;
         present
     }
 

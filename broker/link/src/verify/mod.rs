@@ -7,6 +7,7 @@
 //! - `history`: whether the source still has the last copied records.
 //! - `contents`: the records.
 //! - `groups`: the positions of groups.
+//! - `queues`: the configs and the settled jobs of share groups.
 //! - `retention`: the records that the destination deletes right after a promotion.
 
 mod contents;
@@ -14,12 +15,13 @@ mod groups;
 mod history;
 mod listing;
 mod offsets;
+mod queues;
 mod retention;
 
 use std::time::Duration;
 
 pub(crate) use groups::GroupCheck;
-pub(crate) use offsets::{Copies, missed};
+pub(crate) use offsets::{Copies, Deletions, missed};
 pub(crate) use retention::due_records;
 use tokio::time::{Instant, sleep};
 
@@ -69,7 +71,9 @@ impl Link {
         report.extend(config_differences(&diff));
 
         let earlier = self.source_groups(&diff, false).await;
-        let copies = self.check_offsets(&diff, deadline.max(Instant::now() + WAIT / 3), &mut report).await;
+        let copies = self
+            .check_offsets(&diff, deadline.max(Instant::now() + 2 * WAIT / 3), Deletions::Await, &mut report)
+            .await;
         let is_behind = report.differences.iter().any(|difference| difference.kind == Kind::Records);
         let groups_deadline = if is_behind { deadline } else { Instant::now() + WAIT };
         let source =

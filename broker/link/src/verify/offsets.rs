@@ -29,6 +29,18 @@ pub(crate) struct Copy {
 }
 
 impl Copy {
+    /// The difference if the copy still has records before the source's log start offset.
+    pub(crate) fn undeleted(&self, partition: &TopicPartition, source_start: i64) -> Option<Difference> {
+        let kept = self.bounds.start..source_start.min(self.bounds.end);
+        let why = format!(
+            "the source has deleted the offsets {} to {}, and the copy still has them. `flotilla link run` deletes \
+             them once all partitions have caught up",
+            kept.start,
+            kept.end - 1
+        );
+        (!kept.is_empty()).then(|| located(Kind::Start, partition, &why))
+    }
+
     pub(crate) fn destination(&self) -> Destination {
         Destination { start: self.bounds.start, end: self.state.end.as_i64(), is_promoted: self.is_promoted }
     }
@@ -36,6 +48,15 @@ impl Copy {
 
 /// The linked and the promoted partitions whose leaders have answered.
 pub(crate) type Copies = BTreeMap<TopicPartition, Copy>;
+
+/// What a comparison does about records that only the source has deleted.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Deletions {
+    /// Waits for a running link to delete them, and reports those that are left.
+    Await,
+    /// Leaves them to the promotion, which deletes them after it has copied the positions.
+    Defer,
+}
 
 /// What the leaders have said about the copies.
 struct Observed {
@@ -45,13 +66,14 @@ struct Observed {
 
 impl Observed {
     /// Whether a running link would still change the copy, to reach these bounds.
-    fn is_pending(&self, partition: &TopicPartition, goal: &Bounds) -> bool {
+    fn is_pending(&self, partition: &TopicPartition, goal: &Bounds, deletions: Deletions) -> bool {
         let (Some(Some(state)), Some(copy)) =
             (self.states.known.get(partition), self.bounds.known.get(partition))
         else {
             return true;
         };
-        state.stop.is_none() && (copy.end < goal.end || copy.start < goal.start)
+        state.stop.is_none()
+            && (copy.end < goal.end || (deletions == Deletions::Await && copy.start < goal.start))
     }
 }
 
@@ -61,6 +83,7 @@ impl Link {
         &self,
         diff: &TopicDiff,
         deadline: Instant,
+        deletions: Deletions,
         report: &mut Report,
     ) -> Copies {
         let mut all = diff.linked_partitions();
@@ -72,7 +95,7 @@ impl Link {
             let observed =
                 Observed { states, bounds: self.destination.bounds(&all, Isolation::ReadUncommitted).await };
             let mut linked = goals.known.iter().filter(|((name, _), _)| diff.linked.contains_key(name));
-            if !linked.any(|(partition, goal)| observed.is_pending(partition, goal))
+            if !linked.any(|(partition, goal)| observed.is_pending(partition, goal, deletions))
                 || Instant::now() >= deadline
             {
                 break observed;
@@ -119,7 +142,9 @@ impl Link {
                     lack(state.as_ref(), stable, goal.end, latest.end)
                         .map(|why| located(Kind::Records, &partition, &why)),
                 );
-                self.check_start(&partition, &copy, [goal.start, latest.start], report).await;
+                report
+                    .extend(copy.undeleted(&partition, goal.start).filter(|_| deletions == Deletions::Await));
+                self.check_start(&partition, &copy, latest.start, report).await;
             }
             copies.insert(partition, copy);
         }
@@ -128,24 +153,9 @@ impl Link {
         copies
     }
 
-    /// `source_starts` are those before and after the look at the copy. The user has accepted what `--start` leaves out.
-    async fn check_start(
-        &self,
-        partition: &TopicPartition,
-        copy: &Copy,
-        source_starts: [i64; 2],
-        report: &mut Report,
-    ) {
-        let [earlier, later] = source_starts;
+    /// `later` is the source's start after the copy was read. The user has accepted what `--start` leaves out.
+    async fn check_start(&self, partition: &TopicPartition, copy: &Copy, later: i64, report: &mut Report) {
         let start = copy.bounds.start;
-        if start < earlier.min(copy.bounds.end) {
-            let why = format!(
-                "the source has deleted the offsets {start} to {}, and the copy still has them. Start `flotilla link run`",
-                earlier.min(copy.bounds.end) - 1
-            );
-            report.extend([located(Kind::Start, partition, &why)]);
-        }
-
         let left_out = (start > later).then(|| {
             located(
                 Kind::Start,
