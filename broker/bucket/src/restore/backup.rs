@@ -1,7 +1,8 @@
 //! Finds the recovery point in the state files, and the positions of groups that go with it.
 //!
-//! The objects contain every record that was acknowledged before that point. The positions come from files that were read before
-//! it. So a program that reads one topic and writes another may repeat work after a restore, but skips none.
+//! The objects contain every record that was acknowledged before that point. The positions and the log start offsets
+//! come from files that were read before it. So a program that reads one topic and writes another may repeat work after
+//! a restore, but skips none, even if the program deletes its input.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -52,8 +53,10 @@ pub struct Backup {
 pub struct Positions {
     /// The offsets of consumer groups.
     pub committed: CoordinatorEntry,
-    /// The start offsets of share groups in each partition.
-    pub share_starts: BTreeMap<GroupId, BTreeMap<String, Offset>>,
+    /// Each partition at that time, with its log start and its share groups.
+    pub partitions: BTreeMap<GroupId, PartitionEntry>,
+    /// When the oldest of these positions was read, in milliseconds since 1970.
+    pub time_ms: Option<i64>,
     /// Whether some are missing, because the backup began later.
     pub has_gaps: bool,
 }
@@ -71,8 +74,8 @@ struct Known {
     seen_ticks: Option<SeenTicks>,
     /// The last entry before the chosen time.
     past: Option<PartitionEntry>,
-    /// The first high watermark after the time of `--until`.
-    later_end: Option<Offset>,
+    /// The first high watermark after the time of `--until`, and the time of its file.
+    later_end: Option<(Offset, i64)>,
 }
 
 impl Known {
@@ -171,6 +174,10 @@ impl Backup {
             |file: &StateFile| precedes(file, point) && seen_ticks.iter().all(|seen| was_seen(file, seen));
         let earlier = files.iter().filter(|file| has_positions && is_earlier(file));
         backup.positions = backup.read_positions(&mut reader, earlier).await?;
+        // No job that was settled before the recovery point may run again.
+        if backup.positions.partitions.values().any(|entry| !entry.share_starts.is_empty()) {
+            backup.point_ms = backup.point_ms.min(backup.positions.time_ms.unwrap_or(i64::MAX));
+        }
         if is_past {
             backup.find_past(&mut reader, &files, file).await?;
         }
@@ -279,7 +286,7 @@ impl Backup {
         let later = files.iter().rev().filter(|file| !is_earlier(file) && file.stamp.time_ms > until_ms);
         let mut wanted: BTreeSet<GroupId> = self.known.keys().copied().collect();
         let mut first_ends = BTreeMap::new();
-        let visit = |_, content| {
+        let visit = |file: StateFile, content| {
             match content {
                 Content::Broker(state) if state.read_ms > Some(until_ms) => {
                     // A leader that was deposed before that time has not seen all records. A later file shows that it was not.
@@ -287,7 +294,8 @@ impl Backup {
                         if !wanted.contains(&group) {
                             continue;
                         }
-                        let end = *first_ends.entry((group, entry.epoch)).or_insert(entry.high_watermark);
+                        let end = entry.high_watermark.map(|end| (end, file.stamp.time_ms));
+                        let end = *first_ends.entry((group, entry.epoch)).or_insert(end);
                         if entry.complete_ms > Some(until_ms) {
                             wanted.remove(&group);
                             self.known.entry(group).or_default().later_end = end;
@@ -349,11 +357,10 @@ impl Backup {
         }
     }
 
-    /// The newest positions in the timeline. They can be ahead of the records, so no restore may use them.
+    /// The newest positions in the timeline. They can be ahead of the records, so no restore may apply them.
     ///
     /// # Errors
     /// As [`open`](Self::open).
-    #[cfg(any(test, feature = "testing"))]
     pub async fn newest_positions(&self, timeline: &Timeline) -> Result<Positions, ReadError> {
         self.read_positions(&mut Reader::new(&self.folder), timeline.files.iter()).await
     }
@@ -370,13 +377,17 @@ impl Backup {
             return Ok(positions);
         }
 
-        let visit = |_, content| {
+        let visit = |file: StateFile, content| {
             match content {
-                Content::Broker(BrokerState { partitions, coordinators, .. }) => {
-                    let partitions = partitions.into_iter().filter(|(group, _)| wanted.remove(group));
+                Content::Broker(BrokerState { partitions, coordinators, read_ms, .. }) => {
+                    if partitions.keys().chain(coordinators.keys()).any(|group| wanted.contains(group)) {
+                        let read_ms = read_ms.unwrap_or(file.stamp.time_ms);
+                        positions.time_ms = Some(positions.time_ms.map_or(read_ms, |ms| ms.min(read_ms)));
+                    }
+
                     positions
-                        .share_starts
-                        .extend(partitions.map(|(group, entry)| (group, entry.share_starts)));
+                        .partitions
+                        .extend(partitions.into_iter().filter(|(group, _)| wanted.remove(group)));
                     let coordinators = coordinators.into_iter().filter(|(group, _)| wanted.remove(group));
                     positions.committed.extend(coordinators.flat_map(|(_, groups)| groups));
                 }
@@ -409,12 +420,14 @@ impl Backup {
         let empty = || PartitionEntry { version: Some(0), ..PartitionEntry::default() };
         let past = self.past_ms.map(|_| known.past.clone().unwrap_or_else(empty));
         let earliest = past.as_ref().map_or(Offset::ZERO, |past| past.high_watermark.unwrap_or(past.end));
-        let latest = known.later_end.map(|end| end.max(earliest));
+        let latest = known.later_end.map(|(end, _)| end.max(earliest));
+        let latest_ms = known.later_end.map(|(_, time_ms)| time_ms);
 
         Extent {
             entry,
             past,
-            until: self.until_ms.map(|time_ms| Until { time_ms, earliest, latest }),
+            resumed: Some(self.positions.partitions.get(&group).cloned().unwrap_or_default()),
+            until: self.until_ms.map(|time_ms| Until { time_ms, earliest, latest, latest_ms }),
             is_compacted: topic
                 .configs
                 .get("cleanup.policy")

@@ -11,6 +11,8 @@ pub struct Extent {
     pub entry: PartitionEntry,
     /// Its state at the chosen time, if a time was chosen.
     pub past: Option<PartitionEntry>,
+    /// Its state at the moment from which the groups resume.
+    pub resumed: Option<PartitionEntry>,
     /// Where the wanted records end, if later records are unwanted.
     pub until: Option<Until>,
     /// Whether its topic is compacted.
@@ -27,6 +29,8 @@ pub struct Until {
     pub earliest: Offset,
     /// The records from this offset on were acknowledged after that time.
     pub latest: Option<Offset>,
+    /// The records before `latest` were acknowledged before this time.
+    pub latest_ms: Option<i64>,
 }
 
 impl Until {
@@ -39,7 +43,7 @@ impl Until {
 impl Extent {
     /// The first offset to restore, as far as the state files tell.
     pub fn start(&self) -> Offset {
-        self.past.as_ref().unwrap_or(&self.entry).start
+        self.past.as_ref().or(self.resumed.as_ref()).unwrap_or(&self.entry).start
     }
 
     /// The offset that the objects must reach.

@@ -6,6 +6,7 @@
 
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
+use std::ops::Range;
 
 use broker_core::partition::{ObjectId, ObjectName, TimelineId};
 use broker_core::record::Offset;
@@ -91,6 +92,22 @@ impl Listing {
         self.current.newest().map(|name| (name, false)).or_else(oldest_later)
     }
 
+    /// An object with the last offset that was asked for, even if a newer object has replaced its undeleted part.
+    pub(super) fn replaced(&self) -> Option<ObjectName> {
+        self.current.begun.iter().max().copied()
+    }
+
+    /// The offset after the last of these offsets that no object contains. Call this before `choose`.
+    pub(super) fn missing_end(&self, offsets: Range<Offset>) -> Option<Offset> {
+        let mut end = offsets.end;
+        for name in &self.current.ahead {
+            if name.to >= end {
+                end = end.min(name.from);
+            }
+        }
+        (end > offsets.start).then_some(end)
+    }
+
     /// Where the next object begins, after the last offset that was asked for.
     pub(super) fn next_start(&self) -> Option<Offset> {
         [&self.current, &self.later].into_iter().filter_map(|it| Some(it.ahead.last()?.from)).min()
@@ -100,7 +117,7 @@ impl Listing {
 /// The last object in each ancestor that belongs to this history.
 fn inherited(extent: &Extent) -> BTreeMap<TimelineId, ObjectId> {
     let mut all = extent.entry.inherited.clone();
-    for (timeline, id) in extent.past.iter().flat_map(|past| &past.inherited) {
+    for (timeline, id) in extent.past.iter().chain(&extent.resumed).flat_map(|past| &past.inherited) {
         let last = all.entry(*timeline).or_insert(*id);
         *last = (*id).max(*last);
     }

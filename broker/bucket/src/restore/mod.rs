@@ -5,15 +5,17 @@
 
 mod backup;
 mod catalogs;
+mod coverage;
 mod extent;
 mod listing;
 mod reader;
 mod replay;
 mod retrying;
+mod rollback;
 
 pub use backup::{Backup, Positions};
 pub use catalogs::Choice;
+pub use coverage::{Chosen, Coverage};
 pub use extent::{Extent, Until};
-pub(crate) use reader::{Content, Reader};
-pub use replay::{Gap, Replay, ReplayError};
+pub use replay::{Findings, Gap, Replay, ReplayError, record_batches};
 pub use retrying::Retrying;

@@ -4,11 +4,11 @@ use std::collections::{BTreeSet, VecDeque};
 use std::fmt;
 
 use broker_core::link::{CopyStep, LinkState};
-use broker_core::record::{Chunk, Offset, Visibility};
+use broker_core::record::{Batch, Batches, Chunk, Offset, Visibility, contents};
 use bytes::Bytes;
 use raft_core::GroupId;
 
-use super::extent::Extent;
+use super::extent::{Extent, Until};
 use super::listing::Listing;
 use crate::folder::ClusterFolder;
 use crate::object::{Index, ReadError};
@@ -86,6 +86,17 @@ impl fmt::Display for Gap {
     }
 }
 
+/// What a replay has learnt, apart from gaps.
+#[derive(Clone, Copy, Debug, Default)]
+pub struct Findings {
+    /// The newest log start, unless a time was chosen. Earlier records are restored as far as the bucket has them.
+    pub deleted_end: Offset,
+    /// The offset after the last of those deleted records that is not restored.
+    pub lost_end: Option<Offset>,
+    /// Whether the timestamps leave open which records were written before the time of `--until`.
+    pub is_end_uncertain: bool,
+}
+
 /// What follows the end of the copy.
 enum Next {
     Records(Chunk, u64),
@@ -113,6 +124,7 @@ pub struct Replay {
     loaded: VecDeque<(Bytes, Offset)>,
     /// `None` unless the replay continues past gaps.
     gaps: Option<BTreeSet<Gap>>,
+    findings: Findings,
 }
 
 impl Replay {
@@ -131,6 +143,7 @@ impl Replay {
             index: None,
             loaded: VecDeque::new(),
             gaps: None,
+            findings: Findings::default(),
         }
     }
 
@@ -145,11 +158,60 @@ impl Replay {
         self.gaps.iter().flatten()
     }
 
+    /// What it has learnt so far.
+    pub fn findings(&self) -> Findings {
+        self.findings
+    }
+
+    /// Another replay of the partition, which only serves to inspect the records from an offset on.
+    #[must_use]
+    pub fn tail(&self, from: Offset) -> Self {
+        let replay = Self::new(self.folder.clone(), self.group, self.extent.clone(), LinkState::default());
+        Self { start: replay.start.max(from), ..replay.allowing_gaps(true) }
+    }
+
     /// The next step and its encoding. `None` at the end. There is at least one.
     ///
     /// # Errors
     /// It skips no offset, unless it allows gaps. A new replay can continue from the last step that was applied.
     pub async fn next(&mut self) -> Result<Option<(CopyStep, Bytes)>, ReplayError> {
+        if let Some(until) = self.extent.until.filter(|_| !self.has_begun) {
+            self.extent.until = Some(self.narrow(until).await?);
+        }
+        self.step().await
+    }
+
+    /// Moves the earliest end behind the last record that is not late. The records before that record were written
+    /// before it, whatever their timestamps say: the timestamp of a scheduled job is its due time.
+    async fn narrow(&mut self, mut until: Until) -> Result<Until, ReplayError> {
+        let mut tail = self.tail(until.earliest);
+        tail.extent.until = Some(Until { time_ms: i64::MAX, ..until });
+        let mut first_late_ms = None;
+
+        loop {
+            let step = match tail.step().await {
+                Ok(Some((_, step))) => step,
+                Ok(None) | Err(ReplayError::Overtaken) => break,
+                Err(error) => return Err(error),
+            };
+            for batch in record_batches(&step) {
+                for record in contents(&batch, u64::MAX).map_err(|why| tail.damaged(why.to_string()))? {
+                    let record = record.map_err(|why| tail.damaged(why.to_string()))?;
+                    if record.timestamp_ms > until.time_ms {
+                        first_late_ms.get_or_insert(record.timestamp_ms);
+                    } else {
+                        until.earliest = record.offset.plus(1);
+                        self.findings.is_end_uncertain |= first_late_ms.take().is_some();
+                    }
+                }
+            }
+        }
+
+        self.findings.is_end_uncertain |= until.latest_ms.is_some() && first_late_ms > until.latest_ms;
+        Ok(until)
+    }
+
+    async fn step(&mut self) -> Result<Option<(CopyStep, Bytes)>, ReplayError> {
         match self.advance(false).await {
             Err(ReplayError::Read(error @ ReadError::Store { .. })) if !error.is_absent() => {
                 Err(error.into())
@@ -211,16 +273,32 @@ impl Replay {
     /// For the latest state, the newest object may know a later log start than the state file.
     async fn list(&mut self, is_last: bool) -> Result<(), ReadError> {
         let listing = Listing::read(&self.folder, self.group, &self.extent).await?;
+        let mut deleted_end = self.findings.deleted_end.max(self.extent.entry.start);
         if let Some(newest) = listing.newest.filter(|_| self.extent.past.is_none()) {
             match self.folder.index(self.group, newest).await {
                 Ok(index) => {
-                    self.start = self.start.max(index.log_start);
+                    deleted_end = deleted_end.max(index.log_start);
                     self.cleaned_end = index.cleaned_end;
                 }
                 // The replay reports the object when it needs its records.
                 Err(error) if is_last && is_loss(&error) => {}
                 Err(error) => return Err(error),
             }
+        }
+
+        if self.extent.past.is_none() {
+            let deleted = self.extent.start()..deleted_end;
+            // Old objects may contain values whose tombstones the cleaner has removed.
+            let is_final = self.extent.resumed.is_none() || self.cleaned_end > deleted.start;
+            let lost_end = if is_final && !deleted.is_empty() {
+                Some(deleted_end)
+            } else {
+                listing.missing_end(deleted)
+            };
+            if is_final || self.extent.is_compacted {
+                self.start = self.start.max(lost_end.unwrap_or_default());
+            }
+            self.findings = Findings { deleted_end, lost_end, ..self.findings };
         }
         self.listing = Some(listing);
         Ok(())
@@ -253,7 +331,14 @@ impl Replay {
             Some(index) => index,
             None => {
                 let listing = self.listing.get_or_insert_default();
-                let Some((name, is_later)) = listing.choose(at) else {
+                let deleted_end = self.findings.deleted_end;
+                let chosen = listing.choose(at);
+                let replaced = listing.replaced().filter(|_| at < deleted_end).map(|name| (name, false));
+                let Some((name, is_later)) = chosen.or(replaced) else {
+                    if at < deleted_end {
+                        let to = listing.next_start().map_or(deleted_end, |next| next.min(deleted_end));
+                        return Ok(Some(Next::Skip(to)));
+                    }
                     let to = listing.next_start().unwrap_or(self.extent.end());
                     return self.pass_missing(to, is_last).map(Some);
                 };
@@ -379,6 +464,12 @@ impl Replay {
         let key = self.index.as_ref().map(|index| self.folder.object(self.group, index.name));
         ReadError::Damaged { key: key.unwrap_or_default(), why }
     }
+}
+
+/// The batches of an encoded step, without the markers.
+pub fn record_batches(step: &Bytes) -> impl Iterator<Item = Batch> {
+    let chunk = CopyStep::decode(step).map(|(_, chunk)| step.slice_ref(chunk)).unwrap_or_default();
+    Batches::new(chunk).flatten().filter(|batch| !batch.header().is_control())
 }
 
 /// Whether the records are lost, as opposed to a store that fails.

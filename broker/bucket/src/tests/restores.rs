@@ -16,6 +16,22 @@ fn it_takes_later_objects_and_no_record_below_the_log_start() {
 }
 
 #[test]
+fn records_that_were_deleted_after_the_positions_come_back_as_far_as_they_were_uploaded() {
+    let mut leader = Leader::new();
+    leader.upload("a=1 a=2 a=3");
+    leader.command(Command::StartAt(Offset::new(1)));
+    let resumed = Some(leader.entry());
+    leader.write("a=4 a=5");
+    leader.command(Command::StartAt(Offset::new(4)));
+    leader.upload("a=6");
+
+    let extent = Extent { resumed, ..leader.entry().into() };
+    let mut replay = Replay::new(leader.folder.clone(), GROUP, extent, LinkState::default());
+    assert_eq!(Restoring::default().take(&mut replay, 100).unwrap(), "1:a=2 2:a=3 4:a=5 5:a=6");
+    assert_eq!(replay.findings().lost_end, Some(Offset::new(4)));
+}
+
+#[test]
 fn a_missing_or_damaged_object_is_named_and_never_skipped() {
     let mut leader = Leader::new();
     ["a=1", "a=2 a=3", "a=4"].into_iter().for_each(|it| leader.upload(it));

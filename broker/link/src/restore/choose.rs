@@ -3,7 +3,7 @@
 use std::fmt::Write;
 use std::sync::Arc;
 
-use broker_bucket::restore::Backup;
+use broker_bucket::restore::{Backup, Chosen};
 use broker_bucket::state::Timeline;
 use broker_bucket::store::{Store, StoreError};
 use broker_bucket::{ReadError, inventory};
@@ -21,15 +21,6 @@ pub struct Selection {
     pub timeline: Option<TimelineId>,
     /// The time whose state is wanted, in milliseconds since 1970.
     pub past_ms: Option<i64>,
-}
-
-/// The timeline to read.
-#[derive(Debug)]
-pub struct Chosen {
-    /// That timeline.
-    pub timeline: Timeline,
-    /// The other timelines of its cluster that contain a backup.
-    pub others: Vec<Timeline>,
 }
 
 /// Why no backup was chosen. A list has one candidate on each line.
@@ -103,7 +94,13 @@ impl Selection {
 
         let place = timelines.iter().position(|timeline| timeline.id() == id);
         let place = place.ok_or_else(|| ChoiceError::NoSuchTimeline(list(timelines.iter())))?;
-        Ok(Chosen { timeline: timelines.remove(place), others: timelines })
+        let is_replaced = Timeline::candidates(&timelines, None).iter().all(|latest| latest.id() != id);
+        Ok(Chosen {
+            timeline: timelines.remove(place),
+            others: timelines,
+            is_replaced,
+            is_named: self.timeline.is_some(),
+        })
     }
 }
 

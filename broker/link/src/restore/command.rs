@@ -4,12 +4,13 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use broker_bucket::restore::Backup;
-use broker_bucket::state::{CatalogTopic, Configs};
+use broker_bucket::state::{CatalogTopic, Configs, CoordinatorEntry};
 use broker_client::{Client, Error};
 use broker_core::protocol::ConfigResource;
 use flotilla_ops::table::count;
 use manager_metadata::configs::table::{LINK_SOURCE, ORIGIN};
 
+use super::groups::Groups;
 use super::origin::Origin;
 use super::records::{self, Outcomes, Progress};
 use super::report::{Report, named};
@@ -27,6 +28,8 @@ const ROUNDS: usize = 3;
 pub struct Restore {
     /// What the bucket contains.
     pub backup: Backup,
+    /// The last offsets in the bucket. They only show which groups were still reading.
+    pub newest_offsets: CoordinatorEntry,
     /// A client of the target cluster.
     pub client: Client,
     /// What that cluster contains.
@@ -41,7 +44,7 @@ pub struct Restore {
     pub repeats_settings: bool,
     /// Whether to continue past gaps.
     pub allows_gaps: bool,
-    /// Another name for the only topic. It then gets no offsets of groups.
+    /// Another name for the only topic. It then gets no groups, except that of a queue.
     pub new_name: Option<String>,
     /// Topic configs that replace those in the backup.
     pub overrides: Configs,
@@ -84,12 +87,15 @@ impl Restore {
             topics::delete(&self.client, name).await?;
         }
         let copied = self.copy(wanted, &mut report).await?;
+        for warning in report.cautions.warnings() {
+            self.add_warning(&mut report, warning);
+        }
 
         let ranges = ranges_of(&copied);
         let mut failures = verify::differences(&self.client, &ranges).await?;
-        if self.new_name.is_none() && failures.is_empty() {
-            (report.groups, failures) =
-                settings::restore_positions(&self.client, &self.backup, &copied.copies, &ranges).await;
+        if failures.is_empty() {
+            let groups = Groups { restore: self, copies: &copied.copies, ranges: &ranges, has_settings };
+            failures = groups.restore(&mut report).await;
         }
         if has_settings {
             failures.extend(settings::restore_access(&self.client, &self.backup.catalog).await);
@@ -231,7 +237,7 @@ impl Restore {
         Ok(copied)
     }
 
-    fn add_warning(&self, report: &mut Report, warning: String) {
+    pub(super) fn add_warning(&self, report: &mut Report, warning: String) {
         (self.warn)(&warning);
         report.warnings.push(warning);
     }
@@ -302,5 +308,6 @@ pub async fn check(backup: &Backup, is_whole: bool, allows_gaps: bool, progress:
             report.add_complete(&topic.name, &outcomes);
         }
     }
+    report.warnings.extend(report.cautions.warnings());
     report
 }

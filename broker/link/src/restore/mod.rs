@@ -4,8 +4,10 @@
 //! checks the result (`verify`), and promotes the topics. Each topic records its `origin`. The command itself keeps no state, so it
 //! can be repeated after an interruption.
 
+mod cautions;
 mod choose;
 mod command;
+mod groups;
 mod origin;
 mod records;
 mod report;
@@ -14,7 +16,8 @@ mod target;
 mod topics;
 mod verify;
 
-pub use choose::{ChoiceError, Chosen, Selection};
+pub use cautions::Cautions;
+pub use choose::{ChoiceError, Selection};
 pub use command::{Restore, check};
 pub use records::Progress;
 pub use report::{Report, RestoredPartition};

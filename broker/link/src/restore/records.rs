@@ -7,7 +7,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use broker_bucket::ReadError;
-use broker_bucket::restore::{Backup, Extent, Gap, Replay, ReplayError};
+use broker_bucket::restore::{Backup, Extent, Findings, Gap, Replay, ReplayError, record_batches};
 use broker_bucket::state::CatalogTopic;
 use broker_client::Client;
 use broker_client::retry::{Retriable, Retry};
@@ -68,6 +68,10 @@ impl Failure {
 pub(super) struct Copied {
     pub(super) offsets: Range<i64>,
     pub(super) gaps: BTreeSet<Gap>,
+    pub(super) findings: Findings,
+    pub(super) has_transactions: bool,
+    /// Whether a transaction may have ended after the moment from which the groups resume.
+    pub(super) has_recent_transactions: bool,
 }
 
 /// The partitions of one topic.
@@ -83,6 +87,8 @@ struct Job<'a> {
     /// The copy, as far as it is known and counted.
     copy: LinkState,
     gaps: BTreeSet<Gap>,
+    /// The offset after the last record of a transaction that was read.
+    transactions_end: Option<Offset>,
     /// The first failure since the copy has last grown.
     failed_at: Option<Instant>,
 }
@@ -105,6 +111,7 @@ impl<'a> Job<'a> {
             progress,
             copy: LinkState::default(),
             gaps: BTreeSet::new(),
+            transactions_end: None,
             failed_at: None,
         }
     }
@@ -134,6 +141,29 @@ impl<'a> Job<'a> {
         self.copy = copy;
     }
 
+    fn note_transactions(&mut self, step: &bytes::Bytes) {
+        let batches = record_batches(step).filter(|batch| batch.header().is_transactional());
+        self.transactions_end = self.transactions_end.max(batches.map(|batch| batch.end_offset()).max());
+    }
+
+    /// Only ended transactions are uploaded, so those before this offset had ended when the positions were read.
+    fn settled_end(&self) -> Offset {
+        self.extent.resumed.as_ref().map_or(Offset::ZERO, |entry| entry.end)
+    }
+
+    /// Looks for recent transactions among the records that an interrupted run has copied.
+    async fn inspect_copied(&mut self) -> Result<(), ReplayError> {
+        let mut at = self.settled_end();
+        let mut tail = self.replay().tail(at);
+        while at < self.copy.end
+            && let Some((step, bytes)) = tail.next().await?
+        {
+            self.note_transactions(&bytes);
+            at = step.to;
+        }
+        Ok(())
+    }
+
     /// Copies into a partition, or without one only checks.
     async fn run(mut self, target: Option<(&Client, &Partition)>) -> Result<Copied, Failure> {
         loop {
@@ -146,9 +176,12 @@ impl<'a> Job<'a> {
             match attempt {
                 Err(failure) if failure.may_pass() && failing_for < STALL_TIMEOUT => sleep(PAUSE).await,
                 Err(failure) => return Err(failure),
-                Ok(()) => {
+                Ok(findings) => {
                     return Ok(Copied {
                         offsets: self.copy.start.as_i64()..self.copy.end.as_i64(),
+                        findings,
+                        has_transactions: self.transactions_end.is_some(),
+                        has_recent_transactions: self.transactions_end > Some(self.settled_end()),
                         gaps: self.gaps,
                     });
                 }
@@ -156,14 +189,16 @@ impl<'a> Job<'a> {
         }
     }
 
-    async fn copy(&mut self, client: &Client, partition: &Partition) -> Result<(), Failure> {
+    async fn copy(&mut self, client: &Client, partition: &Partition) -> Result<Findings, Failure> {
         client.metadata(Some(&[&partition.topic.name])).await?;
         let state = client.link_states(&[partition.key()]).await.complete()?.into_values().flatten().next();
         self.note(state.unwrap_or_default(), 0);
+        self.inspect_copied().await?;
 
         let mut replay = self.replay();
         let mut next = Self::next(&mut replay, &mut self.gaps).await;
         while let Some((step, bytes)) = next? {
+            self.note_transactions(&bytes);
             let size = bytes.len();
             let sent = requests::produce(client, vec![(partition, bytes)]);
             let answers;
@@ -171,18 +206,19 @@ impl<'a> Job<'a> {
             answers.into_iter().collect::<Result<(), _>>()?;
             self.note(self.copy.after(&step), size);
         }
-        Ok(())
+        Ok(replay.findings())
     }
 
-    async fn check(&mut self) -> Result<(), Failure> {
+    async fn check(&mut self) -> Result<Findings, Failure> {
         let mut replay = self.replay();
         while let Some((step, bytes)) = Self::next(&mut replay, &mut self.gaps).await? {
+            self.note_transactions(&bytes);
             let size = bytes.len();
             let checked = tokio::task::spawn_blocking(move || CheckedCopy::parse(bytes)).await;
             checked.expect("a check does not panic").map_err(|why| Failure::Invalid(step.from, why))?;
             self.note(self.copy.after(&step), size);
         }
-        Ok(())
+        Ok(replay.findings())
     }
 }
 

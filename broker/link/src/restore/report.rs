@@ -7,6 +7,7 @@ use broker_bucket::state::CatalogTopic;
 use flotilla_ops::table::count;
 use manager_metadata::configs::table::MIN_INSYNC_REPLICAS;
 
+use super::cautions::Cautions;
 use super::records::Outcomes;
 
 /// How many names a line lists.
@@ -31,6 +32,10 @@ pub struct Report {
     pub left_behind: Vec<String>,
     /// What the user should know.
     pub warnings: Vec<String>,
+    /// The topics that some of the warnings name.
+    pub cautions: Cautions,
+    /// How many settled jobs may run again.
+    pub repeated_jobs: u64,
     /// Why the command has not succeeded. A gap is among them unless gaps are allowed.
     pub failures: Vec<String>,
     /// Whether the command has refused before it changed anything.
@@ -77,6 +82,8 @@ impl Report {
         outcomes: &Outcomes,
         allows_gaps: bool,
     ) -> bool {
+        self.cautions.add_topic(name, backup, topic, outcomes);
+
         let failures = self.failures.len();
         if backup.point_of(topic).is_none() {
             self.add_gap(

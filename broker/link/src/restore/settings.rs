@@ -1,27 +1,13 @@
-//! Restores what is not a record: configs, ACLs, quotas and the positions of groups. Each function returns what has failed.
+//! Restores the cluster configs, ACLs and quotas. Each function returns what has failed.
 
-use std::collections::BTreeMap;
-use std::ops::Range;
-use std::time::Duration;
-
-use broker_bucket::restore::Backup;
 use broker_bucket::state::{Catalog, Configs, Quota};
-use broker_client::groups::Position;
-use broker_client::{Client, Error, TopicPartition};
+use broker_client::{Client, Error};
 use broker_core::protocol::ConfigResource;
-use broker_core::service::group::GroupType;
 use manager_metadata::configs::cluster::bucket::RESTORED_FROM;
 use manager_metadata::configs::cluster::switches::DELETE_TOPIC_ENABLE;
-use tokio::time::{Instant, sleep};
 
 use super::target::{RETRY, Target};
-use super::topics::Copies;
 use crate::acls;
-use crate::groups::{Ends, has_moved};
-
-/// How long new positions may take to show, and how often they are read.
-const READ_BACK: Duration = Duration::from_secs(10);
-const POLL: Duration = Duration::from_millis(50);
 
 /// They come before the topics, because they have the limits of the cluster.
 pub(super) async fn restore_configs(client: &Client, catalog: &Catalog) -> Vec<String> {
@@ -41,7 +27,7 @@ pub(super) async fn note_source(client: &Client, target: &Target, source: &str) 
         .await
 }
 
-async fn set(
+pub(super) async fn set(
     client: &Client,
     (resource, name): (ConfigResource, &str),
     configs: &Configs,
@@ -58,10 +44,6 @@ pub(super) async fn restore_access(client: &Client, catalog: &Catalog) -> Vec<St
         let failure = set(client, (ConfigResource::Broker, ""), &configs).await.err();
         failures.extend(failure.map(|error| format!("cannot set {name}: {error}")));
     }
-    for (group, configs) in &catalog.group_configs {
-        let failure = set(client, (ConfigResource::Group, group), configs).await.err();
-        failures.extend(failure.map(|error| format!("cannot set the configs of group '{group}': {error}")));
-    }
     for quota in &catalog.quotas {
         let failure = RETRY.run_idempotent(|| set_quota(client, quota)).await.err();
         failures.extend(failure.map(|error| format!("cannot set a quota: {error}")));
@@ -76,90 +58,4 @@ pub(super) async fn restore_access(client: &Client, catalog: &Catalog) -> Vec<St
 
 async fn set_quota(client: &Client, Quota { entity, key, value }: &Quota) -> Result<(), Error> {
     client.alter_client_quotas(entity, &[(key, Some(*value as f64))], false).await
-}
-
-/// Sets the positions in these topics, within the offsets that their partitions have. Also returns the number of groups.
-pub(super) async fn restore_positions(
-    client: &Client,
-    backup: &Backup,
-    copies: &Copies<'_>,
-    bounds: &BTreeMap<TopicPartition, Range<i64>>,
-) -> (usize, Vec<String>) {
-    let names: BTreeMap<_, _> = copies.iter().map(|(name, copy)| (copy.topic.id, name)).collect();
-    let mut outcomes = Vec::new();
-    for (group, committed) in &backup.positions.committed {
-        let offsets = committed.iter().filter_map(|it| {
-            let partition = ((*names.get(&it.topic)?).clone(), i32::try_from(it.partition).ok()?);
-            let offset = it.offset.as_i64().min(bounds.get(&partition)?.end);
-            Some((partition, Position { metadata: it.metadata.clone(), ..Position::at(offset) }))
-        });
-        let offsets: BTreeMap<_, _> = offsets.collect();
-        if !offsets.is_empty() {
-            let positions =
-                offsets.iter().map(|(partition, position)| (partition.clone(), position.offset)).collect();
-            let commit = async || {
-                client.alter_consumer_group_offsets(group, &offsets).await?;
-                has_positions(client, group, GroupType::Consumer, &positions).await
-            };
-            outcomes.push((group, RETRY.run_idempotent(commit).await));
-        }
-    }
-    let mut shares: BTreeMap<&String, Ends> = BTreeMap::new();
-    for (name, copy) in copies {
-        for (partition, group) in (0..).map(|number| (name.clone(), number)).zip(&copy.topic.partitions) {
-            let Some((starts, bounds)) = backup.positions.share_starts.get(group).zip(bounds.get(&partition))
-            else {
-                continue;
-            };
-            for (group, start) in starts {
-                shares
-                    .entry(group)
-                    .or_default()
-                    .insert(partition.clone(), start.as_i64().clamp(bounds.start, bounds.end));
-            }
-        }
-    }
-    for (group, starts) in shares {
-        let set = async || {
-            client.set_offsets(group, GroupType::Share, &starts).await?;
-            has_positions(client, group, GroupType::Share, &starts).await
-        };
-        outcomes.push((group, RETRY.run_idempotent(set).await));
-    }
-    let failures = outcomes.iter().filter_map(|(group, outcome)| {
-        let why = match outcome {
-            Ok(true) => return None,
-            Ok(false) => {
-                "the offsets differ when they are read back. Stop the clients that commit offsets for the \
-                group"
-                    .to_owned()
-            }
-            Err(error) if has_moved(error) => {
-                "the group has active members in this cluster. Stop them".to_owned()
-            }
-            Err(error) => error.to_string(),
-        };
-        Some(format!("cannot set the offsets of group '{group}': {why}"))
-    });
-    (outcomes.len(), failures.collect())
-}
-
-/// Reads the positions of a group back. The leader of a partition learns of a share group's new start offset with a delay.
-async fn has_positions(
-    client: &Client,
-    group: &str,
-    group_type: GroupType,
-    wanted: &Ends,
-) -> Result<bool, Error> {
-    let deadline = Instant::now() + READ_BACK;
-    loop {
-        let found = client.group_offsets(group, group_type).await?.positions();
-        let is_equal = wanted
-            .iter()
-            .all(|(partition, offset)| *offset < 0 || found.get(partition) == Some(&Some(*offset)));
-        if is_equal || Instant::now() >= deadline {
-            return Ok(is_equal);
-        }
-        sleep(POLL).await;
-    }
 }

@@ -19,7 +19,8 @@ pub(super) const RETRY: RetryPolicy = RetryPolicy::within(Duration::from_secs(30
 
 /// The target cluster before a restore.
 pub struct Target {
-    pub(super) cluster: String,
+    /// Its id.
+    pub cluster: String,
     pub(super) topics: BTreeMap<String, Topic>,
     /// The clusters whose ACLs, quotas and configs a restore has applied.
     pub(super) restored_from: BTreeSet<String>,

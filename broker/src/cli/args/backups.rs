@@ -37,10 +37,11 @@ pub struct RestoreArgs {
     /// The timeline to read, if the cluster was rolled back or cloned. Default: the timeline that has replaced all others.
     #[arg(long, value_name = "ID")]
     pub timeline: Option<TimelineId>,
-    /// Restore only this topic, even if it was deleted, together with the group offsets for the topic.
+    /// Restore only this topic, even if it was deleted, together with the offsets and configs of its groups.
     #[arg(long, value_name = "NAME")]
     pub topic: Option<String>,
-    /// Restore the topic given by --topic under this name. Group offsets are then not restored.
+    /// Restore the topic given by --topic under this name. A queue keeps its settings and its settled jobs. Other
+    /// groups are not restored.
     #[arg(long = "as", value_name = "NAME", requires = "topic")]
     pub new_name: Option<String>,
     /// Restore the topics, configs and group offsets as they were at this time, such as 2026-03-01T14:30 (UTC) or 1h for an
@@ -48,7 +49,8 @@ pub struct RestoreArgs {
     /// were written later are restored too.
     #[arg(long = "at", value_name = "TIME", value_parser = time::parse, allow_hyphen_values = true)]
     pub at_ms: Option<i64>,
-    /// Like --at, but leave out the records that were written after this time.
+    /// Like --at, but leave out the records that were written after this time. Both flags wait until the recovery
+    /// point has passed the time, and fail if it does not.
     #[arg(long = "until", value_name = "TIME", value_parser = time::parse, allow_hyphen_values = true)]
     pub until_ms: Option<i64>,
     /// A config for every restored topic, such as retention.ms=-1. May be repeated.

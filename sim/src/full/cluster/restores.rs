@@ -87,6 +87,10 @@ impl Cluster {
                 return Ok(());
             }
         }
+
+        // The copy has a hole where records were deleted before their upload.
+        copy.state.start = copy.state.start.max(replay.findings().deleted_end.min(copy.state.end));
+        copy.records = copy.records.split_off(&copy.state.start);
         self.check_restored(group, timeline, &backup, &copy)
     }
 
