@@ -89,9 +89,9 @@ fn until_cuts_inside_a_batch_and_believes_timestamps_only_between_two_state_file
     leader.back_up("");
 
     let then = leader.now + 5;
-    write(&mut leader, &[then - 1, then, then + 1, then - 1]);
+    write(&mut leader, &[then - 1, from_the_future, then, then + 1]);
     leader.back_up("");
-    assert_eq!(leader.restore(&until(then)).unwrap(), "0:k 1:k 2:k");
+    assert_eq!(leader.restore(&until(then)).unwrap(), "0:k 1:k 2:k 3:k");
 
     let later = leader.now;
     leader.back_up("");
