@@ -72,21 +72,6 @@ impl ClusterFolder {
         self.store.put(&self.marker(id), vec!["Flotilla writes only where this file is.\n".into()]).await
     }
 
-    /// The key of the file that remains of this timeline after a prune. It is beside the marker, so that the folder of the
-    /// timeline can disappear.
-    fn pruned_key(&self) -> String {
-        format!("{}/pruned-{}", self.cluster, self.timeline)
-    }
-
-    pub(crate) async fn mark_pruned(&self) -> Result<(), StoreError> {
-        let text = "This timeline was pruned. A cluster that returns to it begins a new timeline.\n";
-        self.store.put(&self.pruned_key(), vec![text.into()]).await
-    }
-
-    pub(crate) async fn is_pruned(&self) -> Result<bool, StoreError> {
-        self.has(&self.pruned_key()).await
-    }
-
     /// Whether a file that is not empty exists.
     pub(crate) async fn has(&self, key: &str) -> Result<bool, StoreError> {
         match self.store.get(key, 0..1).await {

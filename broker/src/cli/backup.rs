@@ -3,7 +3,7 @@
 use std::io::{IsTerminal, Write, stdin, stdout};
 
 use broker_bucket::ClusterFolder;
-use broker_bucket::inventory::{self, Prune, PruneError, Sizes};
+use broker_bucket::inventory::{self, OnlyCopy, Prune, PruneError, Sizes};
 use broker_bucket::restore::{Backup, Choice};
 use broker_bucket::state::Timeline;
 use broker_core::partition::TimelineId;
@@ -44,7 +44,7 @@ struct ListedTimeline {
 struct ListedTopic {
     name: String,
     partitions: usize,
-    /// Without the objects in other timelines.
+    /// Including the objects that it shares with other timelines.
     bytes: u64,
     recovery_point_ms: Option<i64>,
 }
@@ -81,11 +81,13 @@ async fn list(location: &BackupLocation, cluster: Option<&str>, json: bool) -> R
     for folder in clusters(location, cluster).await? {
         let all = folder.read_timelines().await.map_err(|why| unreadable(location, why))?;
         let candidates = Timeline::candidates(&all, None);
+        let sizes = Sizes::of(&all).await.map_err(|why| unreadable(location, why))?;
 
         let mut timelines = Vec::new();
-        for timeline in &all {
+        for (timeline, sizes) in all.iter().zip(&sizes) {
             let is_default = matches!(candidates[..], [only] if only.id() == timeline.id());
-            timelines.push(describe(timeline, is_default).await.map_err(|why| unreadable(location, why))?);
+            timelines
+                .push(describe(timeline, sizes, is_default).await.map_err(|why| unreadable(location, why))?);
         }
         timelines.retain(|timeline| timeline.bytes > 0);
         timelines.sort_by_key(|timeline| timeline.last_written_ms);
@@ -109,9 +111,9 @@ async fn list(location: &BackupLocation, cluster: Option<&str>, json: bool) -> R
 
 async fn describe(
     timeline: &Timeline,
+    sizes: &Sizes,
     is_default: bool,
 ) -> Result<ListedTimeline, Box<dyn std::error::Error>> {
-    let sizes = Sizes::of(&timeline.folder).await?;
     let backup = Backup::open(timeline, &Choice { now_ms: Some(now_ms()), ..Choice::default() }).await?;
 
     let mut topics = Vec::new();
@@ -186,7 +188,11 @@ impl Pruning {
         };
         let size = format!("{} in {}", units::show_size(prune.bytes), count(prune.files(), "file"));
 
-        if !self.dry_run && prune.files() > 0 {
+        let only_copies: Vec<_> = prune.only_copies().collect();
+        warn_of(&only_copies);
+
+        // Even a prune without files hands the spared objects over.
+        if !self.dry_run && (prune.files() > 0 || prune.spared_bytes > 0 && !prune.is_repeated) {
             self.confirm(&format!("{what} ({size})"))?;
             note!(
                 "Watching the bucket for {} s, to check that no broker still writes to this backup.",
@@ -202,6 +208,7 @@ impl Pruning {
             let shown = json!({
                 "cluster": self.folder.cluster, "timeline": self.timeline.map(|id| id.to_string()), "dry-run": self.dry_run,
                 "files": prune.files(), "bytes": prune.bytes, "spared-bytes": prune.spared_bytes,
+                "only-copies": only_copies,
             });
             return Ok(writeln!(out, "{shown}")?);
         }
@@ -209,7 +216,8 @@ impl Pruning {
         if prune.spared_bytes > 0 {
             writeln!(
                 out,
-                "Kept {} of objects, because another timeline still needs them.",
+                "Kept {} of objects, because another timeline still needs them. Once only one timeline uses these \
+                 objects, its retention and erasure apply to them.",
                 units::show_size(prune.spared_bytes)
             )?;
         }
@@ -228,6 +236,36 @@ impl Pruning {
 
         note!("If a stopped cluster or a cold copy still uses this backup, it will lose its tiered records.");
         if confirmed(what)? { Ok(()) } else { Err(Failure::new("nothing was deleted")) }
+    }
+}
+
+fn warn_of(only_copies: &[OnlyCopy<'_>]) {
+    const SHOWN: usize = 20;
+    let headings = [
+        (false, "Warning: this prune deletes the only copy of these records in the cluster's backup:"),
+        (
+            true,
+            "This prune erases the only copy of these records, which a later timeline has already deleted:",
+        ),
+    ];
+
+    for (is_deleted, heading) in headings {
+        let ranges: Vec<_> = only_copies.iter().filter(|it| it.is_deleted == is_deleted).collect();
+        if !ranges.is_empty() {
+            note!("{heading}");
+        }
+        for range in ranges.iter().take(SHOWN) {
+            note!(
+                "  {}/{}: offsets {} to {}",
+                range.topic,
+                range.partition,
+                range.start,
+                range.end.as_i64() - 1
+            );
+        }
+        if ranges.len() > SHOWN {
+            note!("  and {} more, which --json lists", ranges.len() - SHOWN);
+        }
     }
 }
 

@@ -9,6 +9,7 @@ use manager_metadata::alerts::{Alerts, Coverage};
 use raft_core::NodeId;
 use serde::{Deserialize, Serialize};
 
+use super::is_there;
 use super::view::ClusterView;
 
 /// What the bucket contains.
@@ -31,7 +32,7 @@ impl BackupStatus {
     /// `is_led` says that every partition has a leader.
     pub(super) fn of(view: &ClusterView, alerts: &BTreeMap<NodeId, Alerts>, is_led: bool) -> Option<Self> {
         view.metadata.bucket_id()?;
-        let live = view.metadata.brokers().filter(|broker| view.live.contains(&broker.id()));
+        let live = view.metadata.brokers().filter(|broker| is_there(view, broker.id()));
         let reports: Vec<Option<&Alerts>> = live.map(|broker| alerts.get(&broker.id())).collect();
 
         // The reports are from different moments. Around an election, a partition can be in none of them.

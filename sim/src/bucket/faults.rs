@@ -243,7 +243,8 @@ impl State {
             let object = Key::parse(key).and_then(Key::object);
             let named_ms = |history: &History| history.named_ms.get(&object?).copied();
             let is_named = living().any(|it| named_ms(it) == Some(self.now_ms - STEP_MS));
-            is_named || Key::parse(key).is_some_and(|it| it.timeline != id)
+            is_named
+                || Key::parse(key).is_some_and(|it| it.timeline != id && !self.pruned.contains(&it.timeline))
         };
         if let Some(key) = deleted.iter().find(is_needed) {
             self.violate(

@@ -85,14 +85,8 @@ impl State {
                 self.check_writer(bucket, by, key, parts);
             }
         }
-        match Key::parse(key) {
-            Some(Key { folder: "state", timeline, .. }) => {
-                self.histories[by.history].timelines.insert(timeline);
-            }
-            Some(Key { folder: "heads", name, .. }) if name.starts_with("probe") => {
-                self.machine(by).claimed = bucket
-            }
-            _ => {}
+        if let Some(Key { folder: "state", timeline, .. }) = Key::parse(key) {
+            self.histories[by.history].timelines.insert(timeline);
         }
 
         self.buckets[bucket].store.objects().insert(key.to_owned(), content);
@@ -102,8 +96,13 @@ impl State {
     pub(super) fn delete(&mut self, bucket: usize, by: BrokerId, key: &str) {
         self.events.push(format!("{by} DELETE {key} in bucket {bucket}"));
         if let Some(parts) = self.guarded(key).filter(|_| self.buckets[bucket].writers.contains_key(key)) {
-            self.check_timeline(by, key, parts);
-            self.check_writer(bucket, by, key, parts);
+            match parts.object().filter(|_| self.pruned.contains(&parts.timeline)) {
+                Some(object) => self.check_heir(bucket, by, key, object),
+                None => {
+                    self.check_timeline(by, key, parts);
+                    self.check_writer(bucket, by, key, parts);
+                }
+            }
             if let Some((group, name)) = parts.object() {
                 self.check_undo_window(by, key, group, name);
             }
@@ -114,6 +113,29 @@ impl State {
     fn guarded<'a>(&self, key: &'a str) -> Option<Key<'a>> {
         Key::parse(key)
             .filter(|it| matches!(it.folder, "state" | "partitions") && !self.blurred.contains(&it.timeline))
+    }
+
+    /// An object of a pruned timeline stays while another history needs it. Only a list reveals a copy that has started
+    /// after the prune, and only once that copy has written its own timeline.
+    fn check_heir(&mut self, bucket: usize, by: BrokerId, key: &str, object: (GroupId, ObjectName)) {
+        let is_known = |timeline: TimelineId| {
+            let description = format!("/{timeline}/timeline.json");
+            let mut files = self.buckets[bucket].writers.iter();
+            files.any(|(key, (_, ms))| key.ends_with(&description) && self.now_ms - ms > FRESH_MS)
+        };
+        let own = self.histories[by.history].cluster.timeline;
+        let user = self.histories.iter().enumerate().position(|(number, other)| {
+            let timeline = other.cluster.timeline;
+            let is_named = other.named_ms.get(&object).is_some_and(|ms| self.now_ms - ms <= STEP_MS);
+            let is_visible = number < by.history || self.omission.is_none();
+            is_named && is_visible && timeline != own && other.begun.contains(&timeline) && is_known(timeline)
+        });
+        if let Some(user) = user {
+            self.violate(
+                Invariant::X30,
+                format!("{by} deletes {key}, which history {user} has inherited too"),
+            );
+        }
     }
 
     /// A history changes only timelines that it has begun, or in which it has started without a sign.

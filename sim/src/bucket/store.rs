@@ -143,6 +143,10 @@ impl Store for BrokerStore {
         }
 
         let serve = |state: &mut State, bucket: usize, fails: bool| {
+            // A broker reads a part of its claim just before it opens a session.
+            if key.ends_with("-claim") && range.start > 0 {
+                state.machine(self.me).claimed = bucket;
+            }
             if fails { Err(failure()) } else { at_once(state.buckets[bucket].store.get(key, range)) }
         };
         self.request(serve).await

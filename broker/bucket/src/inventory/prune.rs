@@ -1,17 +1,18 @@
 //! Deletes an old timeline, or the whole backup of a cluster.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::ops::ControlFlow;
 use std::time::Duration;
 
 use broker_core::partition::{ObjectName, TimelineId};
+use broker_core::record::Offset;
 use futures_util::stream::{self, StreamExt, TryStreamExt};
 use raft_core::GroupId;
+use serde::Serialize;
 
+use super::needs::Needs;
 use crate::folder::ClusterFolder;
 use crate::object::ReadError;
-use crate::restore::{Content, Reader};
-use crate::state::{PartitionEntry, Timeline};
+use crate::state::{Lineage, Timeline};
 use crate::store::{Listed, StoreError};
 
 const DELETES_AT_ONCE: usize = 16;
@@ -46,6 +47,9 @@ pub struct Prune {
     timeline: Option<TimelineId>,
     /// The doomed timelines, as they were when the plan was made.
     doomed: Vec<Timeline>,
+    kept: Vec<TimelineId>,
+    /// The offsets of each [`OnlyCopy`], by its other fields.
+    only_copies: BTreeMap<(String, usize, bool), (Offset, Offset)>,
     /// The folders in the order of their deletion, each with its files. State files come first, so that an interrupted prune
     /// leaves no backup that looks whole.
     folders: Vec<(String, BTreeSet<String>)>,
@@ -53,10 +57,25 @@ pub struct Prune {
     pub bytes: u64,
     /// The size of the objects that remain, because another timeline refers to them.
     pub spared_bytes: u64,
+    /// Whether the timeline is already marked as pruned.
+    pub is_repeated: bool,
 }
 
-/// The latest entry of each partition in a timeline that remains. `None` if its needs are not known.
-type Needs = BTreeMap<GroupId, Option<PartitionEntry>>;
+/// Records of one partition that a prune deletes, and that no remaining timeline is known to contain.
+#[derive(Debug, Serialize)]
+#[serde(rename_all = "kebab-case")]
+pub struct OnlyCopy<'a> {
+    /// The name of the topic, or the folder of the partition if no catalog names it.
+    pub topic: &'a str,
+    /// The number of the partition.
+    pub partition: usize,
+    /// The first offset.
+    pub start: Offset,
+    /// The offset after the last one.
+    pub end: Offset,
+    /// Whether a remaining timeline had the records, and has deleted them.
+    pub is_deleted: bool,
+}
 
 impl Prune {
     /// Finds the files of one timeline, or with `None` of the whole cluster. Deletes nothing.
@@ -65,30 +84,45 @@ impl Prune {
     /// See [`PruneError`].
     pub async fn plan(cluster: &ClusterFolder, timeline: Option<TimelineId>) -> Result<Self, PruneError> {
         let all = cluster.read_timelines().await?;
-        let (doomed, kept): (Vec<_>, Vec<_>) =
+        let (mut doomed, kept): (Vec<_>, Vec<_>) =
             all.into_iter().partition(|it| timeline.is_none_or(|id| id == it.id()));
         if let Some(id) = timeline.filter(|_| doomed.is_empty()) {
             return Err(PruneError::UnknownTimeline(id));
         }
         let mut needs = Vec::new();
         for other in kept.iter().filter(|other| other.id() != TimelineId::FIRST) {
-            needs.push(needs_of(other).await?);
+            let mut of_other = Needs::of(other).await?;
+            if let Some(why) = of_other.doubt.take() {
+                return Err(PruneError::UnknownNeeds { timeline: other.id(), why });
+            }
+            needs.push(of_other);
         }
+        let lineage = Lineage::read(cluster).await?;
 
         let mut prune = Self {
             cluster: cluster.clone(),
             timeline,
             doomed: Vec::new(),
+            kept: kept.iter().map(Timeline::id).collect(),
+            only_copies: BTreeMap::new(),
             folders: Vec::new(),
             bytes: 0,
             spared_bytes: 0,
+            is_repeated: timeline.is_some_and(|id| lineage.is_pruned(id)),
         };
-        for folder in doomed.iter().map(|it| &it.folder) {
-            prune.add(folder.states(), |_| false).await?;
-            for group in folder.groups().await? {
-                let name = |file: &Listed| ObjectName::parse(&file.name, folder.timeline);
-                let is_needed = |name: ObjectName| needs.iter().any(|needs| refers_to(needs, group, name));
-                prune.add(folder.partition(group), |file| name(file).is_some_and(is_needed)).await?;
+        let mut emptied = BTreeSet::new();
+        // A timeline with state files comes first, because it knows the names of the topics.
+        doomed.sort_by_key(|it| it.files.is_empty());
+        for old in &doomed {
+            prune.add(old.folder.states(), |_| false).await?;
+        }
+        for old in &doomed {
+            let folder = &old.folder;
+            let own = Needs::of(old).await?;
+            // An earlier prune may have spared objects for this timeline alone.
+            let pruned = lineage.ancestors(old.id()).into_iter().filter(|id| lineage.is_pruned(*id));
+            for id in pruned.chain([old.id()]).filter(|id| emptied.insert(*id)) {
+                prune.add_objects(&cluster.of(id), &own, &needs).await?;
             }
             prune.add(folder.heads_folder(), |_| false).await?;
             if folder.timeline != TimelineId::FIRST {
@@ -101,7 +135,62 @@ impl Prune {
         Ok(Self { doomed, ..prune })
     }
 
-    async fn add(&mut self, folder: String, is_spared: impl Fn(&Listed) -> bool) -> Result<(), StoreError> {
+    /// Adds the partitions of a folder, without the objects that a `kept` timeline needs.
+    async fn add_objects(
+        &mut self,
+        folder: &ClusterFolder,
+        own: &Needs,
+        kept: &[Needs],
+    ) -> Result<(), StoreError> {
+        for group in folder.groups().await? {
+            let mut unneeded = Vec::new();
+            let is_spared = |file: &Listed| {
+                let Some(name) = ObjectName::parse(&file.name, folder.timeline) else { return false };
+                let is_needed = kept.iter().any(|needs| needs.refers_to(group, name));
+                unneeded.extend((!is_needed).then_some(name));
+                is_needed
+            };
+            self.add(folder.partition(group), is_spared).await?;
+
+            for name in unneeded {
+                self.note_only_copy(group, name, own, kept);
+            }
+        }
+        Ok(())
+    }
+
+    /// A timeline that has inherited an object and no longer needs it has uploaded its remaining records again.
+    fn note_only_copy(&mut self, group: GroupId, name: ObjectName, own: &Needs, kept: &[Needs]) {
+        let heirs = kept.iter().filter(|needs| needs.has_inherited(group, name));
+        let copied_from = heirs.map(|needs| needs.start(group)).min();
+        let start = name.from.max(own.start(group));
+        let end = copied_from.map_or(name.to, |from| from.min(name.to));
+        if start >= end {
+            return;
+        }
+
+        let named = [own].into_iter().chain(kept).find_map(|needs| needs.names.get(&group).cloned());
+        let (topic, partition) = named.unwrap_or_else(|| (format!("partitions/{group}"), 0));
+        let range = self.only_copies.entry((topic, partition, copied_from.is_some())).or_insert((start, end));
+        *range = (range.0.min(start), range.1.max(end));
+    }
+
+    /// The records that can no longer be restored after the prune.
+    pub fn only_copies(&self) -> impl Iterator<Item = OnlyCopy<'_>> {
+        self.only_copies.iter().map(|((topic, partition, is_deleted), &(start, end))| OnlyCopy {
+            topic,
+            partition: *partition,
+            start,
+            end,
+            is_deleted: *is_deleted,
+        })
+    }
+
+    async fn add(
+        &mut self,
+        folder: String,
+        mut is_spared: impl FnMut(&Listed) -> bool,
+    ) -> Result<(), StoreError> {
         let mut names = BTreeSet::new();
         for file in self.cluster.files(&folder).await? {
             let is_spared = is_spared(&file);
@@ -135,7 +224,8 @@ impl Prune {
     pub async fn check_unused(&self) -> Result<(), PruneError> {
         for now in self.cluster.read_timelines().await? {
             let before = self.doomed.iter().find(|it| it.id() == now.id());
-            let is_new = before.is_none() && self.timeline.is_none();
+            // A timeline that has begun since may need objects that the plan does not spare.
+            let is_new = before.is_none() && !self.kept.contains(&now.id());
             if is_new || before.is_some_and(|before| !now.position().is_subset(&before.position())) {
                 return Err(PruneError::InUse(now.id()));
             }
@@ -152,7 +242,7 @@ impl Prune {
         // The heads and state files are what reveals a rollback. Without them, a snapshot of the old disks would continue the
         // timeline, and take the spared objects for its own.
         if let Some(timeline) = self.timeline {
-            self.cluster.of(timeline).mark_pruned().await?;
+            self.cluster.of(timeline).mark_pruned(&self.kept).await?;
         }
 
         for (folder, names) in self.folders.iter().filter(|(_, names)| !names.is_empty()) {
@@ -178,53 +268,4 @@ fn period_from_files(timeline: &Timeline) -> Option<u64> {
     let mut pauses: Vec<u64> = times.windows(2).map(|pair| pair[0].abs_diff(pair[1])).collect();
     pauses.sort_unstable();
     Some(pauses.get(pauses.len() / 2).copied().unwrap_or(DEFAULT_PERIOD_MS))
-}
-
-fn refers_to(needs: &Needs, group: GroupId, name: ObjectName) -> bool {
-    let has_row = |entry: &PartitionEntry| {
-        name.to > entry.start && entry.inherited.get(&name.timeline).is_some_and(|last| name.id <= *last)
-    };
-    needs.get(&group).is_some_and(|entry| entry.as_ref().is_none_or(has_row))
-}
-
-/// Reads the last entry of each partition that a catalog names, also of deleted topics. A table only ever loses references to
-/// other timelines, so an entry that is out of date spares too much at worst.
-async fn needs_of(timeline: &Timeline) -> Result<Needs, PruneError> {
-    let unknown = |why: String| PruneError::UnknownNeeds { timeline: timeline.id(), why };
-    if !timeline.has_catalog(None) && !timeline.heads.is_empty() {
-        return Err(unknown("the timeline has no catalog yet".to_owned()));
-    }
-
-    // The newest and the oldest files cover every partition that has existed since the timeline began.
-    let mut hours = BTreeSet::new();
-    let hourly =
-        timeline.files.iter().filter(|file| hours.insert((file.stamp.time_ms / 3_600_000, file.writer)));
-    let mut writers = BTreeSet::new();
-    let oldest = timeline.files.iter().rev().filter(|file| writers.insert(file.writer));
-    let files: Vec<_> = hourly.chain(oldest).copied().collect();
-
-    let mut needs = Needs::new();
-    let mut excluded = BTreeSet::new();
-    let mut reader = Reader::new(&timeline.folder);
-    let visit = |_, content| {
-        match content {
-            Content::Broker(state) => {
-                for (group, entry) in state.partitions {
-                    needs.entry(group).or_default().get_or_insert(entry);
-                }
-            }
-            Content::Catalog(catalog) => {
-                for group in catalog.partitions() {
-                    needs.entry(group).or_default();
-                }
-                excluded.extend(catalog.excluded_partitions);
-            }
-        }
-        ControlFlow::<()>::Continue(())
-    };
-    reader.scan(files, visit).await?;
-
-    // No state file describes a partition without a backup, but its table may still refer to tiered records.
-    needs.extend(excluded.into_iter().map(|group| (group, None)));
-    reader.damaged.pop_first().map_or(Ok(needs), |why| Err(unknown(why)))
 }

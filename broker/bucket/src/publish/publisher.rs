@@ -15,6 +15,9 @@ use crate::state::{BrokerState, Head, Stamp, Writer};
 use crate::store::StoreError;
 use crate::upload::Tuning;
 
+/// The most heads that one round deletes, so that a backlog does not hold up the state files.
+const HEAD_DELETES_MAX: usize = 64;
+
 /// How far the state files of a broker have come. All times are in milliseconds since 1970.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Report {
@@ -237,7 +240,7 @@ impl Publisher {
             return self.branch(host, cluster).await;
         }
 
-        self.probe(session.folder()).await?;
+        self.probe(session.folder(), &claim).await?;
         self.session = Some(Arc::new(session));
         self.note_peers(host);
         Ok(())
@@ -256,13 +259,13 @@ impl Publisher {
     }
 
     /// Tries the two operations that a claim does not need, so that a missing permission shows at the start.
-    async fn probe(&mut self, folder: &ClusterFolder) -> Result<(), String> {
-        let key = format!("{}probe-{}", folder.heads_folder(), self.me.broker);
-        folder.store.put(&key, vec!["probe\n".into()]).await.map_err(failed("PUT"))?;
-        if folder.store.get(&key, 1..4).await.map_err(failed("range GET"))? != "rob" {
+    async fn probe(&mut self, folder: &ClusterFolder, claim: &Head) -> Result<(), String> {
+        if !folder.serves_range_of(claim).await.map_err(failed("range GET"))? {
             return Err("a range GET returned different bytes than the PUT wrote".to_owned());
         }
 
+        // Only earlier releases wrote this file. A store checks the permission even if the file does not exist.
+        let key = format!("{}probe-{}", folder.heads_folder(), self.me.broker);
         self.note_delete(folder.store.delete(&key).await);
         Ok(())
     }
@@ -457,12 +460,16 @@ impl Publisher {
 
     /// Two heads of this broker remain, so that a list that overlaps with a round finds at least one.
     async fn delete_heads(&mut self, folder: &ClusterFolder, heads: &[Head], before_tick: u64) {
-        for head in heads {
-            if head.broker == self.me.broker && head.tick < before_tick {
-                self.note_delete(folder.store.delete(&folder.head_key(head)).await);
-                if self.delete_failure.is_some() {
-                    return;
-                }
+        let mut old = heads.to_vec();
+        old.retain(|head| head.broker == self.me.broker && head.tick < before_tick);
+        // A retention policy releases the oldest files first.
+        old.sort_by_key(|head| head.tick);
+        old.truncate(HEAD_DELETES_MAX);
+
+        for head in old {
+            self.note_delete(folder.store.delete(&folder.head_key(&head)).await);
+            if self.delete_failure.is_some() {
+                return;
             }
         }
     }

@@ -8,7 +8,7 @@ use super::peers::Peers;
 use crate::folder::ClusterFolder;
 use crate::lock;
 use crate::moment::Moment;
-use crate::state::{Head, Keep, SeenTicks};
+use crate::state::{Head, Inheritance, Keep, SeenTicks};
 use crate::store::StoreError;
 
 /// The publisher opens a session once it has seen that no other history writes the timeline. Everything that a leader knows about
@@ -26,6 +26,8 @@ struct State {
     /// The last head that the store has confirmed.
     head: Head,
     seen: Arc<Seen>,
+    /// With the time at which it was read.
+    inheritance: Option<(Moment, Arc<Inheritance>)>,
     is_open: bool,
     has_met_other_history: bool,
 }
@@ -52,7 +54,7 @@ impl Seen {
 impl Session {
     pub(crate) fn new(folder: ClusterFolder, marker: i64, head: Head, listed: &[Head]) -> Self {
         let seen = Seen::default().after_round(head, listed);
-        let state = State { head, seen, is_open: true, has_met_other_history: false };
+        let state = State { head, seen, inheritance: None, is_open: true, has_met_other_history: false };
         Self { folder, marker, state: Mutex::new(state), peers: Mutex::new(Peers::new(head.period_ms)) }
     }
 
@@ -76,8 +78,28 @@ impl Session {
         keep: Keep,
         now: Moment,
     ) -> Result<usize, StoreError> {
+        let inheritance = self.inheritance(now).await?;
         self.check().await?;
-        self.folder.expire(is_deleted, keep, self.head().tick, now).await
+        self.folder.expire(is_deleted, &inheritance, keep, self.head().tick, now).await
+    }
+
+    /// Which inherited objects the timeline owns. All partitions share one answer for the time of a round.
+    ///
+    /// # Errors
+    /// That of the store.
+    pub async fn inheritance(&self, now: Moment) -> Result<Arc<Inheritance>, StoreError> {
+        let known = lock(&self.state).inheritance.clone();
+        if let Some((_, fresh)) = known.filter(|(read, _)| now.since(*read) < self.head().period_ms) {
+            return Ok(fresh);
+        }
+
+        let inheritance = Arc::new(Inheritance::read(&self.folder).await?);
+        // An older copy of the bucket may lack a timeline that shares the objects.
+        if !inheritance.owned.is_empty() {
+            self.check().await?;
+        }
+        lock(&self.state).inheritance = Some((now, inheritance.clone()));
+        Ok(inheritance)
     }
 
     /// Checks that the URL still leads to the bucket in which the session began. An empty mount point or an older copy of the

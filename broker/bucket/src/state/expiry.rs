@@ -5,9 +5,11 @@
 
 use std::collections::BTreeSet;
 
+use broker_core::partition::TimelineId;
 use raft_core::GroupId;
 
 use super::files::{Stamp, StateFile};
+use super::lineage::Inheritance;
 use crate::folder::ClusterFolder;
 use crate::moment::Moment;
 use crate::store::StoreError;
@@ -61,14 +63,17 @@ impl ClusterFolder {
     pub(crate) async fn expire(
         &self,
         is_deleted: &(dyn Fn(GroupId) -> bool + Sync),
+        inheritance: &Inheritance,
         keep: Keep,
         tick: u64,
         now: Moment,
     ) -> Result<usize, StoreError> {
         let files = with_ages(self.state_files().await?);
-        for group in self.groups().await? {
+        let mut groups = BTreeSet::from_iter(self.groups().await?);
+        groups.extend(inheritance.owned.keys());
+        for group in groups {
             if is_deleted(group) {
-                self.expire_partition(group, &files, keep, tick, now).await?;
+                self.expire_partition(group, inheritance.owned(group), &files, keep, tick, now).await?;
             }
         }
 
@@ -76,11 +81,16 @@ impl ClusterFolder {
         let all_ms = ALL_MS.max(keep.undo_ms.saturating_add(HOUR_MS));
         let hourly_ms = HOURLY_MS.max(keep.deleted_topics_ms()).saturating_add(2 * STEP_MS_MAX);
         let mut hours = BTreeSet::new();
+        let mut expired = Vec::new();
         for (file, age_ms) in &files {
             let is_last_of_hour = hours.insert((file.stamp.time_ms / HOUR_MS as i64, file.writer));
             if *age_ms > if is_last_of_hour { hourly_ms } else { all_ms } {
-                self.store.delete(&self.state_key(file)).await?;
+                expired.push(file);
             }
+        }
+        // A retention policy releases the oldest files first.
+        while let Some(file) = expired.pop() {
+            self.store.delete(&self.state_key(file)).await?;
         }
 
         let future_ms = now.wall_ms.saturating_add(CLOCK_SLACK_MS);
@@ -90,6 +100,7 @@ impl ClusterFolder {
     async fn expire_partition(
         &self,
         group: GroupId,
+        owned: &[TimelineId],
         files: &[(StateFile, u64)],
         keep: Keep,
         own_tick: u64,
@@ -97,12 +108,21 @@ impl ClusterFolder {
     ) -> Result<(), StoreError> {
         let folder = self.partition(group);
         let mut listed = self.files(&folder).await?;
+        let mut inherited = Vec::new();
+        for ancestor in owned {
+            inherited.extend(self.of(*ancestor).objects(group).await?);
+        }
+
         let Some(since) = listed.iter().filter_map(|file| deleted_at(&file.name)).min() else {
             // A list that lacks the newest files must not backdate the deletion.
             let tick = files.first().and_then(|(file, _)| file.stamp.tick).map(|tick| tick.max(own_tick));
             let tick = tick.map(|tick| format!("-{tick}")).unwrap_or_default();
             let key = format!("{folder}{DELETED}{}{tick}", now.latest_ms());
-            return if listed.is_empty() { Ok(()) } else { self.store.put(&key, vec!["\n".into()]).await };
+            return if listed.is_empty() && inherited.is_empty() {
+                Ok(())
+            } else {
+                self.store.put(&key, vec!["\n".into()]).await
+            };
         };
 
         let age_ms = match since.tick {
@@ -113,6 +133,9 @@ impl ClusterFolder {
             None => now.earliest_ms().saturating_sub(since.time_ms).max(0).unsigned_abs(),
         };
         if age_ms > keep.deleted_topics_ms() {
+            for name in inherited {
+                self.store.delete(&self.object(group, name)).await?;
+            }
             listed.sort_by_key(|file| file.name.starts_with(DELETED));
             for file in listed {
                 self.store.delete(&format!("{folder}{}", file.name)).await?;

@@ -1,6 +1,7 @@
 //! Heads: small files that show how far each broker has come in a timeline. The name of a head describes the round, so one list
-//! reads the heads of all brokers. The content repeats the heads that the round has listed.
+//! reads the heads of all brokers. The content repeats the newest listed head of each broker.
 
+use std::collections::BTreeMap;
 use std::fmt;
 
 use crate::folder::ClusterFolder;
@@ -8,6 +9,7 @@ use crate::store::StoreError;
 
 /// The most bytes that are read of a head. That is enough for the heads of thousands of brokers.
 const HEAD_BYTES_MAX: u64 = 1 << 20;
+const FIRST_LINE: &str = "A broker has written this timeline up to here, after it has listed these heads:";
 
 /// The latest round of one process.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -62,11 +64,18 @@ impl ClusterFolder {
     }
 
     pub(crate) async fn write_head(&self, head: &Head, listed: &[Head]) -> Result<(), StoreError> {
-        let names: String = listed.iter().map(|other| format!("{other}\n")).collect();
-        let text = format!(
-            "A broker has written this timeline up to here, after it has listed these heads:\n{names}"
-        );
-        self.store.put(&self.head_key(head), vec![text.into()]).await
+        // Old heads pile up in a bucket that refuses deletions.
+        let mut listed = listed.to_vec();
+        listed.sort_by_key(|other| other.tick);
+        let newest: BTreeMap<u64, Head> = listed.into_iter().map(|other| (other.broker, other)).collect();
+
+        let names: String = newest.values().map(|other| format!("{other}\n")).collect();
+        self.store.put(&self.head_key(head), vec![format!("{FIRST_LINE}\n{names}").into()]).await
+    }
+
+    /// Whether a GET of a range within a head returns the bytes that were written.
+    pub(crate) async fn serves_range_of(&self, head: &Head) -> Result<bool, StoreError> {
+        Ok(self.store.get(&self.head_key(head), 1..4).await? == FIRST_LINE[1..4])
     }
 
     /// The heads that the writer of this head had listed.

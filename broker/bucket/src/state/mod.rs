@@ -6,6 +6,7 @@ mod content;
 mod expiry;
 mod files;
 mod heads;
+mod lineage;
 mod timelines;
 
 pub use content::{
@@ -16,4 +17,6 @@ pub(crate) use expiry::CLOCK_SLACK_MS;
 pub use expiry::Keep;
 pub(crate) use files::{Stamp, StateFile, Writer};
 pub(crate) use heads::Head;
+pub use lineage::Inheritance;
+pub(crate) use lineage::Lineage;
 pub use timelines::Timeline;

@@ -44,13 +44,7 @@ impl Timeline {
         let heads = folder.heads().await?;
         let files = folder.state_files().await?;
 
-        let description = match folder.timeline {
-            TimelineId::FIRST => None,
-            _ => match folder.store.get(&folder.description_key(), 0..DESCRIPTION_BYTES_MAX).await {
-                Err(StoreError::Absent) => None,
-                json => serde_json::from_slice(&json?).ok(),
-            },
-        };
+        let description = folder.read_description().await?;
         Ok(Self { folder, heads, files, description })
     }
 
@@ -108,6 +102,20 @@ impl fmt::Display for Timeline {
 impl ClusterFolder {
     fn description_key(&self) -> String {
         format!("{}{DESCRIPTION}", self.root())
+    }
+
+    async fn read_description(&self) -> Result<Option<Description>, StoreError> {
+        if self.timeline == TimelineId::FIRST {
+            return Ok(None);
+        }
+        match self.store.get(&self.description_key(), 0..DESCRIPTION_BYTES_MAX).await {
+            Err(StoreError::Absent) => Ok(None),
+            json => Ok(serde_json::from_slice(&json?).ok()),
+        }
+    }
+
+    pub(super) async fn read_parent(&self) -> Result<Option<TimelineId>, StoreError> {
+        Ok(self.read_description().await?.and_then(|description| description.parent.parse().ok()))
     }
 
     /// The ids of all timelines of the cluster. The first timeline may be empty.

@@ -178,6 +178,7 @@ pub(super) struct Faults {
     pub(super) store: Arc<MemoryStore>,
     pub(super) refused_puts: Option<String>,
     pub(super) refused_deletes: Option<String>,
+    pub(super) refuses_replacements: bool,
     pub(super) unlisted: Option<String>,
     pub(super) archived: Option<String>,
 }
@@ -212,7 +213,11 @@ fn selects(text: &Option<String>, key: &str) -> bool {
 #[async_trait]
 impl Store for Faulty {
     async fn put(&self, key: &str, parts: Vec<Bytes>) -> Result<(), StoreError> {
-        self.store_unless(key, |faults| &faults.refused_puts)?.put(key, parts).await
+        let store = self.store_unless(key, |faults| &faults.refused_puts)?;
+        if self.faults().refuses_replacements && store.objects().contains_key(key) {
+            return Err(StoreError::Refused("locked".to_owned()));
+        }
+        store.put(key, parts).await
     }
 
     async fn get(&self, key: &str, range: Range<u64>) -> Result<Bytes, StoreError> {

@@ -4,6 +4,7 @@ mod cache;
 mod clocks;
 mod formats;
 mod host;
+mod inheritance;
 mod restores;
 mod stores;
 mod tiers;

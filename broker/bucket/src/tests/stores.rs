@@ -217,6 +217,25 @@ fn a_refused_delete_is_reported_until_a_delete_succeeds() {
 }
 
 #[test]
+fn a_locked_bucket_takes_backups_after_restarts_and_its_heads_stay_small() {
+    let mut leader = Leader::new();
+    leader.faulty.faults().refused_deletes = Some(String::new());
+    leader.faulty.faults().refuses_replacements = true;
+    for record in ["a=1", "a=2"] {
+        leader.start();
+        leader.back_up(record);
+    }
+    assert_eq!(leader.restore(&Choice::default()).unwrap(), "0:a=1 1:a=2");
+    for head in &leader.timelines()[0].heads {
+        assert_eq!(at_once(leader.folder.listed_by(head)).unwrap().len(), 1);
+    }
+
+    leader.faulty.faults().refused_deletes = None;
+    leader.round();
+    assert_eq!(leader.timelines()[0].heads.len(), 2);
+}
+
+#[test]
 fn a_failed_put_enters_no_table_and_holds_the_recovery_point_back() {
     let mut leader = Leader::new();
     leader.back_up("a=1");

@@ -216,7 +216,7 @@ fn a_prune_refuses_a_living_timeline_and_spares_what_another_one_needs() {
     copy.back_up("a=new");
     let own = copy.folder.of(copy.cluster.timeline);
     let mut others = Others::default();
-    assert_eq!(at_once(others.check(&own)), Ok(at_once(Sizes::of(&original.folder)).unwrap().total));
+    assert_eq!(at_once(others.check(&own)), Ok(at_once(Sizes::of(&original.timelines())).unwrap()[0].total));
 
     for timeline in [None, Some(copy.cluster.timeline)] {
         let prune = at_once(Prune::plan(&own, timeline)).unwrap();
@@ -231,7 +231,7 @@ fn a_prune_refuses_a_living_timeline_and_spares_what_another_one_needs() {
     at_once(prune.check_unused()).and_then(|()| at_once(prune.run())).unwrap();
     assert!(!copy.bucket_has("lost"));
     assert_eq!(Vec::from_iter(first_files(&copy).into_keys()), [copy.folder.object(GROUP, copy.row(0))]);
-    assert_eq!(at_once(others.check(&own)), Ok(prune.spared_bytes));
+    assert_eq!(at_once(others.check(&own)), Ok(0));
     assert_eq!(copy.restore(&Choice::default()).unwrap(), "0:a=before 1:a=new");
 
     at_once(at_once(Prune::plan(&own, None)).unwrap().run()).unwrap();

@@ -116,13 +116,28 @@ impl ClusterFolder {
         format!("{}{manifest}", self.partition(group))
     }
 
+    fn manifest_line(&self, name: &ObjectName) -> String {
+        if name.timeline == self.timeline {
+            format!("{name}\n")
+        } else {
+            format!("{}/{name}\n", name.timeline)
+        }
+    }
+
+    fn parse_manifest_line(&self, line: &str) -> Option<ObjectName> {
+        match line.split_once('/') {
+            Some((timeline, name)) => ObjectName::parse(name, timeline.parse().ok()?),
+            None => ObjectName::parse(line, self.timeline),
+        }
+    }
+
     pub(super) async fn write_manifest(
         &self,
         group: GroupId,
         manifest: Manifest,
         names: &[ObjectName],
     ) -> Result<(), StoreError> {
-        let lines: String = names.iter().map(|name| format!("{name}\n")).collect();
+        let lines: String = names.iter().map(|name| self.manifest_line(name)).collect();
         self.store.put(&self.manifest_key(group, manifest), vec![lines.into()]).await
     }
 
@@ -140,7 +155,7 @@ impl ClusterFolder {
         };
 
         let lines = String::from_utf8_lossy(&lines);
-        let names = lines.lines().filter_map(|line| ObjectName::parse(line, self.timeline));
+        let names = lines.lines().filter_map(|line| self.parse_manifest_line(line));
         let keys: Vec<String> =
             names.filter(|name| garbage.remove(name)).map(|name| self.object(group, name)).collect();
         for part in keys.chunks(DELETES_AT_ONCE) {

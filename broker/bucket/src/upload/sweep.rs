@@ -1,11 +1,12 @@
 //! Compares the objects of a partition with its table.
 //!
-//! An object is garbage if it is in the current timeline, no row names it, and its id is at most the last id that the table has
-//! taken. It can never enter the table then. Age is no proof, because a command can be in flight for any time.
+//! An object is garbage if the current timeline has written or owns it, no row names it, and its id is at most the last
+//! id that the table has taken. It can never enter the table then. Age is no proof, because a command can be in flight
+//! for any time.
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use broker_core::partition::{ObjectId, ObjectName, Tiers, Uploaded};
+use broker_core::partition::{ObjectId, ObjectName, Tiers, TimelineId, Uploaded};
 use broker_core::record::Offset;
 use raft_core::GroupId;
 use raft_net::Recovery;
@@ -61,12 +62,22 @@ impl Sweep {
         }
     }
 
-    /// Lists the partition in the current timeline, and in each ancestor to which the table refers.
-    pub(super) async fn run(self, folder: &ClusterFolder, group: GroupId) -> Result<Swept, StoreError> {
+    /// Lists the partition in the current timeline, and in each ancestor that is `owned` or that a row names.
+    pub(super) async fn run(
+        self,
+        folder: &ClusterFolder,
+        group: GroupId,
+        owned: &[TimelineId],
+    ) -> Result<Swept, StoreError> {
         let mut swept = Swept::default();
         let mut listed = BTreeMap::new();
-        let timelines: BTreeSet<_> =
-            self.rows.iter().map(|row| row.name.timeline).chain([folder.timeline]).collect();
+        let timelines: BTreeSet<_> = self
+            .rows
+            .iter()
+            .map(|row| row.name.timeline)
+            .chain([folder.timeline])
+            .chain(owned.iter().copied())
+            .collect();
         for timeline in timelines {
             for file in folder.store.list(&folder.of(timeline).partition(group)).await? {
                 swept.manifests.extend(Manifest::parse(&file.name).filter(|_| timeline == folder.timeline));
@@ -79,8 +90,11 @@ impl Sweep {
             self.check_row(folder, group, row, file, number == 0, &mut swept.flaws).await?;
         }
 
-        for name in listed.into_keys().filter(|name| name.timeline == folder.timeline) {
-            if Some(name.id) > self.last {
+        for name in listed.into_keys() {
+            if name.timeline != folder.timeline {
+                let is_garbage = owned.contains(&name.timeline) && Some(name.id) <= self.last;
+                swept.garbage.extend(is_garbage.then_some(name));
+            } else if Some(name.id) > self.last {
                 swept.newer.push(name);
             } else if self.is_garbage(&name) {
                 swept.garbage.insert(name);

@@ -250,7 +250,8 @@ impl Uploader {
     }
 
     async fn sweep(&self, host: &impl UploadHost, sweep: Sweep, policy: Policy) -> Result<(), Failure> {
-        let mut swept = sweep.run(self.session.folder(), self.group).await?;
+        let inheritance = self.session.inheritance(host.now()).await?;
+        let mut swept = sweep.run(self.session.folder(), self.group, inheritance.owned(self.group)).await?;
         // An empty mount point lists no objects either.
         self.session.check().await?;
         self.rule_out_other_history(host, &swept.newer).await?;

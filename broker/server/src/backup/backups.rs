@@ -15,11 +15,12 @@ use broker_core::record::{LeaderEpoch, Offset, now_ms};
 use bytes::Bytes;
 use manager_metadata::configs::cluster::bucket::{ERASURE_DEADLINE_MS, UNDO_WINDOW_MS};
 use manager_metadata::{FeatureLevel, Metadata, Topic};
-use raft_core::GroupId;
+use raft_core::{GroupId, NodeId, ReplicaId};
 use raft_net::NodeHandle;
 use tokio::sync::watch;
 
 use super::report::Report;
+use crate::leaders;
 
 /// The default of `backup-interval`.
 pub const DEFAULT_BACKUP_INTERVAL: Duration = Duration::from_secs(300);
@@ -50,6 +51,8 @@ pub(super) struct Bucket {
     pub(super) tuning: Tuning,
     /// `None` while the broker may not write.
     pub(super) session: Mutex<Option<Arc<Session>>>,
+    /// The connected nodes with their disks, as of the last check.
+    pub(super) connected: Mutex<Vec<ReplicaId>>,
     /// Both clocks at the start of the process.
     started: (Instant, i64),
 }
@@ -77,6 +80,7 @@ impl Backups {
                 cache: Cache::new(known, cache_bytes),
                 tuning: Tuning::new(interval.as_millis().try_into().unwrap_or(u64::MAX), object_bytes as u64),
                 session: Mutex::default(),
+                connected: Mutex::default(),
                 started: (Instant::now(), now_ms()),
             }
         });
@@ -103,7 +107,7 @@ impl Backups {
     /// The commands with which tiered partitions drop old records from their disks.
     pub(crate) fn drops_due(&self, metadata: &Metadata, handle: &NodeHandle) -> Vec<(GroupId, Bytes)> {
         let Some(bucket) = &self.bucket else { return Vec::new() };
-        let peers = peers(metadata, handle);
+        let peers = bucket.peers(metadata, handle);
 
         let due = |led: &Arc<PartitionBackup>| {
             let command =
@@ -149,14 +153,25 @@ impl Bucket {
             keep: self.keep(metadata),
         })
     }
-}
 
-/// The other live brokers that write heads.
-pub(super) fn peers(metadata: &Metadata, handle: &NodeHandle) -> Vec<u64> {
-    let writes_heads =
-        |node: &_| metadata.broker(*node).is_some_and(|broker| broker.knows >= FeatureLevel::TIMELINES);
-    let others = handle.live().into_iter().filter(|node| *node != handle.id());
-    others.filter(writes_heads).map(|node| node.as_u64()).collect()
+    /// The live brokers, sorted. A broker whose new disk waits for `cluster replace` takes no part in the backup.
+    pub(super) fn live_brokers(&self, metadata: &Metadata, handle: &NodeHandle) -> Vec<NodeId> {
+        let mut live = leaders::live(handle);
+        let connected = lock(&self.connected);
+        live.retain(|node| {
+            let running = connected.iter().find(|replica| replica.node == *node);
+            metadata.broker(*node).is_some_and(|broker| running.is_none_or(|it| *it == broker.replica))
+        });
+        live
+    }
+
+    /// The other live brokers that write heads.
+    pub(super) fn peers(&self, metadata: &Metadata, handle: &NodeHandle) -> Vec<u64> {
+        let writes_heads =
+            |node: &_| metadata.broker(*node).is_some_and(|broker| broker.knows >= FeatureLevel::TIMELINES);
+        let others = self.live_brokers(metadata, handle).into_iter().filter(|node| *node != handle.id());
+        others.filter(writes_heads).map(|node| node.as_u64()).collect()
+    }
 }
 
 pub(super) fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {

@@ -1,11 +1,14 @@
 //! Tells the operator how far the backup has come, and what stops it.
 
+use std::collections::BTreeSet;
 use std::sync::atomic::Ordering;
 
 use broker_bucket::publish;
 use broker_bucket::upload::UploadStatus;
+use broker_core::partition::TimelineId;
 use broker_core::record::now_ms;
 use flotilla_ops::metrics::MetricsText;
+use flotilla_ops::table::count;
 use manager_metadata::alerts::{Alerts, Coverage};
 use manager_metadata::{Metadata, Topic};
 use raft_core::GroupId;
@@ -32,6 +35,8 @@ pub(super) struct Expiry {
     pub(super) failure: Option<String>,
     pub(super) future_files: usize,
     pub(super) other_bytes: Option<u64>,
+    /// The timelines with which the cluster shares its inherited objects.
+    pub(super) shared_with: BTreeSet<TimelineId>,
 }
 
 /// Of the partitions that this broker leads.
@@ -105,7 +110,19 @@ impl Summary {
         }
         self.delete_failure = self.delete_failure.take().or(status.delete_failure);
         if let Some(object) = status.lost {
+            let timeline = led.uploader.as_ref().map(|uploader| uploader.session().folder().timeline);
             self.lost.get_or_insert_with(|| {
+                if timeline != Some(object.timeline) {
+                    return format!(
+                        "cannot find the object {} with old records of {}. An earlier timeline may have them in another \
+                         object: run `flotilla restore --timeline {} --bucket URL --topic TOPIC --as NEW`. Only then trim \
+                         the partition to offset {}",
+                        key(object),
+                        name(),
+                        object.timeline,
+                        object.to
+                    );
+                }
                 format!(
                     "cannot find the object {} in the bucket. That object was the only copy of old records of {}. Put the \
                      object back, or delete the records before offset {}",
@@ -218,7 +235,16 @@ impl Backups {
                 expiry.future_files
             )
         });
-        [late, skew, future].into_iter().flatten().collect()
+        let suspended = expiry.shared_with.first().filter(|_| published.writes_catalog).map(|timeline| {
+            let cluster = bucket.folder.borrow().as_ref().map(|it| it.cluster.clone()).unwrap_or_default();
+            format!(
+                "reports that retention and erasure are suspended for inherited objects in the bucket, which are shared \
+                 with {}. If no cluster or restore needs timeline {timeline}, run `flotilla backup prune --timeline \
+                 {timeline} --cluster {cluster} --bucket URL`",
+                count(expiry.shared_with.len(), "other timeline")
+            )
+        });
+        [late, skew, future, suspended].into_iter().flatten().collect()
     }
 
     pub(crate) fn add_metrics(&self, page: &mut MetricsText, metadata: &Metadata) {

@@ -18,9 +18,9 @@ use flotilla_ops::rounds;
 use manager_metadata::configs::cluster::bucket::BUCKET_ID;
 use manager_metadata::configs::{ConfigChange, ConfigResource};
 use manager_metadata::{FeatureLevel, ManagerClient, Metadata};
-use tokio::time::sleep;
+use tokio::time::{sleep, timeout};
 
-use super::backups::{Bucket, lock, peers};
+use super::backups::{Bucket, lock};
 use super::checkpoint::CheckpointFile;
 use super::content;
 use crate::leaders;
@@ -59,7 +59,7 @@ pub(crate) async fn run(client: ManagerClient, registry: Arc<Registry>, file: Ch
     let replica = client.handle().replica();
     let me = Identity { broker: replica.node.as_u64(), disk: replica.disk.as_u128(), run: states.random() };
     let publisher = Publisher::new(folder, me, bucket.tuning, checkpoint);
-    tokio::join!(states.keep_publishing(publisher), states.keep_expiring());
+    tokio::join!(states.keep_publishing(publisher), states.keep_expiring(), states.keep_noting_disks());
 }
 
 impl States<'_> {
@@ -77,6 +77,16 @@ impl States<'_> {
             *lock(&self.bucket.session) = publisher.session();
             let published = publisher.report(self);
             lock(report).published = published;
+        }
+    }
+
+    async fn keep_noting_disks(&self) {
+        let handle = self.client.handle();
+        let mut ticks = rounds::every(Duration::from_secs(1));
+        loop {
+            ticks.tick().await;
+            let connected = handle.peers(leaders::live(handle)).await;
+            *lock(&self.bucket.connected) = connected;
         }
     }
 
@@ -101,7 +111,20 @@ impl States<'_> {
             }
             let pause_ms = if failure.is_some() { tuning.interval_ms } else { tuning.sweep_ms };
             lock(&self.registry.backups.report).expiry.failure = failure.map(|why| why.to_string());
-            sleep(Duration::from_millis(pause_ms)).await;
+            let _ = timeout(Duration::from_millis(pause_ms), self.timelines_changed(&session)).await;
+        }
+    }
+
+    /// Waits for a new timeline, or for a prune that the status has asked for.
+    async fn timelines_changed(&self, session: &Session) {
+        let before = lock(&self.registry.backups.report).expiry.shared_with.clone();
+        while session.is_open() {
+            sleep(Duration::from_millis(self.bucket.tuning.period_ms)).await;
+            if !before.is_empty()
+                && session.inheritance(self.now()).await.is_ok_and(|it| it.shared_with != before)
+            {
+                return;
+            }
         }
     }
 
@@ -112,6 +135,8 @@ impl States<'_> {
         others: &mut Others,
     ) -> Result<(), StoreError> {
         let report = &self.registry.backups.report;
+        let inheritance = session.inheritance(self.now()).await?;
+        lock(report).expiry.shared_with.clone_from(&inheritance.shared_with);
         let other_bytes = others.check(session.folder()).await.ok();
         lock(report).expiry.other_bytes = other_bytes;
 
@@ -157,7 +182,7 @@ impl StateHost for States<'_> {
     }
 
     fn peers(&self) -> Vec<u64> {
-        peers(&self.client.view().current(), self.client.handle())
+        self.bucket.peers(&self.client.view().current(), self.client.handle())
     }
 
     async fn set_marker(&self, id: i64) {
@@ -179,7 +204,7 @@ impl StateHost for States<'_> {
     fn writes_catalog(&self) -> bool {
         let metadata = self.client.view().current();
         let handle = self.client.handle();
-        leaders::live(handle).into_iter().find(|node| metadata.broker(*node).is_some()) == Some(handle.id())
+        self.bucket.live_brokers(&metadata, handle).first() == Some(&handle.id())
     }
 
     async fn catalog(&self) -> Option<(u64, Catalog)> {
