@@ -3,7 +3,6 @@
 from contextlib import closing
 
 from linked import WITHIN, Link
-from recovery.bucket import now_ms
 from stage import binary, run
 from system.applications import relay
 from until import until
@@ -49,8 +48,6 @@ def force(drill: Drill) -> None:
     """The link dies in the middle of its work, while transactions hold back the output of both pipelines."""
     drill.heal_source()
     drill.start_link()
-    if not drill.remedies:
-        _advance_recovery_point(drill)
     if END_TRANSACTION not in drill.remedies:
         leave_transaction_open(drill)
 
@@ -76,14 +73,6 @@ def force(drill: Drill) -> None:
     drill.remedies[END_TRANSACTION]()
     drill.halt()
     drill.applications.check(drill.destination, drill.recovery_point_ms)
-
-
-def _advance_recovery_point(drill: Drill) -> None:
-    """If `verify` succeeds, the destination has everything from before the command began."""
-    drill.work()
-    begun_ms = now_ms()
-    if Outcome.of(drill.link, "verify").code == 0:
-        drill.recovery_point_ms = begun_ms
 
 
 def _move_again(drill: Drill) -> None:

@@ -23,7 +23,9 @@ END_TRANSACTION = "end the open transaction"
 
 def verify_under_load(drill: Drill) -> None:
     drill.work()
+    begun_ms = now_ms()
     require_verified(drill, "`verify` passes while producers write")
+    drill.recovery_point_ms = begun_ms
 
 
 def move_consumer_group_first(drill: Drill) -> None:

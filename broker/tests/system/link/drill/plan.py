@@ -77,7 +77,7 @@ def play(stage: Stage, report: Report, plan: Plan, with_kafka: bool) -> None:
 def random_rounds(luck: random.Random, seconds: float, with_kafka: bool) -> Iterator[Round]:
     """No round begins after that time. The first is a forced promotion, which puts the relay's input at risk."""
     end = time.monotonic() + seconds
-    yield [endings.force]
+    yield [mishaps.verify_under_load, endings.force]
 
     possible = [mishap for mishap in MISHAPS if with_kafka or mishap.__module__ != outages.__name__]
     mishap_deck = _deck(luck, possible)
