@@ -1,8 +1,12 @@
 """`link copy-back` between Flotilla clusters: deleted keys, queues, restored topics, and what the command claims."""
 
+from contextlib import closing
+
 import pytest
+from confluent_kafka import TopicPartition
 
 import linked
+from clients import consumer
 from system.backup.case import Case
 
 from .cutover.move import Move
@@ -20,7 +24,7 @@ def test_new_queue(case: Case) -> None:
     check_new_queue(Move(case, case.spare().bootstrap))
 
 
-def test_keys_that_nobody_deleted(case: Case) -> None:
+def test_trimmed_and_foreign_keys(case: Case) -> None:
     move = Move(case, case.spare().bootstrap)
     cut_over_table(move, b"trimmed", b"gone", b"kept")
     move.destination.command("topic", "alter", TABLE, "--yes", "--config=cleanup.policy=compact,delete")
@@ -74,3 +78,24 @@ def test_restored_topic(case: Case) -> None:
         case.same("the source has each record once", source.values("orders"), destination.values("orders"))
         lag = source.bounds("orders")[1] - source.position("billing", "orders")[0]
         case.same("the group continues at the same record", lag, 2)
+
+
+def test_redriven_letters(case: Case) -> None:
+    source = case.spare()
+    move = Move(case, source.bootstrap)
+    destination = move.destination
+    group = "mail.redrive.mail"
+    for topic in ("dense", "sparse"):
+        destination.create(topic)
+        destination.produce(topic, "a", "b")
+    linked.transact(destination.bootstrap, "sparse", "ac")
+
+    destination.position(group, "dense")
+    offsets = [TopicPartition("dense", 0, 0, "redriven=1+1"), TopicPartition("sparse", 0, 0, "redriven=12+1")]
+    with closing(consumer(destination.bootstrap, {"group.id": group})) as client:
+        client.commit(offsets=offsets, asynchronous=False)
+
+    warnings = str(move.succeed("copy-back")["warnings"])
+    case.same("equal offsets keep the list", source.position(group, "dense"), (0, "redriven=1+1"))
+    case.check("shifted offsets hide no letter", not source.position(group, "sparse")[1])
+    case.check("and the command warns", "dead letters of sparse/0" in warnings, warnings)
