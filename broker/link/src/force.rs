@@ -117,6 +117,14 @@ fn add_losses(topic: &TopicStatus, report: &mut Report) {
         None => format!("topic '{name}' has partitions that were never copied or that have no leader"),
     });
 
+    let is_first_copy = topic.origin.as_ref().is_some_and(|origin| origin.is_first_copy);
+    if is_first_copy && states().any(|state| state.start.as_i64() > 0) {
+        report.warnings.push(format!(
+"the link had not finished its first copy, and the source had already deleted records of topic '{name}'. \
+             A program that reads this topic may skip work"
+));
+    }
+
     for (number, why) in topic.stops() {
         report.extend([accepted(Difference::new(
             Kind::Records,

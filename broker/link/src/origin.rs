@@ -43,6 +43,8 @@ pub(crate) struct Origin {
     /// The fingerprint of the topic filter of each link that copies the topic. Earlier releases record none.
     pub(crate) selections: BTreeSet<String>,
     pub(crate) lacks: Lacks,
+    /// Whether other copies may still lack the output for records that the source had deleted before this copy began.
+    pub(crate) is_first_copy: bool,
 }
 
 impl Origin {
@@ -55,6 +57,7 @@ impl Origin {
             stage: Stage::Linked,
             selections: BTreeSet::new(),
             lacks: Lacks::default(),
+            is_first_copy: false,
         }
     }
 
@@ -78,6 +81,7 @@ impl Origin {
                 jobs: values("lacks=").any(|it| it == "jobs"),
                 configs: values("lacks=").any(|it| it == "configs"),
             },
+            is_first_copy: values("copy=").any(|it| it == "first"),
         })
     }
 
@@ -111,6 +115,7 @@ impl fmt::Display for Origin {
         match self.stage {
             Stage::Linked => {
                 self.selections.iter().try_for_each(|selection| write!(f, ",selection={selection}"))?;
+                f.write_str(if self.is_first_copy { ",copy=first" } else { "" })?;
                 f.write_str(if self.lacks.jobs { ",lacks=jobs" } else { "" })?;
                 f.write_str(if self.lacks.configs { ",lacks=configs" } else { "" })
             }

@@ -72,6 +72,7 @@ impl Link {
             origin.addresses = if known.addresses.is_empty() { origin.addresses } else { known.addresses };
             origin.selections = known.selections;
             origin.lacks = known.lacks;
+            origin.is_first_copy = known.is_first_copy;
         }
         origin
     }
@@ -81,6 +82,7 @@ impl Link {
         if diff.has_origins {
             let mut origin = Origin::new(&diff.cluster, topic.id, &self.source_addresses);
             origin.selections.insert(self.topics.fingerprint());
+            origin.is_first_copy = true;
             configs.insert(ORIGIN.name.to_owned(), origin.to_string());
         }
         linked(name, topic.partitions, configs, (&diff.cluster, topic.id))

@@ -24,6 +24,7 @@ use super::read::Groups;
 use crate::diff::TopicDiff;
 use crate::inventory::chosen;
 use crate::link::Link;
+use crate::origin::Origin;
 use crate::problems::{Board, Reporter};
 use crate::run::INTERVAL;
 
@@ -117,16 +118,20 @@ impl Follower {
         let mut copied = link.copied(diff).await;
         let has_deletions =
             starts.iter().any(|(at, start)| copied.get(at).is_some_and(|it| it.start < *start));
-        if !has_deletions && groups.reading(is_wanted).next().is_none() {
+        let began_after_deletions =
+            starts.iter().any(|((name, _), start)| *start > 0 && is_first_copy(diff, name));
+        let starts: LogStarts =
+            starts.iter().filter_map(|(at, start)| Some((by_id(diff, at)?, *start))).collect();
+
+        if !has_deletions && !began_after_deletions && groups.reading(is_wanted).next().is_none() {
             self.waiting = None;
             // While the source is down, the diff is not refreshed.
             if !starts.is_empty() {
-                problems.extend(self.marker.mark(link, diff, &BTreeMap::new()).await);
+                problems.extend(self.marker.mark(link, diff, &BTreeMap::new(), Some(&starts)).await);
             }
             return problems;
         }
 
-        let starts = starts.iter().filter_map(|(at, start)| Some((by_id(diff, at)?, *start))).collect();
         let fresh = match link.source_ends(diff).await {
             Ok(ends) if diff.denied.is_empty() => Snapshot { starts, groups, ends, taken_at: Instant::now() },
             outcome => {
@@ -191,7 +196,7 @@ impl Follower {
         let outcome = self.copier.copy(link, source, copied, safe.map(|it| &it.groups)).await;
         outcome.replaced.iter().chain(&outcome.denied).for_each(|warning| link.notes.warn(warning));
         let mut problems: Vec<String> = outcome.failures.into_iter().map(|failure| failure.text).collect();
-        problems.extend(self.marker.mark(link, diff, &outcome.lacks).await);
+        problems.extend(self.marker.mark(link, diff, &outcome.lacks, safe.map(|it| &it.starts)).await);
 
         // A consumer whose position lies before the log start follows `auto.offset.reset`, and may skip to the end.
         let Some(safe) = safe else { return problems };
@@ -210,6 +215,13 @@ impl Follower {
         problems.dedup();
         problems
     }
+}
+
+fn is_first_copy(diff: &TopicDiff, name: &str) -> bool {
+    diff.linked
+        .get(name)
+        .and_then(|pair| Origin::recorded(&pair.copy))
+        .is_some_and(|origin| origin.is_first_copy)
 }
 
 fn by_id(diff: &TopicDiff, (name, number): &TopicPartition) -> Option<(Uuid, i32)> {

@@ -5,6 +5,7 @@ use std::collections::{BTreeMap, HashSet};
 use manager_metadata::configs::table::ORIGIN;
 use uuid::Uuid;
 
+use super::follow::LogStarts;
 use crate::diff::TopicDiff;
 use crate::link::Link;
 use crate::origin::{Lacks, Origin};
@@ -21,11 +22,14 @@ pub(super) struct Marker {
 
 impl Marker {
     /// Writes the origins that have changed. Returns what has failed.
+    ///
+    /// `safe_starts` are log start offsets before which no input is needed any more.
     pub(super) async fn mark(
         &mut self,
         link: &Link,
         diff: &TopicDiff,
         lacks: &BTreeMap<String, Lacks>,
+        safe_starts: Option<&LogStarts>,
     ) -> Option<String> {
         let selection = link.topics.fingerprint();
         let mut failure = None;
@@ -41,6 +45,11 @@ impl Marker {
             }
             origin.selections.insert(selection.clone());
             origin.lacks = lacks.get(name).copied().unwrap_or(origin.lacks);
+            if safe_starts.is_some_and(|starts| {
+                (0..pair.source.partitions as i32).all(|number| starts.contains_key(&(id, number)))
+            }) {
+                origin.is_first_copy = false;
+            }
 
             let text = origin.to_string();
             let change = [(ORIGIN.name, Some(text.as_str()))];

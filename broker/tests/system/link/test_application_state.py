@@ -145,6 +145,27 @@ def test_the_status_reports_deletions_behind_a_stuck_topic(link: Link) -> None:
     until("the status names the partition", lambda: "until output/0" in link.command("status").stdout, WITHIN, every=2)
 
 
+@pytest.mark.parametrize("is_finished", [False, True])
+def test_a_forced_promotion_warns_of_an_unfinished_first_copy(link: Link, is_finished: bool) -> None:
+    for topic in ("input", "output"):
+        create(link.source, topic, 1)
+    flotilla(link.source, "produce", "input", "a", "b")
+    stuck = linked.transact(link.source, "output", "o")
+    flotilla(link.source, "topic", "trim", "input", "--to", 1, "--yes")
+    link.start()
+    link.wait_same("input")
+
+    def is_first_copy() -> bool:
+        return "copy=first" in flotilla(link.here, "topic", "describe", "input", "--json")
+
+    assert is_first_copy()
+    if is_finished:
+        stuck.commit_transaction(WITHIN)
+        until("the first copy ends", lambda: not is_first_copy(), WITHIN, every=0.5)
+
+    assert ("may skip work" in _warnings(link, "promote", "--force")) != is_finished
+
+
 def test_a_forced_promotion_warns_of_separate_links(link: Link) -> None:
     for topic in ("input", "output"):
         create(link.source, topic, 1)
