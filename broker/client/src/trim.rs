@@ -9,8 +9,8 @@ use crate::api::{TopicPartition, text};
 use crate::client::Client;
 use crate::offsets::{Found, Led};
 
-/// How long a leader may take to commit the new log start.
-const TIMEOUT_MS: i32 = 5_000;
+/// How long a leader may take to back up the records and commit the new log start.
+const TIMEOUT_MS: i32 = 10_000;
 
 impl Client {
     /// Deletes the records before these offsets, and returns the new log starts. It follows leaders that change, which is safe

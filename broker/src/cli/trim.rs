@@ -32,7 +32,7 @@ pub(super) fn run(name: &str, args: &TrimArgs, out: &mut impl Write) -> Result<(
         if records > 0 && !args.yes && std::io::stdin().is_terminal() && !confirmed(&what)? {
             return Err(Failure::new("nothing was deleted"));
         }
-        client.delete_records(&starts).wait().complete().map_err(|error| match error.kind {
+        client.with_timeout(super::connect::TIMEOUT).delete_records(&starts).wait().complete().map_err(|error| match error.kind {
             ErrorKind::TopicRefused { error: ResponseError::PolicyViolation, .. } => Failure::new(format!(
                 "cannot trim topic '{name}': the topic is linked, or its cleanup.policy does not include delete"
             ))

@@ -49,6 +49,8 @@ pub(super) struct Schedule {
     fresh_at: Option<Moment>,
     /// The same once the running upload has come to this offset.
     pending_upload: Option<(Moment, Offset)>,
+    /// The records before this offset are about to be deleted, so their upload does not wait for the interval.
+    urgent_end: Offset,
     /// Merges and rewrites take turns with new records, so that neither can hold up the other.
     has_replaced: bool,
     /// When the last sweep ended, and the time until the next sweep.
@@ -79,6 +81,7 @@ impl Schedule {
             samples: Samples::new(tuning.margin_ms, now),
             fresh_at: None,
             pending_upload: None,
+            urgent_end: Offset::ZERO,
             has_replaced: false,
             swept: None,
             flaws: None,
@@ -118,6 +121,13 @@ impl Schedule {
     /// The objects contain every record that was acknowledged before this sample.
     pub(super) fn vouched(&self) -> Option<&Sample> {
         self.samples.vouched()
+    }
+
+    /// Makes the upload of the stable records before `end` due. Returns whether any of these records is in no object.
+    pub(super) fn expedite(&mut self, end: Offset, tiers: Tiers<'_>) -> bool {
+        let end = end.min(tiers.last_stable());
+        self.urgent_end = self.urgent_end.max(end);
+        tiers.uploaded_end() < end
     }
 
     pub(super) fn flaws(&self) -> Option<&Flaws> {
@@ -206,8 +216,8 @@ impl Schedule {
         let tuning = &self.tuning;
         let end = tiers.uploaded_end();
         let has_waited = self.fresh_at.is_none_or(|since| now.since(since) >= tuning.interval_ms);
-        let has_news =
-            end < tiers.last_stable() && (has_waited || tiers.stable_bytes_from(end) >= tuning.object_bytes);
+        let has_news = end < tiers.last_stable()
+            && (has_waited || end < self.urgent_end || tiers.stable_bytes_from(end) >= tuning.object_bytes);
 
         // The log drops no record that the cleaner has changed since its upload.
         let rewrite = (tuning.rewrite_from(tiers))

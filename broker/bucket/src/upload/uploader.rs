@@ -119,6 +119,13 @@ impl Uploader {
         })
     }
 
+    /// Asks for an immediate upload of the records before `end`. Returns whether that upload is worth waiting for: it
+    /// is still outstanding, and the last job has not failed.
+    pub fn expedite(&self, end: Offset) -> bool {
+        let is_outstanding = self.scheduled(|schedule, tiers| schedule.expedite(end, tiers));
+        is_outstanding && self.session.is_open() && lock(&self.progress).status.failure.is_none()
+    }
+
     /// The command with which the logs drop old records, if one is due. `peers` are the other live brokers that write heads.
     pub fn drop_due(&self, policy: Policy, peers: &[u64], now: Moment) -> Option<Bytes> {
         // This comes first, so that the session also learns of a peer that stops while no drop is due.

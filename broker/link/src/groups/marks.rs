@@ -46,7 +46,7 @@ impl Marker {
             origin.selections.insert(selection.clone());
             origin.lacks = lacks.get(name).copied().unwrap_or(origin.lacks);
             if safe_starts.is_some_and(|starts| {
-                (0..pair.source.partitions as i32).all(|number| starts.contains_key(&(id, number)))
+                (0..pair.source.partitions).all(|number| starts.contains_key(&(id, number)))
             }) {
                 origin.is_first_copy = false;
             }

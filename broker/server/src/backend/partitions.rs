@@ -26,6 +26,10 @@ use crate::leaders;
 
 /// How long the state machine of a partition may take to answer.
 const QUERY_TIMEOUT: Duration = Duration::from_secs(5);
+/// How long a deletion waits for the upload of its records. A slow store must not keep users from freeing their disks.
+const MAX_UPLOAD_WAIT: Duration = Duration::from_secs(5);
+/// The end of a request's timeout, in which its remaining partitions are trimmed without that wait.
+const DELETION_RESERVE: Duration = Duration::from_secs(3);
 /// A query that a partition answers with nothing.
 const BARRIER: Bytes = Bytes::from_static(b"barrier");
 
@@ -291,7 +295,7 @@ impl Partitions for ClusterBackend {
         if self.is_only_compacted(topic) {
             return Err(PartitionError::Compacted);
         }
-        let (view, timeout) = (*reader.watch().borrow(), timeout.saturating_sub(begun.elapsed()));
+        let view = *reader.watch().borrow();
         let before = before.unwrap_or(view.high_watermark);
         if before > view.high_watermark {
             let PartitionView { log_start, high_watermark, .. } = view;
@@ -301,6 +305,14 @@ impl Partitions for ClusterBackend {
                 high_watermark,
             });
         }
+
+        // A program may delete input whose output is not uploaded yet. After a restore, it needs that input again.
+        let metadata = self.metadata();
+        let wait = timeout.saturating_sub(begun.elapsed() + DELETION_RESERVE).min(MAX_UPLOAD_WAIT);
+        let _ =
+            tokio::time::timeout(wait, self.registry.backups.upload_before(&metadata, group, before)).await;
+
+        let timeout = timeout.saturating_sub(begun.elapsed());
         let command = Command::StartAt(before).to_bytes();
         let start = produce::done(self.handle().submit(group, command, timeout).await)?;
         let start = std::str::from_utf8(&start).ok().and_then(|start| start.parse().ok());

@@ -25,6 +25,9 @@ use crate::leaders;
 /// The default of `backup-interval`.
 pub const DEFAULT_BACKUP_INTERVAL: Duration = Duration::from_secs(300);
 
+/// How often a deletion checks whether its records are uploaded.
+const UPLOAD_POLL: Duration = Duration::from_millis(20);
+
 /// Where a broker keeps its backups.
 #[derive(Clone, Debug)]
 pub struct BackupConfig {
@@ -102,6 +105,20 @@ impl Backups {
         let is_backed_up = metadata.bucket_id().is_some() && metadata.topic_configs(topic).is_backed_up();
         let tuning = self.bucket.as_ref().filter(|_| is_backed_up)?.tuning;
         Some(reader.state().tiers(|tiers| tuning.cleanable_end(tiers)))
+    }
+
+    /// Waits until the records before `end` are in the bucket. Returns at once without a working backup.
+    pub(crate) async fn upload_before(&self, metadata: &Metadata, group: GroupId, end: Offset) {
+        let Some(bucket) = &self.bucket else { return };
+        if !bucket.policy(metadata, group).is_some_and(|policy| policy.is_backed_up) {
+            return;
+        }
+
+        // A new leader gets its uploader within a second.
+        let uploader = || lock(&self.led).get(&group).and_then(|led| led.uploader.clone());
+        while bucket.session().is_some() && uploader().is_none_or(|uploader| uploader.expedite(end)) {
+            tokio::time::sleep(UPLOAD_POLL).await;
+        }
     }
 
     /// The commands with which tiered partitions drop old records from their disks.

@@ -65,6 +65,27 @@ def test_purged_input_and_transactions(case: Case) -> None:
     case.same("the topic with a late transaction is named", said["partial-transactions"], ["ledger"])
 
 
+def test_input_is_uploaded_before_a_trim(case: Case) -> None:
+    site = case.start(interval="20s", configs={"bucket.undo.window.ms": HOUR_MS})
+    for topic in ("input", "output"):
+        site.create(topic, KEPT)
+    site.produce("input", "done")
+    site.command("consume", "input", "--group", "app", "--count", 1)
+    site.wait_backed_up(POSITIONS_MS)
+
+    _begin_transaction(site.bootstrap, "output")
+    site.produce("input", "purged at once")
+    site.produce("output", *site.command("consume", "input", "--group", "app", "--count", 1).split())
+    site.command("topic", "trim", "input", "--to", 2, "--yes")
+    site.produce("input", "after the trim")
+    case.bucket.wait_stored("after the trim")
+    site.kill()
+
+    spare = case.spare()
+    case.same("the restore skips no input", case.restore(spare)["skipped-input"], [])
+    case.same("the purged input is back", spare.values("input"), ["done", "purged at once", "after the trim"])
+
+
 def test_chosen_times(case: Case) -> None:
     site = case.start(interval="5s")
     site.wait_backed_up()
