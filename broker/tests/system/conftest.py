@@ -143,6 +143,9 @@ class Output:
             if text := f"{report.capstdout}{report.longreprtext if report.failed else ''}":
                 self._config.pluginmanager.get_plugin("terminalreporter").write_line(f"\n{text}")
 
+    def pytest_keyboard_interrupt(self):
+        self._failed.setdefault("the run", "interrupted before all tests had ended")
+
     def pytest_unconfigure(self):
         if not (self._config.option.collectonly or self._config.option.help):
             # These lines replace pytest's own, which omit the reason if the test's name fills the terminal's width.
