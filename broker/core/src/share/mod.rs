@@ -27,6 +27,7 @@
 mod acquiring;
 mod dead_letters;
 mod delayed;
+mod examined;
 mod handle;
 mod held_back;
 mod host;

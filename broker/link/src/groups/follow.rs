@@ -17,10 +17,10 @@ use tokio::sync::watch;
 use tokio::time::{Instant, sleep, sleep_until};
 use uuid::Uuid;
 
-use super::Ends;
 use super::copy::{Copier, Destination};
 use super::marks::Marker;
 use super::read::Groups;
+use super::{Ends, LogStarts};
 use crate::diff::TopicDiff;
 use crate::inventory::chosen;
 use crate::link::Link;
@@ -33,9 +33,6 @@ const CATCH_UP: Duration = Duration::from_secs(2);
 const POLL: Duration = Duration::from_millis(200);
 /// After this time, the link says which partition holds the positions back.
 const HELD_NOTICE: Duration = Duration::from_secs(60);
-
-/// The offset before which each copy may delete its records, by the id of its topic and its number.
-pub(crate) type LogStarts = BTreeMap<(Uuid, i32), i64>;
 
 /// The positions at the source, and the high watermarks just after they were read.
 struct Snapshot {

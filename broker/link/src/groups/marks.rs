@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, HashSet};
 use manager_metadata::configs::table::ORIGIN;
 use uuid::Uuid;
 
-use super::follow::LogStarts;
+use super::LogStarts;
 use crate::diff::TopicDiff;
 use crate::link::Link;
 use crate::origin::{Lacks, Origin};

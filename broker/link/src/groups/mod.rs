@@ -16,9 +16,12 @@ use std::collections::BTreeMap;
 
 use broker_client::TopicPartition;
 pub(crate) use copy::{Copier, Destination, has_moved, is_from_link, set_positions};
-pub(crate) use follow::LogStarts;
 pub(crate) use queues::{Queue, configs_warning, is_denied, repeats_warning};
 pub(crate) use read::{Group, Groups};
+use uuid::Uuid;
 
 /// An offset for each partition.
 pub(crate) type Ends = BTreeMap<TopicPartition, i64>;
+
+/// The offset before which each copy may delete its records, by the id of its topic and its number.
+pub(crate) type LogStarts = BTreeMap<(Uuid, i32), i64>;

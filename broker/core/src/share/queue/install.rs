@@ -6,7 +6,7 @@ use rangemap::RangeMap;
 
 use super::Queue;
 use crate::record::Offset;
-use crate::share::held_back::Examined;
+use crate::share::examined::Examined;
 use crate::share::ledger::{count, overlap};
 use crate::share::portable::{QueueState, Stage};
 use crate::share::settle::{Delay, Outcome};

@@ -11,7 +11,7 @@ use raft_core::Time;
 use rangemap::{RangeMap, RangeSet};
 
 use super::delayed::{Delayed, Moment};
-use super::held_back::Examined;
+use super::examined::Examined;
 use super::ledger::{GroupLedger, RecordState, count, overlap};
 use super::offer::{Offer, Run};
 use super::policy::SharePolicy;
