@@ -31,7 +31,7 @@ def command_lines(page):
             command = re.sub(r"^.*\bkubectl .*?( -- |$)", "", command)
             found = re.search(rf"(?:^|\s){PROGRAM} (.+)", command)
             # These commands take the names of our programs as arguments.
-            if found and not re.search(r"\b(cargo|cp|install|for|man|build|roll)\b", command[: found.start()]):
+            if found and not re.search(r"\b(cargo|cp|helm|install|for|man|build|roll)\b", command[: found.start()]):
                 yield [found[1], *found[2].split()]
 
 
