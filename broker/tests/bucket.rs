@@ -33,6 +33,8 @@ impl BackedUp {
         let mut config = cluster.broker_config(1);
         config.defaults.replicas = 1;
         config.backup = Some(BackupConfig { store, interval: Duration::from_secs(1) });
+        // With this interval, the default window lasts 12 seconds, which a test on a busy machine can exceed.
+        config.cluster_configs.insert("bucket.undo.window.ms".to_owned(), "3600000".to_owned());
         let broker = cluster.start_with_config(config);
 
         until("the cluster has a bucket", || broker.metadata().current().bucket_id());

@@ -35,7 +35,8 @@ def test_a_repartition_backlog_is_not_skipped(case: Case) -> None:
         command = short_lived(libraries, "Backlog", site.bootstrap, GROUP, site.dir / "state", pause_ms)
         return case.stage.process(f"streams-{pause_ms}", command).start()
 
-    lost = case.start()
+    # The undo window of the default interval. With the short interval of tests, the window would last only seconds.
+    lost = case.start(configs={"bucket.undo.window.ms": 3_600_000})
     lost.create(INPUT, KEPT)
     lost.create(COUNTS, KEPT)
     lost.send(INPUT, *((None, value) for value in VALUES))
