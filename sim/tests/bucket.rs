@@ -74,15 +74,3 @@ fn each_mutant_is_found() {
 fn a_cluster_that_has_begun_in_the_wrong_bucket_is_backed_up_after_a_reset() {
     assert_survives(Mark::BucketIdReset, &[255, 519, 731, 973]);
 }
-
-#[test]
-#[ignore = "slow: .ci/run runs it"]
-fn a_copy_without_a_sign_does_not_continue_a_pruned_timeline() {
-    assert_survives(Mark::StartedInPrunedTimeline, &[482]);
-}
-
-#[test]
-#[ignore = "slow: .ci/run runs it"]
-fn a_copy_does_not_join_the_timeline_that_its_original_has_asked_for() {
-    assert_survives(Mark::CopiedWhileBranching, &[315_409_069]);
-}

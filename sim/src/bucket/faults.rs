@@ -77,13 +77,10 @@ impl World {
             return;
         }
 
-        let doomed: Vec<BrokerId> =
-            self.processes.keys().copied().filter(|id| Some(id.history) == replaced).collect();
-        doomed.into_iter().for_each(|id| self.kill(id));
-        let state = &mut *lock(&self.shared);
         if let Some(replaced) = replaced {
-            state.histories[replaced].is_alive = false;
+            self.end_history(replaced);
         }
+        let state = &mut *lock(&self.shared);
 
         // The newest image can be less than a round old.
         let images = &self.faults.images;
@@ -91,6 +88,13 @@ impl World {
         if let Some(image) = image {
             state.start_copy(image.copy());
         }
+    }
+
+    pub(super) fn end_history(&mut self, history: usize) {
+        let doomed: Vec<BrokerId> =
+            self.processes.keys().copied().filter(|id| id.history == history).collect();
+        doomed.into_iter().for_each(|id| self.kill(id));
+        lock(&self.shared).histories[history].is_alive = false;
     }
 
     fn swap(&mut self, id: BrokerId) {
@@ -144,7 +148,7 @@ impl World {
 }
 
 impl State {
-    fn take_image(&mut self, history: usize) -> History {
+    pub(super) fn take_image(&mut self, history: usize) -> History {
         self.events.push(format!("the disks of history {history} are copied"));
         let mut image = self.histories[history].copy();
         // The copy precedes all writes of this step.
@@ -152,9 +156,13 @@ impl State {
         image
     }
 
-    fn start_copy(&mut self, mut copy: History) {
+    fn start_copy(&mut self, copy: History) {
         let signs = [Sign::Copied, Sign::Recovered, Sign::None, Sign::None];
         let sign = signs[self.rng.below(if self.plan.shows_heads() { 4 } else { 2 }) as usize];
+        self.start_copy_with(copy, sign);
+    }
+
+    pub(super) fn start_copy_with(&mut self, mut copy: History, sign: Sign) {
         let timeline = copy.cluster.timeline;
 
         copy.is_alive = true;
@@ -213,7 +221,7 @@ impl State {
     }
 
     /// Prunes a timeline that no history writes. The prune must spare every object of a living table.
-    fn prune(&mut self) {
+    pub(super) fn prune(&mut self) {
         let bucket = &self.buckets[MAIN];
         let folder = bucket.store.folder();
         let Ok(timelines) = at_once(folder.read_timelines()) else { return };

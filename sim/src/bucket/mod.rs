@@ -30,6 +30,8 @@ mod plan;
 mod process;
 mod report;
 mod restores;
+#[cfg(test)]
+mod scenarios;
 mod state;
 mod store;
 mod world;

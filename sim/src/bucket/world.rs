@@ -40,7 +40,7 @@ impl World {
     pub(super) fn run(mut self) -> Summary {
         let mut is_healed = false;
         while !is_healed && self.summary.violation.is_none() {
-            is_healed = self.step();
+            is_healed = self.step(Self::strike);
             self.record_events();
         }
 
@@ -48,10 +48,10 @@ impl World {
         Summary { histories: state.histories.len(), marks: state.marks.clone(), ..self.summary }
     }
 
-    /// Returns whether the run has come to its end.
-    fn step(&mut self) -> bool {
+    /// `strike` causes the faults of this step. Returns whether the run has come to its end.
+    pub(super) fn step(&mut self, strike: impl FnOnce(&mut Self)) -> bool {
         lock(&self.shared).now_ms += STEP_MS;
-        self.strike();
+        strike(self);
         self.start_processes();
         lock(&self.shared).land_late_puts();
         lock(&self.shared).elect_leaders();
