@@ -38,7 +38,7 @@ impl ShareStarts {
             0 => GroupChange::Delete,
             1 => GroupChange::DeleteOffsets(vec![topic]),
             2 => {
-                let limit = rng.between(1, 10).to_string();
+                let limit = rng.between(0, 9).to_string();
                 GroupChange::Configs(vec![ConfigChange::set("share.delivery.count.limit", &limit)])
             }
             3 => GroupChange::SubscribeFromEarliest(vec![topic]),
@@ -85,7 +85,7 @@ impl ShareStarts {
             }
             GroupChange::Configs(changes) => {
                 let ConfigOperation::Set(limit) = &changes[0].operation else { return false };
-                let limit = limit.parse().ok().filter(|limit| *limit >= 2);
+                let limit = limit.parse().ok().filter(|limit| *limit >= 1);
                 limit.map(|limit| self.delivery_limits.insert(name, limit)).is_some()
             }
         }
