@@ -144,7 +144,9 @@ class Output:
                 self._config.pluginmanager.get_plugin("terminalreporter").write_line(f"\n{text}")
 
     def pytest_keyboard_interrupt(self):
-        self._failed.setdefault("the run", "interrupted before all tests had ended")
+        # pytest also interrupts itself after a failed collection, which is already counted.
+        if not self._failed:
+            self._failed["the run"] = "interrupted before all tests had ended"
 
     def pytest_unconfigure(self):
         if not (self._config.option.collectonly or self._config.option.help):
