@@ -43,7 +43,7 @@ GUIDES = (
     "docs/atm.md",
     "docs/testing.md",
 )
-NOT_RUN = ("text", "json", "rust", "java", "")
+NOT_RUN = ("text", "json", "toml", "rust", "java", "")
 SERVERS = (" -- dev", " -- serve", "--bin atm -- 1", "--bin atm -- 2", "--bin atm -- 3")
 SERVERS += ("--id 9 --host 127.0.1.9", "link run --from 127.0.1.9:9092", "--backup-interval 1s")
 # These take minutes, and a step of .ci/run or .ci/long runs each of them.
