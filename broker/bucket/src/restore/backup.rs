@@ -3,6 +3,9 @@
 //! The objects contain every record that was acknowledged before that point. The positions and the log start offsets
 //! come from files that were read before it. So a program that reads one topic and writes another may repeat work after
 //! a restore, but skips none, even if the program deletes its input.
+//!
+//! The first recovery points of a timeline precede every file that contains the partition. The partition then starts
+//! where it started when its backup began.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -68,6 +71,8 @@ struct Known {
     newest: Option<PartitionEntry>,
     /// The same among the entries that vouch for a time.
     vouched: Option<PartitionEntry>,
+    /// The lowest log start offset with which a leader in these files began its backup.
+    first_start: Option<Offset>,
     /// A moment at which the partition did not exist yet.
     absent: Option<Stamp>,
     /// The heads that were seen before the recovery point. Files of feature level 10 do not record them.
@@ -81,6 +86,9 @@ struct Known {
 impl Known {
     /// Takes entries from the newest file to the oldest.
     fn note(&mut self, entry: &PartitionEntry, state: &BrokerState) {
+        let first_start = entry.first_start.unwrap_or_default();
+        self.first_start = Some(self.first_start.map_or(first_start, |start| start.min(first_start)));
+
         let is_beaten =
             |known: &Option<PartitionEntry>| known.as_ref().is_none_or(|it| it.epoch < entry.epoch);
         if is_beaten(&self.newest) {
@@ -174,8 +182,7 @@ impl Backup {
             |file: &StateFile| precedes(file, point) && seen_ticks.iter().all(|seen| was_seen(file, seen));
         let earlier = files.iter().filter(|file| has_positions && is_earlier(file));
         backup.positions = backup.read_positions(&mut reader, earlier).await?;
-        // No job that was settled before the recovery point may run again.
-        if backup.positions.partitions.values().any(|entry| !entry.share_starts.is_empty()) {
+        if backup.positions_limit_point() {
             backup.point_ms = backup.point_ms.min(backup.positions.time_ms.unwrap_or(i64::MAX));
         }
         if is_past {
@@ -250,6 +257,15 @@ impl Backup {
             tick: one.tick.min(other.tick),
         };
         Ok(self.known.values().filter_map(Known::complete).fold(point_of(&chosen, &self.catalog), earlier))
+    }
+
+    /// Whether the recovery point must go back to the time of the positions. No job that was settled before the point
+    /// may run again. And if a leader trimmed records after its last file, the next leader may have begun much later.
+    fn positions_limit_point(&self) -> bool {
+        self.positions.partitions.iter().any(|(group, entry)| {
+            let next_start = self.known.get(group).and_then(|known| known.newest.as_ref()?.first_start);
+            !entry.share_starts.is_empty() || self.past_ms.is_none() && next_start > Some(entry.start)
+        })
     }
 
     /// The heads that were seen before the recovery points of the catalog and of each partition.
@@ -423,10 +439,14 @@ impl Backup {
         let latest = known.later_end.map(|(end, _)| end.max(earliest));
         let latest_ms = known.later_end.map(|(_, time_ms)| time_ms);
 
+        // The time of `--until` may be long before the backup began.
+        let first_start = known.first_start.filter(|_| self.positions.has_gaps && self.until_ms.is_none());
+        let first = PartitionEntry { start: first_start.unwrap_or_default(), ..PartitionEntry::default() };
+
         Extent {
             entry,
             past,
-            resumed: Some(self.positions.partitions.get(&group).cloned().unwrap_or_default()),
+            resumed: Some(self.positions.partitions.get(&group).cloned().unwrap_or(first)),
             until: self.until_ms.map(|time_ms| Until { time_ms, earliest, latest, latest_ms }),
             is_compacted: topic
                 .configs

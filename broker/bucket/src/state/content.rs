@@ -44,6 +44,9 @@ pub struct PartitionEntry {
     pub epoch: LeaderEpoch,
     /// The log start offset.
     pub start: Offset,
+    /// The log start offset when that leader began its backup, unless it was 0. Earlier releases did not write it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub first_start: Option<Offset>,
     /// The first offset that no object has.
     pub end: Offset,
     /// The objects contain every record that was acknowledged before this time, in milliseconds since 1970.

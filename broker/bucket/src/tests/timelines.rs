@@ -81,6 +81,50 @@ fn a_new_timeline_refers_to_the_objects_from_before_its_branch_and_to_no_later_o
     assert_eq!(copy.text(), "0:a=before 1:a=new");
 }
 
+/// Trims one record, stops for a day, and trims another record after the first recovery point of the new process.
+/// No state file of that process contains the partition before that point.
+fn trimmed_around_a_stop(is_moved: bool) -> (Leader, Leader) {
+    let mut original = Leader::new();
+    original.back_up("a=erased a=input a=kept");
+    original.command(Command::StartAt(Offset::new(1)));
+
+    let mut next = original.copy();
+    next.now += DAY_MS;
+    next.checkpoint.is_copy = is_moved;
+    next.publisher = Some(Publisher::new(next.folder.clone(), next.me, next.tuning, next.checkpoint));
+    while next.uploader.is_none() {
+        next.round();
+    }
+    while next.run_next().is_some() {}
+
+    next.write("a=output");
+    next.command(Command::StartAt(Offset::new(2)));
+    next.wait(20);
+    next.round();
+    (original, next)
+}
+
+#[test]
+fn the_first_recovery_point_of_a_timeline_undoes_only_later_trims() {
+    let (_, moved) = trimmed_around_a_stop(true);
+    let backup = moved.backup(moved.cluster.timeline, &Choice::default()).unwrap();
+
+    assert!(backup.incomplete.is_empty() && backup.positions.has_gaps);
+    assert_eq!(moved.restore(&Choice::default()).unwrap(), "1:a=input 2:a=kept");
+}
+
+#[test]
+fn the_recovery_point_after_a_restart_precedes_a_trim_that_the_restore_undoes() {
+    let (original, mut restarted) = trimmed_around_a_stop(false);
+    let point_ms = |leader: &Leader| leader.backup(TimelineId::FIRST, &Choice::default()).unwrap().point_ms;
+    assert_eq!(restarted.restore(&Choice::default()).unwrap(), "0:a=erased 1:a=input 2:a=kept");
+    assert_eq!(point_ms(&restarted), original.now);
+
+    restarted.back_up("");
+    assert_eq!(restarted.restore(&Choice::default()).unwrap(), "2:a=kept 3:a=output");
+    assert!(point_ms(&restarted) > original.now + DAY_MS);
+}
+
 #[test]
 fn an_object_reveals_a_rollback_by_less_than_a_round() {
     let mut original = Leader::new();

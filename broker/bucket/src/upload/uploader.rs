@@ -25,6 +25,8 @@ use crate::store::StoreError;
 pub struct Uploader {
     group: GroupId,
     epoch: LeaderEpoch,
+    /// The log start offset before the first recovery point of this uploader.
+    first_start: Offset,
     state: Arc<PartitionState>,
     session: Arc<Session>,
     progress: Mutex<Progress>,
@@ -85,7 +87,8 @@ impl Uploader {
         let schedule = state.tiers(|tiers| Schedule::new(epoch, tuning, tiers, policy, now));
         let progress =
             Progress { schedule, manifests: Manifests::default(), status: UploadStatus::default() };
-        Self { group, epoch, state, session, progress: Mutex::new(progress) }
+        let first_start = state.tiers(|tiers| tiers.log_start());
+        Self { group, epoch, first_start, state, session, progress: Mutex::new(progress) }
     }
 
     /// The Raft group of the partition.
@@ -162,6 +165,7 @@ impl Uploader {
             let entry = PartitionEntry {
                 epoch: self.epoch,
                 start: tiers.log_start(),
+                first_start: (self.first_start > Offset::ZERO).then_some(self.first_start),
                 end: tiers.uploaded_end(),
                 complete_ms: schedule.vouched().map(|sample| sample.at.label(now)),
                 complete_tick: schedule.vouched().map(|sample| sample.seen.tick),

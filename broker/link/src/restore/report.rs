@@ -68,8 +68,9 @@ impl Report {
         }
         self.warnings.extend(backup.warnings.iter().cloned());
         if backup.positions.has_gaps {
-            self.warnings
-                .push("some group offsets were first backed up after the recovery point, so groups may lack offsets".to_owned());
+            let text = "some group offsets were first backed up after the recovery point, so groups may lack offsets. \
+                Settled jobs may run again, and input that was deleted before the backup began may be skipped";
+            self.warnings.push(text.to_owned());
         }
     }
 
