@@ -199,8 +199,8 @@ def undo(drill: Drill) -> None:
     name = drill.name("undone")
     live.history.copies.add(name)
     # On a very slow machine, the window can end before the restore does.
-    is_late = now_ms() - at_ms > UNDO_WINDOW_MS * 3 // 4
-    drill.restore(live.site, Request(live.history, topic, name, at_ms, may_fail=is_late))
+    expires_ms = at_ms + UNDO_WINDOW_MS * 3 // 4
+    drill.restore(live.site, Request(live.history, topic, name, at_ms, expires_ms=expires_ms))
     live.site.delete(name)
 
 

@@ -24,6 +24,8 @@ class Claim:
     at_ms: int | None = None
     # The start and end offsets in the report.
     bounds: dict[Place, tuple[int, int]] | None = None
+    # The time of the log start offsets, which can be a little before the recovery point.
+    offsets_ms: int | None = None
 
 
 @dataclass(frozen=True)
@@ -105,7 +107,8 @@ def _of_partition(history: History, place: Place, partition: Partition, claim: C
     if missing:
         yield f"{len(missing)} acknowledged records are missing, between the offsets {min(missing)} and {max(missing)}"
 
-    earliest_start = max((it.start for it in deletions if it.ended_ms < claim.point_ms), default=0)
+    starts_ms = min(claim.point_ms, claim.offsets_ms or claim.point_ms)
+    earliest_start = max((it.start for it in deletions if it.ended_ms < starts_ms), default=0)
     if claim.at_ms is None and any(offset < earliest_start for offset in partition.records):
         yield f"records before offset {earliest_start} are back, although they were deleted before the recovery point"
 

@@ -39,6 +39,8 @@ class Request:
     names_timeline: bool = False
     # Whether the command has a reason to report a problem.
     may_fail: bool = False
+    # The command has such a reason if it ends after this time.
+    expires_ms: int | None = None
     # Whether the relay may have deleted input before its upload.
     may_skip_input: bool = False
 
@@ -110,8 +112,9 @@ class Drill:
         promised_ms = request.history.promised_ms
         outcome = self._follow_hints(target, request)
         if outcome.code != 0:
-            law = "the restore reports its problem" if request.may_fail else "a restore of a sound backup succeeds"
-            self.report.require(law, request.may_fail and outcome.code == 1 and outcome.errors, outcome.complaint)
+            may_fail = request.may_fail or (request.expires_ms is not None and now_ms() > request.expires_ms)
+            law = "the restore reports its problem" if may_fail else "a restore of a sound backup succeeds"
+            self.report.require(law, may_fail and outcome.code == 1 and outcome.errors, outcome.complaint)
             return None
 
         claim = _claim(request, outcome)
@@ -172,7 +175,8 @@ def _claim(request: Request, outcome: Outcome) -> Claim:
         for entry in outcome.said.get("partitions", [])
         if request.topic or entry["topic"] not in request.history.copies | APPLICATION_TOPICS
     }
-    return Claim(outcome.said["recovery-point-ms"], now_ms(), request.topic is None, request.at_ms, bounds)
+    offsets_ms = outcome.said.get("offsets-ms")
+    return Claim(outcome.said["recovery-point-ms"], now_ms(), request.topic is None, request.at_ms, bounds, offsets_ms)
 
 
 def _read(target: Site, request: Request) -> Found:

@@ -97,3 +97,6 @@ class Running:
         timeline = found.get("timeline", FIRST_TIMELINE)
         if timeline not in self.history.timelines:
             self.history.timelines.append(timeline)
+            # The first recovery point of a branch can precede all its files with offsets and settled jobs.
+            if timeline != FIRST_TIMELINE:
+                self.settle(may_lack_objects)
