@@ -24,7 +24,8 @@ jobs:
   build:
     needs: tag
     runs-on: ubuntu-24.04
-    timeout-minutes: 240
+    # The program is compiled three times: twice for x86-64, with profile-guided optimisation, and once for ARM64.
+    timeout-minutes: 330
     # The scripts install their tools from Debian, and the tests create namespaces.
     container:
       image: rust:1.95.0-bookworm

@@ -1,0 +1,1 @@
+"""The cluster and the Kafka clients of the script `train`."""
