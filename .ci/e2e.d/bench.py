@@ -19,6 +19,7 @@ sys.dont_write_bytecode = True
 import bench_at_scale  # noqa: E402
 import bench_bucket  # noqa: E402
 import bench_compaction  # noqa: E402
+import bench_kafka_tools  # noqa: E402
 import bench_links  # noqa: E402
 import bench_network  # noqa: E402
 import bench_queue  # noqa: E402
@@ -78,6 +79,9 @@ def main():
     words.add_argument(
         "--kafka", type=int, metavar="N", help="only compare with Apache Kafka and the floor, in N rounds; needs Java and Maven"
     )
+    words.add_argument(
+        "--kafka-tools", type=int, metavar="N", help="only run Apache Kafka's performance tools against both systems, in N rounds; needs Java and Maven"
+    )
     words.add_argument("--floor", type=int, metavar="N", help="the same loads as --kafka, without Kafka")
     words.add_argument(
         "--sustained", type=int, metavar="N", help="only produce for a minute, beside the disk's rate and Apache Kafka, in N rounds"
@@ -92,7 +96,7 @@ def main():
         "--bucket", type=int, metavar="N", help="only measure backups and tiered storage, in N rounds; needs micromamba and 20 GB"
     )
     words.add_argument(
-        "--scale", type=float, default=1, metavar="F", help="with --compaction: a factor for the records and keys; with --queue: for the backlogs; with --links: for the first copy; with --bucket: for the gigabytes; with --at-scale: for the partitions, the data and the volumes (default: 1)"
+        "--scale", type=float, default=1, metavar="F", help="with --compaction: a factor for the records and keys; with --kafka-tools: for the records; with --queue: for the backlogs; with --links: for the first copy; with --bucket: for the gigabytes; with --at-scale: for the partitions, the data and the volumes (default: 1)"
     )
     words.add_argument(
         "--transactions", type=int, metavar="N", help="only measure transactions beside Apache Kafka, in N rounds; needs Java and Maven"
@@ -104,7 +108,7 @@ def main():
     words.add_argument("--parts", nargs="+", metavar="PART", help=f"what to measure (default: all); {choices}")
     words.add_argument("--no-mirror", action="store_true", help="with --links: do not run MirrorMaker 2")
     words.add_argument("--at-scale", type=int, metavar="N", help="only measure the loads of a large deployment, in N rounds; see below")
-    words.add_argument("--baseline", metavar="DIR", help="with --at-scale: also measure the program flotilla in DIR")
+    words.add_argument("--baseline", metavar="DIR", help="with --kafka, --floor, --start or --at-scale: also measure the program flotilla in DIR")
     words.add_argument("--slow-disk", type=int, metavar="N", help="only compare a disk with the latency of a network volume with the local one, in N rounds")
     words.add_argument(
         "--network", type=int, metavar="N", help="only produce over limited links, beside Apache Kafka and plain TCP, in N rounds; needs root, Java and Maven"
@@ -117,7 +121,7 @@ def main():
     words.add_argument("--http", type=int, metavar="N", help="only compare producing over HTTP with the Kafka port, in N rounds")
     words.add_argument("--tls", type=int, metavar="N", help="only measure what encryption costs, in N rounds")
     words.add_argument(
-        "--warm", type=float, default=60, metavar="S", help="with --kafka, --sustained, --transactions, --queue, --network or --at-scale: the longest warm-up of Kafka under one load (default: 60)"
+        "--warm", type=float, default=60, metavar="S", help="with --kafka, --kafka-tools, --sustained, --transactions, --queue, --network or --at-scale: the longest warm-up of Kafka under one load (default: 60)"
     )
     words.add_argument(
         "--against", nargs=2, metavar=("DIR", "ROUNDS"), help="only compare the CPU per record, the rate and the failover with those of the programs in DIR"
@@ -129,8 +133,9 @@ def main():
         words.error(f"{given.against[0]} lacks the program broker or manager")
     if given.network and (os.geteuid() != 0 or not shutil.which("tc")):
         words.error("--network needs root, and the program tc from iproute2")
-    if given.baseline and not (given.at_scale and shutil.which("flotilla", path=given.baseline)):
-        words.error("--baseline needs --at-scale, and a directory with the program flotilla")
+    accepts_baseline = given.kafka or given.floor or given.start or given.at_scale
+    if given.baseline and not (accepts_baseline and shutil.which("flotilla", path=given.baseline)):
+        words.error("--baseline needs --kafka, --floor, --start or --at-scale, and a directory with the program flotilla")
     known_parts = next((parts for option, parts in PARTS.items() if getattr(given, option.replace("-", "_"))), ())
     if given.parts and not known_parts:
         words.error(f"--parts needs one of --{', --'.join(PARTS)}")
@@ -151,7 +156,11 @@ def main():
         return print(bench_bucket.measure(given.bucket, given.scale, given.parts))
     if given.start:
         say(machine)
-        return print(bench_start.measure(given.start, given.seconds))
+        return print(bench_start.measure(given.start, given.seconds, given.baseline))
+    if given.kafka_tools:
+        say(machine)
+        options = bench_at_scale.Options(given.kafka_tools, given.seconds, given.warm, given.scale, baseline=None)
+        sys.exit(0 if bench_kafka_tools.measure(options) else 1)
     if given.schemas:
         say(machine)
         return print(bench_schemas.measure(given.schemas))
@@ -168,7 +177,7 @@ def main():
         return print(bench_queue.measure(given.seconds, given.queue, given.warm, given.scale, given.parts))
     say(f"records of {RECORD_BYTES} bytes, acks=all, {REPLICAS} replicas")
     if given.kafka or given.floor:
-        return print(beside_kafka.measure(given.seconds, given.kafka or given.floor, given.warm, given.parts, bool(given.kafka)))
+        return print(beside_kafka.measure(given.seconds, given.kafka or given.floor, given.warm, given.parts, bool(given.kafka), given.baseline))
     if given.sustained:
         return print(sustained.measure(given.seconds, given.sustained, given.warm))
     if given.transactions:

@@ -5,10 +5,12 @@ import socket
 import statistics
 import time
 from collections.abc import Callable
+from functools import partial
 
 from confluent_kafka import Consumer, Producer
 
 import kafka_nodes
+from paired.side import Servers
 from stage import Process, Stage, binary, run
 from until import until
 
@@ -24,6 +26,11 @@ group.initial.rebalance.delay.ms=0
 def start_flotilla(stage: Stage, port: int) -> Process:
     argv = [binary("flotilla"), "serve", "--ephemeral", "--kafka", port]
     return stage.process("flotilla", argv, env={"TMPDIR": str(stage.dir)}).start()
+
+
+def start_with_data(program: str, stage: Stage, port: int) -> Process:
+    ports = [f"--{flag}={stage.port()}" for flag in ("http", "listen", "manager-listen", "manager-http")]
+    return stage.process("flotilla", [program, "serve", "--data", stage.dir / "data", "--kafka", port, *ports]).start()
 
 
 def start_kafka(stage: Stage, port: int) -> Process:
@@ -77,7 +84,7 @@ def one_start(start: Callable[[Stage, int], Process], idle_seconds: float) -> tu
 
         until("the node listens", lambda: is_listening(port), WITHIN)
         exchange_record(f"127.0.0.1:{port}")
-        cpu = formatting + node.cpu_seconds()
+        cpu = formatting + Servers(node.name, stage).cpu_seconds()
 
         time.sleep(idle_seconds)
         return cpu, node.status("VmRSS") / 1024
@@ -87,12 +94,17 @@ def spread(values: tuple[float, ...]) -> str:
     return f"{statistics.median(values):.3g} [{min(values):.3g}, {max(values):.3g}]"
 
 
-def measure(rounds: int, idle_seconds: float) -> str:
+def measure(rounds: int, idle_seconds: float, baseline: str | None) -> str:
     # A download or a build must not count as a part of the first start.
     kafka_nodes.install()
     binary("flotilla")
 
     systems = {"Flotilla": start_flotilla, "Kafka": start_kafka}
+    if baseline:
+        # An earlier program may lack --ephemeral, which has a smaller journal. So both programs also start without it.
+        systems["Flotilla with --data"] = partial(start_with_data, binary("flotilla"))
+        systems["baseline with --data"] = partial(start_with_data, f"{baseline}/flotilla")
+
     results = [{name: one_start(start, idle_seconds) for name, start in systems.items()} for _ in range(rounds)]
 
     rows = [f"| | CPU seconds until the first record | MiB after {idle_seconds:g} idle seconds |", "|---|---|---|"]

@@ -12,7 +12,7 @@ import joining
 from paired import counts, floor, loads, side, warmup
 from stage import Stage
 
-PARTS = ("single", "large", "consume", "small", "fetch")
+PARTS = ("single", "end-to-end", "each", "large", "consume", "small", "fetch")
 PARTITIONS = (1, 16)
 WIDE = 1000
 # Records of a topic that is read. They fit the page cache, and are more than our brokers keep in their own memory.
@@ -22,13 +22,16 @@ OUR_WARM_UP_SECONDS = 2
 COUNTED_SECONDS = 1
 
 
-def measure(seconds, rounds, warm, parts, with_kafka=True):
+def measure(seconds, rounds, warm, parts, with_kafka=True, baseline=None):
     """Returns a table of medians, with the least and the most in brackets. A run that fails is left out, and counted."""
     floor.program()
-    with Stage("bench-kafka") as theirs, Stage("bench") as stage:
+    with Stage("bench-kafka") as theirs, Stage("bench") as stage, Stage("bench-baseline") as earlier:
         others = [side.kafka(theirs)] if with_kafka else []
-        sides = [side.flotilla("Flotilla", stage), *others]
-        notes, measured = [], {name: {} for name in ("Flotilla", "the floor", "Kafka")}
+        builds = [side.flotilla("Flotilla", stage)]
+        if baseline:
+            builds.append(side.flotilla("baseline", earlier, baseline))
+        sides = [*builds, *others]
+        notes, measured = [], {name: {} for name in (*(one.name for one in builds), "the floor", "Kafka")}
 
         def record(name, load, figures):
             shown = "; ".join(f"{value:,.2f} {what}" for what, value in figures.items())
@@ -39,8 +42,9 @@ def measure(seconds, rounds, warm, parts, with_kafka=True):
         # The rounds of a load follow its warm-up at once, because another load makes Java compile again.
         for turns in zip(*(_loads(one, parts) for one in sides)):
             ours = turns[0]
-            ours.sample(OUR_WARM_UP_SECONDS)
-            for load in turns[1:]:
+            for load in turns[: len(builds)]:
+                load.sample(OUR_WARM_UP_SECONDS)
+            for load in turns[len(builds) :]:
                 warmup.warm_up(load, warm, notes)
             for number in range(1, rounds + 1):
                 for load in turns if number % 2 else turns[::-1]:
@@ -62,13 +66,15 @@ def measure(seconds, rounds, warm, parts, with_kafka=True):
                     measured[load.side.name] |= {f"{what}: s": [taken] for what, taken in joined.items()}
         for one in sides:
             measured[one.name]["the most memory of a server: MB"] = [one.peak_memory_bytes() / 1e6]
-    return "\n\n".join([_table(*measured.values()), *notes])
+    return "\n\n".join([_table(measured), *notes])
 
 
 def _loads(one: side.Side, parts: Collection[str]) -> list[loads.Load]:
     fetches = ((1, True), (WIDE, True), (WIDE, False))
     by_part: dict[str, list[loads.Load]] = {
-        "single": [loads.ProduceSingly(one), loads.EndToEnd(one), loads.OneInEach(one, PARTITIONS[-1])],
+        "single": [loads.ProduceSingly(one)],
+        "end-to-end": [loads.EndToEnd(one)],
+        "each": [loads.OneInEach(one, PARTITIONS[-1])],
         "large": [loads.Produce(one, count, loads.batch(loads.LARGE)) for count in PARTITIONS],
         "consume": [loads.Consume(one, count, READ) for count in PARTITIONS],
         "small": [loads.ManyProducers(one)],
@@ -107,8 +113,10 @@ def _floor_counts(load):
     return floor.least(costs)
 
 
-def _table(ours, *others):
-    lines = ["| | Flotilla | the floor | ratio | Kafka | ratio |", "|---|---|---|---|---|---|"]
+def _table(measured):
+    ours, *others = measured.values()
+    first, *names = measured
+    lines = [f"| | {first} |" + "".join(f" {name} | ratio |" for name in names), "|" + "---|---|" * len(measured)]
     for what, values in ours.items():
         cells = [what, spread(values)]
         for theirs in (other.get(what) for other in others):

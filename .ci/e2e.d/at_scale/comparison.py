@@ -2,13 +2,21 @@
 
 from collections.abc import Callable, Sequence
 from statistics import median
-from typing import TypeVar
+from typing import Protocol, TypeVar
 
 from beside_kafka import spread
-from paired import loads, side
+from paired import side
 
 Figures = dict[str, float]
-AnyLoad = TypeVar("AnyLoad", bound=loads.Load)
+
+
+class Load(Protocol):
+    side: side.Side
+
+    def prepare(self) -> None: ...
+
+
+AnyLoad = TypeVar("AnyLoad", bound=Load)
 
 
 class Comparison:

@@ -48,6 +48,10 @@ class Servers:
         """What the processes have read from files, also from the page cache."""
         return sum(map(read_bytes, self.stage.processes))
 
+    def written_bytes(self) -> int:
+        """What the processes have caused the disk to write."""
+        return sum(_io_counter(process, "write_bytes") for process in self.stage.processes)
+
     def peak_memory_bytes(self) -> int:
         """The most resident memory that one of the processes has had."""
         return 1024 * max(process.status("VmHWM") for process in self.stage.processes)
@@ -175,8 +179,12 @@ def settle(sides: list[Side]) -> None:
 
 
 def read_bytes(process: Process) -> int:
+    return _io_counter(process, "rchar")
+
+
+def _io_counter(process: Process, name: str) -> int:
     counters = dict(line.split(": ") for line in Path(f"/proc/{process.pid}/io").read_text().splitlines())
-    return int(counters["rchar"])
+    return int(counters[name])
 
 
 def _cpu_seconds(process: Process) -> float:
