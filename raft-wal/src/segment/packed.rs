@@ -12,6 +12,9 @@ use crate::entry::{Entry, EntryKind};
 
 /// A payload of at least this many bytes is shared, not copied.
 const SHARED_BYTES: usize = 4096;
+/// A payload below this size is copied in blocks of `BLOCK_BYTES`.
+const TINY_BYTES: usize = 2048;
+const BLOCK_BYTES: usize = 64;
 /// The most bytes that are reserved for payloads that were not seen yet.
 const RESERVED_MAX: u64 = 4 << 20;
 
@@ -116,6 +119,7 @@ impl Packer {
     }
 
     /// Adds the next entry, whose payload is this range of a buffer.
+    #[inline]
     pub(super) fn push(&mut self, kind: EntryKind, buffer: &Bytes, range: Range<usize>) {
         let len = range.len();
         self.entries.push((kind, len as u32));
@@ -128,7 +132,7 @@ impl Packer {
             let expected = self.max_entries.saturating_mul((len + len / 4) as u64);
             self.small.reserve(expected.min(self.max_bytes).min(RESERVED_MAX) as usize);
         }
-        self.small.extend_from_slice(&buffer[range]);
+        append(&mut self.small, &buffer[range.start..], len);
     }
 
     pub(super) fn finish(mut self) -> PackedEntries {
@@ -141,6 +145,48 @@ impl Packer {
             entries: self.entries,
             small: self.small.into(),
             large: self.large,
+        }
+    }
+}
+
+/// Appends the first `len` bytes of `source`.
+///
+/// A copy of a fixed size takes a few instructions, whereas musl's `memcpy` is slow to start. So a tiny payload is
+/// copied in whole blocks, and the surplus is cut off.
+#[inline]
+fn append(target: &mut Vec<u8>, source: &[u8], len: usize) {
+    let padded = len.next_multiple_of(BLOCK_BYTES);
+    let room = target.capacity() - target.len();
+    if len >= TINY_BYTES || padded > source.len().min(room) {
+        return target.extend_from_slice(&source[..len]);
+    }
+
+    let end = target.len() + len;
+    for block in source[..padded].chunks_exact(BLOCK_BYTES) {
+        target.extend_from_slice(block);
+    }
+    target.truncate(end);
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn exactly_the_payload_is_appended_and_no_buffer_grows_for_the_surplus() {
+        let source: Vec<u8> = (0..=250).cycle().take(2 * TINY_BYTES).collect();
+
+        for len in 0..=TINY_BYTES {
+            for (following, spare) in [(0, BLOCK_BYTES), (BLOCK_BYTES, 0), (BLOCK_BYTES, BLOCK_BYTES)] {
+                let mut target = Vec::with_capacity(1 + len + spare);
+                let capacity = target.capacity();
+                target.push(255);
+
+                append(&mut target, &source[..len + following], len);
+
+                assert_eq!(target, [&[255], &source[..len]].concat());
+                assert_eq!(target.capacity(), capacity);
+            }
         }
     }
 }
