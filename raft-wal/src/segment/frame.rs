@@ -42,9 +42,33 @@ impl Seed {
     }
 
     fn crc(self, offset: u64, bytes: &[u8]) -> u32 {
-        let mut hasher = crc32fast::Hasher::new_with_initial(self.0);
+        self.hasher().crc(offset, bytes)
+    }
+
+    pub(crate) fn hasher(self) -> SegmentHasher {
+        SegmentHasher(crc32fast::Hasher::new_with_initial(self.0))
+    }
+}
+
+/// Computes the CRCs of one segment. Creating a hasher looks up the CPU's features, so a read creates only one.
+pub(crate) struct SegmentHasher(crc32fast::Hasher);
+
+impl SegmentHasher {
+    /// The CRC of the record at `offset`.
+    #[inline]
+    fn crc(&self, offset: u64, bytes: &[u8]) -> u32 {
+        let mut hasher = self.0.clone();
         hasher.update(&offset.to_le_bytes());
         hasher.update(bytes);
+        hasher.finalize()
+    }
+
+    /// The CRC of a payload, which does not depend on the seed.
+    #[inline]
+    pub(crate) fn payload_crc(&self, payload: &[u8]) -> u32 {
+        let mut hasher = self.0.clone();
+        hasher.reset();
+        hasher.update(payload);
         hasher.finalize()
     }
 }
@@ -240,6 +264,12 @@ impl FrameHeader {
     /// # Errors
     /// Why the bytes are not a valid header. Only with [`Damage::Unknown`] is the CRC correct.
     pub fn decode(bytes: &[u8], seed: Seed, offset: u64) -> Result<Self, Damage> {
+        Self::decode_with(bytes, &seed.hasher(), offset)
+    }
+
+    /// Like [`FrameHeader::decode`], for a caller that decodes many frames of a segment.
+    #[inline]
+    pub(crate) fn decode_with(bytes: &[u8], hasher: &SegmentHasher, offset: u64) -> Result<Self, Damage> {
         let found = bytes.len() as u64;
         let Some(bytes) = bytes.get(..FRAME_HEADER_LEN) else {
             return Err(Damage::Short { expected: FRAME_HEADER_LEN as u64, found });
@@ -250,7 +280,7 @@ impl FrameHeader {
                 found: u64::from(u32_at(bytes, 0)),
             });
         }
-        let expected = seed.crc(offset, &bytes[..52]);
+        let expected = hasher.crc(offset, &bytes[..52]);
         let found = u32_at(bytes, 52);
         if expected != found {
             return Err(Damage::HeaderCrc { expected, found });

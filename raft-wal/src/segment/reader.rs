@@ -12,11 +12,11 @@ use std::sync::Arc;
 use bytes::Bytes;
 use raft_core::{GroupId, LogId, LogIndex, Term, TermRuns};
 
-use crate::entry::Entry;
+use crate::entry::{Entry, EntryKind};
 use crate::error::{Damage, ReadError};
 use crate::payload::Payload;
 use crate::segment::buffers::BUFFER_BYTES;
-use crate::segment::frame::{FRAME_HEADER_LEN, FrameHeader, SEGMENT_HEADER_LEN};
+use crate::segment::frame::{FRAME_HEADER_LEN, FrameHeader, SEGMENT_HEADER_LEN, SegmentHasher};
 use crate::segment::index::{Index, SegmentFile, Shared};
 use crate::segment::locate;
 use crate::segment::membership;
@@ -410,9 +410,11 @@ impl Part {
         let mut at = found
             .map_err(unreadable)?
             .map_err(|(offset, damage)| failure(shared, file, self.first, offset, damage))?;
+
+        let hasher = file.seed.hasher();
         let mut index = self.first;
         while index <= self.last {
-            match read_entry(shared, file, window, (index, at), terms.term_at(index), collected) {
+            match read_entry(shared, file, &hasher, window, (index, at), terms.term_at(index), collected) {
                 Ok(Some(len)) => at += len,
                 Ok(None) => break,
                 // The next read finds the damage again.
@@ -430,6 +432,7 @@ impl Part {
 fn read_entry(
     shared: &Shared,
     file: &SegmentFile,
+    hasher: &SegmentHasher,
     window: &mut Window,
     (index, at): (LogIndex, u64),
     term: Option<Term>,
@@ -441,7 +444,7 @@ fn read_entry(
 
     let range =
         window.load(fs, file, at, FRAME_HEADER_LEN as u64, || collected.ahead()).map_err(unreadable)?;
-    let header = FrameHeader::decode(&window.bytes()[range], file.seed, at).map_err(fail)?;
+    let header = FrameHeader::decode_with(&window.bytes()[range], hasher, at).map_err(fail)?;
     if header.index != index || Some(header.term) != term {
         return Err(fail(locate::unexpected(&header)));
     }
@@ -462,11 +465,13 @@ fn read_entry(
     if (payload.len() as u64) < len {
         return Err(fail(Damage::Short { expected: len, found: payload.len() as u64 }));
     }
-    let found = crc32fast::hash(payload);
+    let found = hasher.payload_crc(payload);
     if found != header.payload_crc {
         return Err(fail(Damage::PayloadCrc { expected: header.payload_crc, found }));
     }
-    membership::of_frame(&header, payload).map_err(fail)?;
+    if matches!(header.kind, EntryKind::Noop | EntryKind::Membership) {
+        membership::of_frame(&header, payload).map_err(fail)?;
+    }
 
     collected.count(len);
     collected.entries.put_checked(&header, window.bytes(), range);
