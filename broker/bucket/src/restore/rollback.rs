@@ -66,6 +66,34 @@ fn lacks(first: &PartitionEntry, earlier: &PartitionEntry) -> bool {
     // New records can hide the loss of offsets. But unless records were deleted, the last object must be inherited.
     let last_inherited = first.inherited.values().max().copied();
     let has_kept_objects = first.start <= earlier.start && earlier.start < earlier.end;
-    let lacks_object = first.last_object != earlier.last_object && last_inherited < earlier.last_object;
+
+    // Both timelines can elect a leader with the same epoch, so the id of a new object can equal that of a lost one.
+    let last_of_earlier_leader = first.last_object.filter(|id| id.epoch < first.epoch);
+    let lacks_object = last_of_earlier_leader != earlier.last_object && last_inherited < earlier.last_object;
     first.high_watermark < earlier.high_watermark || has_kept_objects && lacks_object
+}
+
+#[cfg(test)]
+mod tests {
+    use broker_core::partition::{ObjectId, TimelineId};
+    use broker_core::record::{LeaderEpoch, Offset};
+
+    use super::*;
+
+    #[test]
+    fn a_new_object_with_the_id_of_a_lost_object_does_not_hide_a_rollback() {
+        let id = |epoch| ObjectId { epoch: LeaderEpoch::from_wire(epoch).unwrap(), counter: 2 };
+        let parent = PartitionEntry {
+            epoch: id(3).epoch,
+            end: Offset::new(3),
+            high_watermark: Some(Offset::new(3)),
+            last_object: Some(id(3)),
+            ..PartitionEntry::default()
+        };
+        let inheriting =
+            |last| PartitionEntry { inherited: [(TimelineId::FIRST, last)].into(), ..parent.clone() };
+
+        assert!(lacks(&inheriting(id(2)), &parent));
+        assert!(!lacks(&inheriting(id(3)), &parent));
+    }
 }
