@@ -1,4 +1,4 @@
-"""Decodes enough of raft-net's frames to find votes in the bytes of a socket. docs/formats/frame.md has the format.
+"""Decodes enough of raft-net's frames to find votes in the bytes of a socket. docs/internals/formats/frame.md has the format.
 
     0  length, counted from here   4  CRC-32 of all from 8 on   8  kind   9  three zero bytes   12  group
     20 from   28 to   36 length of the header   40  header, then payloads          all little endian

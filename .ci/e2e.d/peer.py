@@ -1,6 +1,6 @@
 """Connects to a manager's peer port and completes the handshake like a broker, so that a test can then send garbage.
 
-docs/formats/frame.md has the format of the handshake.
+docs/internals/formats/frame.md has the format of the handshake.
 """
 
 import os

@@ -31,17 +31,15 @@ from until import TimedOut, until  # noqa: E402
 
 GUIDES = (
     "docs/start.md",
-    "docs/operate/local.md",
-    "docs/reference/http.md",
+    "docs/http.md",
     "docs/job-queue.md",
-    "docs/job-delays.md",
     "docs/operate/move-in.md",
     "docs/operate/standby.md",
     "docs/operate/backup.md",
     "docs/embedding.md",
     "docs/embedding-core.md",
     "docs/atm.md",
-    "docs/testing.md",
+    "docs/internals/testing.md",
 )
 NOT_RUN = ("text", "json", "toml", "rust", "java", "")
 SERVERS = (" -- dev", " -- serve", "--bin atm -- 1", "--bin atm -- 2", "--bin atm -- 3")
@@ -71,7 +69,9 @@ def main():
         prog=".ci/readme", description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter
     )
     options.add_argument("--cold", action="store_true", help="build everything anew, and print how long that takes")
-    is_cold = options.parse_args().cold
+    options.add_argument("pages", nargs="*", metavar="GUIDE", help="type only these guides, such as docs/start.md")
+    arguments = options.parse_args()
+    is_cold = arguments.cold
     signal.signal(signal.SIGTERM, lambda *_: sys.exit("stopped by SIGTERM"))
 
     report = Report()
@@ -84,8 +84,9 @@ def main():
         else:
             (clone / "target").symlink_to(target_directory())
             (clone / PROGRAMS).symlink_to(Path(os.environ.get("E2E_BIN") or target_directory() / "release").resolve())
-        guides = [(guide, pages.blocks(pages.read(guide))) for guide in GUIDES]
-        for title, blocks in [*sections(pages.read("README.md")), *guides]:
+        guides = [(guide, pages.blocks(pages.read(guide))) for guide in arguments.pages or GUIDES]
+        readme = [] if arguments.pages else sections(pages.read("README.md"))
+        for title, blocks in [*readme, *guides]:
             report.point = title
             Section(stage, report, clone, is_cold).play(blocks)
         if report.failed:

@@ -1,7 +1,7 @@
 """Three nodes of `flotilla serve` whose peer connections pass through this process, which can cut any link for good.
 
 A cut link loses all bytes, and neither end gets an error. The first bytes of a connection name the node that calls
-(docs/formats/frame.md). This needs no root.
+(docs/internals/formats/frame.md). This needs no root.
 """
 
 import socket

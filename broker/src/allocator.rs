@@ -1,7 +1,7 @@
 //! The allocator of each program that runs a broker.
 //!
 //! One thread allocates a record batch, and another one frees it minutes later. Under that pattern the memory of the
-//! system's allocator keeps growing: see `docs/decisions/0042-the-broker-brings-its-allocator.md`.
+//! system's allocator keeps growing: see `docs/internals/decisions/0042-the-broker-brings-its-allocator.md`.
 
 use std::time::Duration;
 

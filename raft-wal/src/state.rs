@@ -2,7 +2,7 @@
 //!
 //! The log does not read the content. A file is written and read on any thread, in chunks with a CRC each, so neither
 //! needs memory for the whole state. It counts once [`crate::Batch::keep_state`] is durable. All replicas write the same
-//! bytes for the same state. `docs/formats/state.md` describes them.
+//! bytes for the same state. `docs/internals/formats/state.md` describes them.
 
 use std::io::{self, Read, Write};
 use std::path::Path;

@@ -1,1 +1,1 @@
-"""A cluster under load, through a random mix of faults. docs/testing.md describes it."""
+"""A cluster under load, through a random mix of faults. docs/internals/testing.md describes it."""

@@ -1,4 +1,4 @@
-//! The keys of one cluster's objects. `docs/formats/bucket.md` lists them.
+//! The keys of one cluster's objects. `docs/internals/formats/bucket.md` lists them.
 
 use std::sync::Arc;
 

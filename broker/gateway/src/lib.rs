@@ -1,4 +1,4 @@
-//! The queue over HTTP, for curl and for programs without a Kafka client. `docs/reference/http.md` describes the endpoints.
+//! The queue over HTTP, for curl and for programs without a Kafka client. `docs/http.md` describes the endpoints.
 //!
 //! Any broker answers for any partition. It sends Kafka requests to the partition's leader and to the consumer's
 //! coordinator through [`broker_client`], on connections that it keeps. It reaches its own Kafka port without a socket. So

@@ -1,5 +1,5 @@
 //! What the metadata of a large cluster costs, and how long it takes to replace a lost rack. Prints Markdown tables for
-//! `docs/performance.md`.
+//! `docs/reference/performance.md`.
 //!
 //! ```text
 //! cargo run --release -p manager --example scale

@@ -193,7 +193,7 @@ fn uncleanable(
     let stopped = first_of(&alerts.uncleanable, partitions)?;
     Some(format!(
         "broker {broker} has stopped the compaction of {stopped}, because it cannot read a batch: search the broker's log \
-         for `the cleaner stops`, and see docs/operate/compaction.md"
+         for `the cleaner stops`, and see docs/topics.md"
     ))
 }
 

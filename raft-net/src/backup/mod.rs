@@ -1,4 +1,4 @@
-//! Backups of typed groups. `docs/formats/state.md` describes the bytes.
+//! Backups of typed groups. `docs/internals/formats/state.md` describes the bytes.
 
 mod chunks;
 

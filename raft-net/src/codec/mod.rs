@@ -1,4 +1,4 @@
-//! Frames as bytes. `docs/formats/frame.md` draws the layout byte by byte.
+//! Frames as bytes. `docs/internals/formats/frame.md` draws the layout byte by byte.
 //!
 //! [`encode`] writes everything but the payloads into one piece, and passes the payloads on without a copy. [`Decoder`]
 //! takes bytes as they arrive and returns whole frames. Neither reads sockets.

@@ -74,7 +74,7 @@ pub enum GreetingError {
     /// A field has an invalid value.
     #[error("the field '{field}' of the handshake is invalid")]
     Field {
-        /// The field's name in `docs/formats/frame.md`.
+        /// The field's name in `docs/internals/formats/frame.md`.
         field: &'static str,
     },
 }

@@ -1,4 +1,4 @@
-//! How far a state machine on disk has applied its log. `docs/formats/state.md` describes the bytes.
+//! How far a state machine on disk has applied its log. `docs/internals/formats/state.md` describes the bytes.
 
 use raft_core::{DiskId, GroupId, LogId};
 use serde::{Deserialize, Serialize};

@@ -1,7 +1,7 @@
 //! Decodes bytes that a peer could send, with right lengths and CRCs. What decodes must encode to the same meaning.
 //!
 //! `nonsense.rs` calls these functions with random bytes, and the fuzz targets in `raft-net/fuzz` with those that reach new
-//! code. `docs/formats/frame.md` describes the bytes.
+//! code. `docs/internals/formats/frame.md` describes the bytes.
 #![allow(dead_code)] // Each fuzz target uses one function.
 
 use raft_net::sans_io::{DecodeError, Decoder, FIXED_BYTES, Frame, Greeting, encode};

@@ -1,6 +1,6 @@
 //! The facts about a group that the disk keeps outside its log.
 //!
-//! A group gets its metadata when it is created, and keeps it when it is removed. `docs/formats/journal.md` describes
+//! A group gets its metadata when it is created, and keeps it when it is removed. `docs/internals/formats/journal.md` describes
 //! the bytes.
 
 use bytes::Bytes;

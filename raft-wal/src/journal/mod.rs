@@ -7,7 +7,7 @@
 //!
 //! A checkpoint holds exactly what an opening would find, because it is made from the encoded changes of durable rounds, and
 //! never from the state of the groups in memory.
-//! `docs/formats/journal.md` describes the bytes.
+//! `docs/internals/formats/journal.md` describes the bytes.
 
 use std::path::Path;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};

@@ -2,7 +2,7 @@
 //!
 //! Header and changes are written twice, in different blocks, so a bad sector cannot destroy both. The data follows the
 //! first copy. Each block after the first one begins with zeros, so no data can be taken for a header.
-//! `docs/formats/journal.md` has a drawing.
+//! `docs/internals/formats/journal.md` has a drawing.
 
 use std::ops::Range;
 

@@ -1,7 +1,7 @@
 //! Reads the logs of segment format version 1. No other module knows that format, and this one never writes.
 //!
 //! Version 1 has no journal. A group is the directory `groups/<group, 16 hex>`, and its segments hold its creation, its
-//! votes and its truncations as records between the entries. `docs/formats/segment.md` lists the differences.
+//! votes and its truncations as records between the entries. `docs/internals/formats/segment.md` lists the differences.
 //!
 //! The reader ends a log exactly where a program of version 1 would. An unreadable record is a torn write, unless a later
 //! record says that it was durable. Then it may have been acknowledged, and the log is damaged.

@@ -1,4 +1,4 @@
-//! The bytes of a segment: a header, then frames. `docs/formats/segment.md` has drawings.
+//! The bytes of a segment: a header, then frames. `docs/internals/formats/segment.md` has drawings.
 //!
 //! Encoding is private. Decoding is public, so that a simulator can read its disks without trusting the rest of this
 //! crate. Decoding never panics, and it allocates nothing for a length that it has not checked.

@@ -1,5 +1,5 @@
 //! The segment files that hold the entries of a group: their frames, and how they are written, indexed and read.
-//! `docs/formats/segment.md` describes the bytes.
+//! `docs/internals/formats/segment.md` describes the bytes.
 
 pub(crate) mod buffers;
 pub mod frame;

@@ -79,7 +79,7 @@ fn number(bytes: &[u8], at: usize, len: usize) -> usize {
     bytes.iter().rev().fold(0, |value, byte| value << 8 | usize::from(*byte))
 }
 
-/// Puts right CRCs into all rounds of a file: see `docs/formats/journal.md`.
+/// Puts right CRCs into all rounds of a file: see `docs/internals/formats/journal.md`.
 ///
 /// A second copy with a higher number than its first copy keeps its wrong CRC. An opening skips the second copy of an
 /// intact round, so only the next opening would find the forged header, and rightly refuse a journal that has lost rounds.
@@ -106,7 +106,7 @@ fn seal_rounds(file: u64, bytes: &mut [u8]) {
     }
 }
 
-/// Puts right CRCs into the frames of a segment: see `docs/formats/segment.md`.
+/// Puts right CRCs into the frames of a segment: see `docs/internals/formats/segment.md`.
 fn seal_frames(bytes: &mut [u8]) {
     let Ok(header) = SegmentHeader::decode(bytes) else { return };
     let seed = [&header.disk.as_u128().to_le_bytes()[..], &header.group.as_u64().to_le_bytes()].concat();
@@ -126,7 +126,7 @@ fn seal_frames(bytes: &mut [u8]) {
     }
 }
 
-/// Puts right CRCs into the chunks of a state file: see `docs/formats/state.md`.
+/// Puts right CRCs into the chunks of a state file: see `docs/internals/formats/state.md`.
 fn seal_chunks(bytes: &mut [u8]) {
     let (mut at, mut nth) = (8, 0_u64);
     while at + 8 <= bytes.len() {

@@ -1,4 +1,4 @@
-//! The file in which a broker remembers how far it has written the bucket. See `docs/formats/bucket.md`.
+//! The file in which a broker remembers how far it has written the bucket. See `docs/internals/formats/bucket.md`.
 //!
 //! The file is overwritten in place, so that it keeps its inode and its time of creation. It also contains both, which reveals a
 //! copy of the data directory.

@@ -1,6 +1,6 @@
 """Debezium streams a table of PostgreSQL exactly once, while each broker is killed.
 
-The files and commands of docs/change-data-capture.md set everything up. The leader of the table's topic is killed
+The files and commands of docs/schemas.md set everything up. The leader of the table's topic is killed
 first. The kills of the other nodes also reach the coordinators, and the leaders of Connect's own topics.
 """
 

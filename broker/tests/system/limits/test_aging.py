@@ -1,7 +1,7 @@
 """A year of churn on three nodes with small disks. What they use must follow the live data, not their age.
 
 Each day of the year lasts a few seconds, and ends with a jump of the nodes' wall clocks. `E2E_AGING_DAYS` shortens the
-year. docs/testing.md describes the test.
+year. docs/internals/testing.md describes the test.
 """
 
 import os

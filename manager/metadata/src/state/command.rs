@@ -1,6 +1,6 @@
 //! The commands that change the metadata, and the responses to them.
 //!
-//! The log has the feature level that a command needs, and then the command in postcard. `docs/formats/metadata.md` says
+//! The log has the feature level that a command needs, and then the command in postcard. `docs/internals/formats/metadata.md` says
 //! how to add one.
 
 use bytes::Bytes;

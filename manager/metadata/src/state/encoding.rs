@@ -1,7 +1,7 @@
 //! The whole metadata as bytes: for linearizable reads, for state files, and for comparing replicas.
 //!
 //! Equal states give equal bytes, also on nodes of different versions. Decoding checks all invariants, so decoded
-//! metadata is as valid as applied metadata. `docs/formats/metadata.md` describes the format.
+//! metadata is as valid as applied metadata. `docs/internals/formats/metadata.md` describes the format.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;

@@ -25,7 +25,7 @@ impl FeatureLevel {
     pub const ORDINARY_PASSWORD: Self = Self(4);
 
     /// Adds all of Kafka's topic configs, and what else brokers need to behave as Kafka does: see
-    /// `docs/formats/metadata.md`.
+    /// `docs/internals/formats/metadata.md`.
     pub const KAFKA_PARITY: Self = Self(5);
 
     /// Adds log compaction, and the topics that it holds back.

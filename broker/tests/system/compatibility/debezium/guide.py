@@ -1,4 +1,4 @@
-"""Follows docs/change-data-capture.md as a reader would. Only the ports differ from the page.
+"""Follows docs/schemas.md as a reader would. Only the ports differ from the page.
 
 An `sh` block runs once and must succeed. The block that starts Java keeps running. The commands of a `console` block
 only watch, so each is repeated until it prints what the page shows. Other blocks are files.
@@ -19,7 +19,7 @@ from until import until
 
 from .postgres import Postgres
 
-PAGE = "docs/change-data-capture.md"
+PAGE = "docs/schemas.md"
 POM = repository() / ".ci/e2e.d/debezium/pom.xml"
 FILES = {"sql": "setup.sql", "properties": "worker.properties", "json": "connector.json"}
 # The language of the block for postgresql.conf, which the server needs before it starts.
