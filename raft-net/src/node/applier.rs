@@ -219,9 +219,9 @@ impl Applier {
         self.unapplied.contains(request) || self.answer(request).is_some()
     }
 
-    /// See [`Unapplied::is_last_run`].
-    pub(crate) fn is_last_run(&self, origin: Origin) -> bool {
-        self.unapplied.is_last_run(origin)
+    /// See [`Unapplied::is_last_boot`].
+    pub(crate) fn is_last_boot(&self, origin: Origin) -> bool {
+        self.unapplied.is_last_boot(origin)
     }
 
     /// The response to a command that was applied: see [`Dedup::answer`].

@@ -193,7 +193,7 @@ impl Node {
         // A run that names this term has lived in it.
         let is_newest_run = node == self.me.node
             || offered.remote.is_some()
-            || group.applier.is_last_run(request.origin)
+            || group.applier.is_last_boot(request.origin)
             || group.core.matched(node) > Some(LogIndex::ZERO);
         if !has_room || !group.applier.is_ready() || !is_newest_run || group.is_adopting() {
             return Taken::Overloaded;

@@ -6,10 +6,11 @@
 //! Commands that were in the log when the group was opened are missing here. A second copy of one of those is appended,
 //! but not applied.
 //!
-//! A leader appends no command of a node's run behind one of a later run, because the group then forgets the earlier run. Frames
-//! come only from a node's newest connection, but a leader that was cut off may still hold that of a run that has ended. So it
-//! takes a command only if the same run wrote the node's last command in the log, or if the node has answered in this term.
-//! In that case any later run began in this term too, and had to connect to this leader to write anything.
+//! A *boot* is one life of a node, from its start to its end. A leader never appends a command from one boot after a
+//! command from a later boot, because the group then forgets the earlier boot. Frames come only from a node's newest
+//! connection, but a leader that was cut off may still hold the connection of a boot that has ended. So it accepts a
+//! command only if the same boot wrote the node's last command in the log, or if the node has answered in this term. In
+//! that case any later boot began in this term too, and had to connect to this leader to write anything.
 
 use std::collections::BTreeMap;
 
@@ -19,34 +20,34 @@ use crate::request::{Origin, RequestId};
 
 #[derive(Debug, Default)]
 pub(crate) struct Unapplied {
-    /// The first entry that holds each command.
-    places: BTreeMap<(Origin, u64), LogIndex>,
-    /// The run that wrote each node's last command in the log, as far as that is known.
-    runs: BTreeMap<NodeId, u64>,
+    /// The index of the first entry that holds each command.
+    indexes: BTreeMap<(Origin, u64), LogIndex>,
+    /// The boot that wrote each node's last command in the log, as far as that is known.
+    boots: BTreeMap<NodeId, u64>,
 }
 
 impl Unapplied {
     pub(crate) fn contains(&self, request: RequestId) -> bool {
-        self.places.contains_key(&(request.origin, request.sequence))
+        self.indexes.contains_key(&(request.origin, request.sequence))
     }
 
-    /// Whether this run is known to have written its node's last command in the log.
-    pub(crate) fn is_last_run(&self, origin: Origin) -> bool {
-        self.runs.get(&origin.node) == Some(&origin.boot)
+    /// Whether this boot is known to have written its node's last command in the log.
+    pub(crate) fn is_last_boot(&self, origin: Origin) -> bool {
+        self.boots.get(&origin.node) == Some(&origin.boot)
     }
 
     pub(crate) fn appended(&mut self, index: LogIndex, request: RequestId) {
-        self.runs.insert(request.origin.node, request.origin.boot);
-        self.places.entry((request.origin, request.sequence)).or_insert(index);
+        self.boots.insert(request.origin.node, request.origin.boot);
+        self.indexes.entry((request.origin, request.sequence)).or_insert(index);
     }
 
     pub(crate) fn applied(&mut self, request: RequestId) {
-        self.places.remove(&(request.origin, request.sequence));
+        self.indexes.remove(&(request.origin, request.sequence));
     }
 
     /// The log was cut after `after`.
     pub(crate) fn truncated(&mut self, after: LogIndex) {
-        self.places.retain(|_, index| *index <= after);
-        self.runs.clear();
+        self.indexes.retain(|_, index| *index <= after);
+        self.boots.clear();
     }
 }
