@@ -8,9 +8,10 @@
 //! keeps its [`OperationId`] until an attempt returns the bank's own answer.
 
 use std::collections::BTreeSet;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 use std::time::{Duration, Instant};
 
+use parking_lot::Mutex;
 use raft_core::{GroupId, NodeId};
 use raft_net::{Group, Refusal, RequestError, UnknownReason};
 use tokio::sync::Notify;
@@ -225,7 +226,7 @@ impl Session {
         let asked_at = Instant::now();
         let answer = answered(timeout, self.bank.with_timeout(timeout).read(read)).await;
         if answer.is_ok() {
-            let mut fresh_at = self.fresh_at.lock().unwrap_or_else(PoisonError::into_inner);
+            let mut fresh_at = self.fresh_at.lock();
             *fresh_at = (*fresh_at).max(Some(asked_at));
         }
         answer
@@ -234,7 +235,7 @@ impl Session {
     /// The balance as this ATM knows it, and how old that may be.
     fn local_balance(&self, account: AccountName) -> Reply {
         // Read the time first: the balance may only be newer than it says.
-        let fresh_at = *self.fresh_at.lock().unwrap_or_else(PoisonError::into_inner);
+        let fresh_at = *self.fresh_at.lock();
         match self.bank.read_local(|bank| bank.balance(&account)) {
             Ok(Ok(balance)) => {
                 let age_ms = fresh_at.map(|at| at.elapsed().as_millis() as u64);
@@ -282,9 +283,7 @@ impl Session {
         change: impl FnOnce(&mut Unsettled) -> T + Send + 'static,
     ) -> T {
         let unsettled = self.unsettled.clone();
-        let changed = tokio::task::spawn_blocking(move || {
-            change(&mut unsettled.lock().unwrap_or_else(PoisonError::into_inner))
-        });
+        let changed = tokio::task::spawn_blocking(move || change(&mut unsettled.lock()));
         match changed.await {
             Ok(result) => result,
             Err(panic) => std::panic::resume_unwind(panic.into_panic()),

@@ -4,8 +4,8 @@
 
 use std::collections::VecDeque;
 use std::io::{self, Write};
-use std::sync::{Mutex, PoisonError};
 
+use parking_lot::Mutex;
 use tracing::{Level, Metadata};
 use tracing_subscriber::fmt::writer::MakeWriterExt;
 
@@ -32,7 +32,7 @@ pub fn log_beside_prompt() {
 
 /// Removes and returns the held warnings, the oldest first.
 pub(crate) fn take() -> VecDeque<String> {
-    std::mem::take(&mut HELD.lock().unwrap_or_else(PoisonError::into_inner))
+    std::mem::take(&mut HELD.lock())
 }
 
 /// Each write must be one whole warning.
@@ -40,7 +40,7 @@ struct Holder;
 
 impl Write for Holder {
     fn write(&mut self, line: &[u8]) -> io::Result<usize> {
-        let mut held = HELD.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut held = HELD.lock();
         if held.len() == MAX_HELD {
             held.pop_front();
         }

@@ -6,7 +6,7 @@ use std::io;
 use std::net::SocketAddr;
 use std::path::PathBuf;
 use std::pin::Pin;
-use std::sync::{Arc, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 
 use flotilla_ops::flags::data_dir;
@@ -355,7 +355,7 @@ fn view_source(
     restore: reassign::Latest,
 ) -> ViewSource {
     Arc::new(move || {
-        let restore = restore.read().unwrap_or_else(PoisonError::into_inner).clone();
+        let restore = restore.read().clone();
         let cluster_view = handle
             .read_status(|node_status| ClusterView::gather(handle.replica(), &managers, node_status, &view));
         let expired_certificate = flotilla_ops::expiry::CertificateFindings::of(&handle).expired;

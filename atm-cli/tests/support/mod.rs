@@ -8,10 +8,10 @@ use std::net::TcpListener;
 use std::path::PathBuf;
 use std::process::{Child, ChildStdout, Command, Output, Stdio};
 use std::sync::atomic::{AtomicU16, Ordering};
-use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
 
 use atm_cli::control::Identity;
+use parking_lot::{Mutex, MutexGuard};
 use raft_core::NodeId;
 use serde_json::Value;
 use tempfile::TempDir;
@@ -54,7 +54,7 @@ fn free_port() -> u16 {
 impl Atms {
     /// Chooses ports and directories, but starts no ATM.
     pub(crate) fn prepare() -> Self {
-        let alone = ONE_AT_A_TIME.lock().unwrap_or_else(PoisonError::into_inner);
+        let alone = ONE_AT_A_TIME.lock();
         let ports = [(); 3].map(|()| free_port());
         let dir = tempfile::tempdir().unwrap();
         println!("ATMs 1, 2, 3 on ports {ports:?} of 127.0.0.1, data in {}", dir.path().display());

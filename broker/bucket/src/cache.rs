@@ -4,20 +4,20 @@
 //! displacing each other's chunks and loading each of them many times.
 
 use std::collections::HashMap;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use async_trait::async_trait;
 use broker_core::partition::{ObjectName, RemoteRead, RemoteTier};
 use broker_core::service::Loading;
 use bytes::Bytes;
+use parking_lot::Mutex;
 use raft_core::GroupId;
 use tokio::sync::{Semaphore, watch};
 use tokio::time::{Instant, sleep, timeout};
 
 use crate::folder::ClusterFolder;
-use crate::lock;
 use crate::object::{Index, ReadError};
 use crate::store::StoreError;
 
@@ -91,7 +91,7 @@ impl Cache {
 
     /// Why a load has failed within the last minute.
     pub fn failure(&self) -> Option<ReadError> {
-        lock(&self.0.failure).clone().filter(|(at, _)| at.elapsed() < REPORT_TIME).map(|(_, error)| error)
+        self.0.failure.lock().clone().filter(|(at, _)| at.elapsed() < REPORT_TIME).map(|(_, error)| error)
     }
 
     /// The chunk of a read, or `None` after a failure.
@@ -104,7 +104,7 @@ impl Cache {
         read: RemoteRead,
         reads_ahead: bool,
     ) -> Result<Option<(Key, Bytes)>, Loading> {
-        let (entries, capacity) = (&mut *lock(&self.0.entries), self.0.capacity);
+        let (entries, capacity) = (&mut *self.0.entries.lock(), self.0.capacity);
         let Piece::Index(index) = self.piece(entries, (group, read.object, None), None, capacity)? else {
             return Ok(None);
         };
@@ -248,12 +248,12 @@ impl Cache {
             if self.failure().is_none() {
                 tracing::error!(%error, "fetch: cannot read from the bucket");
             }
-            *lock(&self.0.failure) = Some((Instant::now(), error));
+            *self.0.failure.lock() = Some((Instant::now(), error));
             Vec::new()
         });
 
         let mut pieces = pieces.into_iter();
-        let mut entries = lock(&self.0.entries);
+        let mut entries = self.0.entries.lock();
         for (nth, sender) in senders.iter().enumerate() {
             // A piece waits for its consumer from now on, however long the load has taken.
             let key = (group, name, number.map(|first| first + nth));
@@ -288,7 +288,7 @@ impl RemoteTier for Cache {
             }
         };
         let (key, chunk) = timeout(READ_TIME, waiting).await.ok()??;
-        lock(&self.0.entries).entry(key).and_modify(|entry| entry.is_read = true);
+        self.0.entries.lock().entry(key).and_modify(|entry| entry.is_read = true);
         Some(chunk)
     }
 

@@ -29,14 +29,7 @@ pub mod testing;
 mod tests;
 pub mod upload;
 
-use std::sync::{Mutex, MutexGuard, PoisonError};
-
 pub use cache::Cache;
 pub use folder::ClusterFolder;
 pub use moment::Moment;
 pub use object::ReadError;
-
-fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    // No code panics while it holds a lock.
-    mutex.lock().unwrap_or_else(PoisonError::into_inner)
-}

@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
-use std::sync::{Arc, Mutex, MutexGuard};
+use std::sync::Arc;
 
 use async_trait::async_trait;
 use broker_core::link::{CheckedCopy, LinkState};
@@ -11,6 +11,7 @@ use broker_core::record::{LeaderEpoch, Offset};
 use broker_core::service::ReadLimit;
 use bytes::Bytes;
 use futures_util::FutureExt;
+use parking_lot::{Mutex, MutexGuard};
 use raft_core::GroupId;
 
 use crate::folder::ClusterFolder;
@@ -24,7 +25,7 @@ pub struct MemoryStore(Mutex<BTreeMap<String, Bytes>>);
 impl MemoryStore {
     /// Its objects by key.
     pub fn objects(&self) -> MutexGuard<'_, BTreeMap<String, Bytes>> {
-        crate::lock(&self.0)
+        self.0.lock()
     }
 
     /// The folder of a cluster in it.

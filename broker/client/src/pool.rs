@@ -4,12 +4,12 @@
 //! connection has an unknown outcome, so the pool checks a connection before it uses it again.
 
 use std::ops::RangeInclusive;
-use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use async_trait::async_trait;
 use bytes::Bytes;
 use futures_util::future::BoxFuture;
+use parking_lot::Mutex;
 use tokio::sync::Semaphore;
 use tokio::time::{Instant, timeout};
 
@@ -154,7 +154,7 @@ impl Pool {
                 Err(error) => error,
             };
             // The others are most likely dead too.
-            self.idle().clear();
+            self.idle.lock().clear();
             if error.is_closed() && !has_served && self.connector.needs_login(call.timeout).await {
                 return Err(ErrorKind::LoginRequired { endpoint: self.endpoint() }.into());
             }
@@ -187,7 +187,7 @@ impl Pool {
             {
                 return Ok(idle);
             }
-            self.idle().clear();
+            self.idle.lock().clear();
         }
         let connection = self.connector.connect(within).await.map_err(|error| match error.kind {
             ErrorKind::Broken { endpoint, why, .. } => endpoint.unreachable(why),
@@ -197,13 +197,13 @@ impl Pool {
     }
 
     fn pop(&self) -> Option<Idle> {
-        let mut all = self.idle();
+        let mut all = self.idle.lock();
         std::iter::from_fn(|| all.pop()).find_map(|mut idle| idle.is_usable().then_some(idle))
     }
 
     /// Idle connections and requests in flight together stay within the limit.
     fn keep(&self, idle: Idle) {
-        let mut all = self.idle();
+        let mut all = self.idle.lock();
         if all.len() <= self.permits.available_permits() {
             all.push(idle);
         }
@@ -211,11 +211,7 @@ impl Pool {
 
     /// Closes the connections that are of no more use.
     pub(crate) fn close_idle(&self) {
-        self.idle().retain_mut(Idle::is_usable);
-    }
-
-    fn idle(&self) -> MutexGuard<'_, Vec<Idle>> {
-        self.idle.lock().unwrap_or_else(PoisonError::into_inner)
+        self.idle.lock().retain_mut(Idle::is_usable);
     }
 }
 

@@ -5,10 +5,11 @@
 
 use std::collections::{HashMap, VecDeque};
 use std::hash::Hash;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 
 use flotilla_ops::task;
 use futures_util::future::BoxFuture;
+use parking_lot::Mutex;
 use tokio::sync::oneshot;
 
 use crate::gateway::Gateway;
@@ -53,7 +54,7 @@ impl<P: Part> Default for Coalescer<P> {
 impl<P: Part> Coalescer<P> {
     /// Queues a part. Returns whether another caller must start.
     fn push(&self, key: &P::Key, part: P, sender: oneshot::Sender<P::Outcome>) -> bool {
-        let mut lines = self.lock();
+        let mut lines = self.0.lock();
         let empty = || Line { waiting: VecDeque::new(), callers: 0, is_gathering: false };
         let line = lines.entry(key.clone()).or_insert_with(empty);
         // A caller that has not taken its parts yet takes this one too.
@@ -66,7 +67,7 @@ impl<P: Part> Coalescer<P> {
 
     /// The parts of the next call, without those whose requests have gone. If there are none, the caller has ended.
     fn take(&self, key: &P::Key, mut room: usize) -> (Vec<P>, Vec<oneshot::Sender<P::Outcome>>) {
-        let (mut lines, mut parts, mut senders) = (self.lock(), Vec::new(), Vec::new());
+        let (mut lines, mut parts, mut senders) = (self.0.lock(), Vec::new(), Vec::new());
         let Some(line) = lines.get_mut(key) else { return (parts, senders) };
         line.is_gathering = false;
         line.waiting.retain(|(_, sender)| !sender.is_closed());
@@ -86,11 +87,7 @@ impl<P: Part> Coalescer<P> {
 
     /// Whether a call for this key is about to leave. A part that joins it waits for no other call.
     pub(crate) fn is_gathering(&self, key: &P::Key) -> bool {
-        self.lock().get(key).is_some_and(|line| line.is_gathering)
-    }
-
-    fn lock(&self) -> MutexGuard<'_, HashMap<P::Key, Line<P>>> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        self.0.lock().get(key).is_some_and(|line| line.is_gathering)
     }
 }
 
@@ -100,7 +97,7 @@ struct Caller<'a, P: Part>(&'a Coalescer<P>, &'a P::Key);
 impl<P: Part> Drop for Caller<'_, P> {
     fn drop(&mut self) {
         if std::thread::panicking() {
-            self.0.lock().remove(self.1);
+            self.0.0.lock().remove(self.1);
         }
     }
 }
@@ -179,6 +176,6 @@ mod tests {
         assert_eq!([4, 5, 6, 7].map(&mut push), [false; 4]);
         assert!(!coalescer.is_gathering(&()), "these wait for a call to return");
         assert_eq!([take(), take(), take()], [vec![4, 6], vec![7], vec![]]);
-        assert!(!coalescer.lock().is_empty() && take().is_empty() && coalescer.lock().is_empty());
+        assert!(!coalescer.0.lock().is_empty() && take().is_empty() && coalescer.0.lock().is_empty());
     }
 }

@@ -4,13 +4,14 @@
 //! because a request that is cancelled takes its connection with it. The next request that waits there takes it over.
 
 use std::collections::HashMap;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 
 use broker_client::api::Api;
 use broker_client::broker_id;
 use flotilla_ops::task;
 use manager_metadata::TopicId;
+use parking_lot::Mutex;
 use raft_core::NodeId;
 use tokio::sync::{Semaphore, watch};
 use tokio::time::sleep;
@@ -63,10 +64,6 @@ impl LongPolls {
     pub(crate) fn new(sockets: usize) -> Self {
         Self { running: Mutex::default(), sockets: Semaphore::new(sockets) }
     }
-
-    fn running(&self) -> MutexGuard<'_, HashMap<Awaited, watch::Receiver<Option<Polled>>>> {
-        self.running.lock().unwrap_or_else(PoisonError::into_inner)
-    }
 }
 
 impl Gateway {
@@ -87,17 +84,17 @@ impl Gateway {
                 if polled == Polled::Failed {
                     sleep(RETRY_BACKOFF).await;
                 }
-                gateway.long_polls.running().remove(&awaited);
+                gateway.long_polls.running.lock().remove(&awaited);
                 sender.send_replace(Some(polled));
             }));
             ended
         };
-        let mut ended = self.long_polls.running().entry(awaited.clone()).or_insert_with(start).clone();
+        let mut ended = self.long_polls.running.lock().entry(awaited.clone()).or_insert_with(start).clone();
         if let Ok(polled) = ended.wait_for(Option::is_some).await {
             return polled.unwrap_or(Polled::Failed);
         }
         // Its task has panicked.
-        self.long_polls.running().remove(awaited);
+        self.long_polls.running.lock().remove(awaited);
         Polled::Failed
     }
 

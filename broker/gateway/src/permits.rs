@@ -4,8 +4,9 @@
 //! of the total, however many requests it sends.
 
 use std::collections::HashMap;
-use std::sync::{Arc, Mutex, PoisonError, Weak};
+use std::sync::{Arc, Weak};
 
+use parking_lot::Mutex;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
 /// Whose share a request uses: the same clients as on the Kafka port.
@@ -55,7 +56,7 @@ impl Pool {
 
     /// The units that the largest client holds, and its share.
     pub(crate) fn largest_use(&self) -> (usize, usize) {
-        let clients = self.clients.lock().unwrap_or_else(PoisonError::into_inner);
+        let clients = self.clients.lock();
         let left = clients.values().filter_map(Weak::upgrade).map(|share| share.available_permits()).min();
         (left.map_or(0, |left| self.share as usize - left), self.share as usize)
     }
@@ -65,7 +66,7 @@ impl Pool {
     }
 
     fn share_of(&self, client: &ClientKey) -> Arc<Semaphore> {
-        let mut clients = self.clients.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut clients = self.clients.lock();
         if let Some(share) = clients.get(client).and_then(Weak::upgrade) {
             return share;
         }
@@ -113,6 +114,6 @@ mod tests {
     fn clients_that_hold_nothing_are_forgotten() {
         let pool = Pool::new(10, 4);
         (1..=200).for_each(|last| drop(pool.try_acquire(&client(last), 1)));
-        assert_eq!(pool.clients.lock().unwrap().len(), 1);
+        assert_eq!(pool.clients.lock().len(), 1);
     }
 }

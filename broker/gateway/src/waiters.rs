@@ -4,9 +4,10 @@
 //! are idle, and goes to the worker that has waited longest on this broker.
 
 use std::collections::HashMap;
-use std::sync::{Arc, Mutex, PoisonError, Weak};
+use std::sync::{Arc, Weak};
 
 use manager_metadata::TopicId;
+use parking_lot::Mutex;
 use tokio::sync::OwnedMutexGuard;
 
 type Line = tokio::sync::Mutex<()>;
@@ -22,7 +23,7 @@ impl Waiters {
     }
 
     fn line(&self, queue: (TopicId, String)) -> Arc<Line> {
-        let mut waiters = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut waiters = self.0.lock();
         if let Some(line) = waiters.get(&queue).and_then(Weak::upgrade) {
             return line;
         }
@@ -54,6 +55,6 @@ mod tests {
             assert!(third.now_or_never().is_none() && second.now_or_never().is_some());
         }
         drop(waiters.front(topic, "later").await);
-        assert_eq!(waiters.0.lock().unwrap().len(), 1);
+        assert_eq!(waiters.0.lock().len(), 1);
     }
 }

@@ -5,13 +5,14 @@
 
 use std::cmp::Reverse;
 use std::collections::{HashMap, VecDeque};
+use std::sync::Arc;
 use std::sync::atomic::AtomicU64;
 use std::sync::atomic::Ordering::Relaxed;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use manager_metadata::access::UserName;
 use manager_metadata::client_load::{ClientIdentity, ClientLoad, ClientTraffic};
+use parking_lot::{Mutex, MutexGuard};
 use tokio::time::Instant;
 
 use crate::session::Session;
@@ -81,7 +82,7 @@ impl BusyClients {
     }
 
     fn table(&self) -> MutexGuard<'_, Table> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        self.0.lock()
     }
 }
 

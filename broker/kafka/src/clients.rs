@@ -13,11 +13,12 @@
 use std::collections::hash_map::Entry;
 use std::collections::{BTreeSet, HashMap};
 use std::net::{IpAddr, SocketAddr};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 
 use manager_metadata::access::UserName;
 use manager_metadata::alerts::Offender;
 use manager_metadata::usage::Usage;
+use parking_lot::Mutex;
 use tokio::task::AbortHandle;
 
 use crate::limits::Limits;
@@ -124,24 +125,24 @@ impl Clients {
 
     /// How many connections are open.
     pub(crate) fn connections(&self) -> usize {
-        self.table().connections.len()
+        self.table.lock().connections.len()
     }
 
     /// How many may be open.
     pub(crate) fn limit(&self) -> usize {
-        self.limit.min(self.table().configs.total)
+        self.limit.min(self.table.lock().configs.total)
     }
 
     /// Applies other configs to new connections. Those that are open stay.
     pub(crate) fn configure(&self, configs: ConnectionConfigs) {
-        self.table().configs = configs;
+        self.table.lock().configs = configs;
     }
 
     /// The use of the connections: in total, by the largest client, and by the address that is nearest to its limit.
     pub(crate) fn usage(&self) -> Vec<Usage> {
         const MORE: &str =
             "look for a client that leaks connections, or raise `ulimit -Hn` and the `memory` setting";
-        let table = self.table();
+        let table = self.table.lock();
         let usage = |name, what, remedy, used: usize, max: usize| Usage {
             name,
             what,
@@ -179,7 +180,7 @@ impl Clients {
         self: &Arc<Self>,
         peer: SocketAddr,
     ) -> Result<(Slot, Option<Evicted>), ConnectionLimit> {
-        let (mut table, principal) = (self.table(), Principal::of_address(peer.ip()));
+        let (mut table, principal) = (self.table.lock(), Principal::of_address(peer.ip()));
         let ip = peer.ip().to_canonical();
         table.check_configs(ip)?;
         let limit = table.share(&principal, self.limit);
@@ -210,21 +211,21 @@ impl Clients {
 
     /// Remembers the task that serves the connection with this [id](Slot::id), for [`Evicted::task`].
     pub(crate) fn set_task(&self, id: u64, task: AbortHandle) {
-        if let Some(connection) = self.table().connections.get_mut(&id) {
+        if let Some(connection) = self.table.lock().connections.get_mut(&id) {
             connection.task = Some(task);
         }
     }
 
     /// Marks the connections of the users that are deleted, so that they close even if the user is created again.
     pub(crate) fn revoke(&self, is_deleted: impl Fn(&UserName) -> bool) {
-        for connection in self.table().connections.values_mut() {
+        for connection in self.table.lock().connections.values_mut() {
             connection.is_revoked |= matches!(&connection.client, Principal::User(user) if is_deleted(user));
         }
     }
 
     /// The clients that have used up a share and still hold most of it, sorted.
     pub(crate) fn offenders(&self) -> Vec<Offender> {
-        let (mut table, mut offenders) = (self.table(), Vec::new());
+        let (mut table, mut offenders) = (self.table.lock(), Vec::new());
         let established = table.established;
         for (principal, client) in &mut table.clients {
             let Shares { requests, responses } = &client.shares;
@@ -237,10 +238,6 @@ impl Clients {
         }
         offenders.sort_unstable();
         offenders
-    }
-
-    fn table(&self) -> MutexGuard<'_, Table> {
-        self.table.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
@@ -325,7 +322,7 @@ impl Slot {
 
     /// The shares of the client for which the connection counts. `None` if it was evicted.
     pub(crate) fn shares(&self) -> Option<Shares> {
-        let table = self.clients.table();
+        let table = self.clients.table.lock();
         Some(table.clients.get(&table.connections.get(&self.id)?.client)?.shares.clone())
     }
 
@@ -334,7 +331,7 @@ impl Slot {
     /// # Errors
     /// If that client has used up its share, or the connection was evicted.
     pub(crate) fn establish(&self, principal: Principal) -> Result<(), ConnectionLimit> {
-        let (mut table, total) = (self.clients.table(), self.clients.limit);
+        let (mut table, total) = (self.clients.table.lock(), self.clients.limit);
         let connection = table.connections.get_mut(&self.id).ok_or(ConnectionLimit::Total(total))?;
         connection.is_revoked = false;
         let before = connection.client.clone();
@@ -356,18 +353,18 @@ impl Slot {
     }
 
     pub(crate) fn is_established(&self) -> bool {
-        self.clients.table().is_established(self.id)
+        self.clients.table.lock().is_established(self.id)
     }
 
     /// See [`Clients::revoke`].
     pub(crate) fn is_revoked(&self) -> bool {
-        self.clients.table().connections.get(&self.id).is_some_and(|connection| connection.is_revoked)
+        self.clients.table.lock().connections.get(&self.id).is_some_and(|connection| connection.is_revoked)
     }
 }
 
 impl Drop for Slot {
     fn drop(&mut self) {
-        let _connection = self.clients.table().remove(self.id);
+        let _connection = self.clients.table.lock().remove(self.id);
     }
 }
 
@@ -409,8 +406,8 @@ mod tests {
         ann.truncate(4);
         assert_eq!((clients.offenders(), clients.connections()), (Vec::new(), 4));
         drop(ann);
-        assert!(clients.table().clients.is_empty());
-        assert!(clients.table().addresses.is_empty());
+        assert!(clients.table.lock().clients.is_empty());
+        assert!(clients.table.lock().addresses.is_empty());
     }
 
     #[test]

@@ -12,10 +12,10 @@ use std::future::poll_fn;
 use std::hash::{BuildHasher, RandomState};
 use std::pin::pin;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
-use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::task::Poll;
 
 use broker_core::service::transaction::{Protocol, TxnProducer};
+use parking_lot::Mutex;
 
 /// A producer is remembered until at least this many others have been noted.
 const REMEMBERED: usize = 28_000;
@@ -98,21 +98,17 @@ impl Newest {
     }
 
     fn get(&self, key: u64) -> Option<u64> {
-        self.lock().iter().filter_map(|generation| generation.get(&key).copied()).max()
+        self.generations.lock().iter().filter_map(|generation| generation.get(&key).copied()).max()
     }
 
     fn note(&self, key: u64, connection: u64) {
-        let [current, previous] = &mut *self.lock();
+        let [current, previous] = &mut *self.generations.lock();
         let known = [current.get(&key), previous.get(&key)].into_iter().flatten();
         let newest = known.copied().fold(connection, u64::max);
         if current.len() >= REMEMBERED {
             *previous = std::mem::take(current);
         }
         current.insert(key, newest);
-    }
-
-    fn lock(&self) -> MutexGuard<'_, [HashMap<u64, u64>; 2]> {
-        self.generations.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 

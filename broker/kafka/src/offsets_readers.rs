@@ -3,10 +3,10 @@
 //! That topic has no records for consumers. A lag monitor that reads it, such as Burrow, reports no lag and no error, so the
 //! status must tell the operator.
 
-use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use flotilla_ops::table::printable;
+use parking_lot::Mutex;
 use tokio::time::Instant;
 
 /// How long the status mentions a client after its last fetch.
@@ -19,12 +19,12 @@ pub(crate) struct OffsetsReaders(Mutex<Option<(String, Instant)>>);
 
 impl OffsetsReaders {
     pub(crate) fn add(&self, client_id: &str) {
-        *self.lock() = Some((client_id.chars().take(CLIENT_ID_CHARS).collect(), Instant::now()));
+        *self.0.lock() = Some((client_id.chars().take(CLIENT_ID_CHARS).collect(), Instant::now()));
     }
 
     /// The text continues "broker 1 ".
     pub(crate) fn notice(&self) -> Option<String> {
-        let last = self.lock();
+        let last = self.0.lock();
         let (client_id, _) = last.as_ref().filter(|(_, at)| at.elapsed() < SHOWN_FOR)?;
 
         Some(format!(
@@ -32,10 +32,6 @@ impl OffsetsReaders {
              monitor that reads it sees no groups: use the metric flotilla_consumer_group_lag, or a monitor that uses the admin API",
             printable(client_id)
         ))
-    }
-
-    fn lock(&self) -> MutexGuard<'_, Option<(String, Instant)>> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 

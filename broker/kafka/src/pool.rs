@@ -9,12 +9,13 @@
 
 use std::fmt;
 use std::pin::pin;
+use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
 use std::sync::atomic::{AtomicBool, AtomicUsize};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use manager_metadata::alerts::Offender;
+use parking_lot::Mutex;
 use raft_net::Queue;
 use tokio::sync::Notify;
 use tokio::time::timeout;
@@ -111,11 +112,7 @@ impl Pool {
 
     /// How much all clients hold.
     pub(crate) fn queue(&self) -> Queue {
-        Queue::bytes(self.name, self.limit - *self.free(), self.limit)
-    }
-
-    fn free(&self) -> MutexGuard<'_, usize> {
-        self.free.lock().unwrap_or_else(PoisonError::into_inner)
+        Queue::bytes(self.name, self.limit - *self.free.lock(), self.limit)
     }
 
     /// The share of a client that holds `held` bytes.
@@ -137,7 +134,7 @@ impl Share {
 
     /// Whether half of the pool and half of this share would be left after `bytes` more.
     pub(crate) fn is_plenty(&self, bytes: usize) -> bool {
-        let free = *self.pool.free();
+        let free = *self.pool.free.lock();
         let held = self.held.load(Relaxed);
         free >= bytes + self.pool.limit / 2 && held + bytes <= self.pool.threshold(held, free) / 2
     }
@@ -159,7 +156,7 @@ impl Share {
 
     /// Reserves `bytes` whatever the share is, if an eighth of the pool stays free for other clients.
     pub(crate) fn try_overdraw(self: &Arc<Self>, bytes: usize) -> Option<Reserved> {
-        let mut free = self.pool.free();
+        let mut free = self.pool.free.lock();
         *free = free.checked_sub(bytes).filter(|left| *left >= self.pool.limit / 8)?;
         self.held.fetch_add(bytes, Relaxed);
         Some(Reserved { share: Some(self.clone()), bytes })
@@ -203,7 +200,7 @@ impl Share {
 
     fn take(self: &Arc<Self>, bytes: usize) -> Option<Reserved> {
         let bytes = bytes.min(self.pool.threshold(0, self.pool.limit));
-        let mut free = self.pool.free();
+        let mut free = self.pool.free.lock();
         let held = self.held.load(Relaxed);
         let fits = held == 0 || bytes == 0 || held + bytes <= self.pool.threshold(held, *free);
         *free = free.checked_sub(bytes).filter(|_| fits)?;
@@ -212,7 +209,7 @@ impl Share {
     }
 
     fn release(&self, bytes: usize) {
-        let mut free = self.pool.free();
+        let mut free = self.pool.free.lock();
         *free += bytes;
         self.held.store(self.held.load(Relaxed) - bytes, Relaxed);
         drop(free);
@@ -223,7 +220,7 @@ impl Share {
 
     /// What the client holds, and what it may hold.
     fn usage(&self) -> (usize, usize) {
-        let free = self.pool.free();
+        let free = self.pool.free.lock();
         let held = self.held.load(Relaxed);
         (held, self.pool.threshold(held, *free))
     }
@@ -254,7 +251,7 @@ impl Share {
 
     /// Why `bytes` do not fit.
     pub(crate) fn shortage(&self, bytes: usize) -> Shortage {
-        if bytes > *self.pool.free() {
+        if bytes > *self.pool.free.lock() {
             Shortage::Pool(self.pool.limit)
         } else {
             Shortage::Share(self.usage().1)

@@ -1,8 +1,8 @@
 //! Counts refusals, such as those of a memory pool, for the metrics and the status.
 
-use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
+use parking_lot::Mutex;
 use tokio::time::Instant;
 
 /// How long the status shows a refusal. Clients try again sooner, so one that lasts stays visible.
@@ -23,19 +23,15 @@ pub(crate) struct Refusals(Mutex<(u64, Option<Instant>)>);
 
 impl Refusals {
     pub(crate) fn add(&self) {
-        let mut refusals = self.lock();
+        let mut refusals = self.0.lock();
         *refusals = (refusals.0 + 1, Some(Instant::now()));
     }
 
     pub(crate) fn count(&self) -> u64 {
-        self.lock().0
+        self.0.lock().0
     }
 
     pub(crate) fn is_recent(&self) -> bool {
-        self.lock().1.is_some_and(|last| last.elapsed() < SHOWN_FOR)
-    }
-
-    fn lock(&self) -> MutexGuard<'_, (u64, Option<Instant>)> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        self.0.lock().1.is_some_and(|last| last.elapsed() < SHOWN_FOR)
     }
 }

@@ -5,12 +5,13 @@
 
 use std::fmt;
 use std::net::SocketAddr;
-use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
+use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use broker_core::service::BrokerAddress;
 use manager_metadata::access::UserName;
 use manager_metadata::configs::Author;
+use parking_lot::{Mutex, MutexGuard};
 use raft_net::Owner;
 use tokio::time::Instant;
 
@@ -154,27 +155,27 @@ impl Session {
 
     /// Notes that a request has ended.
     pub(crate) fn note_activity(&self) {
-        *self.idle_since.lock().unwrap_or_else(PoisonError::into_inner) = Instant::now();
+        *self.idle_since.lock() = Instant::now();
     }
 
     /// The time since the last request has ended, or else since the connection began.
     pub(crate) fn idle_for(&self) -> Duration {
-        self.idle_since.lock().unwrap_or_else(PoisonError::into_inner).elapsed()
+        self.idle_since.lock().elapsed()
     }
 
     /// Takes how far the login has come, and leaves none.
     pub(crate) fn take_login(&self) -> SaslState {
-        std::mem::take(&mut *self.login.lock().unwrap_or_else(PoisonError::into_inner))
+        std::mem::take(&mut *self.login.lock())
     }
 
     /// Remembers how far the login has come.
     pub(crate) fn set_login(&self, login: SaslState) {
-        *self.login.lock().unwrap_or_else(PoisonError::into_inner) = login;
+        *self.login.lock() = login;
     }
 
     /// Whether the client has chosen a SASL mechanism, and owes its next message.
     pub(crate) fn is_authenticating(&self) -> bool {
-        !matches!(*self.login.lock().unwrap_or_else(PoisonError::into_inner), SaslState::NotBegun)
+        !matches!(*self.login.lock(), SaslState::NotBegun)
     }
 
     /// The user that has logged in or, without a login, that of the certificate.
@@ -212,13 +213,13 @@ impl Session {
         if *self.user.get_or_init(|| user.clone()) != user {
             return Err(LoginError::Unexpected);
         }
-        *self.login_ends.lock().unwrap_or_else(PoisonError::into_inner) = Some(end);
+        *self.login_ends.lock() = Some(end);
         Ok(())
     }
 
     /// When the login ends. `None` if it does not.
     pub(crate) fn login_ends(&self) -> Option<Instant> {
-        *self.login_ends.lock().unwrap_or_else(PoisonError::into_inner)
+        *self.login_ends.lock()
     }
 
     /// Remembers who has proven to be this user. Only the first call has an effect.
@@ -228,23 +229,23 @@ impl Session {
 
     /// Makes the next request of this connection wait. An earlier call may have made it wait longer.
     pub(crate) fn pause_until(&self, until: Instant) {
-        let mut paused_until = self.paused_until.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut paused_until = self.paused_until.lock();
         *paused_until = (*paused_until).max(Some(until));
     }
 
     /// Until when the next request waits; `None` if it never had to.
     pub(crate) fn paused_until(&self) -> Option<Instant> {
-        *self.paused_until.lock().unwrap_or_else(PoisonError::into_inner)
+        *self.paused_until.lock()
     }
 
     /// The fetch session of this connection, while no request uses it.
     pub(crate) fn fetch_session(&self) -> MutexGuard<'_, Option<Box<FetchSession>>> {
-        self.fetch_session.lock().unwrap_or_else(PoisonError::into_inner)
+        self.fetch_session.lock()
     }
 
     /// Where this consumer was sent, if it names its rack and no request uses that.
     pub(crate) fn fetch_routes(&self) -> MutexGuard<'_, Option<Box<Routes>>> {
-        self.fetch_routes.lock().unwrap_or_else(PoisonError::into_inner)
+        self.fetch_routes.lock()
     }
 
     /// The client's software; `None` until it has named it. Old clients never do.

@@ -6,7 +6,7 @@
 use std::collections::{BTreeSet, HashMap};
 use std::fmt;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
+use std::sync::{Arc, Weak};
 
 use broker_core::service::Backend;
 use broker_core::service::share::LockOwner;
@@ -14,6 +14,7 @@ use kafka_protocol::ResponseError;
 use manager_metadata::TopicId;
 use manager_metadata::placement::MAX_REPLICAS_PER_BROKER;
 use manager_metadata::usage::Usage;
+use parking_lot::Mutex;
 use tokio_util::sync::CancellationToken;
 
 use crate::response_budget::{Reserved, ResponseBudget};
@@ -87,7 +88,7 @@ impl ShareSessions {
             name: "share_sessions",
             what: "share sessions",
             remedy: "raise group.share.max.share.sessions",
-            used: lock(&self.members).len() as u64,
+            used: self.members.lock().len() as u64,
             max: self.max.load(Ordering::Relaxed) as u64,
         }
     }
@@ -100,13 +101,13 @@ impl ShareSessions {
         connection: &OpenedSessions,
         backend: &Arc<dyn Backend>,
     ) -> Result<Arc<ShareSession>, ResponseError> {
-        let (member, mut opened) = ((group.to_owned(), member.to_owned()), lock(&connection.sessions));
+        let (member, mut opened) = ((group.to_owned(), member.to_owned()), connection.sessions.lock());
         opened.retain(|session| !session.closing.is_cancelled());
         if let Some(session) = opened.iter().find(|session| session.member == member) {
-            *lock(&session.state) = State::default();
+            *session.state.lock() = State::default();
             return Ok(session.clone());
         }
-        let mut members = lock(&self.members);
+        let mut members = self.members.lock();
         let is_full = members.len() >= self.max.load(Ordering::Relaxed) && !members.contains_key(&member);
         if is_full || opened.len() >= PER_CONNECTION_MAX {
             return Err(ResponseError::ShareSessionLimitReached);
@@ -136,9 +137,9 @@ impl ShareSessions {
         if epoch < FINAL_EPOCH || epoch == INITIAL_EPOCH {
             return Err(ResponseError::InvalidShareSessionEpoch);
         }
-        let found = lock(&self.members).get(&(group.to_owned(), member.to_owned())).cloned();
+        let found = self.members.lock().get(&(group.to_owned(), member.to_owned())).cloned();
         let session = found.and_then(|it| it.upgrade()).ok_or(ResponseError::ShareSessionNotFound)?;
-        let mut state = lock(&session.state);
+        let mut state = session.state.lock();
         if epoch != FINAL_EPOCH && epoch != state.epoch.checked_add(1).unwrap_or(1) {
             return Err(ResponseError::InvalidShareSessionEpoch);
         }
@@ -164,7 +165,7 @@ impl ShareSession {
         forgotten: impl Iterator<Item = PartitionKey>,
         budget: &ResponseBudget,
     ) -> Result<Vec<(PartitionKey, bool)>, ResponseError> {
-        let mut state = lock(&self.state);
+        let mut state = self.state.lock();
         let new: BTreeSet<_> = added.filter(|key| state.partitions.insert(*key)).collect();
         for key in forgotten {
             state.partitions.remove(&key);
@@ -196,7 +197,7 @@ impl ShareSession {
 
     /// Notes the first partition in which a request has acquired records.
     pub(crate) fn has_acquired(&self, partition: PartitionKey) {
-        lock(&self.state).served = Some(partition);
+        self.state.lock().served = Some(partition);
         if self.closing.is_cancelled() {
             self.backend.release_locks(self.owner);
         }
@@ -205,8 +206,8 @@ impl ShareSession {
     /// Ends the session, and releases its locks.
     pub(crate) fn close(&self) {
         self.closing.cancel();
-        *lock(&self.state) = State::default();
-        let mut all = lock(&self.all.members);
+        *self.state.lock() = State::default();
+        let mut all = self.all.members.lock();
         if all.get(&self.member).is_some_and(|listed| std::ptr::eq(listed.as_ptr(), self)) {
             all.remove(&self.member);
         }
@@ -227,8 +228,4 @@ impl fmt::Debug for ShareSession {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_tuple("ShareSession").field(&self.member).finish()
     }
-}
-
-fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }

@@ -8,10 +8,10 @@
 use std::collections::HashMap;
 use std::hash::{BuildHasher, RandomState};
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Mutex, PoisonError};
 use std::time::Duration;
 
 use manager_metadata::access::{Access, ByteRate, ClientId, QuotaEntity, QuotaKind, UserName};
+use parking_lot::Mutex;
 use tokio::time::Instant;
 
 use crate::session::Session;
@@ -102,7 +102,7 @@ impl ClientQuota<'_> {
     }
 
     fn with_buckets<T>(&self, act: impl FnOnce(&mut Buckets) -> T) -> T {
-        act(&mut self.throttle.buckets.lock().unwrap_or_else(PoisonError::into_inner))
+        act(&mut self.throttle.buckets.lock())
     }
 }
 

@@ -1,10 +1,11 @@
 //! The bytes and records that clients write and read, in total and for each topic.
 
 use std::collections::BTreeMap;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Arc, PoisonError, RwLock};
 
 use flotilla_ops::metrics::MetricsText;
+use parking_lot::RwLock;
 
 /// The most topics with series of their own. Those that have traffic first get them.
 pub const MAX_TOPIC_SERIES: usize = 1_000;
@@ -67,14 +68,14 @@ impl Traffic {
             return;
         }
         self.total.add(direction, volume);
-        let topics = self.topics.read().unwrap_or_else(PoisonError::into_inner);
+        let topics = self.topics.read();
         if let Some(counters) =
             topics.get(topic).or((topics.len() >= MAX_TOPIC_SERIES).then_some(&self.others))
         {
             return counters.add(direction, volume);
         }
         drop(topics);
-        let mut topics = self.topics.write().unwrap_or_else(PoisonError::into_inner);
+        let mut topics = self.topics.write();
         topics.entry(topic.clone()).or_default().add(direction, volume);
     }
 
@@ -125,11 +126,11 @@ impl Traffic {
     ) {
         let read = |counters: &Counters| [0, 1, 2, 3].map(|position| counters.read(position));
         let mut topics: Vec<(Arc<str>, [u64; 4])> = {
-            let topics = self.topics.read().unwrap_or_else(PoisonError::into_inner);
+            let topics = self.topics.read();
             topics.iter().map(|(name, counters)| (name.clone(), read(counters))).collect()
         };
         for (deleted, _) in topics.extract_if(.., |(name, _)| !exists(name)) {
-            self.topics.write().unwrap_or_else(PoisonError::into_inner).remove(&deleted);
+            self.topics.write().remove(&deleted);
         }
         topics.retain(|(name, _)| is_shown(name));
         topics

@@ -1,11 +1,12 @@
 //! The two clusters of a link, and how it reports.
 
 use std::collections::HashMap;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use broker_client::Client;
 use broker_client::retry::RetryPolicy;
+use parking_lot::Mutex;
 
 use crate::filter::Filter;
 use crate::pacer::Pacer;
@@ -87,7 +88,7 @@ impl Notes {
 
     /// A link finds the same problem every few seconds, and mentions it only now and then.
     pub(crate) fn warn(&self, problem: &str) {
-        let mut warned = self.warned.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut warned = self.warned.lock();
         if warned.get(problem).is_some_and(|at| at.elapsed() < QUIET) {
             return;
         }

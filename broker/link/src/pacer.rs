@@ -2,10 +2,11 @@
 
 use std::collections::BTreeMap;
 use std::num::NonZeroU64;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 
 use kafka_protocol::messages::BrokerId;
+use parking_lot::Mutex;
 use tokio::time::{Instant, sleep_until};
 
 /// The size to which a quota or a rate can reduce a Fetch. A broker always returns one whole batch.
@@ -39,7 +40,7 @@ impl Pacer {
     /// Waits until a Fetch may go to this broker. Returns how many of the `wanted` bytes it may ask for.
     pub(crate) async fn admit(&self, broker: BrokerId, wanted: usize) -> usize {
         let ready_at = {
-            let state = self.state();
+            let state = self.state.lock();
             state.paid_at.max(state.throttled_until.get(&broker).copied())
         };
         if let Some(ready_at) = ready_at.filter(|at| *at > Instant::now()) {
@@ -47,14 +48,14 @@ impl Pacer {
         }
 
         let of_rate = self.bytes_per_second.map(|rate| usize::try_from(rate.get() / 8).unwrap_or(usize::MAX));
-        let limits = [of_rate, self.state().quota_bytes].into_iter().flatten();
+        let limits = [of_rate, self.state.lock().quota_bytes].into_iter().flatten();
         limits.map(|limit| limit.max(MIN_FETCH_BYTES)).fold(wanted, usize::min)
     }
 
     /// Takes note of the response to a Fetch that has asked for `asked` bytes.
     pub(crate) fn record(&self, broker: BrokerId, asked: usize, received: usize, throttle_ms: i32) {
         let now = Instant::now();
-        let mut state = self.state();
+        let mut state = self.state.lock();
 
         if let Some(rate) = self.bytes_per_second {
             let cost = Duration::from_secs_f64(received as f64 / rate.get() as f64);
@@ -68,10 +69,6 @@ impl Pacer {
         } else if let Some(limit) = &mut state.quota_bytes {
             *limit = limit.saturating_add(received / 8);
         }
-    }
-
-    fn state(&self) -> MutexGuard<'_, State> {
-        self.state.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 

@@ -4,7 +4,7 @@
 //! topic's promotion or deletion. The link writes only when something changes, because the config is in the managers' log.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 
 use broker_client::{Client, Error};
@@ -12,6 +12,7 @@ use broker_core::link::problems::encode;
 use broker_core::protocol::ConfigResource;
 use kafka_protocol::ResponseError;
 use manager_metadata::configs::table::LINK_PROBLEMS;
+use parking_lot::Mutex;
 use tokio::sync::watch;
 use tokio::time::{Instant, sleep};
 use uuid::Uuid;
@@ -50,7 +51,7 @@ struct Posted {
 impl Board {
     /// Takes the problems of one round.
     pub(crate) fn post(&self, reporter: Reporter, problems: Vec<String>) {
-        let posted = &mut lock(&self.posted)[reporter as usize];
+        let posted = &mut self.posted.lock()[reporter as usize];
         let before: BTreeSet<&String> = posted.last.iter().collect();
         let lasting: Vec<String> =
             problems.iter().filter(|problem| before.contains(problem)).cloned().collect();
@@ -64,7 +65,7 @@ impl Board {
 
     fn problems(&self, diff: &TopicDiff) -> Option<Vec<String>> {
         let mut all: Vec<String> = diff.conflicts.values().cloned().collect();
-        for posted in lock(&self.posted).iter() {
+        for posted in self.posted.lock().iter() {
             all.extend(posted.lasting.clone()?);
         }
         Some(all)
@@ -102,7 +103,7 @@ impl Link {
 
     /// Erases the problems from the topics that are not linked, where no promotion would erase them.
     pub(crate) async fn withdraw_problems(&self, board: &Board) {
-        let carriers = std::mem::take(&mut *lock(&board.carriers));
+        let carriers = std::mem::take(&mut *board.carriers.lock());
         for (name, _) in carriers.iter().filter(|(_, is_linked)| !**is_linked) {
             if let Err(error) = set(&self.destination, name, None).await {
                 self.notes.warn(&format!("cannot reset {} of topic '{name}': {error}", LINK_PROBLEMS.name));
@@ -125,14 +126,14 @@ impl Link {
             Some(value) => self.store_on_writable(diff, value, board).await?,
         };
         if let Some(name) = carrier {
-            lock(&board.carriers).insert(name.clone(), has_copies);
+            board.carriers.lock().insert(name.clone(), has_copies);
         }
 
         let mut stale = diff.reporting.clone();
-        stale.extend(lock(&board.carriers).keys().cloned());
+        stale.extend(board.carriers.lock().keys().cloned());
         for name in stale.iter().filter(|name| Some(*name) != carrier) {
             set(&self.destination, name, None).await?;
-            lock(&board.carriers).remove(name);
+            board.carriers.lock().remove(name);
         }
         Ok(())
     }
@@ -170,7 +171,7 @@ impl Link {
         let Some(name) = diff.conflicts.keys().chain(diff.promoted.keys()).next() else { return Ok(None) };
 
         // The link may be stopped before the response arrives, and must then still withdraw the value.
-        lock(&board.carriers).insert(name.clone(), false);
+        board.carriers.lock().insert(name.clone(), false);
         set(&self.destination, name, Some(value)).await?;
         Ok(Some(name))
     }
@@ -187,10 +188,6 @@ async fn set(client: &Client, topic: &str, value: Option<&str>) -> Result<(), Er
         Err(error) if error.code() == Some(ResponseError::UnknownTopicOrPartition) => Ok(()),
         outcome => outcome,
     }
-}
-
-fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
 #[cfg(test)]

@@ -4,10 +4,10 @@
 //! only one or two in each.
 
 use std::collections::BTreeMap;
-use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
 
 use flotilla_ops::metrics::MetricsText;
+use parking_lot::Mutex;
 use raft_core::{GroupId, LogIndex, Term};
 use raft_net::NodeStatus;
 
@@ -36,7 +36,7 @@ struct History {
 impl Elections {
     /// Call this each second. Returns one of the partitions that hold repeated elections, if there are any.
     pub(crate) fn observe(&self, node: &NodeStatus, now: Instant) -> Option<GroupId> {
-        let State { partitions, repeated, last_repeated } = &mut *self.lock();
+        let State { partitions, repeated, last_repeated } = &mut *self.0.lock();
         partitions.retain(|group, _| node.groups.contains_key(group));
 
         for (&group, status) in &node.groups {
@@ -60,12 +60,8 @@ impl Elections {
         page.counter(
             "flotilla_repeated_elections_total",
             "Elections in partitions on this broker that were at least the partition's eighth election within a minute.",
-            self.lock().repeated,
+            self.0.lock().repeated,
         );
-    }
-
-    fn lock(&self) -> MutexGuard<'_, State> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 

@@ -2,12 +2,12 @@
 
 use std::collections::HashMap;
 use std::hash::Hash;
-use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use broker_core::service::transaction::TransactionalId;
 use flotilla_ops::metrics::MetricsText;
 use manager_metadata::Metadata;
+use parking_lot::{Mutex, MutexGuard};
 use raft_core::GroupId;
 use raft_net::NodeHandle;
 use tokio::time::Instant;
@@ -86,7 +86,7 @@ impl<K: Eq + Hash> Waiting<K> {
 
     /// An attempt has failed. `why` says what the work waits for, and what to do.
     pub(crate) fn failed(&self, key: K, why: impl FnOnce() -> String) {
-        let (now, mut state) = (Instant::now(), self.lock());
+        let (now, mut state) = (Instant::now(), self.state.lock());
         let State { waits, warned_at } = &mut *state;
         let wait = waits.entry(key).or_insert(Wait { since: now, tried_at: now, why: None });
         wait.tried_at = now;
@@ -101,7 +101,7 @@ impl<K: Eq + Hash> Waiting<K> {
 
     /// An attempt has succeeded.
     pub(crate) fn done(&self, key: &K) {
-        self.lock().waits.remove(key);
+        self.state.lock().waits.remove(key);
     }
 
     fn problem(&self) -> Option<String> {
@@ -116,13 +116,9 @@ impl<K: Eq + Hash> Waiting<K> {
     }
 
     fn current(&self) -> MutexGuard<'_, State<K>> {
-        let mut state = self.lock();
+        let mut state = self.state.lock();
         state.waits.retain(|_, wait| wait.tried_at.elapsed() < ABANDONED_AFTER);
         state
-    }
-
-    fn lock(&self) -> MutexGuard<'_, State<K>> {
-        self.state.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 

@@ -8,7 +8,6 @@ mod shell;
 
 use std::path::Path;
 use std::process::{Child, Command, Output, Stdio};
-use std::sync::{PoisonError, RwLock, RwLockReadGuard};
 use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 
 use broker::client::security::Security;
@@ -35,6 +34,7 @@ use kafka_protocol::protocol::StrBytes;
 use kafka_protocol::records::{
     Compression, Record, RecordBatchDecoder, RecordBatchEncoder, RecordEncodeOptions, TimestampType,
 };
+use parking_lot::{RwLock, RwLockReadGuard};
 use raft_core::NodeId;
 
 pub use self::shell::{Shell, text};
@@ -58,11 +58,11 @@ static STARTS: RwLock<()> = RwLock::new(());
 
 /// Hold this while nodes start.
 fn starting() -> RwLockReadGuard<'static, ()> {
-    STARTS.read().unwrap_or_else(PoisonError::into_inner)
+    STARTS.read()
 }
 
 pub fn spawn(command: &mut Command) -> Child {
-    let _no_start = STARTS.write().unwrap_or_else(PoisonError::into_inner);
+    let _no_start = STARTS.write();
     command.spawn().expect("the program starts")
 }
 

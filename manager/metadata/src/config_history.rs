@@ -4,8 +4,8 @@
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::fmt;
-use std::sync::{Mutex, PoisonError};
 
+use parking_lot::Mutex;
 use raft_core::LogIndex;
 
 use crate::state::configs::cluster::{self, bucket};
@@ -68,7 +68,7 @@ impl ConfigHistory {
     /// Adds a record if the command, which has led from `before` to `after`, has changed a config.
     pub(crate) fn note(&self, command: &Command, before: &Metadata, after: &Metadata) {
         let Some(record) = ConfigRecord::of(command, before, after) else { return };
-        let mut records = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut records = self.0.lock();
         if records.len() == MAX_RECORDS {
             records.pop_front();
         }
@@ -76,7 +76,7 @@ impl ConfigHistory {
     }
 
     pub(crate) fn between(&self, before: &Metadata, after: &Metadata) -> Vec<ConfigRecord> {
-        let records = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let records = self.0.lock();
         let is_between =
             |record: &&ConfigRecord| before.changed_at() < record.at && record.at <= after.changed_at();
         records.iter().filter(is_between).cloned().collect()

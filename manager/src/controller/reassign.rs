@@ -8,7 +8,7 @@
 //! be cut off itself, and begins again from zero. So it moves nothing too early when it is back.
 
 use std::collections::BTreeSet;
-use std::sync::{Arc, PoisonError, RwLock};
+use std::sync::Arc;
 use std::time::Duration;
 
 use flotilla_ops::rounds;
@@ -18,6 +18,7 @@ use manager_metadata::reassign::offsets::{self, Growth};
 use manager_metadata::reassign::plan::{Move, Plan};
 use manager_metadata::reassign::tracker::{self, Answers, Leader, MoveTracker};
 use manager_metadata::{BrokerId, BrokerState, ManagerClient, Metadata, Replicas};
+use parking_lot::RwLock;
 use raft_core::{GroupId, ReplicaId};
 use tokio::time::Instant;
 
@@ -41,7 +42,7 @@ pub(crate) async fn run(client: ManagerClient, restore_after: Duration, latest: 
     loop {
         ticks.tick().await;
         let report = reassigner.round().await;
-        let mut shown = latest.write().unwrap_or_else(PoisonError::into_inner);
+        let mut shown = latest.write();
         let had_advice = shown.iter().any(|report| !report.advice.is_empty());
         // The numbers in it change while partitions move. One line at the beginning is enough.
         let first = report.iter().find_map(|report| report.advice.first());

@@ -7,10 +7,11 @@ pub mod changes;
 
 use std::collections::VecDeque;
 use std::fmt;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use manager_metadata::ManagerClient;
+use parking_lot::Mutex;
 use raft_core::GroupId;
 use serde::{Deserialize, Serialize};
 use tokio::sync::{Semaphore, watch};
@@ -121,7 +122,7 @@ impl Default for History {
 impl History {
     /// Adds what has happened. `now_us` is the time in microseconds since 1970. Drops the oldest events if there are too many.
     pub fn add(&self, now_us: u64, changes: Changes) {
-        let mut kept = self.0.kept.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut kept = self.0.kept.lock();
         kept.elections.extend(changes.elections.into_iter().map(|election| (now_us, election)));
         let mut last = *self.0.last.borrow();
         for (kind, text) in changes.events {
@@ -137,7 +138,7 @@ impl History {
 
     /// The events after this time, the oldest first.
     pub fn after(&self, time_us: u64) -> Vec<Event> {
-        let kept = self.0.kept.lock().unwrap_or_else(PoisonError::into_inner);
+        let kept = self.0.kept.lock();
         kept.events.iter().filter(|event| event.time_us > time_us).cloned().collect()
     }
 
@@ -152,7 +153,7 @@ impl History {
 
     /// The known elections of a partition, the oldest first, each with its time in microseconds since 1970.
     pub fn elections(&self, group: GroupId) -> Vec<(u64, Election)> {
-        let kept = self.0.kept.lock().unwrap_or_else(PoisonError::into_inner);
+        let kept = self.0.kept.lock();
         kept.elections.iter().filter(|(_, election)| election.group == group).copied().collect()
     }
 }

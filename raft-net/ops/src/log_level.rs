@@ -2,9 +2,8 @@
 //!
 //! The first of these counts: the level of the cluster, the node's setting, `RUST_LOG`, and the program's default.
 
-use std::sync::{Mutex, PoisonError};
-
 use clap::ValueEnum;
+use parking_lot::Mutex;
 use tracing_subscriber::filter::{LevelFilter, Targets};
 use tracing_subscriber::{Registry, reload};
 
@@ -46,13 +45,12 @@ pub(crate) fn filter(default: LevelFilter) -> reload::Layer<Targets, Registry> {
     let wanted = std::env::var("RUST_LOG").ok().and_then(|filter| filter.parse().ok());
     let initial = wanted.unwrap_or_else(|| Targets::new().with_default(default));
     let (layer, handle) = reload::Layer::new(with_notes(initial.clone()));
-    *LEVELS.lock().unwrap_or_else(PoisonError::into_inner) =
-        Some(Levels { of_cluster: None, of_node: None, initial, handle });
+    *LEVELS.lock() = Some(Levels { of_cluster: None, of_node: None, initial, handle });
     layer
 }
 
 fn change(set: impl FnOnce(&mut Levels)) {
-    let mut levels = LEVELS.lock().unwrap_or_else(PoisonError::into_inner);
+    let mut levels = LEVELS.lock();
     let Some(levels) = levels.as_mut() else { return };
     set(levels);
     let chosen = levels.of_cluster.or(levels.of_node).map(|level| Targets::new().with_default(level));

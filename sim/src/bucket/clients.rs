@@ -6,7 +6,7 @@ use raft_core::GroupId;
 use super::healing::QUIET_MS;
 use super::partition::Kind;
 use super::process::BrokerId;
-use super::state::{State, lock};
+use super::state::State;
 use super::world::World;
 
 /// The most topics that a history ever creates, and the most that exist at a time.
@@ -15,7 +15,7 @@ const EXISTING_MAX: usize = 4;
 
 impl World {
     pub(super) fn serve_clients(&mut self) {
-        let state = &mut *lock(&self.shared);
+        let state = &mut *self.shared.lock();
         for history in state.living() {
             state.change_topics(history);
 

@@ -8,7 +8,7 @@ use super::history::{History, Sign};
 use super::marks::Mark;
 use super::plan::STEP_MS;
 use super::process::BrokerId;
-use super::state::{MAIN, State, lock, widened};
+use super::state::{MAIN, State, widened};
 use super::store::Omission;
 use super::world::World;
 use crate::invariant::Invariant;
@@ -36,7 +36,7 @@ struct Swap {
 impl World {
     pub(super) fn strike(&mut self) {
         self.end_swap();
-        let mut state = lock(&self.shared);
+        let mut state = self.shared.lock();
         if !state.has_faults() {
             state.omission = None;
             state.histories.iter_mut().flat_map(|it| &mut it.machines).for_each(|it| it.ahead_ms = 0);
@@ -69,7 +69,7 @@ impl World {
 
     /// Starts a copy of the disks in the place of a history, or beside all others.
     fn start_image(&mut self, replaced: Option<usize>) {
-        let state = lock(&self.shared);
+        let state = self.shared.lock();
         let is_crowded = state.histories.len() >= HISTORIES_MAX
             || replaced.is_none() && state.living().len() >= LIVING_MAX;
         drop(state);
@@ -80,7 +80,7 @@ impl World {
         if let Some(replaced) = replaced {
             self.end_history(replaced);
         }
-        let state = &mut *lock(&self.shared);
+        let state = &mut *self.shared.lock();
 
         // The newest image can be less than a round old.
         let images = &self.faults.images;
@@ -94,11 +94,11 @@ impl World {
         let doomed: Vec<BrokerId> =
             self.processes.keys().copied().filter(|id| id.history == history).collect();
         doomed.into_iter().for_each(|id| self.kill(id));
-        lock(&self.shared).histories[history].is_alive = false;
+        self.shared.lock().histories[history].is_alive = false;
     }
 
     fn swap(&mut self, id: BrokerId) {
-        let mut state = lock(&self.shared);
+        let mut state = self.shared.lock();
         let ends_ms = state.now_ms + state.rng.between(5, 80) as i64 * STEP_MS;
         let number = state.buckets.len();
 
@@ -132,7 +132,7 @@ impl World {
     }
 
     fn end_swap(&mut self) {
-        let mut state = lock(&self.shared);
+        let mut state = self.shared.lock();
         let Some(swap) = self.faults.swap.take_if(|swap| swap.ends_ms <= state.now_ms || !state.has_faults())
         else {
             return;

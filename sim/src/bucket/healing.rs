@@ -11,7 +11,7 @@ use super::ledger::place;
 use super::marks::Mark;
 use super::plan::{HEALING_MS, STEP_MS};
 use super::restores::Request;
-use super::state::{MAIN, State, lock};
+use super::state::{MAIN, State};
 use super::world::World;
 use crate::full::{Verdict, demand};
 use crate::invariant::Invariant;
@@ -25,7 +25,7 @@ const CHECK_MS: i64 = 20_000;
 impl World {
     /// Returns whether everything is as it should be in the end.
     pub(super) fn heal(&mut self) -> bool {
-        let now_ms = lock(&self.shared).now_ms;
+        let now_ms = self.shared.lock().now_ms;
         if now_ms < HEALING_MS {
             return false;
         }
@@ -44,7 +44,7 @@ impl World {
         let Err((invariant, seen)) = checked else { return true };
 
         // A parent deletes its garbage, which makes its child upload records again and delete garbage of its own.
-        let state = &mut *lock(&self.shared);
+        let state = &mut *self.shared.lock();
         let cycle_ms = state.plan.keep.undo_ms + state.plan.keep.erasure_ms + 4 * state.plan.tuning.sweep_ms;
         if now_ms > QUIET_MS + (state.living().len() as u64 * cycle_ms) as i64 + 2 * CHECK_MS {
             state.violate(invariant, seen);
@@ -58,12 +58,12 @@ impl World {
         let stuck = self
             .processes
             .iter()
-            .find(|(_, it)| lock(&it.report).failure.as_ref().is_some_and(asks_for_restart));
+            .find(|(_, it)| it.report.lock().failure.as_ref().is_some_and(asks_for_restart));
         if let Some(id) = stuck.map(|(id, _)| *id) {
             self.kill(id);
         }
 
-        let state = &mut *lock(&self.shared);
+        let state = &mut *self.shared.lock();
         let now_ms = state.now_ms;
         for history in state.histories.iter_mut().filter(|history| history.is_alive) {
             for partition in history.partitions.values_mut().filter(|it| it.backed_up_ms.is_none()) {
@@ -73,7 +73,7 @@ impl World {
         }
 
         for (id, process) in &self.processes {
-            for (group, uploader) in lock(&process.host.uploaders).iter() {
+            for (group, uploader) in process.host.uploaders.lock().iter() {
                 let Some((lost, partition)) = uploader.status().lost.zip(state.led_by(*id, *group)) else {
                     continue;
                 };
@@ -88,14 +88,14 @@ impl World {
     /// the operator resets `bucket.id`, as the status advises.
     fn adopt_main_bucket(&mut self) {
         let asks_for_reset = |failure: &String| failure.contains("config reset bucket.id");
-        let state = &mut *lock(&self.shared);
+        let state = &mut *self.shared.lock();
 
         for (id, process) in &self.processes {
             let history = &mut state.histories[id.history];
             let marker = history.cluster.marker.map(|marker| process.host.folder.marker(marker));
             let is_elsewhere = marker.is_some_and(|key| !state.buckets[MAIN].writers.contains_key(&key));
 
-            if is_elsewhere && lock(&process.report).failure.as_ref().is_some_and(asks_for_reset) {
+            if is_elsewhere && process.report.lock().failure.as_ref().is_some_and(asks_for_reset) {
                 history.cluster.marker = None;
                 history.index += 1;
                 state.marks.hit(Mark::BucketIdReset);
@@ -106,7 +106,7 @@ impl World {
 
     /// Within the undo window, a restore of a past time must succeed, unless the bucket has lost objects.
     fn undo_mistakes(&mut self) {
-        let state = &mut *lock(&self.shared);
+        let state = &mut *self.shared.lock();
         let plan = state.plan;
         let has_one_writer = state.living().len() == 1 && !plan.has_copies();
         if plan.has_lost_objects || plan.has_swaps || !has_one_writer || !state.were_clocks_right() {
@@ -133,7 +133,7 @@ impl World {
     }
 
     fn check_backups(&mut self) -> Verdict {
-        let state = &mut *lock(&self.shared);
+        let state = &mut *self.shared.lock();
         for number in state.living() {
             let timeline = state.histories[number].cluster.timeline;
             let sharing = state.histories.iter().filter(|it| it.is_alive && it.cluster.timeline == timeline);
@@ -172,7 +172,7 @@ impl World {
 
     /// The timeline of each living history has no deleted record, unless a broker reports that it cannot delete.
     fn check_erased(&self) -> Verdict {
-        let state = lock(&self.shared);
+        let state = self.shared.lock();
         for (key, content) in state.buckets[MAIN].store.objects().iter() {
             let Some((group, name)) = Key::parse(key).and_then(Key::object) else { continue };
             let Some(number) =
@@ -185,9 +185,9 @@ impl World {
 
             let is_reported =
                 self.processes.iter().filter(|(id, _)| id.history == number).any(|(_, process)| {
-                    let uploader = lock(&process.host.uploaders).get(&group).cloned();
+                    let uploader = process.host.uploaders.lock().get(&group).cloned();
                     match partition.deleted_ms {
-                        Some(_) => lock(&process.expiry_failure).is_some(),
+                        Some(_) => process.expiry_failure.lock().is_some(),
                         None => uploader.is_some_and(|it| it.status().delete_failure.is_some()),
                     }
                 });

@@ -1,8 +1,8 @@
 //! One process of a broker as the host of the real publisher, of its uploaders and of the tiered read.
 
 use std::collections::BTreeMap;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Arc, Mutex};
 
 use async_trait::async_trait;
 use broker_bucket::publish::{Checkpoint, ClusterState, LedPartitions, Session, StateHost};
@@ -13,6 +13,7 @@ use broker_core::partition::{RemoteRead, RemoteTier, Retention, TimelineId, read
 use broker_core::record::{LeaderEpoch, Offset};
 use broker_core::service::{CommittedRead, Loading, PartitionError, ReadLimit};
 use bytes::Bytes;
+use parking_lot::Mutex;
 use raft_core::GroupId;
 use raft_net::Body;
 
@@ -21,7 +22,7 @@ use super::marks::Mark;
 use super::mutant::Mutant;
 use super::partition::{Kind, Partition};
 use super::process::BrokerId;
-use super::state::{Shared, State, lock};
+use super::state::{Shared, State};
 use super::store::sometimes_wait;
 
 pub(super) struct Host {
@@ -46,11 +47,11 @@ impl State {
 
 impl Host {
     pub(super) fn session(&self) -> Option<Arc<Session>> {
-        lock(&self.session).clone().map(|(session, _)| session).filter(|session| session.is_open())
+        self.session.lock().clone().map(|(session, _)| session).filter(|session| session.is_open())
     }
 
     pub(super) fn policy(&self, group: GroupId) -> Option<Policy> {
-        let state = lock(&self.shared);
+        let state = self.shared.lock();
         let partition = state.histories[self.me.history].partitions.get(&group)?;
         let policy = Policy {
             is_backed_up: partition.backed_up_ms.is_some(),
@@ -66,12 +67,12 @@ impl Host {
     /// Reads from the bucket, or else from the log.
     pub(super) async fn read(&self, group: GroupId, from: Offset) -> Result<CommittedRead, PartitionError> {
         sometimes_wait(&self.shared).await;
-        let limit = ReadLimit::AtLeastOneBatch(lock(&self.shared).rng.below(1_000) as usize);
-        let partition = lock(&self.shared).histories[self.me.history].partitions[&group].state.clone();
+        let limit = ReadLimit::AtLeastOneBatch(self.shared.lock().rng.below(1_000) as usize);
+        let partition = self.shared.lock().histories[self.me.history].partitions[&group].state.clone();
 
         match read_tier(&partition, Some((self, group)), from, limit).await {
             Some(batches) => Ok(CommittedRead { batches: batches?, aborted: Vec::new() }),
-            None => lock(&self.shared).histories[self.me.history].partitions[&group].read(from, limit),
+            None => self.shared.lock().histories[self.me.history].partitions[&group].read(from, limit),
         }
     }
 }
@@ -91,7 +92,7 @@ impl RemoteTier for Host {
 #[async_trait]
 impl StateHost for Host {
     fn now(&self) -> Moment {
-        let state = &mut *lock(&self.shared);
+        let state = &mut *self.shared.lock();
         let wall_ms = state.now_ms + state.machine(self.me).ahead_ms;
         let steady_ms = if state.has(Mutant::UndoByWallClock) {
             wall_ms.max(state.now_ms + self.started_ahead_ms)
@@ -102,11 +103,11 @@ impl StateHost for Host {
     }
 
     fn random(&self) -> u64 {
-        lock(&self.shared).rng.any()
+        self.shared.lock().rng.any()
     }
 
     fn cluster(&self) -> ClusterState {
-        let state = lock(&self.shared);
+        let state = self.shared.lock();
         let mut cluster = state.histories[self.me.history].cluster;
         cluster.is_recovered &= !state.has(Mutant::CheckpointIgnored);
         // A copy would fail for lack of a timeline, which is another bug.
@@ -120,18 +121,18 @@ impl StateHost for Host {
     }
 
     fn peers(&self) -> Vec<u64> {
-        let state = lock(&self.shared);
+        let state = self.shared.lock();
         let others = state.histories[self.me.history].running().filter(|broker| *broker != self.me.broker);
         others.map(|broker| broker as u64).collect()
     }
 
     async fn set_marker(&self, id: i64) {
-        lock(&self.shared).histories[self.me.history].cluster.marker.get_or_insert(id);
+        self.shared.lock().histories[self.me.history].cluster.marker.get_or_insert(id);
     }
 
     async fn begin_timeline(&self, parent: TimelineId, timeline: TimelineId) {
         sometimes_wait(&self.shared).await;
-        let state = &mut *lock(&self.shared);
+        let state = &mut *self.shared.lock();
         let history = &mut state.histories[self.me.history];
         if history.cluster.timeline != parent {
             return;
@@ -153,17 +154,17 @@ impl StateHost for Host {
 
     async fn save(&self, checkpoint: Checkpoint) -> Result<(), String> {
         sometimes_wait(&self.shared).await;
-        lock(&self.shared).machine(self.me).checkpoint = checkpoint;
+        self.shared.lock().machine(self.me).checkpoint = checkpoint;
         Ok(())
     }
 
     fn writes_catalog(&self) -> bool {
-        lock(&self.shared).histories[self.me.history].running().next() == Some(self.me.broker)
+        self.shared.lock().histories[self.me.history].running().next() == Some(self.me.broker)
     }
 
     async fn catalog(&self) -> Option<(u64, Catalog)> {
         sometimes_wait(&self.shared).await;
-        let state = lock(&self.shared);
+        let state = self.shared.lock();
         let history = &state.histories[self.me.history];
 
         let mut catalog = history.catalog();
@@ -174,7 +175,7 @@ impl StateHost for Host {
     }
 
     fn led(&self) -> LedPartitions {
-        let state = lock(&self.shared);
+        let state = self.shared.lock();
         let history = &state.histories[self.me.history];
         let committed = history.existing().map(|(group, partition)| Committed {
             topic: topic_id(group),
@@ -186,7 +187,7 @@ impl StateHost for Host {
         let backed_up = history.existing().filter(|(_, partition)| partition.backed_up_ms.is_some());
 
         LedPartitions {
-            uploaders: lock(&self.uploaders).values().cloned().collect(),
+            uploaders: self.uploaders.lock().values().cloned().collect(),
             share_states: backed_up.map(|(group, _)| (group, BTreeMap::new())).collect(),
             coordinators: (history.coordinator == self.me.broker).then_some(offsets).into_iter().collect(),
         }
@@ -210,12 +211,12 @@ impl UploadHost for Replica {
     fn policy(&self) -> Option<Policy> {
         let group = self.uploader.group();
         let is_current =
-            lock(&self.host.uploaders).get(&group).is_some_and(|it| Arc::ptr_eq(it, &self.uploader));
+            self.host.uploaders.lock().get(&group).is_some_and(|it| Arc::ptr_eq(it, &self.uploader));
         self.host.policy(group).filter(|_| is_current)
     }
 
     fn serving(&self) -> Option<LeaderEpoch> {
-        lock(&self.host.shared).led_by(self.host.me, self.uploader.group()).map(|partition| partition.epoch())
+        self.host.shared.lock().led_by(self.host.me, self.uploader.group()).map(|partition| partition.epoch())
     }
 
     fn next_counter(&self) -> u64 {
@@ -233,7 +234,7 @@ impl UploadHost for Replica {
     /// A broker that does not lead passes the command on to the leader.
     async fn submit(&self, command: Bytes) -> bool {
         sometimes_wait(&self.host.shared).await;
-        let state = &mut *lock(&self.host.shared);
+        let state = &mut *self.host.shared.lock();
         let partition = state.histories[self.host.me.history].partitions.get_mut(&self.uploader.group());
 
         let Some(partition) = partition.filter(|it| it.leader.is_some() && it.deleted_ms.is_none()) else {

@@ -4,8 +4,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 use std::future::poll_fn;
 use std::pin::Pin;
+use std::sync::Arc;
 use std::sync::atomic::AtomicU64;
-use std::sync::{Arc, Mutex};
 use std::task::{Context, Poll, Waker};
 
 use broker_bucket::ClusterFolder;
@@ -13,6 +13,7 @@ use broker_bucket::publish::{Checkpoint, Identity, Publisher, Report, StateHost}
 use broker_bucket::upload::Uploader;
 use broker_core::partition::ObjectName;
 use broker_core::record::Offset;
+use parking_lot::Mutex;
 use raft_core::GroupId;
 
 use super::history::Machine;
@@ -21,7 +22,7 @@ use super::marks::Mark;
 use super::mutant::Mutant;
 use super::partition::records_in;
 use super::plan::STEP_MS;
-use super::state::{MAIN, Shared, State, lock, widened};
+use super::state::{MAIN, Shared, State, widened};
 use super::store::BrokerStore;
 use crate::invariant::Invariant;
 
@@ -67,7 +68,7 @@ fn is_pending(task: &mut Task) -> bool {
 
 impl Process {
     pub(super) fn start(shared: &Shared, me: BrokerId) -> Self {
-        let state = &mut *lock(shared);
+        let state = &mut *shared.lock();
         state.machine(me).is_running = true;
         state.events.push(format!("{me} starts"));
 
@@ -111,16 +112,16 @@ impl Process {
     fn observe(&mut self) {
         let host = &self.host;
         let now = host.now();
-        let tuning = lock(&host.shared).plan.tuning;
+        let tuning = host.shared.lock().plan.tuning;
         let led: Vec<_> = {
-            let state = lock(&host.shared);
+            let state = host.shared.lock();
             let led = state.histories[host.me.history]
                 .existing()
                 .filter(|(_, it)| it.leader == Some(host.me.broker));
             led.map(|(group, partition)| (group, partition.epoch(), partition.state.clone())).collect()
         };
 
-        let before = std::mem::take(&mut *lock(&host.uploaders));
+        let before = std::mem::take(&mut *host.uploaders.lock());
         for (group, epoch, state) in led {
             let Some((session, policy)) = host.session().zip(host.policy(group)) else { continue };
             let is_current = |it: &&Arc<Uploader>| it.epoch() == epoch && Arc::ptr_eq(it.session(), &session);
@@ -128,7 +129,7 @@ impl Process {
                 Arc::new(Uploader::new((group, epoch), state, session, tuning, policy, now))
             });
 
-            lock(&host.uploaders).insert(group, uploader.clone());
+            host.uploaders.lock().insert(group, uploader.clone());
             if uploader.observe(policy, now) {
                 let replica = Replica { host: host.clone(), uploader };
                 let work = async move { while replica.uploader.run_next(&replica).await.is_some() {} };
@@ -142,7 +143,7 @@ impl Process {
         let host = self.host.clone();
         self.tasks.push(Box::pin(async move {
             let Ok(read) = host.read(group, from).await else { return };
-            let state = &mut *lock(&host.shared);
+            let state = &mut *host.shared.lock();
             let partition = &state.histories[host.me.history].partitions[&group];
             let is_blurred = |name: ObjectName| state.blurred.contains(&name.timeline);
             let remote = partition.state.locate_remote(from);
@@ -169,21 +170,21 @@ async fn keep_publishing(host: Arc<Host>, mut publisher: Publisher, report: Arc<
 
         let session = publisher.session();
         if session.as_ref().map(Arc::as_ptr) != host.session().as_ref().map(Arc::as_ptr) {
-            let bucket = lock(&host.shared).machine(host.me).claimed;
-            *lock(&host.session) = session.map(|session| (session, bucket));
+            let bucket = host.shared.lock().machine(host.me).claimed;
+            *host.session.lock() = session.map(|session| (session, bucket));
         }
 
         let published = publisher.report(&*host);
-        if published.failure.is_some() && published.failure != lock(&report).failure {
-            lock(&host.shared).events.push(format!("{} fails: {:?}", host.me, published.failure));
+        if published.failure.is_some() && published.failure != report.lock().failure {
+            host.shared.lock().events.push(format!("{} fails: {:?}", host.me, published.failure));
         }
-        *lock(&report) = published;
+        *report.lock() = published;
         next_step().await;
     }
 }
 
 async fn keep_expiring(host: Arc<Host>, failure: Arc<Mutex<Option<String>>>) {
-    let plan = lock(&host.shared).plan;
+    let plan = host.shared.lock().plan;
     loop {
         for _ in 0..plan.tuning.sweep_ms as i64 / STEP_MS {
             next_step().await;
@@ -191,11 +192,11 @@ async fn keep_expiring(host: Arc<Host>, failure: Arc<Mutex<Option<String>>>) {
         let Some(session) = host.session().filter(|_| host.writes_catalog()) else { continue };
 
         let deleted: BTreeSet<GroupId> = {
-            let state = lock(&host.shared);
+            let state = host.shared.lock();
             let partitions = state.histories[host.me.history].partitions.iter();
             partitions.filter(|(_, it)| it.deleted_ms.is_some()).map(|(group, _)| *group).collect()
         };
         let expired = session.expire(&|group| deleted.contains(&group), plan.keep, host.now()).await;
-        *lock(&failure) = expired.err().map(|why| why.to_string());
+        *failure.lock() = expired.err().map(|why| why.to_string());
     }
 }

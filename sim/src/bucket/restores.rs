@@ -1,13 +1,14 @@
 //! Restores from the bucket as the command does, again and again while the run goes on. `checker` judges each result.
 
 use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 
 use broker_bucket::ClusterFolder;
 use broker_bucket::restore::{Backup, Choice, Gap, Replay, ReplayError};
 use broker_bucket::state::Timeline;
 use broker_bucket::testing::at_once;
 use broker_core::partition::TimelineId;
+use parking_lot::Mutex;
 use raft_core::GroupId;
 
 use super::marks::Mark;

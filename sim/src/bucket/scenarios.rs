@@ -3,14 +3,13 @@
 use super::history::{History, Sign};
 use super::marks::Mark;
 use super::plan::Plan;
-use super::state::lock;
 use super::world::World;
 
 /// Runs a cluster for a while, and rolls it back to a cold copy, which becomes history 1. Also returns that copy.
 fn rolled_back(seed: u64) -> (World, History) {
     let mut world = World::new(seed, None, None);
     {
-        let plan = &mut lock(&world.shared).plan;
+        let plan = &mut world.shared.lock().plan;
         *plan = Plan {
             has_rollbacks: true,
             has_clones: true,
@@ -24,7 +23,7 @@ fn rolled_back(seed: u64) -> (World, History) {
     for second in 0..80 {
         world.step(|world| {
             if second == 60 {
-                image = Some(lock(&world.shared).take_image(0));
+                image = Some(world.shared.lock().take_image(0));
             }
         });
     }
@@ -37,7 +36,7 @@ fn rolled_back(seed: u64) -> (World, History) {
 fn replace(world: &mut World, history: usize, image: History, sign: Sign) {
     world.step(|world| {
         world.end_history(history);
-        lock(&world.shared).start_copy_with(image, sign);
+        world.shared.lock().start_copy_with(image, sign);
     });
 }
 
@@ -61,7 +60,7 @@ fn a_copy_without_a_sign_does_not_continue_a_pruned_timeline() {
             world.step(|_| {});
         }
 
-        world.step(|world| lock(&world.shared).prune());
+        world.step(|world| world.shared.lock().prune());
         replace(&mut world, 1, image, Sign::None);
         world
     });
@@ -71,7 +70,7 @@ fn a_copy_without_a_sign_does_not_continue_a_pruned_timeline() {
 #[ignore = "slow: .ci/run runs it"]
 fn a_copy_does_not_join_the_timeline_that_its_original_has_asked_for() {
     let clone_while_branching = |world: &mut World| {
-        let state = &mut *lock(&world.shared);
+        let state = &mut *world.shared.lock();
         let [first, branch] = &state.histories[..] else { return };
 
         if branch.cluster.timeline != first.cluster.timeline {

@@ -2,9 +2,10 @@
 
 use std::collections::BTreeSet;
 use std::ops::RangeInclusive;
-use std::sync::{Arc, Mutex, MutexGuard};
+use std::sync::Arc;
 
 use broker_core::partition::TimelineId;
+use parking_lot::Mutex;
 
 use super::files::Bucket;
 use super::history::History;
@@ -19,10 +20,6 @@ use crate::rng::{Rng, Stream};
 pub(super) const MAIN: usize = 0;
 
 pub(super) type Shared = Arc<Mutex<State>>;
-
-pub(super) fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    mutex.lock().expect("a panic ends the run")
-}
 
 pub(super) struct State {
     /// The true time, since 1970.

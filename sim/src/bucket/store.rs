@@ -4,17 +4,18 @@ use std::collections::BTreeMap;
 use std::fmt;
 use std::future::poll_fn;
 use std::ops::Range;
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 use std::task::Poll;
 
 use async_trait::async_trait;
 use broker_bucket::store::{Listed, Store, StoreError};
 use broker_bucket::testing::{MemoryStore, at_once};
 use bytes::Bytes;
+use parking_lot::Mutex;
 
 use super::mutant::Mutant;
 use super::process::BrokerId;
-use super::state::{Shared, State, lock};
+use super::state::{Shared, State};
 use crate::rng::Rng;
 
 /// How late a PUT can land.
@@ -49,7 +50,7 @@ pub(super) struct LatePut {
 
 /// Lets a request last into the next step.
 pub(super) async fn sometimes_wait(shared: &Shared) {
-    let steps = u64::from(lock(shared).rng.chance(120));
+    let steps = u64::from(shared.lock().rng.chance(120));
     wait(steps).await;
 }
 
@@ -99,7 +100,7 @@ impl BrokerStore {
     /// `serve` gets the number of the bucket, and whether the request must fail.
     async fn request<T>(&self, serve: impl FnOnce(&mut State, usize, bool) -> T) -> T {
         sometimes_wait(&self.shared).await;
-        let state = &mut *lock(&self.shared);
+        let state = &mut *self.shared.lock();
         let bucket = state.machine(self.me).bucket;
         let fails = state.has_faults() && state.rng.chance(state.plan.failures);
         serve(state, bucket, fails)
@@ -110,7 +111,7 @@ impl BrokerStore {
 impl Store for BrokerStore {
     async fn put(&self, key: &str, parts: Vec<Bytes>) -> Result<(), StoreError> {
         if key.contains("/partitions/") {
-            let steps = lock(&self.shared).draw_stall();
+            let steps = self.shared.lock().draw_stall();
             wait(steps).await;
         }
 
@@ -128,7 +129,7 @@ impl Store for BrokerStore {
             }
 
             if state.has(Mutant::OldEvidence) {
-                lock(&self.written).insert(key.to_owned(), content.clone());
+                self.written.lock().insert(key.to_owned(), content.clone());
             }
             state.put(bucket, self.me, key, content);
             Ok(())
@@ -138,7 +139,7 @@ impl Store for BrokerStore {
 
     async fn get(&self, key: &str, range: Range<u64>) -> Result<Bytes, StoreError> {
         let is_probe = range.end - range.start <= 2;
-        if let Some(content) = lock(&self.written).get(key).filter(|_| is_probe) {
+        if let Some(content) = self.written.lock().get(key).filter(|_| is_probe) {
             return Ok(content.slice(range.start as usize..content.len().min(range.end as usize)));
         }
 
@@ -204,7 +205,7 @@ impl Store for ReadOnly {
     async fn list(&self, folder: &str) -> Result<Vec<Listed>, StoreError> {
         let mut listed = self.store.list(folder).await?;
         if let Some((omission, rng)) = &self.omission {
-            omission.apply(&mut listed, &mut lock(rng));
+            omission.apply(&mut listed, &mut rng.lock());
         }
         Ok(listed)
     }

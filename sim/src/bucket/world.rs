@@ -1,10 +1,11 @@
 //! Runs one seed, a step at a time. First there are faults; then everything is healed, and the backups must become complete.
 
 use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 
 use broker_bucket::publish::StateHost;
 use broker_core::partition::Uploaded;
+use parking_lot::Mutex;
 use raft_net::Body;
 
 use super::faults::Faults;
@@ -13,7 +14,7 @@ use super::plan::{START_MS, STEP_MS};
 use super::process::{BrokerId, Process};
 use super::report::Summary;
 use super::restores::Restores;
-use super::state::{Shared, State, lock};
+use super::state::{Shared, State};
 use crate::rng::hash_bytes;
 
 pub(super) struct World {
@@ -44,29 +45,29 @@ impl World {
             self.record_events();
         }
 
-        let state = lock(&self.shared);
+        let state = self.shared.lock();
         Summary { histories: state.histories.len(), marks: state.marks.clone(), ..self.summary }
     }
 
     /// `strike` causes the faults of this step. Returns whether the run has come to its end.
     pub(super) fn step(&mut self, strike: impl FnOnce(&mut Self)) -> bool {
-        lock(&self.shared).now_ms += STEP_MS;
+        self.shared.lock().now_ms += STEP_MS;
         strike(self);
         self.start_processes();
-        lock(&self.shared).land_late_puts();
-        lock(&self.shared).elect_leaders();
+        self.shared.lock().land_late_puts();
+        self.shared.lock().elect_leaders();
 
         self.serve_clients();
         self.processes.values_mut().for_each(Process::step);
         self.drop_records();
-        lock(&self.shared).note_tables();
+        self.shared.lock().note_tables();
 
-        self.restores.sometimes_restore(&mut lock(&self.shared));
+        self.restores.sometimes_restore(&mut self.shared.lock());
         self.heal()
     }
 
     fn record_events(&mut self) {
-        let state = &mut *lock(&self.shared);
+        let state = &mut *self.shared.lock();
         self.summary.seconds = ((state.now_ms - START_MS) / STEP_MS) as u64;
         self.summary.violation = state.violation.take().map(|violation| *violation);
 
@@ -81,7 +82,7 @@ impl World {
 
     fn start_processes(&mut self) {
         let mut due = Vec::new();
-        let state = lock(&self.shared);
+        let state = self.shared.lock();
         for history in state.living() {
             let machines = state.histories[history].machines.iter().enumerate();
             let stopped = machines.filter(|(_, it)| !it.is_running && it.starts_ms <= state.now_ms);
@@ -95,7 +96,7 @@ impl World {
     /// Ends a process. The next process on its machine starts after a pause.
     pub(super) fn kill(&mut self, id: BrokerId) {
         self.processes.remove(&id);
-        let state = &mut *lock(&self.shared);
+        let state = &mut *self.shared.lock();
         state.events.push(format!("{id} stops"));
         state.machine(id).is_running = false;
         state.machine(id).starts_ms = state.now_ms + state.rng.between(8, 25) as i64 * STEP_MS;
@@ -108,12 +109,12 @@ impl World {
     /// Commits each command with which a disk drops records, and checks it.
     fn drop_records(&mut self) {
         for (id, Process { host, .. }) in &self.processes {
-            let uploaders = lock(&host.uploaders).clone();
+            let uploaders = host.uploaders.lock().clone();
             for (group, uploader) in uploaders {
                 let due = host
                     .policy(group)
                     .and_then(|policy| uploader.drop_due(policy, &host.peers(), host.now()));
-                let state = &mut *lock(&self.shared);
+                let state = &mut *self.shared.lock();
                 let Some((command, partition)) = due.zip(state.led_by(*id, group)) else { continue };
 
                 let before = partition.state.local_start();
@@ -130,7 +131,7 @@ impl World {
 
                 let brokers = self.processes.iter().filter(|(other, _)| other.history == id.history);
                 let buckets: Vec<usize> =
-                    brokers.filter_map(|(_, it)| Some(lock(&it.host.session).as_ref()?.1)).collect();
+                    brokers.filter_map(|(_, it)| Some(it.host.session.lock().as_ref()?.1)).collect();
                 state.events.push(format!("{id} drops {group} up to {after}"));
                 state.check_drop(*id, &keys, &buckets);
             }

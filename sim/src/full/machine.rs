@@ -7,9 +7,10 @@
 
 use std::collections::VecDeque;
 use std::io::Read;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 
 use bytes::{Buf, BufMut, Bytes, BytesMut};
+use parking_lot::Mutex;
 use raft_core::{GroupId, LogId, LogIndex, Membership, SoftState};
 use raft_net::sans_io::ENVELOPE_BYTES;
 use raft_net::{Body, CannotApply, LogMachine, Prepared, WriteState};
@@ -59,12 +60,12 @@ pub(crate) struct Observations(Arc<Mutex<Vec<(GroupId, Shown)>>>);
 
 impl Observations {
     fn push(&self, group: GroupId, shown: Shown) {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner).push((group, shown));
+        self.0.lock().push((group, shown));
     }
 
     /// Moves all events into an empty vector.
     pub(crate) fn drain_into(&self, out: &mut Vec<(GroupId, Shown)>) {
-        std::mem::swap(&mut *self.0.lock().unwrap_or_else(PoisonError::into_inner), out);
+        std::mem::swap(&mut *self.0.lock(), out);
     }
 }
 
@@ -260,7 +261,7 @@ impl LogMachine for Machine {
         if self.mutant == Some(Mutant::StateBehindEntry) {
             let mut whole = state.to_vec();
             write(&mut whole).ok()?;
-            let mut older = self.older.lock().unwrap_or_else(PoisonError::into_inner);
+            let mut older = self.older.lock();
             let before = std::mem::replace(&mut *older, whole.clone());
             let written = if before.is_empty() { whole } else { before };
             return Some(Box::new(move |out| out.write_all(&written)));

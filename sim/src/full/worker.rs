@@ -2,9 +2,10 @@
 //! its state in a simulated database.
 
 use std::io::{self, Read};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 
 use bytes::Bytes;
+use parking_lot::Mutex;
 use raft_core::{LogId, SoftState};
 use raft_net::sans_io::{Run, Worker};
 use raft_net::{Body, CannotApply, Checkpoint, LogMachine, WriteState};
@@ -25,12 +26,12 @@ struct Transactions {
 
 impl Database {
     pub(crate) fn lose_unsynced(&self) {
-        lock(&self.0).unsynced = None;
+        self.0.lock().unsynced = None;
     }
 
     /// The latest checkpoint and state.
     fn read(&self) -> io::Result<Option<(Checkpoint, Vec<u8>)>> {
-        let Transactions { synced, unsynced } = &mut *lock(&self.0);
+        let Transactions { synced, unsynced } = &mut *self.0.lock();
         let latest = if unsynced.is_some() { unsynced } else { synced };
         let Some((checkpoint, write)) = latest.take() else { return Ok(None) };
         let mut state = Vec::new();
@@ -39,10 +40,6 @@ impl Database {
         *latest = Some((checkpoint.clone(), Box::new(move |out| out.write_all(&kept))));
         Ok(Some((checkpoint, state)))
     }
-}
-
-fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
 /// Both the part that the node calls, and its worker. Only one thread of the simulator runs at a time.
@@ -60,13 +57,9 @@ impl WithWorker {
         Self { machine: Arc::new(Mutex::new(machine)), database, checkpoint: None, mutant }
     }
 
-    fn machine(&self) -> MutexGuard<'_, Machine> {
-        lock(&self.machine)
-    }
-
     /// The present state, as a transaction.
     fn transaction(&self) -> Option<(Checkpoint, WriteState)> {
-        Some((self.checkpoint.clone()?, self.machine().snapshot()?))
+        Some((self.checkpoint.clone()?, self.machine.lock().snapshot()?))
     }
 }
 
@@ -80,38 +73,38 @@ impl LogMachine for WithWorker {
     }
 
     fn knows(&self, command: &[u8]) -> bool {
-        self.machine().knows(command)
+        self.machine.lock().knows(command)
     }
 
     fn query(&self, query: &[u8]) -> Bytes {
-        self.machine().query(query)
+        self.machine.lock().query(query)
     }
 
     fn role_changed(&mut self, state: SoftState) {
-        self.machine().role_changed(state);
+        self.machine.lock().role_changed(state);
     }
 }
 
 impl Worker for WithWorker {
     fn apply(&mut self, run: &mut Run<'_>) -> Result<(), CannotApply> {
         let Some(database) = &self.database else {
-            return run.apply(|id, body| self.machine().apply_unannounced(id, body));
+            return run.apply(|id, body| self.machine.lock().apply_unannounced(id, body));
         };
         // The last run is stored only now, when the oracle has seen it.
-        lock(&database.0).unsynced = self.transaction();
+        database.0.lock().unsynced = self.transaction();
         let before = run.checkpoint();
-        run.apply(|id, body| self.machine().apply_unannounced(id, body))?;
+        run.apply(|id, body| self.machine.lock().apply_unannounced(id, body))?;
         self.checkpoint =
             Some(if self.mutant == Some(Mutant::CheckpointBehindState) { before } else { run.checkpoint() });
         Ok(())
     }
 
     fn snapshot(&mut self) -> io::Result<WriteState> {
-        self.machine().snapshot().ok_or_else(|| io::Error::other("the machine takes no snapshots"))
+        self.machine.lock().snapshot().ok_or_else(|| io::Error::other("the machine takes no snapshots"))
     }
 
     fn restore(&mut self, at: Checkpoint, state: &mut dyn Read) -> Result<(), CannotApply> {
-        self.machine().restore(state)?;
+        self.machine.lock().restore(state)?;
         self.checkpoint = Some(at);
         Ok(())
     }
@@ -133,7 +126,7 @@ impl Worker for WithWorker {
         if let Some(database) =
             self.database.as_ref().filter(|_| self.mutant != Some(Mutant::DatabaseNotSynced))
         {
-            *lock(&database.0) = Transactions { synced: self.transaction(), unsynced: None };
+            *database.0.lock() = Transactions { synced: self.transaction(), unsynced: None };
         }
         Ok(())
     }

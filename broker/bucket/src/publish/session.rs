@@ -1,12 +1,12 @@
 //! A broker's permission to write one timeline in one bucket.
 
-use std::sync::{Arc, Mutex, MutexGuard};
+use std::sync::Arc;
 
+use parking_lot::{Mutex, MutexGuard};
 use raft_core::GroupId;
 
 use super::peers::Peers;
 use crate::folder::ClusterFolder;
-use crate::lock;
 use crate::moment::Moment;
 use crate::state::{Head, Inheritance, Keep, SeenTicks};
 use crate::store::StoreError;
@@ -65,7 +65,7 @@ impl Session {
 
     /// Whether the broker may still write and delete.
     pub fn is_open(&self) -> bool {
-        lock(&self.state).is_open
+        self.state.lock().is_open
     }
 
     /// Deletes old state files, and the objects of deleted topics. Returns the number of state files from the future.
@@ -88,7 +88,7 @@ impl Session {
     /// # Errors
     /// That of the store.
     pub async fn inheritance(&self, now: Moment) -> Result<Arc<Inheritance>, StoreError> {
-        let known = lock(&self.state).inheritance.clone();
+        let known = self.state.lock().inheritance.clone();
         if let Some((_, fresh)) = known.filter(|(read, _)| now.since(*read) < self.head().period_ms) {
             return Ok(fresh);
         }
@@ -98,7 +98,7 @@ impl Session {
         if !inheritance.owned.is_empty() {
             self.check().await?;
         }
-        lock(&self.state).inheritance = Some((now, inheritance.clone()));
+        self.state.lock().inheritance = Some((now, inheritance.clone()));
         Ok(inheritance)
     }
 
@@ -121,7 +121,7 @@ impl Session {
     }
 
     pub(crate) fn seen(&self) -> Arc<Seen> {
-        lock(&self.state).seen.clone()
+        self.state.lock().seen.clone()
     }
 
     /// Whether these other live brokers are all known to use the same bucket. The caller supplies them, because the publisher
@@ -133,31 +133,31 @@ impl Session {
     }
 
     pub(super) fn peers(&self) -> MutexGuard<'_, Peers> {
-        lock(&self.peers)
+        self.peers.lock()
     }
 
     /// Ends the session, because a partition's folder contains an object that this cluster has not written.
     pub(crate) fn meet_other_history(&self) {
-        let mut state = lock(&self.state);
+        let mut state = self.state.lock();
         state.has_met_other_history = true;
         state.is_open = false;
     }
 
     pub(crate) fn has_met_other_history(&self) -> bool {
-        lock(&self.state).has_met_other_history
+        self.state.lock().has_met_other_history
     }
 
     pub(super) fn head(&self) -> Head {
-        lock(&self.state).head
+        self.state.lock().head
     }
 
     pub(super) fn advance(&self, head: Head, listed: &[Head]) {
-        let mut state = lock(&self.state);
+        let mut state = self.state.lock();
         state.head = head;
         state.seen = state.seen.after_round(head, listed);
     }
 
     pub(super) fn close(&self) {
-        lock(&self.state).is_open = false;
+        self.state.lock().is_open = false;
     }
 }

@@ -2,14 +2,13 @@
 
 use std::ops::Range;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Mutex, MutexGuard};
 
 use async_trait::async_trait;
 use broker_core::partition::{RemoteRead, RemoteTier};
 use broker_core::service::Loading;
+use parking_lot::{Mutex, MutexGuard};
 
 use super::*;
-use crate::lock;
 use crate::publish::LedPartitions;
 use crate::state::{Catalog, CatalogTopic, Committed};
 use crate::store::{Listed, Store, StoreError};
@@ -23,7 +22,7 @@ impl<'a> Host<'a> {
     }
 
     fn leader(&self) -> MutexGuard<'_, &'a mut Leader> {
-        lock(&self.0)
+        self.0.lock()
     }
 }
 
@@ -189,7 +188,7 @@ impl Faulty {
     }
 
     pub(super) fn faults(&self) -> MutexGuard<'_, Faults> {
-        lock(&self.0)
+        self.0.lock()
     }
 
     fn store_unless(

@@ -1,12 +1,13 @@
 //! Runs the jobs of one partition: it reads, PUTs, lists, deletes and proposes.
 
 use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 
 use broker_core::partition::{Command, ForgetUploads, ObjectId, ObjectName, PartitionState, Tiers, Uploaded};
 use broker_core::record::{LeaderEpoch, Offset};
 use broker_core::service::PartitionError;
 use bytes::Bytes;
+use parking_lot::Mutex;
 use raft_core::GroupId;
 
 use super::builder::{NewObject, Upload, UploadError};
@@ -15,7 +16,6 @@ use super::host::UploadHost;
 use super::schedule::{Job, Schedule};
 use super::sweep::{Sweep, Swept};
 use super::tuning::{Policy, Tuning};
-use crate::lock;
 use crate::moment::Moment;
 use crate::publish::{Seen, Session};
 use crate::state::PartitionEntry;
@@ -126,7 +126,7 @@ impl Uploader {
     /// is still outstanding, and the last job has not failed.
     pub fn expedite(&self, end: Offset) -> bool {
         let is_outstanding = self.scheduled(|schedule, tiers| schedule.expedite(end, tiers));
-        is_outstanding && self.session.is_open() && lock(&self.progress).status.failure.is_none()
+        is_outstanding && self.session.is_open() && self.progress.lock().status.failure.is_none()
     }
 
     /// The command with which the logs drop old records, if one is due. `peers` are the other live brokers that write heads.
@@ -139,7 +139,7 @@ impl Uploader {
 
     /// What the operator should see.
     pub fn status(&self) -> UploadStatus {
-        let Progress { schedule, status, .. } = &*lock(&self.progress);
+        let Progress { schedule, status, .. } = &*self.progress.lock();
         let flaws = schedule.flaws().cloned().unwrap_or_default();
         let is_vouching = schedule.vouched().is_some();
         UploadStatus {
@@ -182,7 +182,7 @@ impl Uploader {
 
     /// Notes that a state file contains the partition as it was at `read`.
     pub(crate) fn published(&self, read: Moment, entry: Option<&PartitionEntry>) {
-        let mut progress = lock(&self.progress);
+        let mut progress = self.progress.lock();
         progress.manifests.published(read);
         progress.status.published_ms = entry.and_then(|entry| entry.complete_ms);
     }
@@ -208,7 +208,7 @@ impl Uploader {
         };
 
         self.scheduled(|schedule, tiers| schedule.ended(done.is_ok(), tiers, host.now()));
-        lock(&self.progress).status.failure = match &done {
+        self.progress.lock().status.failure = match &done {
             Err(Failure::Failed(why)) => Some(why.clone()),
             _ => None,
         };
@@ -216,7 +216,7 @@ impl Uploader {
     }
 
     fn scheduled<T>(&self, work: impl FnOnce(&mut Schedule, Tiers<'_>) -> T) -> T {
-        let schedule = &mut lock(&self.progress).schedule;
+        let schedule = &mut self.progress.lock().schedule;
         self.state.tiers(|tiers| work(schedule, tiers))
     }
 
@@ -256,7 +256,7 @@ impl Uploader {
         }
 
         self.session.check().await?;
-        lock(&self.progress).schedule.confirmed(end, begun);
+        self.progress.lock().schedule.confirmed(end, begun);
         Ok(())
     }
 
@@ -273,7 +273,7 @@ impl Uploader {
         let collected = if is_complete { self.collect(host, &mut swept, undo_ms).await } else { Ok(()) };
 
         let now = host.now();
-        let Progress { schedule, manifests, status } = &mut *lock(&self.progress);
+        let Progress { schedule, manifests, status } = &mut *self.progress.lock();
         let due_ms = manifests.next_due_ms(undo_ms, now).filter(|_| is_complete && collected.is_ok());
         schedule.swept(swept.flaws, due_ms, now);
         if let (None, Err(why)) = (&status.delete_failure, &collected) {
@@ -312,17 +312,17 @@ impl Uploader {
     ) -> Result<(), StoreError> {
         let folder = self.session.folder();
         let now = host.now();
-        let due = lock(&self.progress).manifests.note(&swept.garbage, &swept.manifests, undo_ms, now);
+        let due = self.progress.lock().manifests.note(&swept.garbage, &swept.manifests, undo_ms, now);
         for manifest in due {
             folder.delete_listed(self.group, manifest, &mut swept.garbage).await?;
-            lock(&self.progress).manifests.deleted(manifest);
+            self.progress.lock().manifests.deleted(manifest);
         }
 
-        let unlisted = lock(&self.progress).manifests.unlisted(&swept.garbage);
+        let unlisted = self.progress.lock().manifests.unlisted(&swept.garbage);
         if !unlisted.is_empty() {
             let manifest = Manifest::new(ObjectId { epoch: self.epoch, counter: host.next_counter() }, now);
             folder.write_manifest(self.group, manifest, &unlisted).await?;
-            lock(&self.progress).manifests.written(manifest, unlisted, now);
+            self.progress.lock().manifests.written(manifest, unlisted, now);
         }
         Ok(())
     }

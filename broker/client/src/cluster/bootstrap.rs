@@ -1,12 +1,13 @@
 //! A cluster that the client knows from a list of addresses and from Metadata responses.
 
 use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 
 use async_trait::async_trait;
 use kafka_protocol::messages::metadata_response::MetadataResponseTopic;
 use kafka_protocol::messages::{BrokerId, DescribeClusterRequest, FindCoordinatorRequest, MetadataResponse};
+use parking_lot::Mutex;
 
 use super::view::{Cluster, CoordinatorType, Leaders};
 use crate::api::{Api, text};
@@ -54,36 +55,32 @@ impl Bootstrapped {
             };
             Arc::new(Pool::new(connector, MAX_CONNECTIONS))
         };
-        self.known().pools.entry(address.to_owned()).or_insert_with(open).clone()
+        self.known.lock().pools.entry(address.to_owned()).or_insert_with(open).clone()
     }
 
     /// The addresses of the list and then those of the other brokers, with their positions, from the preferred one on.
     fn candidates(&self) -> Vec<(usize, String)> {
-        let known = self.known();
+        let known = self.known.lock();
         let others = known.addresses.values().filter(|address| !self.bootstrap.contains(address));
         let mut candidates: Vec<_> = self.bootstrap.iter().chain(others).cloned().enumerate().collect();
         let first = known.preferred % candidates.len().max(1);
         candidates.rotate_left(first);
         candidates
     }
-
-    fn known(&self) -> MutexGuard<'_, Known> {
-        self.known.lock().unwrap_or_else(PoisonError::into_inner)
-    }
 }
 
 #[async_trait]
 impl Cluster for Bootstrapped {
     fn brokers(&self) -> Vec<BrokerId> {
-        self.known().listed.clone()
+        self.known.lock().listed.clone()
     }
 
     fn leaders(&self, topic: &str) -> Option<Leaders> {
-        self.known().topics.get(topic).cloned()
+        self.known.lock().topics.get(topic).cloned()
     }
 
     fn pool(&self, broker: BrokerId) -> Result<Arc<Pool>, Error> {
-        let address = self.known().addresses.get(&broker).cloned();
+        let address = self.known.lock().addresses.get(&broker).cloned();
         let address = address.ok_or_else(|| {
             Endpoint::Broker(broker).unreachable("the broker is not in the cluster's metadata")
         })?;
@@ -101,7 +98,7 @@ impl Cluster for Bootstrapped {
             }
             match pool.send(call).await {
                 Ok(reply) => {
-                    self.known().preferred = *position;
+                    self.known.lock().preferred = *position;
                     return Ok((pool, reply));
                 }
                 Err(error) if error.retry() == Retry::Safe => failure = error,
@@ -124,12 +121,12 @@ impl Cluster for Bootstrapped {
         let (pool, reply) = self.send_to_any(&call).await?;
         let found = pool.response::<FindCoordinatorRequest>(reply)?;
         Error::check(found.error_code, None)?;
-        self.known().addresses.insert(found.node_id, address(&found.host, found.port));
+        self.known.lock().addresses.insert(found.node_id, address(&found.host, found.port));
         Ok(found.node_id)
     }
 
     fn close_idle(&self) {
-        self.known().pools.values().for_each(|pool| pool.close_idle());
+        self.known.lock().pools.values().for_each(|pool| pool.close_idle());
     }
 
     fn is_current(&self) -> bool {
@@ -137,7 +134,7 @@ impl Cluster for Bootstrapped {
     }
 
     fn learn(&self, metadata: &MetadataResponse, is_complete: bool) {
-        let mut known = self.known();
+        let mut known = self.known.lock();
         known.addresses.extend(metadata.brokers.iter().map(|it| (it.node_id, address(&it.host, it.port))));
         known.listed = metadata.brokers.iter().map(|broker| broker.node_id).collect();
         known.listed.sort_unstable();
@@ -151,7 +148,7 @@ impl Cluster for Bootstrapped {
     }
 
     fn rotate(&self) {
-        self.known().preferred += 1;
+        self.known.lock().preferred += 1;
     }
 }
 

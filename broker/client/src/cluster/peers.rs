@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::io;
 use std::net::SocketAddr;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
+use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use async_trait::async_trait;
@@ -12,6 +12,7 @@ use broker_core::service::group::GroupName;
 use broker_core::service::transaction::TransactionalId;
 use kafka_protocol::ResponseError;
 use kafka_protocol::messages::BrokerId;
+use parking_lot::Mutex;
 use raft_core::NodeId;
 use raft_net::{Certificates, HostPort};
 use tokio::io::DuplexStream;
@@ -57,10 +58,6 @@ impl Peers {
     pub(crate) fn new(own: OwnBroker) -> Self {
         Self { own: Arc::new(own), pools: Mutex::default() }
     }
-
-    fn pools(&self) -> MutexGuard<'_, BTreeMap<BrokerId, Arc<Pool>>> {
-        self.pools.lock().unwrap_or_else(PoisonError::into_inner)
-    }
 }
 
 #[async_trait]
@@ -88,7 +85,7 @@ impl Cluster for Peers {
             let connector = Peer { own: self.own.clone(), broker, addresses: Addresses::default() };
             Arc::new(Pool::new(connector, max_connections))
         };
-        Ok(self.pools().entry(broker).or_insert_with(open).clone())
+        Ok(self.pools.lock().entry(broker).or_insert_with(open).clone())
     }
 
     async fn send_to_any(&self, call: &Call<'_>) -> Result<(Arc<Pool>, Reply), Error> {
@@ -116,7 +113,7 @@ impl Cluster for Peers {
 
     fn close_idle(&self) {
         let brokers = self.brokers();
-        self.pools().retain(|broker, pool| {
+        self.pools.lock().retain(|broker, pool| {
             pool.close_idle();
             brokers.contains(broker)
         });

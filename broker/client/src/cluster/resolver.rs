@@ -1,8 +1,9 @@
 //! Resolves the name of another broker for many concurrent requests, none of which depends on a fast name server.
 
 use std::net::SocketAddr;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 
+use parking_lot::Mutex;
 use raft_net::{HostPort, ResolveError, Resolver};
 use tokio::sync::watch;
 
@@ -17,7 +18,7 @@ impl Addresses {
     }
 
     fn resolver(&self, name: HostPort) -> Arc<SharedResolver> {
-        let mut last = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut last = self.0.lock();
         if let Some((_, resolver)) = last.as_ref().filter(|(known, _)| *known == name) {
             return resolver.clone();
         }
@@ -61,7 +62,7 @@ mod tests {
     async fn requests_use_the_last_address_while_the_name_server_hangs() {
         let (name_server, responses) = mpsc::channel();
         let responses = Mutex::new(responses);
-        let lookup = move || responses.lock().unwrap().recv().map_err(std::io::Error::other);
+        let lookup = move || responses.lock().recv().map_err(std::io::Error::other);
         let shared = SharedResolver::new(Resolver::with_lookup("broker.test:7".parse().unwrap(), lookup));
         let address = SocketAddr::from(([127, 0, 0, 1], 7));
         name_server.send(vec![address]).unwrap();

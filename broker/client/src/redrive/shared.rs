@@ -3,9 +3,10 @@
 
 use std::collections::HashMap;
 use std::sync::atomic::{AtomicUsize, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
+use std::sync::{Arc, Weak};
 use std::time::Duration;
 
+use parking_lot::Mutex;
 use tokio::sync::{Mutex as AsyncMutex, OwnedMutexGuard};
 use tokio::time::Instant;
 use uuid::Uuid;
@@ -32,29 +33,25 @@ pub(crate) struct Shared {
     redrives: Mutex<HashMap<String, Weak<AsyncMutex<()>>>>,
 }
 
-fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    mutex.lock().unwrap_or_else(PoisonError::into_inner)
-}
-
 impl Shared {
     pub(super) fn index(&self, topic: &str, id: Uuid, partition: i32) -> Arc<SharedIndex> {
         let place = (topic.to_owned(), id, partition);
         let new = || (Arc::new(SharedIndex::new(self.all_bytes.clone())), Instant::now());
 
-        let mut indexes = lock(&self.indexes);
+        let mut indexes = self.indexes.lock();
         let (index, used_at) = indexes.entry(place).or_insert_with(new);
         *used_at = Instant::now();
         index.clone()
     }
 
     pub(crate) fn forget_idle(&self) {
-        lock(&self.indexes).retain(|_, (_, used_at)| used_at.elapsed() < IDLE);
+        self.indexes.lock().retain(|_, (_, used_at)| used_at.elapsed() < IDLE);
     }
 
     /// Waits for other redrives of this client with the same position, which would send the same jobs.
     pub(super) async fn lock_position(&self, position_group: &str) -> OwnedMutexGuard<()> {
         let turn = {
-            let mut redrives = lock(&self.redrives);
+            let mut redrives = self.redrives.lock();
             redrives.retain(|_, turn| turn.strong_count() > 0);
             let turn = redrives.get(position_group).and_then(Weak::upgrade).unwrap_or_default();
             redrives.insert(position_group.to_owned(), Arc::downgrade(&turn));
@@ -84,12 +81,12 @@ impl SharedIndex {
     }
 
     pub(super) fn with<T>(&self, look: impl FnOnce(&PartitionIndex) -> T) -> T {
-        look(&lock(&self.index))
+        look(&self.index.lock())
     }
 
     /// `change` returns whether it has changed anything.
     pub(super) fn update(&self, change: impl FnOnce(&mut PartitionIndex) -> bool) {
-        let mut index = lock(&self.index);
+        let mut index = self.index.lock();
         if change(&mut index) {
             self.set_bytes(index.bytes());
         }

@@ -1,8 +1,8 @@
 //! Calls the leaders of partitions, over the direct link or through a third broker. [`Routes`] explains the choice.
 
 use core::time::Duration;
+use parking_lot::Mutex;
 use std::collections::BTreeMap;
-use std::sync::{Mutex, PoisonError};
 
 use async_trait::async_trait;
 use broker_core::clock::Clock;
@@ -132,9 +132,6 @@ impl<'a> Caller<'a> {
     }
 
     fn with_routes<T>(&self, call: impl FnOnce(&mut Routes, Time) -> T) -> T {
-        call(
-            &mut self.network.routes().lock().unwrap_or_else(PoisonError::into_inner),
-            self.network.clock().now(),
-        )
+        call(&mut self.network.routes().lock(), self.network.clock().now())
     }
 }

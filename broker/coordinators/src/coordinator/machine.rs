@@ -1,11 +1,12 @@
 //! Applies the log of one partition of an internal topic to its [`Store`].
 
 use std::io;
-use std::sync::{Arc, PoisonError, RwLock};
+use std::sync::Arc;
 
 use broker_core::record::LeaderEpoch;
 use broker_core::service::Leadership;
 use bytes::Bytes;
+use parking_lot::RwLock;
 use raft_core::{LogId, RoleKind, SoftState, Term};
 use raft_net::{Body, CannotApply, LogMachine, Outcome, Refusal, UnknownReason, WriteState};
 use tokio::sync::watch;
@@ -35,7 +36,7 @@ pub struct StoreReader<S> {
 impl<S: Store> StoreReader<S> {
     /// Reads what this replica has applied. Keep `read` short: no entry is applied meanwhile.
     pub fn read<T>(&self, read: impl FnOnce(&S) -> T) -> T {
-        read(&self.store.read().unwrap_or_else(PoisonError::into_inner))
+        read(&self.store.read())
     }
 
     /// Whether this replica leads the partition. The channel closes when the partition does.
@@ -95,7 +96,7 @@ impl<S: Store> LogMachine for StoreMachine<S> {
             Body::Command(_) => return Err(newer_version()),
         };
         let answer = entry.map(|entry| {
-            let mut store = self.store.write().unwrap_or_else(PoisonError::into_inner);
+            let mut store = self.store.write();
             encode(&store.apply(LeaderEpoch::from_term(id.term), entry))
         });
         self.applied_term = id.term;
@@ -104,7 +105,7 @@ impl<S: Store> LogMachine for StoreMachine<S> {
     }
 
     fn snapshot(&self) -> Option<WriteState> {
-        let store = self.store.read().unwrap_or_else(PoisonError::into_inner).clone();
+        let store = self.store.read().clone();
         Some(Box::new(move |out| store.snapshot(out)))
     }
 
@@ -116,7 +117,7 @@ impl<S: Store> LogMachine for StoreMachine<S> {
         let mut bytes = Vec::new();
         state.read_to_end(&mut bytes).map_err(|error| CannotApply(error.to_string()))?;
         let store = S::restore(&bytes)?;
-        *self.store.write().unwrap_or_else(PoisonError::into_inner) = store;
+        *self.store.write() = store;
         Ok(())
     }
 

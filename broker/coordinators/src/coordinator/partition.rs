@@ -1,7 +1,8 @@
 //! Runs the coordinator of one partition of an internal topic, whenever this broker leads that partition.
 
 use core::convert::Infallible;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use parking_lot::Mutex;
+use std::sync::Arc;
 
 use broker_core::partition::PartitionReader;
 use broker_core::service::Leadership;
@@ -50,7 +51,7 @@ impl<C: Coordinator> CoordinatorPartition<C> {
             return Err(CoordinatorError::NotCoordinator);
         }
         let leadership = *self.reader.leadership().borrow();
-        match &*self.running() {
+        match &*self.running.lock() {
             Some(runtime) if leadership == Leadership::Serving(runtime.epoch()) => Ok(runtime.clone()),
             _ => Err(CoordinatorError::not_running(leadership)),
         }
@@ -81,7 +82,7 @@ impl<C: Coordinator> CoordinatorPartition<C> {
 
     /// Answers all requests that wait, so that their clients look for another broker.
     pub fn resign(&self) {
-        if let Some(runtime) = &*self.running() {
+        if let Some(runtime) = &*self.running.lock() {
             runtime.resign();
         }
     }
@@ -98,12 +99,12 @@ impl<C: Coordinator> CoordinatorPartition<C> {
                 let runtime = self
                     .reader
                     .read(|store| Runtime::<C>::start(settings.clone(), epoch, store, self.log.clone()));
-                *self.running() = Some(runtime.clone());
+                *self.running.lock() = Some(runtime.clone());
                 let is_closed = tokio::select! {
                     later = leadership.wait_for(|later| *later != now) => later.is_err(),
                     never = background(runtime.clone(), self.reader.clone()) => match never {},
                 };
-                *self.running() = None;
+                *self.running.lock() = None;
                 runtime.resign();
                 if is_closed {
                     return;
@@ -112,9 +113,5 @@ impl<C: Coordinator> CoordinatorPartition<C> {
                 return;
             }
         }
-    }
-
-    fn running(&self) -> MutexGuard<'_, Option<Runtime<C>>> {
-        self.running.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }

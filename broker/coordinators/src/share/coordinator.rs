@@ -1,7 +1,8 @@
 //! The requests of share groups, with the changes of the metadata that they need.
 
 use core::time::Duration;
-use std::sync::{Arc, Mutex, PoisonError};
+use parking_lot::Mutex;
+use std::sync::Arc;
 
 use async_trait::async_trait;
 use broker_core::service::group::{GroupError, GroupName, GroupType, ListedGroup, ProtocolType};
@@ -135,7 +136,7 @@ impl ShareCoordinator {
 
     /// The use of the limits on members.
     pub fn usage(&self, cluster: &dyn Cluster) -> [Usage; 2] {
-        let mut roster = self.roster.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut roster = self.roster.lock();
         roster.usage(Time::ZERO.after(self.started.elapsed()), &cluster.metadata())
     }
 
@@ -191,7 +192,7 @@ impl ShareCoordinator {
         name: &GroupName,
         call: impl FnOnce(&mut Roster, Situation<'_>) -> T,
     ) -> Result<T, GroupError> {
-        let mut roster = self.roster.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut roster = self.roster.lock();
         // Read under the lock, so that the roster never sees any of them go back.
         let (tenure, metadata) = (cluster.tenure(name)?, cluster.metadata());
         Ok(call(

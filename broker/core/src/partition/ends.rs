@@ -3,7 +3,7 @@
 //! A consumer continues where it has stopped. The index of old batches is sparse, so without these places each read would
 //! begin some batches too early, and read them only to skip them.
 
-use std::sync::{Mutex, MutexGuard, PoisonError};
+use parking_lot::Mutex;
 
 use super::index::BatchPosition;
 use crate::record::Offset;
@@ -29,13 +29,18 @@ struct Place {
 impl ReadEnds {
     /// The last known place at or before `offset`.
     pub(super) fn before(&self, offset: Offset) -> Option<BatchPosition> {
-        self.lock().iter().map(|place| place.position).filter(|position| position.base_offset <= offset).max()
+        self.places
+            .lock()
+            .iter()
+            .map(|place| place.position)
+            .filter(|position| position.base_offset <= offset)
+            .max()
     }
 
     /// Remembers a read whose first batch is at `first`, and which has ended before `end`. The first place is kept too, for
     /// other groups, and for a consumer that uses only a part of the batches.
     pub(super) fn note(&self, first: BatchPosition, end: Option<BatchPosition>) {
-        let mut places = self.lock();
+        let mut places = self.places.lock();
 
         touch(&mut places, first, -1);
         if let Some(end) = end {
@@ -45,17 +50,12 @@ impl ReadEnds {
 
     /// Whether the partition has not been read.
     pub(super) fn is_empty(&self) -> bool {
-        self.lock().is_empty()
+        self.places.lock().is_empty()
     }
 
     /// Forgets all places.
     pub(super) fn clear(&self) {
-        self.lock().clear();
-    }
-
-    fn lock(&self) -> MutexGuard<'_, Vec<Place>> {
-        // No code panics while it holds the lock.
-        self.places.lock().unwrap_or_else(PoisonError::into_inner)
+        self.places.lock().clear();
     }
 }
 
@@ -99,7 +99,7 @@ mod tests {
         }
 
         assert_eq!(ends.before(Offset::new(10)), Some(position(10)));
-        assert_eq!(ends.lock().len(), PLACES);
+        assert_eq!(ends.places.lock().len(), PLACES);
     }
 
     #[test]

@@ -3,9 +3,10 @@
 //! The disk, the CRC and the network then work at the same time, and so do the reads of several partitions.
 
 use std::collections::VecDeque;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
+use std::sync::{Arc, Weak};
 use std::time::Duration;
 
+use parking_lot::Mutex;
 use raft_core::LogIndex;
 use raft_wal::{PackedEntries, ReadError};
 use tokio::task::JoinHandle;
@@ -67,7 +68,7 @@ impl ReadAhead {
         is_on_disk: bool,
         read: impl Future<Output = Result<Entries, ReadError>> + Send + 'static,
     ) {
-        let (mut pieces, begun) = (self.lock(), Instant::now());
+        let (mut pieces, begun) = (self.pieces.lock(), Instant::now());
         pieces.retain(|piece| begun - piece.begun < UNREAD_PIECE_TTL);
         let most = if is_on_disk { PIECES } else { self.cached_pieces };
         if pieces.len() >= most || pieces.iter().any(|piece| piece.is(partition, first)) {
@@ -87,14 +88,10 @@ impl ReadAhead {
     /// The entries from `first` on. `None` if they were not read ahead, or if that has failed.
     pub(super) async fn take(&self, partition: &Arc<PartitionState>, first: LogIndex) -> Option<Entries> {
         let piece = {
-            let mut pieces = self.lock();
+            let mut pieces = self.pieces.lock();
             let at = pieces.iter().position(|piece| piece.is(partition, first))?;
             pieces.remove(at)?
         };
         piece.entries.await.ok()?
-    }
-
-    fn lock(&self) -> MutexGuard<'_, VecDeque<Piece>> {
-        self.pieces.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }

@@ -4,8 +4,9 @@
 //! wait for a disk.
 
 use std::ops::Range;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 
+use parking_lot::{Mutex, MutexGuard};
 use raft_core::LogIndex;
 
 use super::compaction::base::Base;
@@ -284,7 +285,7 @@ impl PartitionState {
 
     pub(crate) fn lock(&self) -> MutexGuard<'_, Inner> {
         // A panic while the lock was held leaves the state intact, because each change is a single step.
-        self.inner.lock().unwrap_or_else(PoisonError::into_inner)
+        self.inner.lock()
     }
 }
 

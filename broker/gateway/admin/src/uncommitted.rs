@@ -2,10 +2,10 @@
 //! since its start.
 
 use std::collections::BTreeMap;
-use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use flotilla_ops::table::{count, printable};
+use parking_lot::Mutex;
 use tokio::time::Instant;
 
 /// Clients commit every 5 seconds by default.
@@ -28,7 +28,7 @@ struct Seen {
 
 impl Uncommitted {
     pub(crate) fn observe(&self, groups: impl Iterator<Item = (String, i64)>) {
-        let (mut known, now) = (self.lock(), Instant::now());
+        let (mut known, now) = (self.0.lock(), Instant::now());
         let seen = |(group, lag): (String, i64)| {
             let since = known.get(&group).map_or(now, |seen| seen.since);
             (group, Seen { since, lasted: now - since, lag })
@@ -38,7 +38,7 @@ impl Uncommitted {
 
     /// Names the group with the largest lag. The text continues "broker 1 ".
     pub(crate) fn notice(&self) -> Option<String> {
-        let known = self.lock();
+        let known = self.0.lock();
         let long = || known.iter().filter(|(_, seen)| seen.lasted >= LONG);
         let (group, Seen { lasted, lag, .. }) = long().max_by_key(|(_, seen)| seen.lag)?;
         let others = match long().count() - 1 {
@@ -52,10 +52,6 @@ impl Uncommitted {
             count(lag, "record"),
             lasted.as_secs(),
         ))
-    }
-
-    fn lock(&self) -> MutexGuard<'_, BTreeMap<String, Seen>> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicUsize, Ordering};
-use std::sync::{Arc, Mutex, OnceLock, PoisonError};
+use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use async_trait::async_trait;
@@ -14,6 +14,7 @@ use manager_metadata::{
     Command, FeatureLevel, Metadata, PlacementRefused, Response, Setting, SettingChange, TopicId, TopicName,
     TopicRef, TopicSettings,
 };
+use parking_lot::Mutex;
 use raft_core::{LogIndex, NodeId};
 use tokio::sync::{oneshot, watch};
 
@@ -80,10 +81,6 @@ pub const fn broker(id: u64) -> NodeId {
     NodeId::new(id)
 }
 
-pub(crate) fn lock<T>(mutex: &Mutex<T>) -> std::sync::MutexGuard<'_, T> {
-    mutex.lock().unwrap_or_else(PoisonError::into_inner)
-}
-
 impl FakeBroker {
     pub fn new(commits: Commits) -> Self {
         Self {
@@ -121,7 +118,7 @@ impl FakeBroker {
         topic: impl Into<TopicKey<'a>>,
         partition: i32,
     ) -> Result<FakePartition, PartitionError> {
-        let topics = lock(&self.topics);
+        let topics = self.topics.lock();
         let (_, partitions) = match topic.into() {
             TopicKey::Name(name) => topics.get(name).ok_or(PartitionError::Absent)?,
             TopicKey::Id(id) => {
@@ -155,18 +152,18 @@ impl FakeBroker {
             is_internal: name == manager_metadata::CONSUMER_OFFSETS,
         };
         let info = Arc::new(info);
-        lock(&self.topics).insert(name.into(), (info.clone(), partitions));
+        self.topics.lock().insert(name.into(), (info.clone(), partitions));
         info
     }
 
     /// Chooses a setting for every topic.
     pub async fn choose(&self, setting: Setting) {
-        lock(&self.settings).change(SettingChange::Set(setting)).expect("a good setting");
+        self.settings.lock().change(SettingChange::Set(setting)).expect("a good setting");
     }
 
     /// Makes the managers unreachable.
     pub fn lose_managers(&self) {
-        lock(&self.next_producer).take();
+        self.next_producer.lock().take();
     }
 
     pub fn lines(&self, partition: i32) -> FakePartition {
@@ -175,7 +172,7 @@ impl FakeBroker {
 
     /// Commits the oldest uncommitted batch.
     pub fn commit_one(&self) {
-        let (end, partition, answer) = lock(&self.waiting).remove(0);
+        let (end, partition, answer) = self.waiting.lock().remove(0);
         if end.is_ok() {
             partition.commit();
         }
@@ -184,7 +181,7 @@ impl FakeBroker {
 
     /// Answers the oldest uncommitted batch with an error. The batch stays in the log, uncommitted.
     pub fn fail_one(&self, error: PartitionError) {
-        let (_, _, answer) = lock(&self.waiting).remove(0);
+        let (_, _, answer) = self.waiting.lock().remove(0);
         let _ = answer.send(Err(error));
     }
 
@@ -211,12 +208,12 @@ impl Catalog for FakeBroker {
     }
 
     fn topics(&self) -> BTreeMap<Arc<str>, Arc<TopicInfo>> {
-        lock(&self.topics).iter().map(|(name, (info, _))| (name.clone(), info.clone())).collect()
+        self.topics.lock().iter().map(|(name, (info, _))| (name.clone(), info.clone())).collect()
     }
 
     fn topic(&self, name: &str) -> Option<Arc<TopicInfo>> {
         self.lookups.fetch_add(1, Ordering::Relaxed);
-        lock(&self.topics).get(name).map(|(info, _)| info.clone())
+        self.topics.lock().get(name).map(|(info, _)| info.clone())
     }
 
     /// Broker 2 leads every partition in epoch 4, if this broker does not.
@@ -241,7 +238,7 @@ impl Catalog for FakeBroker {
     }
 
     fn topic_by_id(&self, id: TopicId) -> Option<Arc<TopicInfo>> {
-        lock(&self.topics).values().find(|(info, _)| info.id == id).map(|(info, _)| info.clone())
+        self.topics.lock().values().find(|(info, _)| info.id == id).map(|(info, _)| info.clone())
     }
 }
 
@@ -258,14 +255,14 @@ fn check_partitions(partitions: u32) -> Result<(), TopicError> {
 #[async_trait]
 impl Security for FakeBroker {
     fn access(&self) -> Arc<Access> {
-        lock(&self.metadata).access().clone()
+        self.metadata.lock().access().clone()
     }
 
     async fn catch_up(&self, timeout: Duration) -> Result<(), SecurityError> {
         if self.is_cut_off {
             return Err(SecurityError::NoManagers);
         }
-        let unseen = lock(&self.unseen).take();
+        let unseen = self.unseen.lock().take();
         match unseen {
             Some(change) => self.change_access(change, timeout).await,
             None => Ok(()),
@@ -273,8 +270,8 @@ impl Security for FakeBroker {
     }
 
     async fn change_access(&self, change: AccessChange, _timeout: Duration) -> Result<(), SecurityError> {
-        let mut metadata = lock(&self.metadata);
-        if let Some(other) = lock(&self.meanwhile).take() {
+        let mut metadata = self.metadata.lock();
+        if let Some(other) = self.meanwhile.lock().take() {
             let at = metadata.changed_at().next();
             metadata.apply(at, Command::ChangeAccess(other));
         }
@@ -369,7 +366,7 @@ impl Admin for FakeBroker {
             }
             TopicRef::Id(id) => self.topic_by_id(*id).ok_or(TopicError::AbsentId { id: *id })?,
         };
-        lock(&self.topics).remove(&found.name);
+        self.topics.lock().remove(&found.name);
         Ok(found)
     }
 
@@ -411,12 +408,12 @@ impl Admin for FakeBroker {
             let sizes = partitions.iter().map(|partition| partition.bytes_from(Offset::ZERO));
             (name.clone(), (0..).zip(sizes).collect())
         };
-        let partitions = lock(&self.topics).iter().map(sizes).collect();
+        let partitions = self.topics.lock().iter().map(sizes).collect();
         DataDir { path: "/data".to_owned(), space: Some((1000, 300)), partitions }
     }
 
     async fn allocate_producer_id(&self) -> Result<ProducerIdentity, ProducerIdError> {
-        let mut next = lock(&self.next_producer);
+        let mut next = self.next_producer.lock();
         let id = next.as_mut().ok_or(ProducerIdError::NoManagers)?;
         *id += 1;
         Ok(ProducerIdentity { id: *id, epoch: 0 })

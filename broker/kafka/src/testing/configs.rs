@@ -10,7 +10,7 @@ use manager_metadata::groups::{GroupChange, GroupSettings};
 use manager_metadata::{Command, FeatureLevel};
 use raft_core::{DiskId, LogIndex, NodeId, ReplicaId, Term};
 
-use super::broker::{FakeBroker, broker, lock};
+use super::broker::{FakeBroker, broker};
 
 pub(super) fn broker_settings(create_on_first_use: bool) -> BrokerSettings {
     BrokerSettings {
@@ -29,23 +29,23 @@ pub(super) fn broker_settings(create_on_first_use: bool) -> BrokerSettings {
 impl Configs for FakeBroker {
     fn topic_configs(&self, topic: &str) -> Option<TopicConfigs> {
         let is_internal = self.topic(topic)?.is_internal;
-        Some(TopicConfigs { set: lock(&self.settings).clone(), replicas: 2, is_internal })
+        Some(TopicConfigs { set: self.settings.lock().clone(), replicas: 2, is_internal })
     }
 
     fn broker_configs(&self, broker: Option<NodeId>) -> BrokerConfigs {
-        lock(&self.metadata).dynamic_configs().of_broker(broker)
+        self.metadata.lock().dynamic_configs().of_broker(broker)
     }
 
     fn cluster_configs(&self) -> Arc<ClusterConfigs> {
-        lock(&self.metadata).cluster_configs().clone()
+        self.metadata.lock().cluster_configs().clone()
     }
 
     fn group_settings(&self, group: &str) -> GroupSettings {
-        lock(&self.metadata).group_settings(group).cloned().unwrap_or_default()
+        self.metadata.lock().group_settings(group).cloned().unwrap_or_default()
     }
 
     fn configured_groups(&self) -> Vec<String> {
-        lock(&self.metadata).configured_groups().map(str::to_owned).collect()
+        self.metadata.lock().configured_groups().map(str::to_owned).collect()
     }
 
     async fn alter_configs(
@@ -62,7 +62,7 @@ impl Configs for FakeBroker {
                     self.topic_configs(name.as_str()).ok_or(TopicError::Absent { name: name.to_string() })?;
                 let altered = configs.set.altered(&changes)?;
                 if intent == Intent::Do {
-                    *lock(&self.settings) = altered;
+                    *self.settings.lock() = altered;
                 }
             }
             ConfigTarget::Group(name) => {
@@ -72,9 +72,9 @@ impl Configs for FakeBroker {
                 }
             }
             ConfigTarget::Broker(id) => {
-                let changes = lock(&self.metadata).broker_changes(id, changes)?;
+                let changes = self.metadata.lock().broker_changes(id, changes)?;
                 if intent == Intent::Do {
-                    let mut metadata = lock(&self.metadata);
+                    let mut metadata = self.metadata.lock();
                     let at = metadata.changed_at().next();
                     metadata
                         .apply(at, Command::AlterConfigs { resource: ConfigResource::Broker(id), changes });
@@ -105,6 +105,6 @@ impl Quorum for FakeBroker {
     }
 
     fn feature_level(&self) -> FeatureLevel {
-        lock(&self.metadata).level()
+        self.metadata.lock().level()
     }
 }

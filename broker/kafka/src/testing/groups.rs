@@ -2,8 +2,8 @@
 
 use std::collections::BTreeSet;
 use std::future::ready;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Arc, Mutex};
 
 use async_trait::async_trait;
 use broker_coordinators::coordinator::{Entry, Log, NotReplicated, Replicating, Store};
@@ -12,9 +12,10 @@ use broker_coordinators::group::{FixedView, GroupRuntime, GroupStore, KnownTopic
 use broker_core::service::group::*;
 use broker_core::service::{Catalog, Security};
 use manager_metadata::TopicName;
+use parking_lot::Mutex;
 use raft_core::NodeId;
 
-use super::broker::{FakeBroker, broker, epoch, lock};
+use super::broker::{FakeBroker, broker, epoch};
 
 /// The groups of a [`FakeBroker`].
 pub(crate) struct FakeGroups {
@@ -29,7 +30,7 @@ pub(super) struct FakeLog<S>(pub(super) Arc<Mutex<S>>);
 
 impl<S: Store> Log<S> for FakeLog<S> {
     async fn replicate(&self, entry: Entry<S::Command>) -> Replicating<S::Applied> {
-        let applied: Result<S::Applied, NotReplicated> = Ok(lock(&self.0).apply(epoch(3), entry));
+        let applied: Result<S::Applied, NotReplicated> = Ok(self.0.lock().apply(epoch(3), entry));
         Box::pin(async { applied })
     }
 }
@@ -128,7 +129,7 @@ impl Groups for FakeBroker {
             let distinct: BTreeSet<_> = partitions.iter().collect();
             assert_eq!(distinct.len(), partitions.len(), "{topic:?} is read once");
         }
-        Ok(lock(&self.groups().store).fetch(&group, topics.as_deref()))
+        Ok(self.groups().store.lock().fetch(&group, topics.as_deref()))
     }
 
     async fn delete_offsets(

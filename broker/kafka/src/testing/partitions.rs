@@ -1,7 +1,7 @@
 //! The partitions of the broker in memory.
 
 use std::future::Future;
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 use std::time::Duration;
 
 use async_trait::async_trait;
@@ -11,10 +11,11 @@ use broker_core::record::{
 use broker_core::service::*;
 use bytes::Bytes;
 use manager_metadata::{CleanupPolicy, Setting};
+use parking_lot::Mutex;
 use raft_core::NodeId;
 use tokio::sync::{oneshot, watch};
 
-use super::broker::{Commits, FakeBroker, broker, epoch, lock};
+use super::broker::{Commits, FakeBroker, broker, epoch};
 
 /// A partition in memory.
 #[derive(Clone)]
@@ -45,7 +46,7 @@ impl FakePartition {
 
     /// Appends a batch in epoch `leader_epoch`; returns its base offset.
     pub fn append(&self, batch: Bytes, leader_epoch: i32) -> Offset {
-        let mut log = lock(&self.state);
+        let mut log = self.state.lock();
         let base = log.end;
         let batch = patch(batch, base, epoch(leader_epoch)).expect("a whole header");
         let header = BatchHeader::parse(&batch).expect("a header");
@@ -56,7 +57,7 @@ impl FakePartition {
 
     /// Commits all batches in the log.
     pub fn commit(&self) {
-        let end = lock(&self.state).end;
+        let end = self.state.lock().end;
         self.change(|view| (view.high_watermark, view.last_stable) = (end, end));
     }
 
@@ -71,28 +72,28 @@ impl FakePartition {
 
     /// Makes all reads fail.
     pub fn damage(&self) {
-        lock(&self.state).is_damaged = true;
+        self.state.lock().is_damaged = true;
     }
 
     /// Lets the follower serve no more. The view does not show that.
     pub fn spoil_follower(&self) {
-        lock(&self.state).is_follower_unfit = true;
+        self.state.lock().is_follower_unfit = true;
     }
 
     fn change(&self, change: impl FnOnce(&mut PartitionView)) {
-        if let Some(view) = &*lock(&self.view) {
+        if let Some(view) = &*self.view.lock() {
             view.send_modify(change);
         }
     }
 
     /// Deletes the partition.
     pub fn delete(&self) {
-        lock(&self.view).take();
+        self.view.lock().take();
     }
 
     /// How often the log was read.
     pub fn reads(&self) -> usize {
-        lock(&self.state).reads
+        self.state.lock().reads
     }
 
     fn committed(&self) -> Vec<Batch> {
@@ -102,13 +103,13 @@ impl FakePartition {
     }
 
     pub fn batches(&self) -> Vec<Bytes> {
-        lock(&self.state).batches.clone()
+        self.state.lock().batches.clone()
     }
 
     /// Ends when one more request waits for a change of this partition than now.
     pub fn one_more_waits(&self) -> impl Future<Output = ()> {
         let view = self.view.clone();
-        let receivers = move || lock(&view).as_ref().map_or(0, watch::Sender::receiver_count);
+        let receivers = move || view.lock().as_ref().map_or(0, watch::Sender::receiver_count);
         // Each request has three receivers: in its partition handle, its own, and the clone that it waits on.
         let enough = receivers() + 3;
         async move {
@@ -126,8 +127,8 @@ impl PartitionRead for FakePartition {
     }
 
     async fn read(&self, from: Offset, limit: ReadLimit) -> Result<Vec<Bytes>, PartitionError> {
-        lock(&self.state).reads += 1;
-        if lock(&self.state).is_damaged {
+        self.state.lock().reads += 1;
+        if self.state.lock().is_damaged {
             return Err(PartitionError::Storage);
         }
         let mut found = Vec::new();
@@ -209,7 +210,7 @@ impl Partitions for FakeBroker {
     }
 
     fn serve_as_follower(&self, topic: TopicKey<'_>, partition: i32) -> Option<LeaderEpoch> {
-        (!lock(&self.find(topic, partition).ok()?.state).is_follower_unfit).then(|| epoch(3))
+        (!self.find(topic, partition).ok()?.state.lock().is_follower_unfit).then(|| epoch(3))
     }
 
     fn last_leader(&self, _: TopicKey<'_>, _: i32) -> Option<NodeId> {
@@ -218,7 +219,7 @@ impl Partitions for FakeBroker {
 
     fn batch_rules(&self, _topic: TopicKey<'_>) -> BatchRules {
         let mut rules = BatchRules::default();
-        for setting in lock(&self.settings).iter() {
+        for setting in self.settings.lock().iter() {
             match setting {
                 Setting::MaxMessageBytes(bytes) => rules.max_bytes = *bytes as usize,
                 Setting::TimestampType(timestamps) => rules.timestamps = *timestamps,
@@ -230,7 +231,7 @@ impl Partitions for FakeBroker {
 
     fn record_rules(&self, _topic: TopicKey<'_>) -> RecordRules {
         let is_compacted = |setting: &Setting| *setting == Setting::CleanupPolicy(CleanupPolicy::Compact);
-        RecordRules { needs_key: lock(&self.settings).iter().any(is_compacted), ..RecordRules::default() }
+        RecordRules { needs_key: self.settings.lock().iter().any(is_compacted), ..RecordRules::default() }
     }
 
     async fn start_produce(
@@ -249,7 +250,7 @@ impl Partitions for FakeBroker {
         let leader_epoch = view.serving()?;
         let base_offset = partition.append(batch.into_bytes(), leader_epoch.as_i32());
         let (answer, end) = oneshot::channel();
-        lock(&self.waiting).push((
+        self.waiting.lock().push((
             Ok(Produced { base_offset, log_start: view.log_start }),
             partition,
             answer,
@@ -279,7 +280,7 @@ impl Partitions for FakeBroker {
             let requested = start.as_i64();
             return Err(PartitionError::OffsetOutOfRange { requested, log_start, high_watermark });
         }
-        if let Some(view) = &*lock(&partition.view) {
+        if let Some(view) = &*partition.view.lock() {
             view.send_modify(|view| view.log_start = start);
         }
         Ok(start)

@@ -17,7 +17,7 @@ use manager_metadata::{
 };
 use raft_core::{DiskId, ReplicaId};
 
-use super::broker::{FakeBroker, broker, epoch, lock};
+use super::broker::{FakeBroker, broker, epoch};
 
 /// The end of every partition, for the lag.
 const END_OFFSET: i64 = 10;
@@ -40,15 +40,15 @@ impl FakeBroker {
     }
 
     fn apply(&self, command: Command) -> Response {
-        let mut metadata = lock(&self.metadata);
+        let mut metadata = self.metadata.lock();
         let at = metadata.changed_at().next();
         metadata.apply(at, command)
     }
 
     /// Puts the topics of records into the metadata. It refuses those that it has already.
     fn mirror_topics(&self) {
-        let topics: Vec<_> = lock(&self.topics).values().map(|(info, _)| info.clone()).collect();
-        let mirrored: Vec<TopicId> = lock(&self.metadata).topics().map(|topic| topic.id).collect();
+        let topics: Vec<_> = self.topics.lock().values().map(|(info, _)| info.clone()).collect();
+        let mirrored: Vec<TopicId> = self.metadata.lock().topics().map(|topic| topic.id).collect();
         for id in mirrored.into_iter().filter(|id| topics.iter().all(|topic| topic.id != *id)) {
             self.apply(Command::DeleteTopic { topic: TopicRef::Id(id) });
         }
@@ -132,7 +132,7 @@ impl ShareGroups for FakeBroker {
 impl Cluster for FakeBroker {
     fn metadata(&self) -> Arc<Metadata> {
         self.mirror_topics();
-        Arc::new(lock(&self.metadata).clone())
+        Arc::new(self.metadata.lock().clone())
     }
 
     fn tenure(&self, group: &GroupName) -> Result<Tenure, GroupError> {

@@ -15,7 +15,7 @@ use manager_metadata::TopicId;
 use manager_metadata::groups::{ShareStart, StartAt};
 use tokio::sync::Semaphore;
 
-use super::broker::{FakeBroker, lock};
+use super::broker::FakeBroker;
 
 /// A runtime for each group and partition.
 pub(crate) type FakeShareRuntimes = BTreeMap<(String, TopicId, i32), Arc<ShareRuntime>>;
@@ -66,9 +66,9 @@ impl SharePartitions for FakeBroker {
         index: i32,
     ) -> Result<Box<dyn SharePartition>, ShareError> {
         let (partition, configs) =
-            (self.find(TopicKey::Id(topic), index)?, lock(&self.metadata).group_configs(group));
+            (self.find(TopicKey::Id(topic), index)?, self.metadata.lock().group_configs(group));
         let epoch = partition.watch().borrow().serving()?;
-        let mut runtimes = lock(&self.share_runtimes);
+        let mut runtimes = self.share_runtimes.lock();
         runtimes.retain(|_, runtime| !runtime.has_ended());
         let runtime = runtimes.entry((group.to_owned(), topic, index)).or_insert_with(|| {
             let leader = ShareLeader::load(epoch, &Ledger::default(), 0, |_| SharePolicy::from(&configs));
@@ -91,15 +91,16 @@ impl SharePartitions for FakeBroker {
     }
 
     fn lock_duration(&self, group: &str) -> Duration {
-        lock(&self.metadata).group_configs(group).lock_duration
+        self.metadata.lock().group_configs(group).lock_duration
     }
 
     fn max_fetch_records(&self, group: &str) -> Option<u64> {
-        lock(&self.metadata).group_configs(group).max_fetch_records
+        self.metadata.lock().group_configs(group).max_fetch_records
     }
 
     fn release_locks(&self, owner: LockOwner) {
-        lock(&self.share_runtimes)
+        self.share_runtimes
+            .lock()
             .values()
             .for_each(|runtime| runtime.with(|leader, now| leader.release(now, owner)));
     }

@@ -1,7 +1,7 @@
 //! Transactions in memory: a real coordinator, whose log commits at once. No partition takes part, and every marker counts as
 //! delivered.
 
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 use std::time::Duration;
 
 use async_trait::async_trait;
@@ -12,9 +12,10 @@ use broker_coordinators::transaction::{
 use broker_core::service::group::{CommitOffsets, GroupError, GroupName};
 use broker_core::service::transaction::*;
 use broker_core::service::{Admin, PartitionError, ProducerIdentity};
+use parking_lot::Mutex;
 use raft_core::{GroupId, NodeId};
 
-use super::broker::{FakeBroker, broker, epoch, lock};
+use super::broker::{FakeBroker, broker, epoch};
 use super::groups::FakeLog;
 
 /// Stands for every participant.
@@ -75,7 +76,7 @@ impl FakeBroker {
         if may_add || is_v2 {
             self.ask(Request::Add(join)).await.map(drop)
         } else {
-            lock(&self.transactions().store).verify(&join).map(drop)
+            self.transactions().store.lock().verify(&join).map(drop)
         }
     }
 }
@@ -133,14 +134,14 @@ impl Transactions for FakeBroker {
         &self,
         filter: TransactionFilter,
     ) -> Result<Vec<ListedTransaction>, TransactionError> {
-        Ok(lock(&self.transactions().store).list(&filter))
+        Ok(self.transactions().store.lock().list(&filter))
     }
 
     async fn describe_transaction(
         &self,
         id: TransactionalId,
     ) -> Result<Option<TransactionDescription<(Arc<str>, i32)>>, TransactionError> {
-        let found = lock(&self.transactions().store).describe(&id);
+        let found = self.transactions().store.lock().describe(&id);
         Ok(found.map(|TransactionDescription { producer, state, timeout, begun_ms, participants }| {
             let participants = participants.iter().map(|_| ("lines".into(), 0)).collect();
             TransactionDescription { producer, state, timeout, begun_ms, participants }

@@ -4,9 +4,10 @@ pub(crate) mod cache;
 pub(crate) mod http;
 
 use std::collections::BTreeSet;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 use std::time::{Duration, Instant};
 
+use parking_lot::Mutex;
 use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
 use serde::Deserialize;
 
@@ -62,7 +63,7 @@ impl Registry {
 
     /// The schema, or why there is none, if that is known without a request.
     pub(crate) fn cached(&self, id: SchemaId, now: Instant) -> Option<Result<Arc<Schema>, Error>> {
-        self.cache().get(id, now)
+        self.cache.lock().get(id, now)
     }
 
     pub(crate) fn fetch(&self, id: SchemaId) -> Result<Arc<Schema>, Error> {
@@ -76,7 +77,7 @@ impl Registry {
         if let Err(why @ Error::Unavailable(_)) = &fetched {
             tracing::warn!(schema = %id, "schemas: {why}");
         }
-        self.cache().insert(id, fetched, Instant::now())
+        self.cache.lock().insert(id, fetched, Instant::now())
     }
 
     pub(crate) fn with_latest<T: Send>(
@@ -106,10 +107,6 @@ impl Registry {
             let thread = thread.map_err(|why| Error::Unavailable(why.to_string()))?;
             thread.join().unwrap_or_else(|_| Err(Error::schema("its parser has failed")))
         })
-    }
-
-    fn cache(&self) -> MutexGuard<'_, Cache> {
-        self.cache.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 

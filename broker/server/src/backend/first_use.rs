@@ -4,13 +4,14 @@
 //! it can use its connection for other topics.
 
 use std::collections::BTreeSet;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 
 use broker_core::service::TopicError;
 use flotilla_ops::task;
 use manager_metadata::reassign::offsets::OFFSETS_REPLICAS;
 use manager_metadata::{BrokerState, InternalTopic, ManagerClient, TopicKind, TopicName, TopicSettings};
+use parking_lot::Mutex;
 use tokio::time::Instant;
 
 use super::topic_defaults::TopicDefaults;
@@ -50,14 +51,14 @@ impl FirstUse {
 
     /// Starts to create a topic, unless that is already in progress or there are too many others.
     pub(super) fn create(&self, name: TopicName, internal: Option<InternalTopic>) {
-        if self.state().begin(&name) {
+        if self.state.lock().begin(&name) {
             task::spawn("topic creation", self.clone().run(name, internal));
         }
     }
 
     /// Logs why an internal topic cannot be created.
     pub(super) fn report(&self, why: String) {
-        if self.state().is_news(why.clone()) {
+        if self.state.lock().is_news(why.clone()) {
             tracing::error!(why, "create an internal topic");
         }
     }
@@ -77,13 +78,13 @@ impl FirstUse {
             // Another broker has created it.
             Err(TopicError::Exists { .. }) => {}
             Err(why) => {
-                if self.state().is_news(why.to_string()) {
+                if self.state.lock().is_news(why.to_string()) {
                     tracing::warn!(topic = %name, %why, "create topic: failed, clients will try again");
                 }
                 tokio::time::sleep(PAUSE).await;
             }
         }
-        self.state().busy.remove(&name);
+        self.state.lock().busy.remove(&name);
     }
 
     /// The replication factor of an internal topic: lower than usual if the cluster has too few brokers, live or not. The
@@ -93,10 +94,6 @@ impl FirstUse {
         let Ok(metadata) = self.client.read_current().await else { return wanted };
         let in_service = metadata.brokers().filter(|broker| broker.state == BrokerState::InService);
         in_service.count().clamp(1, wanted.into()) as u16
-    }
-
-    fn state(&self) -> MutexGuard<'_, State> {
-        self.state.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 

@@ -23,7 +23,7 @@ mod topic_errors;
 mod unknown_producer;
 
 use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
+use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use async_trait::async_trait;
@@ -35,6 +35,7 @@ use flotilla_ops::rounds;
 use manager_metadata::access::{Access, AccessChange};
 use manager_metadata::client::RequestError;
 use manager_metadata::{FeatureLevel, ManagerClient, Metadata, PartitionId, Topic, TopicId};
+use parking_lot::Mutex;
 use raft_core::{GroupId, NodeId};
 use raft_net::{Certificates, Founders, GroupStatus, HostPort, NodeHandle, Queue};
 use tokio::sync::watch;
@@ -152,16 +153,12 @@ impl ClusterBackend {
             let terms: Vec<_> = self.handle().read_status(|status| {
                 status.leaders.iter().map(|(group, (term, _))| (*group, *term)).collect()
             });
-            let mut history = self.history();
+            let mut history = self.history.lock();
             history.round(&metadata, &peers);
             for (group, term) in terms {
                 history.saw_leader(group, LeaderEpoch::from_term(term));
             }
         }
-    }
-
-    fn history(&self) -> MutexGuard<'_, History> {
-        self.history.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     pub(crate) fn registry(&self) -> &Registry {
@@ -200,7 +197,7 @@ impl ClusterBackend {
                 (shown.leader, shown.in_sync) = (Some((heard.leader, heard.epoch)), heard.in_sync);
             }
         }
-        let mut history = self.history();
+        let mut history = self.history.lock();
         history.saw_topic(topic);
         for (shown, partition) in info.partitions.iter().zip(&topic.partitions) {
             if let Some((_, epoch)) = shown.leader {
@@ -218,7 +215,7 @@ impl Catalog for ClusterBackend {
 
     fn is_fenced(&self, broker: NodeId) -> bool {
         let live = leaders::live(self.handle());
-        let is_down = broker != self.handle().id() && self.history().is_long_down(broker, &live);
+        let is_down = broker != self.handle().id() && self.history.lock().is_long_down(broker, &live);
         is_down
             && !self.remote_leaders.names(broker)
             && catalog::is_connected(&self.metadata(), self.handle(), &live)
@@ -230,7 +227,7 @@ impl Catalog for ClusterBackend {
         }
         let metadata = self.metadata();
         let topic = metadata.topic_by_id(info.id)?;
-        let count = Some(self.history().published(topic)).filter(|count| *count > 0)?;
+        let count = Some(self.history.lock().published(topic)).filter(|count| *count > 0)?;
         // The history may know leaders that were elected after `info` was made.
         let mut info = self.described(topic, &leaders::live(self.handle()));
         Arc::make_mut(&mut info).partitions.truncate(count);
@@ -240,7 +237,7 @@ impl Catalog for ClusterBackend {
     fn last_leader_epoch(&self, topic: TopicId, partition: i32) -> Option<LeaderEpoch> {
         let group = self.metadata().topic_by_id(topic)?.partition(PartitionId::from_kafka(partition)?)?.group;
         let announced = self.handle().leader(group).map(|(term, _)| LeaderEpoch::from_term(term));
-        self.history().last_epoch(group).max(announced)
+        self.history.lock().last_epoch(group).max(announced)
     }
 
     fn is_cut_off(&self) -> bool {

@@ -8,7 +8,7 @@
 //! quoting each other.
 
 use std::collections::BTreeMap;
-use std::sync::{Arc, PoisonError, RwLock};
+use std::sync::Arc;
 use std::time::Duration;
 
 use broker_coordinators::calls::{self, Call, KnownLeader, Response};
@@ -16,6 +16,7 @@ use broker_core::record::LeaderEpoch;
 use flotilla_ops::rounds;
 use futures_util::future::join_all;
 use manager_metadata::{FeatureLevel, Metadata};
+use parking_lot::RwLock;
 use raft_core::{GroupId, NodeId};
 use raft_net::NodeHandle;
 
@@ -35,7 +36,7 @@ impl RemoteLeaders {
     /// `None` if this broker knows better: it is connected to that leader, or its own replica is in a later term. `live` are the
     /// nodes from [`leaders::live`].
     pub(crate) fn of(&self, group: GroupId, handle: &NodeHandle, live: &[NodeId]) -> Option<KnownLeader> {
-        let heard = self.0.read().unwrap_or_else(PoisonError::into_inner).get(&group).cloned()?;
+        let heard = self.0.read().get(&group).cloned()?;
         let own = handle.status(group).as_ref().and_then(leaders::known_by);
         let is_old = own.is_some_and(|(term, _)| LeaderEpoch::from_term(term) > heard.epoch);
         (!is_old && !live.contains(&heard.leader)).then_some(heard)
@@ -43,7 +44,7 @@ impl RemoteLeaders {
 
     /// Whether a peer has seen this broker lead a partition.
     pub(crate) fn names(&self, broker: NodeId) -> bool {
-        self.0.read().unwrap_or_else(PoisonError::into_inner).values().any(|heard| heard.leader == broker)
+        self.0.read().values().any(|heard| heard.leader == broker)
     }
 }
 
@@ -60,8 +61,7 @@ pub(crate) async fn run(backend: Arc<ClusterBackend>) {
         let mut heard: Vec<_> = answers.into_iter().flatten().collect();
         // The map keeps the last of each group, which is the newest.
         heard.sort_by_key(|(_, heard)| heard.epoch);
-        *backend.remote_leaders().0.write().unwrap_or_else(PoisonError::into_inner) =
-            heard.into_iter().collect();
+        *backend.remote_leaders().0.write() = heard.into_iter().collect();
     }
 }
 

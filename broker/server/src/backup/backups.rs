@@ -1,8 +1,8 @@
 //! What a broker knows about its bucket, and about the backup of the partitions that it leads.
 
 use std::collections::HashMap;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
 
 use broker_bucket::publish::Session;
@@ -15,6 +15,7 @@ use broker_core::record::{LeaderEpoch, Offset, now_ms};
 use bytes::Bytes;
 use manager_metadata::configs::cluster::bucket::{ERASURE_DEADLINE_MS, UNDO_WINDOW_MS};
 use manager_metadata::{FeatureLevel, Metadata, Topic};
+use parking_lot::Mutex;
 use raft_core::{GroupId, NodeId, ReplicaId};
 use raft_net::NodeHandle;
 use tokio::sync::watch;
@@ -115,7 +116,7 @@ impl Backups {
         }
 
         // A new leader gets its uploader within a second.
-        let uploader = || lock(&self.led).get(&group).and_then(|led| led.uploader.clone());
+        let uploader = || self.led.lock().get(&group).and_then(|led| led.uploader.clone());
         while bucket.session().is_some() && uploader().is_none_or(|uploader| uploader.expedite(end)) {
             tokio::time::sleep(UPLOAD_POLL).await;
         }
@@ -135,7 +136,7 @@ impl Backups {
     }
 
     pub(super) fn all_led(&self) -> Vec<Arc<PartitionBackup>> {
-        lock(&self.led).values().cloned().collect()
+        self.led.lock().values().cloned().collect()
     }
 }
 
@@ -146,7 +147,7 @@ impl Bucket {
     }
 
     pub(super) fn session(&self) -> Option<Arc<Session>> {
-        lock(&self.session).clone().filter(|session| session.is_open())
+        self.session.lock().clone().filter(|session| session.is_open())
     }
 
     pub(super) fn keep(&self, metadata: &Metadata) -> Keep {
@@ -174,7 +175,7 @@ impl Bucket {
     /// The live brokers, sorted. A broker whose new disk waits for `cluster replace` takes no part in the backup.
     pub(super) fn live_brokers(&self, metadata: &Metadata, handle: &NodeHandle) -> Vec<NodeId> {
         let mut live = leaders::live(handle);
-        let connected = lock(&self.connected);
+        let connected = self.connected.lock();
         live.retain(|node| {
             let running = connected.iter().find(|replica| replica.node == *node);
             metadata.broker(*node).is_some_and(|broker| running.is_none_or(|it| *it == broker.replica))
@@ -189,9 +190,4 @@ impl Bucket {
         let others = self.live_brokers(metadata, handle).into_iter().filter(|node| *node != handle.id());
         others.filter(writes_heads).map(|node| node.as_u64()).collect()
     }
-}
-
-pub(super) fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    // No code panics while it holds a lock.
-    mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }

@@ -13,7 +13,7 @@ use manager_metadata::alerts::{Alerts, Coverage};
 use manager_metadata::{Metadata, Topic};
 use raft_core::GroupId;
 
-use super::backups::{Backups, Bucket, PartitionBackup, lock};
+use super::backups::{Backups, Bucket, PartitionBackup};
 
 /// A recovery point is late after so many intervals, and this time more.
 const LATE_INTERVALS: u64 = 3;
@@ -154,7 +154,7 @@ impl Backups {
         for led in all {
             summary.add(metadata, bucket, &led);
         }
-        lock(&self.report).summary = summary;
+        self.report.lock().summary = summary;
     }
 
     /// Adds the time up to which the bucket contains all that this broker leads.
@@ -162,7 +162,7 @@ impl Backups {
         if self.bucket.is_none() {
             return;
         }
-        let Report { published, expiry, summary } = &*lock(&self.report);
+        let Report { published, expiry, summary } = &*self.report.lock();
         let of_partitions = summary.oldest.as_ref().map_or(i64::MAX, |(time_ms, _)| *time_ms);
         let catalog = published.writes_catalog.then(|| Coverage::of(GroupId::ROOT));
 
@@ -180,7 +180,7 @@ impl Backups {
                         config reset bucket.id`";
             return metadata.bucket_id().map(|_| text.to_owned()).into_iter().collect();
         };
-        let Report { published, expiry, summary } = &*lock(&self.report);
+        let Report { published, expiry, summary } = &*self.report.lock();
 
         let failure = published.failure.as_ref().map(|why| format!("cannot use the bucket: {why}"));
         let undeleted = [&published.delete_failure, &summary.delete_failure, &expiry.failure]
@@ -211,7 +211,7 @@ impl Backups {
     /// Each continues "broker 1 ".
     pub(crate) fn notices(&self) -> Vec<String> {
         let Some(bucket) = &self.bucket else { return Vec::new() };
-        let Report { published, expiry, summary } = &*lock(&self.report);
+        let Report { published, expiry, summary } = &*self.report.lock();
 
         let late_ms = bucket.tuning.interval_ms.saturating_mul(LATE_INTERVALS).saturating_add(LATE_MS);
         let late = summary.oldest.as_ref().filter(|_| published.failure.is_none()).and_then(|(time_ms, name)| {
@@ -249,7 +249,7 @@ impl Backups {
 
     pub(crate) fn add_metrics(&self, page: &mut MetricsText, metadata: &Metadata) {
         let problems = self.problems(metadata).len();
-        let report = lock(&self.report);
+        let report = self.report.lock();
 
         page.float(
             "flotilla_backup_age_seconds",

@@ -20,7 +20,7 @@ use manager_metadata::configs::{ConfigChange, ConfigResource};
 use manager_metadata::{FeatureLevel, ManagerClient, Metadata};
 use tokio::time::{sleep, timeout};
 
-use super::backups::{Bucket, lock};
+use super::backups::Bucket;
 use super::checkpoint::CheckpointFile;
 use super::content;
 use crate::leaders;
@@ -41,7 +41,7 @@ pub(crate) async fn run(client: ManagerClient, registry: Arc<Registry>, file: Ch
     let Some(bucket) = &registry.backups.bucket else { return };
     let states = States { client: &client, registry: &registry, bucket, file: file.clone() };
     let Ok(checkpoint) = tokio::task::spawn_blocking(move || file.load()).await else { return };
-    lock(&registry.backups.report).published.written_ms = checkpoint.written_ms;
+    registry.backups.report.lock().published.written_ms = checkpoint.written_ms;
     // The next start may lack `--moved`. If the disk refuses the file, the publisher reports that.
     if checkpoint.is_copy {
         let _ = states.save(checkpoint).await;
@@ -69,14 +69,14 @@ impl States<'_> {
             rounds::every(Duration::from_millis(TICK_MS_MAX.min(self.bucket.tuning.period_ms / 5)));
         loop {
             ticks.tick().await;
-            let has_news = lock(report).has_news();
+            let has_news = report.lock().has_news();
             if publisher.is_due(self, has_news) {
                 publisher.round(self).await;
             }
 
-            *lock(&self.bucket.session) = publisher.session();
+            *self.bucket.session.lock() = publisher.session();
             let published = publisher.report(self);
-            lock(report).published = published;
+            report.lock().published = published;
         }
     }
 
@@ -86,7 +86,7 @@ impl States<'_> {
         loop {
             ticks.tick().await;
             let connected = handle.peers(leaders::live(handle)).await;
-            *lock(&self.bucket.connected) = connected;
+            *self.bucket.connected.lock() = connected;
         }
     }
 
@@ -96,7 +96,7 @@ impl States<'_> {
         loop {
             sleep(Duration::from_millis(tuning.period_ms)).await;
             let Some(session) = self.bucket.session().filter(|_| self.writes_catalog()) else {
-                lock(&self.registry.backups.report).expiry = Default::default();
+                self.registry.backups.report.lock().expiry = Default::default();
                 continue;
             };
             // Managers that were restored from a backup may not know a topic. Some broker may know better.
@@ -110,14 +110,14 @@ impl States<'_> {
                 tracing::warn!(%why, "backup: cannot remove expired objects");
             }
             let pause_ms = if failure.is_some() { tuning.interval_ms } else { tuning.sweep_ms };
-            lock(&self.registry.backups.report).expiry.failure = failure.map(|why| why.to_string());
+            self.registry.backups.report.lock().expiry.failure = failure.map(|why| why.to_string());
             let _ = timeout(Duration::from_millis(pause_ms), self.timelines_changed(&session)).await;
         }
     }
 
     /// Waits for a new timeline, or for a prune that the status has asked for.
     async fn timelines_changed(&self, session: &Session) {
-        let before = lock(&self.registry.backups.report).expiry.shared_with.clone();
+        let before = self.registry.backups.report.lock().expiry.shared_with.clone();
         while session.is_open() {
             sleep(Duration::from_millis(self.bucket.tuning.period_ms)).await;
             if !before.is_empty()
@@ -136,13 +136,13 @@ impl States<'_> {
     ) -> Result<(), StoreError> {
         let report = &self.registry.backups.report;
         let inheritance = session.inheritance(self.now()).await?;
-        lock(report).expiry.shared_with.clone_from(&inheritance.shared_with);
+        report.lock().expiry.shared_with.clone_from(&inheritance.shared_with);
         let other_bytes = others.check(session.folder()).await.ok();
-        lock(report).expiry.other_bytes = other_bytes;
+        report.lock().expiry.other_bytes = other_bytes;
 
         let is_deleted = |group| metadata.is_deleted(group);
         let future_files = session.expire(&is_deleted, self.bucket.keep(metadata), self.now()).await?;
-        lock(report).expiry.future_files = future_files;
+        report.lock().expiry.future_files = future_files;
         Ok(())
     }
 }

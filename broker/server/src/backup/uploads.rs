@@ -19,7 +19,7 @@ use raft_net::Outcome;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use tokio::task::JoinSet;
 
-use super::backups::{Bucket, PartitionBackup, lock};
+use super::backups::{Bucket, PartitionBackup};
 use crate::replicas::registry::Registry;
 
 const TICK: Duration = Duration::from_secs(1);
@@ -59,7 +59,7 @@ impl Uploads {
     fn observe(&self, bucket: &Bucket) -> Vec<Arc<PartitionBackup>> {
         let metadata = self.client.view().current();
         let session = bucket.session();
-        let known = lock(&self.registry.backups.led).clone();
+        let known = self.registry.backups.led.lock().clone();
         let mut all = HashMap::new();
         let mut due = Vec::new();
 
@@ -96,7 +96,7 @@ impl Uploads {
             all.insert(group, led);
         }
 
-        *lock(&self.registry.backups.led) = all;
+        *self.registry.backups.led.lock() = all;
         due
     }
 
@@ -151,7 +151,7 @@ impl UploadHost for Replica<'_> {
 
     fn policy(&self) -> Option<Policy> {
         let all = &self.uploads.registry.backups.led;
-        let is_current = lock(all).get(&self.led.group).is_some_and(|led| Arc::ptr_eq(led, self.led));
+        let is_current = all.lock().get(&self.led.group).is_some_and(|led| Arc::ptr_eq(led, self.led));
         self.bucket.policy(&self.uploads.client.view().current(), self.led.group).filter(|_| is_current)
     }
 

@@ -1,6 +1,5 @@
 //! Sends this broker's calls to the other brokers.
 
-use std::sync::Mutex;
 use std::time::Duration;
 
 use async_trait::async_trait;
@@ -8,6 +7,7 @@ use broker_coordinators::calls::{Connections, Network, Routes};
 use broker_core::clock::{Clock, TokioClock};
 use bytes::Bytes;
 use manager_metadata::{FeatureLevel, ManagerClient};
+use parking_lot::Mutex;
 use raft_core::{GroupId, NodeId};
 use raft_net::CallError;
 

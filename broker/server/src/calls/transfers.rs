@@ -1,11 +1,12 @@
 //! Joins the parts of batches that are too large for one call.
 
 use std::collections::HashMap;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 
 use broker_coordinators::calls::BatchPart;
 use broker_core::record::MAX_BATCH_BYTES;
 use bytes::Bytes;
+use parking_lot::Mutex;
 use raft_core::NodeId;
 
 /// The batches of several parts that are under way: one to each other broker, and one from each.
@@ -17,7 +18,7 @@ pub(crate) struct Transfers {
 
 impl Transfers {
     pub(super) async fn turn(&self, to: NodeId) -> tokio::sync::OwnedMutexGuard<()> {
-        let turn = self.sending.lock().unwrap_or_else(PoisonError::into_inner).entry(to).or_default().clone();
+        let turn = self.sending.lock().entry(to).or_default().clone();
         turn.lock_owned().await
     }
 
@@ -26,7 +27,7 @@ impl Transfers {
         if part.at == 0 && part.is_last {
             return Ok(Some(part.bytes));
         }
-        let mut receiving = self.receiving.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut receiving = self.receiving.lock();
         let mut batch = receiving.remove(&from).filter(|_| part.at > 0).unwrap_or_default();
         if batch.len() != part.at || part.at > MAX_BATCH_BYTES {
             return Err("a part of the batch is missing".to_owned());

@@ -3,8 +3,8 @@
 //! The decisions are in [`broker_core::partition::cleaner`]. This task reads and proposes for them, and limits their rate.
 
 use std::collections::HashMap;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use broker_core::partition::PartitionReader;
@@ -17,6 +17,7 @@ use bytes::Bytes;
 use flotilla_ops::metrics::MetricsText;
 use flotilla_ops::rounds;
 use manager_metadata::{ManagerClient, Metadata};
+use parking_lot::Mutex;
 use raft_core::GroupId;
 use raft_net::{DiskRoom, Outcome, Refusal, Space};
 use tokio::time::Instant;
@@ -171,7 +172,7 @@ impl Cleaner {
                 due.extend(job.map(|job| (job.urgency(), *group)));
             }
         }
-        self.report().uncleanable = uncleanable;
+        self.report.lock().uncleanable = uncleanable;
         due.sort_by(|one, other| other.0.total_cmp(&one.0));
         due.into_iter().map(|(_, group)| group).collect()
     }
@@ -199,7 +200,7 @@ impl Cleaner {
             Ok(Ending::Finished) => {
                 let bytes = partition.reader.state().compaction().clean_bytes;
                 tracing::info!(partition = name, bytes, ?took, "clean: the pass is finished");
-                let mut report = self.report();
+                let mut report = self.report.lock();
                 (report.last_pass_ms, report.last_pass_took) = (now_ms(), took);
                 report.passes += 1;
             }
@@ -274,7 +275,7 @@ impl Cleaner {
     /// Keeps free space for the pass of a partition. Returns whether producers are refused until that has freed more.
     async fn set_aside(&self, group: GroupId, bytes: u64) -> bool {
         let is_crowding = is_crowded(self.client.handle().set_aside(bytes).await, bytes);
-        self.report().crowding = is_crowding.then_some(group);
+        self.report.lock().crowding = is_crowding.then_some(group);
         is_crowding
     }
 
@@ -284,7 +285,7 @@ impl Cleaner {
         let before = std::mem::replace(&mut throttle.counted, work);
         let (read, written) = (work.read - before.read, work.written - before.written);
         {
-            let total = &mut self.report().work;
+            let total = &mut self.report.lock().work;
             total.read += read;
             total.written += written;
             total.saved += work.saved - before.saved;
@@ -301,19 +302,19 @@ impl Cleaner {
 
     /// The partitions in which the cleaner has stopped at a batch that it cannot read. The managers describe those.
     pub(crate) fn uncleanable(&self) -> Vec<GroupId> {
-        self.report().uncleanable.unreadable()
+        self.report.lock().uncleanable.unreadable()
     }
 
     /// What else keeps partitions from being compacted, for the status.
     pub(crate) fn problems(&self) -> Vec<String> {
-        let report = self.report();
+        let report = self.report.lock();
         report.uncleanable.problems(&self.client.view().current(), report.crowding)
     }
 
     pub(crate) fn add_metrics(&self, page: &mut MetricsText) {
         let led = self.all_compacted().into_iter().filter(Compacted::is_led);
         let dirtiest = led.map(|it| it.reader.state().compaction().dirty_ratio()).fold(0.0, f64::max);
-        let report = self.report();
+        let report = self.report.lock();
         page.gauge(
             "flotilla_cleaner_max_dirty_percent",
             "The largest dirty ratio among the compacted partitions that this broker leads.",
@@ -365,11 +366,6 @@ impl Cleaner {
             "Bytes by which the log cleaner has reduced the size of partitions.",
             saved,
         );
-    }
-
-    fn report(&self) -> MutexGuard<'_, Report> {
-        // No code panics while it holds the lock.
-        self.report.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 

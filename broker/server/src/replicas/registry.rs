@@ -3,12 +3,13 @@
 //! Only `reconcile` changes them; every request reads them. Each one has an open Raft group on this node.
 
 use std::collections::HashMap;
-use std::sync::{Arc, PoisonError, RwLock, RwLockReadGuard};
+use std::sync::Arc;
 
 use broker_coordinators::group::GroupPartition;
 use broker_coordinators::transaction::TransactionPartition;
 use broker_core::partition::{ColdReads, PartitionReader, ProducerHistory, ReadAhead};
 use broker_core::service::PartitionRead;
+use parking_lot::RwLock;
 use raft_core::GroupId;
 
 use crate::backup::backups::Backups;
@@ -55,7 +56,7 @@ impl Registry {
 
     /// The reader of a partition with records. `None` if this broker does not host it.
     pub fn get(&self, group: GroupId) -> Option<PartitionReader> {
-        match self.read().get(&group)? {
+        match self.partitions.read().get(&group)? {
             Hosted::Records(reader) => Some(reader.clone()),
             Hosted::Groups(_) | Hosted::Transactions(_) => None,
         }
@@ -63,19 +64,19 @@ impl Registry {
 
     /// Whether this broker hosts a partition.
     pub fn contains(&self, group: GroupId) -> bool {
-        self.read().contains_key(&group)
+        self.partitions.read().contains_key(&group)
     }
 
     /// The groups of all hosted partitions, sorted.
     pub fn groups(&self) -> Vec<GroupId> {
-        let mut groups: Vec<GroupId> = self.read().keys().copied().collect();
+        let mut groups: Vec<GroupId> = self.partitions.read().keys().copied().collect();
         groups.sort_unstable();
         groups
     }
 
     /// What consumers see of a partition of an internal topic. `None` if this broker hosts no such partition.
     pub(crate) fn internal(&self, group: GroupId) -> Option<PartitionReader> {
-        match self.read().get(&group)? {
+        match self.partitions.read().get(&group)? {
             Hosted::Records(_) => None,
             Hosted::Groups(partition) => Some(partition.records()),
             Hosted::Transactions(partition) => Some(partition.records()),
@@ -84,7 +85,7 @@ impl Registry {
 
     /// Ends all coordinators, so that their clients look for another broker.
     pub(crate) fn resign_coordinators(&self) {
-        for hosted in self.read().values() {
+        for hosted in self.partitions.read().values() {
             match hosted {
                 Hosted::Records(_) => {}
                 Hosted::Groups(partition) => partition.resign(),
@@ -95,22 +96,22 @@ impl Registry {
 
     /// A partition that coordinates consumer groups. `None` if this broker does not host it.
     pub(crate) fn group_partition(&self, group: GroupId) -> Option<Arc<GroupPartition>> {
-        self.read().get(&group).and_then(Hosted::group_partition)
+        self.partitions.read().get(&group).and_then(Hosted::group_partition)
     }
 
     /// All partitions on this broker that coordinate consumer groups, led by it or not.
     pub(crate) fn group_partitions(&self) -> Vec<Arc<GroupPartition>> {
-        self.read().values().filter_map(Hosted::group_partition).collect()
+        self.partitions.read().values().filter_map(Hosted::group_partition).collect()
     }
 
     /// A partition that coordinates transactions. `None` if this broker does not host it.
     pub(crate) fn transaction_partition(&self, group: GroupId) -> Option<Arc<TransactionPartition>> {
-        self.read().get(&group).and_then(Hosted::transaction_partition)
+        self.partitions.read().get(&group).and_then(Hosted::transaction_partition)
     }
 
     /// All partitions on this broker that coordinate transactions, led by it or not.
     pub(crate) fn transaction_partitions(&self) -> Vec<Arc<TransactionPartition>> {
-        self.read().values().filter_map(Hosted::transaction_partition).collect()
+        self.partitions.read().values().filter_map(Hosted::transaction_partition).collect()
     }
 
     /// The size of the batches that all partitions keep on disk.
@@ -124,7 +125,7 @@ impl Registry {
             Hosted::Records(reader) => reader.bytes_from(reader.local_start()),
             Hosted::Groups(_) | Hosted::Transactions(_) => 0,
         };
-        self.read().iter().map(|(group, hosted)| (*group, bytes(hosted))).collect()
+        self.partitions.read().iter().map(|(group, hosted)| (*group, bytes(hosted))).collect()
     }
 
     /// How many consumer groups this broker coordinates.
@@ -134,15 +135,11 @@ impl Registry {
     }
 
     pub(crate) fn insert(&self, group: GroupId, partition: Hosted) {
-        self.partitions.write().unwrap_or_else(PoisonError::into_inner).insert(group, partition);
+        self.partitions.write().insert(group, partition);
     }
 
     pub(crate) fn remove(&self, group: GroupId) {
-        self.partitions.write().unwrap_or_else(PoisonError::into_inner).remove(&group);
-    }
-
-    fn read(&self) -> RwLockReadGuard<'_, HashMap<GroupId, Hosted>> {
-        self.partitions.read().unwrap_or_else(PoisonError::into_inner)
+        self.partitions.write().remove(&group);
     }
 }
 

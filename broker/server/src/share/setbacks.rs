@@ -2,7 +2,6 @@
 //! or that wait behind too many delayed ones or in a paused group.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use broker_core::record::now_ms;
@@ -10,6 +9,7 @@ use broker_core::service::share::DELAY_LIMIT_REMEDY;
 use broker_core::share::{DropCount, Dropped};
 use flotilla_ops::metrics::MetricsText;
 use flotilla_ops::table::{count, printable};
+use parking_lot::Mutex;
 use tokio::time::Instant;
 
 /// How long the status mentions dropped records.
@@ -160,7 +160,7 @@ impl Setbacks {
         records: u64,
         names: impl FnOnce() -> (String, String),
     ) {
-        let ((group, topic), at, mut state) = (names(), Instant::now(), self.lock());
+        let ((group, topic), at, mut state) = (names(), Instant::now(), self.0.lock());
         *state.totals.entry(why).or_default() += records;
         let loss = Loss { group, topic: String::new(), records: 0, at, logged: (0, at) };
         let loss = state.recent.entry((number, why)).or_insert(loss);
@@ -172,7 +172,7 @@ impl Setbacks {
 
     /// Logs the records that have come since the last line, and forgets old ones. Replaces the held-back records.
     pub(super) fn review(&self, held_back: Vec<HeldBack>) {
-        let mut state = self.lock();
+        let mut state = self.0.lock();
         state.recent.retain(|(_, why), loss| {
             if loss.records > loss.logged.0 && loss.logged.1.elapsed() >= WARN_EVERY {
                 loss.log(*why);
@@ -184,26 +184,26 @@ impl Setbacks {
 
     /// Ends the notices of deleted groups, once the log has all their records.
     pub(super) fn forget_deleted(&self, exists: impl Fn(u64) -> bool) {
-        self.lock().recent.retain(|(number, _), loss| exists(*number) || loss.records > loss.logged.0);
+        self.0.lock().recent.retain(|(number, _), loss| exists(*number) || loss.records > loss.logged.0);
     }
 
     /// Replaces the list of records that retention deletes soon.
     pub(super) fn set_endangered(&self, endangered: Vec<Endangered>) {
-        self.lock().endangered = endangered;
+        self.0.lock().endangered = endangered;
     }
 
     pub(super) fn set_standing(&self, standing: Standing) {
-        self.lock().standing = standing;
+        self.0.lock().standing = standing;
     }
 
     /// The stalled groups. Each text continues "broker 1 ".
     pub(crate) fn problems(&self) -> Vec<String> {
-        self.lock().describe_held_back(true)
+        self.0.lock().describe_held_back(true)
     }
 
     /// Each text continues "broker 1 ".
     pub(crate) fn notices(&self) -> Vec<String> {
-        let state = self.lock();
+        let state = self.0.lock();
 
         // Below feature level 12, only this broker's memory has the dropped records.
         let mut dropped = state.standing.dropped.clone();
@@ -244,7 +244,7 @@ quoted(group))
     }
 
     pub(crate) fn add_metrics(&self, page: &mut MetricsText) {
-        let state = self.lock();
+        let state = self.0.lock();
         let total = |why| state.totals.get(&why).copied().unwrap_or(0);
         let reasons = [
             ("archived", Dropped::Archived),
@@ -274,10 +274,6 @@ quoted(group))
             "Unfinished records of share groups that have used up 80 % of their topic's retention, in the partitions that this broker leads.",
             state.endangered.iter().map(|it| it.records).sum::<u64>(),
         );
-    }
-
-    fn lock(&self) -> MutexGuard<'_, State> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
@@ -328,6 +324,6 @@ mod tests {
         advance(REMEMBERED / 2).await;
         setbacks.review(Vec::new());
         assert_eq!(setbacks.notices().len(), 0);
-        assert_eq!(setbacks.lock().totals, [(archived, 5), (Setback::LockExpired, 9)].into());
+        assert_eq!(setbacks.0.lock().totals, [(archived, 5), (Setback::LockExpired, 9)].into());
     }
 }

@@ -1,10 +1,11 @@
 //! What a broker holds of share groups. None of it is durable.
 
 use std::collections::HashMap;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 
 use broker_coordinators::share::{RecentUses, ShareCoordinator};
 use broker_core::share::ShareRuntime;
+use parking_lot::{Mutex, MutexGuard};
 use raft_core::GroupId;
 use tokio::sync::Semaphore;
 
@@ -34,7 +35,7 @@ impl Shares {
 
     /// The runtime of each partition that a share group has used. Some may have ended.
     pub(super) fn runtimes(&self) -> MutexGuard<'_, HashMap<GroupId, Arc<ShareRuntime>>> {
-        self.runtimes.lock().unwrap_or_else(PoisonError::into_inner)
+        self.runtimes.lock()
     }
 
     /// The runtimes whose leadership lasts. Drops the others.
@@ -45,6 +46,6 @@ impl Shares {
     }
 
     pub(super) fn recent_uses(&self) -> MutexGuard<'_, RecentUses> {
-        self.recent_uses.lock().unwrap_or_else(PoisonError::into_inner)
+        self.recent_uses.lock()
     }
 }

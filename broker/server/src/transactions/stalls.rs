@@ -3,13 +3,13 @@
 //! Followers measure too, so that the time survives a failover. Only leaders report it.
 
 use std::collections::HashMap;
-use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
 
 use broker_core::record::Offset;
 use broker_core::service::PartitionView;
 use flotilla_ops::table::count;
 use manager_metadata::Metadata;
+use parking_lot::Mutex;
 use raft_core::GroupId;
 
 /// A transaction that is open for longer is a notice. Clients end theirs within a minute, unless they are told otherwise.
@@ -32,7 +32,7 @@ impl Stalls {
     /// Takes the present state of all replicas.
     pub(super) fn observe(&self, views: impl Iterator<Item = (GroupId, PartitionView)>, now: Instant) {
         let stalled: Vec<_> = views.filter(|(_, view)| view.last_stable < view.high_watermark).collect();
-        let mut known = self.lock();
+        let mut known = self.0.lock();
         let stall = |(group, view): (GroupId, PartitionView)| {
             let PartitionView { last_stable, high_watermark, .. } = view;
             let since =
@@ -45,12 +45,12 @@ impl Stalls {
 
     /// The longest stall in a partition that this broker leads.
     pub(super) fn longest(&self) -> Duration {
-        self.lock().values().filter(|it| it.is_led).map(|it| it.lasted).max().unwrap_or_default()
+        self.0.lock().values().filter(|it| it.is_led).map(|it| it.lasted).max().unwrap_or_default()
     }
 
     /// Names the partition with the longest stall, if that is long. The text continues "broker 1 ".
     pub(crate) fn notice(&self, metadata: &Metadata) -> Option<String> {
-        let known = self.lock();
+        let known = self.0.lock();
         let long = || known.iter().filter(|(_, it)| it.is_led && it.lasted >= LONG);
         let (group, stall) = long().max_by_key(|(group, it)| (it.lasted, **group))?;
         let (topic, partition) = metadata.partition_of(*group)?;
@@ -65,10 +65,6 @@ impl Stalls {
             topic.name,
             stall.lasted.as_secs(),
         ))
-    }
-
-    fn lock(&self) -> MutexGuard<'_, HashMap<GroupId, Stall>> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 

@@ -11,7 +11,7 @@ use std::io::{IsTerminal, Write};
 use std::mem::take;
 use std::sync::atomic::AtomicBool;
 use std::sync::atomic::Ordering::Relaxed;
-use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
+use std::sync::{Arc, OnceLock};
 use std::thread::JoinHandle;
 use std::time::{Duration, Instant};
 
@@ -25,6 +25,7 @@ use broker_core::record::builder::NewRecord;
 use flotilla_ops::note;
 use flotilla_ops::process::StopSignals;
 use flotilla_ops::table::count;
+use parking_lot::Mutex;
 use serde_json::{Value, json};
 
 use self::ledger::{Ledger, Report};
@@ -76,7 +77,7 @@ pub(super) async fn run(args: VerifyArgs) -> Result<(), Failure> {
     let run = threads.run.clone();
     note!(
         "Producing to and consuming from topic {name}: {}. You can now kill brokers or inject other faults. The test ends {}.",
-        count(i32::try_from(run.ledgers().len()).unwrap_or(i32::MAX), "partition"),
+        count(i32::try_from(run.ledgers.lock().len()).unwrap_or(i32::MAX), "partition"),
         args.seconds
             .map_or_else(|| "with Ctrl-C".to_owned(), |time| format!("after {} s", time.as_secs_f64())),
     );
@@ -131,16 +132,12 @@ fn verdict(report: &Report, problems: &[String]) -> Result<(), Failure> {
 }
 
 impl Run {
-    fn ledgers(&self) -> MutexGuard<'_, BTreeMap<i32, Ledger>> {
-        self.ledgers.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
     fn report(&self) -> Report {
-        Report::of(self.ledgers().values(), self.began.elapsed())
+        Report::of(self.ledgers.lock().values(), self.began.elapsed())
     }
 
     fn with<T>(&self, partition: i32, change: impl FnOnce(&mut Ledger) -> T) -> Option<T> {
-        self.ledgers().get_mut(&partition).map(change)
+        self.ledgers.lock().get_mut(&partition).map(change)
     }
 
     fn retry(&self) -> RetryPolicy {
@@ -194,7 +191,7 @@ impl Run {
                     ends.get(partition).is_none_or(|end| position >= end)
                 };
                 if consumer.positions().iter().all(is_read) {
-                    self.ledgers().values_mut().for_each(Ledger::end);
+                    self.ledgers.lock().values_mut().for_each(Ledger::end);
                     return Ok(());
                 }
             }

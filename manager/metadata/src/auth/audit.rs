@@ -8,9 +8,9 @@ use std::collections::HashMap;
 use std::fmt;
 use std::hash::{BuildHasher, Hash, RandomState};
 use std::net::SocketAddr;
-use std::sync::{Mutex, PoisonError};
 use std::time::Duration;
 
+use parking_lot::Mutex;
 use tokio::time::Instant;
 
 use super::LoginError;
@@ -61,8 +61,7 @@ impl Audit {
     }
 
     fn count(&self, denial: impl Hash) -> Option<LeftOut> {
-        let (denial, mut recent) =
-            (self.hasher.hash_one(denial), self.recent.lock().unwrap_or_else(PoisonError::into_inner));
+        let (denial, mut recent) = (self.hasher.hash_one(denial), self.recent.lock());
         recent.count(denial, Instant::now())
     }
 }
@@ -186,7 +185,7 @@ mod tests {
         fn event(&self, event: &Event<'_>) {
             let mut line = String::new();
             event.record(&mut |field: &Field, value: &dyn fmt::Debug| line += &format!("{field}={value:?} "));
-            self.0.lock().unwrap().push(line);
+            self.0.lock().push(line);
         }
 
         fn enter(&self, _: &Id) {}
@@ -202,7 +201,7 @@ mod tests {
             Audit::default().denied(Some(&ann), peer, Operation::Read, &Resource::Topic("lines"));
         });
         let line = "message=denied user=ann peer=127.0.0.1:9092 operation=Read resource=topic:lines left_out=0 others=0 ";
-        assert_eq!(*lines.lock().unwrap(), [line]);
+        assert_eq!(*lines.lock(), [line]);
     }
 
     #[test]

@@ -1,10 +1,11 @@
 //! Persistent connections (RFC 9112, section 9.3): whether one stays open after a response, and until when.
 
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 
 use hyper::header::{CONNECTION, USER_AGENT};
 use hyper::{HeaderMap, Request, Version};
+use parking_lot::Mutex;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use tokio::time::{Instant, sleep_until};
 
@@ -65,7 +66,7 @@ impl KeepAlive {
 
     /// The head of a request has arrived. Returns the deadline of the request and its response.
     pub(super) fn begin(&self) -> Deadline {
-        let mut state = self.lock();
+        let mut state = self.state.lock();
         let used = if state.idle.take().is_some() { Duration::ZERO } else { self.accepted.elapsed() };
 
         state.deadline = Deadline::after(self.time.saturating_sub(used), Duration::ZERO);
@@ -80,7 +81,7 @@ impl KeepAlive {
             return false;
         };
 
-        let mut state = self.lock();
+        let mut state = self.state.lock();
         state.deadline.postpone_to(now + IDLE_TIME);
         state.idle = Some(permit);
         true
@@ -90,17 +91,13 @@ impl KeepAlive {
     pub(super) async fn expired(&self) -> bool {
         loop {
             let now = Instant::now();
-            let deadline = self.lock().deadline.at();
+            let deadline = self.state.lock().deadline.at();
             if deadline <= now {
-                return self.lock().idle.is_some();
+                return self.state.lock().idle.is_some();
             }
             // The next request can bring the deadline of an idle connection forward.
             sleep_until(deadline.min(now + self.time)).await;
         }
-    }
-
-    fn lock(&self) -> MutexGuard<'_, State> {
-        self.state.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 

@@ -6,9 +6,10 @@
 #[cfg(feature = "pool")]
 mod body;
 
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 
+use parking_lot::Mutex;
 use tokio::time::{Instant, sleep_until};
 
 #[cfg(feature = "pool")]
@@ -51,30 +52,30 @@ impl Deadline {
 
     /// Records that `bytes` have moved.
     pub fn advance(&self, bytes: usize) {
-        let mut state = self.lock();
+        let mut state = self.0.lock();
         state.at = postponed(state.at, bytes, state.reserve);
         state.moved_bytes = state.moved_bytes.saturating_add(bytes);
     }
 
     /// Moves the deadline to `at`, unless the deadline is already later.
     pub fn postpone_to(&self, at: Instant) {
-        let mut state = self.lock();
+        let mut state = self.0.lock();
         state.at = state.at.max(at);
     }
 
     /// Changes how much time the transfer can save up.
     pub fn set_reserve(&self, reserve: Duration) {
-        self.lock().reserve = reserve;
+        self.0.lock().reserve = reserve;
     }
 
     /// When the deadline ends, unless more bytes move.
     pub fn at(&self) -> Instant {
-        self.lock().at
+        self.0.lock().at
     }
 
     /// The bytes that have moved so far.
     pub fn moved_bytes(&self) -> usize {
-        self.lock().moved_bytes
+        self.0.lock().moved_bytes
     }
 
     /// Waits for a transfer that [advances](Self::advance) this deadline. Returns `None` if the transfer stalls.
@@ -90,10 +91,6 @@ impl Deadline {
             done = transfer => Some(done),
             () = stalled => None,
         }
-    }
-
-    fn lock(&self) -> MutexGuard<'_, State> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 

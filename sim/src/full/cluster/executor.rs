@@ -6,11 +6,12 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::future::pending;
 use std::pin::Pin;
-use std::sync::{Arc, Mutex, MutexGuard};
+use std::sync::Arc;
 use std::task::{Context, Poll, Wake, Waker};
 use std::time::Duration;
 
 use broker_core::clock::{Clock, Sleep};
+use parking_lot::Mutex;
 use raft_core::Time;
 use tokio::sync::oneshot;
 
@@ -51,12 +52,8 @@ struct Wakes(Arc<Mutex<Shared>>, u64);
 
 impl Wake for Wakes {
     fn wake(self: Arc<Self>) {
-        lock(&self.0).woken.insert(self.1);
+        self.0.lock().woken.insert(self.1);
     }
-}
-
-fn lock(shared: &Mutex<Shared>) -> MutexGuard<'_, Shared> {
-    shared.lock().expect("a panic ends the history")
 }
 
 impl Io {
@@ -90,7 +87,7 @@ impl Io {
 
     /// Has the cluster do something.
     pub(super) fn run(&self, effect: impl FnOnce(&mut Cluster) -> Checked + Send + 'static) {
-        lock(&self.shared).effects.push(Box::new(effect));
+        self.shared.lock().effects.push(Box::new(effect));
     }
 
     pub(super) fn with_slack(self, slack: Micros) -> Self {
@@ -100,7 +97,7 @@ impl Io {
 
 impl Clock for Io {
     fn now(&self) -> Time {
-        Time::from_micros(lock(&self.shared).now)
+        Time::from_micros(self.shared.lock().now)
     }
 
     fn sleep(&self, time: Duration) -> Sleep {
@@ -141,9 +138,9 @@ impl Cluster {
         loop {
             self.show_leaders();
             let polled = future.as_mut().poll(&mut Context::from_waker(&waker));
-            let effects = std::mem::take(&mut lock(&self.executor.shared).effects);
+            let effects = std::mem::take(&mut self.executor.shared.lock().effects);
             effects.into_iter().try_for_each(|effect| effect(self))?;
-            let is_woken = lock(&self.executor.shared).woken.remove(&id);
+            let is_woken = self.executor.shared.lock().woken.remove(&id);
             match polled {
                 Poll::Ready(then) => return then(self, ()),
                 Poll::Pending if !self.is_alive(place) => return Ok(()),
@@ -157,12 +154,12 @@ impl Cluster {
 
     /// An event begins.
     pub(super) fn show_time(&self) {
-        lock(&self.executor.shared).now = self.now;
+        self.executor.shared.lock().now = self.now;
     }
 
     /// An event has ended.
     pub(super) fn schedule_woken(&mut self) {
-        let woken = std::mem::take(&mut lock(&self.executor.shared).woken);
+        let woken = std::mem::take(&mut self.executor.shared.lock().woken);
         for id in woken {
             if let Some((place, _)) = self.executor.futures.get(&id) {
                 self.soon(*place, move |it| it.poll(id));

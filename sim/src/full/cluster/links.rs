@@ -4,13 +4,14 @@
 //! would go on leading with a third replica anyway.
 
 use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex, MutexGuard};
+use std::sync::Arc;
 use std::time::Duration;
 
 use async_trait::async_trait;
 use broker_coordinators::calls::{self, Connections, Network, Receiver, Routes};
 use broker_core::clock::Clock;
 use bytes::Bytes;
+use parking_lot::Mutex;
 use raft_core::{GroupId, NodeId};
 use raft_net::CallError;
 
@@ -52,10 +53,6 @@ impl Links {
     }
 }
 
-fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    mutex.lock().expect("a panic ends the history")
-}
-
 #[async_trait]
 impl Network for Peers {
     fn id(&self) -> NodeId {
@@ -72,7 +69,7 @@ impl Network for Peers {
     }
 
     fn leaders(&self, groups: &[GroupId]) -> Vec<Option<NodeId>> {
-        groups.iter().map(|group| lock(&self.leaders).get(group).copied()).collect()
+        groups.iter().map(|group| self.leaders.lock().get(group).copied()).collect()
     }
 
     fn routes(&self) -> &Mutex<Routes> {
@@ -120,7 +117,7 @@ impl Cluster {
         for at in 0..self.plan.groups.len() {
             let group = self.plan.groups[at].group;
             let leader = self.route(group);
-            lock(&self.transactions.links.leaders).insert(group, self.hosts[leader].id());
+            self.transactions.links.leaders.lock().insert(group, self.hosts[leader].id());
         }
     }
 

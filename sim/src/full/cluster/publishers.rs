@@ -4,8 +4,8 @@
 //! an offset for each record that it has written there.
 
 use std::collections::BTreeMap;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Duration;
 
 use async_trait::async_trait;
@@ -20,6 +20,7 @@ use broker_core::partition::{RemoteRead, RemoteTier, TimelineId};
 use broker_core::record::Offset;
 use broker_core::service::Loading;
 use bytes::Bytes;
+use parking_lot::Mutex;
 use raft_core::{GroupId, ReplicaId};
 
 use super::Cluster;
@@ -63,10 +64,6 @@ pub(super) struct Broker {
     live: Mutex<Vec<u64>>,
 }
 
-fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    mutex.lock().expect("a panic ends the history")
-}
-
 /// The name of a partition's topic, and of its consumer group.
 pub(super) fn name_of(group: GroupId) -> String {
     group.to_string()
@@ -94,11 +91,11 @@ impl Publishers {
     }
 
     pub(super) fn timeline(&self) -> TimelineId {
-        lock(&self.metadata).cluster.timeline
+        self.metadata.lock().cluster.timeline
     }
 
     pub(super) fn commit_offset(&self, group: GroupId, offset: Offset) {
-        let mut metadata = lock(&self.metadata);
+        let mut metadata = self.metadata.lock();
         let committed = metadata.committed.entry(group).or_default();
         *committed = offset.max(*committed);
     }
@@ -114,15 +111,15 @@ impl Broker {
     }
 
     pub(super) fn session(&self) -> Option<Arc<Session>> {
-        lock(&self.session).clone().filter(|session| session.is_open())
+        self.session.lock().clone().filter(|session| session.is_open())
     }
 
     pub(super) fn uploader(&self, group: GroupId) -> Option<Arc<Uploader>> {
-        lock(&self.uploaders).get(&group).cloned()
+        self.uploaders.lock().get(&group).cloned()
     }
 
     pub(super) fn set_uploader(&self, group: GroupId, uploader: Option<Arc<Uploader>>) {
-        let mut uploaders = lock(&self.uploaders);
+        let mut uploaders = self.uploaders.lock();
         uploaders.remove(&group);
         uploaders.extend(uploader.map(|uploader| (group, uploader)));
     }
@@ -135,12 +132,12 @@ impl Broker {
         loop {
             self.wait(TICK).await;
             let live = self.io.look(|it| it.live_brokers()).await;
-            *lock(&self.live) = live;
+            *self.live.lock() = live;
 
             if publisher.is_due(&*self, false) {
                 publisher.round(&*self).await;
             }
-            *lock(&self.session) = publisher.session();
+            *self.session.lock() = publisher.session();
         }
     }
 }
@@ -156,7 +153,7 @@ impl StateHost for Broker {
     }
 
     fn cluster(&self) -> ClusterState {
-        lock(&self.metadata).cluster
+        self.metadata.lock().cluster
     }
 
     async fn refresh(&self) -> bool {
@@ -164,11 +161,11 @@ impl StateHost for Broker {
     }
 
     fn peers(&self) -> Vec<u64> {
-        lock(&self.live).iter().copied().filter(|id| *id != self.id()).collect()
+        self.live.lock().iter().copied().filter(|id| *id != self.id()).collect()
     }
 
     async fn set_marker(&self, id: i64) {
-        lock(&self.metadata).cluster.marker.get_or_insert(id);
+        self.metadata.lock().cluster.marker.get_or_insert(id);
     }
 
     /// No history of this tier goes back in time. Only the late head of a disk that was replaced may look like that.
@@ -181,7 +178,7 @@ impl StateHost for Broker {
             Err(Violation::by(node, Invariant::X29, "begins a timeline, although there is only one history"))
         });
 
-        let cluster = &mut lock(&self.metadata).cluster;
+        let cluster = &mut self.metadata.lock().cluster;
         if cluster.timeline == parent {
             *cluster = ClusterState { timeline, parent, ..*cluster };
         }
@@ -194,16 +191,16 @@ impl StateHost for Broker {
     }
 
     fn writes_catalog(&self) -> bool {
-        lock(&self.live).first() == Some(&self.id())
+        self.live.lock().first() == Some(&self.id())
     }
 
     async fn catalog(&self) -> Option<(u64, Catalog)> {
-        Some((1, lock(&self.metadata).catalog.clone()))
+        Some((1, self.metadata.lock().catalog.clone()))
     }
 
     fn led(&self) -> LedPartitions {
-        let uploaders = lock(&self.uploaders);
-        let metadata = lock(&self.metadata);
+        let uploaders = self.uploaders.lock();
+        let metadata = self.metadata.lock();
         let coordinator = |group: &GroupId| {
             let offset = metadata.committed.get(group).copied().unwrap_or_default();
             let committed =

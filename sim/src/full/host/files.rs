@@ -6,8 +6,9 @@
 use std::collections::BTreeSet;
 use std::io;
 use std::path::Path;
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 
+use parking_lot::Mutex;
 use raft_wal::{Birth, DiskRequest, Fs};
 
 use crate::full::disk::SimDisk;
@@ -35,7 +36,7 @@ impl Files {
 
     /// Whether this is a segment that only earlier work has written.
     fn is_spilled(&self, path: &Path) -> bool {
-        is_segment(path) && !self.written.lock().expect("no holder of the lock panics").contains(path)
+        is_segment(path) && !self.written.lock().contains(path)
     }
 }
 
@@ -45,7 +46,7 @@ impl Fs for Files {
         match (self.mutant, request) {
             (Some(Mutant::JournalFreedTooEarly), DiskRequest::SyncAll { .. }) => return Ok(()),
             (Some(Mutant::SpillNeverSynced), DiskRequest::Write { path, .. }) => {
-                self.written.lock().expect("no holder of the lock panics").insert(path.clone());
+                self.written.lock().insert(path.clone());
             }
             (Some(Mutant::SpillNeverSynced), DiskRequest::SyncData { path }) if self.is_spilled(path) => {
                 return Ok(());

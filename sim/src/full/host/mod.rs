@@ -9,8 +9,9 @@ mod states;
 
 use std::collections::{BTreeMap, VecDeque};
 use std::path::{Path, PathBuf};
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 
+use parking_lot::Mutex;
 use raft_core::{DiskId, GroupId, NodeId, ReplicaId};
 use raft_net::sans_io::LogRead;
 use raft_wal::{Fs, GroupState, Maintenance, OpenError, Options, Space, Wal};

@@ -1,8 +1,9 @@
 //! A running process, and how its logs have changed since its last step.
 
 use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 
+use parking_lot::Mutex;
 use raft_core::{GroupId, LogId, SoftState, TermRuns, Time};
 use raft_net::NodeStatus;
 use raft_net::sans_io::Node;
@@ -35,7 +36,7 @@ pub(super) type ShownEntries = Arc<Mutex<BTreeMap<(GroupId, LogId), Shown>>>;
 
 /// The event for each of these entries. Those that were shown before need not be read.
 fn show(reader: &LogReader, entries: &TermRuns, known: &ShownEntries) -> Result<Vec<Shown>, ReadError> {
-    let mut known = known.lock().unwrap_or_else(PoisonError::into_inner);
+    let mut known = known.lock();
     let group = reader.group();
     if let Ok(read) = reader.read(entries, u64::MAX)
         && read.len() as u64 == entries.len()

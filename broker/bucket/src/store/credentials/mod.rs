@@ -11,7 +11,9 @@ mod issuer;
 mod signer;
 mod source;
 
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
+
+use parking_lot::Mutex;
 
 pub(super) use self::signer::Signer;
 pub(super) use self::source::Source;
@@ -38,7 +40,7 @@ impl Credentials {
     }
 
     pub(super) fn signer(&self) -> Arc<Signer> {
-        self.current().clone()
+        self.current.lock().clone()
     }
 
     /// Reads the keys again after the store has refused `used`, and returns whether they have been rotated. The answer is the
@@ -49,7 +51,7 @@ impl Credentials {
             return false;
         }
 
-        let mut current = self.current();
+        let mut current = self.current.lock();
         if let Ok(read) = signer_of(&self.source)
             && !read.has_keys_of(&current)
         {
@@ -57,10 +59,6 @@ impl Credentials {
         }
 
         !current.has_keys_of(used)
-    }
-
-    fn current(&self) -> MutexGuard<'_, Arc<Signer>> {
-        self.current.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 

@@ -1,8 +1,9 @@
 //! The steps between brokers, against a host that writes down what they ask of it. The simulator tests them with faults.
 
 use core::time::Duration;
+use parking_lot::Mutex;
 use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 
 use async_trait::async_trait;
 use broker_core::clock::{Clock, TokioClock};
@@ -43,11 +44,11 @@ struct Host {
 
 impl Host {
     fn note(&self, what: impl Into<String>) {
-        self.asked.lock().unwrap().push(what.into());
+        self.asked.lock().push(what.into());
     }
 
     fn asked(&self) -> Vec<String> {
-        self.asked.lock().unwrap().clone()
+        self.asked.lock().clone()
     }
 
     async fn begin(&self) -> Result<(), TransactionError> {

@@ -3,8 +3,8 @@
 use std::io;
 use std::ops::{Range, RangeInclusive};
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{PoisonError, RwLock, RwLockReadGuard};
 
+use parking_lot::RwLock;
 use raft_core::LogIndex;
 use raft_wal::{EntryKind, LogReader, Salvaged};
 
@@ -38,12 +38,8 @@ enum Place {
 }
 
 impl Holes {
-    fn known(&self) -> RwLockReadGuard<'_, Vec<Hole>> {
-        self.known.read().unwrap_or_else(PoisonError::into_inner)
-    }
-
     fn set(&self, holes: Vec<Hole>) {
-        *self.known.write().unwrap_or_else(PoisonError::into_inner) = holes;
+        *self.known.write() = holes;
     }
 
     /// Forgets the holes of a log that is whole again.
@@ -66,7 +62,7 @@ impl Holes {
             Place::Before(index) => Some(BatchPosition { base_offset: hole.offsets.end, index }),
             Place::Chunk(_) => None,
         };
-        self.known().iter().filter_map(end).filter(|end| end.base_offset <= offset).max()
+        self.known.read().iter().filter_map(end).filter(|end| end.base_offset <= offset).max()
     }
 
     /// Fails if a read of `offset` that begins with the entry `first` would meet a hole.
@@ -75,7 +71,7 @@ impl Holes {
             Place::Before(index) => first < index && hole.offsets.contains(&offset),
             Place::Chunk(index) => first == index,
         };
-        self.known().iter().find(is_met).map_or(Ok(()), |Hole { offsets, .. }| {
+        self.known.read().iter().find(is_met).map_or(Ok(()), |Hole { offsets, .. }| {
             Err(PartitionError::Damaged { first: offsets.start.as_i64(), last: offsets.end.as_i64() - 1 })
         })
     }
@@ -91,7 +87,7 @@ impl PartitionState {
             Place::Before(_) => hole.offsets.start.max(dirty_from)..hole.offsets.end,
             Place::Chunk(_) => hole.offsets.start.max(start)..hole.offsets.end,
         };
-        self.holes.known().iter().map(retained).filter(|offsets| !offsets.is_empty()).collect()
+        self.holes.known.read().iter().map(retained).filter(|offsets| !offsets.is_empty()).collect()
     }
 
     /// Finds the holes among the entries of these segments, which are sorted.

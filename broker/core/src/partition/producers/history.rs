@@ -8,7 +8,9 @@
 //! The history is local and in memory. Without it, a producer is accepted a few attempts later: see `early`.
 
 use std::collections::{BTreeMap, HashMap};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
+
+use parking_lot::Mutex;
 
 use super::table::{ProducerId, SharedProducers};
 use crate::partition::state::PartitionState;
@@ -38,14 +40,14 @@ struct Inner {
 impl ProducerHistory {
     /// Adds a partition. `label` is its topic and its number, with a space between them.
     pub fn track(&self, label: &str, state: &PartitionState) {
-        let Inner { partitions, opened, .. } = &mut *self.lock();
+        let Inner { partitions, opened, .. } = &mut *self.inner.lock();
         *opened += 1;
         partitions.entry(label.to_owned()).or_default().push((*opened, state.producers.clone()));
     }
 
     /// The last committed batch of a producer in each partition that has had this topic name and number.
     pub fn find(&self, topic: &str, partition: i32, producer: i64) -> Vec<ActiveProducer> {
-        let inner = self.lock();
+        let inner = self.inner.lock();
         let known = inner.partitions.get(&format!("{topic} {partition}")).into_iter().flatten();
         let last_batch = |(_, shared): &(u64, Arc<SharedProducers>)| {
             let (producers, producer) = (shared.lock(), ProducerId::new(producer)?);
@@ -56,7 +58,7 @@ impl ProducerHistory {
 
     /// The largest number of producers in one open partition, at the last [`prune`](Self::prune).
     pub fn fullest(&self) -> usize {
-        self.lock().fullest
+        self.inner.lock().fullest
     }
 
     /// Forgets removed partitions without producers, those that were removed `expiration_ms` ago, and what is beyond the
@@ -65,14 +67,14 @@ impl ProducerHistory {
         self.expire(now_ms, expiration_ms);
         self.prune_to(REMOVED_PRODUCERS_MAX);
         self.trim_forgotten(FORGOTTEN_PRODUCERS_MAX);
-        let inner = &mut *self.lock();
+        let inner = &mut *self.inner.lock();
         let open = inner.partitions.values().flatten().filter(|(_, shared)| !is_removed(shared));
         inner.fullest = open.map(|(_, shared)| shared.lock().table.len()).max().unwrap_or(0);
     }
 
     /// Trims the partitions that have forgotten the most producers, so that a busy one does not displace the others.
     fn trim_forgotten(&self, mut limit: usize) {
-        let inner = self.lock();
+        let inner = self.inner.lock();
         let all = inner.partitions.values().flatten();
         let mut all: Vec<_> = all.map(|(_, shared)| (shared.lock().forgotten.len(), shared)).collect();
         all.sort_unstable_by_key(|(count, _)| *count);
@@ -86,7 +88,7 @@ impl ProducerHistory {
     }
 
     fn expire(&self, now_ms: i64, expiration_ms: i64) {
-        let Inner { partitions, removed_at, .. } = &mut *self.lock();
+        let Inner { partitions, removed_at, .. } = &mut *self.inner.lock();
         let known = std::mem::take(removed_at);
         for all in partitions.values_mut() {
             all.retain(|(opened, shared)| {
@@ -101,7 +103,7 @@ impl ProducerHistory {
     }
 
     fn prune_to(&self, limit: usize) {
-        let partitions = &mut self.lock().partitions;
+        let partitions = &mut self.inner.lock().partitions;
         let removed = partitions.values().flatten().filter(|(_, shared)| is_removed(shared));
         let mut removed: Vec<_> =
             removed.map(|(opened, shared)| (*opened, shared.lock().table.len())).collect();
@@ -116,11 +118,6 @@ impl ProducerHistory {
             all.retain(|(opened, it)| !is_removed(it) || (*opened > forgotten && it.lock().table.len() > 0));
             !all.is_empty()
         });
-    }
-
-    fn lock(&self) -> MutexGuard<'_, Inner> {
-        // No code panics while it holds the lock.
-        self.inner.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 

@@ -9,8 +9,8 @@
 
 use std::collections::{BTreeMap, HashMap, HashSet, VecDeque};
 use std::ops::RangeBounds;
-use std::sync::{Mutex, MutexGuard, PoisonError};
 
+use parking_lot::{Mutex, MutexGuard};
 use raft_core::LogIndex;
 use serde::{Deserialize, Serialize};
 
@@ -236,8 +236,7 @@ impl Forgotten {
 
 impl SharedProducers {
     pub(crate) fn lock(&self) -> MutexGuard<'_, Producers> {
-        // No code panics while it holds the lock.
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        self.0.lock()
     }
 }
 

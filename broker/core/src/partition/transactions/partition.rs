@@ -1,6 +1,6 @@
 //! What transactions do to a partition, and ask of it.
 
-use std::sync::{MutexGuard, PoisonError};
+use parking_lot::MutexGuard;
 
 use super::open::{OpenTxns, Transactions, TxnEvent};
 use crate::participant::MarkerCount;
@@ -53,7 +53,7 @@ impl PartitionState {
     }
 
     pub(crate) fn appended(&self) -> MutexGuard<'_, Option<OpenTxns>> {
-        self.appended.lock().unwrap_or_else(PoisonError::into_inner)
+        self.appended.lock()
     }
 
     /// Whether a producer has an open transaction, and so must not be forgotten.

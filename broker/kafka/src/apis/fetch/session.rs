@@ -7,14 +7,15 @@
 
 use std::collections::HashMap;
 use std::pin::Pin;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicU32, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::task::{Context, Wake, Waker};
 
 use broker_core::record::Isolation;
 use kafka_protocol::ResponseError;
 use kafka_protocol::messages::fetch_request::FetchRequest;
 use manager_metadata::access::Access;
+use parking_lot::Mutex;
 use tokio::sync::Notify;
 
 use super::response::{RequestedTopic, TOPIC_IDS_FROM};
@@ -62,17 +63,13 @@ struct Due {
     added: Notify,
 }
 
-impl Due {
-    fn keys(&self) -> MutexGuard<'_, Vec<Key>> {
-        self.keys.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-}
+impl Due {}
 
 struct PartitionWaker(Key, Arc<Due>);
 
 impl Wake for PartitionWaker {
     fn wake(self: Arc<Self>) {
-        self.1.keys().push(self.0.clone());
+        self.1.keys.lock().push(self.0.clone());
         self.1.added.notify_one();
     }
 }
@@ -139,7 +136,7 @@ impl FetchSession {
                 named.push(key);
             }
         }
-        self.due.keys().append(&mut named);
+        self.due.keys.lock().append(&mut named);
         for topic in request.forgotten_topics_data.iter().filter(|_| self.epoch != INITIAL_EPOCH) {
             let name = RequestedTopic::new(&topic.topic, topic.topic_id, version);
             for index in &topic.partitions {
@@ -170,19 +167,19 @@ impl FetchSession {
         if self.isolation != isolation || !Arc::ptr_eq(&self.access, access) {
             (self.isolation, self.access) = (isolation, access.clone());
             self.partitions.values_mut().for_each(|resting| resting.slot.close());
-            self.due.keys().extend(self.partitions.keys().cloned());
+            self.due.keys.lock().extend(self.partitions.keys().cloned());
         }
     }
 
     /// Makes the partitions due that this broker serves as a follower.
     pub(super) fn review_followed(&mut self) {
         let followed = self.partitions.iter().filter(|(_, resting)| resting.slot.is_followed());
-        self.due.keys().extend(followed.map(|(key, _)| key.clone()));
+        self.due.keys.lock().extend(followed.map(|(key, _)| key.clone()));
     }
 
     /// Moves the partitions that are due to `slots`, which stay in the order of their ranks.
     pub(super) fn take_due(&mut self, slots: &mut Vec<Slot>) {
-        let due = std::mem::take(&mut *self.due.keys());
+        let due = std::mem::take(&mut *self.due.keys.lock());
         slots.extend(due.iter().filter_map(|key| self.partitions.remove(key)).map(|resting| resting.slot));
         slots.sort_unstable_by_key(|slot| slot.rank);
     }
@@ -211,7 +208,7 @@ impl FetchSession {
                 changed.as_mut().poll(&mut Context::from_waker(&waker)).is_pending().then_some(changed as _)
             });
             if watching.is_none() {
-                self.due.keys().push(key.clone());
+                self.due.keys.lock().push(key.clone());
             }
             self.partitions.insert(key, Resting { slot, _watching: watching });
         }

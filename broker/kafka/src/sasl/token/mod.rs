@@ -10,11 +10,12 @@ pub(crate) mod tests;
 
 use std::io::{self, Read};
 use std::path::{Path, PathBuf};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use manager_metadata::access::UserName;
 use manager_metadata::auth::LoginError;
+use parking_lot::Mutex;
 use tokio::time::Instant;
 
 use keys::KeySet;
@@ -82,12 +83,12 @@ impl Tokens {
     /// The keys in the file. If it has become unreadable, those that it had.
     async fn keys(self: &Arc<Self>) -> Result<Arc<KeySet>, LoginError> {
         if !self.is_time_to_look() {
-            return Ok(self.current().keys.clone());
+            return Ok(self.current.lock().keys.clone());
         }
         let this = self.clone();
         let read = tokio::task::spawn_blocking(move || read(&this.file));
         let read = read.await.map_err(|_| LoginError::Unavailable)?;
-        let mut current = self.current();
+        let mut current = self.current.lock();
         match read {
             Ok((content, keys)) if content != current.content => {
                 (current.content, current.keys) = (content, Arc::new(keys));
@@ -103,16 +104,12 @@ impl Tokens {
 
     /// Whether this login should read the file.
     fn is_time_to_look(&self) -> bool {
-        let mut current = self.current();
+        let mut current = self.current.lock();
         let is_time = current.looked.elapsed() >= INTERVAL;
         if is_time {
             current.looked = Instant::now();
         }
         is_time
-    }
-
-    fn current(&self) -> MutexGuard<'_, Current> {
-        self.current.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 

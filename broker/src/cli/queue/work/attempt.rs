@@ -21,7 +21,8 @@ const CONFIRM_WITHIN: Duration = Duration::from_secs(60);
 /// Runs one job. An error means that no further job can run.
 pub(super) async fn run(worker: &Worker, job: &LockedJob) -> Result<(), Failure> {
     let mark = format!("{}/{}", worker.id, Uuid::new_v4());
-    let mut process = match Process::start(&worker.args, job, mark, |group| worker.guard().watch(group)) {
+    let mut process = match Process::start(&worker.args, job, mark, |group| worker.guard.lock().watch(group))
+    {
         Ok(process) => process,
         Err(failure) => return give_up(worker, job, failure).await,
     };

@@ -5,7 +5,7 @@
 
 use std::collections::HashMap;
 use std::collections::hash_map::Entry;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 
 use broker_client::Error;
@@ -14,6 +14,7 @@ use broker_core::service::share::ShareError;
 use flotilla_ops::note;
 use flotilla_ops::table::printable;
 use kafka_protocol::ResponseError;
+use parking_lot::{Mutex, MutexGuard};
 use tokio::time::sleep;
 
 /// The longest time between two renewals, because only a renewal reveals a lost lock.
@@ -45,7 +46,7 @@ impl Running {
     }
 
     fn jobs(&self) -> MutexGuard<'_, HashMap<String, Option<LockedJob>>> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        self.0.lock()
     }
 
     /// Renews the lock, and ends only when the lock is lost for good.

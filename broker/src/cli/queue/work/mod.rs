@@ -9,13 +9,14 @@ mod process;
 mod reason;
 mod stop;
 
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 
 use broker_client::IfAbsent;
 use broker_client::share_consumer::{LockedJob, ShareConsumer, Verdict};
 use flotilla_ops::note;
 use flotilla_ops::table::printable;
+use parking_lot::Mutex;
 use tokio::task::{JoinError, JoinSet};
 use tokio::time::sleep;
 use uuid::Uuid;
@@ -87,10 +88,6 @@ fn guard_failure(why: std::io::Error) -> Failure {
 }
 
 impl Worker {
-    fn guard(&self) -> MutexGuard<'_, Guard> {
-        self.guard.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
     /// Whether a renewal shows that the job is no longer locked to this worker.
     async fn has_lost(&self, job: &LockedJob) -> bool {
         tokio::select! {
@@ -109,7 +106,7 @@ impl Dispatcher {
             while let Some(ended) = self.tasks.try_join_next() {
                 self.end(ended);
             }
-            let revived = self.worker.guard().revive();
+            let revived = self.worker.guard.lock().revive();
             if let Err(why) = revived {
                 self.fail(guard_failure(why));
             }
@@ -123,7 +120,7 @@ impl Dispatcher {
 
         // If this fails, the group notices after the session timeout.
         let _ = tokio::time::timeout(PAUSE, self.consumer.leave()).await;
-        self.worker.guard().finish();
+        self.worker.guard.lock().finish();
         self.failure.map_or(Ok(()), Err)
     }
 
