@@ -211,35 +211,6 @@ impl CheckedBatch {
         misnumbered.map_or(Ok(is_whole), |position| Err(BatchError::Records { position }))
     }
 
-    /// Checks that no record is from the future. Such a record would keep all later ones beyond their retention time.
-    /// For compressed records, call [`dated`](Self::dated) first.
-    ///
-    /// # Errors
-    /// [`BatchError::Future`] if a timestamp is more than an hour after `now`, which is in milliseconds since 1970.
-    pub fn check_time(&self, now: i64) -> Result<(), BatchError> {
-        let timestamp = self.summary.map_or(self.header.max_timestamp, |summary| summary.newest);
-        if timestamp > now.saturating_add_unsigned(RecordRules::default().after_max_ms) {
-            return Err(BatchError::Future { timestamp, now });
-        }
-        Ok(())
-    }
-
-    /// Whether the producer has left out the largest timestamp of the records. Old versions of Sarama do.
-    pub fn lacks_max_timestamp(&self) -> bool {
-        self.header.max_timestamp < self.header.base_timestamp
-    }
-
-    /// Writes the largest timestamp of the records into the header. Without it, they would never expire, and a search by time
-    /// would not find them. Decompresses them, so this can take milliseconds.
-    ///
-    /// # Errors
-    /// [`BatchError::Decompress`], [`BatchError::Records`].
-    pub fn dated(self) -> Result<Self, BatchError> {
-        let (Summary { newest, .. }, is_whole) = self.summarize(Bounds::WIDEST)?;
-        let BatchHeader { attributes, max_timestamp, .. } = self.header;
-        Ok(self.with(attributes, if is_whole { newest } else { newest.max(max_timestamp) }))
-    }
-
     /// Gives all records the time `now`, in milliseconds since 1970: that of the broker in place of the producer's. The
     /// records stay as they are, because readers take the time from the header. If other references to the bytes exist,
     /// they are copied.
@@ -518,15 +489,16 @@ mod tests {
         assert!(matches!(validated(without_epoch, during_upgrade), Err(BatchError::Sequence { .. })));
     }
 
-    /// A producer used microseconds. With retention by time, its records would never be old enough to go.
+    /// If a producer sends microseconds, retention by time would never delete its records.
     #[test]
-    fn records_from_the_future_are_refused() {
-        let timestamp = 1_700_000_000_000;
-        let batch =
-            check(&Sample { timestamps: vec![0, timestamp, 1], ..Sample::default() }).expect("a good batch");
-        assert_eq!(batch.check_time(timestamp - AHEAD_MAX_MS), Ok(()));
-        let now = timestamp - AHEAD_MAX_MS - 1;
-        assert_eq!(batch.check_time(now), Err(BatchError::Future { timestamp, now }));
+    fn records_from_the_future_are_refused_by_default() {
+        let rules = RecordRules::default();
+        assert!(validated(with_times(0, &[0, NOW + AHEAD_MAX_MS, 1]), rules).is_ok());
+
+        let timestamp = NOW + AHEAD_MAX_MS + 1;
+        let first = (1, RecordError::Timestamp { timestamp, now: NOW, limit_ms: 3_600_000 });
+        let refused = validated(with_times(0, &[0, timestamp, 1]), rules);
+        assert_eq!(refused, Err(BatchError::Rejected { first, records: vec![first] }));
     }
 
     #[test]
@@ -542,19 +514,6 @@ mod tests {
         let records = RecordBatchDecoder::decode_all(&mut read).expect("an independent decoder reads it");
         let types = records[0].records.iter().map(|record| record.timestamp_type);
         assert!(types.eq([TimestampType::LogAppend; 2]));
-    }
-
-    /// The records of such a producer never expired.
-    #[test]
-    fn a_batch_without_its_largest_timestamp_gets_it() {
-        for attributes in [0, 1, 4] {
-            let sample = Sample { attributes, timestamps: vec![100, 300, 200], ..Sample::default() };
-            let good = check(&sample).expect("a good batch");
-            assert!(!good.lacks_max_timestamp());
-            let without = good.clone().with(attributes, -1);
-            assert!(without.lacks_max_timestamp());
-            assert_eq!(without.dated(), Ok(good));
-        }
     }
 
     #[test]
