@@ -241,8 +241,8 @@ async fn start(config: ManagerConfig, control: Option<DevControl>) -> Result<Man
         }
     };
     let peer_addr = handle.address();
-    let restore = reassign::Latest::default();
-    let cluster_view = view_source(managers, handle.clone(), view.clone(), restore.clone());
+    let reassignment = reassign::Latest::default();
+    let cluster_view = view_source(managers, handle.clone(), view.clone(), reassignment.clone());
     let history = events::History::default();
     let client = ManagerClient::new(handle.clone(), view.clone());
     let brokers = Brokers::new(broker_http, certificates.clone(), console_data);
@@ -280,7 +280,7 @@ async fn start(config: ManagerConfig, control: Option<DevControl>) -> Result<Man
     tasks.spawn("registered disks", join::prefer_registered_disks(client.clone()));
     tasks.spawn("log level", join::follow_log_level(view.clone(), flotilla_ops::log_level::set_for_cluster));
     tasks.spawn("daily snapshots", manager_metadata::snapshots::take_daily(client.clone()));
-    tasks.spawn("controller", look_after(client, restore_after, restore));
+    tasks.spawn("controller", look_after(client, restore_after, reassignment));
     Ok(Manager { handle, view, peer_addr, http_addr: http.address(), is_new, is_alone, http, tasks })
 }
 
@@ -352,13 +352,13 @@ fn view_source(
     managers: Founders,
     handle: NodeHandle,
     view: MetadataView,
-    restore: reassign::Latest,
+    reassignment: reassign::Latest,
 ) -> ViewSource {
     Arc::new(move || {
-        let restore = restore.read().clone();
+        let reassignment = reassignment.read().clone();
         let cluster_view = handle
             .read_status(|node_status| ClusterView::gather(handle.replica(), &managers, node_status, &view));
         let expired_certificate = flotilla_ops::expiry::CertificateFindings::of(&handle).expired;
-        ClusterView { restore, expired_certificate, foreign: handle.foreign_nodes(), ..cluster_view }
+        ClusterView { reassignment, expired_certificate, foreign: handle.foreign_nodes(), ..cluster_view }
     })
 }

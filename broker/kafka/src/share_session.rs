@@ -195,8 +195,9 @@ impl ShareSession {
         self.has_acquired.store(true, Ordering::SeqCst);
     }
 
-    /// Notes the first partition in which a request has acquired records.
-    pub(crate) fn has_acquired(&self, partition: PartitionKey) {
+    /// Records the first partition in which a request has acquired records. If the session was closed during the
+    /// request, releases the new locks.
+    pub(crate) fn record_acquisition(&self, partition: PartitionKey) {
         self.state.lock().served = Some(partition);
         if self.closing.is_cancelled() {
             self.backend.release_locks(self.owner);

@@ -166,7 +166,7 @@ fn facts(metadata: &Metadata) -> ClusterView {
         unlisted: Vec::new(),
         metadata: metadata.clone().into(),
         unreadable: None,
-        restore: None,
+        reassignment: None,
     }
 }
 

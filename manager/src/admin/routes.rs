@@ -45,7 +45,7 @@ async fn healthz(State(view): State<ViewSource>) -> Response {
     let view = view();
     match view.health() {
         Ok(()) => {
-            let advice = view.restore.unwrap_or_default().advice;
+            let advice = view.reassignment.unwrap_or_default().advice;
             advice.iter().fold("ok\n".to_owned(), |text, line| format!("{text}{line}\n")).into_response()
         }
         Err(why) => (StatusCode::SERVICE_UNAVAILABLE, format!("{why}\n")).into_response(),

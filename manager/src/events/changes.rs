@@ -76,7 +76,7 @@ impl Seen {
 
     fn look(view: &ClusterView, last_leader: Option<(Term, NodeId)>) -> Self {
         let leader = view.root.and_then(|root| Some((root.term, root.leader?)));
-        let restore = view.restore.iter().flat_map(|restore| restore.away.keys());
+        let lost = view.reassignment.iter().flat_map(|reassignment| reassignment.away.keys());
         let mut live = view.live.clone();
         live.insert(view.manager);
         Self {
@@ -86,7 +86,7 @@ impl Seen {
             leaders: view.leaders.clone(),
             live,
             away: BTreeSet::new(),
-            lost: restore.copied().map(NodeId::new).collect(),
+            lost: lost.copied().map(NodeId::new).collect(),
             metadata: view.metadata.clone(),
         }
     }

@@ -3,7 +3,7 @@
 use raft_core::NodeId;
 
 use super::view::ClusterView;
-use super::{Copies, is_there, there};
+use super::{ReplicaHealth, is_there, there};
 
 /// How much there is in the cluster, and how much of it is not as it should be.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -34,12 +34,12 @@ impl ClusterCounts {
         };
         let there = there(view);
         for partition in view.metadata.topics().flat_map(|topic| &topic.partitions) {
-            let copies = Copies::of(view, &there, partition);
-            let (replicas, in_sync) = (partition.replicas.as_slice().len(), copies.in_sync().count());
+            let health = ReplicaHealth::of(view, &there, partition);
+            let (replicas, in_sync) = (partition.replicas.as_slice().len(), health.in_sync().count());
             counts.partitions += 1;
             counts.without_all_copies += u64::from(in_sync < replicas);
-            counts.without_leader += u64::from(copies.leader.is_none());
-            counts.without_majority += u64::from(copies.is_stopped());
+            counts.without_leader += u64::from(health.leader.is_none());
+            counts.without_majority += u64::from(health.is_stopped());
             counts.replicas += replicas as u64;
             counts.in_sync += in_sync as u64;
         }

@@ -7,7 +7,7 @@ use manager_metadata::{Partition, PartitionId, Rack, Topic};
 use serde::{Deserialize, Serialize};
 
 use super::view::ClusterView;
-use crate::status::{BrokerStatus, Copies, PartitionStatus, Status, there};
+use crate::status::{BrokerStatus, PartitionStatus, ReplicaHealth, Status, there};
 
 /// The most items on a page.
 pub const MAX_ITEMS: usize = 1_000;
@@ -110,7 +110,7 @@ pub fn brokers(view: &ClusterView) -> Vec<BrokerDetails> {
 /// One page of topics.
 pub fn topics(view: &ClusterView, part: &Part) -> TopicPage {
     let there = there(view);
-    let is_whole = |partition: &&Partition| Copies::of(view, &there, partition).is_whole();
+    let is_whole = |partition: &&Partition| ReplicaHealth::of(view, &there, partition).is_whole();
     let is_after = |topic: &&Topic| part.after.as_deref().is_none_or(|after| topic.name.as_str() > after);
     let (topics, has_more) = part.take(part.topics(view).filter(is_after), |topic| TopicSummary {
         name: topic.name.to_string(),
@@ -135,7 +135,7 @@ pub fn partitions(view: &ClusterView, part: &Part) -> PartitionPage {
         |(shown, id, _): &(&Topic, PartitionId, _)| shown.name.as_str() > topic || id.as_u32() > number;
     let there = there(view);
     let (partitions, has_more) = part.take(all.filter(is_after), |(topic, id, partition)| {
-        Copies::of(view, &there, partition).status(topic, id.as_u32())
+        ReplicaHealth::of(view, &there, partition).status(topic, id.as_u32())
     });
     let next =
         partitions.last().filter(|_| has_more).map(|last| format!("{}/{}", last.topic, last.partition));

@@ -32,7 +32,7 @@ fn add_cluster(page: &mut MetricsText, view: &ClusterView, handle: &NodeHandle) 
         "Partitions that reject writes because no majority of their replicas is available.",
         counts.without_majority,
     );
-    let moving = view.restore.as_ref().and_then(|restore| restore.moving).unwrap_or(0);
+    let moving = view.reassignment.as_ref().and_then(|reassignment| reassignment.moving).unwrap_or(0);
     page.gauge(
         "flotilla_cluster_partitions_moving",
         "Partitions with a replica that is moving to another broker.",

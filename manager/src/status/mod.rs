@@ -109,7 +109,10 @@ pub struct PartitionStatus {
 
 /// Whether a broker is connected with the disk that it is registered with.
 fn is_there(view: &ClusterView, broker: BrokerId) -> bool {
-    let is_away = view.restore.as_ref().is_some_and(|restore| restore.away.contains_key(&broker.as_u64()));
+    let is_away = view
+        .reassignment
+        .as_ref()
+        .is_some_and(|reassignment| reassignment.away.contains_key(&broker.as_u64()));
     view.live.contains(&broker) && !is_away
 }
 
@@ -130,8 +133,8 @@ pub(crate) fn there(view: &ClusterView) -> BTreeSet<BrokerId> {
     view.metadata.brokers().map(|broker| broker.id()).filter(|id| is_there(view, *id)).collect()
 }
 
-/// What a manager knows about the copies of a partition.
-pub(crate) struct Copies<'a> {
+/// What a manager knows about the replicas of a partition.
+pub(crate) struct ReplicaHealth<'a> {
     partition: &'a Partition,
     leader: Option<NodeId>,
     /// The brokers of the partition that are away or behind. In a large cluster, most partitions have none.
@@ -142,7 +145,7 @@ pub(crate) struct Copies<'a> {
     with_room: usize,
 }
 
-impl<'a> Copies<'a> {
+impl<'a> ReplicaHealth<'a> {
     pub(crate) fn of(view: &ClusterView, there: &BTreeSet<BrokerId>, partition: &'a Partition) -> Self {
         let behind = view.behind.get(&partition.group).map_or(&[][..], Vec::as_slice);
         let leader = view.leaders.get(&partition.group).map(|(_, node)| *node);
@@ -227,21 +230,21 @@ impl Status {
     /// The status, as one manager sees it with the alerts of the nodes.
     pub fn with_alerts(view: &ClusterView, alerts: &BTreeMap<BrokerId, Alerts>) -> Self {
         let (metadata, there): (&Metadata, _) = (&view.metadata, there(view));
-        let partitions: Vec<(&Topic, u32, Copies<'_>)> = metadata
+        let partitions: Vec<(&Topic, u32, ReplicaHealth<'_>)> = metadata
             .topics()
             .flat_map(|topic| topic.numbered().map(move |(id, partition)| (topic, id.as_u32(), partition)))
-            .map(|(topic, id, partition)| (&**topic, id, Copies::of(view, &there, partition)))
+            .map(|(topic, id, partition)| (&**topic, id, ReplicaHealth::of(view, &there, partition)))
             .collect();
         let (up, down): (Vec<NodeId>, Vec<NodeId>) =
             view.managers.ids().partition(|id| *id == view.manager || view.live.contains(id));
         let number = |ids: Vec<NodeId>| ids.into_iter().map(NodeId::as_u64).collect();
         let mut tallies = tallies(&partitions, &view.full);
-        let is_copying = partitions.iter().any(|(_, _, copies)| copies.is_copying());
+        let is_copying = partitions.iter().any(|(_, _, health)| health.is_copying());
         let needy =
-            || partitions.iter().map(|(_, _, copies)| copies).filter(|copies| copies.may_need_others());
+            || partitions.iter().map(|(_, _, health)| health).filter(|health| health.may_need_others());
         // One without a leader has no majority to lose. But it may lack a leader only for a moment.
         let (needs_draining, needs_any) =
-            (needy().next().is_some(), needy().any(|copies| copies.leader.is_some()));
+            (needy().next().is_some(), needy().any(|health| health.leader.is_some()));
         // Open connections outlive a certificate, but a broker that restarts needs new ones.
         let cannot_rejoin = reporting(view, alerts).any(|(_, alerts)| alerts.has_expired_certificate);
         let brokers = metadata.brokers().map(|broker| {
@@ -261,7 +264,7 @@ impl Status {
             backup: BackupStatus::of(
                 view,
                 alerts,
-                partitions.iter().all(|(_, _, copies)| copies.leader.is_some()),
+                partitions.iter().all(|(_, _, health)| health.leader.is_some()),
             ),
             manager: view.manager.as_u64(),
             leader: view.root.and_then(|root| root.leader).map(NodeId::as_u64),
@@ -269,12 +272,12 @@ impl Status {
             managers_down: number(down),
             brokers,
             partition_count: partitions.len(),
-            moving: view.restore.as_ref().and_then(|restore| restore.moving),
+            moving: view.reassignment.as_ref().and_then(|reassignment| reassignment.moving),
             partitions: partitions
                 .iter()
-                .filter(|(_, _, copies)| !copies.is_whole())
+                .filter(|(_, _, health)| !health.is_whole())
                 .take(MAX_LISTED)
-                .map(|(topic, id, copies)| copies.status(topic, *id))
+                .map(|(topic, id, health)| health.status(topic, *id))
                 .collect(),
         }
     }
@@ -294,16 +297,19 @@ struct Tally {
     is_needed: bool,
 }
 
-fn tallies(partitions: &[(&Topic, u32, Copies<'_>)], full: &BTreeSet<BrokerId>) -> BTreeMap<BrokerId, Tally> {
+fn tallies(
+    partitions: &[(&Topic, u32, ReplicaHealth<'_>)],
+    full: &BTreeSet<BrokerId>,
+) -> BTreeMap<BrokerId, Tally> {
     let mut tallies: BTreeMap<BrokerId, Tally> = BTreeMap::new();
-    for (_, _, copies) in partitions {
-        let replicas = &copies.partition.replicas;
+    for (_, _, health) in partitions {
+        let replicas = &health.partition.replicas;
         for broker in replicas.as_slice() {
             let tally = tallies.entry(*broker).or_default();
             tally.partitions += 1;
-            tally.is_needed |= !copies.can_spare(*broker, full);
+            tally.is_needed |= !health.can_spare(*broker, full);
         }
-        if let Some(leader) = copies.leader {
+        if let Some(leader) = health.leader {
             let tally = tallies.entry(leader).or_default();
             tally.leads += 1;
             // The partition moves to another broker, and this one may have the only copy.
@@ -316,7 +322,8 @@ fn tallies(partitions: &[(&Topic, u32, Copies<'_>)], full: &BTreeSet<BrokerId>) 
 fn broker_status(view: &ClusterView, broker: &Broker, tally: Tally) -> BrokerStatus {
     let id = broker.id();
     let is_live = is_there(view, id);
-    let away = view.restore.as_ref().and_then(|restore| restore.away.get(&id.as_u64()).copied());
+    let away =
+        view.reassignment.as_ref().and_then(|reassignment| reassignment.away.get(&id.as_u64()).copied());
     BrokerStatus {
         id: id.as_u64(),
         state: match broker.state {
@@ -329,7 +336,10 @@ fn broker_status(view: &ClusterView, broker: &Broker, tally: Tally) -> BrokerSta
         partitions: tally.partitions,
         leads: tally.leads,
         may_stop: !tally.is_needed,
-        disk: view.restore.as_ref().and_then(|restore| Some(restore.disks.reports().get(&id)?.usage)),
+        disk: view
+            .reassignment
+            .as_ref()
+            .and_then(|reassignment| Some(reassignment.disks.reports().get(&id)?.usage)),
     }
 }
 

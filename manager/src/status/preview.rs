@@ -40,8 +40,8 @@ pub struct PlannedMove {
 impl Preview {
     /// Plans as the leading manager does, with what this manager knows.
     pub fn of(view: &ClusterView) -> Self {
-        let (restore, metadata) = match (&view.restore, view.health()) {
-            (Some(restore), Ok(())) => (restore, &view.metadata),
+        let (reassignment, metadata) = match (&view.reassignment, view.health()) {
+            (Some(reassignment), Ok(())) => (reassignment, &view.metadata),
             (_, Err(why)) => return Self { reasons: vec![why.to_string()], ..Self::default() },
             _ => {
                 return Self {
@@ -50,8 +50,8 @@ impl Preview {
                 };
             }
         };
-        let restore_after = Duration::from_secs(restore.after_seconds);
-        let away = restore.away.iter().map(|(id, time)| (NodeId::new(*id), Duration::from_secs(*time)));
+        let restore_after = Duration::from_secs(reassignment.after_seconds);
+        let away = reassignment.away.iter().map(|(id, time)| (NodeId::new(*id), Duration::from_secs(*time)));
         let away: BTreeMap<BrokerId, Duration> = away.collect();
         let moving = copying(metadata, &view.behind, |broker| !away.contains_key(broker));
         let moving = &moving.into_iter().collect();
@@ -60,7 +60,7 @@ impl Preview {
         let (none, stuck) = (&BTreeSet::new(), &BTreeMap::new());
         let plan = Situation {
             metadata,
-            disks: &restore.disks,
+            disks: &reassignment.disks,
             away: &away,
             moving,
             stuck,
@@ -79,11 +79,11 @@ impl Preview {
         preview.reasons.extend(
             full.map(|id| format!("the disk of broker {id} is nearly full, so no replicas move to it")),
         );
-        let filled = restore
+        let filled = reassignment
             .disks
             .reports()
             .keys()
-            .filter(|id| restore.disks.exceeds(**id, BALANCE_LIMIT) && !view.full.contains(id));
+            .filter(|id| reassignment.disks.exceeds(**id, BALANCE_LIMIT) && !view.full.contains(id));
         preview.reasons.extend(filled.map(|id| {
 format!("the disk of broker {id} is more than {BALANCE_LIMIT} % full, so balancing adds no replicas to it")
 }));
@@ -197,13 +197,13 @@ mod tests {
     fn preview(brokers: u64, away: &[(u64, u64)], partitions: &[&[u64]]) -> String {
         let mut commands: Vec<_> = (1..=brokers).map(register).collect();
         commands.push(create("lines", 7, partitions));
-        let restore = ReassignmentReport {
+        let reassignment = ReassignmentReport {
             away: away.iter().copied().collect(),
             after_seconds: 300,
             ..Default::default()
         };
         let metadata = Arc::new(apply_all(&commands));
-        Preview::of(&ClusterView { metadata, restore: Some(restore), ..cluster_view() }).to_string()
+        Preview::of(&ClusterView { metadata, reassignment: Some(reassignment), ..cluster_view() }).to_string()
     }
 
     #[test]
@@ -217,10 +217,14 @@ mod tests {
     fn a_full_broker_gets_none() {
         let mut commands: Vec<_> = (1..=4).map(register).collect();
         commands.push(create("lines", 7, &[&[1, 2, 3], &[2, 3, 1], &[3, 1, 2], &[1, 2, 3]]));
-        let (metadata, restore) = (Arc::new(apply_all(&commands)), Some(ReassignmentReport::default()));
-        let text =
-            Preview::of(&ClusterView { metadata, restore, full: [NodeId::new(4)].into(), ..cluster_view() })
-                .to_string();
+        let (metadata, reassignment) = (Arc::new(apply_all(&commands)), Some(ReassignmentReport::default()));
+        let text = Preview::of(&ClusterView {
+            metadata,
+            reassignment,
+            full: [NodeId::new(4)].into(),
+            ..cluster_view()
+        })
+        .to_string();
         assert_eq!(
             text,
             "Nothing moves now.\n- the disk of broker 4 is nearly full, so no replicas move to it\n"

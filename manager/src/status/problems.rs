@@ -11,14 +11,14 @@ use raft_core::{GroupId, NodeId};
 
 use super::problem::{Problem, ProblemKind as Kind};
 use super::view::{ClusterView, Unhealthy};
-use super::{BrokerStatus, Copies, is_there, reporting, storage};
+use super::{BrokerStatus, ReplicaHealth, is_there, reporting, storage};
 
 pub(super) fn problems(
     view: &ClusterView,
     alerts: &BTreeMap<BrokerId, Alerts>,
     managers_down: &[NodeId],
     brokers: &[BrokerStatus],
-    partitions: &[(&Topic, u32, Copies<'_>)],
+    partitions: &[(&Topic, u32, ReplicaHealth<'_>)],
 ) -> Vec<Problem> {
     let health = view.health().err();
     let own = health.as_ref().map(|why| Kind::Metadata.of_cluster(why.to_string()));
@@ -39,16 +39,17 @@ pub(super) fn problems(
         problems.extend(storage::damaged_records(&view.metadata, *broker, alerts).0);
     }
 
-    let has_stopped = |copies: &Copies<'_>, broker: &BrokerId| {
-        alerts.get(broker).is_some_and(|alerts| alerts.stopped_replicas.contains(&copies.partition.group))
+    let has_stopped = |health: &ReplicaHealth<'_>, broker: &BrokerId| {
+        alerts.get(broker).is_some_and(|alerts| alerts.stopped_replicas.contains(&health.partition.group))
     };
     problems.extend(
         without_leader(view, partitions, has_stopped).into_iter().map(|text| Kind::NoLeader.of_cluster(text)),
     );
     problems.extend(full_disks(view, partitions));
 
-    let is_settled = partitions.iter().all(|(_, _, copies)| copies.leader.is_some() && !copies.is_copying());
-    let mut advice: Vec<&Advice> = view.restore.iter().flat_map(|restore| &restore.advice).collect();
+    let is_settled = partitions.iter().all(|(_, _, health)| health.leader.is_some() && !health.is_copying());
+    let mut advice: Vec<&Advice> =
+        view.reassignment.iter().flat_map(|reassignment| &reassignment.advice).collect();
     for broker in brokers.iter().filter(|broker| !is_there(view, NodeId::new(broker.id))) {
         let id = NodeId::new(broker.id);
         let own =
@@ -82,7 +83,7 @@ pub(super) fn problems(
     }
     problems.extend(view.foreign.iter().filter(|_| !brokers.is_empty()).map(foreign_node));
     problems
-        .extend(under_replicated(partitions, |copies, id| is_there(view, *id) && !has_stopped(copies, id)));
+        .extend(under_replicated(partitions, |health, id| is_there(view, *id) && !has_stopped(health, id)));
     problems
 }
 
@@ -114,11 +115,11 @@ fn foreign_node(node: &NodeId) -> Problem {
 }
 
 fn under_replicated(
-    partitions: &[(&Topic, u32, Copies<'_>)],
-    catches_up: impl Fn(&Copies<'_>, &BrokerId) -> bool,
+    partitions: &[(&Topic, u32, ReplicaHealth<'_>)],
+    catches_up: impl Fn(&ReplicaHealth<'_>, &BrokerId) -> bool,
 ) -> Option<Problem> {
-    let behind = partitions.iter().filter(|(_, _, copies)| {
-        copies.leader.is_some() && copies.missing.iter().any(|broker| catches_up(copies, broker))
+    let behind = partitions.iter().filter(|(_, _, health)| {
+        health.leader.is_some() && health.missing.iter().any(|broker| catches_up(health, broker))
     });
     let count = Some(behind.count()).filter(|count| *count > 0)?;
 
@@ -129,9 +130,9 @@ fn under_replicated(
     )))
 }
 
-fn full_disks(view: &ClusterView, partitions: &[(&Topic, u32, Copies<'_>)]) -> Vec<Problem> {
+fn full_disks(view: &ClusterView, partitions: &[(&Topic, u32, ReplicaHealth<'_>)]) -> Vec<Problem> {
     let mut problems = Vec::new();
-    let count = partitions.iter().filter(|(_, _, copies)| copies.lacks_room()).count();
+    let count = partitions.iter().filter(|(_, _, health)| health.lacks_room()).count();
     if count > 0 {
         problems.push(Kind::DiskFull.of_cluster(format!(
             "{} no majority of replicas with free disk space, so writes are rejected",
@@ -147,7 +148,7 @@ fn full_disks(view: &ClusterView, partitions: &[(&Topic, u32, Copies<'_>)]) -> V
 }
 
 /// Names the first of these partitions, and counts the others. `None` if none of them exists.
-fn first_of(groups: &BTreeSet<GroupId>, partitions: &[(&Topic, u32, Copies<'_>)]) -> Option<String> {
+fn first_of(groups: &BTreeSet<GroupId>, partitions: &[(&Topic, u32, ReplicaHealth<'_>)]) -> Option<String> {
     if groups.is_empty() {
         return None;
     }
@@ -163,7 +164,7 @@ fn stopped_replicas(
     view: &ClusterView,
     broker: BrokerId,
     alerts: &Alerts,
-    partitions: &[(&Topic, u32, Copies<'_>)],
+    partitions: &[(&Topic, u32, ReplicaHealth<'_>)],
 ) -> Vec<Problem> {
     let is_only =
         |group: &GroupId| view.metadata.partition(*group).is_some_and(|it| it.replicas.as_slice().len() == 1);
@@ -188,12 +189,12 @@ fn stopped_replicas(
 fn uncleanable(
     broker: BrokerId,
     alerts: &Alerts,
-    partitions: &[(&Topic, u32, Copies<'_>)],
+    partitions: &[(&Topic, u32, ReplicaHealth<'_>)],
 ) -> Option<String> {
     let stopped = first_of(&alerts.uncleanable, partitions)?;
     Some(format!(
         "broker {broker} has stopped the compaction of {stopped}, because it cannot read a batch: search the broker's log \
-         for `the cleaner stops`, and see docs/topics.md"
+         for `the cleaner stops`, and see \"Compact a topic\" in docs/topics.md"
     ))
 }
 
@@ -214,14 +215,17 @@ fn share_exhausted(broker: BrokerId, offender: &Offender) -> String {
 
 /// A good replica leaves a draining broker only when no broker that is away, and not yet lost, would keep the partition in more
 /// racks. See [`manager_metadata::reassign::plan`].
-fn drains_that_wait_for_racks(view: &ClusterView, partitions: &[(&Topic, u32, Copies<'_>)]) -> Vec<Problem> {
-    let Some(restore) = &view.restore else { return Vec::new() };
+fn drains_that_wait_for_racks(
+    view: &ClusterView,
+    partitions: &[(&Topic, u32, ReplicaHealth<'_>)],
+) -> Vec<Problem> {
+    let Some(reassignment) = &view.reassignment else { return Vec::new() };
     let (mut draining, mut targets, mut returning) = (Vec::new(), Vec::new(), Vec::new());
     for broker in view.metadata.brokers() {
-        match (broker.state, restore.away.get(&broker.id().as_u64())) {
+        match (broker.state, reassignment.away.get(&broker.id().as_u64())) {
             (BrokerState::Draining, None) => draining.push(broker.id()),
             (BrokerState::InService, None) if !view.full.contains(&broker.id()) => targets.push(broker.id()),
-            (BrokerState::InService, Some(seconds)) if *seconds < restore.after_seconds => {
+            (BrokerState::InService, Some(seconds)) if *seconds < reassignment.after_seconds => {
                 returning.push(broker)
             }
             _ => {}
@@ -231,14 +235,14 @@ fn drains_that_wait_for_racks(view: &ClusterView, partitions: &[(&Topic, u32, Co
         return Vec::new();
     }
     let (racks, mut waits) = (view.metadata.racks(), BTreeMap::<_, usize>::new());
-    for (_, _, copies) in partitions {
-        let replicas = copies.partition.replicas.as_slice();
+    for (_, _, health) in partitions {
+        let replicas = health.partition.replicas.as_slice();
         let Some(from) = replicas.iter().find(|broker| draining.contains(broker)) else { continue };
         let neighbours =
             |to| racks.count(racks.of(to), replicas.iter().copied().filter(|other| other != from));
         let best = targets.iter().filter(|to| !replicas.contains(to)).map(|to| neighbours(*to)).min();
         let awaited = returning.iter().find(|broker| best.is_some_and(|best| neighbours(broker.id()) < best));
-        if let Some(awaited) = awaited.filter(|_| copies.live == replicas.len()) {
+        if let Some(awaited) = awaited.filter(|_| health.live == replicas.len()) {
             *waits.entry((*from, awaited.id(), awaited.rack.as_ref())).or_default() += 1;
         }
     }
@@ -248,7 +252,7 @@ fn drains_that_wait_for_racks(view: &ClusterView, partitions: &[(&Topic, u32, Co
              racks: start broker {awaited}. Once it has been unavailable for {} s, the replicas move to other racks",
             rack.map_or(String::new(), |rack| format!(" in rack {rack}")),
             table::count(count, "partition"),
-            restore.after_seconds
+            reassignment.after_seconds
         );
         Kind::MoveBlocked.of_broker(from, text)
     };
@@ -257,13 +261,13 @@ fn drains_that_wait_for_racks(view: &ClusterView, partitions: &[(&Topic, u32, Co
 
 fn without_leader(
     view: &ClusterView,
-    partitions: &[(&Topic, u32, Copies<'_>)],
-    has_stopped: impl Fn(&Copies<'_>, &BrokerId) -> bool,
+    partitions: &[(&Topic, u32, ReplicaHealth<'_>)],
+    has_stopped: impl Fn(&ReplicaHealth<'_>, &BrokerId) -> bool,
 ) -> Vec<String> {
     let mut problems = Vec::new();
     let mut stopped: BTreeMap<BTreeSet<NodeId>, usize> = BTreeMap::new();
-    for (_, _, copies) in partitions.iter().filter(|(_, _, copies)| copies.is_stopped()) {
-        let away = copies.partition.replicas.as_slice().iter().filter(|id| !is_there(view, **id));
+    for (_, _, health) in partitions.iter().filter(|(_, _, health)| health.is_stopped()) {
+        let away = health.partition.replicas.as_slice().iter().filter(|id| !is_there(view, **id));
         *stopped.entry(away.copied().collect()).or_default() += 1;
     }
     for (away, count) in stopped {
@@ -278,10 +282,10 @@ fn without_leader(
     }
 
     // No election helps a partition whose only replica has stopped.
-    let is_reported = |copies: &Copies<'_>| matches!(copies.partition.replicas.as_slice(), [only] if has_stopped(copies, only));
+    let is_reported = |health: &ReplicaHealth<'_>| matches!(health.partition.replicas.as_slice(), [only] if has_stopped(health, only));
     let leaderless = partitions
         .iter()
-        .filter(|(_, _, copies)| copies.leader.is_none() && !copies.is_stopped() && !is_reported(copies));
+        .filter(|(_, _, health)| health.leader.is_none() && !health.is_stopped() && !is_reported(health));
     match leaderless.count() {
         0 => {}
         count if view.metadata.brokers().count() == 1 => problems.push(format!(

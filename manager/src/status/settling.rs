@@ -10,7 +10,7 @@ use tokio::sync::watch;
 use tokio::time::{sleep, timeout};
 
 use super::view::{ClusterView, ViewSource};
-use super::{Copies, there};
+use super::{ReplicaHealth, there};
 
 /// An election that takes longer is reported as a problem.
 const LONGEST_WAIT: Duration = Duration::from_secs(2);
@@ -34,9 +34,9 @@ fn is_settling(view: &ClusterView) -> bool {
     let there = there(view);
     let partitions = view.metadata.topics().flat_map(|topic| topic.partitions.iter());
 
-    partitions.map(|partition| Copies::of(view, &there, partition)).any(|copies| {
-        let is_connected = copies.live == copies.partition.replicas.as_slice().len();
-        is_connected && !copies.is_whole()
+    partitions.map(|partition| ReplicaHealth::of(view, &there, partition)).any(|health| {
+        let is_connected = health.live == health.partition.replicas.as_slice().len();
+        is_connected && !health.is_whole()
     })
 }
 

@@ -16,9 +16,9 @@ pub(super) fn notices(view: &ClusterView, alerts: &BTreeMap<BrokerId, Alerts>) -
         alerts.iter().flat_map(|(broker, alerts)| damaged_records(&view.metadata, *broker, alerts).1);
     let mut notices: Vec<String> = damage.collect();
 
-    let Some(restore) = &view.restore else { return notices };
-    notices.extend(oversized_reassignments(&view.metadata, &restore.disks));
-    for (broker, report) in restore.disks.reports() {
+    let Some(reassignment) = &view.reassignment else { return notices };
+    notices.extend(oversized_reassignments(&view.metadata, &reassignment.disks));
+    for (broker, report) in reassignment.disks.reports() {
         // A disk that rejects writes is a problem instead.
         if report.usage.exceeds(NEARLY_FULL) && !view.full.contains(broker) {
             notices.push(format!(

@@ -216,7 +216,7 @@ fn nodes_with_a_new_disk_are_a_problem() {
     let mut view = cluster_view();
     view.behind.insert(GroupId::ROOT, vec![NodeId::new(103)]);
     let away = [(3, 7)].into();
-    view.restore = Some(super::reassignments::ReassignmentReport { away, ..Default::default() });
+    view.reassignment = Some(super::reassignments::ReassignmentReport { away, ..Default::default() });
     let status = Status::of(&view);
     assert_eq!(status.brokers[2].state, "away", "it is connected with another disk");
     let problems = status.problems.join("\n");
@@ -298,9 +298,13 @@ fn a_node_of_another_cluster_is_named_but_a_manager_with_brokers_stays_in_servic
 /// The advice was to start it, although it ran and waited for `flotilla cluster replace`.
 #[test]
 fn a_running_broker_with_a_new_disk_and_no_partition_needs_no_start() {
-    let restore = super::reassignments::ReassignmentReport { away: [(1, 7)].into(), ..Default::default() };
-    let view =
-        ClusterView { metadata: apply_all(&[register(1)]).into(), restore: Some(restore), ..cluster_view() };
+    let reassignment =
+        super::reassignments::ReassignmentReport { away: [(1, 7)].into(), ..Default::default() };
+    let view = ClusterView {
+        metadata: apply_all(&[register(1)]).into(),
+        reassignment: Some(reassignment),
+        ..cluster_view()
+    };
     assert!(Status::of(&view).problems[0].ends_with("flotilla cluster replace 1"));
 }
 
@@ -310,9 +314,9 @@ fn a_broker_whose_partitions_cannot_move_is_named_once() {
 
     let advice =
         vec![Advice { broker: NodeId::new(2), partitions: 1, obstacle: Obstacle::NoBrokerToReplace }];
-    let restore =
+    let reassignment =
         super::reassignments::ReassignmentReport { away: [(2, 7)].into(), advice, ..Default::default() };
-    let mut view = ClusterView { restore: Some(restore), ..cluster_view() };
+    let mut view = ClusterView { reassignment: Some(reassignment), ..cluster_view() };
     view.live.remove(&NodeId::new(2));
     let mut problems = Status::of(&view).problems;
     problems.retain(|problem| problem.starts_with("broker 2"));
@@ -508,7 +512,7 @@ fn a_drain_that_waits_for_a_rack_says_so() {
         let view = ClusterView {
             metadata: apply_all(&commands).into(),
             live: (1..=6).chain([102, 103]).filter(|id| *id != away).map(NodeId::new).collect(),
-            restore: Some(ReassignmentReport {
+            reassignment: Some(ReassignmentReport {
                 away: away_for,
                 after_seconds: 300,
                 ..ReassignmentReport::default()

@@ -52,8 +52,8 @@ pub struct ClusterView {
     pub metadata: Arc<Metadata>,
     /// The entry at which this manager stopped, because a newer version wrote it.
     pub unreadable: Option<LogIndex>,
-    /// What this manager sees of lost brokers. `None` if it knows no leader.
-    pub restore: Option<ReassignmentReport>,
+    /// The lost and draining brokers, and the reassignments of their replicas. `None` if no leader is known.
+    pub reassignment: Option<ReassignmentReport>,
 }
 
 /// Why a manager is not healthy.
@@ -264,7 +264,7 @@ impl ClusterView {
             unreadable: view.unreadable(),
             expired_certificate: None,
             foreign: Vec::new(),
-            restore: None,
+            reassignment: None,
         }
     }
 
@@ -324,7 +324,7 @@ impl ClusterView {
             managers: self.managers.iter().map(|(id, address)| self.manager_report(id, address)).collect(),
             brokers: self.metadata.brokers().map(|broker| self.broker_report(broker)).collect(),
             topics: self.metadata.topics().map(|topic| self.topic_report(topic)).collect(),
-            restore: self.restore.clone(),
+            restore: self.reassignment.clone(),
         }
     }
 

@@ -78,8 +78,8 @@ pub struct ClusterBackend {
     pub(crate) address_notice: watch::Sender<Option<String>>,
     settings: BrokerSettings,
     pub(crate) managers: Vec<(NodeId, HostPort)>,
-    /// Whether strangers may reach this broker, so that clients may have to log in.
-    has_strangers: bool,
+    /// Whether untrusted clients may reach this broker, so that the cluster may require authentication.
+    may_require_authentication: bool,
 }
 
 impl ClusterBackend {
@@ -90,7 +90,7 @@ impl ClusterBackend {
         defaults: TopicDefaults,
         settings: BrokerSettings,
         managers: &Founders,
-        has_strangers: bool,
+        may_require_authentication: bool,
         kafka_certificates: Option<Arc<Certificates>>,
     ) -> Arc<Self> {
         Arc::new_cyclic(|this: &Weak<Self>| Self {
@@ -108,7 +108,7 @@ impl ClusterBackend {
             shares: Shares::new(),
             settings,
             managers: managers.iter().map(|(id, address)| (id, address.clone())).collect(),
-            has_strangers,
+            may_require_authentication,
             client,
         })
     }
@@ -127,9 +127,9 @@ impl ClusterBackend {
         let deadline = Instant::now() + CATCH_UP;
         // Without the managers, this broker serves what it knows.
         while self.client.with_timeout(CATCH_UP).read_current().await.is_err() {
-            // Clients may have to log in since this broker was stopped. Then it must not let strangers in.
+            // Authentication may have been turned on while this broker was down. Stale metadata would admit any client.
             let knows_rules = self.handle().status(GroupId::ROOT).is_some_and(|root| is_complete(&root));
-            if !self.has_strangers || knows_rules && self.metadata().access().is_on() {
+            if !self.may_require_authentication || knows_rules && self.metadata().access().is_on() {
                 break;
             }
             sleep(PAUSE).await;

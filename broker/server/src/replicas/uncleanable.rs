@@ -42,7 +42,7 @@ impl Cause {
             Self::Unreadable => return None,
             Self::TooLarge => {
                 "the retained records of a batch do not fit into a log entry: look for `the cleaner stops` in the \
-                 broker's log, and see docs/topics.md"
+                 broker's log, and see \"Compact a topic\" in docs/topics.md"
             }
             Self::Missing => {
                 "records are missing from the replica: look for `damaged` in the broker's log, and wait \

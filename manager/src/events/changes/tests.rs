@@ -107,7 +107,8 @@ fn replicas_move_for_a_reason() {
     let text =
         "lines/0 moves from broker 3 to broker 4, because broker 3 has more replicas than other brokers";
     assert_eq!(said(&before, &after), [text]);
-    after.restore = Some(ReassignmentReport { away: [(3, 300)].into(), ..ReassignmentReport::default() });
+    after.reassignment =
+        Some(ReassignmentReport { away: [(3, 300)].into(), ..ReassignmentReport::default() });
     assert!(said(&before, &after)[0].ends_with("because broker 3 is lost"));
 }
 

@@ -139,7 +139,7 @@ impl<'a> Acquiring<'a> {
                 break;
             }
         }
-        session.zip(first).inspect(|(session, first)| session.has_acquired(*first));
+        session.zip(first).inspect(|(session, first)| session.record_acquisition(*first));
         bytes
     }
 }
