@@ -65,7 +65,7 @@ impl Coordinator for GroupCoordinator {
             Request::Sync(request) => self.sync(now, ticket, request),
             Request::ConsumerHeartbeat(request) => {
                 if let Err(error) = self.consumer_heartbeat(now, ticket, request) {
-                    self.out.answer(ticket, Reply::Placed(Err(error)));
+                    self.out.answer(ticket, Reply::Heartbeat(Err(error)));
                 }
             }
             Request::CommitOffsets(request) => self.commit_offsets(now, ticket, request, None),

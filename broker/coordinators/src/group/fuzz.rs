@@ -58,7 +58,7 @@ static ENTRIES: LazyLock<Vec<Bytes>> = LazyLock::new(|| {
     let first = Generation::ZERO.next();
     let consumer = StoredConsumer {
         instance: Some(InstanceId::new("i")),
-        interest: MemberSubscription {
+        subscription: MemberSubscription {
             topics: ["lines".to_owned()].into(),
             pattern: Some("l.*".to_owned()),
             viewer: Some(Viewer { user: None, address: [127, 0, 0, 1].into() }),

@@ -44,7 +44,7 @@ pub enum Reply {
     /// To [`Request::Sync`].
     Synced(Result<Synced, GroupError>),
     /// To [`Request::ConsumerHeartbeat`]. `None` if the member has left or stepped away.
-    Placed(Result<Option<ConsumerHeartbeatResponse>, GroupError>),
+    Heartbeat(Result<Option<ConsumerHeartbeatResponse>, GroupError>),
     /// To [`Request::CommitOffsets`], [`Request::CommitTxnOffsets`] and [`Request::EndTxn`].
     Committed(Result<(), GroupError>),
     /// To [`Request::DeleteOffsets`].
@@ -59,7 +59,7 @@ impl Reply {
         match self {
             Self::Joined(_) => Self::Joined(Err(error)),
             Self::Synced(_) => Self::Synced(Err(error)),
-            Self::Placed(_) => Self::Placed(Err(error)),
+            Self::Heartbeat(_) => Self::Heartbeat(Err(error)),
             Self::Committed(_) => Self::Committed(Err(error)),
             Self::OffsetsDeleted(_) => Self::OffsetsDeleted(Err(error)),
             Self::GroupDeleted(_) => Self::GroupDeleted(Err(error)),

@@ -44,7 +44,7 @@ impl GroupRuntime {
             Pattern::new(pattern)?;
         }
         let reply = self.handle(Request::ConsumerHeartbeat(request)).await?;
-        if let Reply::Placed(placed) = reply { placed } else { Err(GroupError::NotCoordinator) }
+        if let Reply::Heartbeat(response) = reply { response } else { Err(GroupError::NotCoordinator) }
     }
 
     /// Like [`consumer_heartbeat`](Self::consumer_heartbeat), but the response to a new subscription has the partitions that are

@@ -80,7 +80,7 @@ impl Cluster {
         self.pass_on::<GroupCoordinator>(host, request, move |it, reply| {
             it.note(host, "reply", Some(OFFSETS), 0, || format!("{reply:?}"));
             let answer = match reply {
-                Ok(Reply::Placed(Err(error)) | Reply::Joined(Err(error)) | Reply::Synced(Err(error))) => {
+                Ok(Reply::Heartbeat(Err(error)) | Reply::Joined(Err(error)) | Reply::Synced(Err(error))) => {
                     Err(error)
                 }
                 other => other.map(Some).map_err(GroupError::from),

@@ -212,7 +212,7 @@ impl Subscriber {
     fn take(&mut self, answer: Answer) {
         let joined = self.joined.take();
         match answer {
-            Ok(Some(Reply::Placed(Ok(Some(place))))) => {
+            Ok(Some(Reply::Heartbeat(Ok(Some(place))))) => {
                 self.epoch = Some(place.epoch);
                 if let Some(assignment) = place.assignment {
                     self.using.extend(&assignment);

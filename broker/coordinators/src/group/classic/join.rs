@@ -130,7 +130,7 @@ impl Group {
         let joined = Joined { members, ..self.place_of(id.clone()) };
         turn.out.answer(ticket, Reply::Joined(Ok(joined)));
         if let Some(member) = self.members.get_mut(id) {
-            member.is_alive(turn.now);
+            member.renew_session(turn.now);
         }
     }
 
@@ -210,7 +210,7 @@ impl Group {
             Ok(()) => member.answer_join(turn.now, || place, turn.out),
             Err(error) => {
                 member.refuse(&error, turn.out);
-                member.is_alive(turn.now);
+                member.renew_session(turn.now);
             }
         }
     }

@@ -125,7 +125,7 @@ impl Member {
         if let Some(Waiting::Join(ticket)) = self.waiting {
             self.waiting = None;
             out.answer(ticket, Reply::Joined(Ok(joined())));
-            self.is_alive(now);
+            self.renew_session(now);
         }
     }
 
@@ -134,7 +134,7 @@ impl Member {
         if let Some(Waiting::Sync(ticket)) = self.waiting {
             self.waiting = None;
             out.answer(ticket, Reply::Synced(Ok(synced(self.assignment.clone()))));
-            self.is_alive(now);
+            self.renew_session(now);
         }
     }
 
@@ -142,7 +142,7 @@ impl Member {
     pub(super) fn refuse_sync(&mut self, now: Time, error: &GroupError, out: &mut Outbox) {
         if let Some(Waiting::Sync(_)) = self.waiting {
             self.refuse(error, out);
-            self.is_alive(now);
+            self.renew_session(now);
         }
     }
 
@@ -156,7 +156,7 @@ impl Member {
     }
 
     /// The coordinator has heard from the member.
-    pub(super) fn is_alive(&mut self, now: Time) {
+    pub(super) fn renew_session(&mut self, now: Time) {
         if self.waiting.is_none() {
             self.session = Session::Until(now.after(self.session_timeout));
         }

@@ -31,7 +31,7 @@ impl Group {
         if is_completing {
             return Err(GroupError::RebalanceInProgress);
         }
-        member.is_alive(turn.now);
+        member.renew_session(turn.now);
         Ok(())
     }
 

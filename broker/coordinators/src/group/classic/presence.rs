@@ -17,7 +17,7 @@ impl Group {
         if request.generation != Some(self.generation) {
             return Err(GroupError::IllegalGeneration);
         }
-        member.is_alive(turn.now);
+        member.renew_session(turn.now);
         match self.phase {
             Phase::Preparing(_) => Err(GroupError::RebalanceInProgress),
             _ => Ok(()),

@@ -84,7 +84,8 @@ impl Group {
         self.members.retarget(|id, member| {
             // The member may have changed its subscription while the assignor ran.
             let is_same = |then: &Member| {
-                Arc::ptr_eq(&then.stored, &member.stored) || then.stored.interest == member.stored.interest
+                Arc::ptr_eq(&then.stored, &member.stored)
+                    || then.stored.subscription == member.stored.subscription
             };
             let target = members.remove(id).filter(|_| job.members.get(id).is_some_and(is_same))?;
             has_changed |= !member.aims_at(&target);
@@ -114,7 +115,7 @@ impl Group {
     /// The assignor that most members prefer. `uniform` wins a tie.
     pub(super) fn assignor(&self) -> Assignor {
         let mut votes: BTreeMap<Assignor, usize> = BTreeMap::new();
-        for assignor in self.members.iter().filter_map(|(_, member)| member.stored.interest.assignor) {
+        for assignor in self.members.iter().filter_map(|(_, member)| member.stored.subscription.assignor) {
             *votes.entry(assignor).or_default() += 1;
         }
         // The last of several maxima wins.

@@ -38,7 +38,7 @@ impl Group {
             rack: subscribed.rack.map(str::to_owned),
             session_timeout: request.session_timeout,
             rebalance_timeout: turn.settings.rebalance_timeout(request.rebalance_timeout),
-            interest: MemberSubscription { topics, ..MemberSubscription::default() },
+            subscription: MemberSubscription { topics, ..MemberSubscription::default() },
             classic: Some(ClassicProtocol { name: protocol.name.clone(), version: subscribed.version }),
             is_away: false,
             ..known.unwrap_or_default()
@@ -66,7 +66,7 @@ impl Group {
         self.put(turn, &id, next);
         self.confirm(turn, &id, Some(&owned));
         if let Some(clocks) = self.members.clocks(&id).filter(|_| !is_revoking) {
-            clocks.follow_by = None;
+            clocks.rebalance_deadline = None;
         }
         self.journal.answer(&id, ticket, Reply::Joined(Ok(joined)), turn.out);
         Ok(())
@@ -126,7 +126,7 @@ impl Group {
             return Err(GroupError::RebalanceInProgress);
         }
         // Java's consumer rejects an assignment with other topics.
-        topics.retain(|it| stored.interest.topics.contains(it.topic.name.as_str()));
+        topics.retain(|it| stored.subscription.topics.contains(it.topic.name.as_str()));
         let synced = Synced {
             protocol_type: ProtocolType::new(ProtocolType::CONSUMER),
             protocol: protocol.name.clone(),
@@ -153,10 +153,10 @@ impl Group {
         self.heard_from(turn.now, &request.member);
         let Some(clocks) = self.members.clocks(&request.member) else { return Ok(()) };
         if !must_join {
-            clocks.follow_by = None;
+            clocks.rebalance_deadline = None;
             return Ok(());
         }
-        clocks.follow_by.get_or_insert(join_by);
+        clocks.rebalance_deadline.get_or_insert(join_by);
         self.wake_by(join_by);
         Err(GroupError::RebalanceInProgress)
     }

@@ -54,7 +54,7 @@ pub(super) fn members(
             rack: subscribed.rack.map(str::to_owned),
             session_timeout: member.session_timeout,
             rebalance_timeout: member.rebalance_timeout,
-            interest: MemberSubscription { topics, ..MemberSubscription::default() },
+            subscription: MemberSubscription { topics, ..MemberSubscription::default() },
             classic: Some(ClassicProtocol { name: membership.protocol.clone(), version: subscribed.version }),
             epoch,
             previous_epoch: epoch,

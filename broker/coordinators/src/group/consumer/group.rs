@@ -48,15 +48,16 @@ impl Group {
     pub(super) fn load(&mut self, now: Time, id: &MemberId, stored: StoredConsumer) {
         let known = self.members.get(id);
         let target =
-            known.filter(|it| it.stored.interest == stored.interest).and_then(|it| it.target.clone());
-        self.assigning.is_stale |= known.is_none_or(|it| it.stored.interest != stored.interest);
+            known.filter(|it| it.stored.subscription == stored.subscription).and_then(|it| it.target.clone());
+        self.assigning.is_stale |= known.is_none_or(|it| it.stored.subscription != stored.subscription);
         // New partitions to give up start a new timeout.
-        let running =
-            known.filter(|it| it.stored.revoking == stored.revoking).and_then(|it| it.clocks.follow_by);
-        let follow_by = running.unwrap_or(now.after(stored.rebalance_timeout));
+        let running = known
+            .filter(|it| it.stored.revoking == stored.revoking)
+            .and_then(|it| it.clocks.rebalance_deadline);
+        let rebalance_deadline = running.unwrap_or(now.after(stored.rebalance_timeout));
         let clocks = Clocks {
             heard_at: now,
-            follow_by: (!stored.revoking.is_empty()).then_some(follow_by),
+            rebalance_deadline: (!stored.revoking.is_empty()).then_some(rebalance_deadline),
             is_told: known.is_some_and(|it| it.clocks.is_told && it.stored.assigned == stored.assigned),
         };
         let member = Member { stored: Arc::new(stored), target, clocks };
@@ -122,7 +123,7 @@ impl Group {
         let limits = turn.settings;
         let more_texts = next.texts(id).saturating_sub(before.map_or(0, |(id, it)| it.texts(id)));
         let patterns = self.members.patterns();
-        let adds_pattern = next.interest.pattern.as_ref().is_some_and(|it| !patterns.contains_key(it));
+        let adds_pattern = next.subscription.pattern.as_ref().is_some_and(|it| !patterns.contains_key(it));
         if before.is_none() && self.members.len() >= limits.consumers_max
             || more_texts > 0 && self.members.texts() + more_texts > limits.group_bytes_max
             || adds_pattern && patterns.len() >= limits.patterns_max

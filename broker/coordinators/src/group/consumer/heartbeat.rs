@@ -42,7 +42,7 @@ impl Group {
                 None
             }
         };
-        self.journal.answer(&id, ticket, Reply::Placed(Ok(place)), turn.out);
+        self.journal.answer(&id, ticket, Reply::Heartbeat(Ok(place)), turn.out);
         Ok(())
     }
 
@@ -70,7 +70,7 @@ impl Group {
         }
         let mut next = StoredConsumer {
             instance: request.instance.clone(),
-            interest: MemberSubscription::default(),
+            subscription: MemberSubscription::default(),
             rack: None,
             classic: None,
             is_away: false,
@@ -78,8 +78,10 @@ impl Group {
         };
         self.update(turn, &mut next, request);
         // With another subscription it has no target yet, and keeps only the topics that it names.
-        let MemberSubscription { topics, pattern, .. } = &next.interest;
-        if known.is_some_and(|known| (&known.interest.topics, &known.interest.pattern) != (topics, pattern)) {
+        let MemberSubscription { topics, pattern, .. } = &next.subscription;
+        if known.is_some_and(|known| {
+            (&known.subscription.topics, &known.subscription.pattern) != (topics, pattern)
+        }) {
             next.assigned.retain(|(id, _), _| {
                 turn.view.topic_with_id(*id).is_some_and(|it| topics.contains(it.topic.name.as_str()))
             });
@@ -130,13 +132,13 @@ impl Group {
         next.session_timeout = turn.view.configs(&self.name).consumer_session_timeout;
         next.rebalance_timeout =
             turn.settings.rebalance_timeout(rebalance_timeout.unwrap_or(next.rebalance_timeout));
-        let interest = &mut next.interest;
+        let subscription = &mut next.subscription;
         if let Some(topics) = topics {
-            interest.topics = topics;
+            subscription.topics = topics;
         }
-        interest.pattern = pattern.or(interest.pattern.take()).filter(|pattern| !pattern.is_empty());
-        interest.viewer = viewer.filter(|_| interest.pattern.is_some());
-        interest.assignor = assignor.or(interest.assignor);
+        subscription.pattern = pattern.or(subscription.pattern.take()).filter(|pattern| !pattern.is_empty());
+        subscription.viewer = viewer.filter(|_| subscription.pattern.is_some());
+        subscription.assignor = assignor.or(subscription.assignor);
     }
 
     /// Stores the member, and makes its answer.

@@ -43,13 +43,15 @@ impl AssignmentJob {
         let mut resolver = Resolver { view, public: None, matches: BTreeMap::new(), topics: Topics::new() };
         let mut subscribed: BTreeMap<&MemberSubscription, BTreeSet<TopicId>> = BTreeMap::new();
         for Member { stored, .. } in self.members.values() {
-            subscribed.entry(&stored.interest).or_insert_with(|| resolver.topics_of(&stored.interest));
+            subscribed
+                .entry(&stored.subscription)
+                .or_insert_with(|| resolver.topics_of(&stored.subscription));
         }
         // Static members keep their order, and so their ranges, when they start again with other ids.
         let mut members: Vec<_> = self.members.iter().collect();
         members.sort_by_key(|(_, member)| (member.stored.instance.is_none(), &member.stored.instance));
         let subscribers = members.iter().map(|(_, Member { stored, target, .. })| Subscriber {
-            topics: &subscribed[&stored.interest],
+            topics: &subscribed[&stored.subscription],
             partitions: target
                 .as_deref()
                 .cloned()

@@ -118,10 +118,10 @@ impl Group {
         let retry_at = *journal.retry_at.insert(turn.now.after(journal.pause));
         for id in sent {
             // It cannot hear what it must give up, so its rebalance timeout starts again.
-            let follow_by =
+            let rebalance_deadline =
                 self.members.get(&id).map(|member| retry_at.after(member.stored.rebalance_timeout));
             if let Some(clocks) = self.members.clocks(&id) {
-                clocks.follow_by = clocks.follow_by.and(follow_by);
+                clocks.rebalance_deadline = clocks.rebalance_deadline.and(rebalance_deadline);
             }
             journal.note(id);
         }

@@ -28,7 +28,7 @@ pub(super) struct Member {
 pub(super) struct Clocks {
     pub(super) heard_at: Time,
     /// When it is removed unless it has given up its partitions, or, if it is classic, has joined again.
-    pub(super) follow_by: Option<Time>,
+    pub(super) rebalance_deadline: Option<Time>,
     /// Whether this coordinator has sent it its assignment.
     pub(super) is_told: bool,
 }
@@ -40,7 +40,7 @@ impl Member {
 
     /// When it is removed if nothing else happens.
     pub(super) fn deadline(&self) -> Time {
-        self.clocks.follow_by.map_or(self.session_end(), |by| by.min(self.session_end()))
+        self.clocks.rebalance_deadline.map_or(self.session_end(), |by| by.min(self.session_end()))
     }
 
     /// Whether `target` is what it should have already, or, without a target, what it has.
@@ -135,7 +135,7 @@ impl Members {
         let stored = &member.stored;
         self.instances.extend(stored.instance.iter().map(|instance| (instance.clone(), id.clone())));
         self.held.extend(stored.held());
-        if let Some(pattern) = &stored.interest.pattern {
+        if let Some(pattern) = &stored.subscription.pattern {
             *self.patterns.entry(pattern.clone()).or_default() += 1;
         }
         self.texts += stored.texts(id);
@@ -152,7 +152,7 @@ impl Members {
         for partition in stored.held() {
             self.held.remove(partition);
         }
-        if let Some(pattern) = &stored.interest.pattern {
+        if let Some(pattern) = &stored.subscription.pattern {
             let others = self.patterns.remove(pattern).filter(|count| *count > 1);
             self.patterns.extend(others.map(|count| (pattern.clone(), count - 1)));
         }

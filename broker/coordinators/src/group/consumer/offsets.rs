@@ -29,7 +29,7 @@ impl Group {
         let mut of_deleted = None;
         for offsets in &mut request.topics {
             let GroupTopic { id, name } = &offsets.topic;
-            if member.interest.pattern.is_none() && !member.interest.topics.contains(name.as_str()) {
+            if member.subscription.pattern.is_none() && !member.subscription.topics.contains(name.as_str()) {
                 continue;
             }
             offsets.partitions.retain(|(partition, _)| {
@@ -87,8 +87,8 @@ impl Group {
 
     /// Takes the topics that the group still reads out of a request to delete offsets, and returns their names.
     pub(in crate::group) fn keep_subscribed(&self, topics: &mut Vec<TopicPartitions>) -> Vec<TopicName> {
-        let interests = self.members.iter().map(|(_, member)| &member.stored.interest);
-        let named: BTreeSet<&str> = interests.flat_map(|it| &it.topics).map(String::as_str).collect();
+        let subscriptions = self.members.iter().map(|(_, member)| &member.stored.subscription);
+        let named: BTreeSet<&str> = subscriptions.flat_map(|it| &it.topics).map(String::as_str).collect();
         // A pattern that the assignor has not seen yet may match anything.
         let (has_patterns, has_target) = (!self.members.patterns().is_empty(), self.has_target());
         let is_read = |topic: &GroupTopic| {

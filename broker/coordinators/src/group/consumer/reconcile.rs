@@ -22,7 +22,7 @@ impl Group {
         if may_use_revoked(next) {
             return;
         }
-        let known = self.members.get(id).filter(|known| known.stored.interest == next.interest);
+        let known = self.members.get(id).filter(|known| known.stored.subscription == next.subscription);
         let target = known.and_then(|known| known.target.as_deref());
         let mut released = core::mem::take(&mut next.revoking);
         if let Some(target) = target {

@@ -34,7 +34,7 @@ pub struct StoredConsumer {
     /// The member is removed if it takes longer to give up partitions.
     pub rebalance_timeout: Duration,
     /// What it wants to read.
-    pub interest: MemberSubscription,
+    pub subscription: MemberSubscription,
     /// Set if it uses JoinGroup and SyncGroup.
     pub classic: Option<ClassicProtocol>,
     /// Whether it is a static member that has stepped away.
@@ -79,7 +79,7 @@ impl StoredConsumer {
 
     /// The size of the texts that its client has chosen, in bytes.
     pub(in crate::group) fn texts(&self, id: &MemberId) -> usize {
-        let MemberSubscription { topics, pattern, viewer, .. } = &self.interest;
+        let MemberSubscription { topics, pattern, viewer, .. } = &self.subscription;
         let optional = [
             self.instance.as_ref().map(InstanceId::as_str),
             self.rack.as_deref(),
@@ -97,7 +97,7 @@ impl StoredConsumer {
         let partitions = self.assigned.len() + self.revoking.len();
         CONSUMER_BYTES
             + self.texts(id)
-            + NAME_BYTES * self.interest.topics.len()
+            + NAME_BYTES * self.subscription.topics.len()
             + PARTITION_BYTES * partitions
     }
 }
@@ -139,9 +139,9 @@ impl Consumers {
 
     /// The topics that the members read; `None` if one has a pattern, because the store does not know what it matches.
     pub(super) fn subscribed_topics(&self) -> Option<BTreeSet<&str>> {
-        let interests = || self.members.values().map(|member| &member.interest);
-        let names = interests().flat_map(|interest| &interest.topics).map(String::as_str);
-        interests().all(|interest| interest.pattern.is_none()).then(|| names.collect())
+        let subscriptions = || self.members.values().map(|member| &member.subscription);
+        let names = subscriptions().flat_map(|subscription| &subscription.topics).map(String::as_str);
+        subscriptions().all(|subscription| subscription.pattern.is_none()).then(|| names.collect())
     }
 
     fn bytes_after(&self, changes: &BTreeMap<MemberId, Option<StoredConsumer>>) -> u64 {

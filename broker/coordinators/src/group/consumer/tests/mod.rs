@@ -146,7 +146,7 @@ impl Cluster {
 
     fn placed(&mut self, ticket: Ticket) -> Result<Option<ConsumerHeartbeatResponse>, GroupError> {
         match self.broker.replies.remove(&ticket) {
-            Some(Reply::Placed(placed)) => placed,
+            Some(Reply::Heartbeat(response)) => response,
             other => panic!("{ticket:?} has {other:?}"),
         }
     }
