@@ -67,8 +67,10 @@ impl Applier {
                 runner: Some(Box::new(Runner::new(worker, owner))),
             },
         };
+
         let must_load = has_state || matches!(mode, Mode::Worker { is_on_disk: true, .. });
         let machine = if must_load { Machine::Behind(machine) } else { Machine::Ready(machine) };
+
         Self {
             machine,
             mode,
@@ -169,7 +171,9 @@ impl Applier {
     pub(crate) fn loaded(&mut self, loaded: Loadable, last: LogIndex, role: SoftState) {
         let Loadable { mut machine, runner, dedup } = loaded;
         guard(&self.panic, || machine.role_changed(role));
-        (self.machine, self.applied) = (Machine::Ready(machine), last);
+        self.machine = Machine::Ready(machine);
+        self.applied = last;
+
         match runner {
             Some(runner) => self.take_back(runner),
             None => self.mode = Mode::Inline { dedup, shown: last },
@@ -289,6 +293,7 @@ impl Applier {
         if let Some((_, Some(request))) = body_of(entry) {
             self.unapplied.appended(entry.id.index, request);
         }
+
         if self.is_ready() && self.shown().is_some_and(|shown| entry.id.index == shown.next()) {
             self.show(entry);
         }
@@ -302,6 +307,7 @@ impl Applier {
             guard(&self.panic, || machine.truncated(after));
             *shown = after;
         }
+
         self.unapplied.truncated(after);
     }
 
@@ -310,6 +316,7 @@ impl Applier {
         let Mode::Inline { shown, .. } = &mut self.mode else { return };
         assert_eq!(entry.id.index, shown.next(), "entries are shown in log order, each once");
         *shown = entry.id.index;
+
         if let Some((body, _)) = body_of(entry) {
             self.tell(|machine| machine.appended(entry.id, &body));
         }
@@ -321,12 +328,14 @@ impl Applier {
     /// The state machine cannot apply the entry, or it panicked.
     pub(crate) fn apply(&mut self, entry: &Entry) -> Result<Applied, CannotApply> {
         assert_eq!(entry.id.index, self.applied.next(), "entries are applied in log order, each once");
+
         if self.shown().is_some_and(|shown| shown < entry.id.index) {
             self.show(entry);
         }
         if let Some(why) = self.panic.get() {
             return Err(why.clone());
         }
+
         let (Mode::Inline { dedup, .. }, Machine::Ready(machine)) = (&mut self.mode, &mut self.machine)
         else {
             unreachable!("{READY}, and a worker applies its own");

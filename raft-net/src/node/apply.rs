@@ -58,6 +58,7 @@ impl Group {
                 Err(error) => self.unreadable(host, now, &error),
             }
         }
+
         if let Some(shown) = self.applier.shown()
             && !self.is_current()
             && self.applier.is_ready()
@@ -66,6 +67,7 @@ impl Group {
         {
             self.show_uncommitted(host, wal, shown);
         }
+
         bytes
     }
 
@@ -79,6 +81,7 @@ impl Group {
         if self.core.fault().is_some() {
             return 0;
         }
+
         let bytes = payload_bytes(&entries);
         if let Some(mut runner) = self.applier.lend() {
             self.note_versions(&entries);
@@ -86,10 +89,12 @@ impl Group {
             host.states.request(self.state_purpose(Kind::Work), Task::Apply(runner));
             return bytes;
         }
+
         let is_over = host.clock.filter(|_| entries.len() > 1).map(|clock| {
             let end = clock() + INLINE_SLICE;
             move || clock() >= end
         });
+
         let mut failure = None;
         for entry in &entries {
             match self.applier.apply(entry) {
@@ -100,6 +105,7 @@ impl Group {
                 break;
             }
         }
+
         self.run_ended(host, now, failure);
         bytes
     }
@@ -118,10 +124,12 @@ impl Group {
         self.applier.advance(&applied);
         let Applied { index, bytes, response, request } = applied;
         self.snapshots.applied(bytes);
+
         let own = request.and_then(|request| host.requests.ticket_of_command(self.id, request));
         for ticket in own.into_iter().chain(self.waiting.applied(index)) {
             host.applied(now, ticket, response.clone(), self.is_leader());
         }
+
         if let Some(request) = request {
             self.respond(host, request, &response);
         }
@@ -132,6 +140,7 @@ impl Group {
         for ticket in self.waiting.ready_reads(self.applier.applied()) {
             self.answer_query(host, ticket);
         }
+
         if let Some((entry, why)) = failure {
             tracing::error!(group = %self.id, %entry, %why, "cannot apply a committed entry");
             self.fence_machine(host, now, format!("cannot apply entry {}: {why}", entry.index));

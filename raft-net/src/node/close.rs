@@ -29,17 +29,20 @@ impl Node {
     /// A group whose write the log has refused stays as it is until the node restarts, because its core and its log may differ.
     pub fn close_group(&mut self, now: Time, id: GroupId) {
         self.write_batch(now);
+
         let Some(group) = self.groups.get(&id).filter(|it| it.core.fault() != Some(Fault::HostContract))
         else {
             return;
         };
         let (Some(runs), Some(hard_state)) = (self.wal.runs(id), self.wal.hard_state(id)) else { return };
+
         let states = self.wal.states(id).into_iter().flatten().filter_map(|last| {
             Some(raft_wal::StateId { last, membership: group.core.membership_at(last.index)?.clone() })
         });
         let (genesis, note) = group.created.clone();
         let memberships = group.core.memberships_between(runs.before().index, runs.last_index()).to_vec();
-        let (states, doubt) = (states.collect(), self.wal.doubt(id));
+        let states = states.collect();
+        let doubt = self.wal.doubt(id);
         let state = GroupState {
             group: id,
             genesis,
@@ -51,6 +54,7 @@ impl Node {
             doubt,
             damage: None,
         };
+
         self.closed += 1;
         self.take_out(now, id, Some((self.disk.last, state)));
         self.host.unpublished.insert(id);
@@ -64,14 +68,17 @@ impl Node {
     /// Ends a group, if it is open.
     fn take_out(&mut self, now: Time, id: GroupId, kept: Option<(Round, GroupState)>) {
         let Some(mut open) = self.groups.remove(&id) else { return };
+
         if open.is_leader() {
             open.withdraw(&mut self.host, now, open.core.hard_state().term, None);
         }
+
         // What this node has heard of another leader stays. The group may go on, and that one does not announce itself again.
         if open.was_last_leader {
             self.host.leader_withdrew(id, open.core.hard_state().term, self.me.node);
             self.host.announce(id);
         }
+
         open.end_all(&mut self.host);
         self.host.neighbours.forget(id);
         self.host.led.remove(&id);
@@ -79,6 +86,7 @@ impl Node {
         if let Some(at) = open.timer {
             self.timers.remove(&(at, id));
         }
+
         let has_worker = open.applier.has_worker();
         let (machine, runner) = open.applier.into_parts();
         if has_worker || kept.is_some() {
@@ -105,7 +113,8 @@ impl Node {
 
     /// Takes the next step for each group that is closing.
     pub(super) fn continue_closing(&mut self) {
-        let (host, durable) = (&mut self.host, self.wal.durable());
+        let host = &mut self.host;
+        let durable = self.wal.durable();
         let closed = self.closing.extract_if(.., |closing| {
             if host.states.has_any(closing.group, closing.instance) {
                 return false;
@@ -115,9 +124,11 @@ impl Node {
                 host.states.request(purpose, Task::Release(std::mem::take(&mut closing.remains)));
                 return false;
             }
+
             host.has_news = true;
             closing.kept.as_ref().is_none_or(|(round, _)| *round <= durable)
         });
+
         self.recovered.extend(closed.filter_map(|closing| Some((closing.group, closing.kept?.1))));
     }
 
@@ -135,11 +146,13 @@ impl Node {
         if !is_here {
             self.write_batch(now); // It may hold an earlier removal, and the log refuses a batch with two.
         }
+
         self.take_out(now, group, None);
         self.closing.iter_mut().filter(|it| it.group == group).for_each(|it| it.kept = None);
         self.host.priorities.remove(&group);
         self.recovered.remove(&group);
         self.host.unpublished.insert(group);
+
         if self.wal.contains(group) {
             self.host.batch.remove(group);
             self.host.owed.push(Owed::Removal(group, ticket));

@@ -207,6 +207,7 @@ impl Group {
         let of_core = self.core.next_deadline().filter(|_| !is_waiting);
         let of_core =
             of_core.map(|at| if self.stretch > 1 || self.is_extended { at.min(recheck_at) } else { at });
+
         let deadlines = [of_core, self.give_up_at, retry_at, self.snapshots.next_deadline()];
         deadlines.into_iter().flatten().min()
     }
@@ -222,6 +223,7 @@ impl Group {
             tracing::info!(group = %self.id, "a leader has repaired the log");
             host.batch.repaired(self.id);
         }
+
         let mut successor = None;
         while let Some(effect) = self.core.poll_effect() {
             match effect {
@@ -269,15 +271,18 @@ impl Group {
         if let Some(hard_state) = persist.hard_state {
             host.batch.hard_state(self.id, hard_state);
         }
+
         match persist.log {
             LogChange::Unchanged => {}
             LogChange::Append { cut, entries: range, content } => {
                 if let Some(after) = cut {
                     host.batch.truncate(self.id, after);
                 }
+
                 match content {
                     raft_core::Content::Noop => {
-                        let (id, kind) = (range.last_id(), EntryKind::Noop);
+                        let id = range.last_id();
+                        let kind = EntryKind::Noop;
                         self.append(host, Entry { id, kind, payload: Payload::default() });
                     }
                     raft_core::Content::Membership(membership) => {
@@ -291,6 +296,7 @@ impl Group {
                             tracing::error!(group = %self.id, "the core appends entries without payloads");
                             return self.core.fence(Fault::HostContract);
                         }
+
                         for entry in payloads.drain(..taken) {
                             self.append(host, entry);
                         }
@@ -305,6 +311,7 @@ impl Group {
                 }
             },
         }
+
         host.owed.push(Owed::Token(self.id, self.instance, persist.token));
         host.unpublished.insert(self.id);
     }
@@ -318,21 +325,25 @@ impl Group {
         let SoftState { role, term, leader } = state;
         host.unpublished.insert(self.id);
         self.applier.role_changed(state);
+
         self.behind = Vec::new();
         self.contest = Contest::default();
         self.remote.clear();
         self.standings.newcomers.clear();
         self.standings.freshness.leader_changed();
         self.expire_standings(host, now);
+
         tracing::info!(group = %self.id, %role, %term, leader = leader.map(tracing::field::display), "role changed");
         for change in host.requests.leader_changed(now, self.id, leader.map(|leader| (leader, term))) {
             host.end(change, Outcome::Unknown(UnknownReason::LeaderChanged));
         }
+
         self.is_told_of_removal &= leader.is_none();
         if let Some(leader) = leader {
             self.standings.outvoted = 0;
             host.heard_leader(self.id, term, leader);
         }
+
         if role == RoleKind::Candidate {
             count(&host.counters.elections);
         }
@@ -344,6 +355,7 @@ impl Group {
             self.was_last_leader = true;
         } else {
             host.led.remove(&self.id);
+
             // A later term mostly brings a new leader at once. If not, this replica begins to campaign.
             let is_campaigning = matches!(role, RoleKind::PreCandidate | RoleKind::Candidate);
             let has_no_successor =
@@ -353,6 +365,7 @@ impl Group {
                 host.leader_withdrew(self.id, term, host.id);
                 host.announce(self.id);
             }
+
             if let Some(leader) = leader {
                 host.neighbours.add(self.id, leader);
                 if std::mem::take(&mut self.was_last_leader) {
@@ -360,6 +373,7 @@ impl Group {
                     host.announce(self.id);
                 }
             }
+
             self.transfer_ended(host, Outcome::Done(Bytes::new()));
         }
     }
@@ -385,12 +399,15 @@ impl Group {
         if !self.waiting.has_changes() {
             return;
         }
-        let (core, commit) = (&self.core, self.core.commit());
+
+        let core = &self.core;
+        let commit = self.core.commit();
         let is_replaced =
             |first: LogId| first.index <= commit && core.log().term_at(first.index) != Some(first.term);
         let is_done = |first: LogId| {
             core.memberships_between(first.index.prev(), commit).iter().any(|(_, at)| !at.is_joint())
         };
+
         for ticket in self.waiting.ended_changes(is_replaced) {
             host.end(ticket, Outcome::Unknown(UnknownReason::LeaderChanged));
         }
@@ -408,6 +425,7 @@ impl Group {
     fn read_ready(&mut self, host: &mut Host, read: ReadId, index: LogIndex) {
         let Some(ticket) = host.requests.ticket_of_read(read) else { return }; // Its time ran out.
         host.requests.query_mut(ticket).into_iter().for_each(|query| query.is_confirmed = true);
+
         if let Some(response) = host.requests.refusal(ticket).cloned() {
             host.end(ticket, Outcome::Done(response));
         } else if index <= self.applier.applied() {
@@ -458,6 +476,7 @@ impl Group {
     pub(crate) fn give_up_without_leader(&mut self, host: &mut Host, now: Time, limit: Duration) {
         let is_waiting = self.waiting.has_proposals() && self.core.soft_state().leader.is_none();
         self.give_up_at = is_waiting.then(|| self.give_up_at.unwrap_or_else(|| now.after(limit)));
+
         if self.give_up_at.take_if(|at| *at <= now).is_some() {
             for ticket in self.waiting.take_proposals() {
                 host.end(ticket, Outcome::Unknown(UnknownReason::LeaderChanged));
@@ -487,6 +506,7 @@ impl Group {
     ) {
         let reader = wal.reader(self.id).expect("an open group has a log");
         let is_led_elsewhere = self.core.soft_state().leader.is_some_and(|leader| leader != host.id);
+
         host.reads.request(
             LogRead::new(self.purpose(follower), reader, range, max_bytes).led_elsewhere(is_led_elsewhere),
         );
@@ -509,6 +529,7 @@ impl Group {
             let Some(terms) = self.state_for_dropped(now).map(TermRuns::empty) else { return };
             return host.send(self.id, to, FrameBody::EntriesReply { terms, entries: Vec::new() });
         }
+
         let reader = wal.reader(self.id).expect("an open group has a log");
         let purpose = Purpose { is_repair: true, ..self.purpose(to) };
         host.reads.request(LogRead::new(purpose, reader, range, REPAIR_READ_BYTES));

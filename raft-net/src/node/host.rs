@@ -199,6 +199,7 @@ impl Host {
         if self.leaders.len() >= MAX_LEADERS && !self.leaders.contains_key(&group) {
             return;
         }
+
         let is_away = |node: &NodeId| *node != leader && *node != self.id && !self.peers.contains_key(node);
         if self.leaders.get(&group).is_none_or(|(known, node)| *known < term || is_away(node)) {
             self.leaders.insert(group, (term, leader));
@@ -268,7 +269,8 @@ impl Peer {
         announcements: BTreeSet<GroupId>,
         election_timeout: Duration,
     ) -> Self {
-        let (blocked, questions) = (BTreeSet::new(), BTreeSet::new());
+        let blocked = BTreeSet::new();
+        let questions = BTreeSet::new();
         Self {
             replica,
             life,

@@ -192,6 +192,7 @@ impl Node {
         let entry_bytes = usize::try_from(wal.max_entry_bytes()).unwrap_or(usize::MAX).min(MAX_PAYLOAD_BYTES);
         let command_bytes = &mut options.limits.command_bytes;
         *command_bytes = entry_bytes.saturating_sub(ENVELOPE_BYTES).min(*command_bytes);
+
         recovered.iter().for_each(open::report_damage);
         Self {
             me: ReplicaId::new(options.id, wal.identity().disk),
@@ -348,6 +349,7 @@ impl Node {
     pub(crate) fn load(&self, now: Time) -> Load {
         let limits = &self.options.limits;
         let (journal, journal_limit) = self.wal.journal_bytes();
+
         Load {
             groups: self.groups.len(),
             led: self.host.led.len(),

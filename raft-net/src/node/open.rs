@@ -117,14 +117,17 @@ impl Node {
     pub fn open_group(&mut self, now: Time, spec: GroupSpec) -> Result<LogReader, OpenGroupError> {
         let id = spec.group;
         let given = self.given.remove(&id).unwrap_or_default();
+
         if self.is_stopping {
             return Err(OpenGroupError::Stopping);
         }
         if self.is_open(id) {
             return Err(OpenGroupError::AlreadyOpen(id));
         }
+
         self.write_batch(now); // It may hold the removal of an earlier group with this id.
         self.check_group_id(id)?;
+
         let created = match self.recovered.get(&id) {
             Some(state) => (state.genesis.clone(), state.note.clone()),
             None => (spec.genesis.clone().unwrap_or_else(Configuration::none), spec.note.clone()),
@@ -145,27 +148,34 @@ impl Node {
             }
         };
         let reader = self.wal.reader(id).expect("the log was recovered or created");
+
         let mixed = id.as_u64().wrapping_mul(31).wrapping_add(self.me.node.as_u64());
         // A replica that is opened again must not repeat its random numbers.
         let seed = self.options.seed.wrapping_add(self.closed) ^ mixed.wrapping_mul(0x9e37_79b9_7f4a_7c15);
         let prompt_commits = catch_panic(|| Ok(spec.machine.needs_prompt_commits())).unwrap_or(true);
         let options = raft_core::Options { prompt_commits, ..self.options.raft.clone() };
         let core = Raft::new(self.me, membership, options, restored, seed, now);
+
         self.opened += 1;
         let is_in_doubt = self.wal.doubt(id).is_some();
         let newest_state = self.recovered.get(&id).and_then(newest_state);
         let applier =
             Applier::new(spec.machine, Owner { disk: self.me.disk, group: id }, newest_state.is_some());
         let mut group = Group::new((id, self.opened), core, applier, is_in_doubt, newest_state, created);
+
         group.standings.priority = self.host.priorities.get(&id).copied().unwrap_or(DEFAULT_PRIORITY);
         group.given = given;
+
         self.joined_at = self.joined_at.or((id == GroupId::ROOT).then_some(now));
         self.has_workers |= group.applier.has_worker();
+
         group.asked_for_commits = (!prompt_commits).then(Default::default);
         group.former = self.recovered.get(&id).map_or(Vec::new(), |state| former_members(state, &self.wal));
         group.former.retain(|node| *node != self.me.node);
+
         group.watch_members(&mut self.host, now);
         group.drain(&mut self.host, now, Vec::new());
+
         self.recovered.remove(&id);
         self.groups.insert(id, group);
         self.host.unpublished.insert(id);
@@ -204,6 +214,7 @@ impl Node {
 fn restored(state: &GroupState, me: ReplicaId) -> Restored {
     let is_member = |membership: &Membership| membership.is_member(me);
     let mut later = state.memberships.iter().map(|(_, membership)| membership);
+
     // A node that only follows the root group has received committed entries only. It must not give them up, not even for a
     // leader that was restored from an older copy. In another group, a first voter may have begun its log without `genesis`.
     let never_voted = state.group == GroupId::ROOT
@@ -212,6 +223,7 @@ fn restored(state: &GroupState, me: ReplicaId) -> Restored {
         && !later.any(is_member);
     let committed =
         if never_voted { state.runs.last_index() } else { newest_state(state).unwrap_or_default() };
+
     Restored {
         hard_state: state.hard_state,
         log: state.runs.clone(),
@@ -228,6 +240,7 @@ pub(crate) fn former_members(state: &GroupState, wal: &Wal) -> Vec<NodeId> {
     if term(*index).saturating_sub(term(index.prev())) < Recovery::TERMS {
         return Vec::new();
     }
+
     let before = earlier.last().map_or_else(|| membership_at_start(state), |(_, before)| before.clone());
     let kept = before.replicas().filter(|replica| wal.peer_marks(replica.disk) != Some(LOST));
     kept.map(|replica| replica.node).collect()
@@ -242,6 +255,7 @@ fn newest_state(state: &GroupState) -> Option<LogIndex> {
 pub(super) fn report_damage(state: &GroupState) {
     let GroupState { group, doubt, damage, .. } = state;
     let last = state.runs.last_id();
+
     if let (Some(damage), None) = (damage, doubt) {
         tracing::warn!(%group, %damage, "a file of this log is lost, but no entries are missing: check the disk");
     } else if let Some(damage) = damage {

@@ -31,9 +31,11 @@ impl Node {
         if to != self.me.node || self.is_stopping {
             return;
         }
+
         if let Some(message) = control {
             return self.on_control(now, from, message);
         }
+
         match content {
             FrameBody::Ping { marks, remembered, has_room } => {
                 self.wal.note_peer(replica.disk, marks);
@@ -51,6 +53,7 @@ impl Node {
             FrameBody::Leads { term, behind } => {
                 self.host.heard_leader(id, term, from);
                 self.host.heard_behind(id, term, from, behind);
+
                 // An observer learns only from this whom to ask.
                 if let Some(group) = self.groups.get_mut(&id) {
                     group.update_standing(&mut self.host, now, false);
@@ -168,16 +171,20 @@ impl Node {
         entries: Vec<Entry>,
     ) {
         self.host.delays.heard(now, from.node, &message);
+
         let is_flooded = !self.has_room();
-        let (room, fits) = (self.disk_room(), self.has_room_to_follow(id, &entries));
+        let room = self.disk_room();
+        let fits = self.has_room_to_follow(id, &entries);
         let Some(group) = self.groups.get_mut(&id) else {
             return self.refuse_pre_vote(id, from.node, &message);
         };
+
         let Some((from, message, entries)) =
             group.hold_until_joined(&mut self.host, (from, message, entries))
         else {
             return;
         };
+
         self.campaigns.heard(id, &message);
         if !group.arbitrate(from.node, &message) {
             return;
@@ -185,14 +192,17 @@ impl Node {
         if is_flooded && !entries.is_empty() || !fits {
             return;
         }
+
         // Messages of nodes that are no members pass too. The present leader can be a member that this replica
         // has not heard of yet, so the core decides.
         group.answer_outsider(&mut self.host, from, &message);
+
         let knew_leader = group.core.soft_state().leader == Some(from.node);
         let is_reply = matches!(message, Message::AppendReply(_) | Message::SleepReply(_));
         let told = Told::by(&message);
         // A deposed leader still sends other messages, for example to refuse a read.
         let is_contact = is_reply || told.is_some() || matches!(message, Message::Sleep(_));
+
         if group.core.is_asleep() {
             // It knows from pings that its state was current until now.
             group.standings.freshness = group.freshness(&self.host, now);
@@ -201,12 +211,15 @@ impl Node {
             // The reply depends on whether the leader is overdue.
             group.stretch_timeouts(&self.host);
         }
+
         group.check_for_twin(&mut self.host, now, from, &message);
         group.core.receive(now, from, message);
+
         let leader = if is_reply { self.me.node } else { from.node };
         if is_contact && group.core.soft_state().leader == Some(leader) {
             group.standings.contact = Some(now);
         }
+
         if !knew_leader {
             if group.core.soft_state().leader == Some(from.node) {
                 group.standings.freshness.leader_changed();
@@ -214,10 +227,12 @@ impl Node {
             // Before the reply, with which it could be chosen as a successor.
             group.update_standing(&mut self.host, now, false);
         }
+
         // A new leader would take this replica for complete until the next comparison.
         if !knew_leader && group.core.soft_state().leader == Some(from.node) && group.has_gap() {
             group.say_unfit(&mut self.host, from.node, room == DiskRoom::Enough);
         }
+
         group.drain(&mut self.host, now, entries);
         if let Some(told) = told.filter(|_| group.core.soft_state().leader == Some(from.node)) {
             group.heard_from_leader(told);

@@ -18,9 +18,11 @@ impl Group {
         if !self.is_leader() {
             return 0;
         }
+
         let mut sent = 0;
         let mut followers = std::mem::take(&mut host.followers);
         followers.extend(self.core.peers());
+
         for to in followers.drain(..) {
             let sent_before = sent;
             while let Some(peer) = host.peers.get(&to) {
@@ -28,7 +30,9 @@ impl Group {
                 let (frames, room) = peer.room();
                 let room = if is_crowded { room.min(IN_SYNC_BYTES) } else { room };
 
-                let (id, mut is_blocked, mut missing) = (self.id, frames == 0, None);
+                let id = self.id;
+                let mut is_blocked = frames == 0;
+                let mut missing = None;
                 let find = |range: &TermRuns, max_bytes: u64| {
                     match wal.read_cached(id, range, max_bytes.min(room as u64)) {
                         Ok(Some(found)) if is_crowded && (found.len() as u64) < range.len() => {
@@ -46,20 +50,24 @@ impl Group {
                     None
                 };
                 let bytes = if frames == 0 { None } else { self.send_append(host, to, find) };
+
                 // With a hole, the read could fail at once, again and again, until this leader has stepped down.
                 if let Some((range, max_bytes)) = missing.filter(|_| self.hole_repair.is_none()) {
                     self.request_read(host, wal, Some(to), range, max_bytes);
                 }
+
                 if is_blocked && let Some(peer) = host.peers.get_mut(&to) {
                     peer.blocked.insert(self.id);
                     if sent == sent_before {
                         peer.next_in_turn.get_or_insert(self.id);
                     }
                 }
+
                 let Some(bytes) = bytes else { break };
                 sent += bytes;
             }
         }
+
         host.followers = followers;
         sent
     }
@@ -72,6 +80,7 @@ impl Group {
             let first = range.before().index.next();
             let skipped = entries.iter().position(|entry| entry.id.index == first)?;
             entries.drain(..skipped);
+
             let mut cost = 0;
             let fits = |entry: &&Entry| {
                 cost += entries_cost(std::slice::from_ref(entry));
@@ -91,21 +100,27 @@ impl Group {
         to: NodeId,
         find: impl FnOnce(&TermRuns, u64) -> Option<Vec<Entry>>,
     ) -> Option<u64> {
-        let (mut entries, mut bytes) = (Vec::new(), 0);
+        let mut entries = Vec::new();
+        let mut bytes = 0;
+
         // The core takes a node with a new disk for the voter that it was. That disk is no member, so after a restart it may
         // take all of its entries for committed.
         let votes = host.peers.get(&to).is_some_and(|peer| self.core.membership().is_voter(peer.replica));
-        let (commit, mut needs_snapshot) = (self.core.commit(), false);
+        let commit = self.core.commit();
+        let mut needs_snapshot = false;
         let is_probing = self.core.is_probing(to);
+
         let request = self.core.poll_append(to, |range, max_bytes| {
             needs_snapshot = range.before().index == LogIndex::ZERO && self.standings.newcomers.contains(&to);
             if needs_snapshot {
                 return None;
             }
+
             let allowance = if votes { u64::MAX } else { host.throttles.allowance(self.id, to) };
             if allowance == 0 {
                 return None;
             }
+
             let mut found = if votes || range.last_index() <= commit {
                 find(range, max_bytes)?
             } else {
@@ -114,15 +129,18 @@ impl Group {
             if is_probing && entries_cost(&found) > SMALL_BYTES {
                 return None;
             }
+
             if !votes {
                 keep_within(&mut found, allowance);
                 host.throttles.charge(self.id, to, payload_bytes(&found));
             }
+
             let last = found.last()?.id.index;
             bytes = payload_bytes(&found);
             entries = found;
             Some((last, bytes))
         });
+
         if needs_snapshot {
             self.core.require_snapshot(to);
         }

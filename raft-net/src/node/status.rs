@@ -143,6 +143,7 @@ impl NodeStatus {
         let is_membership_new = set(&mut self.memberships, id, membership);
         let is_leader_new = set(&mut self.leaders, id, leader);
         let is_behind_new = set(&mut self.behind, id, behind);
+
         is_status_new || is_membership_new || is_leader_new || is_behind_new
     }
 }
@@ -151,6 +152,7 @@ fn set<T: Clone + PartialEq>(map: &mut BTreeMap<GroupId, T>, id: GroupId, value:
     if map.get(&id) == value {
         return false;
     }
+
     match value {
         Some(value) => drop(map.insert(id, value.clone())),
         None => drop(map.remove(&id)),

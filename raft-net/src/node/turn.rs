@@ -26,6 +26,7 @@ impl Node {
             group.timer = None;
             self.tick_group(now, id);
         }
+
         if now >= self.ping_at {
             self.ping_at = now.after(limits::PING_INTERVAL);
             self.disk.watch(now);
@@ -34,13 +35,16 @@ impl Node {
             self.compare_members(now);
             self.host.throttles.refill(now, &mut self.ready);
         }
+
         self.end_overdue(now);
         if self.host.requests.is_retry_due(now) {
             self.forward_unheld(now);
         }
+
         if self.mark_at.take_if(|at| *at <= now).is_some() {
             self.wal.mark();
         }
+
         if now >= self.scrub_at {
             let is_unfinished = self.wal.scrub();
             let pause = if is_unfinished { limits::SCRUB_INTERVAL } else { SCRUB_REST };
@@ -53,6 +57,7 @@ impl Node {
         if !self.ready.is_empty() || !self.reports.is_empty() {
             return Some(Time::ZERO);
         }
+
         let timer = self.timers.first().map(|(at, _)| *at);
         let others = [timer, self.mark_at, self.host.requests.next_deadline()];
         others.into_iter().flatten().chain([self.ping_at, self.scrub_at]).min()
@@ -61,26 +66,32 @@ impl Node {
     /// Turns all inputs since the last call into outputs.
     pub fn pump(&mut self, now: Time) {
         self.send_reports(now);
+
         // One round for what the cores have decided. While the disk works on it, the next round collects.
         self.write_batch(now);
+
         self.ready.extend(self.wal.take_damage_reports());
         self.serve_groups(now);
         self.begin_campaigns(now);
         if self.host.requests.is_retry_due(now) {
             self.forward_unheld(now);
         }
+
         self.send_announcements_and_questions();
         self.host.send_barriers(now);
+
         self.begin_reads();
         self.continue_closing();
         self.continue_last_states(now);
         while let Some(work) = self.host.states.next(now) {
             self.host.outputs.push_back(Output::State(work));
         }
+
         self.write_batch(now);
         if self.mark_at.is_none() && self.wal.needs_mark() {
             self.mark_at = Some(now.after(limits::MARK_INTERVAL));
         }
+
         if let Some(Flush { round, requests }) = self.wal.flush() {
             self.disk.flush_began = Some(now);
             self.host.outputs.push_back(Output::Disk { round, requests });
@@ -88,6 +99,7 @@ impl Node {
         if !self.wal.is_idle() {
             self.disk.note_busy(now);
         }
+
         self.host.outputs.extend(self.wal.maintenance().map(Output::Maintenance));
     }
 
@@ -107,15 +119,21 @@ impl Node {
         full.extend((self.disk_room() != DiskRoom::Enough).then_some(self.me.node));
         is_changed |= std::mem::replace(&mut status.full, full) != status.full;
         is_changed |= std::mem::replace(&mut status.disk_hangs, self.disk.hangs) != self.disk.hangs;
+
         while let Some(id) = self.host.unpublished.pop_first() {
             let group = self.groups.get(&id);
-            let (state, membership) = (group.map(Group::status), group.map(|group| group.core.membership()));
+            let state = group.map(Group::status);
+            let membership = group.map(|group| group.core.membership());
+
             let leadership = |state: &GroupStatus| (state.serving.then_some(state.term), state.fenced);
             self.host.has_leadership_changed |=
                 state.as_ref().map(leadership) != status.groups.get(&id).map(leadership);
-            let (leader, behind) = (self.host.leaders.get(&id), self.host.behind.get(&id));
+
+            let leader = self.host.leaders.get(&id);
+            let behind = self.host.behind.get(&id);
             is_changed |= status.set_group(id, state.as_ref(), membership, leader, behind);
         }
+
         is_changed
     }
 
@@ -124,35 +142,43 @@ impl Node {
     fn serve_groups(&mut self, now: Time) {
         let limits = &self.options.limits;
         let is_stalled = self.disk.is_stalled(now);
-        let (room, can_repair) = (self.room_for_states(), self.disk_room() != DiskRoom::Full);
+        let room = self.room_for_states();
+        let can_repair = self.disk_room() != DiskRoom::Full;
         let mut budget = limits::PUMP_BYTES;
+
         for _ in 0..self.ready.len().min(GROUPS_AT_ONCE) {
             let next = self.ready.range(self.next_served..).next().or(self.ready.first()).copied();
             let Some(id) = next.filter(|_| budget > 0) else { break };
             self.ready.remove(&id);
             self.next_served = GroupId::from_u64(id.as_u64().wrapping_add(1));
             let Some(group) = self.groups.get_mut(&id) else { continue }; // It was removed.
+
             group.check_machine(&mut self.host, now);
             group.check_damage(&mut self.host, now, &self.wal);
             group.ask_for_entries(&mut self.host, now, &self.wal, can_repair);
             group.care_for_states(&mut self.host, now, &self.wal, limits.snapshot_interval, room);
+
             let mut moved = group.apply(&mut self.host, now, &self.wal, limits::APPLY_BYTES);
             group.roll_early(&self.host, &mut self.wal, room);
             group.ask_for_commits(&mut self.host, now);
             group.begin_check(&mut self.host);
             group.update_standing(&mut self.host, now, false);
+
             if !is_stalled {
                 moved += group.replicate(&mut self.host, &self.wal);
             }
             budget = budget.saturating_sub(moved);
+
             let has_panicked = group.applier.panic().is_some() && group.core.fault().is_none();
             if group.has_work(&self.host) || group.can_trim() || has_panicked {
                 self.ready.insert(id);
             }
+
             group.give_up_without_leader(&mut self.host, now, limits::LEADERLESS_WAIT);
             if !group.is_electing() {
                 self.campaigns.ended(id);
             }
+
             group.stretch_timeouts(&self.host);
             let timer = group.next_deadline(now.after(self.options.raft.election_timeout));
             if timer != group.timer {
@@ -175,6 +201,7 @@ impl Node {
                 self.host.outputs.push_back(Output::Read(read));
                 continue;
             };
+
             match self.host.peers.get_mut(&to) {
                 Some(peer) if peer.has_much_room() => self.host.outputs.push_back(Output::Read(read)),
                 // The node stores no entries, so it reads them when there is room to send them.
@@ -203,6 +230,7 @@ impl Node {
                 };
                 self.host.send(group, to, content);
             }
+
             while let Some(group) = self.host.next_question(to) {
                 self.host.send(group, to, FrameBody::ProgressRequest);
             }
@@ -214,9 +242,11 @@ impl Node {
         if self.host.batch.is_empty() {
             return;
         }
+
         let mut batch = std::mem::replace(&mut self.host.batch, self.wal.batch());
         self.host.pace.written += std::mem::take(&mut self.host.batch_bytes) as u64;
         let mut owed = std::mem::take(&mut self.host.owed);
+
         while !batch.is_empty() {
             match self.wal.submit_from(&mut batch) {
                 Ok(round) => return self.disk.owe(round, owed),
@@ -225,6 +255,7 @@ impl Node {
                     let group = error.group();
                     tracing::error!(%error, %group, "the log refuses a write, so this replica stops");
                     batch.forget(group);
+
                     for refused in owed.extract_if(.., |owed| owed.group() == group) {
                         if let Owed::Removal(_, ticket) = refused {
                             self.host.answer(ticket, Outcome::Unknown(UnknownReason::Stopped));
@@ -234,6 +265,7 @@ impl Node {
                 }
             }
         }
+
         self.host.owed.append(&mut owed);
     }
 

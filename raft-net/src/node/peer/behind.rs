@@ -40,6 +40,7 @@ impl Group {
         // The others need a moment to say that they are of no use.
         self.transfer_for_old_entries_at = self.transfer_for_old_entries_at.max(now.after(UNFIT_FOR));
         self.compared = self.core.commit();
+
         if self.compared > LogIndex::ZERO {
             let others = self.core.membership().replicas().filter(|replica| *replica != self.core.me());
             let members = others.map(|replica| replica.node).chain(self.me_if_incomplete());
@@ -61,7 +62,9 @@ impl Group {
     fn compare(&mut self, host: &Host, now: Time) -> bool {
         self.unfit.retain(|node, said| now.since(*said) < UNFIT_FOR + host.extension(*node));
         let committed = std::mem::replace(&mut self.compared, self.core.commit());
-        let (core, membership) = (&self.core, self.core.membership());
+
+        let core = &self.core;
+        let membership = self.core.membership();
         let lacks = |node| core.matched(node).is_none_or(|matched| matched < committed);
         let is_behind = |replica: &ReplicaId| {
             let has_new_disk = host.peers.get(&replica.node).is_some_and(|peer| peer.replica != *replica);
@@ -72,12 +75,14 @@ impl Group {
                 || self.unfit.contains_key(&replica.node)
                 || self.standings.of(replica.node).is_loading
         };
+
         let others = membership.replicas().filter(|replica| *replica != core.me());
         let is_other = |node: &NodeId| membership.replicas().all(|replica| replica.node != *node);
         let followers = self.unfit.keys().copied().filter(|node| self.id == GroupId::ROOT && is_other(node));
         let members = others.filter(is_behind).map(|replica| replica.node).chain(self.me_if_incomplete());
         let behind: Vec<NodeId> =
             members.chain(followers).chain(self.expected(host)).take(MAX_BEHIND).collect();
+
         let is_new = behind != self.behind;
         self.behind = behind;
         is_new
@@ -88,6 +93,7 @@ impl Group {
         if now < self.transfer_for_old_entries_at || !self.has_gap() {
             return None;
         }
+
         let successor = self.hand_over_to_complete(host, now)?;
         self.transfer_for_old_entries_at = now.after(MAKE_WAY_INTERVAL);
         Some(successor)
@@ -110,6 +116,7 @@ impl Group {
     /// Begins to hand leadership to a member that is fit for it. Returns that member.
     pub(in crate::node) fn hand_over_to_complete(&mut self, host: &mut Host, now: Time) -> Option<NodeId> {
         let successor = self.others().find(|node| self.is_fit_to_lead(host, *node))?;
+
         self.core.transfer_leadership(now, Some(successor)).ok()?;
         self.drain(host, now, Vec::new());
         Some(successor)
@@ -139,12 +146,14 @@ impl Node {
             self.renew_standings(now);
             self.host.led.iter().copied().collect()
         };
+
         let has_room = self.disk_room() == DiskRoom::Enough;
         for id in &led {
             let Some(group) = self.groups.get_mut(id) else { continue };
             if group.compare(&self.host, now) {
                 group.announce_behind(&mut self.host);
             }
+
             if let Some(successor) = group.make_way(&mut self.host, now) {
                 // Otherwise it takes this replica for complete at first, and may hand back.
                 group.say_unfit(&mut self.host, successor, has_room);
@@ -168,6 +177,7 @@ impl Host {
         if self.leaders.get(&group) != Some(&(term, leader)) || behind.len() > MAX_BEHIND {
             return;
         }
+
         let is_new = match behind.is_empty() {
             true => self.behind.remove(&group).is_some(),
             false => self.behind.insert(group, behind.clone()) != Some(behind),

@@ -29,6 +29,7 @@ impl Campaigns {
     pub(super) fn may_begin(&mut self, group: GroupId, is_preferred: bool) -> bool {
         self.running.remove(&group);
         let is_free = self.waiting.iter().all(Vec::is_empty) && self.running.len() < self.window;
+
         if is_free {
             self.running.insert(group);
         } else {
@@ -43,9 +44,11 @@ impl Campaigns {
         if self.running.len() >= self.window {
             return None;
         }
+
         let waiting = self.waiting.iter_mut().find(|waiting| !waiting.is_empty())?;
         self.random = self.random.wrapping_mul(0x5851_f42d_4c95_7f2d).wrapping_add(1);
         let group = waiting.swap_remove((self.random >> 33) as usize % waiting.len());
+
         self.running.insert(group);
         Some(group)
     }

@@ -30,6 +30,7 @@ impl Group {
         {
             self.standings.outvoted = self.standings.outvoted.saturating_add(1);
         }
+
         match message {
             Message::PreVote(rival) if self.core.soft_state().role == RoleKind::PreCandidate => {
                 let can_win =
@@ -41,6 +42,7 @@ impl Group {
             Message::VoteReply(reply) => self.contest.is_refused |= !reply.granted,
             _ => {}
         }
+
         true
     }
 
@@ -79,6 +81,7 @@ impl Node {
     pub(in crate::node) fn tick_group(&mut self, now: Time, id: GroupId) {
         let Some(group) = self.groups.get_mut(&id) else { return };
         group.stretch_timeouts(&self.host);
+
         let is_reachable = |node| node == self.me.node || self.host.peers.contains_key(&node);
         // Without a majority a campaign costs nothing, because there is hardly anyone to ask.
         let has_no_leader = group.core.soft_state().leader.is_none();
@@ -86,16 +89,19 @@ impl Node {
             self.ready.insert(id);
             return;
         }
+
         let needs_turn = has_no_leader && group.core.membership().is_quorum(|voter| is_reachable(voter.node));
         if !needs_turn {
             // It may have had a majority when its turn began.
             self.campaigns.ended(id);
         }
+
         if needs_turn && group.is_due(now) && !group.waits_for_turn {
             // A replica that cannot win must not stay ahead of the others, so only its first attempt has priority.
             let is_preferred = group.rank(self.me.node) == Some(0) && !group.is_electing();
             group.waits_for_turn = !self.campaigns.may_begin(id, is_preferred);
         }
+
         if !(needs_turn && group.waits_for_turn) {
             group.tick(&mut self.host, now);
         }

@@ -19,11 +19,13 @@ const ENTRIES: u64 = 1_024;
 impl Group {
     /// Asks once for each term, quarter of [`ENTRIES`] and second. The last makes up for lost requests.
     pub(in crate::node) fn ask_for_commits(&mut self, host: &mut Host, now: Time) {
-        let (state, last) = (self.core.soft_state(), self.core.log().last_index());
+        let state = self.core.soft_state();
+        let last = self.core.log().last_index();
         let (Some(asked), Some(leader)) = (&mut self.asked_for_commits, state.leader) else { return };
         if leader == host.id || last <= self.core.commit() || !self.applier.needs_prompt_commits() {
             return;
         }
+
         let occasion = (state.term, last.as_u64() / (ENTRIES / 4), now.as_micros() / 1_000_000);
         if std::mem::replace(asked, occasion) != occasion {
             host.send_control(leader, ControlMessage::CommitsRequest { group: self.id });

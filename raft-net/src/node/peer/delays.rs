@@ -74,8 +74,10 @@ impl Delays {
         if !self.is_enabled {
             return;
         }
+
         let delay = self.peers.entry(from).or_default();
         delay.messages = delay.messages.saturating_add(1);
+
         let Some(age) = delay.probes.front().map(|sent| now.since(*sent)) else { return };
         // A peer that only sends requests may not be slow, but unable to hear this node.
         let is_response = matches!(
@@ -94,6 +96,7 @@ impl Delays {
     pub(in crate::node) fn echoed(&mut self, now: Time, from: NodeId, terms: &[(GroupId, Term)]) {
         let ([(token, Term::ZERO)], Some(delay)) = (terms, self.peers.get_mut(&from)) else { return };
         let sent = Time::from_micros(token.as_u64());
+
         if let Ok(position) = delay.probes.binary_search(&sent) {
             delay.probes.drain(..=position);
             self.peak = self.peak.max(delay.observe(now.since(sent)));
@@ -112,6 +115,7 @@ impl Delays {
     pub(super) fn on_ping(&mut self, now: Time) -> Vec<(NodeId, FrameBody)> {
         let mut probes = Vec::new();
         let enough = if self.max_stretch() > 1 { 1 } else { BUSY_MESSAGES };
+
         self.peers.retain(|node, delay| {
             delay.age();
             if std::mem::take(&mut delay.messages) >= enough || !delay.probes.is_empty() {
@@ -122,8 +126,10 @@ impl Delays {
                 let terms = vec![(GroupId::from_u64(now.as_micros()), Term::ZERO)];
                 probes.push((*node, FrameBody::Withdraw { terms }));
             }
+
             !delay.probes.is_empty() || delay.peak.max(delay.sustained) >= Duration::from_millis(1)
         });
+
         self.peak = self.peers.values().map(|delay| delay.peak).max().unwrap_or_default();
         probes
     }
@@ -146,6 +152,7 @@ impl Delays {
         if delay * TRIPS_UNSTRETCHED <= self.election_timeout {
             return 1;
         }
+
         let stretch =
             (delay * TRIPS_STRETCHED).as_micros().div_ceil(self.election_timeout.as_micros().max(1));
         stretch.min(MAX_STRETCH.into()) as u8

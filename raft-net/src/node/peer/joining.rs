@@ -41,6 +41,7 @@ impl Group {
         if self.core.log().last_index() > LogIndex::ZERO || self.applier.types().is_none() {
             return Some(received);
         }
+
         let term = match &received.1 {
             Message::Append(append) => append.term,
             Message::Snapshot(offer) => offer.term,
@@ -49,10 +50,12 @@ impl Group {
         if term < self.core.hard_state().term || self.core.fault().is_some() {
             return Some(received);
         }
+
         if let Some(joined) = self.standings.joined.filter(|joined| joined.term == term) {
             let begins_log = received.2.first().is_some_and(|entry| entry.id.index.prev() == LogIndex::ZERO);
             return (!(joined.awaits_snapshot && begins_log)).then_some(received);
         }
+
         host.send_note(
             self.id,
             received.0.node,
@@ -82,6 +85,7 @@ impl Node {
     pub(in crate::node) fn on_types(&mut self, now: Time, id: GroupId, term: Term, described: Option<&[u8]>) {
         let Some(group) = self.groups.get_mut(&id) else { return };
         let Some((held, types)) = group.standings.held.take().zip(group.applier.types()) else { return };
+
         if let Some(Err(difference)) = described.map(|described| types.check(described)) {
             let why = format!(
                 "this program would misread what the leader writes: {difference}. Undo the change, or raise VERSION and convert \
@@ -89,6 +93,7 @@ impl Node {
             );
             return group.machine_failed(&mut self.host, now, why);
         }
+
         let is_newcomer = !group.has_first_state(&self.host);
         let leaders_state = described.and_then(Types::first_state_of);
         if !is_newcomer && FirstState::are_equal(group.given.first_state, leaders_state) == Some(false) {
@@ -99,12 +104,14 @@ impl Node {
             );
             return group.machine_failed(&mut self.host, now, why);
         }
+
         if is_newcomer && described.is_none() {
             tracing::warn!(
                 group = %id,
                 "the leader has an older raft-net, and sends no first state: this replica must have begun with the founders' state"
             );
         }
+
         group.standings.joined = Some(Joined { term, awaits_snapshot: is_newcomer && described.is_some() });
         let (from, message, entries) = *held;
         if let Message::Append(append) = &message {

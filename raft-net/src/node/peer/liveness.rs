@@ -45,9 +45,11 @@ impl Group {
         let leader = self.core.soft_state().leader.filter(|leader| *leader != host.id);
         let members: Vec<NodeId> = self.others().chain(leader).chain(self.standings.observers()).collect();
         host.neighbours.set_members(self.id, &members);
+
         for node in members {
             self.core.node_liveness(now, node, host.liveness(node));
         }
+
         if self.id == GroupId::ROOT {
             for peer in host.peers.values() {
                 self.core.admit_learner(now, peer.replica);
@@ -72,14 +74,18 @@ impl Node {
         if peer.node == self.me.node {
             return;
         }
+
         self.disconnected(now, peer.node);
         self.host.forget_leader(peer.node);
+
         self.connections += 1;
         let life = BootId::new(self.connections);
         let state = Peer::new(now, peer, life, self.host.led.clone(), self.options.raft.election_timeout);
         self.host.peers.insert(peer.node, state);
+
         // The first frame says whether this disk has room: the peer may soon lead with the votes of this node.
         self.ping_one(peer);
+
         if let Some(root) = self.groups.get_mut(&GroupId::ROOT) {
             root.core.admit_learner(now, peer);
         }
@@ -92,9 +98,11 @@ impl Node {
         if self.host.peers.remove(&node).is_none() {
             return;
         }
+
         self.host.forget_unrelated_nodes();
         self.host.delays.disconnected(node);
         self.report_liveness(now, node);
+
         if let Some(root) = self.groups.get_mut(&GroupId::ROOT) {
             root.core.dismiss_learner(node);
         }
@@ -121,6 +129,7 @@ impl Node {
         let liveness = self.host.liveness(node);
         let Some(group) = self.groups.get_mut(&id) else { return };
         group.standings.contact = group.contact(&self.host, now).max(group.standings.contact);
+
         if liveness == Liveness::Silent {
             if group.standings.others.contains_key(&node) {
                 group.take_standing(&mut self.host, now, node, Standing::USUAL);
@@ -128,6 +137,7 @@ impl Node {
             // The core ignores a second report of silence, but appends may have been lost since the first.
             group.core.peer_unreachable(now, node);
         }
+
         group.core.node_liveness(now, node, liveness);
         group.drain(&mut self.host, now, Vec::new());
         self.ready.insert(id);
@@ -138,10 +148,12 @@ impl Node {
         if self.disk.is_stalled(now) {
             return;
         }
+
         let peers: Vec<ReplicaId> = self.host.peers.values().map(|peer| peer.replica).collect();
         for to in peers {
             self.ping_one(to);
         }
+
         self.send_withdrawals(now);
         self.probe_delays(now);
     }
@@ -151,6 +163,7 @@ impl Node {
         let remembered = self.wal.peer_marks(to.disk).unwrap_or(0);
         let has_room = self.disk_room() == DiskRoom::Enough;
         self.host.send(GroupId::ROOT, to.node, FrameBody::Ping { marks, remembered, has_room });
+
         if !has_room {
             self.offer_reserve(to.node);
         }
@@ -180,6 +193,7 @@ impl Node {
                 silent.push(*node);
             }
         }
+
         for node in silent {
             self.report_liveness(now, node);
         }
@@ -192,17 +206,20 @@ impl Node {
         let is_due = |withdrawal: &Withdrawal| {
             withdrawal.successor.is_none_or(|(node, until)| now >= until || !peers.contains_key(&node))
         };
+
         for (node, Neighbour { groups, withdrawn }) in &mut self.host.neighbours.nodes {
             if !peers.contains_key(node) {
                 // It may never return, so remember no groups for it that are gone here. It notices the lost connection.
                 withdrawn.retain(|group, _| groups.contains(group));
                 continue;
             }
+
             let due = withdrawn.iter().filter(|(_, withdrawal)| is_due(withdrawal));
             let terms: Vec<(GroupId, Term)> =
                 due.map(|(group, withdrawal)| (*group, withdrawal.term)).collect();
             frames.extend(terms.chunks(WITHDRAWALS).map(|terms| (*node, terms.to_vec())));
         }
+
         for (to, terms) in frames {
             self.host.send(GroupId::ROOT, to, FrameBody::Withdraw { terms });
         }
@@ -219,6 +236,7 @@ impl Node {
                 self.ready.insert(*id);
             }
         }
+
         self.host.send(GroupId::ROOT, from, FrameBody::WithdrawReply { terms });
     }
 

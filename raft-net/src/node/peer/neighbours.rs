@@ -35,6 +35,7 @@ impl Neighbours {
             }
             !neighbour.groups.is_empty() || !neighbour.withdrawn.is_empty()
         });
+
         for node in members {
             self.add(group, *node);
         }

@@ -17,6 +17,7 @@ impl Node {
         let Some(group) = self.groups.get_mut(&id) else { return };
         let members: Vec<NodeId> = group.others().collect();
         group.progress.retain(|member, _| members.contains(member));
+
         for member in members {
             self.host.send(id, member, FrameBody::ProgressRequest);
         }
@@ -64,17 +65,20 @@ impl Node {
         let me = self.me.node;
         let own = |group, node| if node == me { self.own_progress(group) } else { None };
         let answers = replicas.iter().map(|(group, node)| ((*group, *node), own(*group, *node))).collect();
+
         self.questions.last += 1;
         let question = Question(self.questions.last);
         self.questions.open.insert(question, answers);
         if self.questions.open.len() > MAX_QUESTIONS {
             self.questions.open.pop_first();
         }
+
         for (group, node) in replicas {
             if let Some(peer) = self.host.peers.get_mut(node) {
                 peer.questions.insert(*group);
             }
         }
+
         question
     }
 
@@ -83,6 +87,7 @@ impl Node {
         let has_room = self.disk_room() == DiskRoom::Enough;
         let group = self.groups.get(&group)?;
         let mut progress = group.own_progress(self.me, has_room);
+
         if group.may_have_gap() {
             progress.members.clear();
         }
@@ -107,6 +112,7 @@ impl Node {
                 Some(_) => group.others().collect(),
                 None => group.core.soft_state().leader.filter(|_| group.has_gap()).into_iter().collect(),
             };
+
             for member in members {
                 group.say_unfit(&mut self.host, member, has_room);
             }
@@ -140,6 +146,7 @@ impl Node {
                 self.host.has_news = true;
             }
         }
+
         if let Some(group) = self.groups.get_mut(&id) {
             group.take_progress(&mut self.host, now, from, progress);
         }
@@ -166,16 +173,19 @@ impl Group {
             // A sound node that only follows has no vote either, but it does not name itself.
             progress.members = vec![me.node];
         }
+
         host.send(self.id, to, FrameBody::ProgressReply(progress));
     }
 
     /// How far this replica is. `has_room` is whether the node's disk has room for records.
     fn own_progress(&self, me: ReplicaId, has_room: bool) -> Progress {
-        let (status, membership) = (self.status(), self.core.membership());
+        let status = self.status();
+        let membership = self.core.membership();
         let is_settled = !membership.is_joint() && self.core.membership_index() <= status.commit;
         let members = membership.replicas().filter(|_| is_settled).map(|member| member.node).collect();
         let is_sound =
             !status.in_doubt && self.hole_repair.is_none() && status.fenced.is_none() && !status.removed;
+
         Progress {
             role: status.role,
             term: status.term,
@@ -196,6 +206,7 @@ impl Group {
         } else {
             self.id == GroupId::ROOT && progress.members == [from]
         };
+
         if !progress.votes && is_about_itself {
             self.unfit.insert(from, now);
         }

@@ -34,8 +34,10 @@ impl Group {
         if !matches!(message, Message::PreVote(_) | Message::Vote(_)) {
             return;
         }
+
         let commit = self.core.commit();
-        let (term, committed) = (self.core.log().term_at(commit), self.core.membership_at(commit));
+        let term = self.core.log().term_at(commit);
+        let committed = self.core.membership_at(commit);
         if let (Some(term), Some(membership)) = (term, committed)
             && is_outside(membership, self.core.membership(), from)
         {
@@ -53,21 +55,25 @@ impl Group {
             && core.membership().is_voter(core.me())
             && !core.is_in_doubt() // It may have lost the entry that added it again.
             && committed > own;
+
         is_credible && !std::mem::replace(&mut self.is_told_of_removal, true)
     }
 
     /// Whether the group has removed this replica, by its own log or because another member said so. An observer goes on
     /// following it, until it is told to stop.
     pub(crate) fn is_removed(&self) -> bool {
-        let (core, me) = (&self.core, self.core.me());
+        let core = &self.core;
+        let me = self.core.me();
         let commit = core.commit();
         let start = core.log().before().index.max(self.standings.joined_at.min(commit));
+
         let is_member = |at| core.membership_at(at).is_some_and(|membership| membership.is_member(me));
         let was_member = || {
             let later = core.memberships_between(start, commit);
             is_member(start) || later.iter().any(|(_, membership)| membership.is_member(me))
         };
         let is_out = || !is_member(commit) && !core.membership().is_member(me) && was_member();
+
         let observing = self.standings.observing;
         observing == Observing::Stopped || !observing.is_wanted() && (self.is_told_of_removal || is_out())
     }
@@ -82,6 +88,7 @@ impl Node {
                 group = %id, by = %from, %committed,
                 "the group removed this replica while it was unreachable, so the replica no longer starts elections"
             );
+
             self.campaigns.removed(id);
             group.waits_for_turn = false; // Otherwise it would never campaign again, even if it is added again.
             self.host.unpublished.insert(id);

@@ -62,13 +62,16 @@ impl Group {
         let is_alone = || !is_loading && self.core.membership().voters().voters() == [self.core.me()];
         let may_lead = own.rank() > 0 || self.standings.outvoted >= OUTVOTED_MAX || is_alone();
         self.core.allow_campaigns(now, may_lead);
+
         if own == Standing::USUAL && self.standings.told.is_none() || self.core.fault().is_some() {
             return;
         }
+
         let state = self.core.soft_state();
         let followed = state.leader.map(|leader| (state.term, leader));
         let Some((term, leader)) = followed.max(host.leaders.get(&self.id).copied()) else { return };
         let Some(life) = host.peers.get(&leader).map(|peer| peer.life) else { return };
+
         let telling = Some((leader, term, life, own));
         if repeats || telling != self.standings.told {
             host.send_note(self.id, leader, &Note::Standing(own));
@@ -87,9 +90,11 @@ impl Group {
         let Some(standing) = Some(said).filter(|said| self.is_leader() || *said == Standing::USUAL) else {
             return;
         };
+
         let before = self.standings.of(from);
         self.standings.others.remove(&from);
         self.standings.others.extend((standing != Standing::USUAL).then_some((from, (now, standing))));
+
         if self.id != GroupId::ROOT && (standing.observes || before.observes) {
             match host.peers.get(&from).filter(|_| standing.observes) {
                 Some(peer) => self.core.admit_learner(now, peer.replica),
@@ -97,6 +102,7 @@ impl Group {
             }
             self.watch_members(host, now);
         }
+
         // A member that asks for entries has lost its log. In an idle group, nothing else would show that.
         if standing.observes
             && (!before.observes || self.core.is_asleep())
@@ -104,6 +110,7 @@ impl Group {
         {
             self.core.peer_unreachable(now, from);
         }
+
         self.core.set_peer_priority(now, from, standing.rank());
         if standing.is_loading && self.others().any(|node| node == from) && !self.behind.contains(&from) {
             self.behind.push(from);
@@ -119,6 +126,7 @@ impl Group {
             .others
             .iter()
             .filter(|(node, (at, _))| !is_leader || now.since(*at) >= SAID_FOR + host.extension(**node));
+
         for node in old.map(|(node, _)| *node).collect::<Vec<_>>() {
             self.take_standing(host, now, node, Standing::USUAL);
         }
@@ -131,9 +139,11 @@ impl Group {
         if own > 0 && self.standings.others.is_empty() || now < self.standings.yield_at {
             return false;
         }
+
         let fit = self.others().filter(|node| self.is_fit_to_lead(host, *node));
         let best = fit.map(|node| (self.standings.of(node).rank(), node)).max();
         let Some((_, successor)) = best.filter(|(rank, _)| *rank > own) else { return false };
+
         self.standings.yield_at = now.after(YIELD_INTERVAL);
         let has_begun = self.core.transfer_leadership(now, Some(successor)).is_ok();
         self.standings.preferred = Some(successor).filter(|_| has_begun && own > 0);
@@ -146,15 +156,18 @@ impl Group {
     pub(in crate::node) fn withhold_acknowledgement(&self, host: &Host, message: &mut Message) {
         let Message::AppendReply(reply) = message else { return };
         let AppendOutcome::Matched { matched } = reply.outcome else { return };
+
         let is_learner = self.core.membership().learners().iter().any(|it| it.replica == self.core.me());
         // An earlier acknowledgement counts for no promotion, and the leader may need it to send or commit that entry.
         let is_unproven = || {
-            let (applied, index) = (self.applier.applied(), self.core.membership_index());
+            let applied = self.applier.applied();
+            let index = self.core.membership_index();
             // A new leader may have the promotion already, and need this replica to commit anything. It sends its entries only
             // after an acknowledgement.
             let awaits_leader = self.core.commit() < index && self.core.log().last_id().term < reply.term;
             !self.applier.is_ready() || applied < index && index <= matched && !awaits_leader
         };
+
         if is_learner && is_unproven() && !host.has(Mutant::PromotedWhileLoading) {
             reply.outcome = AppendOutcome::Installing;
         }
@@ -165,16 +178,19 @@ impl Group {
         if self.is_leader() && self.core.membership().voters().voters().len() == 1 {
             return Some(now);
         }
+
         // No leader wakes a former observer, so pings prove nothing about its state.
         if !self.core.is_asleep() || self.standings.observing == Observing::Stopped {
             return self.standings.contact;
         }
+
         let pinged = |node: NodeId| {
             let missing = host.peers.get(&node).map_or(0, |peer| peer.missing_pings.saturating_sub(1));
             Time::from_micros(
                 now.as_micros().saturating_sub((limits::PING_INTERVAL * missing).as_micros() as u64),
             )
         };
+
         match self.core.soft_state().leader {
             Some(leader) if leader != host.id => Some(pinged(leader)),
             _ => self.others().filter(|node| host.liveness(*node) != Liveness::Silent).map(pinged).max(),
@@ -197,6 +213,7 @@ impl Node {
     pub fn set_priority(&mut self, group: GroupId, priority: u8) {
         self.host.priorities.remove(&group);
         self.host.priorities.extend((priority != DEFAULT_PRIORITY).then_some((group, priority)));
+
         if let Some(open) = self.groups.get_mut(&group) {
             open.standings.priority = priority;
             self.ready.insert(group);

@@ -64,6 +64,7 @@ impl Throttles {
             waiting: BTreeSet::new(),
             woken: GroupId::ROOT,
         };
+
         let old = std::mem::replace(&mut self.0, throttles.into_iter().map(bucket).collect());
         old.into_iter().flat_map(|bucket| bucket.waiting).collect()
     }
@@ -78,6 +79,7 @@ impl Throttles {
             }
             allowance = allowance.min(bytes);
         }
+
         allowance
     }
 
@@ -97,9 +99,11 @@ impl Throttles {
             bucket.credit =
                 (bucket.credit + earned(now.since(bucket.filled_at))).min(earned(BURST).max(MILLION));
             bucket.filled_at = now;
+
             for _ in (0..WOKEN_AT_ONCE).take_while(|_| bucket.credit >= MILLION) {
                 let later = bucket.waiting.range((Excluded(bucket.woken), Unbounded)).next();
                 let Some(&group) = later.or(bucket.waiting.first()) else { break };
+
                 bucket.waiting.remove(&group);
                 bucket.woken = group;
                 ready.insert(group);

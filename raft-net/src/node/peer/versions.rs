@@ -40,6 +40,7 @@ impl Group {
         if self.applier.version() <= self.versions.admitted {
             return Ok(());
         }
+
         match self.consent(host, now, Stored::open(command).version()) {
             Consent::Given => Ok(()),
             Consent::Pending => Err(Taken::Overloaded),
@@ -62,7 +63,10 @@ impl Group {
         if version > host.write_version {
             return Consent::Withheld;
         }
-        let (mut readers, mut others, mut verdict) = (vec![host.id], Vec::new(), None);
+
+        let mut readers = vec![host.id];
+        let mut others = Vec::new();
+        let mut verdict = None;
         let replicas: BTreeSet<NodeId> = self.core.peers().chain(self.others()).collect();
         for node in replicas.into_iter().filter(|node| !self.unfit.contains_key(node)) {
             let Liveness::Live(life) = host.liveness(node) else { continue };
@@ -77,17 +81,20 @@ impl Group {
             }
             others.push(node);
         }
+
         if verdict.is_none() && self.core.membership().is_quorum(|voter| readers.contains(&voter.node)) {
             tracing::info!(group = %self.id, version, "the replicas support this version");
             self.versions = Versions { admitted: version, ..Versions::default() };
             return Consent::Given;
         }
+
         if now >= self.versions.ask_at {
             self.versions.ask_at = now.after(limits::RETRY_INTERVAL);
             for node in others {
                 host.send_control(node, ControlMessage::VersionRequest { group: self.id });
             }
         }
+
         verdict.unwrap_or(Consent::Pending)
     }
 }

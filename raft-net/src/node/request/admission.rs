@@ -73,13 +73,15 @@ impl Node {
     fn cause_of_timeout(&self, pending: &Pending) -> Refusal {
         let id = pending.group;
         let is_led = self.host.leaders.get(&id).is_some_and(|(_, node)| self.peer(*node).is_some());
+
         match (&pending.kind, self.groups.get(&id)) {
             (Kind::Query(query), _) if query.is_confirmed => Refusal::Behind(id),
             (Kind::Command(command), _) if is_led && command.was_put_off() => Refusal::LeaderBusy(id),
             (Kind::Command(command), _) if command.is_remote => Refusal::NoMajority,
             (Kind::Command(_), Some(group)) if group.core.is_serving() => Refusal::LeaderBusy(id),
             (_, Some(group)) if group.core.soft_state().leader.is_none() => {
-                let (membership, me) = (group.core.membership(), self.me);
+                let membership = group.core.membership();
+                let me = self.me;
                 if is_led && !membership.is_member(me) {
                     Refusal::NotMember(id)
                 } else if group.is_loading() && membership.voters().voters() == [me] {

@@ -27,8 +27,10 @@ impl Node {
             Ok(taken) => taken,
             Err(outcome) => return self.host.answer(ticket, outcome),
         };
+
         let open = self.groups.get_mut(&group).expect(ADMITTED);
         let pending = |kind| Pending { group, deadline: now.after(timeout), timeout, kind };
+
         match taken {
             Taken::At(index) => {
                 open.waiting.add_proposal(index, ticket);
@@ -38,6 +40,7 @@ impl Node {
                 self.last_read = self.last_read.wrapping_add(1);
                 let read = ReadId(self.last_read);
                 self.host.requests.add(ticket, pending(Kind::Refused { read, response }));
+
                 if open.core.read(now, read).is_err() {
                     open.read_failed(&mut self.host, now, read);
                 }
@@ -52,6 +55,7 @@ impl Node {
         if !self.has_room_to_lead(group, &batch) {
             return Err(Outcome::Refused(Refusal::DiskFull));
         }
+
         let limit = self.options.limits.command_bytes;
         let open = self.groups.get_mut(&group).expect(ADMITTED);
         let state = open.core.soft_state();
@@ -64,16 +68,19 @@ impl Node {
         if !open.applier.takes_batches() {
             return Err(Outcome::Refused(Refusal::NoBatches(group)));
         }
+
         let loan = || open.applier.makes_room(&batch).then_some(batch.len() as u64);
         if !self.host.majority_takes(self.me, open.core.membership(), &open.behind, loan) {
             return Err(Outcome::Refused(Refusal::DiskFull));
         }
+
         let last = open.core.log().last_index();
         let id = LogId::new(state.term, last.next());
         let Some(prepared) = open.applier.prepare(id, batch) else {
             open.check_machine(&mut self.host, now);
             return Err(Outcome::Refused(Refusal::Fenced(group)));
         };
+
         match prepared {
             Prepared::Answer(response) => Err(Outcome::Done(response)),
             Prepared::Refuse(response) => Ok(Taken::Refused(response)),
@@ -89,6 +96,7 @@ impl Node {
                 let max_uncommitted = self.options.raft.max_uncommitted_entries as usize;
                 let refuse = |error| Outcome::Refused(refusal_of(group, error, max_uncommitted));
                 open.core.propose(1).map_err(refuse)?;
+
                 open.drain(
                     &mut self.host,
                     now,

@@ -28,6 +28,7 @@ impl Node {
         if let Err(refusal) = self.admit(group, 0) {
             return self.host.answer(ticket, Outcome::Refused(refusal));
         }
+
         self.last_change = self.last_change.wrapping_add(1);
         let kind = Kind::Change(Change { request: self.last_change, change, stage: Stage::Waiting });
         self.host.requests.add(ticket, Pending { group, deadline: now.after(timeout), timeout, kind });
@@ -37,10 +38,14 @@ impl Node {
     /// Gives a change of the members to the leader, if one is known and can be reached.
     pub(in crate::node) fn forward_change(&mut self, now: Time, ticket: Ticket, id: GroupId) {
         self.host.requests.retry_later(now);
+
         let SoftState { leader, term, .. } = self.groups.get(&id).expect(ENDS_WITH_GROUP).core.soft_state();
         let Some(leader) = leader else { return };
+
         let pending = self.host.requests.change_mut(ticket).expect("the change is pending");
-        let (request, change) = (pending.request, pending.change.clone());
+        let request = pending.request;
+        let change = pending.change.clone();
+
         if leader == self.me.node && self.leaves_no_leader(id, &change) {
             self.host.end(ticket, Outcome::Refused(Refusal::NoVoterMayLead));
         } else if leader == self.me.node {
@@ -68,6 +73,7 @@ impl Node {
             }
             _ => return false,
         }
+
         !voters.is_empty() && !group.has_possible_leader(&voters)
     }
 
@@ -113,6 +119,7 @@ impl Node {
         } else {
             self.begin_membership(now, id, change)
         };
+
         self.wake(now, id);
         self.host.send(id, from, FrameBody::ChangeReply { request, answer });
     }
@@ -134,6 +141,7 @@ impl Node {
     fn change_answered(&mut self, now: Time, ticket: Ticket, id: GroupId, answer: ChangeAnswer) {
         // The change has ended already if the group was fenced while it began.
         let Some(pending) = self.host.requests.change_mut(ticket) else { return };
+
         match answer {
             ChangeAnswer::Begun(first) => {
                 pending.stage = Stage::Begun;
@@ -163,12 +171,14 @@ impl Node {
             open.core.transfer_leadership(now, to).map_err(|why| transfer_refused(group, why))?;
             Ok(open)
         });
+
         match begun {
             Ok(open) => {
                 // Before `drain`, which may end the transfer already.
                 let deadline = now.after(timeout);
                 self.host.requests.add(ticket, Pending { group, deadline, timeout, kind: Kind::Transfer });
                 open.waiting.set_transfer(ticket);
+
                 open.drain(&mut self.host, now, Vec::new());
                 self.ready.insert(group);
             }

@@ -79,12 +79,14 @@ impl Node {
             // The replicas of the group remember the responses to all commands since the oldest pending one.
             return self.host.answer(ticket, Outcome::Refused(Refusal::Overloaded { limit }));
         }
+
         // All groups share one sequence, so a group that is removed and opened again never sees a number twice.
         self.last_sequence += 1;
         let sequence = self.last_sequence;
         let origin = Origin { node: self.me.node, boot: self.options.boot };
         let answered_below = self.host.requests.answered_below(group, sequence);
         let request = RequestId { origin, sequence, answered_below };
+
         let mut command = Command::new(request, command, is_remote);
         command.caller = caller;
         let kind = Kind::Command(command);
@@ -95,9 +97,13 @@ impl Node {
     /// Gives a command to the leader, if one is known and can be reached.
     pub(in crate::node) fn forward_command(&mut self, now: Time, ticket: Ticket, id: GroupId) {
         self.host.requests.retry_later(now);
+
         let pending = self.host.requests.command_mut(ticket).expect("the command is pending");
-        let (request, command, is_remote) = (pending.request, pending.command.clone(), pending.is_remote);
+        let request = pending.request;
+        let command = pending.command.clone();
+        let is_remote = pending.is_remote;
         let caller = pending.caller;
+
         let leader = if is_remote {
             self.host.leaders.get(&id).copied()
         } else {
@@ -106,6 +112,7 @@ impl Node {
             leader.map(|leader| (term, leader))
         };
         let Some((term, leader)) = leader.filter(|(_, leader)| self.peer(*leader).is_some()) else { return };
+
         let relabel = match caller.map(|caller| self.compare_with_leader(now, id, (term, leader), caller)) {
             None => None,
             Some(None) => return,
@@ -115,6 +122,7 @@ impl Node {
             }
         };
         self.host.requests.command_mut(ticket).into_iter().for_each(|pending| pending.relabel = relabel);
+
         if leader == self.me.node {
             match self.append_command(now, id, Offered::new(request, command, is_remote.then_some(term))) {
                 Taken::Appended => {}
@@ -126,6 +134,7 @@ impl Node {
         } else {
             self.forward(now, id, leader, FrameBody::Submit { request, command });
         }
+
         // The command has ended already if the group was fenced while it was appended.
         if let Some(pending) = self.host.requests.command_mut(ticket) {
             pending.holder = Some(Holder { leader, term, confirmed: now, is_appended: false });
@@ -167,6 +176,7 @@ impl Node {
                 self.forward_change(now, ticket, group);
             }
         }
+
         if self.host.requests.has_forwardable() {
             self.host.requests.retry_later(now);
         }
@@ -179,10 +189,13 @@ impl Node {
         let Some(group) = self.groups.get_mut(&id).filter(|group| group.is_leader()) else {
             return Taken::NotLeader;
         };
-        let (request, node) = (offered.request, offered.request.origin.node);
+
+        let request = offered.request;
+        let node = offered.request.origin.node;
         if offered.remote.is_some_and(|term| term != group.core.hard_state().term) {
             return Taken::NotLeader;
         }
+
         if group.applier.has_command(request) {
             // The answer takes long, so the command was sent again.
             if offered.remote.is_some() {
@@ -190,14 +203,16 @@ impl Node {
             }
             return Taken::Appended;
         }
+
         // A run that names this term has lived in it.
-        let is_newest_run = node == self.me.node
+        let is_newest_boot = node == self.me.node
             || offered.remote.is_some()
             || group.applier.is_last_boot(request.origin)
             || group.core.matched(node) > Some(LogIndex::ZERO);
-        if !has_room || !group.applier.is_ready() || !is_newest_run || group.is_adopting() {
+        if !has_room || !group.applier.is_ready() || !is_newest_boot || group.is_adopting() {
             return Taken::Overloaded;
         }
+
         let is_older = || Stored::open(&offered.command).version() < group.applier.version();
         let is_known = match offered.is_known {
             None if group.applier.types().is_some() && is_older() => {
@@ -211,15 +226,18 @@ impl Node {
         if !is_known {
             return Taken::UnknownCommand;
         }
+
         if let Err(taken) = group.admit_version(&mut self.host, now, &offered.command) {
             return taken;
         }
+
         match group.core.propose(1) {
             Ok(proposed) => {
                 let entry_id = LogId::new(proposed.term, proposed.last);
                 let payload = request::seal_command(request, &offered.command);
                 let entry = Entry { id: entry_id, kind: EntryKind::Command, payload: payload.into() };
                 group.drain(&mut self.host, now, vec![entry]);
+
                 if offered.remote.is_some() {
                     group.await_response(&mut self.host, request);
                 }
@@ -233,7 +251,9 @@ impl Node {
 
     /// Another node forwards a command.
     pub(in crate::node) fn on_submit(&mut self, now: Time, from: NodeId, id: GroupId, offered: Offered) {
-        let (request, limit) = (offered.request, self.options.limits.command_bytes);
+        let request = offered.request;
+        let limit = self.options.limits.command_bytes;
+
         let taken = if request.origin.node != from {
             Taken::NotLeader
         } else if offered.command.len() > limit {
@@ -242,6 +262,7 @@ impl Node {
         } else {
             self.append_command(now, id, offered)
         };
+
         self.wake(now, id);
         self.host.send(id, from, FrameBody::SubmitReply { request, taken });
     }
@@ -249,11 +270,14 @@ impl Node {
     /// A worker has checked these commands.
     pub(in crate::node) fn on_checked(&mut self, now: Time, id: GroupId, commands: Vec<Offered>) {
         for offered in commands {
-            let (request, node) = (offered.request, offered.request.origin.node);
+            let request = offered.request;
+            let node = offered.request.origin.node;
+
             // The node may have restarted since.
             if offered.life != self.host.peers.get(&node).map(|peer| peer.life) {
                 continue;
             }
+
             match self.append_command(now, id, offered) {
                 Taken::Appended => {}
                 taken if node == self.me.node => self.on_submit_reply(now, node, id, request, taken),
@@ -273,6 +297,7 @@ impl Node {
         let Some(ticket) = self.host.requests.ticket_of_command(group, request) else { return };
         let pending = self.host.requests.command_mut(ticket).expect("the command is pending");
         pending.holder.take_if(|holder| holder.leader == from);
+
         let refusal = Refusal::TooLarge { size: pending.command.len(), limit: limit as usize };
         self.refuse_command(ticket, refusal);
     }
@@ -289,6 +314,7 @@ impl Node {
         let Some(ticket) = self.host.requests.ticket_of_command(group, request) else { return };
         let pending = self.host.requests.command_mut(ticket).expect("the command is pending");
         let Some(holder) = pending.holder.as_mut().filter(|holder| holder.leader == from) else { return };
+
         match taken {
             Taken::Appended => *holder = Holder { confirmed: now, is_appended: true, ..*holder },
             Taken::NotLeader => pending.holder = None,
@@ -298,6 +324,7 @@ impl Node {
                 return self.refuse_command(ticket, Refusal::UnknownCommand);
             }
         }
+
         self.host.requests.retry_later(now);
     }
 
@@ -316,6 +343,7 @@ impl Group {
         if bytes.sum::<usize>() > UNCHECKED_BYTES_MAX {
             return Taken::Overloaded;
         }
+
         self.unchecked.push(offered);
         Taken::Appended
     }
@@ -344,6 +372,7 @@ impl Group {
         if !self.remote.remove(&(request.origin, request.sequence)) {
             return;
         }
+
         if let Some(own) = host.requests.ticket_of_command(self.id, request) {
             host.end(own, Outcome::Done(response.clone()));
         } else if response.len() <= RESPONSE_BYTES_MAX {

@@ -28,6 +28,7 @@ impl Node {
         if let Err(refusal) = self.admit(group, query.len()).and(follows) {
             return self.host.answer(ticket, Outcome::Refused(refusal));
         }
+
         self.last_read = self.last_read.wrapping_add(1);
         let kind = Kind::Query(Query {
             read: ReadId(self.last_read),
@@ -36,6 +37,7 @@ impl Node {
             is_confirmed: false,
         });
         self.host.requests.add(ticket, Pending { group, deadline: now.after(timeout), timeout, kind });
+
         match consistency {
             Consistency::Local => {
                 let open = self.groups.get_mut(&group).expect(ADMITTED);
@@ -49,9 +51,11 @@ impl Node {
     /// Asks the core which entry must be applied before the query may be answered (ReadIndex, thesis §6.4).
     pub(in crate::node) fn confirm_read(&mut self, now: Time, ticket: Ticket, id: GroupId) {
         self.host.requests.retry_later(now);
+
         let group = self.groups.get_mut(&id).expect(ENDS_WITH_GROUP);
         let query = self.host.requests.query_mut(ticket).expect("the query is pending");
         query.is_confirming = group.core.read(now, query.read).is_ok();
+
         group.drain(&mut self.host, now, Vec::new());
         self.ready.insert(id);
     }

@@ -192,6 +192,7 @@ impl Requests {
     pub(crate) fn add(&mut self, ticket: Ticket, pending: Pending) {
         self.deadlines.insert((pending.deadline, ticket));
         self.by_group.entry(pending.group).or_default().insert(ticket);
+
         match &pending.kind {
             Kind::Command(command) => {
                 let commands = self.commands.entry(pending.group).or_default();
@@ -207,6 +208,7 @@ impl Requests {
             Kind::Change(_) => drop(self.forwardable.insert(ticket)),
             Kind::Proposal(_) | Kind::Transfer => {}
         }
+
         self.pending.insert(ticket, pending);
     }
 
@@ -215,12 +217,14 @@ impl Requests {
         let pending = self.pending.remove(&ticket)?;
         self.deadlines.remove(&(pending.deadline, ticket));
         self.forwardable.remove(&ticket);
+
         if let Some(of_group) = self.by_group.get_mut(&pending.group) {
             of_group.remove(&ticket);
             if of_group.is_empty() {
                 self.by_group.remove(&pending.group);
             }
         }
+
         match &pending.kind {
             Kind::Command(command) => {
                 if let Some(commands) = self.commands.get_mut(&pending.group) {
@@ -233,6 +237,7 @@ impl Requests {
             Kind::Query(Query { read, .. }) | Kind::Refused { read, .. } => drop(self.by_read.remove(read)),
             Kind::Proposal(_) | Kind::Change(_) | Kind::Transfer => {}
         }
+
         Some(pending)
     }
 
@@ -393,6 +398,7 @@ impl Requests {
                 unheld.push((*ticket, pending.group));
             }
         }
+
         unheld
     }
 
@@ -414,7 +420,8 @@ impl Requests {
                     if command.holder.map(|holder| (holder.leader, holder.term)) != leader =>
                 {
                     command.take_back();
-                    (command.refusals, command.not_before) = (0, Time::ZERO);
+                    command.refusals = 0;
+                    command.not_before = Time::ZERO;
                 }
                 Some(Kind::Change(Change { stage: Stage::Sent(to, term), .. }))
                     if Some((*to, *term)) != leader =>
@@ -424,6 +431,7 @@ impl Requests {
                 _ => {}
             }
         }
+
         if leader.is_some() {
             self.retry_now(now);
         }

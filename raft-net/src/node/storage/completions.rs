@@ -24,6 +24,7 @@ impl Node {
             self.wal.note_flush_time(now.since(began));
         }
         self.wal.completed(round);
+
         // A token stands for all earlier ones of its group, so the last one is enough.
         let mut due = self.disk.done(round);
         for owed in due.extract_if(.., |owed| matches!(owed, Owed::Removal(..))) {
@@ -31,6 +32,7 @@ impl Node {
                 self.host.answer(ticket, Outcome::Done(Bytes::new()));
             }
         }
+
         due.sort_by_key(Owed::group);
         for of_group in due.chunk_by(|one, next| one.group() == next.group()) {
             let Some(&Owed::Token(id, instance, token)) = of_group.last() else { continue };
@@ -58,8 +60,11 @@ impl Node {
         let was_enough = self.disk_room() == DiskRoom::Enough;
         self.space = Some(space);
         let is_enough = self.disk_room() == DiskRoom::Enough;
-        let (free, reserve) = (space.free.saturating_sub(self.needed_room()) >> 20, space.reserve() >> 20);
+
+        let free = space.free.saturating_sub(self.needed_room()) >> 20;
+        let reserve = space.reserve() >> 20;
         self.adapt_trimming(now, space.free, is_enough != was_enough);
+
         if is_enough && !was_enough {
             self.host.rooms.has_declined_state = false;
             tracing::info!("the disk has enough space for records again: {free} MiB are free");
@@ -68,13 +73,16 @@ impl Node {
                 "the disk is nearly full: {free} MiB are free. This node rejects records until {reserve} MiB are free"
             );
         }
+
         if is_enough {
             return;
         }
+
         if now >= self.transfer_to_free_space_at {
             self.transfer_to_free_space_at = now.after(TO_ROOM_INTERVAL);
             self.hand_over_to_room(now);
         }
+
         if now < self.full_disk_transfer_at {
             return;
         }
@@ -87,6 +95,7 @@ impl Node {
             if may_help && group.core.transfer_leadership(now, None).is_ok() {
                 group.drain(&mut self.host, now, Vec::new());
             }
+
             // It may have a log that it can give back.
             self.ready.insert(*id);
         }
@@ -141,16 +150,19 @@ impl Node {
     pub fn read_done(&mut self, now: Time, done: LogReadDone) {
         let LogReadDone { purpose, range, result } = done;
         self.host.reads.end(purpose);
+
         let is_stalled = self.disk.is_stalled(now);
         let Some(group) = self.groups.get_mut(&purpose.group) else { return };
         if group.instance != purpose.instance {
             return;
         }
         self.ready.insert(purpose.group);
+
         let is_for_machine = purpose.follower.is_none() && !purpose.is_repair;
         if is_for_machine && !group.applies_after(range.before().index) {
             return; // A snapshot has replaced these entries, or the worker is taking one.
         }
+
         match (result, purpose.follower) {
             (read, None) if purpose.is_repair => group.take_own(&mut self.host, read),
             (Ok(entries), Some(to)) if purpose.is_repair => {
@@ -187,6 +199,7 @@ impl Node {
         else {
             return self.take_remains(purpose, result);
         };
+
         self.ready.insert(purpose.group);
         match result {
             Finished::Checked(commands) => self.on_checked(now, purpose.group, commands),

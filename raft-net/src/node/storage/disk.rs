@@ -58,6 +58,7 @@ impl Disk {
         if std::mem::take(&mut self.hangs) {
             tracing::info!("the disk is responding again");
         }
+
         let mut due = Vec::new();
         while self.owed.front().is_some_and(|(of, _)| *of <= round)
             && let Some((_, mut owed)) = self.owed.pop_front()

@@ -39,6 +39,7 @@ impl Node {
     pub(in crate::node) fn has_room_to_follow(&self, group: GroupId, entries: &[Entry]) -> bool {
         let is_full = |space: &Space| space.room_after(0) == DiskRoom::Full;
         let Some(space) = self.space_left().filter(is_full) else { return true };
+
         let mut left = space.free.saturating_sub(space.reserve() / 6);
         entries.iter().filter(|entry| entry.kind == EntryKind::Batch).all(|entry| {
             let rest = left.checked_sub(entry.payload.len() as u64);
@@ -98,12 +99,14 @@ impl Host {
         if !voters.any(is_full) {
             return true;
         }
+
         let loan = loan();
         let lends = |node| loan.is_some_and(|loan| self.rooms.lendable.get(&node) >= Some(&loan));
         let is_ready = |node| !behind.contains(&node) && self.liveness(node) != Liveness::Silent;
         let has_room =
             |voter: ReplicaId| voter == me || (!is_full(voter) || lends(voter.node)) && is_ready(voter.node);
         let is_taken = membership.is_quorum(has_room);
+
         if let Some(loan) = loan.filter(|_| is_taken) {
             for replica in membership.replicas() {
                 self.rooms.lendable.entry(replica.node).and_modify(|left| *left = left.saturating_sub(loan));

@@ -95,20 +95,24 @@ impl Group {
             self.hole_repair = Some(HoleRepair { retry_at: Some(now.after(REPLACED)), ..*hole_repair });
             return;
         };
+
         if !self.applier.is_ready() && wal.states(self.id).is_some_and(|states| !states.is_empty()) {
             return; // Only the machine knows what readers need, and it is getting its state.
         }
         if let Some(start) = self.state_behind(wal, &missing) {
             return self.start_log_after(host, start);
         }
+
         if !has_room {
             self.hole_repair = Some(HoleRepair { retry_at: Some(now.after(RETRY)), ..*hole_repair });
             return;
         }
+
         if !hole_repair.is_lost {
             // The answer comes back to `take_own`.
             return self.read_for_repair(host, now, wal, None, missing);
         }
+
         if let Some((asked, due)) = hole_repair.asked.zip(hole_repair.reply_due)
             && !host.is_reply_lost(now, asked, due)
         {
@@ -126,6 +130,7 @@ impl Group {
             self.core.fence(Fault::UnreadableLog);
             return self.drain(host, now, Vec::new());
         }
+
         // The log of a new member, or of a node that only follows the root group, may name no members.
         let leader = self.core.soft_state().leader;
         let instead = leader.into_iter().chain(self.former.iter().copied()).filter(|_| !has_others);
@@ -136,6 +141,7 @@ impl Group {
         if let Some(to) = next.copied() {
             host.send(self.id, to, FrameBody::EntriesRequest { terms: missing });
         }
+
         let reply_due = Some(now.after(RETRY));
         self.hole_repair =
             Some(HoleRepair { is_lost: true, asked: next.copied(), reply_due, retry_at: reply_due });
@@ -154,12 +160,15 @@ impl Group {
 
     /// A state that makes some of the missing entries unnecessary.
     fn state_behind(&self, wal: &Wal, missing: &TermRuns) -> Option<LogId> {
-        let (before, last) = (missing.before().index, missing.last_index());
+        let before = missing.before().index;
+        let last = missing.last_index();
+
         // After a restart, a machine on disk may be ahead of the commit index.
         let applied = self.applier.applied().min(self.core.commit());
         let mut states = wal.states(self.id).unwrap_or_default();
         // If the newest state is damaged, the machine has begun with an earlier one, and still needs the entries after that.
         states.retain(|state| state.index > before && state.index <= applied);
+
         let first_from = |index, states: &[LogId]| {
             states.iter().find(|state| state.index >= index).or(states.last()).copied()
         };
@@ -195,9 +204,11 @@ impl Group {
             return;
         };
         let Some(missing) = wal.missing(self.id) else { return };
+
         if terms.is_empty() && terms.before().index > missing.before().index {
             return self.use_state_instead(from, terms.before(), missing.before().index);
         }
+
         let is_next =
             terms.before().index == missing.before().index && terms.last_index() <= missing.last_index();
         if is_next && !terms.is_empty() && missing.first_conflict(terms).is_none() {

@@ -43,16 +43,20 @@ pub(super) fn load(
     may_replay: bool,
     mut has_first_state: bool,
 ) -> Loaded {
-    let (mut why, mut damaged) = (format!("there is no state: {REJOIN}"), Vec::new());
+    let mut why = format!("there is no state: {REJOIN}");
+    let mut damaged = Vec::new();
+
     if let Some(runner) = machine.runner.as_mut().filter(|runner| runner.is_on_disk()) {
         let unusable = |why| format!("cannot use the state on disk: {why}. Remove it, and {REJOIN}");
         match runner.resume(states.is_empty()) {
             // It was synced with a checkpoint before each state. An empty one need not be what the group began with.
             Ok(LogId::ZERO) if !states.is_empty() && !may_replay => {
-                (why, has_first_state) = (unusable("it is lost, or has no checkpoint".to_owned()), false);
+                why = unusable("it is lost, or has no checkpoint".to_owned());
+                has_first_state = false;
             }
             Ok(last) if last.index < log_start.index => {
-                let (last, start) = (last.index, log_start.index);
+                let last = last.index;
+                let start = log_start.index;
                 why = unusable(format!("it ends with entry {last}, and the log starts after entry {start}"));
             }
             last => {
@@ -67,6 +71,7 @@ pub(super) fn load(
             }
         }
     }
+
     for state in states.iter().rev() {
         // The machine may keep what it has read so far, so it must not see a damaged state.
         match check(state) {
@@ -84,13 +89,15 @@ pub(super) fn load(
             }
         }
     }
+
     let last = if log_start == LogId::ZERO && has_first_state { Ok(log_start) } else { Err(why) };
     Loaded { machine, last, bytes: 0, version: 0, damaged }
 }
 
 /// Checks the CRCs of a state. Returns the length of its content in bytes.
 fn check(state: &StoredState) -> Result<u64, StateError> {
-    let (mut reader, mut bytes) = (state.open()?, 0);
+    let mut reader = state.open()?;
+    let mut bytes = 0;
     while let Some(chunk) = reader.next_chunk()? {
         bytes += chunk.len() as u64;
     }
@@ -101,6 +108,7 @@ fn check(state: &StoredState) -> Result<u64, StateError> {
 fn restore(into: &mut Loadable, state: &StoredState) -> Result<u32, CannotApply> {
     let unreadable = |error: io::Error| CannotApply(error.to_string());
     let (dedup, mut reader) = open(state).map_err(unreadable)?;
+
     if let Some(runner) = &mut into.runner {
         let mut header = Vec::new();
         reader.by_ref().take(HEADER_BYTES as u64).read_to_end(&mut header).map_err(unreadable)?;
@@ -111,6 +119,7 @@ fn restore(into: &mut Loadable, state: &StoredState) -> Result<u32, CannotApply>
             Stored::open(&header).version()
         });
     }
+
     into.dedup = dedup;
     catch_panic(|| into.machine.restore(&mut reader)).map(|()| 0)
 }
@@ -126,8 +135,10 @@ pub(crate) fn read_state(state: &StoredState) -> io::Result<Vec<u8>> {
 /// The answers in a state, and a reader of the rest.
 fn open(state: &StoredState) -> io::Result<(Dedup, StateReader)> {
     let mut reader = state.open().map_err(io::Error::other)?;
+
     let mut len = [0; 8];
     reader.read_exact(&mut len)?;
+
     let mut bytes = Vec::new();
     reader.by_ref().take(u64::from_le_bytes(len)).read_to_end(&mut bytes)?;
     Ok((Dedup::decode(&bytes).map_err(io::Error::other)?, reader))

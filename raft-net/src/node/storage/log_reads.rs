@@ -122,6 +122,7 @@ impl LogReads {
         let is_replay = user.is_none() && self.queues.len() == 1;
         let queue = self.queues.get_mut(&user)?;
         let bytes = queue.front()?.max_bytes;
+
         let in_flight: u64 = self.in_flight.values().sum();
         let (most_reads, most_bytes) = match is_replay {
             false => (limits.log_reads, limits.log_read_bytes),
@@ -131,10 +132,12 @@ impl LogReads {
         if is_full && !self.in_flight.is_empty() {
             return None;
         }
+
         let read = queue.pop_front()?;
         if queue.is_empty() {
             self.queues.remove(&user);
         }
+
         self.served = user;
         self.in_flight.insert(read.purpose, bytes);
         Some(read)

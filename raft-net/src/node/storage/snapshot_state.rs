@@ -153,7 +153,8 @@ impl Incoming {
         Snapshot { last, membership }: Snapshot,
         is_in_log: bool,
     ) -> Self {
-        let (stage, ask_at) = (Stage::Offered(membership), Some(Time::ZERO));
+        let stage = Stage::Offered(membership);
+        let ask_at = Some(Time::ZERO);
         Self { from, last, term, is_in_log, stage, offset: 0, attempts: 0, reply_due: Time::ZERO, ask_at }
     }
 }

@@ -79,18 +79,21 @@ impl Group {
         if self.core.fault().is_some() {
             return;
         }
+
         self.load_state(host, wal);
         if room == DiskRoom::Enough {
             self.capture_at_segment_end(host, wal);
             self.write_captured(host);
             if self.snapshots.taking.is_none() && self.lacks_spare_state(wal) {
                 // Only once, because the machine may fail to write it.
-                (self.snapshots.is_requested, self.snapshots.spared) = (true, self.snapshots.newest);
+                self.snapshots.is_requested = true;
+                self.snapshots.spared = self.snapshots.newest;
             }
             self.take_state(host, now, wal, self.state_interval(interval), u64::MAX);
         } else {
             self.snapshots.captured.clear();
         }
+
         let has_full_follower =
             || self.is_leader() && self.core.peers().any(|peer| host.full.contains(&peer));
         let needs_room = room == DiskRoom::Low || (room == DiskRoom::Enough && has_full_follower());
@@ -100,17 +103,21 @@ impl Group {
         } else if needs_room && self.applier.unneeded() == self.core.log().last_index() {
             self.drop_unneeded_log(host, now, wal, WORTH_DROPPING_BYTES, SMALL_STATE_BYTES);
         }
+
         if self.snapshots.is_log_too_long || self.applier.unneeded() > self.snapshots.unneeded {
             self.drop_log(host, now, wal, room);
         }
+
         if !self.snapshots.wanted.is_empty() {
             self.offer_states(host, now, wal);
         }
+
         self.snapshots.interrupted.take_if(|it| {
             it.term != self.core.hard_state().term
                 || it.last.index <= self.core.commit()
                 || room != DiskRoom::Enough
         });
+
         if self.snapshots.next_deadline().is_some_and(|at| at <= now) {
             self.ask_for_state(host, now, wal, room);
         }
@@ -131,13 +138,15 @@ impl Group {
                 if let Some(incoming) = &mut self.snapshots.incoming
                     && matches!(incoming.stage, Stage::Writing)
                 {
-                    (incoming.stage, incoming.ask_at) = (Stage::Waiting(writer), Some(now));
+                    incoming.stage = Stage::Waiting(writer);
+                    incoming.ask_at = Some(now);
                 }
             }
             (Kind::Send(to), Finished::Piece { last, offset, piece }) => {
                 if piece == StatePiece::Missing {
                     self.offer_another(to, last);
                 }
+
                 let bytes = match &piece {
                     StatePiece::Next(content) | StatePiece::Last(content) => content.len(),
                     _ => 0,
@@ -162,6 +171,7 @@ impl Group {
             let kind = if self.applier.has_worker() { Kind::Work } else { Kind::Load };
             let may_replay = host.has(Mutant::DropsUnappliedEntries);
             let has_first_state = !self.given.is_other;
+
             let task = Task::Load { machine, states, log_start, may_replay, has_first_state };
             host.states.request(self.state_purpose(kind), task);
         }
@@ -171,7 +181,9 @@ impl Group {
     /// crash, because entries are applied before they are durable on this disk.
     fn confirm_checkpoint(&mut self, host: &mut Host, now: Time) {
         let Some(last) = self.snapshots.unconfirmed.filter(|_| self.core.fault().is_none()) else { return };
-        let (log, commit) = (self.core.log(), self.core.commit());
+
+        let log = self.core.log();
+        let commit = self.core.commit();
         if log.contains(last) {
             self.snapshots.unconfirmed = None;
         } else if commit >= last.index || log.term_at(commit) > Some(last.term) {
@@ -190,7 +202,9 @@ impl Group {
             self.applier.give_back(machine);
             return self.applier.fenced();
         }
-        let (log, is_on_disk) = (self.core.log(), self.applier.is_on_disk());
+
+        let log = self.core.log();
+        let is_on_disk = self.applier.is_on_disk();
         let last = match last {
             Ok(last) if log.contains(last) || is_on_disk && last.index >= log.before().index => last,
             // The log was replaced by a later state meanwhile.
@@ -204,6 +218,7 @@ impl Group {
                 );
             }
         };
+
         if is_on_disk {
             tracing::info!(group = %self.id, %last, "the state machine continues from its checkpoint");
             self.snapshots.unconfirmed = Some(last);
@@ -212,12 +227,14 @@ impl Group {
         } else {
             tracing::info!(group = %self.id, %last, "the state machine continues from a snapshot");
         }
+
         self.note_state_bytes(bytes);
         self.snapshots.damaged.extend(damaged);
         self.versions.admitted = self.versions.admitted.max(version);
         self.applier.loaded(machine, last.index, self.core.soft_state());
         self.confirm_checkpoint(host, now);
         host.unpublished.insert(self.id);
+
         for (ticket, request) in host.requests.commands_to(self.id) {
             if let Some(response) = self.applier.answer(request) {
                 host.end(ticket, Outcome::Done(response));
@@ -235,21 +252,26 @@ impl Group {
         if !self.applier.is_ready() {
             return; // Only the machine knows what readers need.
         }
+
         let mut states = wal.states(self.id).unwrap_or_default();
         // The machine may have begun before a damaged state, and still need the entries that it includes.
         states.retain(|state| !self.snapshots.damaged.contains(state));
         self.snapshots.kept = states.len() as u64;
+
         // Without room, no later state may come.
         if room == DiskRoom::Enough || self.trimmed.is_none() {
             states.pop();
         }
+
         let unneeded = self.applier.unneeded();
         self.snapshots.unneeded = unneeded;
         states.retain(|state| state.index <= unneeded);
+
         // A machine on disk may be an older copy of itself, and still need the entries before a marker.
         let needed = if host.has(Mutant::DropsUnappliedEntries) { unneeded } else { self.applier.applied() };
         let limit = self.compaction_limit(host, now).min(needed);
         self.snapshots.is_log_too_long = states.last().is_some_and(|state| state.index > limit);
+
         let start = states.into_iter().rfind(|state| state.index <= limit);
         if let Some(start) = start.filter(|start| start.index > self.core.log().before().index) {
             self.start_log_after(host, start);
@@ -263,6 +285,7 @@ impl Group {
         if !self.core.peers().any(|peer| host.full.contains(&peer)) {
             return limit;
         }
+
         let with_room = self.core.peers().filter(|peer| !host.full.contains(peer));
         let matched = with_room.filter_map(|peer| self.core.matched(peer));
         limit.max(matched.fold(self.core.commit(), LogIndex::min))
@@ -274,12 +297,14 @@ impl Group {
     /// A log of fewer than `least` bytes stays, and so does one whose state would have more than `most` bytes.
     fn drop_unneeded_log(&mut self, host: &mut Host, now: Time, wal: &Wal, least: u64, most: u64) {
         let Snapshots { newest, applied_bytes, .. } = self.snapshots;
-        let (start, last) = (self.core.log().before().index, self.core.log().last_id());
+        let start = self.core.log().before().index;
+        let last = self.core.log().last_id();
         let is_unneeded = self.applier.unneeded() >= last.index && self.applier.applied() == last.index;
         let is_short = start == last.index || (start >= newest && applied_bytes < least);
         if !is_unneeded || is_short {
             return;
         }
+
         if wal.states(self.id).is_some_and(|states| states.last() == Some(&last)) {
             if !self.snapshots.damaged.contains(&last) && self.compaction_limit(host, now) >= last.index {
                 self.start_log_after(host, last);
@@ -312,6 +337,7 @@ impl Group {
             state.index >= start && has_content(state) && !self.snapshots.damaged.contains(state)
         };
         let oldest = wal.states(self.id).unwrap_or_default().into_iter().find(is_usable);
+
         let wanted = std::mem::take(&mut self.snapshots.wanted);
         let Some(last) = oldest else {
             let has_failed = self.snapshots.failure.is_some() && self.snapshots.taking.is_none();
@@ -319,6 +345,7 @@ impl Group {
             let next = self.core.membership().voters().voters().iter().map(|voter| voter.node);
             let next = next.filter(|node| self.is_fit_to_lead(host, *node));
             let next = next.min_by_key(|node| (*node < host.id, *node));
+
             if has_failed
                 && next.is_some()
                 && wanted.into_iter().any(|peer| self.leave_to_next_leader(now, peer, next))
@@ -327,17 +354,20 @@ impl Group {
             }
             return self.renew_state(host, now);
         };
+
         for peer in wanted {
             let skips_needed_entries = last.index > start.max(self.applier.unneeded());
             if skips_needed_entries && self.leave_to_next_leader(now, peer, None) {
                 continue;
             }
+
             let Some(membership) = self.core.membership_at(last.index).cloned() else { continue };
             match self.core.offer_snapshot(peer, Snapshot { last, membership }) {
                 Ok(()) => tracing::debug!(group = %self.id, %peer, %last, "offer a snapshot"),
                 Err(why) => tracing::debug!(group = %self.id, %peer, %last, %why, "cannot offer a snapshot"),
             }
         }
+
         self.drain(host, now, Vec::new());
     }
 
@@ -345,6 +375,7 @@ impl Group {
     /// gets an empty one. The core asks again until it has a state to offer.
     fn renew_state(&mut self, host: &mut Host, now: Time) {
         self.request_state(now);
+
         if self.snapshots.damaged.contains(&self.core.log().last_id())
             && let Ok(proposed) = self.core.propose(1)
         {
@@ -390,12 +421,14 @@ impl Group {
     fn ask_for_state(&mut self, host: &mut Host, now: Time, wal: &Wal, room: DiskRoom) {
         let purpose = self.state_purpose(Kind::Receive);
         let Some(incoming) = &mut self.snapshots.incoming else { return };
+
         // A state in place of the log makes room. The others may have dropped the entries that would do that.
         let makes_room = !incoming.is_in_log && self.core.log().last_index() > self.core.log().before().index;
         let may_fit = room == DiskRoom::Low && now >= self.snapshots.too_large_until;
         if room != DiskRoom::Enough && !(makes_room && may_fit) {
             return self.wait_for_room(host, now);
         }
+
         if incoming.attempts > 0 && !host.is_reply_lost(now, incoming.from, incoming.reply_due) {
             incoming.ask_at = Some(now.after(RETRY_INTERVAL));
             return;
@@ -403,15 +436,18 @@ impl Group {
 
         incoming.reply_due = now.after(RETRY);
         incoming.ask_at = Some(incoming.reply_due);
+
         if let Stage::Offered(membership) = &incoming.stage {
             if host.states.contains(purpose) {
                 return; // An earlier state is still being written.
             }
+
             let why = match incoming.is_in_log {
                 true => "the other replicas no longer have the lost entries: fetching a snapshot",
                 false => "this replica is far behind: installing a snapshot",
             };
             tracing::info!(group = %self.id, from = %incoming.from, last = %incoming.last, "{why}");
+
             let id = StateId { last: incoming.last, membership: membership.clone() };
             let writer = match incoming.is_in_log {
                 true => wal.state_writer(self.id, id),
@@ -421,12 +457,16 @@ impl Group {
                 incoming.stage = Stage::Waiting(writer);
             }
         }
+
         incoming.attempts += 1;
         if incoming.attempts > ATTEMPTS {
             self.snapshots.interrupted = self.abandon_state(host, now);
             return;
         }
-        let (from, last, offset) = (incoming.from, incoming.last, incoming.offset);
+
+        let from = incoming.from;
+        let last = incoming.last;
+        let offset = incoming.offset;
         host.send(self.id, from, FrameBody::StateRequest { last, offset });
     }
 
@@ -437,6 +477,7 @@ impl Group {
         if !matches!(stage, Stage::Offered(_)) {
             self.snapshots.too_large_until = now.after(TOO_LARGE_PAUSE);
         }
+
         if !std::mem::replace(&mut host.rooms.has_declined_state, true) {
             tracing::warn!(
                 group = %self.id,
@@ -444,6 +485,7 @@ impl Group {
                  space is freed"
             );
         }
+
         self.core.snapshot_failed(last);
         self.drain(host, now, Vec::new());
     }
@@ -472,15 +514,18 @@ impl Group {
         if (incoming.from, incoming.last, incoming.offset) != (from, last, offset) {
             return;
         }
+
         let (content, is_last) = match piece {
             StatePiece::Next(content) if !content.is_empty() => (content, false),
             StatePiece::Last(content) => (content, true),
             StatePiece::Next(_) | StatePiece::Missing => return drop(self.abandon_state(host, now)),
         };
+
         match std::mem::replace(&mut incoming.stage, Stage::Writing) {
             Stage::Waiting(writer) => {
                 incoming.offset += content.len() as u64;
-                (incoming.attempts, incoming.ask_at) = (0, None);
+                incoming.attempts = 0;
+                incoming.ask_at = None;
                 host.states.request(purpose, Task::Receive { writer, content, is_last });
             }
             other => incoming.stage = other,
@@ -491,6 +536,7 @@ impl Group {
     fn state_received(&mut self, host: &mut Host, now: Time, state: StateFile) {
         let last = state.id().last;
         count(&host.counters.snapshots_received);
+
         match self.snapshots.incoming.take_if(|incoming| incoming.last == last) {
             Some(Incoming { is_in_log: true, .. }) => self.continue_from(host, state),
             Some(_) => {
@@ -512,6 +558,7 @@ impl Group {
         if !self.applier.is_on_disk() {
             return Some(start);
         }
+
         let state = self.snapshots.with_content.filter(|state| state.index >= start.index);
         if state.is_none() {
             self.request_state(now);

@@ -289,6 +289,7 @@ impl StateWork {
                 Finished::Piece { last: state.last(), offset, piece }
             }
         };
+
         Ok(StateWorkDone { purpose: self.purpose, result })
     }
 }
@@ -299,9 +300,12 @@ fn take(file: NewState, dedup: &Dedup, write: WriteState) -> io::Result<Finished
     let dedup = dedup.encode(Vec::new());
     writer.write_all(&(dedup.len() as u64).to_le_bytes())?;
     writer.write_all(&dedup)?;
+
     let mut content = Content { writer: &mut writer, bytes: dedup.len() as u64, most, failure: None };
     let written = catch_unwind(AssertUnwindSafe(|| write(&mut content)));
-    let (bytes, failure) = (content.bytes, content.failure);
+    let bytes = content.bytes;
+    let failure = content.failure;
+
     match (failure, written) {
         (Some(failure), _) => Err(failure),
         (None, Ok(Ok(()))) if is_last => Ok(Finished::Unsynced(writer.finish_unsynced()?, bytes)),
@@ -324,6 +328,7 @@ impl Write for Content<'_> {
         if self.bytes.saturating_add(bytes.len() as u64) > self.most {
             return Err(io::Error::other("the disk is nearly full"));
         }
+
         match self.writer.write(bytes) {
             Ok(written) => {
                 self.bytes += written as u64;
@@ -345,6 +350,7 @@ impl Write for Content<'_> {
 fn read_piece(state: &StoredState, offset: u64) -> Result<StatePiece, StateError> {
     let mut reader = state.open()?;
     reader.seek(offset)?;
+
     let mut content = BytesMut::new();
     while content.len() < PIECE_BYTES {
         match reader.next_chunk()? {

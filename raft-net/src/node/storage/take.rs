@@ -50,6 +50,7 @@ impl Group {
         if !is_due || !self.may_take_state(host) {
             return;
         }
+
         if is_requested
             || applied_bytes
                 >= interval.saturating_mul(1 + self.counted_states(wal, interval) / STATES_PER_INTERVAL)
@@ -88,7 +89,9 @@ impl Group {
 
     fn begin_state(&mut self, host: &mut Host, now: Time, wal: &Wal, most: u64, is_last: bool) {
         let Some(form) = self.form_of_state(host, now) else { return };
-        (self.snapshots.is_requested, self.snapshots.applied_bytes) = (false, 0);
+
+        self.snapshots.is_requested = false;
+        self.snapshots.applied_bytes = 0;
         let index = if form == Form::Marker { self.applier.applied().prev() } else { self.applier.applied() };
         let Some(file) = self.new_state(wal, index, most) else { return };
 
@@ -111,6 +114,7 @@ impl Group {
         if host.has(Mutant::SnapshotsWithoutConsent) {
             return Some(Form::Content);
         }
+
         match self.consent(host, now, self.applier.version()) {
             Consent::Given => Some(Form::Content),
             Consent::Withheld => Some(Form::Downgraded),
@@ -137,6 +141,7 @@ impl Group {
         let membership = self.core.membership_at(index)?.clone();
         // The machine is behind the newest state if that is damaged.
         let writer = wal.state_writer(self.id, StateId { last, membership });
+
         Some(NewState {
             writer: writer.filter(|_| index > self.snapshots.newest)?,
             last,
@@ -181,6 +186,7 @@ impl Group {
         capture: Capture,
     ) {
         self.applier.take_back(runner);
+
         match capture {
             // Another state has replaced the log meanwhile.
             Capture::Content(_) if self.snapshots.taking != Some(file.last) => {}
@@ -196,10 +202,13 @@ impl Group {
 
     pub(super) fn state_not_taken(&mut self, now: Time, why: String) {
         tracing::error!(group = %self.id, %why, "cannot take a snapshot, so the log grows");
+
         let snapshots = &mut self.snapshots;
         snapshots.retry_at = now.after(RETRY_PAUSE * (1 << snapshots.failures.min(RETRY_DOUBLINGS)));
         snapshots.failures = snapshots.failures.saturating_add(1);
-        (snapshots.taking, snapshots.failure) = (None, Some(why));
+        snapshots.taking = None;
+        snapshots.failure = Some(why);
+
         // A leader hands over once for each failure. So if all machines fail, the pause limits how often leadership moves.
         snapshots.passed_on.clear();
     }
@@ -207,14 +216,17 @@ impl Group {
     /// `bytes` is the length of the content.
     pub(super) fn state_taken(&mut self, host: &mut Host, state: StateFile, bytes: u64) {
         let last = state.id().last;
+
         // Otherwise another state has replaced the log meanwhile.
         if self.snapshots.taking.take_if(|taking| *taking == last).is_some() {
             tracing::debug!(group = %self.id, %last, bytes, "took a snapshot");
             if bytes > 0 {
                 count(&host.counters.snapshots_taken);
                 self.snapshots.with_content = Some(last);
-                (self.snapshots.failure, self.snapshots.failures) = (None, 0);
+                self.snapshots.failure = None;
+                self.snapshots.failures = 0;
             }
+
             host.batch.keep_state(self.id, state);
             host.unpublished.insert(self.id);
             self.snapshots.newest = last.index;

@@ -35,6 +35,7 @@ impl Node {
         if !has_changed && now < self.host.pace.recheck_at {
             return;
         }
+
         self.host.pace.recheck_at = now.after(RECHECK_INTERVAL);
         for (id, group) in self.groups.iter_mut().filter(|(_, group)| group.trimmed.is_some()) {
             group.snapshots.is_log_too_long |= has_changed;
@@ -57,7 +58,8 @@ impl Group {
 
     /// The last entry to apply in one go: the commit index, or the end of a segment before it.
     pub(crate) fn apply_limit(&self, wal: &Wal) -> LogIndex {
-        let (next, commit) = (self.applier.applied().next(), self.core.commit());
+        let next = self.applier.applied().next();
+        let commit = self.core.commit();
         let may_end = next < commit && self.follows_segments();
         may_end.then(|| wal.segment_end(self.id, next)).flatten().map_or(commit, |end| end.min(commit))
     }
@@ -96,8 +98,10 @@ impl Group {
     /// Whether the group should take a state now, although its log has not grown. It has only one, or its log could start after
     /// the newest one and lose a segment.
     pub(super) fn lacks_spare_state(&self, wal: &Wal) -> bool {
-        let (start, newest) = (self.core.log().before().index, self.snapshots.newest);
+        let start = self.core.log().before().index;
+        let newest = self.snapshots.newest;
         let frees_segment = || wal.segment_end(self.id, start.next()).is_some_and(|end| end <= newest);
+
         self.follows_segments()
             && LogIndex::ZERO < newest
             && newest < self.applier.applied()
