@@ -28,12 +28,12 @@ use crate::coordinator::{Coordinator, LastRefusal, LogTime, NotReplicated, Propo
 /// member is new. Clients read committed offsets from the store, not here.
 #[derive(Debug)]
 pub struct GroupCoordinator {
-    /// What it was started with, and what counts with the cluster configs.
+    /// The settings at startup, before the cluster configs are applied to them to give `settings`.
     own_settings: Settings,
     settings: Settings,
     out: Outbox,
     store_full: LastRefusal,
-    /// No name is in both.
+    /// A group is either in `classic` or in `consumers`, never in both.
     pub(super) classic: ClassicGroups,
     consumers: ConsumerGroups,
 }
@@ -49,6 +49,7 @@ impl Coordinator for GroupCoordinator {
         out.part_bytes = settings.part_bytes;
         let classic = ClassicGroups::load(settings.clone(), epoch, now, store, &mut out);
         let consumers = ConsumerGroups::load(settings.clone(), now, store, &mut out);
+
         Self {
             own_settings: settings.clone(),
             settings,
@@ -89,6 +90,7 @@ impl Coordinator for GroupCoordinator {
         if result == Ok(Applied::Full) {
             self.store_full.note(now);
         }
+
         let Self { out, classic, consumers, .. } = self;
         let Some(purpose) = out.ended(proposal) else { return };
         let outcome = outcome(result.clone());
@@ -152,10 +154,13 @@ impl GroupCoordinator {
         if request.group.as_str().is_empty() || !request.has_short_names() {
             return Err(GroupError::InvalidName);
         }
-        let (min, max) = (self.settings.session_timeout_min, self.settings.session_timeout_max);
+
+        let min = self.settings.session_timeout_min;
+        let max = self.settings.session_timeout_max;
         if !(min..=max).contains(&request.session_timeout) {
             return Err(GroupError::InvalidSessionTimeout { found: request.session_timeout, min, max });
         }
+
         match self.make_classic(&request.group) {
             Ok(()) => self.classic.join(now, ticket, request, &mut self.out),
             Err(GroupError::NotEmpty) => self.consumers.classic_join(now, ticket, request, &mut self.out),
@@ -163,7 +168,7 @@ impl GroupCoordinator {
         }
     }
 
-    /// Makes a group without members a classic one, if it is not.
+    /// Converts an empty group of the consumer protocol into a classic group.
     fn make_classic(&mut self, group: &GroupName) -> Result<(), GroupError> {
         if let Some(epoch) = self.consumers.remove_empty(group)? {
             self.classic.take_over(group.clone(), epoch);
@@ -220,6 +225,7 @@ impl GroupCoordinator {
         if request.presence != Presence::Joins {
             return Err(self.no_consumer_group(&name));
         }
+
         let classic = self.classic.settled(&name)?.unwrap_or_default();
         self.consumers.found(now, ticket, request, &classic, &mut self.out)?;
         self.classic.hand_over(&name, &mut self.out);
@@ -230,7 +236,7 @@ impl GroupCoordinator {
         self.group_type(group).map_or(GroupError::NotFound, GroupError::OtherType)
     }
 
-    /// Takes the metadata that this broker has now, with its cluster configs. Call it before the requests of members.
+    /// Updates the coordinator's metadata and cluster configs. Call this before handling a member's request.
     pub fn see(&mut self, view: Arc<dyn ClusterView>) {
         self.settings = view.settings(&self.own_settings);
         self.out.part_bytes = self.settings.part_bytes;
@@ -238,7 +244,7 @@ impl GroupCoordinator {
         self.consumers.see(view, self.settings.clone());
     }
 
-    /// The settings that count now.
+    /// The settings in effect.
     pub fn settings(&self) -> &Settings {
         &self.settings
     }
@@ -261,8 +267,8 @@ impl GroupCoordinator {
 
     /// Commits offsets. The reply is [`Reply::Committed`], once they are committed in the log.
     ///
-    /// The generation of a transaction's member is checked here, at the moment of proposing. So the next owner of the partitions
-    /// finds the pending offsets.
+    /// For a transaction, the member's generation is checked here, when the command is proposed. This ensures that the
+    /// next owner of the partitions finds the pending offsets.
     pub(super) fn commit_offsets(
         &mut self,
         now: Time,
@@ -274,13 +280,16 @@ impl GroupCoordinator {
         if let Err(error) = self.check_commit(now, &request, begin.is_some()) {
             return self.out.answer(ticket, Reply::Committed(Err(error)));
         }
+
         let CommitOffsets { group, retention, topics, .. } = request;
         if topics.iter().all(|topic| topic.partitions.is_empty()) {
             return self.out.answer(ticket, Reply::Committed(Ok(())));
         }
-        // No client may fill the store for years by accident.
+
+        // Ignore a retention longer than the configured one, so that no client fills the store for years by accident.
         let retention = retention
             .filter(|chosen| *chosen < self.settings.retention || group.as_str().contains(REDRIVE_INFIX));
+
         let purpose = Purpose::Commit { ticket, group: group.clone() };
         let command = match begin {
             Some(begin) => Command::CommitTxnOffsets { group, begin, topics },
@@ -298,10 +307,12 @@ impl GroupCoordinator {
         if request.group.as_str().len() > NAME_BYTES_MAX {
             return Err(GroupError::InvalidName);
         }
+
         let offsets = request.topics.iter().flat_map(|topic| &topic.partitions);
         if offsets.map(|(_, offset)| offset.metadata.len()).sum::<usize>() > self.settings.commit_bytes_max {
             return Err(GroupError::TooLarge);
         }
+
         match self.consumers.get(&request.group) {
             Some(group) => group.check_commit(request, is_transactional),
             None => self.classic.check_commit(now, request, is_transactional, &mut self.out),
@@ -333,6 +344,7 @@ impl GroupCoordinator {
             Some(group) => Ok(group.keep_subscribed(&mut topics)),
             None => self.classic.keep_subscribed(&group, &mut topics),
         };
+
         match kept {
             Ok(still_subscribed) if topics.is_empty() && !still_subscribed.is_empty() => {
                 self.out.answer(ticket, Reply::OffsetsDeleted(Ok(still_subscribed)));
@@ -354,8 +366,8 @@ impl GroupCoordinator {
         }
     }
 
-    /// Deletes old offsets of these groups, which [`GroupStore::expirable`] has
-    /// found. Leaves out those to which a member is just coming back, because it must find its offsets.
+    /// Deletes old offsets of the groups that [`GroupStore::expirable`] has found. Skips groups that a member is
+    /// joining, because the member will need the offsets.
     pub fn expire(&mut self, mut groups: Vec<GroupName>, retention: Duration) {
         groups.retain(|name| self.classic.may_expire(name) && self.consumers.may_expire(name));
         if !groups.is_empty() {
@@ -390,9 +402,11 @@ impl GroupCoordinator {
         }
     }
 
-    /// The use of each limit of this coordinator. `stored` has [`GroupStore::all_bytes`] and [`GroupStore::offset_bytes_max`].
+    /// The usage of each limit of this coordinator. `stored` contains [`GroupStore::all_bytes`] and
+    /// [`GroupStore::offset_bytes_max`].
     pub fn usage(&self, now: Time, stored: (u64, u64)) -> Vec<Usage> {
         const RAISE: &str = "raise group.coordinator.max.bytes";
+
         let Self { settings, classic, consumers, .. } = self;
         let usage = |name, what, remedy, used: usize, max: usize| Usage {
             name,
@@ -401,6 +415,7 @@ impl GroupCoordinator {
             used: used as u64,
             max: max as u64,
         };
+
         let store = Usage {
             name: "group_store_bytes",
             what: "bytes of offsets and members in one group coordinator",
@@ -408,8 +423,9 @@ impl GroupCoordinator {
             used: stored.0,
             max: stored.1,
         };
-        let (memory, groups) =
-            (classic.memory.max(consumers.memory), classic.list().len().max(consumers.list().len()));
+
+        let memory = classic.memory.max(consumers.memory);
+        let groups = classic.list().len().max(consumers.list().len());
         let memory = usage(
             "group_member_bytes",
             "bytes for the members in one group coordinator",
@@ -417,6 +433,7 @@ impl GroupCoordinator {
             memory,
             settings.memory_max,
         );
+
         vec![
             self.store_full.shown(now, store),
             self.out.memory_full.shown(now, memory),

@@ -31,6 +31,7 @@ static ENTRIES: LazyLock<Vec<Bytes>> = LazyLock::new(|| {
     let topic = topic();
     let partition = PartitionId::new(1);
     let committed = CommittedOffset { offset: Offset::new(9), leader_epoch: None, metadata: "m".to_owned() };
+
     let member = StoredMember {
         id: MemberId::new("a"),
         instance: Some(InstanceId::new("i")),
@@ -53,8 +54,10 @@ static ENTRIES: LazyLock<Vec<Bytes>> = LazyLock::new(|| {
             members: vec![member],
         }),
     };
+
     let offsets = TopicOffsets { topic: topic.clone(), partitions: vec![(partition, committed)] };
     let txn = Txn { producer: ProducerIdentity { id: 1, epoch: 0 }, number: 0 };
+
     let first = Generation::ZERO.next();
     let consumer = StoredConsumer {
         instance: Some(InstanceId::new("i")),
@@ -73,6 +76,7 @@ static ENTRIES: LazyLock<Vec<Bytes>> = LazyLock::new(|| {
     let members = [(MemberId::new("a"), Some(consumer)), (MemberId::new("b"), None)].into();
     let change = Command::ChangeMembers { group: group(), epoch: first, members };
     let parts = change.split(1, 100).unwrap_or_default();
+
     let commands = [
         change,
         Command::CommitTxnOffsets {
@@ -94,6 +98,7 @@ static ENTRIES: LazyLock<Vec<Bytes>> = LazyLock::new(|| {
         Command::ForgetMarkers(broker_core::participant::MarkerCount(1)),
         Command::NoteShareUses(vec![(group(), Some(LogTime::from_millis(500)))]),
     ];
+
     let epoch = LeaderEpoch::from_term(Term::new(1));
     let entry = |command| Entry { epoch, at: LogTime::from_millis(1000), command }.to_bytes();
     commands.into_iter().chain(parts).map(entry).collect()
@@ -105,11 +110,14 @@ static ENTRIES: LazyLock<Vec<Bytes>> = LazyLock::new(|| {
 /// If the replica accepts a snapshot or an entry, and encodes it otherwise.
 pub fn groups(input: &[u8]) {
     let (mut machine, mut reader) = GroupMachine::new();
-    let (mut rest, mut index) = (input, LogIndex::ZERO);
+    let mut rest = input;
+    let mut index = LogIndex::ZERO;
+
     while let Some((kind, edits)) = rest.split_first() {
         let entry = ENTRIES.get(usize::from(*kind) % (ENTRIES.len() + 1));
         let mut bytes = entry.map_or_else(|| snapshot(&machine), |entry| entry.to_vec());
         rest = edited(&mut bytes, edits);
+
         if entry.is_some() {
             if let Some(entry) = Entry::from_bytes(&bytes) {
                 assert_eq!(Entry::from_bytes(&entry.to_bytes()), Some(entry));
@@ -119,12 +127,14 @@ pub fn groups(input: &[u8]) {
         } else {
             let (mut other, its_reader) = GroupMachine::new();
             if other.restore(&mut bytes.as_slice()).is_ok() {
-                (machine, reader) = (other, its_reader);
+                machine = other;
+                reader = its_reader;
                 let own = snapshot(&machine);
                 machine.restore(&mut own.as_slice()).expect("its own snapshot");
                 assert_eq!(snapshot(&machine), own);
             }
         }
+
         read(&reader);
     }
 }
@@ -139,6 +149,7 @@ fn snapshot(machine: &GroupMachine) -> Vec<u8> {
 fn read(reader: &GroupReader) {
     reader.read(|store| {
         assert!(store.is_sound());
+
         let mut coordinator =
             GroupCoordinator::load(Settings::dev(), LeaderEpoch::default(), Time::ZERO, store);
         let names: Vec<GroupName> = coordinator.list().into_iter().map(|listed| listed.group).collect();
@@ -146,6 +157,7 @@ fn read(reader: &GroupReader) {
             let _ = (coordinator.describe(&group), store.fetch(&group, None), store.producers());
             join(&mut coordinator, &group);
         }
+
         let _ = store.expirable(LogTime::from_millis(u64::MAX), Duration::from_secs(1), 10);
         if let Some(deadline) = coordinator.next_deadline() {
             coordinator.tick(deadline);
@@ -159,6 +171,7 @@ fn join(coordinator: &mut GroupCoordinator, group: &GroupName) {
     let topics = vec![KnownTopic { topic: topic(), partitions: 3 }];
     let view = Arc::new(FixedView { topics, ..FixedView::default() });
     coordinator.see(view.clone());
+
     let heartbeat = ConsumerHeartbeat {
         group: group.clone(),
         member: MemberId::new("new"),
@@ -174,6 +187,7 @@ fn join(coordinator: &mut GroupCoordinator, group: &GroupName) {
         owned: None,
     };
     coordinator.handle(Time::ZERO, Ticket(1), Request::ConsumerHeartbeat(heartbeat));
+
     if let Some(job) = coordinator.begin_assignment(Time::ZERO, group) {
         coordinator.end_assignment(Time::ZERO, &job, Some(job.run(&*view, false)));
     }

@@ -74,7 +74,7 @@ pub(super) enum Purpose {
     Assignment {
         group: GroupName,
     },
-    /// A static member has started again. Once its new id is stored, it gets this place.
+    /// A static member has restarted. It gets the response in `place` once its new id is stored.
     StaticMember {
         group: GroupName,
         place: Box<Joined>,
@@ -120,10 +120,11 @@ impl Outbox {
         self.outputs.push_back(Output::Answer { ticket, reply });
     }
 
-    /// If the command is split, the outcome of its last part is its own.
+    /// Proposes a command. If the command is split, the outcome of the last part is the outcome of the command.
     pub(super) fn replicate(&mut self, command: Command, purpose: Purpose) -> ProposalId {
         let mut parts = self.part_bytes.and_then(|bytes| command.split(self.last, bytes)).unwrap_or_default();
         let last = parts.pop().unwrap_or(command);
+
         for part in parts {
             self.propose(part, Purpose::Record);
         }
@@ -160,7 +161,7 @@ impl Outbox {
                     self.answer(ticket, Reply::OffsetsDeleted(Err(error)));
                 }
                 Purpose::DeleteGroup { ticket, .. } => self.answer(ticket, Reply::GroupDeleted(Err(error))),
-                // The members have the tickets of these.
+                // The groups keep the tickets for these commands, and refuse them themselves.
                 Purpose::Assignment { .. } | Purpose::StaticMember { .. } | Purpose::Members { .. } => {}
                 Purpose::Expire | Purpose::Record => {}
             }
@@ -176,7 +177,7 @@ pub(super) fn outcome(result: Result<Applied, NotReplicated>) -> Result<Applied,
             Err(GroupError::Unavailable)
         }
         Ok(Applied::NotFound) => Err(GroupError::NotFound),
-        // The next attempt asks the transaction's coordinator again, which knows.
+        // The client's retry asks the transaction coordinator again, which knows whether the transaction has ended.
         Ok(Applied::NotOpen) => Err(GroupError::Transaction(TransactionError::Concurrent)),
         Ok(done) => Ok(done),
         Err(NotReplicated::TooLarge) => Err(GroupError::TooLarge),

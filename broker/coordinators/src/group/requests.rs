@@ -13,7 +13,8 @@ use crate::coordinator::CoordinatorError;
 
 /// How long a request waits for the assignor. If that takes longer, a later heartbeat brings the result.
 const ASSIGNOR_WAIT: Duration = Duration::from_millis(100);
-/// The same for a heartbeat with a new subscription, and how often it looks whether a job that began before it has ended.
+/// How long a heartbeat with a new subscription waits for its target, and how often it checks whether an earlier job
+/// has ended.
 const TARGET_WAIT: Duration = Duration::from_secs(2);
 const TARGET_POLL: Duration = Duration::from_millis(5);
 
@@ -43,14 +44,15 @@ impl GroupRuntime {
         if let Some(pattern) = request.pattern.as_ref().filter(|pattern| !pattern.is_empty()) {
             Pattern::new(pattern)?;
         }
+
         let reply = self.handle(Request::ConsumerHeartbeat(request)).await?;
         if let Reply::Heartbeat(response) = reply { response } else { Err(GroupError::NotCoordinator) }
     }
 
-    /// Like [`consumer_heartbeat`](Self::consumer_heartbeat), but the response to a new subscription has the partitions that are
-    /// free for it. `assign` calls [`assign`](Self::assign).
+    /// Like [`consumer_heartbeat`](Self::consumer_heartbeat), but the response to a new subscription already contains
+    /// the partitions that are free for the member. `assign` calls [`assign`](Self::assign).
     ///
-    /// The request is followed by the heartbeat that the member would send next, and both get one response.
+    /// After the request, this also handles the heartbeat that the member would send next, and merges the responses.
     pub async fn heartbeat_and_assign<F: Future<Output = Result<(), GroupError>>>(
         &self,
         request: ConsumerHeartbeat,
@@ -60,15 +62,18 @@ impl GroupRuntime {
         if request.topics.is_none() && request.pattern.is_none() {
             return self.consumer_heartbeat(request).await;
         }
+
         let mut next = ConsumerHeartbeat { topics: None, pattern: None, ..request.clone() };
         let owned = next.owned.take();
         let Some(first) = self.consumer_heartbeat(request).await? else { return Ok(None) };
-        // The member must hear of a step that has moved it, before it takes the next one.
+
+        // If the member's partitions or epoch have changed, the member must learn that before it takes another step.
         let has_partitions =
             first.assignment.as_ref().is_some_and(|it| !it.is_empty()) && first.assignment != owned;
         if has_partitions || ![Presence::Joins, Presence::Stays(first.epoch)].contains(&next.presence) {
             return Ok(Some(first));
         }
+
         let waits =
             || self.with(|coordinator, now| coordinator.hurry_assignment(now, &next.group, &next.member));
         let deadline = Instant::now() + TARGET_WAIT;
@@ -78,6 +83,7 @@ impl GroupRuntime {
                 sleep(TARGET_POLL).await;
             }
         }
+
         let second = self
             .consumer_heartbeat(ConsumerHeartbeat { presence: Presence::Stays(first.epoch), ..next })
             .await?;
@@ -102,8 +108,9 @@ impl GroupRuntime {
             coordinator.begin_assignment(now, group)
         })?;
         let Some(job) = job else { return Ok(()) };
+
         let runtime = self.clone();
-        // A task of its own, because the job must end also if the client closes its connection.
+        // Spawn a task, because the job must finish even if the client closes its connection.
         let assigning = tokio::spawn(async move {
             let job = Arc::new(job);
             let mut target = run(&job, view, false).await;
@@ -114,6 +121,7 @@ impl GroupRuntime {
             }
             let _ = runtime.with(|coordinator, now| coordinator.end_assignment(now, &job, target));
         });
+
         let _ = tokio::time::timeout(ASSIGNOR_WAIT, assigning).await;
         Ok(())
     }

@@ -46,7 +46,7 @@ pub struct Settings {
     pub commit_bytes_max: usize,
     /// How long offsets are kept after the last member of their group has left. Old clients may choose less.
     pub retention: Duration,
-    /// A larger command for the members of a group goes into the log in parts of this size. `None` while a replica may not know
+    /// A larger command for the members of a group is split into parts of this size. `None` until all replicas support
     /// parts.
     pub part_bytes: Option<usize>,
 }
@@ -78,14 +78,16 @@ impl Settings {
         Self { initial_rebalance_delay: Duration::ZERO, ..Self::default() }
     }
 
-    /// These settings with the cluster configs that are set in their place, and within what the feature level allows.
+    /// These settings, overridden by the cluster configs and limited to what the feature level allows.
     pub fn configured(&self, metadata: &Metadata) -> Self {
         let number = |config| metadata.cluster_config(config).and_then(|value| value.parse::<u32>().ok());
         let count = |config| number(config).map(|count| count as usize);
         let time = |config| number(config).map(|millis| Duration::from_millis(millis.into()));
         let minutes = |config| number(config).map(|minutes| Duration::from_secs(60) * minutes);
+
         let memory = count(&names::GROUP_COORDINATOR_MAX_BYTES);
         let splits = metadata.level() >= FeatureLevel::CLUSTER_CONFIGS;
+
         Self {
             initial_rebalance_delay: time(&names::GROUP_INITIAL_REBALANCE_DELAY_MS)
                 .unwrap_or(self.initial_rebalance_delay),

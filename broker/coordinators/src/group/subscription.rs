@@ -21,6 +21,7 @@ pub(super) fn topics<'a>(
     if protocol_type?.as_str() != ProtocolType::CONSUMER {
         return None;
     }
+
     let mut topics = BTreeSet::new();
     for bytes in metadata {
         topics.extend(names(bytes)?);
@@ -58,7 +59,8 @@ pub(super) fn subscribed(mut metadata: &[u8]) -> Option<Subscribed<'_>> {
     let topics = take_array(rest, take_name)?;
     take_user_data(rest)?;
     let owned = if version >= 1 { take_partitions(rest)? } else { Vec::new() };
-    // The generation comes before it. A rack that is null has the length -1, which no name has.
+
+    // Skip the generation, which precedes the rack. A null rack has the length -1, which is not read as a name.
     let rack = rest.get(4..).filter(|_| version >= 3).and_then(|mut rest| take_name(&mut rest));
     Some(Subscribed { version, topics, owned, rack: rack.filter(|rack| !rack.is_empty()) })
 }
@@ -76,12 +78,14 @@ pub(super) fn assignment(version: i16, topics: &[TopicPartitions]) -> Bytes {
     let mut bytes = Vec::new();
     bytes.put_i16(version);
     bytes.put_i32(topics.len() as i32);
+
     for TopicPartitions { topic, partitions } in topics {
         bytes.put_i16(topic.name.as_str().len() as i16);
         bytes.put_slice(topic.name.as_str().as_bytes());
         bytes.put_i32(partitions.len() as i32);
         partitions.iter().for_each(|partition| bytes.put_i32(partition.to_kafka()));
     }
+
     bytes.put_i32(-1);
     bytes.into()
 }

@@ -105,12 +105,14 @@ impl Group {
         }
     }
 
-    /// The group as the last coordinator has stored it. Its members have a whole session timeout to find this one.
+    /// Restores the group that the previous coordinator stored. Each member gets a full session timeout to find this
+    /// coordinator.
     pub(super) fn loaded(now: Time, name: GroupName, stored: &StoredGeneration) -> Self {
         let mut group = Self::new(name);
         group.generation = stored.generation;
         group.protocol_type = stored.protocol_type.clone();
         group.is_stored = true;
+
         if let Some(membership) = &stored.membership {
             for member in &membership.members {
                 group.members.add(member.id.clone(), Member::loaded(now, &membership.protocol, member));
@@ -119,6 +121,7 @@ impl Group {
             group.protocol = Some(membership.protocol.clone());
             group.phase = Phase::Stable { sync_by: None };
         }
+
         group
     }
 
@@ -128,6 +131,7 @@ impl Group {
             let members = self.members.iter().map(|(id, member)| member.stored(id, protocol));
             Membership { protocol: protocol.clone(), leader: leader.clone(), members: members.collect() }
         });
+
         StoredGeneration {
             generation: self.generation,
             protocol_type: self.protocol_type.clone(),
@@ -135,7 +139,7 @@ impl Group {
         }
     }
 
-    /// How much memory its members take, in bytes, roughly, with those that only have an id.
+    /// The approximate memory that the members use, in bytes, including member ids that were issued but not used yet.
     pub(super) fn memory(&self) -> usize {
         let ids = self.invited.keys().map(|id| size_of::<(MemberId, Time)>() + id.as_str().len());
         self.members.memory() + ids.sum::<usize>()
@@ -176,6 +180,7 @@ impl Group {
             metadata: protocol.map_or_else(Bytes::new, |protocol| member.metadata(protocol)),
             assignment: if is_committed { member.assignment.clone() } else { Bytes::new() },
         });
+
         GroupDescription {
             state,
             protocol_type: self.protocol_type.clone(),
@@ -184,7 +189,7 @@ impl Group {
         }
     }
 
-    /// What all members know about the current generation. The caller adds what only the leader knows.
+    /// The part of the JoinGroup response that every member gets. The caller adds the fields for the leader.
     pub(super) fn place_of(&self, member: MemberId) -> Joined {
         Joined {
             leader: self.members.leader().cloned().unwrap_or_else(|| member.clone()),
@@ -208,7 +213,7 @@ impl Group {
         members.collect()
     }
 
-    /// Makes the answer to a member that has asked for its part of the work.
+    /// Returns a function that builds the SyncGroup response from a member's assignment.
     pub(super) fn synced(&self) -> impl Fn(Bytes) -> Synced + use<> {
         let joined = self.place_of(MemberId::new(""));
         move |assignment| Synced {

@@ -13,8 +13,8 @@ use crate::group::output::{Outbox, Reply};
 use crate::group::settings::Settings;
 use crate::group::store::StoredMember;
 
-/// How long a new member may wait until all others have joined. It cannot send heartbeats yet, because it does not have
-/// its answer. If its client is gone, the member must not stay.
+/// How long a new member may wait for the other members to join. The member cannot send heartbeats before it has its
+/// JoinGroup response, so only this limit removes the member if its client has died.
 const NEW_MEMBER_WAIT: Duration = Duration::from_secs(5 * 60);
 
 /// A member.
@@ -24,11 +24,11 @@ pub(super) struct Member {
     pub(super) client: ClientInfo,
     session_timeout: Duration,
     pub(super) rebalance_timeout: Duration,
-    /// What it supports, the preferred protocol first. Never empty.
+    /// The supported protocols, in order of preference. Never empty.
     protocols: Vec<Protocol>,
-    /// Its part of the work in the current generation, once the leader has assigned it.
+    /// The member's assignment in the current generation, once the leader has sent it.
     pub(super) assignment: Bytes,
-    /// Whether it has asked for its part of the work in this generation, or need not, because it is away.
+    /// Whether the member has sent SyncGroup in this generation. Also true for an absent member.
     pub(super) has_synced: bool,
     waiting: Option<Waiting>,
     session: Session,
@@ -45,7 +45,7 @@ enum Waiting {
 #[derive(Clone, Copy, Debug)]
 enum Session {
     Until(Time),
-    /// Not now: it waits for an answer, and cannot be expected to send anything.
+    /// The session cannot expire, because a member sends no heartbeats while it waits for a response.
     Held,
 }
 
@@ -80,7 +80,7 @@ impl Member {
         }
     }
 
-    /// The member as the log has it.
+    /// The member in the form that the log stores.
     pub(super) fn stored(&self, id: &MemberId, protocol: &ProtocolName) -> StoredMember {
         StoredMember {
             id: id.clone(),
@@ -103,17 +103,21 @@ impl Member {
         out: &mut Outbox,
     ) {
         self.refuse(&GroupError::RebalanceInProgress, out);
+
         self.client = request.client;
         self.session_timeout = request.session_timeout;
         self.rebalance_timeout = settings.rebalance_timeout(request.rebalance_timeout);
         self.protocols = request.protocols;
-        (self.waiting, self.session) = (Some(Waiting::Join(ticket)), Session::Held);
+
+        self.waiting = Some(Waiting::Join(ticket));
+        self.session = Session::Held;
     }
 
-    /// The member waits for its part of the work.
+    /// Holds the member's SyncGroup request until the assignment is available.
     pub(super) fn await_assignment(&mut self, ticket: Ticket, out: &mut Outbox) {
         self.refuse(&GroupError::RebalanceInProgress, out);
-        (self.waiting, self.session) = (Some(Waiting::Sync(ticket)), Session::Held);
+        self.waiting = Some(Waiting::Sync(ticket));
+        self.session = Session::Held;
     }
 
     pub(super) fn is_joining(&self) -> bool {
@@ -146,7 +150,7 @@ impl Member {
         }
     }
 
-    /// Refuses the request that waits, whichever it is.
+    /// Refuses the member's pending JoinGroup or SyncGroup request, if there is one.
     pub(super) fn refuse(&mut self, error: &GroupError, out: &mut Outbox) {
         match self.waiting.take() {
             Some(Waiting::Join(ticket)) => out.answer(ticket, Reply::Joined(Err(error.clone()))),
@@ -155,7 +159,7 @@ impl Member {
         }
     }
 
-    /// The coordinator has heard from the member.
+    /// Restarts the session timeout, unless the member is waiting for a response.
     pub(super) fn renew_session(&mut self, now: Time) {
         if self.waiting.is_none() {
             self.session = Session::Until(now.after(self.session_timeout));
@@ -191,7 +195,7 @@ impl Member {
         texts(&self.client, self.instance.as_ref(), &self.protocols)
     }
 
-    /// How much memory it takes in all, in bytes, roughly.
+    /// The approximate memory that the member uses, in bytes.
     pub(super) fn memory(&self) -> usize {
         size_of::<Self>() + size_of_val(&self.protocols[..]) + self.bytes() + self.assignment.len()
     }

@@ -45,12 +45,12 @@ impl Members {
         self.by_id.iter_mut()
     }
 
-    /// The id of the client that is this static member now.
+    /// The current member id of a static member.
     pub(super) fn instance(&self, instance: &InstanceId) -> Option<&MemberId> {
         self.instances.get(instance)
     }
 
-    /// Finds a member by the id and the name in a request.
+    /// Finds a member by the member id and the instance id of a request.
     ///
     /// # Errors
     /// [`GroupError::FencedInstance`] if a newer client has taken over the static member, [`GroupError::UnknownMember`].
@@ -67,6 +67,7 @@ impl Members {
                 None => return Err(GroupError::UnknownMember),
             }
         }
+
         self.by_id.get_mut(id).ok_or(GroupError::UnknownMember)
     }
 
@@ -82,12 +83,14 @@ impl Members {
     /// Removes a member. If it was the leader, another one takes its place.
     pub(super) fn remove(&mut self, id: &MemberId) -> Option<Member> {
         let member = self.by_id.remove(id)?;
+
         if let Some(instance) = &member.instance {
             self.instances.remove(instance);
         }
         if self.is_leader(id) {
             self.leader = self.by_id.keys().next().cloned();
         }
+
         Some(member)
     }
 
@@ -119,6 +122,7 @@ impl Members {
         if self.leader.as_ref().and_then(|leader| self.by_id.get(leader)).is_some_and(Member::is_joining) {
             return true;
         }
+
         let joined = self.by_id.iter().find(|(_, member)| member.is_joining());
         let Some(joined) = joined.map(|(id, _)| id.clone()) else { return false };
         self.leader = Some(joined);
@@ -130,7 +134,7 @@ impl Members {
         self.by_id.values().filter(|member| member.is_joining()).count()
     }
 
-    /// How long the group waits for its members when it rebalances: as long as the most patient one asks for.
+    /// How long a rebalance waits for the members: the longest rebalance timeout among them.
     pub(super) fn rebalance_timeout(&self) -> Duration {
         self.by_id.values().map(|member| member.rebalance_timeout).max().unwrap_or_default()
     }
@@ -159,13 +163,15 @@ impl Members {
     pub(super) fn choose_protocol(&self) -> Option<ProtocolName> {
         let first = self.by_id.values().next()?;
         let shared: Vec<&ProtocolName> = first.protocols().filter(|name| self.all_support(name)).collect();
+
         let mut votes: BTreeMap<&ProtocolName, usize> = BTreeMap::new();
         for member in self.by_id.values() {
             if let Some(choice) = member.protocols().find(|name| shared.contains(name)) {
                 *votes.entry(choice).or_default() += 1;
             }
         }
-        // The last of several maxima wins, so the names go backwards.
+
+        // `max_by_key` returns the last of several maxima, so iterate in reverse to let the first name win.
         votes.into_iter().rev().max_by_key(|(_, votes)| *votes).map(|(name, _)| name.clone())
     }
 

@@ -45,7 +45,8 @@ pub(super) struct ClassicGroups {
 }
 
 impl ClassicGroups {
-    /// Members of a stable group notice nothing, if they find this broker within their session timeout.
+    /// Restores the stored groups. A stable group continues without a rebalance if its members find this broker within
+    /// their session timeout.
     pub(super) fn load(
         settings: Settings,
         epoch: LeaderEpoch,
@@ -53,8 +54,10 @@ impl ClassicGroups {
         store: &GroupStore,
         out: &mut Outbox,
     ) -> Self {
-        let (groups, timers) = (BTreeMap::new(), Timers::default());
+        let groups = BTreeMap::new();
+        let timers = Timers::default();
         let mut loaded = Self { settings, groups, timers, ids: StaticIds::new(epoch), memory: 0 };
+
         for (name, stored) in store.generations() {
             loaded.groups.insert(name.clone(), Group::loaded(now, name.clone(), stored));
             loaded.on_group(now, name, out, |group, turn| {
@@ -63,6 +66,7 @@ impl ClassicGroups {
                 }
             });
         }
+
         loaded
     }
 
@@ -93,18 +97,21 @@ impl ClassicGroups {
     ) -> Result<(), GroupError> {
         let name = request.group.clone();
         let group = self.groups.get(&name);
+
         let known = request.member.as_ref().and_then(|id| group?.members.get(id));
         let added = requested_bytes(&request).saturating_sub(known.map_or(0, Member::bytes));
         if added > 0 && self.memory + added > self.settings.memory_max {
             out.memory_full.note(now);
             return Err(GroupError::Unavailable);
         }
+
         if group.is_none() && request.member.is_none() {
             if self.groups.len() >= self.settings.groups_max {
                 return Err(GroupError::Unavailable);
             }
             self.groups.insert(name.clone(), Group::new(name.clone()));
         }
+
         self.on_group(now, &name, out, |group, turn| group.join(turn, ticket, request))
             .unwrap_or(Err(GroupError::UnknownMember))
     }
@@ -117,12 +124,13 @@ impl ClassicGroups {
         request: SyncGroup,
         out: &mut Outbox,
     ) -> Result<(), GroupError> {
-        // Assignments may take more, so that the members that have joined can go on.
+        // Assignments may exceed the memory limit by half, so that admitted members can finish their rebalance.
         let assigned: usize = request.assignments.iter().map(|(_, assignment)| assignment.len()).sum();
         if assigned > 0 && self.memory + assigned > self.settings.memory_max / 2 * 3 {
             out.memory_full.note(now);
             return Err(GroupError::Unavailable);
         }
+
         let name = request.group.clone();
         self.on_group(now, &name, out, |group, turn| group.sync(turn, ticket, request))
             .unwrap_or(Err(GroupError::UnknownMember))
@@ -184,7 +192,7 @@ impl ClassicGroups {
         group: GroupName,
         out: &mut Outbox,
     ) -> Result<(), GroupError> {
-        // The first commit of an unknown group may be in flight. The log knows which comes first.
+        // The first commit of an unknown group may be in flight, so the order in the log decides the outcome.
         let known = self.groups.entry(group.clone()).or_insert_with_key(|name| Group::new(name.clone()));
         match known.phase {
             Phase::Empty => {
@@ -198,7 +206,7 @@ impl ClassicGroups {
         }
     }
 
-    /// `false` while a member is just coming back, because it must find its offsets.
+    /// Whether the group's offsets may expire. They must not while a member is joining, because it will need them.
     pub(super) fn may_expire(&self, group: &GroupName) -> bool {
         self.groups.get(group).is_none_or(|group| {
             matches!(group.phase, Phase::Empty | Phase::Stable { .. }) && group.invited.is_empty()
@@ -251,11 +259,12 @@ impl ClassicGroups {
     /// The generation with which a group could go on under the consumer protocol. `None` if there is no such group.
     ///
     /// # Errors
-    /// Errors that pass, during a rebalance: it is not known then who uses which partition.
+    /// A retriable error during a rebalance, when the owners of the partitions are unknown.
     pub(super) fn settled(&self, group: &GroupName) -> Result<Option<StoredGeneration>, GroupError> {
         let Some(group) = self.groups.get(group) else { return Ok(None) };
         let has_consumers =
             group.protocol_type.as_ref().is_some_and(|it| it.as_str() == ProtocolType::CONSUMER);
+
         match group.phase {
             Phase::Empty => Ok(Some(group.stored())),
             Phase::Deleting => Err(GroupError::Unavailable),
@@ -297,7 +306,8 @@ impl ClassicGroups {
         self.groups.get(group).map(Group::describe)
     }
 
-    /// Changes a group, and does what is due in it then. `None` if there is none with this name.
+    /// Applies `change` to a group, runs the transitions that are due, and updates the group's timer and the memory
+    /// count. Returns `None` if the group does not exist.
     fn on_group<T>(
         &mut self,
         now: Time,
@@ -307,17 +317,22 @@ impl ClassicGroups {
     ) -> Option<T> {
         let Self { settings, groups, timers, ids, memory } = self;
         let group = groups.get_mut(name)?;
+
         let mut turn = Turn { now, settings, out, ids };
         let result = change(group, &mut turn);
         group.settle(&mut turn);
+
         let due = group.next_deadline().filter(|_| !group.is_unused());
         timers.set(name, &mut group.wake_at, due);
+
         *memory -= group.counted;
         group.counted = group.memory();
         *memory += group.counted;
+
         if group.is_unused() {
             groups.remove(name);
         }
+
         Some(result)
     }
 

@@ -26,17 +26,19 @@ impl Group {
             Phase::Empty if request.generation.is_none() => return Ok(()),
             _ => {}
         }
+
         let is_completing = matches!(self.phase, Phase::Completing { .. });
         let member = self.committer(request)?;
         if is_completing {
             return Err(GroupError::RebalanceInProgress);
         }
+
         member.renew_session(turn.now);
         Ok(())
     }
 
-    /// Like [`check_commit`](Self::check_commit), for a transaction. As in Kafka, its producer need not name a member, and a
-    /// rebalance does not stop it: that error would be fatal in Java.
+    /// Like [`check_commit`](Self::check_commit), for a transaction. As in Kafka, the producer need not identify a
+    /// member, and may commit during a rebalance, because Java's producer would treat that error as fatal.
     pub(super) fn check_txn_commit(&mut self, request: &CommitOffsets) -> Result<(), GroupError> {
         let is_anonymous = request.member.is_none() && request.instance.is_none();
         match self.phase {
@@ -51,6 +53,7 @@ impl Group {
         let no_id = MemberId::new("");
         let member =
             self.members.check(request.member.as_ref().unwrap_or(&no_id), request.instance.as_ref())?;
+
         if request.generation == Some(self.generation) {
             Ok(member)
         } else {
@@ -74,6 +77,7 @@ impl Group {
         if self.protocol_type.as_ref().map(ProtocolType::as_str) != Some(ProtocolType::CONSUMER) {
             return Err(GroupError::NotEmpty);
         }
+
         let metadata: Vec<_> = match &self.protocol {
             Some(protocol) => self.members.iter().map(|(_, member)| member.metadata(protocol)).collect(),
             None => Vec::new(),
@@ -83,6 +87,7 @@ impl Group {
         let is_read = |name: &TopicName| {
             known.as_ref().is_none_or(|topics: &BTreeSet<&str>| topics.contains(name.as_str()))
         };
+
         let read = topics.extract_if(.., |topic| is_read(&topic.topic.name));
         Ok(read.map(|topic| topic.topic.name).collect())
     }

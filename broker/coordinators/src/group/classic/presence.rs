@@ -13,10 +13,12 @@ impl Group {
         if self.phase == Phase::Deleting {
             return Err(GroupError::Unavailable);
         }
+
         let member = self.members.check(&request.member, request.instance.as_ref())?;
         if request.generation != Some(self.generation) {
             return Err(GroupError::IllegalGeneration);
         }
+
         member.renew_session(turn.now);
         match self.phase {
             Phase::Preparing(_) => Err(GroupError::RebalanceInProgress),
@@ -40,6 +42,7 @@ impl Group {
             }
             (None, None) => return Err(GroupError::UnknownMember),
         };
+
         let reason = leaving.reason.as_deref().unwrap_or("a member leaves");
         self.remove_members(turn, &[id], reason);
         Ok(())

@@ -13,7 +13,7 @@ use crate::group::store::Command;
 /// A group waits for its members to join.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct Gathering {
-    /// Then the group goes on without those that are missing.
+    /// The time at which the group continues without the missing members.
     until: Time,
     /// Set if the group had no members before, so that it does not know how many will come.
     first: Option<FirstGathering>,
@@ -24,15 +24,17 @@ pub(super) struct Gathering {
 struct FirstGathering {
     /// How much longer the group may wait for even more members.
     left: Duration,
-    /// Whether one has come since the group last decided how long to wait.
+    /// Whether a member has joined since the group last decided how long to wait.
     has_grown: bool,
 }
 
 impl Group {
     /// Asks all members to join again, and waits for them.
     pub(super) fn prepare_rebalance(&mut self, turn: &mut Turn<'_>, reason: &str) {
-        let (group, generation) = (&self.name, self.generation.as_i32());
+        let group = &self.name;
+        let generation = self.generation.as_i32();
         tracing::info!(?group, generation, members = self.members.len(), reason, "rebalance");
+
         // Members keep a committed assignment until the next generation, so that tools still show who reads what.
         let was_stable = matches!(self.phase, Phase::Stable { .. });
         for (_, member) in self.members.iter_mut() {
@@ -41,6 +43,7 @@ impl Group {
             }
             member.refuse_sync(turn.now, &GroupError::RebalanceInProgress, turn.out);
         }
+
         let timeout = self.members.rebalance_timeout();
         let (wait, first) = if self.phase == Phase::Empty {
             let wait = turn.settings.initial_rebalance_delay.min(timeout);
@@ -58,7 +61,7 @@ impl Group {
         }
     }
 
-    /// Does what is due: call it after each input.
+    /// Runs the transitions that are due. Call this after each input.
     pub(super) fn settle(&mut self, turn: &mut Turn<'_>) {
         loop {
             match self.phase {
@@ -82,6 +85,7 @@ impl Group {
     /// Removes the members that the coordinator has not heard from.
     pub(super) fn remove_silent(&mut self, turn: &mut Turn<'_>) {
         self.invited.retain(|_, end| *end > turn.now);
+
         let is_silent = |end: Option<Time>| end.is_some_and(|end| end <= turn.now);
         let silent = self.members.iter().filter(|(_, member)| is_silent(member.expires_at()));
         let silent: Vec<MemberId> = silent.map(|(id, _)| id.clone()).collect();
@@ -97,6 +101,7 @@ impl Group {
                 member.refuse(&GroupError::UnknownMember, turn.out);
             }
         }
+
         if self.members.len() < before
             && matches!(self.phase, Phase::Completing { .. } | Phase::Stable { .. })
         {
@@ -104,7 +109,7 @@ impl Group {
         }
     }
 
-    /// When the next thing is due.
+    /// The earliest deadline of the current phase, the sessions and the unused member ids.
     pub(super) fn next_deadline(&self) -> Option<Time> {
         let phase = match self.phase {
             Phase::Preparing(gathering) => Some(gathering.until),
@@ -114,6 +119,7 @@ impl Group {
             Phase::Completing { sync_by, .. } | Phase::Stable { sync_by } => sync_by,
             Phase::Empty | Phase::Deleting => None,
         };
+
         let sessions = self.members.iter().filter_map(|(_, member)| member.expires_at());
         phase.into_iter().chain(sessions).chain(self.invited.values().copied()).min()
     }
@@ -131,10 +137,12 @@ impl Group {
             self.phase = Phase::Preparing(Gathering { until: turn.now.after(wait), first });
             return;
         }
-        // A static member keeps its place until its session ends.
+
+        // A static member stays in the group until its session expires.
         let missing = self.members.iter().filter(|(_, m)| !m.is_joining() && m.instance.is_none());
         let missing: Vec<MemberId> = missing.map(|(id, _)| id.clone()).collect();
         self.remove_members(turn, &missing, "members did not rejoin in time");
+
         if self.members.is_empty() {
             self.become_empty(turn);
         } else if self.members.elect_joined_leader() {
@@ -150,6 +158,7 @@ impl Group {
         self.protocol = None;
         self.phase = Phase::Empty;
         self.is_stored = true;
+
         let command = Command::StoreGeneration { group: self.name.clone(), generation: self.stored() };
         turn.out.replicate(command, Purpose::Record);
     }
@@ -159,14 +168,17 @@ impl Group {
         self.protocol = self.members.choose_protocol();
         let sync_by = Some(turn.now.after(self.members.rebalance_timeout()));
         self.phase = Phase::Completing { sync_by, storing: None };
-        let (group, generation) = (&self.name, self.generation.as_i32());
+
+        let group = &self.name;
+        let generation = self.generation.as_i32();
         tracing::info!(?group, generation, members = self.members.len(), "new generation");
 
-        let (subscriptions, leader) = (self.subscriptions(), self.members.leader().cloned());
+        let subscriptions = self.subscriptions();
+        let leader = self.members.leader().cloned();
         let place = self.place_of(MemberId::new(""));
         for (id, member) in self.members.iter_mut() {
             member.assignment = Bytes::new();
-            // A static member that is away keeps its place until its session ends, and cannot ask for its assignment.
+            // An absent static member stays in the group until its session expires, but cannot send SyncGroup.
             member.has_synced = !member.is_joining();
             let is_leader = leader.as_ref() == Some(id);
             let members = if is_leader { subscriptions.clone() } else { Vec::new() };
@@ -181,6 +193,7 @@ impl Group {
     fn remove_unsynced(&mut self, turn: &mut Turn<'_>) {
         let missing = self.members.iter().filter(|(_, member)| !member.has_synced);
         let missing: Vec<MemberId> = missing.map(|(id, _)| id.clone()).collect();
+
         if let Phase::Completing { sync_by, .. } | Phase::Stable { sync_by } = &mut self.phase {
             *sync_by = None;
         }

@@ -1,8 +1,8 @@
 //! The ids of static members, which have an order.
 //!
-//! If a client starts again during a rebalance, only this coordinator knows its new id until the rebalance ends. Its
-//! successor knows the old one. By the order it sees that the client is newer, and not one that was replaced: that one
-//! would have to end.
+//! If a client restarts during a rebalance, its new id is not stored until the rebalance ends. After a failover, the
+//! next coordinator therefore knows only the old id. The order lets that coordinator tell the restarted client from a
+//! replaced client, which must be fenced.
 
 use broker_core::record::LeaderEpoch;
 use broker_core::service::group::{InstanceId, MemberId};

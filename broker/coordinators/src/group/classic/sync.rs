@@ -24,9 +24,11 @@ impl Group {
         request: SyncGroup,
     ) -> Result<(), GroupError> {
         self.check_sync(&request)?;
+
         let is_leader = self.members.is_leader(&request.member);
         let synced = self.synced();
         let member = self.members.check(&request.member, request.instance.as_ref())?;
+
         match &mut self.phase {
             Phase::Stable { .. } => {
                 member.has_synced = true;
@@ -38,6 +40,7 @@ impl Group {
                 if is_leader && bytes > turn.settings.group_bytes_max {
                     return Err(GroupError::TooLarge);
                 }
+
                 member.has_synced = true;
                 member.await_assignment(ticket, turn.out);
                 // If the leader sends its request again, the first assignment counts.
@@ -48,6 +51,7 @@ impl Group {
             Phase::Preparing(_) => return Err(GroupError::RebalanceInProgress),
             Phase::Empty | Phase::Deleting => return Err(GroupError::UnknownMember),
         }
+
         Ok(())
     }
 
@@ -55,6 +59,7 @@ impl Group {
         if self.phase == Phase::Deleting {
             return Err(GroupError::Unavailable);
         }
+
         self.members.check(&request.member, request.instance.as_ref())?;
         if request.generation != Some(self.generation) {
             return Err(GroupError::IllegalGeneration);
@@ -73,6 +78,7 @@ impl Group {
                 member.assignment = assignment;
             }
         }
+
         self.is_stored = true;
         self.propose_assignment(turn);
     }
@@ -80,12 +86,13 @@ impl Group {
     pub(super) fn propose_assignment(&mut self, turn: &mut Turn<'_>) {
         let command = Command::StoreGeneration { group: self.name.clone(), generation: self.stored() };
         let proposal = turn.out.replicate(command, Purpose::Assignment { group: self.name.clone() });
+
         if let Phase::Completing { storing, .. } = &mut self.phase {
             *storing = Some(Storing::InFlight(proposal));
         }
     }
 
-    /// The assignment is committed, or could not be. Has no effect if a rebalance has begun meanwhile.
+    /// Handles the outcome of storing the assignment. Has no effect if a rebalance has begun meanwhile.
     pub(super) fn assignment_stored(
         &mut self,
         turn: &mut Turn<'_>,
@@ -96,12 +103,14 @@ impl Group {
         if storing != Some(Storing::InFlight(proposal)) {
             return;
         }
-        // Another rebalance would make no room, so the members wait until their rebalance timeout.
+
+        // Another rebalance would free no disk space, so retry until the rebalance timeout.
         if result == Err(NotReplicated::DiskFull) && sync_by.is_some() {
             let storing = Some(Storing::RetryAt(turn.now.after(FULL_DISK_PAUSE)));
             self.phase = Phase::Completing { sync_by, storing };
             return;
         }
+
         match outcome(result) {
             Ok(_) => {
                 self.phase = Phase::Stable { sync_by };

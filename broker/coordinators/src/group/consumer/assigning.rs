@@ -1,7 +1,7 @@
 //! When a group needs a new target, and what it does with one.
 //!
-//! Only heartbeats move members, so the requests of members also start the assignor. An idle group costs nothing when the
-//! metadata changes.
+//! Members move towards their targets only when they send heartbeats, so their requests also start the assignor. An
+//! idle group therefore costs nothing when the metadata changes.
 
 use core::time::Duration;
 use std::collections::{BTreeMap, BTreeSet};
@@ -17,7 +17,7 @@ use super::members::{Member, TARGET_BYTES};
 
 /// The shortest time between two runs of the assignor for one group, unless a member waits for its first target.
 const PAUSE: Duration = Duration::from_millis(200);
-/// The same after a run whose result did not fit.
+/// The pause after a run whose result exceeded the coordinator's limits.
 const FULL_PAUSE: Duration = Duration::from_secs(10);
 /// The most partitions of a group, as long as commands cannot be split.
 const UNSPLIT_PARTITIONS_MAX: usize = 100_000;
@@ -36,7 +36,7 @@ pub(super) struct Assigning {
     next_at: Time,
     /// Whether the result of the last job did not fit.
     is_full: bool,
-    /// The topics that members subscribed to then, also by patterns.
+    /// The topics that the members subscribed to, by name or by pattern, when the target was computed.
     pub(super) topics: BTreeSet<TopicId>,
 }
 
@@ -47,12 +47,15 @@ impl Group {
         if !is_needed || self.members.is_empty() || assigning.running.is_some() || now < assigning.next_at {
             return None;
         }
-        (assigning.is_stale, assigning.running) = (false, Some(number));
+
+        assigning.is_stale = false;
+        assigning.running = Some(number);
+
         let members = self.members.iter().map(|(id, member)| (id.clone(), member.clone())).collect();
         Some(AssignmentJob { group: self.name.clone(), number, assignor: self.assignor(), members })
     }
 
-    /// Ends the pause if this member has no target, and can get one. Returns whether that is so.
+    /// Lets the assignor run without a pause if this member has no target and can get one. Returns `true` in that case.
     pub(super) fn hurry_assignment(&mut self, now: Time, member: &MemberId) -> bool {
         let waits = !self.assigning.is_full && self.members.get(member).is_some_and(|it| it.target.is_none());
         if waits {
@@ -75,11 +78,15 @@ impl Group {
         let target = target.filter(|it| self.has_room_for(turn, it));
         self.assigning.is_full = target.is_none();
         let Some(Target { mut members, topics, version }) = target else {
-            (self.assigning.is_stale, self.assigning.next_at) = (true, turn.now.after(FULL_PAUSE));
+            self.assigning.is_stale = true;
+            self.assigning.next_at = turn.now.after(FULL_PAUSE);
             return;
         };
-        (self.assigning.version, self.assigning.topics) = (version, topics);
+
+        self.assigning.version = version;
+        self.assigning.topics = topics;
         self.assigning.next_at = turn.now.after(PAUSE);
+
         let mut has_changed = false;
         self.members.retarget(|id, member| {
             // The member may have changed its subscription while the assignor ran.
@@ -92,9 +99,11 @@ impl Group {
             Some(Arc::new(target))
         });
         self.assigning.is_stale = !self.has_target();
+
         if has_changed {
             self.epoch = self.epoch.next();
-            let (group, epoch) = (&self.name, self.epoch.as_i32());
+            let group = &self.name;
+            let epoch = self.epoch.as_i32();
             tracing::info!(?group, epoch, members = self.members.len(), "new target assignment");
         }
     }
@@ -103,6 +112,7 @@ impl Group {
         let size = |(_, member): (&MemberId, &Member)| member.target.as_ref().map_or(0, |it| it.len());
         let before: usize = self.members.iter().map(size).sum();
         let partitions: usize = target.members.values().map(BTreeSet::len).sum();
+
         let fits = (turn.settings.part_bytes.is_some() || partitions <= UNSPLIT_PARTITIONS_MAX)
             && partitions.saturating_sub(before) * TARGET_BYTES <= turn.room;
         if !fits {
@@ -118,11 +128,12 @@ impl Group {
         for assignor in self.members.iter().filter_map(|(_, member)| member.stored.subscription.assignor) {
             *votes.entry(assignor).or_default() += 1;
         }
-        // The last of several maxima wins.
+
+        // `max_by_key` returns the last of several maxima, so iterate in reverse to let `uniform` win.
         votes.into_iter().rev().max_by_key(|(_, votes)| *votes).map(|(it, _)| it).unwrap_or_default()
     }
 
-    /// Whether the target is for the members as they are.
+    /// Whether the target covers the current members and their current subscriptions.
     pub(super) fn has_target(&self) -> bool {
         !self.assigning.is_stale && self.members.iter().all(|(_, member)| member.target.is_some())
     }

@@ -28,6 +28,7 @@ impl Group {
         let subscribed =
             subscription::subscribed(&protocol.metadata).ok_or(GroupError::InconsistentProtocol)?;
         let mut owned = with_ids(&subscribed.owned, turn.view);
+
         let (id, before) = self.joiner(request, !owned.is_empty())?;
         let topics = subscribed.topics.iter().map(|topic| (*topic).to_owned()).collect();
         let known = self.members.get(&before).map(|member| (*member.stored).clone());
@@ -43,16 +44,20 @@ impl Group {
             is_away: false,
             ..known.unwrap_or_default()
         };
+
         self.check_room(turn, &id, &next, Some(&before))?;
         if before != id {
             self.rename(turn, &before, &id);
         }
-        // A name that this broker does not know yet may stand for any topic whose id it does not know.
+
+        // An unknown topic name may refer to any unknown topic id, so assume that the member still uses those
+        // partitions.
         if subscribed.owned.iter().any(|(name, it)| !it.is_empty() && turn.view.topic_named(name).is_none()) {
             owned.extend(next.held().filter(|(topic, _)| turn.view.topic_with_id(*topic).is_none()));
         }
         self.reconcile(&id, &mut next, Some(&owned));
         next.previous_epoch = next.epoch;
+
         let joined = Joined {
             member: id.clone(),
             generation: next.epoch,
@@ -62,12 +67,14 @@ impl Group {
             members: Vec::new(),
             skip_assignment: false,
         };
+
         let is_revoking = !next.revoking.is_empty();
         self.put(turn, &id, next);
         self.confirm(turn, &id, Some(&owned));
         if let Some(clocks) = self.members.clocks(&id).filter(|_| !is_revoking) {
             clocks.rebalance_deadline = None;
         }
+
         self.journal.answer(&id, ticket, Reply::Joined(Ok(joined)), turn.out);
         Ok(())
     }
@@ -83,7 +90,8 @@ impl Group {
                 return Err(GroupError::MemberIdRequired { id: new_id(request) });
             }
             (None, None) => new_id(request),
-            // The second step of a new member. One that was removed must first hear that it has lost its partitions.
+            // A new member returns with the id that it was issued. A removed member that still uses partitions must
+            // first learn that it has lost them.
             (Some(id), None) if self.members.get(id).is_none() && !uses_partitions => {
                 if id.as_str().len() > 2 * NAME_BYTES_MAX {
                     return Err(GroupError::UnknownMember);
@@ -92,6 +100,7 @@ impl Group {
             }
             (Some(id), instance) => self.classic_member(id, instance.as_ref()).map(|_| id.clone())?,
         };
+
         Ok((id.clone(), id))
     }
 
@@ -120,11 +129,13 @@ impl Group {
         {
             return Err(GroupError::InconsistentProtocol);
         }
+
         let mut topics = by_topic(stored.assigned.keys(), turn.view);
         // The member would never hear of the partitions of a topic whose name this broker does not know yet.
         if topics.iter().map(|topic| topic.partitions.len()).sum::<usize>() < stored.assigned.len() {
             return Err(GroupError::RebalanceInProgress);
         }
+
         // Java's consumer rejects an assignment with other topics.
         topics.retain(|it| stored.subscription.topics.contains(it.topic.name.as_str()));
         let synced = Synced {
@@ -132,6 +143,7 @@ impl Group {
             protocol: protocol.name.clone(),
             assignment: subscription::assignment(protocol.version, &topics),
         };
+
         self.heard_from(turn.now, &request.member);
         self.journal.answer(&request.member, ticket, Reply::Synced(Ok(synced)), turn.out);
         Ok(())
@@ -146,16 +158,19 @@ impl Group {
         if request.generation != Some(member.stored.epoch) {
             return Err(GroupError::IllegalGeneration);
         }
+
         let must_join = member.stored.epoch != self.epoch
             || !member.stored.revoking.is_empty()
             || member.awaited().any(|partition| !self.members.is_held(partition));
         let join_by = turn.now.after(member.stored.rebalance_timeout);
+
         self.heard_from(turn.now, &request.member);
         let Some(clocks) = self.members.clocks(&request.member) else { return Ok(()) };
         if !must_join {
             clocks.rebalance_deadline = None;
             return Ok(());
         }
+
         clocks.rebalance_deadline.get_or_insert(join_by);
         self.wake_by(join_by);
         Err(GroupError::RebalanceInProgress)
@@ -166,6 +181,7 @@ impl Group {
         let by_name = || self.members.instance(leaving.instance.as_ref()?);
         let id = leaving.member.as_ref().or_else(by_name).ok_or(GroupError::UnknownMember)?.clone();
         self.members.check(&id, leaving.instance.as_ref())?;
+
         self.remove(turn, &id, leaving.reason.as_deref().unwrap_or("the member left the group"));
         Ok(())
     }

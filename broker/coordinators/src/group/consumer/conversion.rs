@@ -22,10 +22,13 @@ pub(super) fn members(
     view: &dyn ClusterView,
 ) -> Result<Vec<(MemberId, StoredConsumer)>, GroupError> {
     let Some(membership) = &classic.membership else { return Ok(Vec::new()) };
+
     let epoch = classic.generation;
-    let (mut members, mut held) = (Vec::new(), PartitionSet::new());
+    let mut members = Vec::new();
+    let mut held = PartitionSet::new();
     for member in &membership.members {
         let subscribed = subscription::subscribed(&member.metadata).ok_or(UNREADABLE)?;
+
         let mut assigned = Vec::new();
         // The leader need not name a member that gets nothing.
         if !member.assignment.is_empty() {
@@ -37,6 +40,7 @@ pub(super) fn members(
                 ));
             }
         }
+
         if assigned.iter().any(|(topic, numbers)| !numbers.is_empty() && view.topic_named(topic).is_none()) {
             return Err(GroupError::Loading);
         }
@@ -46,6 +50,7 @@ pub(super) fn members(
                 "the group's assignor assigns a partition to several members",
             ));
         }
+
         let topics = subscribed.topics.iter().map(|topic| (*topic).to_owned()).collect();
         let stored = StoredConsumer {
             instance: member.instance.clone(),
@@ -63,6 +68,7 @@ pub(super) fn members(
         };
         members.push((member.id.clone(), stored, with_ids(&subscribed.owned, view)));
     }
+
     // Between the two rounds of a cooperative rebalance, a member still uses partitions that are not assigned.
     let members = members.into_iter().map(|(id, stored, owned)| {
         let revoking = owned.into_iter().filter(|partition| held.insert(*partition));

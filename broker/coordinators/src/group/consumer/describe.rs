@@ -52,7 +52,10 @@ impl Group {
                 is_classic: stored.classic.is_some(),
             }
         });
-        let (state, epoch, assignor) = (self.state(), self.epoch, self.assignor());
+
+        let state = self.state();
+        let epoch = self.epoch;
+        let assignor = self.assignor();
         ConsumerGroupDescription { state, epoch, assignor, members: members.collect() }
     }
 }

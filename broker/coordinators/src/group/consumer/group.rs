@@ -17,7 +17,8 @@ use crate::group::view::ClusterView;
 #[derive(Debug)]
 pub(in crate::group) struct Group {
     pub(super) name: GroupName,
-    /// Rises with each change of the target. A member gets it once it holds nothing outside of its target.
+    /// Increases with each change of the target. A member advances to this epoch once it holds no partition outside its
+    /// target.
     pub(super) epoch: Generation,
     pub(super) members: Members,
     pub(super) journal: Journal,
@@ -40,17 +41,25 @@ pub(super) struct Turn<'a> {
 
 impl Group {
     pub(super) fn new(name: GroupName, epoch: Generation) -> Self {
-        let (members, journal, assigning) = Default::default();
-        Self { name, epoch, members, journal, assigning, due: None, wake_at: None }
+        Self {
+            name,
+            epoch,
+            members: Members::default(),
+            journal: Journal::default(),
+            assigning: Assigning::default(),
+            due: None,
+            wake_at: None,
+        }
     }
 
-    /// Takes a member as the log has it. If it must give up partitions, it has its whole rebalance timeout again.
+    /// Adds or replaces a member without replicating the change, and restarts the member's session.
     pub(super) fn load(&mut self, now: Time, id: &MemberId, stored: StoredConsumer) {
         let known = self.members.get(id);
         let target =
             known.filter(|it| it.stored.subscription == stored.subscription).and_then(|it| it.target.clone());
         self.assigning.is_stale |= known.is_none_or(|it| it.stored.subscription != stored.subscription);
-        // New partitions to give up start a new timeout.
+
+        // The rebalance timeout restarts only if the set of partitions to revoke has changed.
         let running = known
             .filter(|it| it.stored.revoking == stored.revoking)
             .and_then(|it| it.clocks.rebalance_deadline);
@@ -60,23 +69,26 @@ impl Group {
             rebalance_deadline: (!stored.revoking.is_empty()).then_some(rebalance_deadline),
             is_told: known.is_some_and(|it| it.clocks.is_told && it.stored.assigned == stored.assigned),
         };
+
         let member = Member { stored: Arc::new(stored), target, clocks };
         self.wake_by(member.deadline());
         self.members.insert(id, member);
     }
 
-    /// Takes the state of a member from which the coordinator has just heard, and replicates it if it is new.
+    /// Updates a member that has just sent a request, and replicates the member if it has changed.
     pub(super) fn put(&mut self, turn: &mut Turn<'_>, id: &MemberId, stored: StoredConsumer) {
         if self.members.get(id).is_some_and(|known| *known.stored == stored) {
             return self.heard_from(turn.now, id);
         }
+
         self.journal.change(id, GroupError::Unavailable, turn.out);
         self.assigning.is_inherited = false;
         self.load(turn.now, id, stored);
     }
 
-    /// Replicates a member even if it is unchanged, unless it uses all its partitions already. A coordinator that was
-    /// replaced and does not know it could otherwise give it one back that it has given up to the successor.
+    /// Replicates a member even if it is unchanged, unless the member already uses all its assigned partitions.
+    /// Otherwise a deposed coordinator could hand back a partition that the member has given up under the new
+    /// coordinator.
     pub(super) fn confirm(&mut self, turn: &mut Turn<'_>, id: &MemberId, owned: Option<&PartitionSet>) {
         let is_news = |partition| owned.is_none_or(|owned| !owned.contains(partition));
         if self.members.get(id).is_some_and(|member| member.stored.assigned.keys().any(is_news)) {
@@ -90,19 +102,21 @@ impl Group {
         }
     }
 
-    /// Removes a member. Its partitions are free at once, because the log gets the removal no later than their next owner.
+    /// Removes a member. Its partitions are free at once, because the log records the removal no later than their
+    /// reassignment.
     pub(super) fn remove(&mut self, turn: &mut Turn<'_>, id: &MemberId, reason: &str) -> Option<Member> {
         let member = self.members.remove(id)?;
         tracing::info!(group = ?self.name, member = ?id, reason, "remove a member");
+
         self.journal.change(id, GroupError::UnknownMember, turn.out);
         self.assigning.is_stale = true;
         self.assigning.is_inherited = false;
         Some(member)
     }
 
-    /// Gives the place of a static member to a new client.
+    /// Transfers a static membership to a new client.
     pub(super) fn rename(&mut self, turn: &mut Turn<'_>, old: &MemberId, new: &MemberId) {
-        // The target stays right, unless the new client was a member, too.
+        // The target remains valid, unless the new client was already a member.
         let is_stale = self.assigning.is_stale || self.members.get(new).is_some();
         if let Some(member) = self.remove(turn, old, "another client took over this static member") {
             self.journal.change(new, GroupError::Unavailable, turn.out);
@@ -111,7 +125,7 @@ impl Group {
         }
     }
 
-    /// Checks the limits for a member that is new, or takes the place of `before`.
+    /// Checks the limits for a member that is new or replaces `before`.
     pub(super) fn check_room(
         &self,
         turn: &mut Turn<'_>,
@@ -121,6 +135,7 @@ impl Group {
     ) -> Result<(), GroupError> {
         let before = before.and_then(|id| Some((id, &*self.members.get(id)?.stored)));
         let limits = turn.settings;
+
         let more_texts = next.texts(id).saturating_sub(before.map_or(0, |(id, it)| it.texts(id)));
         let patterns = self.members.patterns();
         let adds_pattern = next.subscription.pattern.as_ref().is_some_and(|it| !patterns.contains_key(it));
@@ -130,6 +145,7 @@ impl Group {
         {
             return Err(GroupError::GroupFull);
         }
+
         let more_memory = next.bytes(id).saturating_sub(before.map_or(0, |(id, it)| it.bytes(id)));
         let is_new = before.is_none_or(|(known, _)| known != id);
         if more_memory > turn.room {
@@ -141,10 +157,11 @@ impl Group {
         Ok(())
     }
 
-    /// Removes the members that were silent or did not follow for too long.
+    /// Removes the members whose session has expired or whose rebalance deadline has passed.
     pub(super) fn remove_overdue(&mut self, turn: &mut Turn<'_>) {
         let overdue = self.members.iter().filter(|(_, member)| member.deadline() <= turn.now);
         let overdue: Vec<_> = overdue.map(|(id, it)| (id.clone(), it.session_end() <= turn.now)).collect();
+
         for (id, is_silent) in overdue {
             let reason = if is_silent {
                 "the member's session timed out"
@@ -153,6 +170,7 @@ impl Group {
             };
             self.remove(turn, &id, reason);
         }
+
         self.replicate(turn);
         self.due = self.next_deadline();
     }

@@ -15,7 +15,7 @@ use crate::group::store::{MemberSubscription, StoredConsumer};
 const WAITING_INTERVAL: Duration = Duration::from_millis(100);
 
 impl Group {
-    /// Handles a heartbeat. It is answered once the log has what it has changed.
+    /// Handles a heartbeat. The response is sent once the heartbeat's changes are committed.
     ///
     /// # Errors
     /// If it is refused. Then nothing has changed, and the ticket is not answered.
@@ -42,6 +42,7 @@ impl Group {
                 None
             }
         };
+
         self.journal.answer(&id, ticket, Reply::Heartbeat(Ok(place)), turn.out);
         Ok(())
     }
@@ -51,7 +52,8 @@ impl Group {
         if member.classic.is_some() { Err(GroupError::UnknownMember) } else { Ok(member) }
     }
 
-    /// A member that joins uses no partition. If it is known, by its id or as a static member, it gets its own back.
+    /// Handles a joining member, which uses no partitions. If the group knows its member id or instance id, the member
+    /// gets its previous partitions back.
     fn join(
         &mut self,
         turn: &mut Turn<'_>,
@@ -61,13 +63,15 @@ impl Group {
         if self.members.get(&id).is_some_and(|member| member.stored.classic.is_some()) {
             return Err(GroupError::InvalidRequest("a classic member of the group has this id".to_owned()));
         }
+
         let by_name = request.instance.as_ref().and_then(|instance| self.members.instance(instance));
         let before = by_name.unwrap_or(&id).clone();
         let known = self.members.get(&before).map(|member| &*member.stored);
-        // A classic member cannot say that it steps away.
+        // A classic member cannot announce a temporary leave, so it may be replaced at any time.
         if before != id && known.is_some_and(|known| !known.is_away && known.classic.is_none()) {
             return Err(GroupError::UnreleasedInstance);
         }
+
         let mut next = StoredConsumer {
             instance: request.instance.clone(),
             subscription: MemberSubscription::default(),
@@ -77,7 +81,8 @@ impl Group {
             ..known.cloned().unwrap_or_default()
         };
         self.update(turn, &mut next, request);
-        // With another subscription it has no target yet, and keeps only the topics that it names.
+
+        // After a change of subscription the member has no target yet, and keeps only the topics that it lists by name.
         let MemberSubscription { topics, pattern, .. } = &next.subscription;
         if known.is_some_and(|known| {
             (&known.subscription.topics, &known.subscription.pattern) != (topics, pattern)
@@ -86,10 +91,12 @@ impl Group {
                 turn.view.topic_with_id(*id).is_some_and(|it| topics.contains(it.topic.name.as_str()))
             });
         }
+
         self.check_room(turn, &id, &next, Some(&before))?;
         if before != id {
             self.rename(turn, &before, &id);
         }
+
         self.reconcile(&id, &mut next, Some(&PartitionSet::new()));
         next.previous_epoch = next.epoch;
         Ok(self.place(turn, &id, next, true, None))
@@ -109,29 +116,38 @@ impl Group {
         if known.is_away || epoch != known.epoch && !has_missed_an_answer {
             return Err(GroupError::FencedMemberEpoch);
         }
-        // A client sends everything after an error or a timeout.
+
+        // A client sends all fields after an error or a timeout.
         let is_full = request.rebalance_timeout.is_some()
             && (request.topics.is_some() || request.pattern.is_some())
             && request.owned.is_some();
-        let (id, owned, mut next) = (request.member.clone(), request.owned.take(), known.clone());
+
+        let id = request.member.clone();
+        let owned = request.owned.take();
+        let mut next = known.clone();
         self.update(turn, &mut next, request);
         self.check_room(turn, &id, &next, Some(&id))?;
+
         self.reconcile(&id, &mut next, owned.as_ref());
         if next.epoch != known.epoch {
             next.previous_epoch = epoch;
         }
+
         Ok(self.place(turn, &id, next, is_full || has_missed_an_answer, owned.as_ref()))
     }
 
-    /// Takes what a heartbeat says about its member.
+    /// Copies the fields of a heartbeat into `next`, the member's new state.
     fn update(&self, turn: &Turn<'_>, next: &mut StoredConsumer, request: ConsumerHeartbeat) {
         let ConsumerHeartbeat { client, viewer, rack, rebalance_timeout, topics, pattern, assignor, .. } =
             request;
-        (next.client_id, next.client_host) = (client.id, client.host);
+
+        next.client_id = client.id;
+        next.client_host = client.host;
         next.rack = rack.or(next.rack.take());
         next.session_timeout = turn.view.configs(&self.name).consumer_session_timeout;
         next.rebalance_timeout =
             turn.settings.rebalance_timeout(rebalance_timeout.unwrap_or(next.rebalance_timeout));
+
         let subscription = &mut next.subscription;
         if let Some(topics) = topics {
             subscription.topics = topics;
@@ -141,7 +157,7 @@ impl Group {
         subscription.assignor = assignor.or(subscription.assignor);
     }
 
-    /// Stores the member, and makes its answer.
+    /// Stores the member and builds its heartbeat response.
     fn place(
         &mut self,
         turn: &mut Turn<'_>,
@@ -150,20 +166,24 @@ impl Group {
         wants_all: bool,
         owned: Option<&PartitionSet>,
     ) -> ConsumerHeartbeatResponse {
-        let (epoch, session_timeout) = (next.epoch, next.session_timeout);
-        // This answer takes the place of one that still waits.
+        let epoch = next.epoch;
+        let session_timeout = next.session_timeout;
+        // This response replaces any response that still waits for the log, which may contain the assignment.
         let wants_all = wants_all || self.journal.has_answer_for(id);
+
         self.put(turn, id, next);
         let is_told = self.members.clocks(id).is_some_and(|it| core::mem::replace(&mut it.is_told, true));
         let tells = wants_all || !is_told;
         if tells {
             self.confirm(turn, id, owned);
         }
+
         let member = self.members.get(id);
         let is_waiting = member.is_some_and(|it| it.target.is_none() || it.awaited().next().is_some());
         let chosen = turn.view.configs(&self.name).consumer_heartbeat_interval;
-        // The two configs are set one by one, and must not combine to a session that ends between two heartbeats.
+        // The two configs are set independently, so make sure that the session cannot expire between two heartbeats.
         let interval = chosen.min(session_timeout / 2);
+
         ConsumerHeartbeatResponse {
             epoch,
             interval: if is_waiting { interval.min(WAITING_INTERVAL) } else { interval },

@@ -47,7 +47,8 @@ impl AssignmentJob {
                 .entry(&stored.subscription)
                 .or_insert_with(|| resolver.topics_of(&stored.subscription));
         }
-        // Static members keep their order, and so their ranges, when they start again with other ids.
+
+        // Sort by instance id, so that static members keep their ranges when they restart with new member ids.
         let mut members: Vec<_> = self.members.iter().collect();
         members.sort_by_key(|(_, member)| (member.stored.instance.is_none(), &member.stored.instance));
         let subscribers = members.iter().map(|(_, Member { stored, target, .. })| Subscriber {
@@ -65,13 +66,14 @@ impl AssignmentJob {
             let known = || view.topic_with_id(*topic).map(|known| known.partitions);
             resolver.topics.get(topic).copied().or_else(known).is_some_and(|count| partition.as_u32() < count)
         };
-        // An earlier coordinator may have known later metadata.
+        // Members keep unknown partitions, because the previous coordinator may have seen newer metadata.
         for ((_, member), target) in members.iter().zip(&mut assigned).filter(|_| !is_current) {
             for unknown in member.stored.assigned.keys().filter(|partition| !exists(partition)) {
                 target.insert(*unknown);
                 version = None;
             }
         }
+
         let members = members.into_iter().map(|(id, _)| id.clone()).zip(assigned).collect();
         Target { members, topics: resolver.topics.into_keys().collect(), version }
     }
@@ -81,7 +83,7 @@ impl AssignmentJob {
 struct Resolver<'a> {
     view: &'a dyn ClusterView,
     public: Option<Vec<KnownTopic>>,
-    /// For each pattern, the places in `public` of the topics that it matches.
+    /// For each pattern, the indexes in `public` of the matching topics.
     matches: BTreeMap<&'a str, Vec<usize>>,
     /// All topics that were found.
     topics: Topics,
@@ -94,17 +96,20 @@ impl<'a> Resolver<'a> {
     ) -> BTreeSet<TopicId> {
         let view = self.view;
         let mut found: Vec<_> = topics.iter().filter_map(|name| view.topic_named(name)).collect();
+
         if let Some(pattern) = pattern {
             let public = self.public.get_or_insert_with(|| view.public_topics());
             let matches = self.matches.entry(pattern).or_insert_with(|| {
                 let Ok(pattern) = Pattern::new(pattern) else { return Vec::new() };
                 (0..public.len()).filter(|at| pattern.matches(public[*at].topic.name.as_str())).collect()
             });
+
             let may_see = |known: &&KnownTopic| {
                 viewer.as_ref().is_none_or(|viewer| view.may_describe(viewer, known.topic.name.as_str()))
             };
             found.extend(matches.iter().map(|at| &public[*at]).filter(may_see).cloned());
         }
+
         self.topics.extend(found.iter().map(|known| (known.topic.id, known.partitions)));
         found.into_iter().map(|known| known.topic.id).collect()
     }

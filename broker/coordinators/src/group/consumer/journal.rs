@@ -1,8 +1,8 @@
-//! Replicates the members that have changed. A member's answer waits until the log has the member as the answer shows it.
+//! Replicates the members that have changed. A response waits until the state that it reports is committed.
 //!
-//! A group has one command in flight, and the next one has all changes since. So the log always has the group as it was
-//! at some moment, and a partition never has two holders there. A command has whole members and can be applied twice.
-//! Therefore its changes simply go into the next one if it fails, or if its outcome is unknown.
+//! A group has at most one command in flight, and the next command contains all changes made since. The log therefore
+//! always stores a state that the group really had, in which no partition has two holders. A command contains whole
+//! members and is idempotent. If it fails or its outcome is unknown, the next command simply repeats its changes.
 
 use core::mem::take;
 use core::time::Duration;
@@ -23,7 +23,7 @@ const PAUSE_MAX: Duration = Duration::from_secs(3);
 /// not make the command too large for the log.
 const CHANGED_BYTES_MAX: usize = 512 << 10;
 
-/// What the log does not have yet.
+/// The changes that are not committed yet, and the responses that wait for them.
 #[derive(Debug, Default)]
 pub(super) struct Journal {
     /// The members for the next command.
@@ -44,7 +44,7 @@ impl Journal {
         self.note(id.clone());
     }
 
-    /// Answers a member, as soon as the log has it.
+    /// Answers a member as soon as its current state is committed.
     pub(super) fn answer(&mut self, id: &MemberId, ticket: Ticket, reply: Reply, out: &mut Outbox) {
         self.refuse(id, GroupError::Unavailable, out);
         if self.changed.contains(id) || self.in_flight.contains(id) {
@@ -58,7 +58,7 @@ impl Journal {
         self.waiting.contains_key(id)
     }
 
-    /// Whether the log has all members as they are.
+    /// Whether the current state of every member is committed.
     pub(super) fn is_stored(&self) -> bool {
         self.changed.is_empty() && self.in_flight.is_empty()
     }
@@ -87,21 +87,24 @@ impl Journal {
 }
 
 impl Group {
-    /// Sends the next command, if it is due: call it after each input.
+    /// Sends the next command if it is due. Call this after each input.
     pub(super) fn replicate(&mut self, turn: &mut Turn<'_>) {
         let journal = &mut self.journal;
         journal.retry_at.take_if(|at| *at <= turn.now);
         if journal.changed.is_empty() || !journal.in_flight.is_empty() || journal.retry_at.is_some() {
             return;
         }
-        (journal.in_flight, journal.changed_bytes) = (take(&mut journal.changed), 0);
+
+        journal.in_flight = take(&mut journal.changed);
+        journal.changed_bytes = 0;
+
         let stored = |id| self.members.get(id).map(|member| (*member.stored).clone());
         let members = journal.in_flight.iter().map(|id| (id.clone(), stored(id))).collect();
         let command = Command::ChangeMembers { group: self.name.clone(), epoch: self.epoch, members };
         turn.out.replicate(command, Purpose::Members { group: self.name.clone() });
     }
 
-    /// Takes the outcome of the command in flight.
+    /// Handles the outcome of the command in flight.
     pub(super) fn stored(&mut self, turn: &mut Turn<'_>, outcome: Result<(), GroupError>) {
         let journal = &mut self.journal;
         let sent = take(&mut journal.in_flight);
@@ -114,10 +117,11 @@ impl Group {
             }
             return;
         };
+
         journal.pause = (journal.pause * 2).clamp(PAUSE_MIN, PAUSE_MAX);
         let retry_at = *journal.retry_at.insert(turn.now.after(journal.pause));
         for id in sent {
-            // It cannot hear what it must give up, so its rebalance timeout starts again.
+            // The member could not be told which partitions to revoke, so its rebalance timeout restarts.
             let rebalance_deadline =
                 self.members.get(&id).map(|member| retry_at.after(member.stored.rebalance_timeout));
             if let Some(clocks) = self.members.clocks(&id) {
@@ -126,6 +130,7 @@ impl Group {
             journal.note(id);
         }
         self.wake_by(retry_at);
+
         let error = if error == GroupError::NotCoordinator { error } else { GroupError::Unavailable };
         self.refuse_waiting(&error, turn.out);
     }

@@ -15,21 +15,21 @@ pub(super) const TARGET_BYTES: usize = 64;
 /// A member, as its coordinator sees it now.
 #[derive(Clone, Debug)]
 pub(super) struct Member {
-    /// What the log has, or soon will.
+    /// The replicated state, which may not be committed yet.
     pub(super) stored: Arc<StoredConsumer>,
-    /// The partitions that it should have. `None` until the assignor has seen what it subscribes to; so long it keeps
-    /// what it has.
+    /// The partitions that the member should have. `None` until the assignor has seen the member's subscription. Until
+    /// then, the member keeps its current partitions.
     pub(super) target: Option<Arc<PartitionSet>>,
     pub(super) clocks: Clocks,
 }
 
-/// What a heartbeat changes even if it changes nothing else.
+/// The state that a heartbeat updates without writing to the log.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Clocks {
     pub(super) heard_at: Time,
-    /// When it is removed unless it has given up its partitions, or, if it is classic, has joined again.
+    /// When the member is removed unless it has revoked its partitions or, for a classic member, has rejoined.
     pub(super) rebalance_deadline: Option<Time>,
-    /// Whether this coordinator has sent it its assignment.
+    /// Whether this coordinator has sent the member its current assignment.
     pub(super) is_told: bool,
 }
 
@@ -38,12 +38,12 @@ impl Member {
         self.clocks.heard_at.after(self.stored.session_timeout)
     }
 
-    /// When it is removed if nothing else happens.
+    /// When the member is removed if it sends no further request.
     pub(super) fn deadline(&self) -> Time {
         self.clocks.rebalance_deadline.map_or(self.session_end(), |by| by.min(self.session_end()))
     }
 
-    /// Whether `target` is what it should have already, or, without a target, what it has.
+    /// Whether `target` equals the member's current target, or its assignment if it has no target.
     pub(super) fn aims_at(&self, target: &PartitionSet) -> bool {
         self.target.as_deref().map_or_else(|| self.stored.assigned.keys().eq(target), |own| own == target)
     }
@@ -93,12 +93,12 @@ impl Members {
         self.by_id.iter()
     }
 
-    /// The id of the client that is this static member now.
+    /// The current member id of a static member.
     pub(super) fn instance(&self, instance: &InstanceId) -> Option<&MemberId> {
         self.instances.get(instance)
     }
 
-    /// Finds a member by the id and the name in a request.
+    /// Finds a member by the member id and the instance id of a request.
     ///
     /// # Errors
     /// [`GroupError::FencedInstance`] if another client is this static member, [`GroupError::UnknownMember`].
@@ -132,12 +132,14 @@ impl Members {
     /// Adds a member, or replaces it.
     pub(super) fn insert(&mut self, id: &MemberId, member: Member) {
         self.remove(id);
+
         let stored = &member.stored;
         self.instances.extend(stored.instance.iter().map(|instance| (instance.clone(), id.clone())));
         self.held.extend(stored.held());
         if let Some(pattern) = &stored.subscription.pattern {
             *self.patterns.entry(pattern.clone()).or_default() += 1;
         }
+
         self.texts += stored.texts(id);
         self.memory += member.memory(id);
         self.by_id.insert(id.clone(), member);
@@ -145,6 +147,7 @@ impl Members {
 
     pub(super) fn remove(&mut self, id: &MemberId) -> Option<Member> {
         let member = self.by_id.remove(id)?;
+
         let stored = &member.stored;
         if let Some(instance) = &stored.instance {
             self.instances.remove(instance);
@@ -156,6 +159,7 @@ impl Members {
             let others = self.patterns.remove(pattern).filter(|count| *count > 1);
             self.patterns.extend(others.map(|count| (pattern.clone(), count - 1)));
         }
+
         self.texts -= stored.texts(id);
         self.memory -= member.memory(id);
         Some(member)

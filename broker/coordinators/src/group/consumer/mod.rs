@@ -57,10 +57,13 @@ pub(super) struct ConsumerGroups {
 }
 
 impl ConsumerGroups {
-    /// Each member has a whole session timeout to find this broker.
+    /// Restores the stored groups. Each member gets a full session timeout to find this broker.
     pub(super) fn load(settings: Settings, now: Time, store: &GroupStore, out: &mut Outbox) -> Self {
-        let (groups, timers, view) = (BTreeMap::new(), Timers::default(), Arc::new(FixedView::default()));
+        let groups = BTreeMap::new();
+        let timers = Timers::default();
+        let view = Arc::new(FixedView::default());
         let mut loaded = Self { settings, groups, timers, view, memory: 0, last_job: 0 };
+
         for (name, epoch, members) in store.consumer_groups() {
             loaded.groups.insert(name.clone(), Group::new(name.clone(), epoch));
             loaded.on_group(now, name, out, |group, _| {
@@ -68,11 +71,13 @@ impl ConsumerGroups {
                 group.assigning.is_inherited = true;
             });
         }
+
         loaded
     }
 
     pub(super) fn see(&mut self, view: Arc<dyn ClusterView>, settings: Settings) {
-        (self.view, self.settings) = (view, settings);
+        self.view = view;
+        self.settings = settings;
     }
 
     pub(super) fn tick(&mut self, now: Time, out: &mut Outbox) {
@@ -102,15 +107,18 @@ impl ConsumerGroups {
         if self.groups.len() >= self.settings.groups_max {
             return Err(GroupError::Unavailable);
         }
+
         let name = request.group.clone();
         let members = conversion::members(classic, &*self.view)?;
         // A member's epoch is never 0, which stands for joining.
         let epoch = classic.generation.max(Generation::ZERO.next());
         let mut group = Group::new(name.clone(), epoch);
+
         let turn = &mut Turn { now, settings: &self.settings, view: &*self.view, out, room: 0 };
         members.into_iter().for_each(|(id, member)| group.put(turn, &id, member));
         turn.room = self.settings.memory_max.saturating_sub(self.memory + group.members.memory());
         group.heartbeat(turn, ticket, request)?;
+
         tracing::info!(group = ?name, members = group.members.len(), "the group uses the consumer protocol");
         self.memory += group.members.memory();
         self.groups.insert(name.clone(), group);
@@ -202,7 +210,7 @@ impl ConsumerGroups {
         self.on_group(now, &job.group, out, |group, turn| group.end_assignment(turn, job, target));
     }
 
-    /// Takes the outcome of a group's command.
+    /// Handles the outcome of a group's command.
     pub(super) fn members_stored(
         &mut self,
         now: Time,
@@ -213,6 +221,7 @@ impl ConsumerGroups {
         let is_unstored = outcome == Err(GroupError::NotFound);
         let outcome = if is_unstored { Ok(()) } else { outcome };
         self.on_group(now, group, out, |group, turn| group.stored(turn, outcome));
+
         if is_unstored {
             let _ = self.remove_empty(group);
         }
@@ -230,11 +239,12 @@ impl ConsumerGroups {
         if !group.journal.is_stored() {
             return Err(GroupError::Unavailable);
         }
+
         self.timers.set(name, &mut group.wake_at, None);
         Ok(self.groups.remove(name).map(|group| group.epoch))
     }
 
-    /// `false` while the store does not know all members.
+    /// Whether the group's offsets may expire. They must not while changes to its members are uncommitted.
     pub(super) fn may_expire(&self, group: &GroupName) -> bool {
         self.groups.get(group).is_none_or(|group| group.journal.is_stored())
     }
@@ -272,13 +282,16 @@ impl ConsumerGroups {
         let group = groups.get_mut(name)?;
         let room = settings.memory_max.saturating_sub(*memory);
         let turn = &mut Turn { now, settings, view: &**view, out, room };
+
         *memory -= group.members.memory();
         let result = change(group, turn);
         *memory += group.members.memory();
+
         group.replicate(turn);
         if group.due != group.wake_at {
             timers.set(name, &mut group.wake_at, group.due);
         }
+
         Some(result)
     }
 

@@ -11,11 +11,12 @@ use super::group::Group;
 use crate::group::view::ClusterView;
 
 impl Group {
-    /// Takes the offsets out of a commit that are meant for a deleted topic, and would land on a new one with its name.
+    /// Removes the offsets from a commit that belong to a deleted topic and would be applied to a new topic of the same
+    /// name.
     ///
-    /// A commit names its topics, and the deleted one no longer has a name. But a member gets no new partition while it holds one
-    /// that it must give up. So these are its offsets for a topic that it subscribes to and does not hold, while it holds the
-    /// partition with that number in a deleted topic.
+    /// A commit identifies topics by name, and the deleted topic's name is no longer known. However, a member gets no
+    /// new partition while it still has one to revoke. An offset is therefore dropped if the member subscribes to the
+    /// topic and does not hold the partition, but holds the partition with the same number in a deleted topic.
     pub(in crate::group) fn drop_offsets_of_predecessors(
         &self,
         request: &mut CommitOffsets,
@@ -26,12 +27,14 @@ impl Group {
         let holds =
             |partition| member.assigned.contains_key(&partition) || member.revoking.contains_key(&partition);
         let is_deleted = |topic: TopicId| view.topic_with_id(topic).is_none();
+
         let mut of_deleted = None;
         for offsets in &mut request.topics {
             let GroupTopic { id, name } = &offsets.topic;
             if member.subscription.pattern.is_none() && !member.subscription.topics.contains(name.as_str()) {
                 continue;
             }
+
             offsets.partitions.retain(|(partition, _)| {
                 let find = || {
                     member
@@ -45,10 +48,11 @@ impl Group {
         }
     }
 
-    /// Checks that the client may commit offsets. If the group has members, only they may, and transactions that name none.
+    /// Checks that the client may commit offsets. If the group has members, commits are accepted only from them and
+    /// from transactions that identify no member.
     ///
-    /// A commit may race the heartbeat that brings a new epoch. So an earlier epoch counts for the partitions that the
-    /// member has had ever since (KIP-1251).
+    /// A commit may race with the heartbeat that delivers a new epoch. An earlier epoch is therefore accepted for the
+    /// partitions that the member has held since that epoch (KIP-1251).
     pub(in crate::group) fn check_commit(
         &self,
         request: &CommitOffsets,
@@ -58,8 +62,10 @@ impl Group {
         if request.generation.is_none() && (self.members.is_empty() || is_transactional && is_anonymous) {
             return Ok(());
         }
+
         let id = request.member.as_ref().ok_or(GroupError::UnknownMember)?;
         let member = &self.members.check(id, request.instance.as_ref())?.stored;
+
         let has_since = |epoch, partition| {
             let since = member.assigned.get(&partition).or_else(|| member.revoking.get(&partition));
             since.is_some_and(|since| *since <= epoch)
@@ -67,10 +73,11 @@ impl Group {
         let mut partitions = request.topics.iter().flat_map(|offsets| {
             offsets.partitions.iter().map(|(partition, _)| (offsets.topic.id, *partition))
         });
+
         match request.generation.filter(|_| !member.is_away) {
             Some(epoch) if epoch == member.epoch => Ok(()),
             Some(epoch) if epoch < member.epoch && partitions.all(|it| has_since(epoch, it)) => Ok(()),
-            // Classic consumers do not know the other error.
+            // Classic consumers do not understand `StaleMemberEpoch`.
             _ if member.classic.is_some() => Err(GroupError::IllegalGeneration),
             _ => Err(GroupError::StaleMemberEpoch),
         }
@@ -89,12 +96,15 @@ impl Group {
     pub(in crate::group) fn keep_subscribed(&self, topics: &mut Vec<TopicPartitions>) -> Vec<TopicName> {
         let subscriptions = self.members.iter().map(|(_, member)| &member.stored.subscription);
         let named: BTreeSet<&str> = subscriptions.flat_map(|it| &it.topics).map(String::as_str).collect();
+
         // A pattern that the assignor has not seen yet may match anything.
-        let (has_patterns, has_target) = (!self.members.patterns().is_empty(), self.has_target());
+        let has_patterns = !self.members.patterns().is_empty();
+        let has_target = self.has_target();
         let is_read = |topic: &GroupTopic| {
             named.contains(topic.name.as_str())
                 || has_patterns && (!has_target || self.assigning.topics.contains(&topic.id))
         };
+
         topics.extract_if(.., |it| is_read(&it.topic)).map(|it| it.topic.name).collect()
     }
 }

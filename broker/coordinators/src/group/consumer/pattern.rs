@@ -21,7 +21,9 @@ impl Pattern {
                 "the pattern is longer than {PATTERN_BYTES_MAX} bytes"
             )));
         }
-        // RE2 has neither flag. With `u`, folding the case of Unicode's classes can take seconds, and `x` lets spaces hide it.
+
+        // RE2 has neither flag. With `u`, case folding of Unicode classes can take seconds, and `x` would allow spaces
+        // that hide a `u` from this check.
         if text
             .split("(?")
             .skip(1)
@@ -29,8 +31,9 @@ impl Pattern {
         {
             return Err(GroupError::InvalidPattern("unrecognized flag".to_owned()));
         }
+
         let text = from_re2(text);
-        // Alone first, because `a)|(b` would be valid within the group.
+        // Compile the bare pattern first, because `a)|(b` would become valid inside the parentheses.
         compile(&text)?;
         compile(&format!("^(?:{text})$")).map(Self)
     }
@@ -44,6 +47,7 @@ fn compile(text: &str) -> Result<Regex, GroupError> {
     let mut builder = RegexBuilder::new(text);
     // The names of topics are ASCII.
     builder.unicode(false).size_limit(COMPILED_BYTES_MAX).dfa_size_limit(COMPILED_BYTES_MAX);
+
     builder.build().map_err(|error| {
         // The lines before the last one repeat the pattern.
         let error = error.to_string();
@@ -52,8 +56,8 @@ fn compile(text: &str) -> Result<Regex, GroupError> {
     })
 }
 
-/// Replaces what RE2 has and the regex crate lacks: `\Q...\E`, which Java's `Pattern.quote` makes, and a literal `-` after a class,
-/// as in `[\w-.]`.
+/// Translates the RE2 syntax that the regex crate lacks: `\Q...\E`, which Java's `Pattern.quote` produces, and a
+/// literal `-` after a class, as in `[\w-.]`.
 fn from_re2(mut rest: &str) -> String {
     let mut text = String::new();
     while let Some((plain, escaped)) = rest.split_once('\\') {
@@ -72,6 +76,7 @@ fn from_re2(mut rest: &str) -> String {
             }
         }
     }
+
     text + rest
 }
 

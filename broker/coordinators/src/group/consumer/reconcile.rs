@@ -13,15 +13,17 @@ use super::group::Group;
 use crate::group::store::StoredConsumer;
 
 impl Group {
-    /// Changes `next`, the coming state of a member. `owned` is what the member uses, if it says so.
+    /// Moves `next`, the member's new state, towards the target. `owned` lists the partitions that the member uses, if
+    /// the member has reported them.
     pub(super) fn reconcile(&self, id: &MemberId, next: &mut StoredConsumer, owned: Option<&PartitionSet>) {
         let may_use_revoked = |next: &StoredConsumer| {
             next.revoking.keys().any(|partition| owned.is_none_or(|owned| owned.contains(partition)))
         };
-        // Even if the target has them again: the member may be about to report that it has given them up.
+        // Wait even if the target contains these partitions again: the member may be about to report them as revoked.
         if may_use_revoked(next) {
             return;
         }
+
         let known = self.members.get(id).filter(|known| known.stored.subscription == next.subscription);
         let target = known.and_then(|known| known.target.as_deref());
         let mut released = core::mem::take(&mut next.revoking);
@@ -31,6 +33,7 @@ impl Group {
             if may_use_revoked(next) {
                 return;
             }
+
             released.append(&mut next.revoking);
             for partition in target {
                 if !self.members.is_held(partition) || released.contains_key(partition) {
@@ -38,6 +41,7 @@ impl Group {
                 }
             }
         }
+
         next.epoch = self.epoch;
     }
 }

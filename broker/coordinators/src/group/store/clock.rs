@@ -33,7 +33,7 @@ impl GroupStore {
         self.rewinds.is_none() || self.now > now.after(CLOCK_SKEW_MAX)
     }
 
-    /// Takes the time from the stamp of an entry.
+    /// Updates the store's time from the timestamp of an entry.
     pub(super) fn set_time(&mut self, at: LogTime) {
         let latest = at.after(CLOCK_SKEW_MAX);
         while let Some(Rewind { from, to }) =
@@ -41,10 +41,12 @@ impl GroupStore {
         {
             self.restamp(|stamp| if stamp >= to { stamp.max(from) } else { stamp });
         }
+
         if let Some(rewinds) = self.rewinds.as_mut().filter(|_| self.now > latest) {
             rewinds.push(Rewind { from: self.now, to: at });
             self.restamp(|stamp| stamp.min(at));
         }
+
         self.now = self.now.max(at);
     }
 

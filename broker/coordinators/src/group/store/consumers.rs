@@ -13,7 +13,7 @@ use serde::{Deserialize, Serialize};
 
 use super::{Applied, GroupStore, StoredGeneration, StoredGroup};
 
-// Constants for the same reason as those of the other sizes.
+// These sizes are constants, so that all replicas refuse the same commands regardless of their compiler.
 const CONSUMER_BYTES: usize = 400;
 const NAME_BYTES: usize = 32;
 const PARTITION_BYTES: usize = 32;
@@ -33,7 +33,7 @@ pub struct StoredConsumer {
     pub session_timeout: Duration,
     /// The member is removed if it takes longer to give up partitions.
     pub rebalance_timeout: Duration,
-    /// What it wants to read.
+    /// The topics that the member wants to read.
     pub subscription: MemberSubscription,
     /// Set if it uses JoinGroup and SyncGroup.
     pub classic: Option<ClassicProtocol>,
@@ -41,9 +41,9 @@ pub struct StoredConsumer {
     pub is_away: bool,
     /// Its epoch.
     pub epoch: Generation,
-    /// The epoch that it knew when it got this one. It still has that if the answer was lost.
+    /// The epoch that the member knew before `epoch`. The member still sends it if the response was lost.
     pub previous_epoch: Generation,
-    /// The partitions that it may use, each with the epoch in which it got it.
+    /// The partitions that the member may use, each with the epoch in which it was assigned.
     pub assigned: BTreeMap<(TopicId, PartitionId), Generation>,
     /// The same for the partitions that it must give up, and may still be using.
     pub revoking: BTreeMap<(TopicId, PartitionId), Generation>,
@@ -87,6 +87,7 @@ impl StoredConsumer {
             viewer.as_ref().and_then(|viewer| Some(viewer.user.as_ref()?.as_str())),
             self.classic.as_ref().map(|classic| classic.name.as_str()),
         ];
+
         let texts = [id.as_str(), &self.client_id, &self.client_host].into_iter();
         let texts = texts.chain(optional.into_iter().flatten()).chain(topics.iter().map(String::as_str));
         texts.map(|text| text.len() + 1).sum()
@@ -168,18 +169,21 @@ impl GroupStore {
         let stored = self.groups.get(&group);
         let known = stored.and_then(|stored| stored.consumers.as_ref());
         let members = known.unwrap_or(&Consumers::default()).bytes_after(&changes);
+
         let before = stored.map_or(0, |stored| stored.bytes(&group));
         let kept = stored.map_or(0, |stored| stored.offsets.bytes());
         let after = StoredGroup::default().bytes(&group) + kept + members;
         if after > before && self.all_bytes() + (after - before) > self.bytes_max {
-            // A group that has lost its members before it found room need not be stored at all.
+            // A group whose members all left before the store had space for it need not be stored at all.
             return if members == 0 { Applied::NotFound } else { Applied::Full };
         }
+
         self.bytes = self.bytes - before + after;
         let stored = self.groups.entry(group).or_default();
         let protocol_type = Some(ProtocolType::new(ProtocolType::CONSUMER));
         stored.generation = StoredGeneration { generation: epoch, protocol_type, membership: None };
         stored.since = self.now;
+
         let consumers = stored.consumers.get_or_insert_default();
         consumers.bytes = members;
         for (id, member) in changes {
@@ -188,6 +192,7 @@ impl GroupStore {
                 None => consumers.members.remove(&id),
             };
         }
+
         Applied::Done
     }
 }

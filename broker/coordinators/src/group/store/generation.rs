@@ -65,12 +65,14 @@ impl StoredGeneration {
     /// How much memory it takes, in bytes, roughly.
     pub(super) fn bytes(&self) -> u64 {
         let Some(membership) = &self.membership else { return 0 };
+
         let texts = |member: &StoredMember| {
             let instance = member.instance.as_ref().map_or(0, |instance| instance.as_str().len());
             let names =
                 member.id.as_str().len() + instance + member.client_id.len() + member.client_host.len();
             names + member.metadata.len() + member.assignment.len()
         };
+
         let members = membership.members.iter().map(|member| MEMBER_BYTES + texts(member));
         members.sum::<usize>() as u64
     }

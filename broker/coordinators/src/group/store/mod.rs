@@ -94,8 +94,9 @@ impl StoredGroup {
         self.generation.membership.is_some() || self.consumers.as_ref().is_some_and(|it| !it.is_empty())
     }
 
-    /// Calls `with` with the rule for this group's offsets (KIP-211). Without members, all offsets may expire. Consumers
-    /// keep those of their topics. The topics of other members are unknown, so they keep all.
+    /// Calls `with` with the expiry rule for this group's offsets (KIP-211). In an empty group, all offsets may expire.
+    /// A group of consumers keeps the offsets of its subscribed topics. If the topics are unknown, all offsets are
+    /// kept.
     fn expiring<T>(&self, now: LogTime, retention: Duration, with: impl FnOnce(&Expiry<'_>) -> T) -> T {
         let subscribed = match &self.consumers {
             Some(consumers) => consumers.subscribed_topics(),
@@ -104,6 +105,7 @@ impl StoredGroup {
         };
         let is_subscribed = |topic: &str| subscribed.as_ref().is_none_or(|topics| topics.contains(topic));
         let idle_since = if self.has_members() { LogTime::default() } else { self.since };
+
         with(&Expiry { now, idle_since, retention, is_subscribed: &is_subscribed })
     }
 
@@ -126,10 +128,12 @@ impl Store for GroupStore {
         if entry.epoch != epoch {
             return Applied::Stale;
         }
+
         if entry.command == Command::FollowClock {
             self.rewinds.get_or_insert_default();
         }
         self.set_time(entry.at);
+
         let partial = self.partial.take();
         match entry.command {
             Command::Part(part) => match self.take_part(partial, epoch, part) {
@@ -215,8 +219,8 @@ impl GroupStore {
         self.bytes_max
     }
 
-    /// The size at which it refuses further offsets, in bytes. The last quarter is for generations: without room for the next one,
-    /// a group cannot rebalance.
+    /// The size at which the store refuses further offsets, in bytes. The last quarter is reserved for generations,
+    /// because a group cannot rebalance unless its next generation can be stored.
     pub fn offset_bytes_max(&self) -> u64 {
         self.bytes_max / 4 * 3
     }
@@ -288,10 +292,13 @@ impl GroupStore {
         if after > before && self.all_bytes() + (after - before) > self.bytes_max {
             return Applied::Full;
         }
+
         self.bytes = self.bytes - before + after;
         let since = self.now;
         let stored = self.groups.entry(group).or_default();
-        (stored.generation, stored.since, stored.consumers) = (generation, since, None);
+        stored.generation = generation;
+        stored.since = since;
+        stored.consumers = None;
         Applied::Done
     }
 
@@ -308,6 +315,7 @@ impl GroupStore {
         if !self.has_room_for_offsets(growth) {
             return Applied::Full;
         }
+
         let at = self.now;
         self.create(&group);
         self.supersede(
@@ -334,29 +342,34 @@ impl GroupStore {
         }
     }
 
-    /// Uses the clock of the leader that has found the groups. The time of the store may be ahead of it.
+    /// Expires offsets by the clock of the leader that selected the groups. The store's time may be ahead of that
+    /// clock.
     fn expire(&mut self, now: LogTime, groups: Vec<GroupName>, retention: Duration) -> Applied {
         let mut deleted = Vec::new();
         for name in groups {
             if self.has_pending(&name) {
                 continue;
             }
+
             self.change(&name, |stored| {
                 let mut offsets = core::mem::take(&mut stored.offsets);
                 stored.expiring(now, retention, |expiry| offsets.expire(expiry));
                 stored.offsets = offsets;
             });
+
             if self.groups.get(&name).is_some_and(StoredGroup::is_unused) {
                 self.bytes -= self.groups.remove(&name).map_or(0, |stored| stored.bytes(&name));
                 deleted.push(name);
             }
         }
+
         Applied::Expired { deleted }
     }
 
     /// Changes the offsets of a group, and keeps the size up to date.
     fn change(&mut self, group: &GroupName, change: impl FnOnce(&mut StoredGroup)) -> Applied {
         let Some(stored) = self.groups.get_mut(group) else { return Applied::NotFound };
+
         let before = stored.offsets.bytes();
         change(stored);
         self.bytes = self.bytes - before + stored.offsets.bytes();

@@ -94,6 +94,7 @@ impl OffsetTable {
             if partitions.is_empty() {
                 continue;
             }
+
             let topic = self.topics.entry(id).or_insert_with(|| {
                 self.bytes += topic_bytes(&name);
                 Topic { name, partitions: BTreeMap::new() }
@@ -144,6 +145,7 @@ impl OffsetTable {
             let kept = topic.partitions.iter().filter(|(_, kept)| expiry.takes(topic, kept));
             kept.map(|(partition, _)| (*id, *partition))
         });
+
         for (topic, partition) in expired.collect::<Vec<_>>() {
             self.remove(topic, partition);
         }
@@ -167,6 +169,7 @@ impl OffsetTable {
         if let Some(kept) = topic.partitions.remove(&partition) {
             self.bytes -= offset_bytes(&kept.committed);
         }
+
         if topic.partitions.is_empty() {
             self.forget_topic(id);
         }

@@ -1,5 +1,5 @@
-//! The members of a group can be too large for one entry. Their command is then encoded and cut into parts, which follow each
-//! other in the log. It takes effect with its last part, as a whole or not at all.
+//! The members of a group can be too large for one entry. Their command is then encoded and split into parts, which are
+//! consecutive in the log. The command takes effect atomically with its last part.
 
 use broker_core::record::LeaderEpoch;
 use bytes::Bytes;
@@ -29,9 +29,11 @@ pub(super) struct Partial {
 }
 
 impl Command {
-    /// The parts of at most `part_bytes` that take its place. `None` if it is small enough, or of a kind that is never split.
+    /// Splits the command into parts of at most `part_bytes`. Returns `None` if the command is small enough, or of a
+    /// kind that is never split.
     pub(in crate::group) fn split(&self, number: u64, part_bytes: usize) -> Option<Vec<Self>> {
         let whole = self.is_splittable().then(|| encode(self)).filter(|whole| whole.len() > part_bytes)?;
+
         let part = |at: usize| {
             let end = whole.len().min(at + part_bytes);
             Self::Part(Part {
@@ -41,6 +43,7 @@ impl Command {
                 bytes: whole.slice(at..end),
             })
         };
+
         Some((0..whole.len()).step_by(part_bytes).map(part).collect())
     }
 
@@ -50,7 +53,8 @@ impl Command {
 }
 
 impl GroupStore {
-    /// Adds a part to those that came just `before` it. Returns the command after its last part, and otherwise the answer.
+    /// Appends a part to the parts in `before`. Returns the whole command after its last part, and otherwise the answer
+    /// to this entry as an error.
     pub(super) fn take_part(
         &mut self,
         before: Option<Partial>,
@@ -66,11 +70,13 @@ impl GroupStore {
         if part.at > self.bytes_max {
             return Err(Applied::Full);
         }
+
         bytes.extend_from_slice(&part.bytes);
         if !part.is_last {
             self.partial = Some(Partial { of, bytes });
             return Err(Applied::Incomplete);
         }
+
         postcard::from_bytes(&bytes).ok().filter(Command::is_splittable).ok_or(Applied::Incomplete)
     }
 }

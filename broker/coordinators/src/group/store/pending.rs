@@ -40,7 +40,7 @@ struct Pending {
     offset: CommittedOffset,
 }
 
-/// At least what the offset takes once it is committed, so that a marker never needs room.
+/// An upper limit on the size of the offset once it is committed, so that applying a marker never needs free space.
 fn pending_bytes(topic: &TopicName, offset: &CommittedOffset) -> u64 {
     (TOPIC_BYTES + topic.as_str().len() + OFFSET_BYTES + offset.metadata.len()) as u64
 }
@@ -92,19 +92,21 @@ impl PendingOffsets {
         self.begun = self.begun.max(open.serial.saturating_add(1));
         open.written_at = at;
         open.groups.insert(group.clone());
+
         for TopicOffsets { topic, partitions } in topics {
             for (partition, offset) in partitions {
                 let written =
                     self.groups.entry(group.clone()).or_default().entry((topic.id, partition)).or_default();
                 self.bytes -= bytes_of(written.iter().filter(|it| it.producer == producer));
                 written.retain(|it| it.producer != producer);
+
                 self.bytes += pending_bytes(&topic.name, &offset);
                 written.push(Pending { producer, topic: topic.name.clone(), offset });
             }
         }
     }
 
-    /// Takes a marker, and returns the offsets to commit. They replace those that other transactions have written earlier.
+    /// Applies a marker and returns the offsets to commit, which replace those that other transactions wrote earlier.
     pub(super) fn end(&mut self, marker: Marker) -> Vec<(GroupName, Vec<TopicOffsets>)> {
         let mut committed = Vec::new();
         for group in self.participant.end(marker.txn).map(|open| open.groups).unwrap_or_default() {
@@ -113,6 +115,7 @@ impl PendingOffsets {
                 let Some(at) = written.iter().position(|it| it.producer == marker.txn.producer.id) else {
                     return;
                 };
+
                 let Pending { topic: name, offset, .. } = written.remove(at);
                 if marker.commit {
                     written.drain(..at);
@@ -124,6 +127,7 @@ impl PendingOffsets {
             });
             committed.push((group, topics));
         }
+
         committed
     }
 
@@ -152,6 +156,7 @@ impl PendingOffsets {
             self.bytes += bytes_of(&*written);
             !written.is_empty()
         });
+
         if partitions.is_empty() {
             self.groups.remove(group);
         }
@@ -167,6 +172,7 @@ impl PendingOffsets {
         let is_open = |(group, pending): (&GroupName, &Pending)| {
             self.participant.get(pending.producer).is_some_and(|(_, open)| open.groups.contains(group))
         };
+
         self.participant.is_sound()
             && all().all(is_open)
             && self.bytes == bytes_of(all().map(|(_, pending)| pending))

@@ -1,5 +1,5 @@
-//! The formats of a snapshot. A store writes the oldest one that holds its state, so that older programs can read it until
-//! the cluster uses something that they lack.
+//! The formats of a snapshot. A store writes the oldest format that can hold its state, so that older programs can read
+//! the snapshot until the cluster uses a feature that they lack.
 
 use std::collections::BTreeMap;
 use std::io;
@@ -8,8 +8,8 @@ use broker_core::service::group::GroupName;
 
 use super::{Consumers, GroupStore};
 
-/// Begins the snapshot of a store that has known a transaction. It is too long for a varint, so an older program refuses the
-/// snapshot. It would ignore trailing bytes, and lose the pending offsets.
+/// The prefix of the snapshot of a store that has seen a transaction. The prefix is too long for a varint, so an older
+/// program refuses the snapshot. That program would ignore trailing bytes, and so lose the pending offsets.
 const WITH_TRANSACTIONS: &[u8] = b"\x80\x80\x80\x80\x80\x80\x80\x80\x80\x80T";
 /// The same for a store that has a group of the consumer protocol.
 const WITH_CONSUMERS: &[u8] = b"\x80\x80\x80\x80\x80\x80\x80\x80\x80\x80C";
@@ -21,19 +21,23 @@ impl GroupStore {
     pub(super) fn write(&self, mut out: impl io::Write) -> postcard::Result<()> {
         let mut begin = |mark| out.write_all(mark).map_err(|_| postcard::Error::SerializeBufferFull);
         let consumers: BTreeMap<_, _> = self.consumer_groups().map(|(name, _, it)| (name, it)).collect();
+
         if self.partial.is_some() || !self.share_uses.is_empty() {
             begin(WITH_PARTS_AND_USES)?;
             let rest = (self, &self.rewinds, &self.pending, consumers);
             return postcard::to_io(&(&self.partial, &self.share_uses, rest), out).map(drop);
         }
+
         if !consumers.is_empty() {
             begin(WITH_CONSUMERS)?;
             return postcard::to_io(&(self, &self.rewinds, &self.pending, consumers), out).map(drop);
         }
+
         if let Some(pending) = &self.pending {
             begin(WITH_TRANSACTIONS)?;
             return postcard::to_io(&(self, &self.rewinds, pending), out).map(drop);
         }
+
         let out = postcard::to_io(self, out)?;
         self.rewinds.as_ref().map_or(Ok(()), |rewinds| postcard::to_io(rewinds, out).map(drop))
     }
@@ -44,13 +48,16 @@ impl GroupStore {
             let ((partial, share_uses), rest) = postcard::take_from_bytes(content)?;
             return Ok(Self { partial, share_uses, ..Self::read_with_consumers(rest)? });
         }
+
         if let Some(content) = bytes.strip_prefix(WITH_CONSUMERS) {
             return Self::read_with_consumers(content);
         }
+
         if let Some(content) = bytes.strip_prefix(WITH_TRANSACTIONS) {
             let (store, rewinds, pending) = postcard::from_bytes(content)?;
             return Ok(Self { rewinds, pending: Some(pending), ..store });
         }
+
         let (store, rest) = postcard::take_from_bytes(bytes)?;
         let rewinds = if rest.is_empty() { None } else { Some(postcard::from_bytes(rest)?) };
         Ok(Self { rewinds, ..store })
@@ -59,10 +66,12 @@ impl GroupStore {
     fn read_with_consumers(content: &[u8]) -> postcard::Result<Self> {
         let (mut store, rewinds, pending, consumers): (Self, _, _, BTreeMap<GroupName, Consumers>) =
             postcard::from_bytes(content)?;
+
         for (name, members) in consumers {
             let group = store.groups.get_mut(&name).ok_or(postcard::Error::DeserializeBadEncoding)?;
             group.consumers = Some(members);
         }
+
         Ok(Self { rewinds, pending, ..store })
     }
 }

@@ -55,11 +55,13 @@ impl GroupStore {
         if self.pending.as_ref().is_some_and(|pending| !pending.participant.admits(begin)) {
             return Applied::NotOpen;
         }
+
         let of_group =
             if self.groups.contains_key(&group) { 0 } else { StoredGroup::default().bytes(&group) };
         if !self.has_room_for_offsets(of_group + PendingOffsets::growth(&topics)) {
             return Applied::Full;
         }
+
         self.create(&group);
         self.pending
             .get_or_insert_with(|| PendingOffsets::new(CLOSED_MAX))
@@ -67,7 +69,7 @@ impl GroupStore {
         Applied::Done
     }
 
-    /// Needs no room, so a full store takes it, too.
+    /// Applies a marker. This needs no free space, so it also succeeds in a full store.
     pub(super) fn end_txn(&mut self, marker: Marker) -> Applied {
         let at = self.now;
         for (group, topics) in self.pending.get_or_insert_with(|| PendingOffsets::new(CLOSED_MAX)).end(marker)

@@ -1,7 +1,8 @@
 //! The assignors, as pure functions.
 //!
-//! Each gives every partition to exactly one member that subscribes to its topic. Each also leaves its own result as it is:
-//! a new coordinator computes the target again from what the members have, and that must not move anything.
+//! An assignor gives every partition to exactly one member that subscribes to its topic. Running an assignor on its own
+//! result changes nothing. This matters because a new coordinator recomputes the target from the members' current
+//! partitions, which must not move.
 
 mod range;
 #[cfg(test)]
@@ -20,7 +21,7 @@ pub(super) type Topics = BTreeMap<TopicId, u32>;
 #[derive(Debug)]
 pub(super) struct Subscriber<'a> {
     pub(super) topics: &'a BTreeSet<TopicId>,
-    /// What it has now. That may include anything.
+    /// The member's current partitions, which may include deleted or unsubscribed ones.
     pub(super) partitions: PartitionSet,
 }
 
@@ -32,7 +33,7 @@ pub(super) fn assign(assignor: Assignor, topics: &Topics, members: &[Subscriber<
     }
 }
 
-/// The places of the members that subscribe to a topic.
+/// The indexes of the members that subscribe to a topic.
 fn subscribers(topic: TopicId, members: &[Subscriber<'_>]) -> impl Iterator<Item = usize> {
     (0..members.len()).filter(move |at| members[*at].topics.contains(&topic))
 }

@@ -1,4 +1,4 @@
-//! Gives all members about as many partitions, and moves as few as it can.
+//! Gives all members about the same number of partitions, and moves as few partitions as possible.
 //!
 //! In the result, no member could take a partition from one that has two more than itself. If all subscribe to the same
 //! topics, their counts therefore differ by one at most.
@@ -11,7 +11,7 @@ use manager_metadata::{PartitionId, TopicId};
 
 use super::{Subscriber, Topics, subscribers};
 
-/// Among how many topics a move chooses. It spreads each topic over the members, and need not be exact.
+/// How many topics a move chooses from. The choice spreads each topic over the members, and need not be optimal.
 const TOPICS_COMPARED: usize = 16;
 
 /// The partitions of one member.
@@ -54,8 +54,10 @@ pub(super) fn assign(topics: &Topics, members: &[Subscriber<'_>]) -> Vec<Partiti
             }
         }
     }
+
     hand_out(topics, &kept, members, &mut loads);
     while level(members, &mut loads) {}
+
     let flat = |load: Load| {
         load.topics
             .into_iter()
@@ -64,13 +66,14 @@ pub(super) fn assign(topics: &Topics, members: &[Subscriber<'_>]) -> Vec<Partiti
     loads.into_iter().map(|load| flat(load).collect()).collect()
 }
 
-/// Gives each free partition to the subscriber that has the fewest. Topics with the least choice come first.
+/// Gives each free partition to the least loaded subscriber. Topics with the fewest subscribers come first.
 fn hand_out(topics: &Topics, kept: &PartitionSet, members: &[Subscriber<'_>], loads: &mut [Load]) {
     let free =
         |topic| (0..topics[&topic]).map(PartitionId::new).filter(move |it| !kept.contains(&(topic, *it)));
     let mut open: Vec<TopicId> =
         topics.keys().copied().filter(|topic| free(*topic).next().is_some()).collect();
     open.sort_by_cached_key(|topic| subscribers(*topic, members).count());
+
     for topic in open {
         let mut takers: BinaryHeap<_> =
             subscribers(topic, members).map(|at| Reverse((loads[at].count, at))).collect();
@@ -82,11 +85,12 @@ fn hand_out(topics: &Topics, kept: &PartitionSet, members: &[Subscriber<'_>], lo
     }
 }
 
-/// Moves partitions from the members with the most to those with the fewest. Returns whether it has moved any: then a member
-/// that it has passed over may have found a taker. Each move lowers the sum of the squared counts, so this ends.
+/// Moves partitions from the most loaded members to the least loaded. Returns whether any partition moved, in which
+/// case another pass may find more moves. Each move lowers the sum of the squared counts, so the passes end.
 fn level(members: &[Subscriber<'_>], loads: &mut [Load]) -> bool {
     let mut by_count: BTreeSet<(usize, usize)> = loads.iter().map(|load| load.count).zip(0..).collect();
     let mut has_moved = false;
+
     while let Some((most, giver)) = by_count.pop_last() {
         let mut takers = by_count.iter().take_while(|(count, _)| count + 2 <= most);
         let found = takers.find_map(|&(count, taker)| {
@@ -98,10 +102,12 @@ fn level(members: &[Subscriber<'_>], loads: &mut [Load]) -> bool {
         });
         let Some((fewest, taker, topic)) = found else { continue };
         let Some(partition) = loads[giver].take(topic) else { continue };
+
         loads[taker].add(topic, partition);
         by_count.remove(&(fewest, taker));
         by_count.extend([(most - 1, giver), (fewest + 1, taker)]);
         has_moved = true;
     }
+
     has_moved
 }
