@@ -113,7 +113,7 @@ impl Applier {
         self.panic.get()
     }
 
-    /// The machine and its worker, as far as they are here.
+    /// Returns the machine and its worker. Each is `None` while another thread is using it.
     pub(crate) fn into_parts(mut self) -> (Option<Box<dyn LogMachine>>, Option<Box<Runner>>) {
         let runner = self.lend();
         match self.machine {
@@ -122,12 +122,12 @@ impl Applier {
         }
     }
 
-    /// Whether the worker is here, and its last run has left entries.
+    /// Whether the worker is idle and has entries left over from its last run.
     pub(crate) fn has_entries(&self) -> bool {
         matches!(&self.mode, Mode::Worker { runner: Some(runner), .. } if runner.has_entries())
     }
 
-    /// Takes the worker, if there is one and it is here. [`Applier::take_back`] returns it.
+    /// Takes the worker, unless there is none or it is already lent. [`Applier::take_back`] returns it.
     pub(crate) fn lend(&mut self) -> Option<Box<Runner>> {
         if let Mode::Worker { runner, .. } = &mut self.mode { runner.take() } else { None }
     }
@@ -138,7 +138,7 @@ impl Applier {
         }
     }
 
-    /// The log was replaced by a state, so the machine needs that.
+    /// Marks the machine as behind, because a snapshot has replaced the log and must be loaded.
     pub(crate) fn restart(&mut self) {
         self.machine = match std::mem::replace(&mut self.machine, Machine::Loading) {
             Machine::Ready(machine) | Machine::Behind(machine) => Machine::Behind(machine),
@@ -167,7 +167,7 @@ impl Applier {
         runner.into_iter().for_each(|runner| self.take_back(runner));
     }
 
-    /// The machine has the state after `last`.
+    /// Takes the machine back after it has loaded the state that ends with the entry `last`.
     pub(crate) fn loaded(&mut self, loaded: Loadable, last: LogIndex, role: SoftState) {
         let Loadable { mut machine, runner, dedup } = loaded;
         guard(&self.panic, || machine.role_changed(role));
@@ -236,7 +236,8 @@ impl Applier {
         }
     }
 
-    /// Whether the machine is ready and knows a command. A panic is the command's fault: the next leader would meet it too.
+    /// Whether the machine is ready and recognises a command. A panic counts against the command instead of the
+    /// replica, because the next leader would panic too.
     pub(crate) fn knows(&self, command: &[u8]) -> bool {
         let knows = |machine: &dyn LogMachine| catch_panic(|| Ok(machine.knows(command)));
         self.ask(knows) == Some(Ok(true))

@@ -21,8 +21,9 @@ const APPLY_READ_BYTES: u64 = 1 << 20;
 const INLINE_SLICE: Duration = Duration::from_millis(10);
 
 impl Group {
-    /// Whether the state machine is far enough for a leader to serve. One that takes record batches must have seen the whole
-    /// log to validate the next. A worker must have applied the entries of all earlier leaders.
+    /// Whether the state machine has caught up enough for a leader to serve. A machine that accepts record batches must
+    /// have seen the whole log to validate the next batch. A worker must have applied the entries of all earlier
+    /// leaders.
     pub(crate) fn is_current(&self) -> bool {
         let log = self.core.log();
         match self.applier.shown() {
@@ -110,10 +111,10 @@ impl Group {
         bytes
     }
 
-    /// The worker is back from applying entries.
+    /// Takes the worker back after it has applied entries, and answers the requests that waited for them.
     pub(crate) fn worker_ran(&mut self, host: &mut Host, now: Time, runner: Box<Runner>, ran: Ran) {
         self.applier.take_back(runner);
-        // Otherwise a snapshot has replaced the log meanwhile, and brings the answers.
+        // If the machine is not ready, a snapshot has replaced the log meanwhile. That snapshot contains the responses.
         if self.applier.is_ready() {
             ran.applied.into_iter().for_each(|applied| self.entry_applied(host, now, applied));
         }

@@ -19,7 +19,7 @@ pub(super) struct Closing {
     pub(super) group: GroupId,
     instance: u64,
     remains: Remains,
-    /// For a group that keeps its log: what it is opened with again, once this round is durable.
+    /// For a group that keeps its log: the state to reopen it with, once this round is durable.
     pub(super) kept: Option<(Round, GroupState)>,
 }
 
@@ -73,7 +73,8 @@ impl Node {
             open.withdraw(&mut self.host, now, open.core.hard_state().term, None);
         }
 
-        // What this node has heard of another leader stays. The group may go on, and that one does not announce itself again.
+        // If another node leads, keep that information. The group may continue without this replica, and its leader
+        // will not announce itself again.
         if open.was_last_leader {
             self.host.leader_withdrew(id, open.core.hard_state().term, self.me.node);
             self.host.announce(id);
@@ -104,7 +105,7 @@ impl Node {
         }
     }
 
-    /// Work for a group that has ended is done.
+    /// Collects the machine or worker that a finished task returns to a closing group.
     pub(super) fn take_remains(&mut self, purpose: Purpose, result: Finished) {
         if let Some(closing) = self.closing.iter_mut().find(|it| it.instance == purpose.instance) {
             closing.remains.add(result);

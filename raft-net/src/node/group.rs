@@ -58,11 +58,11 @@ pub(crate) struct Contest {
 /// What a replica has learned about the versions that the others read.
 #[derive(Debug, Default)]
 pub(crate) struct Versions {
-    /// The newest version that they have consented to, or that is in use.
+    /// The newest version that the other replicas have consented to, or that is already in use.
     pub(crate) admitted: u32,
-    /// The earliest time for the next question.
+    /// The earliest time to send the next version request.
     pub(crate) ask_at: Time,
-    /// What each node has said, on which connection. `None` if it has not opened the group.
+    /// The version that each node reported, and on which connection. `None` if the node has not opened the group.
     pub(crate) said: BTreeMap<NodeId, (BootId, Option<u32>)>,
 }
 
@@ -125,7 +125,7 @@ pub(crate) struct Group {
     pub(crate) is_told_of_removal: bool,
     /// Whether this replica is the last leader that it knows of.
     pub(super) was_last_leader: bool,
-    /// The time for which the node has scheduled this group.
+    /// When the node's timer for this group fires.
     pub(crate) timer: Option<Time>,
 }
 
@@ -199,7 +199,8 @@ impl Group {
         self.core.soft_state().role == RoleKind::Leader
     }
 
-    /// When this group needs the time. A stretched timeout is checked again at `recheck_at`, since the stretch may fall.
+    /// When this group needs its next tick. A stretched timeout is checked again at `recheck_at`, because the stretch
+    /// may decrease.
     pub(crate) fn next_deadline(&self, recheck_at: Time) -> Option<Time> {
         let retry_at = self.hole_repair.as_ref().and_then(|hole_repair| hole_repair.retry_at);
         let is_idle = self.waits_for_turn || self.is_told_of_removal;
@@ -289,7 +290,8 @@ impl Group {
                         self.append(host, Entry::of_membership(range.last_id(), &membership));
                     }
                     raft_core::Content::Payloads => {
-                        // The core names entries by index and term only. Make sure that these are their bytes.
+                        // The core identifies entries only by index and term, so check that the payloads belong to
+                        // those entries.
                         payloads.retain(|entry| entry.id.index > range.before().index);
                         let taken = payloads.iter().take_while(|entry| range.contains(entry.id)).count();
                         if taken as u64 != range.len() {
@@ -356,12 +358,12 @@ impl Group {
         } else {
             host.led.remove(&self.id);
 
-            // A later term mostly brings a new leader at once. If not, this replica begins to campaign.
+            // A later term usually has a new leader at once. If not, this replica begins to campaign.
             let is_campaigning = matches!(role, RoleKind::PreCandidate | RoleKind::Candidate);
             let has_no_successor =
                 |(led, node): &(Term, NodeId)| *node == host.id && (*led == term || is_campaigning);
             if host.leaders.get(&self.id).is_some_and(has_no_successor) {
-                // No other leader announces itself.
+                // No successor will announce itself, so tell the peers that the group has no leader.
                 host.leader_withdrew(self.id, term, host.id);
                 host.announce(self.id);
             }
@@ -393,8 +395,8 @@ impl Group {
         self.end_changes(host); // The entry may be committed here already.
     }
 
-    /// Ends the membership changes about which the committed entries decide. A joint membership is only the first half of
-    /// a change, so the requests wait for the next one.
+    /// Answers the membership changes whose outcome is now committed. A joint membership is only the first half of a
+    /// change, so the request waits for the final membership.
     fn end_changes(&mut self, host: &mut Host) {
         if !self.waiting.has_changes() {
             return;
@@ -486,7 +488,8 @@ impl Group {
 
     // Reading the log.
 
-    /// Fences the group: without its log this replica can neither apply nor replicate. Another one can.
+    /// Fences the group, because this replica can neither apply nor replicate without its log. Another replica can take
+    /// over.
     pub(crate) fn unreadable(&mut self, host: &mut Host, now: Time, error: &ReadError) {
         tracing::error!(group = %self.id, %error, "cannot read the log");
         self.failure.get_or_insert_with(|| format!("cannot read the log: {error}"));
@@ -512,8 +515,8 @@ impl Group {
         );
     }
 
-    /// Requests a read of entries that another node has lost, or this one if `to` is `None`. Reads them as far as the
-    /// log has them.
+    /// Requests a read of entries that the node `to` has lost, or that this node has lost if `to` is `None`. The read
+    /// stops at the end of the log.
     pub(crate) fn read_for_repair(
         &mut self,
         host: &mut Host,

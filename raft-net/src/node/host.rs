@@ -193,8 +193,8 @@ impl Host {
         self.peers.get_mut(&to).filter(|peer| peer.room().0 > 0)?.questions.pop_first()
     }
 
-    /// Keeps the leader of the highest term. One that is away gives way to any other, because its term may be lost with its
-    /// disk. Beyond [`MAX_LEADERS`] groups, a group that is not known yet is ignored.
+    /// Records a leader if its term is the highest so far. A disconnected leader is replaced regardless of the term,
+    /// which may have been lost with its disk. Once [`MAX_LEADERS`] groups are known, new groups are ignored.
     pub(crate) fn heard_leader(&mut self, group: GroupId, term: Term, leader: NodeId) {
         if self.leaders.len() >= MAX_LEADERS && !self.leaders.contains_key(&group) {
             return;

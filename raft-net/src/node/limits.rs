@@ -6,12 +6,12 @@ use std::time::Duration;
 pub(super) const PING_INTERVAL: Duration = Duration::from_millis(100);
 /// A connected node that sends no ping for this long is silent.
 pub(crate) const SILENCE: Duration = Duration::from_secs(1);
-/// The same, at most, for a node that has been slow for a while.
+/// The upper limit to which [`SILENCE`] grows for a node that has been slow for a while.
 pub(super) const MAX_SILENCE: Duration = Duration::from_secs(5);
 /// If a flush makes no progress for longer than this, the node stops sending pings and appends. Its groups then
 /// elect other leaders.
 pub(crate) const DISK_STALL: Duration = Duration::from_millis(500);
-/// A flush that takes longer than this is news for an operator.
+/// A flush that takes longer than this is reported to the operator.
 pub(super) const DISK_HANG: Duration = Duration::from_secs(2);
 /// How often to try requests again that found no leader.
 pub(super) const RETRY_INTERVAL: Duration = Duration::from_millis(50);

@@ -152,7 +152,7 @@ pub struct Node {
     opened: u64,
     /// The number of connections so far.
     connections: u64,
-    /// When groups need the time. Each is listed at most once, at its `timer`.
+    /// When each group needs its next tick. A group is listed at most once, at its `timer`.
     timers: BTreeSet<(Time, GroupId)>,
     campaigns: Campaigns,
     /// Groups that have not been told yet whether these nodes live.
@@ -222,8 +222,8 @@ impl Node {
             mark_at: None,
             scrub_at: Time::ZERO,
             last_sequence: 0,
-            // Each run numbers its reads and changes from another start, so a late answer to the last run matches none of
-            // this one.
+            // Each boot numbers its reads and changes from a different start, so that a late reply to the previous boot
+            // matches no current request.
             last_read: options.boot,
             last_change: options.boot,
             is_stopping: false,
@@ -310,7 +310,7 @@ impl Node {
         self.has_workers
     }
 
-    /// How a replica here is. See [`NodeHandle::health`](crate::NodeHandle::health).
+    /// The health of a replica on this node. See [`NodeHandle::health`](crate::NodeHandle::health).
     pub fn health(&self, now: Time, group: GroupId) -> Option<Health> {
         let group = self.groups.get(&group)?;
         let freshness = group.freshness(&self.host, now);

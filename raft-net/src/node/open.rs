@@ -197,8 +197,8 @@ impl Node {
             || self.closing.iter().any(|it| it.group == group && it.kept.is_some())
     }
 
-    /// What to open a group with that may be on this disk or not, if its first voters are these. A disk that has held the group
-    /// before may have voted, so it joins like any other.
+    /// The [`GroupSpec::genesis`] for hosting a group with these first voters. `None` if its log is already on this
+    /// disk. A disk from which the group was removed may have voted, so it joins as a new replica instead of a founder.
     pub(crate) fn genesis_to_host(
         &self,
         group: GroupId,
@@ -215,8 +215,9 @@ fn restored(state: &GroupState, me: ReplicaId) -> Restored {
     let is_member = |membership: &Membership| membership.is_member(me);
     let mut later = state.memberships.iter().map(|(_, membership)| membership);
 
-    // A node that only follows the root group has received committed entries only. It must not give them up, not even for a
-    // leader that was restored from an older copy. In another group, a first voter may have begun its log without `genesis`.
+    // A node that only follows the root group has received only committed entries. It must keep them even if the leader
+    // was restored from an older copy. This does not apply to other groups, where a first voter may have created its
+    // log without `genesis`.
     let never_voted = state.group == GroupId::ROOT
         && state.genesis.voters().is_empty()
         && !is_member(&membership_at_start(state))

@@ -54,7 +54,7 @@ impl Node {
                 self.host.heard_leader(id, term, from);
                 self.host.heard_behind(id, term, from, behind);
 
-                // An observer learns only from this whom to ask.
+                // An observer has no other way to learn which node to ask for entries.
                 if let Some(group) = self.groups.get_mut(&id) {
                     group.update_standing(&mut self.host, now, false);
                 }
@@ -193,8 +193,8 @@ impl Node {
             return;
         }
 
-        // Messages of nodes that are no members pass too. The present leader can be a member that this replica
-        // has not heard of yet, so the core decides.
+        // Messages from non-members also reach the core, because the current leader may be a member that this replica
+        // has not heard of yet.
         group.answer_outsider(&mut self.host, from, &message);
 
         let knew_leader = group.core.soft_state().leader == Some(from.node);
@@ -204,7 +204,7 @@ impl Node {
         let is_contact = is_reply || told.is_some() || matches!(message, Message::Sleep(_));
 
         if group.core.is_asleep() {
-            // It knows from pings that its state was current until now.
+            // Pings have shown that the state of the sleeping replica was current until now.
             group.standings.freshness = group.freshness(&self.host, now);
         }
         if matches!(message, Message::PreVote(_)) {
@@ -224,11 +224,11 @@ impl Node {
             if group.core.soft_state().leader == Some(from.node) {
                 group.standings.freshness.leader_changed();
             }
-            // Before the reply, with which it could be chosen as a successor.
+            // Send the standing before the reply, which could make the leader choose this replica as its successor.
             group.update_standing(&mut self.host, now, false);
         }
 
-        // A new leader would take this replica for complete until the next comparison.
+        // Report a gap at once, or a new leader would consider this replica complete until the next comparison.
         if !knew_leader && group.core.soft_state().leader == Some(from.node) && group.has_gap() {
             group.say_unfit(&mut self.host, from.node, room == DiskRoom::Enough);
         }

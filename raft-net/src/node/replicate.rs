@@ -92,8 +92,8 @@ impl Group {
         });
     }
 
-    /// Sends a follower its next append, if one is due. `find` is given the entries that the follower lacks and a
-    /// number of bytes, and returns the first of them, about as many bytes. Returns the bytes of the entries sent.
+    /// Sends a follower its next append, if one is due, and returns the payload bytes sent. `find` receives the range
+    /// that the follower lacks and an approximate byte limit, and returns the first entries of that range.
     fn send_append(
         &mut self,
         host: &mut Host,
@@ -103,8 +103,8 @@ impl Group {
         let mut entries = Vec::new();
         let mut bytes = 0;
 
-        // The core takes a node with a new disk for the voter that it was. That disk is no member, so after a restart it may
-        // take all of its entries for committed.
+        // The core still treats a node with a new disk as the voter that it used to be. The new disk is not a member,
+        // and after a restart it may assume that all its entries are committed. So send it only committed entries.
         let votes = host.peers.get(&to).is_some_and(|peer| self.core.membership().is_voter(peer.replica));
         let commit = self.core.commit();
         let mut needs_snapshot = false;

@@ -15,7 +15,7 @@ use crate::outcome::{Outcome, UnknownReason};
 const SCRUB_REST: Duration = Duration::from_secs(24 * 60 * 60);
 
 impl Node {
-    /// The time has come that [`Node::next_deadline`] named.
+    /// Fires the timers that are due. Call it at the time that [`Node::next_deadline`] returned.
     pub fn tick(&mut self, now: Time) {
         self.host.update_congestion(now);
 
@@ -67,7 +67,8 @@ impl Node {
     pub fn pump(&mut self, now: Time) {
         self.send_reports(now);
 
-        // One round for what the cores have decided. While the disk works on it, the next round collects.
+        // Submit the decisions of all cores as one round. While the disk writes it, new writes collect for the next
+        // round.
         self.write_batch(now);
 
         self.ready.extend(self.wal.take_damage_reports());
@@ -111,8 +112,8 @@ impl Node {
         self.host.outputs.pop_front()
     }
 
-    /// Copies the state of the groups that have changed since the last call. Returns whether `status` is different now, or
-    /// [`Node::progress`].
+    /// Copies the state of the groups that have changed since the last call. Returns whether `status` or
+    /// [`Node::progress`] has changed.
     pub fn publish(&mut self, status: &mut NodeStatus) -> bool {
         let mut is_changed = std::mem::take(&mut self.host.has_news);
         let mut full = self.host.full.clone();
@@ -204,7 +205,7 @@ impl Node {
 
             match self.host.peers.get_mut(&to) {
                 Some(peer) if peer.has_much_room() => self.host.outputs.push_back(Output::Read(read)),
-                // The node stores no entries, so it reads them when there is room to send them.
+                // The node does not buffer these entries, so it postpones the read until the queue has space for them.
                 Some(peer) => {
                     peer.blocked.insert(purpose.group);
                     self.host.reads.end(purpose);
@@ -251,7 +252,7 @@ impl Node {
             match self.wal.submit_from(&mut batch) {
                 Ok(round) => return self.disk.owe(round, owed),
                 Err(error) => {
-                    // Nothing was written. Take out the group to blame and write the others.
+                    // Nothing was written. Remove the group that caused the error, and retry with the others.
                     let group = error.group();
                     tracing::error!(%error, %group, "the log refuses a write, so this replica stops");
                     batch.forget(group);

@@ -27,7 +27,7 @@ use crate::node::host::Host;
 
 /// How often a leader compares its members.
 const COMPARE_INTERVAL: Duration = Duration::from_secs(1);
-/// How long a member's word counts that it is of no use.
+/// How long a member's report that it is unfit to lead remains valid.
 const UNFIT_FOR: Duration = Duration::from_millis(2_500);
 /// How often a leader without old entries tries to hand over. Its successor may be unable to lead.
 const MAKE_WAY_INTERVAL: Duration = Duration::from_secs(30);
@@ -35,9 +35,10 @@ const MAKE_WAY_INTERVAL: Duration = Duration::from_secs(30);
 const MAX_BEHIND: usize = MAX_VOTERS + MAX_LEARNERS;
 
 impl Group {
-    /// This replica leads now. Until the others have answered it, they count as behind, unless the group is new.
+    /// Starts tracking the members after this replica has become the leader. Unless the group is new, the other members
+    /// count as behind until they have replied.
     pub(in crate::node) fn begin_comparing(&mut self, host: &Host, now: Time) {
-        // The others need a moment to say that they are of no use.
+        // Give the other members time to report that they are unfit to lead.
         self.transfer_for_old_entries_at = self.transfer_for_old_entries_at.max(now.after(UNFIT_FOR));
         self.compared = self.core.commit();
 
@@ -52,13 +53,13 @@ impl Group {
         (self.has_gap() || !self.applier.is_ready()).then(|| self.core.me().node)
     }
 
-    /// The nodes that should be members, and are none.
+    /// The nodes that the application expects as members, but that are not members yet.
     fn expected(&self, host: &Host) -> impl Iterator<Item = NodeId> {
         let is_other = |node: &NodeId| self.core.membership().replicas().all(|replica| replica.node != *node);
         host.expected.get(&self.id).into_iter().flatten().copied().filter(is_other)
     }
 
-    /// Compares the members, if this replica leads. Returns whether others are behind now than before.
+    /// Recomputes which members are behind this leader. Returns whether the list has changed.
     fn compare(&mut self, host: &Host, now: Time) -> bool {
         self.unfit.retain(|node, said| now.since(*said) < UNFIT_FOR + host.extension(*node));
         let committed = std::mem::replace(&mut self.compared, self.core.commit());
@@ -155,7 +156,8 @@ impl Node {
             }
 
             if let Some(successor) = group.make_way(&mut self.host, now) {
-                // Otherwise it takes this replica for complete at first, and may hand back.
+                // Without this report, the successor would assume that this replica is complete, and might hand
+                // leadership back.
                 group.say_unfit(&mut self.host, successor, has_room);
                 self.ready.insert(*id);
             } else if group.yield_to_preferred(&mut self.host, now) {
@@ -166,7 +168,7 @@ impl Node {
 }
 
 impl Host {
-    /// A leader says which members are behind. Ignores a leader that is not the newest one.
+    /// Records which members a leader reports as behind. Reports of any but the newest leader are ignored.
     pub(in crate::node) fn heard_behind(
         &mut self,
         group: GroupId,

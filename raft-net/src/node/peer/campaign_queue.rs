@@ -24,8 +24,8 @@ impl Campaigns {
         Self { window: RUNNING, random: seed, ..Self::default() }
     }
 
-    /// A group that is not waiting wants to campaign, perhaps again. Returns whether it may. Otherwise it waits from now
-    /// on, and a campaign that has not succeeded leaves its place to another group.
+    /// Returns whether a group that is not queued yet may campaign now. If not, the group is queued, and the slot of
+    /// its previous campaign becomes free for another group.
     pub(super) fn may_begin(&mut self, group: GroupId, is_preferred: bool) -> bool {
         self.running.remove(&group);
         let is_free = self.waiting.iter().all(Vec::is_empty) && self.running.len() < self.window;

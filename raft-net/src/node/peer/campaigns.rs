@@ -15,11 +15,11 @@ use crate::node::Node;
 use crate::node::group::Group;
 use crate::node::host::Host;
 
-/// The same for the slowest peers.
+/// The most groups that campaign at once when the peers are at their slowest.
 const MIN_RUNNING: usize = 16;
 
 impl Group {
-    /// Notes what a message says about rivals. Returns `false` if the core is not to see it.
+    /// Records what a message reveals about rival candidates. Returns `false` if the message must not reach the core.
     ///
     /// When two pre-votes cross, both would succeed, and the vote might be split. So the replica that comes later in the
     /// order of the voters ignores the grants for its attempt. If its rival does not win, it tries again as usual.
@@ -54,7 +54,7 @@ impl Group {
         Some((position(node)? + count - position(voters.first()?)?) % count)
     }
 
-    /// Tells the core the time. It may begin a new attempt.
+    /// Ticks the core, which may start a new campaign.
     fn tick(&mut self, host: &mut Host, now: Time) {
         self.contest.has_yielded &= !self.is_due(now);
         self.update_standing(host, now, false);
@@ -77,7 +77,7 @@ impl Group {
 }
 
 impl Node {
-    /// Tells a group the time, unless it would campaign and has to wait for that.
+    /// Ticks a group, unless that would start a campaign for which the group must wait its turn.
     pub(in crate::node) fn tick_group(&mut self, now: Time, id: GroupId) {
         let Some(group) = self.groups.get_mut(&id) else { return };
         group.stretch_timeouts(&self.host);
@@ -108,7 +108,8 @@ impl Node {
         self.ready.insert(id);
     }
 
-    /// This node has not opened the group yet. It says so, because a campaign without an answer keeps others waiting.
+    /// Refuses a pre-vote for a group that is not open on this node. An unanswered campaign would keep the sender's
+    /// other groups waiting.
     pub(in crate::node) fn refuse_pre_vote(&mut self, group: GroupId, to: NodeId, message: &Message) {
         if let Message::PreVote(PreVote { attempt, .. }) = *message {
             let reply = PreVoteReply { term: Term::ZERO, attempt, granted: false };

@@ -17,7 +17,8 @@ use crate::node::host::Host;
 const ENTRIES: u64 = 1_024;
 
 impl Group {
-    /// Asks once for each term, quarter of [`ENTRIES`] and second. The last makes up for lost requests.
+    /// Asks the leader for prompt commits. The request is repeated in each new term, after a quarter of [`ENTRIES`],
+    /// and every second in case it was lost.
     pub(in crate::node) fn ask_for_commits(&mut self, host: &mut Host, now: Time) {
         let state = self.core.soft_state();
         let last = self.core.log().last_index();

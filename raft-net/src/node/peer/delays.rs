@@ -69,7 +69,7 @@ impl Delays {
         Self { election_timeout, peers: BTreeMap::new(), peak: Duration::ZERO, is_enabled: false }
     }
 
-    /// A Raft message has arrived. The responses to all open probes are behind it.
+    /// Records the arrival of a Raft message. The echoes of all unanswered probes are queued behind that message.
     pub(in crate::node) fn heard(&mut self, now: Time, from: NodeId, message: &Message) {
         if !self.is_enabled {
             return;
@@ -92,7 +92,7 @@ impl Delays {
         }
     }
 
-    /// Takes a confirmation of withdrawals, if it echoes a probe. Earlier probes are lost then.
+    /// Measures the round trip if a withdrawal reply echoes a probe. Earlier probes then count as lost.
     pub(in crate::node) fn echoed(&mut self, now: Time, from: NodeId, terms: &[(GroupId, Term)]) {
         let ([(token, Term::ZERO)], Some(delay)) = (terms, self.peers.get_mut(&from)) else { return };
         let sent = Time::from_micros(token.as_u64());

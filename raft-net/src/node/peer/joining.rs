@@ -32,7 +32,8 @@ impl Group {
         !self.core.membership().voters().voters().is_empty() || host.has(Mutant::JoinsWithoutState)
     }
 
-    /// Returns a message, unless this replica must ask its sender first, or needs a snapshot in place of its entries.
+    /// Returns the message if the core may process it. Returns `None` if this replica must first ask the sender for its
+    /// types, or needs a snapshot instead of these entries.
     pub(in crate::node) fn hold_until_joined(
         &mut self,
         host: &mut Host,

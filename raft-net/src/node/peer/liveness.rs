@@ -58,7 +58,7 @@ impl Group {
         }
     }
 
-    /// This replica has led in `term` and does not lead any more. Others may sleep that rely on it.
+    /// Queues a withdrawal after this replica has stopped leading in `term`. Sleeping followers may still rely on it.
     pub(crate) fn withdraw(&self, host: &mut Host, now: Time, term: Term, successor: Option<NodeId>) {
         let until = now.after(host.delays.election_time(self.stretch));
         let withdrawal = Withdrawal { term, successor: successor.map(|node| (node, until)) };
@@ -177,8 +177,8 @@ impl Node {
         }
     }
 
-    /// Expects a ping of each connected node by the next time. The node counts instead of reading the clock, so it does
-    /// not suspect all others after it was paused itself.
+    /// Counts one missing ping for each peer, and marks peers that have missed too many as silent. The node counts
+    /// instead of reading the clock, so that it does not suspect all peers after a pause of its own.
     pub(in crate::node) fn count_missing_pings(&mut self, now: Time) {
         let mut silent = Vec::new();
         for (node, peer) in &mut self.host.peers {
@@ -209,7 +209,8 @@ impl Node {
 
         for (node, Neighbour { groups, withdrawn }) in &mut self.host.neighbours.nodes {
             if !peers.contains_key(node) {
-                // It may never return, so remember no groups for it that are gone here. It notices the lost connection.
+                // The peer may never return, so drop the withdrawals of groups that it no longer shares with this node.
+                // The peer notices the lost connection anyway.
                 withdrawn.retain(|group, _| groups.contains(group));
                 continue;
             }
@@ -225,7 +226,7 @@ impl Node {
         }
     }
 
-    /// Another node has led these groups in these terms, and leads them no more.
+    /// Handles a peer's notice that it no longer leads these groups in these terms, and confirms the notice.
     pub(in crate::node) fn on_withdraw(&mut self, now: Time, from: NodeId, terms: Vec<(GroupId, Term)>) {
         // Term zero marks a probe of the delay.
         for (id, term) in terms.iter().filter(|(_, term)| *term > Term::ZERO) {

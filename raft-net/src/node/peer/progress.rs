@@ -82,7 +82,7 @@ impl Node {
         question
     }
 
-    /// How far the replica on this node is. `None` if it holds none.
+    /// The progress of the replica on this node. `None` if the group is not open.
     pub(in crate::node) fn own_progress(&self, group: GroupId) -> Option<Progress> {
         let has_room = self.disk_room() == DiskRoom::Enough;
         let group = self.groups.get(&group)?;
@@ -94,11 +94,12 @@ impl Node {
         Some(progress)
     }
 
-    /// Lets each replica that could not lead say so, in an answer without a vote.
+    /// Reports each replica that is unfit to lead, by sending a progress reply in which `votes` is false.
     pub(in crate::node) fn report_unfit(&mut self) {
         let has_room = self.disk_room() == DiskRoom::Enough;
         for group in self.groups.values() {
-            // A replica with a gap still votes. Only its leader hears of it, because others might count that vote.
+            // A replica with a gap still votes. It reports only to its leader, because the other members may be
+            // counting on its vote.
             let members: Vec<NodeId> = match group.core.fault() {
                 // A node that only follows the root group may know no members.
                 Some(_) if group.others().next().is_none() && group.id == GroupId::ROOT => self
@@ -170,7 +171,7 @@ impl Group {
         let me = self.core.me();
         let mut progress = Progress { votes: false, ..self.own_progress(me, has_room) };
         if self.id == GroupId::ROOT && !progress.members.contains(&me.node) {
-            // A sound node that only follows has no vote either, but it does not name itself.
+            // A healthy node that only follows has no vote either. An unfit node differs by listing itself.
             progress.members = vec![me.node];
         }
 
@@ -197,10 +198,12 @@ impl Group {
         }
     }
 
-    /// Keeps the answer of a member. Of another node it only notes that its copy of the root group is fenced.
+    /// Stores the progress that a member reports. For a non-member, records only that its copy of the root group is
+    /// fenced.
     fn take_progress(&mut self, host: &mut Host, now: Time, from: NodeId, progress: Progress) {
         let is_member = self.others().any(|member| member == from);
-        // If a member names no members, its answer is about a change of them.
+        // An empty member list means that the membership is changing, so a missing vote does not show that the member
+        // is unfit.
         let is_about_itself = if is_member {
             !progress.members.is_empty()
         } else {

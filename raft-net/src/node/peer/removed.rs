@@ -46,7 +46,8 @@ impl Group {
         }
     }
 
-    /// Another node says that this replica was not in the group after the entry `committed`. Returns whether that is news.
+    /// Handles a report that this replica was no longer a member at the entry `committed`. Returns whether the report
+    /// is credible and new.
     fn hear_of_removal(&mut self, committed: LogId) -> bool {
         let core = &self.core;
         let index = core.membership_index();

@@ -18,7 +18,7 @@ use crate::node::peer::note::Note;
 use crate::node::peer::standing_state::{DEFAULT_PRIORITY, Observing, Standing};
 use crate::node::{Node, limits};
 
-/// How long a replica's word counts.
+/// How long a reported standing remains valid.
 const SAID_FOR: Duration = Duration::from_millis(3_500);
 /// After so many pre-votes of shorter logs, a replica campaigns although it should not lead.
 const OUTVOTED_MAX: u8 = 2;
@@ -50,7 +50,8 @@ impl Group {
         voters == [self.core.me()] || voters.iter().any(|voter| priority(voter) > 0)
     }
 
-    /// Lets the core campaign or not, and tells the leader what is new. `repeats` tells it also what is not.
+    /// Allows or forbids campaigns, and sends this replica's standing to the leader if it has changed. With `repeats`,
+    /// an unusual standing is sent even if it is unchanged.
     pub(in crate::node) fn update_standing(&mut self, host: &mut Host, now: Time, repeats: bool) {
         self.standings.freshness = self.freshness(host, now);
         self.update_observing();
@@ -79,7 +80,7 @@ impl Group {
         }
     }
 
-    /// Another replica has said this of itself, or what it has said counts no more.
+    /// Records the standing that another replica has reported. An expired report is replaced by [`Standing::USUAL`].
     pub(in crate::node) fn take_standing(
         &mut self,
         host: &mut Host,
@@ -118,7 +119,7 @@ impl Group {
         }
     }
 
-    /// Forgets what has not been repeated. A replica that does not lead forgets everything.
+    /// Forgets the standings that were not renewed in time. A replica that does not lead forgets all of them.
     pub(in crate::node) fn expire_standings(&mut self, host: &mut Host, now: Time) {
         let is_leader = self.is_leader();
         let old = self
@@ -151,14 +152,15 @@ impl Group {
         has_begun
     }
 
-    /// Keeps a learner's acknowledgements from its leader until the machine has applied the entry that made it one. The leader
-    /// promotes it for those, and may retire a voter that works in its place.
+    /// Withholds a learner's acknowledgements until its machine has applied the entry that added the learner. The
+    /// leader promotes a learner based on its acknowledgements, and may remove a working voter in exchange.
     pub(in crate::node) fn withhold_acknowledgement(&self, host: &Host, message: &mut Message) {
         let Message::AppendReply(reply) = message else { return };
         let AppendOutcome::Matched { matched } = reply.outcome else { return };
 
         let is_learner = self.core.membership().learners().iter().any(|it| it.replica == self.core.me());
-        // An earlier acknowledgement counts for no promotion, and the leader may need it to send or commit that entry.
+        // Acknowledgements of earlier entries cannot cause a promotion, and the leader may need them to send or commit
+        // the membership entry.
         let is_unproven = || {
             let applied = self.applier.applied();
             let index = self.core.membership_index();
@@ -173,7 +175,8 @@ impl Group {
         }
     }
 
-    /// When this replica last knew that it has a leader, or as a leader a follower. One that sleeps knows it from pings.
+    /// When this replica last had contact with its leader or, if it leads, with a follower. Pings count as contact for
+    /// a sleeping replica.
     pub(in crate::node) fn contact(&self, host: &Host, now: Time) -> Option<Time> {
         if self.is_leader() && self.core.membership().voters().voters().len() == 1 {
             return Some(now);
@@ -232,7 +235,7 @@ impl Node {
         }
     }
 
-    /// Repeats what is unusual about the replicas here, and forgets what others have not repeated.
+    /// Resends the unusual standings of this node's replicas, and expires the standings that peers have not renewed.
     pub(in crate::node) fn renew_standings(&mut self, now: Time) {
         for (id, group) in &mut self.groups {
             group.update_standing(&mut self.host, now, true);

@@ -29,8 +29,8 @@ pub(in crate::node) enum Consent {
 }
 
 impl Group {
-    /// Whether this leader may append a command that its own machine knows. If it cannot tell yet, it asks, and the command is
-    /// tried again like one that met an overload.
+    /// Checks that the replicas can read the version of a command. If that is not known yet, the leader asks them, and
+    /// the command is retried as if the leader were overloaded.
     pub(in crate::node) fn admit_version(
         &mut self,
         host: &mut Host,
@@ -48,14 +48,14 @@ impl Group {
         }
     }
 
-    /// The machine gets committed entries. Their versions are in use.
+    /// Admits the versions of committed entries, because those versions are already in use.
     pub(in crate::node) fn note_versions(&mut self, entries: &[Entry]) {
         if self.applier.version() > self.versions.admitted {
             self.versions.admitted = entries.iter().map(version_of).fold(self.versions.admitted, u32::max);
         }
     }
 
-    /// Whether this replica may write a version. Asks those that have not said yes.
+    /// Whether this replica may write a version. Sends a request to the replicas that have not confirmed it.
     pub(in crate::node) fn consent(&mut self, host: &mut Host, now: Time, version: u32) -> Consent {
         if version <= self.versions.admitted {
             return Consent::Given;
@@ -104,7 +104,7 @@ impl Node {
     /// [`NodeBuilder::write_version`](crate::NodeBuilder::write_version).
     pub fn set_write_version(&mut self, at_most: u32) {
         self.host.write_version = at_most;
-        // The others would go by the last answer once more.
+        // Tell the other replicas now, or their next decision would rely on this node's previous reply.
         for (group, node) in self.version_listeners() {
             self.send_version(node, group, self.host.id);
         }

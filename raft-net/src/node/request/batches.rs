@@ -14,9 +14,9 @@ use crate::outcome::{Outcome, Refusal, UnknownReason};
 
 /// What becomes of a record batch that this node takes.
 enum Taken {
-    /// The response of this entry answers it.
+    /// The batch is answered with the response of the entry at this index.
     At(LogIndex),
-    /// It gets this response if this node still leads.
+    /// The batch is answered with this response, once this node has confirmed that it still leads.
     Refused(Bytes),
 }
 

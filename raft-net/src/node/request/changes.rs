@@ -77,7 +77,7 @@ impl Node {
         !voters.is_empty() && !group.has_possible_leader(&voters)
     }
 
-    /// The leader has refused a change of this node for that reason.
+    /// Ends a forwarded change that the leader has refused because none of the new voters may lead.
     pub(in crate::node) fn on_no_voter_may_lead(&mut self, from: NodeId, id: GroupId, request: u64) {
         if let Some(ticket) = self.host.requests.ticket_of_change(id, request, from) {
             self.host.end(ticket, Outcome::Refused(Refusal::NoVoterMayLead));
@@ -124,7 +124,7 @@ impl Node {
         self.host.send(id, from, FrameBody::ChangeReply { request, answer });
     }
 
-    /// A node to which this one forwarded a change of the members says what it did.
+    /// Handles the reply to a membership change that this node has forwarded.
     pub(in crate::node) fn on_change_reply(
         &mut self,
         now: Time,
@@ -174,7 +174,7 @@ impl Node {
 
         match begun {
             Ok(open) => {
-                // Before `drain`, which may end the transfer already.
+                // Register the request before `drain`, which may already end the transfer.
                 let deadline = now.after(timeout);
                 self.host.requests.add(ticket, Pending { group, deadline, timeout, kind: Kind::Transfer });
                 open.waiting.set_transfer(ticket);

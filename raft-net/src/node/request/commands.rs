@@ -1,7 +1,8 @@
 //! Commands: any node of the group takes them and forwards them to the leader.
 //!
-//! A command keeps its request id on all its ways, so it may be sent twice and is applied once. The node that took it
-//! answers when it applies the command itself. A *remote* command needs no replica there: the leader sends its response.
+//! A command keeps its request id when it is forwarded or resent, so it is applied only once. The node that accepted
+//! the command answers after applying it locally. A *remote* command needs no replica on that node, because the leader
+//! sends the response.
 
 use std::time::Duration;
 
@@ -59,7 +60,7 @@ impl Node {
         (command, caller): (Bytes, Option<Caller>),
         timeout: Duration,
     ) {
-        // With the note around it, it must still fit into a frame.
+        // The command must still fit into a frame after it is wrapped in a note.
         match self.admit_remote(group, command.len() + 2 * request::ENVELOPE_BYTES) {
             Ok(()) => self.begin_command(now, ticket, group, (command, true, caller), timeout),
             Err(refusal) => self.host.answer(ticket, Outcome::Refused(refusal)),
@@ -141,7 +142,7 @@ impl Node {
         }
     }
 
-    /// Sends a request to the leader. This replica wakes, too, in case that one lives and does not answer.
+    /// Sends a request to the leader. Also wakes this replica, in case the leader is alive but does not reply.
     pub(in crate::node) fn forward(&mut self, now: Time, id: GroupId, leader: NodeId, request: FrameBody) {
         self.host.send(id, leader, request);
         self.wake(now, id);
@@ -154,7 +155,7 @@ impl Node {
         }
     }
 
-    /// Gives every request that no leader has to the present one, and plans the next attempt.
+    /// Forwards every request that no leader holds to the current leader, and schedules the next attempt.
     pub(in crate::node) fn forward_unheld(&mut self, now: Time) {
         let is_lost = |holder: Holder, bytes: usize| {
             let due = holder.confirmed.after(limits::RESEND_AFTER);
@@ -182,8 +183,8 @@ impl Node {
         }
     }
 
-    /// Appends a command to the log, if this node leads the group. One that waits for a worker's check counts as appended, and
-    /// its origin hears later if it is not.
+    /// Appends a command to the log, if this node leads the group. A command that waits for a worker's check is
+    /// reported as appended. If it is refused later, its origin gets a second reply.
     fn append_command(&mut self, now: Time, id: GroupId, offered: Offered) -> Taken {
         let has_room = self.has_room();
         let Some(group) = self.groups.get_mut(&id).filter(|group| group.is_leader()) else {
@@ -197,14 +198,14 @@ impl Node {
         }
 
         if group.applier.has_command(request) {
-            // The answer takes long, so the command was sent again.
+            // The origin has resent the command because the response is late.
             if offered.remote.is_some() {
                 group.await_response(&mut self.host, request);
             }
             return Taken::Appended;
         }
 
-        // A run that names this term has lived in it.
+        // A remote command carries the current term, which proves that its boot was running in this term.
         let is_newest_boot = node == self.me.node
             || offered.remote.is_some()
             || group.applier.is_last_boot(request.origin)
@@ -286,7 +287,7 @@ impl Node {
         }
     }
 
-    /// A node to which this one forwarded a command takes at most `limit` bytes.
+    /// Handles the reply that a forwarded command exceeds the leader's limit of `limit` bytes.
     pub(in crate::node) fn on_too_large(
         &mut self,
         from: NodeId,
@@ -302,7 +303,7 @@ impl Node {
         self.refuse_command(ticket, refusal);
     }
 
-    /// A node to which this one forwarded a command says what it did.
+    /// Handles the reply to a command that this node has forwarded.
     pub(in crate::node) fn on_submit_reply(
         &mut self,
         now: Time,
@@ -359,7 +360,7 @@ impl Group {
         }
     }
 
-    /// The origin of a command that is in the log needs its response, now or once it is applied.
+    /// Sends the response to a remote command if it is already applied, or else remembers to send it later.
     fn await_response(&mut self, host: &mut Host, request: RequestId) {
         self.remote.insert((request.origin, request.sequence));
         if let Some(response) = self.applier.answer(request) {

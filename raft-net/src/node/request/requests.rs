@@ -339,7 +339,7 @@ impl Requests {
         }
     }
 
-    /// The ticket of a change that this node has and that has not answered yet.
+    /// The ticket of a change that was sent to the node `asked` and has no reply yet.
     pub(crate) fn ticket_of_change(&self, group: GroupId, request: u64, asked: NodeId) -> Option<Ticket> {
         let is_asked = |ticket: &&Ticket| match self.pending.get(ticket).map(|pending| &pending.kind) {
             Some(Kind::Change(Change { request: known, stage: Stage::Sent(leader, _), .. })) => {
@@ -363,7 +363,7 @@ impl Requests {
         self.retry_at = Some(self.retry_at.map_or(at, |planned| planned.min(at)));
     }
 
-    /// Whether it is time to forward. Says so once.
+    /// Whether it is time to forward requests. Returns `true` only once for each scheduled retry.
     pub(crate) fn is_retry_due(&mut self, now: Time) -> bool {
         self.retry_at.take_if(|at| *at <= now).is_some()
     }
@@ -402,8 +402,8 @@ impl Requests {
         unheld
     }
 
-    /// A group has another leader or term, or none. Commands that an earlier leader holds go to the new one, at once if
-    /// it is known.
+    /// Handles a change of a group's leader or term. Commands that an earlier leader holds are forwarded again,
+    /// immediately if the new leader is known.
     ///
     /// Returns the changes of members that an earlier leader got and did not answer. It may have begun them.
     #[must_use]

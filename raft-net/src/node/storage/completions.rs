@@ -12,9 +12,9 @@ use crate::node::storage::state_work::Finished;
 use crate::node::{LogReadDone, Node, StateWorkDone};
 use crate::outcome::Outcome;
 
-/// How often leaders on a disk without room offer their place.
+/// How often leaders on a nearly full disk try to transfer leadership to any replica.
 const HAND_OVER_INTERVAL: Duration = Duration::from_secs(60);
-/// How often they offer it to a replica that has room.
+/// How often they try to transfer leadership to a replica with free space.
 const TO_ROOM_INTERVAL: Duration = Duration::from_secs(2);
 
 impl Node {
@@ -53,9 +53,9 @@ impl Node {
     /// The room on the disk. Report it at least once a second, after a maintenance, and before each
     /// [`disk_done`](Self::disk_done) that completes another MiB. Without a report, the node takes everything.
     ///
-    /// A leader without room offers its place every two seconds to a replica with room, and once a minute to any. It leads until
-    /// one accepts, so there is a leader to commit deletions even if all disks are full. The root group keeps its leader while
-    /// the disks of all its members are full.
+    /// A leader without free space tries to transfer leadership every two seconds to a replica with free space, and
+    /// once a minute to any replica. It leads until a transfer succeeds, so deletions can commit even if all disks are
+    /// full. The root group keeps its leader while the disks of all its members are full.
     pub fn disk_space(&mut self, now: Time, space: Space) {
         let was_enough = self.disk_room() == DiskRoom::Enough;
         self.space = Some(space);
@@ -96,12 +96,13 @@ impl Node {
                 group.drain(&mut self.host, now, Vec::new());
             }
 
-            // It may have a log that it can give back.
+            // The group may be able to free space by dropping its log.
             self.ready.insert(*id);
         }
     }
 
-    /// This node can win elections although its disk is full, and it leads some of the groups that are new.
+    /// Transfers leadership to replicas with free space. This must be repeated, because a node with a full disk can
+    /// still win elections and lead new groups.
     fn hand_over_to_room(&mut self, now: Time) {
         for id in self.host.led.clone() {
             let Some(group) = self.groups.get_mut(&id) else { continue };
@@ -115,8 +116,8 @@ impl Node {
         self.space.map_or(DiskRoom::Enough, |space| space.room_after(self.needed_room()))
     }
 
-    /// Like [`Node::disk_room`], but a quarter of the reserve still counts as low. A follower takes records until half of it
-    /// is left, and then needs a state to get rid of them.
+    /// Like [`Node::disk_room`], but the disk counts as low rather than full down to a quarter of the reserve. A
+    /// follower accepts records until half of the reserve is left, and then needs space for a snapshot to delete them.
     pub(in crate::node) fn room_for_states(&self) -> DiskRoom {
         let is_low = |space: Space| space.free.saturating_sub(self.needed_room()) >= space.reserve() / 4;
         match self.disk_room() {
@@ -135,7 +136,7 @@ impl Node {
         has_room
     }
 
-    /// The bytes that this node has taken and that its files lack, including those of the present turn.
+    /// The bytes that this node has accepted but not yet written to its files, including those of the current turn.
     pub(super) fn needed_room(&self) -> u64 {
         (self.wal.needed_room() + self.host.batch_bytes) as u64
     }

@@ -34,8 +34,8 @@ impl Node {
         })
     }
 
-    /// Whether this node has room for the entries of a leader. It takes more than it has offered, because several leaders may have
-    /// counted on that.
+    /// Whether this node has space for a leader's entries. It accepts more than it has offered, because several leaders
+    /// may have relied on the same offer.
     pub(in crate::node) fn has_room_to_follow(&self, group: GroupId, entries: &[Entry]) -> bool {
         let is_full = |space: &Space| space.room_after(0) == DiskRoom::Full;
         let Some(space) = self.space_left().filter(is_full) else { return true };
@@ -81,10 +81,12 @@ impl Host {
         self.rooms.lendable.retain(|node, _| self.peers.contains_key(node));
     }
 
-    /// Whether the leader `me`, which has room, may take a batch. It may not if a voter has no room, and those that have
-    /// some, live, and are not `behind` are no majority. Before one that is behind has copied the log, it may have no room.
+    /// Whether the leader `me`, which has free space, may accept a batch. If any voter's disk is full, a majority of
+    /// the voters must be alive, have free space and not be `behind`. A voter that is behind may run out of space while
+    /// it catches up.
     ///
-    /// `loan` gives the size of the batch if it makes room. Full voters that can lend as much count then.
+    /// `loan` returns the size of the batch if the batch frees space. A full voter then counts towards the majority if
+    /// it can lend that many bytes.
     ///
     /// Without a full disk, silent voters do not matter here: the records wait for them.
     pub(in crate::node) fn majority_takes(

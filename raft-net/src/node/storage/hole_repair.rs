@@ -38,7 +38,7 @@ impl Node {
 }
 
 impl Group {
-    /// Begins or ends the mending, as the log says.
+    /// Starts or ends the repair of a hole, depending on whether the log reports damage.
     pub(crate) fn check_damage(&mut self, host: &mut Host, now: Time, wal: &Wal) {
         let is_damaged = wal.is_damaged(self.id);
         self.is_replay_blocked &= is_damaged;
@@ -83,8 +83,8 @@ impl Group {
         self.core.membership().replicas().map(|replica| replica.node).filter(move |node| *node != me)
     }
 
-    /// Asks a member for missing entries, unless one was asked a moment ago. They go into a copy of their segment, so
-    /// without room on the disk, the mending waits.
+    /// Asks a member for missing entries, unless a request was sent recently. The entries are written to a copy of
+    /// their segment, so the repair waits while the disk is full.
     pub(crate) fn ask_for_entries(&mut self, host: &mut Host, now: Time, wal: &Wal, has_room: bool) {
         self.cover_holes(now, wal);
 
@@ -174,7 +174,8 @@ impl Group {
         };
         let unneeded = states.partition_point(|state| state.index <= self.applier.unneeded());
         let dropped = self.snapshots.dropped_elsewhere;
-        // The others have dropped these entries. A log can start only after a state, so this one may lose a few more.
+        // Other replicas have dropped these entries. A log can start only after a snapshot, so this replica may have to
+        // drop a few more.
         let replaces_dropped = || first_from(last.min(dropped), &states).filter(|_| dropped > before);
         first_from(last, &states[..unneeded]).or_else(replaces_dropped)
     }

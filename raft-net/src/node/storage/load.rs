@@ -34,8 +34,8 @@ pub(crate) struct Loaded {
     pub(crate) damaged: Vec<LogId>,
 }
 
-/// Gives the machine the newest state that is intact. It can do without one if it has the first state, and the log has all
-/// entries.
+/// Loads the newest intact snapshot into the machine. No snapshot is needed if the machine has the group's first state
+/// and the log still has all entries.
 pub(super) fn load(
     mut machine: Loadable,
     states: &[StoredState],
@@ -49,7 +49,8 @@ pub(super) fn load(
     if let Some(runner) = machine.runner.as_mut().filter(|runner| runner.is_on_disk()) {
         let unusable = |why| format!("cannot use the state on disk: {why}. Remove it, and {REJOIN}");
         match runner.resume(states.is_empty()) {
-            // It was synced with a checkpoint before each state. An empty one need not be what the group began with.
+            // The machine stored a checkpoint before each snapshot, so its data must be lost. An empty machine may
+            // differ from the state that the group began with.
             Ok(LogId::ZERO) if !states.is_empty() && !may_replay => {
                 why = unusable("it is lost, or has no checkpoint".to_owned());
                 has_first_state = false;
@@ -132,7 +133,7 @@ pub(crate) fn read_state(state: &StoredState) -> io::Result<Vec<u8>> {
     Ok(bytes)
 }
 
-/// The answers in a state, and a reader of the rest.
+/// Opens a state file. Returns the stored responses, and a reader for the machine's own data.
 fn open(state: &StoredState) -> io::Result<(Dedup, StateReader)> {
     let mut reader = state.open().map_err(io::Error::other)?;
 

@@ -65,8 +65,8 @@ impl Group {
 
     /// Does what is due: loads, takes, offers and fetches states, and drops the log before them.
     ///
-    /// `interval` is the number of bytes of log between two states. Without room on the disk, states are only
-    /// written to make some.
+    /// `interval` is the number of log bytes between two states. On a nearly full disk, a state is written only in
+    /// order to free space.
     pub(crate) fn care_for_states(
         &mut self,
         host: &mut Host,
@@ -85,7 +85,7 @@ impl Group {
             self.capture_at_segment_end(host, wal);
             self.write_captured(host);
             if self.snapshots.taking.is_none() && self.lacks_spare_state(wal) {
-                // Only once, because the machine may fail to write it.
+                // Request the spare state only once, because the machine may fail to write it.
                 self.snapshots.is_requested = true;
                 self.snapshots.spared = self.snapshots.newest;
             }
@@ -151,7 +151,8 @@ impl Group {
                     StatePiece::Next(content) | StatePiece::Last(content) => content.len(),
                     _ => 0,
                 };
-                // Without room in the queue, the other node asks again. Other groups may keep it half full for long.
+                // If the piece does not fit into the queue, the peer asks again. Do not wait for a half-empty queue,
+                // because other groups may keep it busy for a long time.
                 if host.peers.get(&to).is_some_and(|peer| peer.has_much_room() || peer.room().1 >= bytes) {
                     host.send(self.id, to, FrameBody::StateReply { last, offset, piece });
                 }
@@ -195,7 +196,7 @@ impl Group {
         }
     }
 
-    /// The machine is back. Answers what was waiting for it.
+    /// Takes the machine back after loading, and answers the requests that waited for it.
     fn state_loaded(&mut self, host: &mut Host, now: Time, loaded: Loaded) {
         let Loaded { machine, last, bytes, version, damaged } = loaded;
         if self.core.fault().is_some() {
@@ -258,7 +259,7 @@ impl Group {
         states.retain(|state| !self.snapshots.damaged.contains(state));
         self.snapshots.kept = states.len() as u64;
 
-        // Without room, no later state may come.
+        // A trimmed log on a nearly full disk keeps no spare state, because it may never get a later one.
         if room == DiskRoom::Enough || self.trimmed.is_none() {
             states.pop();
         }
@@ -278,8 +279,9 @@ impl Group {
         }
     }
 
-    /// The last entry that the log may drop. It is not kept for a follower without room. That follower takes no records, so it
-    /// never gets to the entry that deletes its own. A state in the place of its log gives it room.
+    /// The last entry that the log may drop. Entries are not kept for a follower with a full disk: it accepts no
+    /// records, so it would never reach the entry that deletes its old records. Replacing its log with a snapshot frees
+    /// space instead.
     fn compaction_limit(&self, host: &Host, now: Time) -> LogIndex {
         let limit = self.core.compaction_limit(now);
         if !self.core.peers().any(|peer| host.full.contains(&peer)) {
@@ -291,10 +293,10 @@ impl Group {
         limit.max(matched.fold(self.core.commit(), LogIndex::min))
     }
 
-    /// Drops the whole log, if its readers need none of it any more. Otherwise that would wait for two
-    /// more states, and so for records that a full disk refuses. The group then has only one state.
+    /// Drops the whole log if its readers no longer need any of it, which leaves the group with a single state. Normal
+    /// compaction would wait for two more states, and therefore for records that a full disk refuses.
     ///
-    /// A log of fewer than `least` bytes stays, and so does one whose state would have more than `most` bytes.
+    /// The log is kept if it has fewer than `least` bytes, or if its state would exceed `most` bytes.
     fn drop_unneeded_log(&mut self, host: &mut Host, now: Time, wal: &Wal, least: u64, most: u64) {
         let Snapshots { newest, applied_bytes, .. } = self.snapshots;
         let start = self.core.log().before().index;
@@ -310,7 +312,7 @@ impl Group {
                 self.start_log_after(host, last);
             }
         } else if newest < last.index {
-            // Only once, because the machine may fail to write it.
+            // Request the state only once, because the machine may fail to write it.
             let before = std::mem::replace(&mut self.snapshots.requested_for_room, last.index);
             self.snapshots.is_requested |= before < last.index;
             self.take_state(host, now, wal, u64::MAX, most);
@@ -341,7 +343,7 @@ impl Group {
         let wanted = std::mem::take(&mut self.snapshots.wanted);
         let Some(last) = oldest else {
             let has_failed = self.snapshots.failure.is_some() && self.snapshots.taking.is_none();
-            // In a circle, so that each voter gets its turn even if several fail.
+            // Choose successors in round-robin order, so that each voter gets a turn even if several fail.
             let next = self.core.membership().voters().voters().iter().map(|voter| voter.node);
             let next = next.filter(|node| self.is_fit_to_lead(host, *node));
             let next = next.min_by_key(|node| (*node < host.id, *node));
@@ -371,8 +373,9 @@ impl Group {
         self.drain(host, now, Vec::new());
     }
 
-    /// There is no state to offer, so this leader takes one. If the newest is damaged, that needs an entry after it: an idle group
-    /// gets an empty one. The core asks again until it has a state to offer.
+    /// Requests a new state because this leader has none to offer. If the newest state is damaged, the new state must
+    /// end at a later entry, so an idle group appends an empty entry. The core keeps asking until it has a state to
+    /// offer.
     fn renew_state(&mut self, host: &mut Host, now: Time) {
         self.request_state(now);
 
@@ -384,8 +387,8 @@ impl Group {
         }
     }
 
-    /// Hands leadership over, because another voter probably has the state that this one cannot read or write. Tries that once for
-    /// each follower, so that it gets a later state if no voter has.
+    /// Transfers leadership, because another voter probably has the state that this replica cannot read or write. This
+    /// is tried only once per follower, so that the follower gets a later state if no voter has the right one.
     fn leave_to_next_leader(&mut self, now: Time, follower: NodeId, next: Option<NodeId>) -> bool {
         let may_have_it = |node: NodeId| node != follower && !self.unfit.contains_key(&node);
         self.core.transferring_to().is_some()
@@ -422,7 +425,8 @@ impl Group {
         let purpose = self.state_purpose(Kind::Receive);
         let Some(incoming) = &mut self.snapshots.incoming else { return };
 
-        // A state in place of the log makes room. The others may have dropped the entries that would do that.
+        // Replacing the log with a state frees space. Other replicas may already have dropped the entries that would
+        // otherwise free it.
         let makes_room = !incoming.is_in_log && self.core.log().last_index() > self.core.log().before().index;
         let may_fit = room == DiskRoom::Low && now >= self.snapshots.too_large_until;
         if room != DiskRoom::Enough && !(makes_room && may_fit) {
@@ -532,7 +536,7 @@ impl Group {
         }
     }
 
-    /// The whole state is durable. The core puts it in the place of the log, unless it needs it no more.
+    /// Installs a received state once it is durable, unless the replica no longer needs it.
     fn state_received(&mut self, host: &mut Host, now: Time, state: StateFile) {
         let last = state.id().last;
         count(&host.counters.snapshots_received);
@@ -551,8 +555,8 @@ impl Group {
 
     // Entries that this replica has lost and another one has dropped.
 
-    /// The state that another replica can have in place of the entries that this one has dropped. The log of a machine on disk
-    /// may start after a marker, so that takes one now if it has none.
+    /// The state to offer to a replica that asks for entries which this log has dropped. A machine on disk may have
+    /// only markers, in which case a state with content is requested.
     pub(crate) fn state_for_dropped(&mut self, now: Time) -> Option<LogId> {
         let start = self.core.log().before();
         if !self.applier.is_on_disk() {

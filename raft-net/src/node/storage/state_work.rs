@@ -294,7 +294,8 @@ impl StateWork {
     }
 }
 
-/// Writes the state of the machine. A machine that fails to do so has no new state; only the disk may end the process.
+/// Writes the machine's state to a file. If the machine fails, it merely gets no new state. Only a disk error is
+/// returned as an error, which ends the process.
 fn take(file: NewState, dedup: &Dedup, write: WriteState) -> io::Result<Finished> {
     let NewState { mut writer, most, is_last, .. } = file;
     let dedup = dedup.encode(Vec::new());

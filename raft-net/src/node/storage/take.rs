@@ -34,15 +34,16 @@ fn states_within(intervals: u64) -> u64 {
 }
 
 impl Group {
-    /// Whether a state of the applied entries can say who votes. A new member learns that from the log. A replica that began
-    /// with an earlier state would not know whom to elect. Nodes that only follow the root group may never learn it, and need
-    /// states all the same.
+    /// Whether a state taken now would list the voters. A new member learns the voters from the log, and a replica that
+    /// started from an earlier state would not know whom to elect. The root group is exempt: nodes that only follow it
+    /// may never learn the voters, but still need states.
     fn knows_members(&self) -> bool {
         let membership = self.core.membership_at(self.applier.applied());
         self.id == GroupId::ROOT || membership.is_some_and(|at| !at.voters().voters().is_empty())
     }
 
-    /// Begins a state of the applied entries, if the log has become long since the last one. It may have `most` bytes.
+    /// Starts taking a state of at most `most` bytes, if one was requested or the log has grown enough since the last
+    /// state.
     pub(super) fn take_state(&mut self, host: &mut Host, now: Time, wal: &Wal, interval: u64, most: u64) {
         let Snapshots { applied_bytes, state_bytes, is_requested, .. } = self.snapshots;
         let interval = interval.max(state_bytes);
@@ -128,7 +129,7 @@ impl Group {
     }
 
     fn may_capture(&self, host: &Host) -> bool {
-        // A state that arrives could have the same name.
+        // An incoming state could have the same file name.
         let is_receiving =
             self.snapshots.incoming.is_some() || host.states.contains(self.state_purpose(Kind::Receive));
         let is_ready = self.applier.is_idle() && self.snapshots.unconfirmed.is_none();
@@ -213,11 +214,11 @@ impl Group {
         snapshots.passed_on.clear();
     }
 
-    /// `bytes` is the length of the content.
+    /// Keeps a state that has been written. `bytes` is the length of its content.
     pub(super) fn state_taken(&mut self, host: &mut Host, state: StateFile, bytes: u64) {
         let last = state.id().last;
 
-        // Otherwise another state has replaced the log meanwhile.
+        // If `taking` does not match, another state has replaced the log meanwhile.
         if self.snapshots.taking.take_if(|taking| *taking == last).is_some() {
             tracing::debug!(group = %self.id, %last, bytes, "took a snapshot");
             if bytes > 0 {
@@ -235,7 +236,7 @@ impl Group {
         }
     }
 
-    /// A large state makes the next one wait for as much log, unless that is a marker.
+    /// Records the size of a state. The next state waits for at least as many bytes of log, unless it is only a marker.
     pub(super) fn note_state_bytes(&mut self, bytes: u64) {
         self.snapshots.state_bytes = if self.applier.is_on_disk() { 0 } else { bytes };
     }

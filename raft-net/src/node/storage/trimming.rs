@@ -95,8 +95,8 @@ impl Group {
         }
     }
 
-    /// Whether the group should take a state now, although its log has not grown. It has only one, or its log could start after
-    /// the newest one and lose a segment.
+    /// Whether the group should take a state although its log has not grown. That is the case if it has only one state,
+    /// or if starting the log after the newest state would free a segment.
     pub(super) fn lacks_spare_state(&self, wal: &Wal) -> bool {
         let start = self.core.log().before().index;
         let newest = self.snapshots.newest;
@@ -109,7 +109,8 @@ impl Group {
             && (newest == start || newest <= self.applier.unneeded() && frees_segment())
     }
 
-    /// Whether the entries that were just applied have made others unnecessary. Nothing else may come to an idle group.
+    /// Whether the entries that were just applied allow older entries to be dropped. An idle group may get no other
+    /// event that would trigger this.
     pub(crate) fn can_trim(&self) -> bool {
         self.follows_segments()
             && self.core.fault().is_none()
