@@ -1,4 +1,6 @@
 //! The public keys of an identity provider: a JWK set (RFC 7517), and the signatures that it checks (RFC 7518).
+//!
+//! `ring` verifies the signatures, because `jsonwebtoken` would add a second cryptography library.
 
 use base64::Engine;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
