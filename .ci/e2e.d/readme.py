@@ -41,6 +41,8 @@ GUIDES = (
     "docs/atm.md",
     "docs/internals/testing.md",
 )
+# Before these headings, a guide tells its reader to stop the servers.
+FRESH_STARTS = re.compile(r"^## Run a cluster on one machine$", re.MULTILINE)
 NOT_RUN = ("text", "json", "toml", "rust", "java", "")
 SERVERS = (" -- dev", " -- serve", "--bin atm -- 1", "--bin atm -- 2", "--bin atm -- 3")
 SERVERS += ("--id 9 --host 127.0.1.9", "link run --from 127.0.1.9:9092", "--backup-interval 1s")
@@ -84,7 +86,11 @@ def main():
         else:
             (clone / "target").symlink_to(target_directory())
             (clone / PROGRAMS).symlink_to(Path(os.environ.get("E2E_BIN") or target_directory() / "release").resolve())
-        guides = [(guide, pages.blocks(pages.read(guide))) for guide in arguments.pages or GUIDES]
+        guides = [
+            (guide, pages.blocks(part))
+            for guide in arguments.pages or GUIDES
+            for part in FRESH_STARTS.split(pages.read(guide))
+        ]
         readme = [] if arguments.pages else sections(pages.read("README.md"))
         for title, blocks in [*readme, *guides]:
             report.point = title
