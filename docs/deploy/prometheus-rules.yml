@@ -1,4 +1,5 @@
-# Alerts for Flotilla; docs/operate/monitor.md explains them. Each cluster is one job whose name begins with "flotilla".
+# Alerts for Flotilla. Each cluster is one job whose name begins with "flotilla": see docs/operate/monitor.md.
+# `summary` says what has happened and what to do, and `manual` gives the page with further steps.
 #
 # Only the leading manager reports flotilla_cluster_*, and only a group's coordinator reports its lag. The rules drop the
 # label `instance` of these series, so that an alert survives a failover.
@@ -38,7 +39,8 @@ groups:
         for: 10s
         labels: { severity: critical }
         annotations:
-          summary: "{{ $value }} partitions are offline. Restart the brokers that `flotilla cluster status` lists."
+          summary: "{{ $value }} partitions are offline, because a majority of their replicas is unavailable. Restart the brokers that `flotilla cluster status` lists."
+          manual: docs/operate/recover.md
 
       - alert: FlotillaPartitionsWithoutLeader
         expr: max by (job) (flotilla_cluster_partitions_without_leader - flotilla_cluster_partitions_without_majority) > 0
@@ -52,7 +54,7 @@ groups:
         for: 15m
         labels: { severity: warning }
         annotations:
-          summary: "{{ $value }} partitions are under-replicated. Run `flotilla cluster status`."
+          summary: "{{ $value }} partitions are under-replicated: a replica is unavailable or out of sync. Run `flotilla cluster status`."
 
       # Catches every problem that `flotilla cluster status` reports, even if no other rule covers it.
       - alert: FlotillaStatusProblem
@@ -67,13 +69,15 @@ groups:
         for: 1h
         labels: { severity: info }
         annotations:
-          summary: "`flotilla cluster status` reports {{ $value }} notices."
+          summary: "`flotilla cluster status` reports {{ $value }} notices. The cluster works, but needs attention: run that command to read the notices."
 
+      # Lower the threshold if your certificates are short-lived.
       - alert: FlotillaCertificateExpiring
         expr: flotilla_certificate_expiry_timestamp_seconds - time() < 30 * 86400
         labels: { severity: warning }
         annotations:
           summary: "The {{ $labels.certificate }} certificate of {{ $labels.instance }} expires in {{ $value | humanizeDuration }}. Renew it."
+          manual: docs/operate/security.md#renew-certificates
 
       # Prometheus cannot scrape a node whose certificate has expired, so this alert fires one day before the expiry.
       - alert: FlotillaCertificateAboutToExpire
@@ -81,31 +85,35 @@ groups:
         labels: { severity: critical }
         annotations:
           summary: "The {{ $labels.certificate }} certificate of {{ $labels.instance }} expires within a day, or has expired. Renew it now: clients cannot connect once it has expired."
+          manual: docs/operate/security.md#renew-certificates
 
       - alert: FlotillaTopicsWithOneReplica
         expr: max by (job) (flotilla_cluster_topics_with_one_replica) > 0
         for: 1h
         labels: { severity: warning }
         annotations:
-          summary: "{{ $value }} topics have only one replica, so a single disk failure loses records. `flotilla cluster status` lists the topics."
+          summary: "{{ $value }} topics have only one replica, so a single disk failure loses records. `flotilla cluster status` lists the topics. Run `flotilla topic alter NAME --replicas 3` for each topic."
 
       - alert: FlotillaReplicaFenced
         expr: increase(flotilla_replicas_fenced_total[1h]) > 0
         labels: { severity: critical }
         annotations:
           summary: "A replica on {{ $labels.instance }} stopped because of damaged data or a bug. Search the node's log for `this replica stops`."
+          manual: docs/reference/log-messages.md
 
       - alert: FlotillaLeadershipUnstable
         expr: increase(flotilla_elections_total[30m]) > 3 * flotilla_groups
         labels: { severity: warning }
         annotations:
           summary: "{{ $labels.instance }} keeps starting elections. Look for packet loss and overloaded nodes."
+          manual: docs/operate/monitor.md#repeated-elections
 
       - alert: FlotillaRepeatedElections
         expr: max by (job) (increase(flotilla_repeated_elections_total[10m])) > 0
         labels: { severity: warning }
         annotations:
           summary: "A partition has held 8 or more elections within a minute. Check the brokers for a saturated network, packet loss, slow disks and a lack of CPU."
+          manual: docs/operate/monitor.md#repeated-elections
 
   - name: flotilla-capacity
     rules:
@@ -114,14 +122,15 @@ groups:
         for: 5m
         labels: { severity: warning }
         annotations:
-          summary: "The disk of {{ $labels.instance }} has {{ $value | humanizePercentage }} free. Shorten the retention of large topics, or enlarge the disk."
+          summary: "The disk of {{ $labels.instance }} has {{ $value | humanizePercentage }} free. Shorten the retention of large topics, or enlarge the disk. Adding a broker may move only small partitions."
+          manual: docs/operate/recover.md#a-disk-is-full
 
       - alert: FlotillaDiskSlow
         expr: histogram_quantile(0.99, rate(flotilla_disk_sync_seconds_bucket[5m])) > 0.1
         for: 5m
         labels: { severity: warning }
         annotations:
-          summary: "The p99 fsync latency on {{ $labels.instance }} is {{ $value | humanizeDuration }}. Check whether other programs use the disk, or replace the disk."
+          summary: "The p99 fsync latency on {{ $labels.instance }} is {{ $value | humanizeDuration }}, which delays all producers. Check whether other programs use the disk, or replace the disk."
 
       - alert: FlotillaCommitsSlow
         expr: histogram_quantile(0.99, rate(flotilla_commit_seconds_bucket[5m])) > 0.5
@@ -135,7 +144,7 @@ groups:
         for: 1m
         labels: { severity: warning }
         annotations:
-          summary: "The queue {{ $labels.queue }} of {{ $labels.instance }} is {{ $value | humanizePercentage }} full. Add brokers, unless `flotilla cluster status` reports a client that is filling the queue."
+          summary: "The internal queue {{ $labels.queue }} of {{ $labels.instance }} is {{ $value | humanizePercentage }} full. A full queue slows clients down, or drops messages to other nodes. Add brokers, unless `flotilla cluster status` reports a client that is filling the queue."
 
       - alert: FlotillaRaftThreadBusy
         expr: rate(flotilla_node_busy_seconds_total[5m]) > 0.7
@@ -150,6 +159,7 @@ groups:
         labels: { severity: warning }
         annotations:
           summary: "The limit {{ $labels.limit }} on {{ $labels.instance }} is {{ $value | humanizePercentage }} used. `flotilla cluster status` says how to raise it."
+          manual: docs/reference/limits.md
 
       - alert: FlotillaLimitReached
         expr: flotilla_limit_used >= flotilla_limit_max
@@ -157,6 +167,7 @@ groups:
         labels: { severity: critical }
         annotations:
           summary: "{{ $labels.instance }} has reached the limit {{ $labels.limit }}, and refuses work beyond it. `flotilla cluster status` says how to raise the limit."
+          manual: docs/reference/limits.md
 
       - alert: FlotillaMemoryNearLimit
         expr: process_resident_memory_bytes / flotilla_memory_limit_bytes > 0.8
@@ -164,20 +175,21 @@ groups:
         labels: { severity: warning }
         annotations:
           summary: "{{ $labels.instance }} uses {{ $value | humanizePercentage }} of its memory limit. Raise the limit, or add a broker."
+          manual: docs/reference/limits.md#memory
 
       - alert: FlotillaWorkOverdue
         expr: flotilla_overdue > 0
         for: 1m
         labels: { severity: critical }
         annotations:
-          summary: "{{ $labels.instance }} has work ({{ $labels.work }}) that has been waiting for 10 seconds or more. `flotilla cluster status` shows which broker it is waiting for."
+          summary: "{{ $labels.instance }} has work ({{ $labels.work }}) that has been waiting for 10 seconds or more. `flotilla cluster status` shows which broker it is waiting for. Check that broker's network and disk."
 
       - alert: FlotillaPoolRefuses
         expr: increase(flotilla_queue_refusals_total{queue=~"kafka_share_sessions|kafka_requests"}[5m]) > 0
         for: 5m
         labels: { severity: warning }
         annotations:
-          summary: "The memory pool {{ $labels.queue }} of {{ $labels.instance }} is full, so client requests are refused. Give the broker more memory."
+          summary: "The memory pool {{ $labels.queue }} of {{ $labels.instance }} is full, so client requests are refused. Give the broker more memory, or look for the responsible client in `flotilla cluster status`."
 
       - alert: FlotillaPartitionUncleanable
         expr: flotilla_cleaner_uncleanable_partitions > 0
@@ -185,6 +197,7 @@ groups:
         labels: { severity: warning }
         annotations:
           summary: "A compacted partition on {{ $labels.instance }} cannot be cleaned, and keeps growing. `flotilla cluster status` says why."
+          manual: docs/topics.md#watch-the-cleaner
 
   - name: flotilla-clients
     rules:
@@ -205,7 +218,7 @@ groups:
         for: 15m
         labels: { severity: warning }
         annotations:
-          summary: "The group {{ $labels.group }} has members, but has never committed an offset in {{ $value }} partitions of {{ $labels.topic }} that have records. Check whether its consumers hang."
+          summary: "The group {{ $labels.group }} has members, but has never committed an offset in {{ $value }} partitions of {{ $labels.topic }} that have records. Check whether its consumers hang. If the consumers start at the end of a quiet topic, reset the group to `latest`."
 
       - alert: FlotillaJobBacklogGrowing
         expr: |
@@ -230,13 +243,15 @@ groups:
         labels: { severity: warning }
         annotations:
           summary: "{{ $value | humanize }} jobs on {{ $labels.instance }} wait behind the limit on delayed jobs, even if they are due. `flotilla cluster status` lists the groups. Raise `share.partition.max.delayed.records`, fix failing workers, or use a separate queue for jobs that are scheduled far ahead."
+          manual: docs/job-queue.md#the-limit-on-delayed-jobs
 
       - alert: FlotillaJobsFailed
         expr: max by (job, group, topic) (flotilla_share_group_awaiting_redrive_records) > 0
         for: 5m
         labels: { severity: warning }
         annotations:
-          summary: "{{ $value | humanize }} failed jobs of {{ $labels.topic }} await a redrive in the share group {{ $labels.group }}. `flotilla group redrive NAME --dry-run` lists them with their reasons."
+          summary: "{{ $value | humanize }} failed jobs of {{ $labels.topic }} await a redrive in the share group {{ $labels.group }}. `flotilla group redrive NAME --dry-run` lists them with their reasons. Fix the cause, and then redrive or skip the jobs."
+          manual: docs/reference/share-groups.md#redrive
 
       - alert: FlotillaDeadLettersStuck
         expr: max by (job, group, topic) (flotilla_share_group_archiving_records) > 0
@@ -249,27 +264,29 @@ groups:
         expr: increase(flotilla_share_dropped_records_total[15m]) > 0
         labels: { severity: warning }
         annotations:
-          summary: "Share groups on {{ $labels.instance }} dropped about {{ $value | humanize }} records without writing a dead letter ({{ $labels.reason }}). `flotilla cluster status` lists the groups."
+          summary: "Share groups on {{ $labels.instance }} dropped about {{ $value | humanize }} records without writing a dead letter ({{ $labels.reason }}). `flotilla cluster status` lists the groups. Configure a dead-letter topic and a backoff, or raise the topic's retention."
 
       - alert: FlotillaJobsNearRetention
         expr: flotilla_share_endangered_records > 0
         for: 1m
         labels: { severity: warning }
         annotations:
-          summary: "Retention will soon delete {{ $value | humanize }} unfinished jobs on {{ $labels.instance }}. `flotilla cluster status` lists the groups."
+          summary: "Retention will soon delete {{ $value | humanize }} unfinished jobs on {{ $labels.instance }}. `flotilla cluster status` lists the groups. Run more workers, or raise the topic's retention."
 
       - alert: FlotillaJobLocksExpired
         expr: increase(flotilla_share_expired_locks_total[15m]) > 0
         labels: { severity: warning }
         annotations:
-          summary: "The locks of about {{ $value | humanize }} jobs expired on {{ $labels.instance }}, so those jobs may have run twice. The broker's log shows which groups are affected."
+          summary: "The locks of about {{ $value | humanize }} jobs expired on {{ $labels.instance }}, so those jobs may have run twice. The broker's log shows which groups are affected. Check whether a worker has died. Otherwise renew the locks, or set `share.fetch.max.records`."
 
+      # If you raise backup-interval, raise the threshold too.
       - alert: FlotillaBackupBehind
         expr: flotilla_backup_age_seconds > 1800
         for: 1m
         labels: { severity: critical }
         annotations:
           summary: "The backup of {{ $labels.instance }} is {{ $value | humanizeDuration }} behind, and compaction is waiting for the backup. `flotilla cluster status` says why."
+          manual: docs/operate/backup.md#the-recovery-point
 
       - alert: FlotillaBackupProblem
         expr: flotilla_backup_problems > 0
@@ -284,6 +301,7 @@ groups:
         labels: { severity: critical }
         annotations:
           summary: "{{ $value }} linked partitions on {{ $labels.instance }} no longer follow their source. `flotilla link status` says why."
+          manual: docs/operate/standby.md#when-a-partition-stops
 
       - alert: FlotillaLinkIncomplete
         expr: flotilla_link_problems > 0
@@ -291,19 +309,20 @@ groups:
         labels: { severity: critical }
         annotations:
           summary: "A link cannot copy some topics or group offsets. `flotilla link status` lists them."
+          manual: docs/operate/standby.md#monitor-the-standby
 
       - alert: FlotillaLinkMissedRecords
         expr: delta(flotilla_link_missed_records[1h]) > 0
         labels: { severity: warning }
         annotations:
-          summary: "Linked partitions on {{ $labels.instance }} are missing records that the source cluster deleted before the link copied them. `flotilla link status` lists the topics."
+          summary: "Linked partitions on {{ $labels.instance }} are missing records that the source cluster deleted before the link copied them. `flotilla link status` lists the topics. Raise the retention in the source cluster, or keep the link running."
 
       - alert: FlotillaLinkBehind
         expr: flotilla_link_lag_seconds > 300 and flotilla_link_stopped_partitions == 0
         for: 1m
         labels: { severity: warning }
         annotations:
-          summary: "Linked partitions on {{ $labels.instance }} are {{ $value | humanizeDuration }} behind their source. Check that `flotilla link run` is running, and that no transaction hangs at the source."
+          summary: "Linked partitions on {{ $labels.instance }} are {{ $value | humanizeDuration }} behind their source. Check that `flotilla link run` is running and reaches both clusters, and that no transaction hangs at the source."
 
       - alert: FlotillaLagNotMonitored
         expr: flotilla_named_series_hidden == 1 and flotilla_healthy == 1
@@ -311,6 +330,7 @@ groups:
         labels: { severity: warning }
         annotations:
           summary: "{{ $labels.instance }} hides its per-topic and per-group metrics. Give Prometheus credentials, or add the scraped host name to `allow-host`."
+          manual: docs/operate/monitor.md#prometheus
 
       - alert: FlotillaGroupsOmitted
         expr: flotilla_groups_omitted > 0
@@ -324,7 +344,8 @@ groups:
         expr: flotilla_last_stable_offset_stall_seconds > 900
         labels: { severity: warning }
         annotations:
-          summary: "An open transaction on {{ $labels.instance }} holds back read_committed consumers. `flotilla cluster status` shows the topic, and `flotilla topic describe` shows the transaction."
+          summary: "An open transaction on {{ $labels.instance }} holds back read_committed consumers. `flotilla cluster status` shows the topic, and `flotilla topic describe` shows the transaction. If its producer hangs, abort the transaction."
+          manual: docs/transactions.md#find-and-abort-a-transaction
 
       - alert: FlotillaClientShareExhausted
         expr: flotilla_kafka_client_share_exhausted == 1
@@ -332,3 +353,4 @@ groups:
         labels: { severity: warning }
         annotations:
           summary: "{{ $labels.client }} has used up its share of {{ $labels.resource }} on {{ $labels.instance }}. Check that client."
+          manual: docs/operate/security.md#fair-shares
