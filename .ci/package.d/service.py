@@ -183,7 +183,7 @@ def switch(stage):
     sh(f"systemctl stop flotilla; systemctl revert flotilla; cp packaged.toml {CONFIG}")
     sh("systemctl start flotilla-broker")
 
-    sh(*blocks(DEPLOY, "Switch from `broker serve` and `manager serve`"))
+    sh(*blocks("docs/reference/upgrades.md", "Switch from `broker serve` and `manager serve`"))
     wait_until_ready()
     report.check("both open in one process", records() == ["earlier"])
 
