@@ -49,7 +49,7 @@ def main():
     report.check_none("SUMMARY.md lists every page of docs/", unlisted)
     report.check_none("links reach their files and headings", list(broken_links(home / "html")))
     report.check_none("each block of Rust is a part of an example", list(untested_rust()))
-    report.check_none("job-workers.md shows the tested workers", list(workers_not_shown()))
+    report.check_none("job-workers.md links to the tested workers", list(workers_not_linked()))
     if checks_commands:
         check_commands(report)
     report.note("the site", home / "html/index.html")
@@ -162,9 +162,9 @@ def untested_rust():
                 yield f"{path}: {code.splitlines()[0]}"
 
 
-def workers_not_shown() -> Iterator[str]:
-    shown = {code for _, code in pages.blocks(pages.read(DOCS / "job-workers.md"))}
-    return (str(path) for path in pages.files("docs/workers/*") if pages.read(path) not in shown)
+def workers_not_linked() -> Iterator[str]:
+    page = pages.read(DOCS / "job-workers.md")
+    return (str(path) for path in pages.files("docs/workers/*") if f"]({path.relative_to(DOCS)})" not in page)
 
 
 def check_commands(report):
