@@ -1,4 +1,4 @@
-"""Follows docs/schemas.md as a reader would. Only the ports differ from the page.
+"""Follows the last part of docs/schemas.md as a reader would. Only the ports differ from the page.
 
 An `sh` block runs once and must succeed. The block that starts Java keeps running. The commands of a `console` block
 only watch, so each is repeated until it prints what the page shows. Other blocks are files.
@@ -20,6 +20,7 @@ from until import until
 from .postgres import Postgres
 
 PAGE = "docs/schemas.md"
+HEADING = "\n## Capture database changes\n"
 POM = repository() / ".ci/e2e.d/debezium/pom.xml"
 FILES = {"sql": "setup.sql", "properties": "worker.properties", "json": "connector.json"}
 # The language of the block for postgresql.conf, which the server needs before it starts.
@@ -29,8 +30,14 @@ SHELL = ["bash", "-e", "-o", "pipefail", "-c"]
 JAVA_OPTIONS = "-XX:TieredStopAtLevel=1 -XX:+UseSerialGC"
 
 
+def _steps() -> str:
+    """The page from HEADING on. The blocks before it need a schema registry."""
+    page = pages.read(PAGE)
+    return page[page.index(HEADING) :]
+
+
 def database_settings() -> str:
-    return "".join(code for language, code in pages.blocks(pages.read(PAGE)) if language == DATABASE_SETTINGS)
+    return "".join(code for language, code in pages.blocks(_steps()) if language == DATABASE_SETTINGS)
 
 
 class Guide:
@@ -44,7 +51,7 @@ class Guide:
 
         ports = {"5432": postgres.port, "8083": stage.port()}
         ports |= {str(9091 + broker): port for broker, port in cluster.kafka_port.items()}
-        page = re.sub(rf"\b({'|'.join(ports)})\b", lambda port: str(ports[port[0]]), pages.read(PAGE))
+        page = re.sub(rf"\b({'|'.join(ports)})\b", lambda port: str(ports[port[0]]), _steps())
         self._sections = [blocks for _, blocks in sections(page)]
 
         self._env = {
