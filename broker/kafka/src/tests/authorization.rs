@@ -479,7 +479,7 @@ async fn a_request_that_names_a_topic_by_its_id_needs_the_right_for_it() {
 async fn behind(unseen: AccessChange) -> Arc<FakeBroker> {
     let broker = FakeBroker::with_lines(Commits::AtOnce);
     restrict(&broker, &[(Operation::Alter, Resource::Cluster)]).await;
-    *broker.unseen.lock().expect("no panic") = Some(unseen);
+    *broker.unseen.lock() = Some(unseen);
     broker
 }
 
@@ -500,7 +500,7 @@ async fn a_broker_catches_up_before_it_changes_a_password() {
 
     // The same happened if he became a superuser while a long request of hers was running.
     let user = UserName::new("carl").expect("a name");
-    *broker.meanwhile.lock().expect("no panic") = Some(AccessChange::Superuser { user, is_superuser: true });
+    *broker.meanwhile.lock() = Some(AccessChange::Superuser { user, is_superuser: true });
     let passwords = ["amy", "carl"].map(|name| password.clone().with_name(text(name)));
     let request = AlterUserScramCredentialsRequest::default().with_upsertions(passwords.into());
     let found = ask_as_ann(&broker, ApiKey::AlterUserScramCredentials, 0, request).await;
@@ -508,7 +508,7 @@ async fn a_broker_catches_up_before_it_changes_a_password() {
 
     // And if he became one between the broker's check and the commit.
     let user = UserName::new("dave").expect("a name");
-    *broker.meanwhile.lock().expect("no panic") = Some(AccessChange::Superuser { user, is_superuser: true });
+    *broker.meanwhile.lock() = Some(AccessChange::Superuser { user, is_superuser: true });
     let request =
         AlterUserScramCredentialsRequest::default().with_upsertions(vec![password.with_name(text("dave"))]);
     let found = ask_as_ann(&broker, ApiKey::AlterUserScramCredentials, 0, request).await;
