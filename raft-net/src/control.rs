@@ -2,7 +2,8 @@
 //!
 //! A released node closes a connection at an unknown kind of frame, but only refuses a command for an unknown group. So each
 //! control message is a submit frame or a submit reply for a reserved group id, and stores its values in the fields of the request
-//! id. Only this file knows that encoding. `docs/internals/formats/frame.md` has the same table, under "Control messages".
+//! id. Only this file knows that encoding. `docs/internals/formats/frame.md` has the same table, under "Control
+//! messages".
 //!
 //! **The table is closed. Make each future message a variant of `Note`**, in `node/peer/note.rs`. A note has typed fields, needs no
 //! further group id, and is dropped by a node that does not know the variant.

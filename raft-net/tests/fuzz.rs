@@ -23,7 +23,8 @@ proptest! {
 /// An entry whose CRC is wrong at first. Its frame is accepted all the same, so these tests reach what follows the CRC.
 #[test]
 fn a_frame_gets_the_right_crc_of_its_entry() {
-    // An append of term 2 with entry 5, a command of two bytes with CRC 9. See the example in `docs/internals/formats/frame.md`.
+    // An append of term 2 with entry 5, a command of two bytes with CRC 9. See the example in
+    // `docs/internals/formats/frame.md`.
     let header = [4, 2, 1, 4, 1, 2, 5, 5, 0, 0, 0, 1, 2, 2, 9];
     assert!(sealed::frame(&[&[1, header.len() as u8], &header[..], b"hi"].concat()));
 }

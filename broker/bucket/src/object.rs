@@ -1,4 +1,5 @@
-//! An object with records: a head with an index, and then chunks of record batches. See `docs/internals/formats/bucket.md`.
+//! An object with records: a head with an index, and then chunks of record batches. See
+//! `docs/internals/formats/bucket.md`.
 
 use std::ops::Range;
 

@@ -1,7 +1,8 @@
 //! Divides a broker's memory and its open files among its parts.
 //!
 //! Each pool gets a fixed part of the memory, up to the size that a large machine needs. Brokers of one cluster may differ in all of
-//! this, so nothing here may decide what a replicated entry does. `docs/reference/limits.md` has the same numbers as a table.
+//! this, so nothing here may decide what a replicated entry does. `docs/reference/limits.md` has the same numbers as a
+//! table.
 
 use broker_core::partition::cleaner::Tuning;
 use broker_gateway::HttpLimits;

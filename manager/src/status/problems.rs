@@ -282,7 +282,10 @@ fn without_leader(
     }
 
     // No election helps a partition whose only replica has stopped.
-    let is_reported = |health: &ReplicaHealth<'_>| matches!(health.partition.replicas.as_slice(), [only] if has_stopped(health, only));
+    let is_reported = |health: &ReplicaHealth<'_>| match health.partition.replicas.as_slice() {
+        [only] => has_stopped(health, only),
+        _ => false,
+    };
     let leaderless = partitions
         .iter()
         .filter(|(_, _, health)| health.leader.is_none() && !health.is_stopped() && !is_reported(health));

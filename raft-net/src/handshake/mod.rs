@@ -1,8 +1,8 @@
 //! The handshake: two nodes introduce themselves and decide whether to exchange frames.
 //!
 //! The caller sends its [`Hello`]. The called node answers with its own, or with a [`HandshakeRefusal`]. Then frames
-//! flow both ways ([`Purpose::Connect`]), or the caller hangs up ([`Purpose::Form`]). `docs/internals/formats/frame.md` draws the
-//! messages byte by byte.
+//! flow both ways ([`Purpose::Connect`]), or the caller hangs up ([`Purpose::Form`]). `docs/internals/formats/frame.md`
+//! draws the messages byte by byte.
 //!
 //! `greeting.rs` has the bytes, `admit.rs` the rules. Sockets and time limits belong to the runtime.
 

@@ -1,7 +1,7 @@
 //! The facts about a group that the disk keeps outside its log.
 //!
-//! A group gets its metadata when it is created, and keeps it when it is removed. `docs/internals/formats/journal.md` describes
-//! the bytes.
+//! A group gets its metadata when it is created, and keeps it when it is removed. `docs/internals/formats/journal.md`
+//! describes the bytes.
 
 use bytes::Bytes;
 use raft_core::{Configuration, DiskId, GroupId, HardState, LogId, Membership};

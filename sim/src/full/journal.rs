@@ -1,7 +1,7 @@
 //! The checkpoint and the journal on a disk: the term, the vote and the segments of each group, and bytes of segments.
 //!
-//! This decoder follows `docs/internals/formats/journal.md` and never uses the log that is being tested. It has its own types, and reads
-//! only the first copy of each round, because a simulated disk damages none.
+//! This decoder follows `docs/internals/formats/journal.md` and never uses the log that is being tested. It has its own
+//! types, and reads only the first copy of each round, because a simulated disk damages none.
 
 use std::path::Path;
 

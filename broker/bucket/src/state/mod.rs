@@ -1,4 +1,5 @@
-//! What a restore needs beside the records: the state files, the heads and the timelines. See `docs/internals/formats/bucket.md`.
+//! What a restore needs beside the records: the state files, the heads and the timelines. See
+//! `docs/internals/formats/bucket.md`.
 //!
 //! Each broker regularly writes a [`BrokerState`], and one broker also writes a [`Catalog`].
 

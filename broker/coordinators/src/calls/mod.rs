@@ -1,4 +1,5 @@
-//! Calls between brokers, over the peer port. [`Call`] lists them all, and `docs/internals/formats/frame.md` has their bytes.
+//! Calls between brokers, over the peer port. [`Call`] lists them all, and `docs/internals/formats/frame.md` has their
+//! bytes.
 //!
 //! - `message`: the calls and their responses.
 //! - `caller`: one attempt to reach the leaders of partitions, over a [`Network`].

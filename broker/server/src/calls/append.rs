@@ -1,6 +1,7 @@
 //! Appends a batch of this broker's own to a partition that any broker may lead.
 //!
-//! It goes over the peer port, which needs no login, in parts that fit into a call. `docs/internals/formats/frame.md` has the format.
+//! It goes over the peer port, which needs no login, in parts that fit into a call. `docs/internals/formats/frame.md`
+//! has the format.
 
 use std::time::Duration;
 

@@ -1,7 +1,7 @@
 //! The commands that change the metadata, and the responses to them.
 //!
-//! The log has the feature level that a command needs, and then the command in postcard. `docs/internals/formats/metadata.md` says
-//! how to add one.
+//! The log has the feature level that a command needs, and then the command in postcard.
+//! `docs/internals/formats/metadata.md` says how to add one.
 
 use bytes::Bytes;
 use raft_core::{DiskId, GroupId, NodeId, ReplicaId, Term};

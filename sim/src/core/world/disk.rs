@@ -4,8 +4,8 @@
 //! one record for term and vote, one for a cut, and one for each entry.
 //!
 //! A real disk can keep any subset of the unreported records instead. That makes no difference: all records of a group form a
-//! chain (`docs/internals/formats/segment.md`), in which each one has the checksum of the one before it. So reading ends at the first gap,
-//! and never continues behind it.
+//! chain (`docs/internals/formats/segment.md`), in which each one has the checksum of the one before it. So reading
+//! ends at the first gap, and never continues behind it.
 
 use std::collections::VecDeque;
 

@@ -1,4 +1,5 @@
-//! A state file on a disk, read as `docs/internals/formats/state.md` describes it and never with the code that is being tested.
+//! A state file on a disk, read as `docs/internals/formats/state.md` describes it and never with the code that is being
+//! tested.
 
 use raft_core::{GroupId, LogId, Membership};
 use serde::Deserialize;
