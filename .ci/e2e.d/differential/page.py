@@ -12,7 +12,7 @@ _INTRODUCTION = """\
 
 A test sends the same requests to Apache Kafka 4.4 and to Flotilla: [every API that we serve](kafka-apis.md), in its
 lowest and its highest version, with null, empty, negative, unknown and repeated values. The tables list every
-difference in those responses. The test fails if it finds another one, or if one of these is gone.
+difference in those responses.
 
 Both clusters have one broker. The test does not compare the wording of error messages, the order of named elements, or
 the exact value of ids, epochs and free disk space. What differs only in large or failing clusters is in

@@ -33,7 +33,7 @@ class Option:
     def parse(cls, entry: str) -> "Option":
         syntax, _, text = re.sub(r"\s{2,}", "\n", entry.strip()).partition("\n")
         values = re.findall(r"^- ([\w-]+)", text.partition("Possible values:")[2], re.MULTILINE)
-        text = " ".join(re.sub(r"(?<![.:])\n(?=Possible values:|- )", ". ", text).split()).replace(" - ", " ")
+        text = " ".join(re.sub(r"(?<![.:])\n(?=Possible values:|- )", ".\n", text).replace("\n- ", " ").split())
         note = re.compile(r" ?\[(default|possible values|alias(?:es)?): (.*?)\]")
         notes = dict(note.findall(text))
         values += re.findall(r"[^, ]+", notes.get("possible values", ""))

@@ -1,99 +1,124 @@
-"""The page of commands: a table for each program, in which the flags that many commands share stand once."""
+"""The page of commands: a section for each command, with its arguments and flags."""
 
 import re
 from collections.abc import Iterator
 
 from ..commands import Command, Option
 from ..programs import COUNTERPARTS
-from .markdown import code, prose, table
+from .markdown import bullets, code, prose
 
 INTRODUCTION = """\
 # Commands
 
-Every command has `--help`. The row of a command shows its arguments and required flags, and the rows below it
-explain its flags. Flags that several commands share follow each table. Wrong usage ends with exit code 2.
-[json.txt](../../.ci/e2e.d/interface/recorded/json.txt) lists the keys that `--json` prints, for most
-commands under their [names in `broker` and `manager`](#broker-and-manager)."""
+Each section lists the flags of one command, except for the common flags below. Every command has `--help`, and wrong
+usage ends with exit code 2. [json.txt](../../.ci/e2e.d/interface/recorded/json.txt) lists the keys that `--json`
+prints, for most commands under their [names in `broker` and `manager`](#broker-and-manager).
+
+## Common flags"""
 SEPARATE_PROGRAMS = """\
 ## broker and manager
 
-These programs have the commands of `flotilla`, with the same flags and output, but read no profile. Their `serve` runs
-one node, and takes only flags."""
-# An option stands apart if at least this many commands have it.
-SHARED_BY = 3
+These programs have the commands of [`flotilla`](#flotilla), with the same flags and output, but read no profile. Their
+`serve` runs one node, and takes only flags."""
+# Each entry has an introduction, a command whose help explains the flags, and the flags.
+COMMON = (
+    ("Every command of `flotilla` accepts:", "flotilla", "--profile"),
+    (
+        "Commands that connect to brokers, such as `produce`, `topic` and `queue`, accept:",
+        "flotilla topic list",
+        "--bootstrap --certs --oauth-token-file --json",
+    ),
+    (
+        "The `cluster` commands, except `cluster log`, connect to managers and accept:",
+        "flotilla cluster status",
+        "--http --certs --token-file",
+    ),
+    (
+        "Both kinds of commands log in with:",
+        "flotilla topic list",
+        "--user --password-file --client-cert --client-key",
+    ),
+    ("Every command of `atm` accepts:", "atm", "--timeout --json"),
+)
+# If a command has this many flags of an earlier sibling, it lists them with a link instead of explaining them again.
+MIN_REPEATED = 5
 SYNONYM = "The same as the command"
+# Such a description of an argument adds nothing to the heading.
+OBVIOUS = re.compile(r"The (topic|node id|(name|id) of the \w+|[\w ]+'s? names?)")
 
 
 def page(programs: dict[str, list[Command]], settings: list[Option]) -> Iterator[str]:
+    commands = {command.name: command for found in programs.values() for command in found}
+    common = []
     yield INTRODUCTION
-    for program, commands in programs.items():
+    for introduction, name, flags in COMMON:
+        by_flag = {option.flags[-1]: option for option in commands[name].options if option.flags}
+        options = [by_flag[flag] for flag in flags.split()]
+        common.append(set(options))
+        yield introduction
+        yield bullets(map(_item, options))
+
+    for program, found in programs.items():
         if program not in COUNTERPARTS:
-            yield f"## {program}"
-            yield from _tables(commands, settings)
+            yield from sections(found, common, settings)
+
     yield SEPARATE_PROGRAMS
-    mapped = [(code(f"{old} ..."), code(f"{new} ...")) for old, new in sorted(COUNTERPARTS.items()) if new]
-    yield table(("command", "is the same as"), mapped)
-    own = {name for name, counterpart in COUNTERPARTS.items() if not counterpart}
-    yield from _tables([it for it in programs["broker"] + programs["manager"] if it.name in own], settings)
+    yield bullets(f"`{old} ...` is `{new} ...`" for old, new in sorted(COUNTERPARTS.items()) if new)
+    yield from sections([commands[name] for name, new in COUNTERPARTS.items() if not new], common, settings)
 
 
-def _tables(commands: list[Command], settings: list[Option]) -> Iterator[str]:
-    shown = [command for command in commands if not command.is_hidden and _is_runnable(command)]
+def sections(commands: list[Command], common: list[set[Option]], settings: list[Option]) -> Iterator[str]:
+    """A set of common flags is left out only for a command that has the whole set."""
     aliases = {f"{parent.name} {word}": names for parent in commands for word, names in parent.subcommands.items()}
-    shared = _shared(shown)
-    apart = {option for options in shared.values() for option in options}
-    rows = []
-    for command in shown:
-        # Of the flags in the usage, only those remain that have no alternative.
-        usage = re.sub(r" \[OPTIONS\]| <--.*\|--\S+( <\w+>)?>|( \[\w+\])? .COMMAND.$", "", command.usage)
-        if _about(command).startswith(SYNONYM):
-            rows.append((f"**{_syntax(usage)}**", "", _about(command)))
-            continue
-        arguments = (_row(option) for option in command.options if not option.flags)
-        about = _about(command) + "".join(f" {name}: {meaning}." for name, _, meaning in arguments)
-        about += f" Alias: {code(*aliases[command.name])}." if aliases.get(command.name) else ""
-        rows.append((f"**{_syntax(usage)}**", "", about))
-        flags = [option for option in command.options if option.flags and option not in apart]
-        if command.name.split()[-1] in ("serve", "check") and (same := [it for it in flags if it in settings]):
-            names = "all settings" if same == settings else code(*(option.flags[-1] for option in same))
-            rows.append((names, "", "See [Configuration](configuration.md#settings)"))
-            flags = [option for option in flags if option not in same]
-        rows += map(_row, flags)
-    yield table(("command or flag", "default", "meaning"), rows)
-    for names, options in shared.items():
-        yield f"Shared by {code(*_shortened(names, shown))}:"
-        yield table(("flag", "default", "meaning"), map(_row, options))
-
-
-def _is_runnable(command: Command) -> bool:
-    """A command that only groups others has no options but the global one."""
-    return not command.subcommands or any(option.flags != ["--profile"] for option in command.options)
-
-
-def _shared(commands: list[Command]) -> dict[tuple[str, ...], list[Option]]:
-    """The shared options, by the commands that have them."""
-    users: dict[Option, list[str]] = {}
+    explained: dict[Command, list[Option]] = {}
     for command in commands:
-        for option in command.options:
-            users.setdefault(option, []).append(command.name)
-    shared: dict[tuple[str, ...], list[Option]] = {}
-    for option, names in users.items():
-        if len(names) >= SHARED_BY and option.flags:
-            shared.setdefault(tuple(names), []).append(option)
-    return shared
+        hidden = {option for options in common if options.issubset(command.options) for option in options}
+        own = [it for it in command.options if it not in hidden and (it.flags or not OBVIOUS.fullmatch(it.meaning))]
+        if command.is_hidden or (command.subcommands and not own):
+            continue
+
+        yield f"{'###' if ' ' in command.name else '##'} `{_title(command)}`"
+        yield _about(command) + (f" Alias: {code(*aliases[command.name])}." if aliases.get(command.name) else "")
+        if _about(command).startswith(SYNONYM):
+            continue
+
+        linked, link = _explained_elsewhere(command, own, explained, settings)
+        explained[command] = [option for option in own if option not in linked]
+        items = [_item(option, _is_required(option, command)) for option in explained[command]]
+        if linked:
+            items.append(link)
+        if items:
+            yield bullets(items)
 
 
-def _shortened(names: tuple[str, ...], commands: list[Command]) -> list[str]:
-    """Names a parent in place of its subcommands, if all of them are meant."""
-    others = [command.name for command in commands if command.name not in names]
+def _explained_elsewhere(
+    command: Command, own: list[Option], explained: dict[Command, list[Option]], settings: list[Option]
+) -> tuple[list[Option], str]:
+    """The options that the page of settings or a sibling command explains, and the item that lists them."""
+    parent, _, word = command.name.rpartition(" ")
+    if word in ("serve", "check") and (same := [option for option in own if option in settings]):
+        names = "A flag for each setting" if same == settings else _names(same)
+        return same, f"{names}: see [Configuration](configuration.md#settings)"
 
-    def shortest(name: str) -> str:
-        words = name.split()
-        parents = (" ".join(words[:length]) for length in range(1, len(words) + 1))
-        parent = next((parent for parent in parents if not any(other.startswith(parent) for other in others)), name)
-        return name if parent == name and " " in name else f"{parent} ..."
+    for earlier, options in explained.items():
+        same = [option for option in own if option in options and not _is_required(option, command)]
+        if earlier.name.rpartition(" ")[0] == parent and len(same) >= MIN_REPEATED:
+            anchor = re.sub(r"[^\w -]", "", _title(earlier)).lower().replace(" ", "-")
+            return same, f"{_names(same)}: as in [`{earlier.name}`](#{anchor})"
+    return [], ""
 
-    return list(dict.fromkeys(map(shortest, names)))
+
+def _title(command: Command) -> str:
+    """The name of a command, and its positional arguments."""
+    arguments = [_syntax(option) for option in command.options if not option.flags]
+    if " -- " in command.usage:
+        arguments.insert(-1, "--")
+    return " ".join([command.name, *arguments])
+
+
+def _is_required(option: Option, command: Command) -> bool:
+    """The usage shows required flags as separate words, and a choice of flags as <--a|--b>."""
+    return any(flag in command.usage.split() for flag in option.flags)
 
 
 def _about(command: Command) -> str:
@@ -105,15 +130,20 @@ def _about(command: Command) -> str:
     return " ".join(prose(text).removesuffix(".") + "." for text in paragraphs)
 
 
-def _row(option: Option) -> tuple[str, str, str]:
+def _item(option: Option, is_required: bool = False) -> str:
     sentences = [prose(option.meaning).removesuffix(".")]
     if option.values and "Possible values" not in option.meaning:
         sentences.append(f"One of {code(*option.values)}")
+    if option.default:
+        sentences.append("Default: " + (prose(option.default) if " " in option.default else code(option.default)))
     if option.aliases:
         sentences.append(f"Also {code(*option.aliases)}")
-    default = prose(option.default) if " " in option.default else code(*option.default.split(","))
-    return _syntax(option.syntax), default, ". ".join(filter(None, sentences))
+    return f"`{_syntax(option)}`{' (required)' if is_required else ''}: " + ". ".join(filter(None, sentences))
 
 
-def _syntax(text: str) -> str:
-    return code(re.sub("[<>]", "", text).replace("......", "..."))
+def _names(options: list[Option]) -> str:
+    return code(*(option.flags[-1] if option.flags else _syntax(option) for option in options))
+
+
+def _syntax(option: Option) -> str:
+    return re.sub("[<>]", "", option.syntax).replace("......", "...")

@@ -11,8 +11,7 @@ INTRODUCTION = """\
 
 `flotilla serve` reads each setting from a config file, an environment variable or a flag. A variable overrides the
 file, and a flag overrides both. For example, the key `default-replicas` is also the variable
-`FLOTILLA_DEFAULT_REPLICAS` and the flag `--default-replicas`. Without any settings, the command runs a single node on
-127.0.0.1.
+`FLOTILLA_DEFAULT_REPLICAS` and the flag `--default-replicas`.
 
 ## The config file
 
@@ -28,9 +27,8 @@ certs = "/etc/flotilla/certs"
 ```
 
 Paths are relative to the file's directory, and `~/` is the home directory. An unknown key causes an error that shows
-the line and the most similar key. An empty variable is treated as unset. `flotilla config check` accepts the same file,
-variables and flags, and prints each effective value with its source. [Deploy a cluster](../operate/deploy.md) shows a
-complete setup.
+the line and the most similar key. An empty variable is treated as unset. `flotilla config check` prints each effective
+value with its source. [Deploy a cluster](../operate/deploy.md) shows a complete setup.
 
 The file and the variables also accept [cluster configs](cluster-configs.md) under Kafka's names, such as
 `log.retention.ms` or `FLOTILLA_LOG_RETENTION_MS`. An unknown variable causes a warning. Quotes around a variable's
@@ -102,7 +100,7 @@ PROFILE_KEYS = {
 
 def page(serve: Command) -> Iterator[str]:
     yield INTRODUCTION
-    yield table(("key", "variable", "value", "default", "meaning"), map(_row, settings(serve)))
+    yield table(("key", "value", "default", "meaning"), map(_row, settings(serve)))
     yield VALUES
     yield table(("key", "variable", "default for"), ((code(k), _variable(k), v) for k, v in PROFILE_KEYS.items()))
 
@@ -118,7 +116,7 @@ def _row(option: Option) -> tuple[str, ...]:
     kind = code(*option.values) or (code(value[1]) if value else "switch")
     # The help names other settings by their flags.
     default, meaning = (prose(text).replace("`--", "`").removesuffix(".") for text in (derived, meaning))
-    return code(key), _variable(key), kind, code(option.default) or default, meaning
+    return code(key), kind, code(option.default) or default, meaning
 
 
 def _variable(key: str) -> str:

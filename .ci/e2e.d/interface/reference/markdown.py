@@ -1,4 +1,4 @@
-"""Tables and inline code in Markdown."""
+"""Tables, lists and inline code in Markdown."""
 
 import re
 from collections.abc import Iterable, Sequence
@@ -7,6 +7,10 @@ from collections.abc import Iterable, Sequence
 def table(header: Sequence[str], rows: Iterable[Sequence[str]]) -> str:
     lines = ["| " + " | ".join(cell.replace("|", r"\|") for cell in row) + " |" for row in (header, *rows)]
     return "\n".join([lines[0], "|---" * len(header) + "|", *lines[1:]])
+
+
+def bullets(items: Iterable[str]) -> str:
+    return "\n".join(f"- {item}" for item in items)
 
 
 def code(*words: str) -> str:

@@ -34,14 +34,19 @@ def page(metrics: dict[str, Metric]) -> Iterator[str]:
     yield INTRODUCTION
     for title, programs in SECTIONS.items():
         chosen = [metric for _, metric in sorted(metrics.items()) if metric.programs == programs]
-        rows = [(code(metric.name), metric.type, _labels(metric), prose(metric.help)) for metric in chosen]
+        rows = [(_series(metric), metric.type, _meaning(metric)) for metric in chosen]
         yield f"## {title}"
-        yield table(("metric", "type", "labels", "meaning"), rows)
+        yield table(("metric and labels", "type", "meaning"), rows)
 
 
-def _labels(metric: Metric) -> str:
-    return ", ".join(
-        code(label) + (f" ({', '.join(sorted(values))})" if 0 < len(values) <= MAX_VALUES_SHOWN else "")
+def _series(metric: Metric) -> str:
+    labels = ",".join(sorted(metric.labels.keys() - {"le"}))
+    return code(f"{metric.name}{{{labels}}}" if labels else metric.name)
+
+
+def _meaning(metric: Metric) -> str:
+    return prose(metric.help) + "".join(
+        f" Values of `{label}`: {code(*sorted(values))}."
         for label, values in sorted(metric.labels.items())
-        if label != "le"
+        if label != "le" and 0 < len(values) <= MAX_VALUES_SHOWN
     )

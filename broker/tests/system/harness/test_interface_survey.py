@@ -7,10 +7,11 @@ from pathlib import Path
 
 import pages
 from interface import conformance, coverage, metrics, openapi, recording, source
-from interface.commands import Command
+from interface.commands import Command, Option
 from interface.conformance import JSON, Exchange
 from interface.observer import key_paths
 from interface.recording import Name
+from interface.reference.commands import sections
 
 OLD, NEW = Name("json", "manager status", ".leader"), Name("json", "manager status", ".leader_id")
 HELP = """Usage: sim run [OPTIONS] <FILE>
@@ -69,6 +70,18 @@ class Interface(unittest.TestCase):
         tier = {f"--tier {text}" for text in ("VALUE", "accepts core", "accepts full", "defaults to full")}
         found = {name.text for name in Command("sim run", HELP).names()}
         self.assertEqual(found, {"--help", "argument 1", "--level VALUE", *tier})
+
+    def test_a_dash_in_a_sentence_is_kept(self) -> None:
+        option = Option.parse("--file <FILE>  A file. - is standard input")
+        self.assertEqual(option.meaning, "A file. - is standard input")
+
+    def test_a_section_omits_common_flags_only_if_the_command_has_all_of_them(self) -> None:
+        text = "Sends\n\nUsage: q send --to <T>\n\n  --to <T>  Where\n  --json  As JSON\n"
+        local = Command("q dump", text)
+        remote = Command("q send", text + "  --user <U>  Who\n")
+        blocks = list(sections([remote, local], [set(remote.options[1:])], []))
+        self.assertEqual(blocks[:3], ["### `q send`", "Sends.", "- `--to T` (required): Where"])
+        self.assertEqual(blocks[-1], "- `--to T` (required): Where\n- `--json`: As JSON")
 
     def test_the_alias_of_a_command_is_a_name(self) -> None:
         found = Command("flotilla topic", "\nCommands:\n  list  Lists them [aliases: ls]\n  help  Helps\n").names()
