@@ -1610,7 +1610,7 @@ components:
           type: integer
           description: 'The maximum wait after a failure. The wait doubles up to this limit. Default: 15 minutes'
         max_fetch: {type: integer, description: 'How many jobs one lease locks at most, or 0 for no limit. Default: 1'}
-        replicas: {type: integer, writeOnly: true}
+        replicas: {type: integer, writeOnly: true, description: The replication factor}
         dead_letter_topic: {type: string, readOnly: true}
         paused: {type: boolean, readOnly: true}
         max_delayed: {type: integer, readOnly: true, description: The limit on delayed jobs in each partition}
