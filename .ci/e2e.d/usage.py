@@ -11,7 +11,7 @@ from stage import binary, run
 
 PROGRAMS = ("flotilla", "broker", "manager", "atm", "sim")
 PROGRAM = rf"(?:\S*/)?({'|'.join(PROGRAMS)})"
-PLACEHOLDER = re.compile(r"[A-Z$]|\.\.\.")
+PLACEHOLDER = re.compile(r"\[?[A-Z$]|\.\.\.")
 
 
 def command_lines(page):
