@@ -1,4 +1,7 @@
-"""Checks the rules of docs/internals/architecture.md that Cargo does not enforce. The last line is "N passed, M failed"."""
+"""Checks the rules of docs/internals/architecture.md that Cargo does not enforce.
+
+The last line is "N passed, M failed".
+"""
 
 import re
 import subprocess
