@@ -185,8 +185,8 @@ impl Backup {
         if backup.positions_limit_point() {
             backup.point_ms = backup.point_ms.min(backup.positions.time_ms.unwrap_or(i64::MAX));
         }
-        if is_past {
-            backup.find_past(&mut reader, &files, file).await?;
+        if let Some(past_ms) = choice.past_ms().filter(|_| is_past) {
+            backup.find_past(&mut reader, &files, file, past_ms).await?;
         }
 
         gaps.extend(std::mem::take(&mut reader.damaged));
@@ -280,8 +280,16 @@ impl Backup {
         reader: &mut Reader<'_>,
         files: &[StateFile],
         chosen: StateFile,
+        past_ms: i64,
     ) -> Result<(), ReadError> {
-        let is_earlier = |file: &&StateFile| file.stamp <= chosen.stamp;
+        // If the catalog's writer could not store its heads, another broker may use a lower tick later. The clock
+        // therefore decides for the files that the writer had not seen.
+        let seen_ticks = self.catalog.seen_ticks.as_ref();
+        let is_earlier = |file: &&StateFile| {
+            let is_seen = seen_ticks.is_none_or(|seen| was_seen(file, seen));
+            file.stamp <= chosen.stamp && (is_seen || file.stamp.time_ms <= past_ms)
+        };
+
         let mut wanted: BTreeSet<GroupId> = self.known.keys().copied().collect();
         let visit = |_, content| {
             match content {

@@ -1,6 +1,7 @@
 //! The undo window, and the erasure of deleted records after it.
 
 use super::*;
+use crate::state::{BrokerState, Stamp, Writer};
 
 fn at(time_ms: i64) -> Choice {
     Choice { at_ms: Some(time_ms), ..Choice::default() }
@@ -98,6 +99,28 @@ fn until_cuts_inside_a_batch_and_believes_timestamps_only_between_two_state_file
     write(&mut leader, &[5]);
     leader.back_up("");
     assert_eq!(leader.restore(&until(later)).unwrap(), "0:k 1:k 2:k 3:k 4:k");
+}
+
+#[test]
+fn until_leaves_out_the_records_of_a_later_state_file_with_a_lower_tick() {
+    let mut leader = Leader::new();
+    leader.back_up("a=good");
+    let then = leader.now;
+    let timeline = leader.timelines().remove(0);
+    let last = timeline.files.iter().find(|file| !file.is_catalog()).unwrap();
+
+    leader.now += 1;
+    leader.back_up("a=bad");
+    let later = leader.timelines().remove(0).files.into_iter().find(|file| !file.is_catalog()).unwrap();
+
+    // Another broker reports the partition, and has not seen the latest heads of the catalog's writer.
+    let folder = &timeline.folder;
+    let state: BrokerState = at_once(folder.read_state(&later)).unwrap().unwrap();
+    let stamp = Stamp { tick: last.stamp.tick.map(|tick| tick - 1), time_ms: leader.now };
+    at_once(folder.write_state(Writer::Broker(2), stamp, 0, &state)).unwrap();
+    leader.store.objects().remove(&format!("{}{last}", folder.states())).unwrap();
+
+    assert_eq!(leader.restore(&until(then)).unwrap(), "0:a=good");
 }
 
 #[test]
