@@ -166,8 +166,16 @@ impl State {
         let timeline = copy.cluster.timeline;
 
         copy.is_alive = true;
-        copy.origin = Some((sign, timeline));
         copy.cluster.is_recovered |= sign == Sign::Recovered;
+
+        // A broker that was copied before it joined the current timeline takes that timeline for the copy's own, so
+        // its sign has no effect. See "Timelines" in docs/reference/backups.md.
+        let has_latecomer = copy.machines.iter().any(|it| {
+            !it.checkpoint.is_copy && it.checkpoint.timeline.is_some_and(|joined| joined != timeline)
+        });
+        let effective_sign = if has_latecomer && !copy.cluster.is_recovered { Sign::None } else { sign };
+        copy.origin = Some((effective_sign, timeline));
+
         for machine in &mut copy.machines {
             if sign == Sign::Copied {
                 let checkpoint = &mut machine.checkpoint;
@@ -183,7 +191,7 @@ impl State {
         let is_revealed =
             machines.all(|(broker, it)| self.buckets[MAIN].tick_of(timeline, broker) > it.checkpoint.tick);
         let has_rival = self.histories.iter().any(|it| it.is_alive && it.cluster.timeline == timeline);
-        if sign == Sign::None && has_rival && !is_revealed {
+        if effective_sign == Sign::None && has_rival && !(is_revealed && self.plan.shows_heads()) {
             self.blurred.insert(timeline);
             self.marks.hit(Mark::CloneStartedFirst);
         }
