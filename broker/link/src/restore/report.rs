@@ -134,8 +134,9 @@ impl Report {
         }
 
         if !catalog.users.is_empty() {
+            let users = named(&catalog.users, "user");
             self.left_behind
-                .push(format!("the passwords of {}. Create the users again", named(&catalog.users, "user")));
+                .push(format!("the passwords of {users}. Create the users in the restored cluster"));
         }
         if catalog.requires_login {
             self.left_behind.push(

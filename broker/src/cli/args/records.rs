@@ -95,8 +95,9 @@ pub struct ConsumeArgs {
         value_name = "OFFSET",
         group = "start",
         conflicts_with = "group",
-        allow_negative_numbers = true
-    , value_parser = start)]
+        allow_negative_numbers = true,
+        value_parser = start
+    )]
     pub offset: Option<Target>,
     /// Print the records since this time, and then exit. For example: 2026-03-01T14:30 (UTC), or 1h for an hour ago.
     #[arg(long, value_name = "TIME", group = "start", conflicts_with = "group", allow_hyphen_values = true,
@@ -118,8 +119,8 @@ pub struct ConsumeArgs {
     /// once it is printed. A new group starts at the first record.
     #[arg(long, value_name = "GROUP", conflicts_with_all = ["group", "start", "partition", "isolation"])]
     pub share: Option<String>,
-    /// Keep waiting for new records instead of exiting at the end of the topic. This is the default if no flag sets a start
-    /// position.
+    /// Keep waiting for new records instead of exiting at the end of the topic. This is the default unless you set --group or
+    /// a start position.
     #[arg(long)]
     pub follow: bool,
     /// Exit after this many records.
