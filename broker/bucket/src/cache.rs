@@ -104,7 +104,9 @@ impl Cache {
         read: RemoteRead,
         reads_ahead: bool,
     ) -> Result<Option<(Key, Bytes)>, Loading> {
-        let (entries, capacity) = (&mut *self.0.entries.lock(), self.0.capacity);
+        let entries = &mut *self.0.entries.lock();
+        let capacity = self.0.capacity;
+
         let Piece::Index(index) = self.piece(entries, (group, read.object, None), None, capacity)? else {
             return Ok(None);
         };

@@ -67,7 +67,10 @@ impl<P: Part> Coalescer<P> {
 
     /// The parts of the next call, without those whose requests have gone. If there are none, the caller has ended.
     fn take(&self, key: &P::Key, mut room: usize) -> (Vec<P>, Vec<oneshot::Sender<P::Outcome>>) {
-        let (mut lines, mut parts, mut senders) = (self.0.lock(), Vec::new(), Vec::new());
+        let mut lines = self.0.lock();
+        let mut parts = Vec::new();
+        let mut senders = Vec::new();
+
         let Some(line) = lines.get_mut(key) else { return (parts, senders) };
         line.is_gathering = false;
         line.waiting.retain(|(_, sender)| !sender.is_closed());

@@ -180,7 +180,8 @@ impl Clients {
         self: &Arc<Self>,
         peer: SocketAddr,
     ) -> Result<(Slot, Option<Evicted>), ConnectionLimit> {
-        let (mut table, principal) = (self.table.lock(), Principal::of_address(peer.ip()));
+        let mut table = self.table.lock();
+        let principal = Principal::of_address(peer.ip());
         let ip = peer.ip().to_canonical();
         table.check_configs(ip)?;
         let limit = table.share(&principal, self.limit);
@@ -225,7 +226,8 @@ impl Clients {
 
     /// The clients that have used up a share and still hold most of it, sorted.
     pub(crate) fn offenders(&self) -> Vec<Offender> {
-        let (mut table, mut offenders) = (self.table.lock(), Vec::new());
+        let mut table = self.table.lock();
+        let mut offenders = Vec::new();
         let established = table.established;
         for (principal, client) in &mut table.clients {
             let Shares { requests, responses } = &client.shares;
@@ -331,7 +333,8 @@ impl Slot {
     /// # Errors
     /// If that client has used up its share, or the connection was evicted.
     pub(crate) fn establish(&self, principal: Principal) -> Result<(), ConnectionLimit> {
-        let (mut table, total) = (self.clients.table.lock(), self.clients.limit);
+        let mut table = self.clients.table.lock();
+        let total = self.clients.limit;
         let connection = table.connections.get_mut(&self.id).ok_or(ConnectionLimit::Total(total))?;
         connection.is_revoked = false;
         let before = connection.client.clone();

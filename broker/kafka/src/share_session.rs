@@ -101,7 +101,8 @@ impl ShareSessions {
         connection: &OpenedSessions,
         backend: &Arc<dyn Backend>,
     ) -> Result<Arc<ShareSession>, ResponseError> {
-        let (member, mut opened) = ((group.to_owned(), member.to_owned()), connection.sessions.lock());
+        let member = (group.to_owned(), member.to_owned());
+        let mut opened = connection.sessions.lock();
         opened.retain(|session| !session.closing.is_cancelled());
         if let Some(session) = opened.iter().find(|session| session.member == member) {
             *session.state.lock() = State::default();

@@ -86,7 +86,8 @@ impl<K: Eq + Hash> Waiting<K> {
 
     /// An attempt has failed. `why` says what the work waits for, and what to do.
     pub(crate) fn failed(&self, key: K, why: impl FnOnce() -> String) {
-        let (now, mut state) = (Instant::now(), self.state.lock());
+        let now = Instant::now();
+        let mut state = self.state.lock();
         let State { waits, warned_at } = &mut *state;
         let wait = waits.entry(key).or_insert(Wait { since: now, tried_at: now, why: None });
         wait.tried_at = now;

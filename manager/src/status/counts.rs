@@ -35,7 +35,9 @@ impl ClusterCounts {
         let there = there(view);
         for partition in view.metadata.topics().flat_map(|topic| &topic.partitions) {
             let health = ReplicaHealth::of(view, &there, partition);
-            let (replicas, in_sync) = (partition.replicas.as_slice().len(), health.in_sync().count());
+            let replicas = partition.replicas.as_slice().len();
+            let in_sync = health.in_sync().count();
+
             counts.partitions += 1;
             counts.without_all_copies += u64::from(in_sync < replicas);
             counts.without_leader += u64::from(health.leader.is_none());

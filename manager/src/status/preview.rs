@@ -217,7 +217,8 @@ mod tests {
     fn a_full_broker_gets_none() {
         let mut commands: Vec<_> = (1..=4).map(register).collect();
         commands.push(create("lines", 7, &[&[1, 2, 3], &[2, 3, 1], &[3, 1, 2], &[1, 2, 3]]));
-        let (metadata, reassignment) = (Arc::new(apply_all(&commands)), Some(ReassignmentReport::default()));
+        let metadata = Arc::new(apply_all(&commands));
+        let reassignment = Some(ReassignmentReport::default());
         let text = Preview::of(&ClusterView {
             metadata,
             reassignment,

@@ -68,7 +68,9 @@ impl ReadAhead {
         is_on_disk: bool,
         read: impl Future<Output = Result<Entries, ReadError>> + Send + 'static,
     ) {
-        let (mut pieces, begun) = (self.pieces.lock(), Instant::now());
+        let mut pieces = self.pieces.lock();
+        let begun = Instant::now();
+
         pieces.retain(|piece| begun - piece.begun < UNREAD_PIECE_TTL);
         let most = if is_on_disk { PIECES } else { self.cached_pieces };
         if pieces.len() >= most || pieces.iter().any(|piece| piece.is(partition, first)) {

@@ -28,7 +28,9 @@ struct Seen {
 
 impl Uncommitted {
     pub(crate) fn observe(&self, groups: impl Iterator<Item = (String, i64)>) {
-        let (mut known, now) = (self.0.lock(), Instant::now());
+        let mut known = self.0.lock();
+        let now = Instant::now();
+
         let seen = |(group, lag): (String, i64)| {
             let since = known.get(&group).map_or(now, |seen| seen.since);
             (group, Seen { since, lasted: now - since, lag })

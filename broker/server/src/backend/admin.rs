@@ -69,7 +69,9 @@ impl Admin for ClusterBackend {
 
     async fn wait_for_new_partitions(&self, is_wanted: &(dyn for<'a> Fn(&'a str, TopicId) -> bool + Sync)) {
         let groups: Vec<GroupId> = {
-            let (metadata, history) = (self.metadata(), self.history.lock());
+            let metadata = self.metadata();
+            let history = self.history.lock();
+
             let topics = metadata.topics_after(history.awaited_after());
             let wanted = topics.filter(|topic| is_wanted(topic.name.as_str(), topic.id));
             wanted.flat_map(|topic| history.awaited(topic)).collect()

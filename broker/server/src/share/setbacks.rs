@@ -160,11 +160,16 @@ impl Setbacks {
         records: u64,
         names: impl FnOnce() -> (String, String),
     ) {
-        let ((group, topic), at, mut state) = (names(), Instant::now(), self.0.lock());
+        let (group, topic) = names();
+        let at = Instant::now();
+        let mut state = self.0.lock();
+
         *state.totals.entry(why).or_default() += records;
         let loss = Loss { group, topic: String::new(), records: 0, at, logged: (0, at) };
         let loss = state.recent.entry((number, why)).or_insert(loss);
-        (loss.topic, loss.records, loss.at) = (topic, loss.records + records, at);
+        loss.topic = topic;
+        loss.records += records;
+        loss.at = at;
         if loss.logged.0 == 0 {
             loss.log(why);
         }

@@ -61,7 +61,8 @@ impl Audit {
     }
 
     fn count(&self, denial: impl Hash) -> Option<LeftOut> {
-        let (denial, mut recent) = (self.hasher.hash_one(denial), self.recent.lock());
+        let denial = self.hasher.hash_one(denial);
+        let mut recent = self.recent.lock();
         recent.count(denial, Instant::now())
     }
 }

@@ -63,8 +63,6 @@ struct Due {
     added: Notify,
 }
 
-impl Due {}
-
 struct PartitionWaker(Key, Arc<Due>);
 
 impl Wake for PartitionWaker {
