@@ -119,8 +119,8 @@ pub struct ConsumeArgs {
     /// once it is printed. A new group starts at the first record.
     #[arg(long, value_name = "GROUP", conflicts_with_all = ["group", "start", "partition", "isolation"])]
     pub share: Option<String>,
-    /// Keep waiting for new records instead of exiting at the end of the topic. This is the default unless you set --group or
-    /// a start position.
+    /// Keep waiting for new records instead of exiting at the end of the topic. This is the default unless you
+    /// set --group or a start position.
     #[arg(long)]
     pub follow: bool,
     /// Exit after this many records.
