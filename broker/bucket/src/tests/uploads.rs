@@ -125,8 +125,29 @@ fn an_object_that_the_bucket_has_lost_is_uploaded_again_or_reported() {
     leader.wait(20);
     assert_eq!((leader.status().lost, leader.entry().complete_ms), (Some(leader.row(0)), None));
     leader.command(Command::StartAt(Offset::new(1)));
+    leader.work();
     leader.wait(20);
     assert!(leader.status().lost.is_none() && leader.entry().complete_ms.is_some());
+}
+
+#[test]
+fn trimming_one_lost_object_reveals_the_next_and_gives_no_recovery_point() {
+    let mut leader = Leader::new();
+    for end in 1..=2 {
+        leader.upload("a=1");
+        leader.command(Command::LocalStartAt(Offset::new(end)));
+    }
+    let second = leader.row(1);
+    leader.lose(0);
+    leader.lose(1);
+    leader.sweep();
+
+    leader.command(Command::StartAt(Offset::new(1)));
+    leader.wait(20);
+    assert_eq!(leader.entry().complete_ms, None);
+
+    leader.run_next();
+    assert_eq!(leader.status().lost, Some(second));
 }
 
 #[test]

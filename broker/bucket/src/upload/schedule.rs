@@ -104,7 +104,13 @@ impl Schedule {
         }
         if let Some(flaws) = &mut self.flaws {
             flaws.redo_from.take_if(|from| *from >= uploaded_end);
-            flaws.lost.take_if(|name| name.to <= tiers.log_start());
+        }
+
+        // A sweep finds only the first lost object. Once that object is trimmed, the later objects need a new sweep.
+        let lost = self.flaws.as_ref().and_then(|flaws| flaws.lost);
+        if lost.is_some_and(|name| name.to <= tiers.log_start()) {
+            self.flaws = None;
+            self.swept = None;
         }
 
         let trimmed = first_trimmed(tiers).map(|row| row.name);
