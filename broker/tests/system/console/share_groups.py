@@ -17,7 +17,8 @@ TOPIC = "jobs"
 def play(visitor, api, bootstrap):
     api("POST", "/topics", name=TOPIC, partitions=1)
     api("POST", "/topics", name="failed", partitions=1, configs={"errors.deadletterqueue.group.enable": True})
-    api("POST", "/consumers", topic=TOPIC, consumer=GROUP, shared=True, lock_ms=60_000, dead_letter_topic="failed")
+    # The locks are held while the browser loads several pages, so they last as long as the test may run.
+    api("POST", "/consumers", topic=TOPIC, consumer=GROUP, shared=True, lock_ms=600_000, dead_letter_topic="failed")
     for _ in range(10):
         api("POST", f"/topics/{TOPIC}/messages", n=1)
     _share_group(visitor, api)
