@@ -227,6 +227,8 @@ impl Index {
             cost += last.cost();
             self.tail.pop_back();
         }
+
+        self.shrink_tail();
         cost
     }
 
@@ -263,10 +265,17 @@ impl Index {
             cost += first.cost();
             self.tail.pop_front();
         }
-        if self.tail.is_empty() {
-            self.tail = VecDeque::new(); // An idle group needs no buffer.
-        }
+
+        self.shrink_tail();
         cost
+    }
+
+    /// Frees the unused slots of a tail that is less than a quarter full. The tail cache counts only entries, and it
+    /// can refer to the index of a removed group for hours.
+    fn shrink_tail(&mut self) {
+        if self.tail.capacity() > 4 * self.tail.len() {
+            self.tail.shrink_to(2 * self.tail.len());
+        }
     }
 
     /// The entries in memory from `first` on, oldest first. Empty if `first` itself is not in memory.
@@ -281,5 +290,43 @@ impl Index {
     /// The index of the oldest entry in memory.
     pub(crate) fn tail_first(&self) -> Option<LogIndex> {
         self.tail.front().map(|tail| tail.entry.id.index)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use raft_core::Term;
+
+    use super::*;
+    use crate::entry::EntryKind;
+
+    fn index_with(entries: u64) -> Index {
+        let mut index = Index::default();
+        for number in 1..=entries {
+            let id = LogId::new(Term::new(1), LogIndex::new(number));
+            index.append(Entry { id, kind: EntryKind::Batch, payload: vec![7].into() }, number);
+        }
+        index
+    }
+
+    #[test]
+    fn a_removed_group_keeps_no_slots() {
+        let mut index = index_with(10_000);
+
+        index.remove();
+
+        assert_eq!(index.tail.capacity(), 0);
+    }
+
+    #[test]
+    fn the_slots_follow_the_entries_that_remain() {
+        let mut index = index_with(10_000);
+
+        for sequence in 1..=10_000 {
+            index.evict(sequence);
+
+            assert_eq!(index.tail.len() as u64, 10_000 - sequence);
+            assert!(index.tail.capacity() <= 4 * index.tail.len(), "after {sequence} entries");
+        }
     }
 }
