@@ -18,9 +18,9 @@ pub(super) const READ_ROOM_MIN: usize = 4 << 10;
 pub(super) const READ_ROOM: usize = 64 << 10;
 
 /// The entries of a frame are copied out of the read buffer if they are shorter than this together, in bytes. Otherwise
-/// a small entry would keep all [`READ_ROOM`] bytes of its buffer in memory, for as long as the log caches it. Copying
-/// 32 KiB takes about 4 microseconds.
-const COPIED_BELOW: usize = 32 << 10;
+/// a small entry would keep all [`READ_ROOM`] bytes of its buffer in memory, for as long as the log caches it. The
+/// cache counts only the entries, so they may leave at most an eighth of the buffer unused.
+const COPIED_BELOW: usize = READ_ROOM - READ_ROOM / 8;
 
 /// Turns the bytes of a connection into frames, however they are split into reads.
 ///

@@ -493,6 +493,28 @@ fn a_small_entry_does_not_keep_the_buffer_in_which_it_arrived() {
 }
 
 #[test]
+fn an_entry_keeps_little_more_memory_than_its_length() {
+    for length in (20_000..140_000).step_by(5_000) {
+        let payload = vec![7; length];
+        let append = raft_wire(&one_entry(), vec![row(3, &payload)], &payload);
+        let mut decoder = Decoder::new();
+        for bytes in append.chunks(READ_ROOM_MIN) {
+            decoder.buffer_for_peer().extend_from_slice(bytes);
+        }
+
+        let Ok(Some(Frame { content: FrameBody::Raft { mut entries, .. }, .. })) = decoder.next_frame()
+        else {
+            panic!("a Raft frame");
+        };
+        drop(decoder);
+
+        let mut buffer = entries.remove(0).payload.into_bytes().try_into_mut().expect("the only user");
+        assert_eq!(buffer, payload);
+        assert!(!buffer.try_reclaim(length / 7), "{length} bytes keep {}", buffer.capacity());
+    }
+}
+
+#[test]
 fn a_frame_that_declares_two_gibibytes_is_refused_at_its_fourth_byte_without_an_allocation() {
     let mut decoder = Decoder::new();
     decoder.buffer().extend_from_slice(&(2_u32 << 30).to_le_bytes());
