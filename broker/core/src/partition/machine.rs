@@ -23,6 +23,7 @@ use raft_core::{LogId, LogIndex, RoleKind, SoftState, Term};
 use raft_net::{Body, CannotApply, LogMachine, Prepared, WriteState};
 use tokio::sync::watch;
 
+use super::SPARE_SLOTS;
 use super::answer::{Answer, BatchRefusal};
 use super::command::Command;
 use super::index::BatchIndex;
@@ -461,6 +462,10 @@ impl LogMachine for PartitionMachine {
         let answer = match (&batch, body) {
             (Some(batch), _) => {
                 self.uncommitted.pop_front();
+                if self.uncommitted.is_empty() {
+                    self.uncommitted.shrink_to(SPARE_SLOTS);
+                }
+
                 if let Some(numbered) = &batch.summary.numbered {
                     self.drop_first_in_flight(numbered.producer);
                 }
@@ -539,5 +544,32 @@ impl LogMachine for PartitionMachine {
         // Another leader may have taken what this one has called early.
         self.early = EarlyBatches::default();
         self.publish();
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::testing::sample::{self, Sample};
+
+    #[test]
+    fn a_replica_that_has_caught_up_keeps_few_slots() {
+        let mut machine = PartitionMachine::new(10);
+        let mut entries = Vec::new();
+        for index in 1..=5_000 {
+            let id = LogId::new(Term::new(1), LogIndex::new(index));
+            let batch = sample::batch(&Sample::default());
+            let Prepared::Append(batch) = machine.prepare(id, batch) else { panic!("refused") };
+            let body = Body::Batch(batch);
+            machine.appended(id, &body);
+            entries.push((id, body));
+        }
+        assert_eq!(machine.uncommitted.len(), 5_000);
+
+        for (id, body) in entries {
+            machine.apply(id, &body).expect("a known entry");
+        }
+
+        assert_eq!(machine.uncommitted.capacity(), SPARE_SLOTS);
     }
 }

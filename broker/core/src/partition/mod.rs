@@ -71,3 +71,6 @@ pub use retention::upkeep::{LogBounds, Periods, Steps, Upkeep};
 pub use state::PartitionState;
 pub use step::{MAX_STEP_BYTES, Step};
 pub use transactions::open::UseTransactions;
+
+/// How many slots an empty queue of unapplied entries keeps. A replica needs thousands only while it catches up.
+const SPARE_SLOTS: usize = 128;

@@ -8,6 +8,7 @@ use raft_net::Prepared;
 
 use super::open::TxnEvent;
 use crate::participant::Begin;
+use crate::partition::SPARE_SLOTS;
 use crate::partition::answer::{Answer, BatchRefusal};
 use crate::partition::state::PartitionState;
 use crate::partition::step::Step;
@@ -49,6 +50,9 @@ impl TransactionValidator {
     pub(crate) fn applied(&mut self, index: LogIndex) {
         if self.unapplied.front().is_some_and(|(first, _)| *first == index) {
             self.unapplied.pop_front();
+            if self.unapplied.is_empty() {
+                self.unapplied.shrink_to(SPARE_SLOTS);
+            }
         }
     }
 
