@@ -7,6 +7,7 @@ the delay. *Traced* tests record the system calls with strace, and check their o
 import contextlib
 import time
 import uuid
+from dataclasses import dataclass
 
 import strace
 import wire
@@ -21,6 +22,16 @@ RECORDS = 15
 TRACED_RECORDS = 5
 VOTE_TRIALS = 2
 VOTE_DELAY_MIN = 2.0
+
+
+@dataclass(frozen=True)
+class Answered:
+    """An acknowledged record, and the connection that carried it."""
+
+    marker: str
+    broker: int
+    own_port: int
+    seconds: float
 
 
 def play(stage, report):
@@ -40,63 +51,78 @@ def _leader_and_followers(cluster):
 
 def _slowed_produce(cluster, report):
     """Slows two of three brokers. Every majority includes one of them, so every answer must be late."""
-    leader, (one, other) = _leader_and_followers(cluster)
-    usual = _produce_times(cluster, leader, RECORDS)
+    usual = _produce_times(cluster)
     report.check(
         "without a delay, answers take less than 100 ms",
         min(usual) < DELAY / 2,
         f"median {_median(usual):.4f} s",
     )
-    for slowed in ([leader, one], [leader, other], [one, other]):
-        kind = "the leader and a follower" if leader in slowed else "both followers"
-        with _slowed(cluster, slowed):
-            times = _produce_times(cluster, leader, RECORDS)
+    for places in (0, 1), (0, 2), (1, 2):
+        kind = "the leader and a follower" if 0 in places else "both followers"
+        with _slowed(cluster, places):
+            times = _produce_times(cluster)
         report.check(
             f"with every fdatasync of {kind} 200 ms late, no answer takes less",
             min(times) >= DELAY,
             f"fastest {min(times):.3f} s, median {_median(times):.3f} s, {RECORDS} records",
         )
-    for slowed, kind in ([leader], "the leader"), ([one], "one follower"):
-        with _slowed(cluster, slowed):
-            times = _produce_times(cluster, leader, RECORDS)
+    for place, kind in enumerate(("the leader", "one follower")):
+        with _slowed(cluster, [place]):
+            times = _produce_times(cluster)
         report.note(
             f"median answer with every fdatasync of {kind} alone 200 ms late", f"{_median(times):.4f} s"
         )
 
 
 @contextlib.contextmanager
-def _slowed(cluster, brokers):
+def _slowed(cluster, places):
+    """Slows the brokers at these places. The current leader has place 0, and its followers have 1 and 2."""
+    leader, followers = _leader_and_followers(cluster)
+    brokers = [leader, *followers]
+
     with contextlib.ExitStack() as stack:
-        for broker in brokers:
-            stack.enter_context(strace.slow_fdatasync(cluster.brokers[broker], DELAY))
+        for place in places:
+            stack.enter_context(strace.slow_fdatasync(cluster.brokers[brokers[place]], DELAY))
         yield
 
 
-def _produce_times(cluster, leader, count):
-    with wire.Connection(cluster.kafka(leader)) as connection:
-        return [connection.produce(TOPIC, 0, f"record {number}".encode())[1] for number in range(count)]
+def _produce_times(cluster: Cluster) -> list[float]:
+    return [record.seconds for record in _produce(cluster, RECORDS)]
+
+
+def _produce(cluster: Cluster, count: int) -> list[Answered]:
+    """Sends records to the current leader until `count` of them are acknowledged.
+
+    The partition gets another leader if a disk stalls, as it can on a busy machine. Each attempt has its own marker
+    and its own time, so a failed attempt cannot make a later answer look late or durable.
+    """
+    answered: list[Answered] = []
+
+    def send_the_rest() -> list[Answered]:
+        leader, _ = _leader_and_followers(cluster)
+        with wire.Connection(cluster.kafka(leader)) as connection:
+            while len(answered) < count:
+                marker = f"marker-{uuid.uuid4()}"
+                _, seconds = connection.produce(TOPIC, 0, marker.encode())
+                answered.append(Answered(marker, leader, connection.local_port, seconds))
+        return answered
+
+    return until(f"{count} records are acknowledged", send_the_rest, 90, ignoring=wire.ProduceError)
 
 
 def _traced_produce(stage, cluster, report):
-    leader, _ = _leader_and_followers(cluster)
-    port = cluster.kafka_port[leader]
-    markers = [f"marker-{uuid.uuid4()}" for _ in range(TRACED_RECORDS)]
-    with wire.Connection(cluster.kafka(leader)) as connection:
-        connection.produce(TOPIC, 0, b"the connection works")
-        own_port = connection.local_port
-        with contextlib.ExitStack() as stack:
-            traces = {
-                broker: stack.enter_context(strace.Traced(process, stage.dir / f"trace-{broker}"))
-                for broker, process in cluster.brokers.items()
-            }
-            for marker in markers:
-                connection.produce(TOPIC, 0, marker.encode())
-            # strace may write the last answer only with the next call.
-            connection.produce(TOPIC, 0, b"the end of the trace")
+    with contextlib.ExitStack() as stack:
+        traces = {
+            broker: stack.enter_context(strace.Traced(process, stage.dir / f"trace-{broker}"))
+            for broker, process in cluster.brokers.items()
+        }
+        # strace may write the last answer only with the next call, so one more record follows.
+        *records, _ = _produce(cluster, TRACED_RECORDS + 1)
     calls = {broker: trace.calls() for broker, trace in traces.items()}
-    for number, marker in enumerate(markers, 1):
-        answer = strace.answer_after(calls[leader], marker, port, own_port)
-        syncs = {broker: strace.first_sync_covering(seen, marker) for broker, seen in calls.items()}
+    for number, record in enumerate(records, 1):
+        leader = record.broker
+        answer = strace.answer_after(calls[leader], record.marker, cluster.kafka_port[leader], record.own_port)
+        syncs = {broker: strace.first_sync_covering(seen, record.marker) for broker, seen in calls.items()}
         if answer is None:
             report.check(f"traced record {number}: its answer is in the trace", False, f"of broker {leader}")
             continue
