@@ -13,8 +13,8 @@ from confluent_kafka.admin import AdminClient, NewTopic
 
 from clients import DELIVERY_TIMEOUT_MS, EAGER, consumer
 from cluster import NOT_YET, Cluster
-from differential.codec import Message
-from differential.connection import Connection
+from system.differential.codec import Message
+from system.differential.connection import Connection
 from until import until
 
 WITHIN = 120

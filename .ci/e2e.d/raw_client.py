@@ -12,8 +12,8 @@ from kafka.record import MemoryRecords
 from kafka.record.default_records import DefaultRecordBatchBuilder
 
 from cluster import Cluster
-from differential.codec import Message
-from differential.connection import Connection
+from system.differential.codec import Message
+from system.differential.connection import Connection
 from until import until
 
 WITHIN = 180

@@ -5,8 +5,8 @@ from collections.abc import Sequence
 from typing import Any
 from uuid import UUID
 
-from differential.codec import Message
 from raw_client import WITHIN, Client, Pair, Refused, batch, error_codes, member_id
+from system.differential.codec import Message
 from until import until
 
 ACCEPT, REJECT = 1, 3

@@ -15,12 +15,12 @@ from typing import Any
 import replicas
 from clock import Clock
 from cluster import Cluster, ThreeNodes
-from differential.codec import Message
 from job_queue.queue import same, soon
 from raw_client import GROUP_RESOURCE, WITHIN, Client, Pair, batch
 from raw_members import REJECT, ClassicMember, ConsumerMember, ShareMember, TransactionalProducer, subscription
 from report import Report
 from stage import Stage, http_get
+from system.differential.codec import Message
 from transactions.raw import state_partition
 from until import until
 

@@ -1,1 +1,1 @@
-"""Share groups as a job queue: the evidence of the point `job-faults`, and `.ci/bench --queue`. See README.md."""
+"""Share groups as a job queue: the workers in Go, and the evidence of the test `job-faults`. See README.md."""

@@ -11,8 +11,8 @@ from kafka.record.default_records import DefaultRecordBatchBuilder
 
 import compacted
 from cluster import Cluster
-from differential.codec import Message, decode_response, encode_request
-from differential.connection import Connection
+from system.differential.codec import Message, decode_response, encode_request
+from system.differential.connection import Connection
 from until import until
 
 WITHIN = 60

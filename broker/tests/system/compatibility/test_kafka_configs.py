@@ -9,9 +9,9 @@ from typing import Any
 import pytest
 from confluent_kafka import KafkaError, Producer
 
-from differential.connection import Connection
 from single_node import SingleNode
 from stage import Stage, binary, run
+from system.differential.connection import Connection
 from until import until
 
 LIMIT_WARNING = "is accepted, but the limit that applies is 15728640 bytes"

@@ -1,9 +1,9 @@
-"""Compares our responses with the recorded ones of Apache Kafka. See .ci/e2e.d/differential/README.md."""
+"""Compares our responses with the recorded ones of Apache Kafka. See broker/tests/system/differential/README.md."""
 
 import pytest
 
-from differential import compare, page, recording
-from differential.servers import Flotilla
+from system.differential import compare, page, recording
+from system.differential.servers import Flotilla
 
 
 @pytest.mark.timeout(900)

@@ -6,12 +6,12 @@ import unittest
 from pathlib import Path
 
 import pages
-from interface import conformance, coverage, metrics, openapi, recording, source
-from interface.commands import Command, Option
-from interface.conformance import JSON, Exchange
-from interface.observer import key_paths
-from interface.recording import Name
-from interface.reference.commands import sections
+from system.interface import conformance, coverage, metrics, openapi, recording, source
+from system.interface.commands import Command, Option
+from system.interface.conformance import JSON, Exchange
+from system.interface.observer import key_paths
+from system.interface.recording import Name
+from system.interface.reference.commands import sections
 
 OLD, NEW = Name("json", "manager status", ".leader"), Name("json", "manager status", ".leader_id")
 HELP = """Usage: sim run [OPTIONS] <FILE>

@@ -8,9 +8,9 @@ from typing import Any, TypeVar
 
 from kafka.record import MemoryRecords
 
-from differential.codec import Message, decode_response, encode_request
 from raw_client import batch, error_codes
 from single_node import response
+from system.differential.codec import Message, decode_response, encode_request
 from until import until
 
 from .nodes import WITHIN, Nodes

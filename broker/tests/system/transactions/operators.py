@@ -13,11 +13,11 @@ from confluent_kafka import Producer as Librdkafka
 
 import compacted
 from cluster import NOT_YET, Cluster
-from differential.cases.requests import delete_records
 from jars import short_lived
 from points.monitored import Metrics
 from report import Report
 from stage import Stage, binary, run
+from system.differential.cases.requests import delete_records
 from transactions import raw
 from transactions.raw import WITHIN, Producer, unkeyed
 from until import until

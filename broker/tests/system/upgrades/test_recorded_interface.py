@@ -1,9 +1,9 @@
-"""Compares the interface of the programs with its recording. See .ci/e2e.d/interface/README.md."""
+"""Compares the interface of the programs with its recording. See broker/tests/system/interface/README.md."""
 
 import pytest
 
 import pages
-from interface import conformance, coverage, openapi, recording, survey
+from system.interface import conformance, coverage, openapi, recording, survey
 
 
 @pytest.mark.timeout(300)

@@ -9,8 +9,8 @@ from confluent_kafka.admin import AdminClient, NewTopic
 import compacted
 from clients import EAGER
 from cluster import NOT_YET, Cluster
-from differential.cases.configs import GROUP, SET, change
-from differential.codec import Message
+from system.differential.cases.configs import GROUP, SET, change
+from system.differential.codec import Message
 from until import until
 
 WITHIN = 90

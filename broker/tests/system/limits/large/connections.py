@@ -4,9 +4,9 @@ from collections import Counter
 from contextlib import closing
 
 from cluster import Cluster
-from differential.codec import decode_response, encode_request
-from differential.connection import Connection
 from raw_client import Client, error_codes
+from system.differential.codec import decode_response, encode_request
+from system.differential.connection import Connection
 
 
 class Connections:

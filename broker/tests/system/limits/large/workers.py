@@ -8,8 +8,8 @@ from collections import Counter
 from contextlib import closing, suppress
 
 from cluster import Cluster
-from differential.codec import Message
 from raw_client import WITHIN, Client, batch
+from system.differential.codec import Message
 from until import TimedOut, until
 
 from . import worker_threads

@@ -4,8 +4,8 @@ from collections.abc import Iterable
 from contextlib import closing
 from typing import NamedTuple
 
-from differential.codec import Message
 from linked import WITHIN
+from system.differential.codec import Message
 from until import until
 
 from .apache import USER

@@ -21,9 +21,9 @@ from confluent_kafka.admin import (
 
 import linked
 from clients import EAGER
-from differential.codec import Message
 from linked import WITHIN
 from raw_client import Client
+from system.differential.codec import Message
 from until import until
 
 from .names import CONSUMER_GROUPS, CREW, GROUPS

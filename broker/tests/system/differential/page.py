@@ -6,7 +6,7 @@ from .compare import known
 
 FILE = repository() / "docs/reference/kafka-differences.md"
 _INTRODUCTION = """\
-<!-- Do not edit: `.ci/differential page` generates this page from .ci/e2e.d/differential/differences.toml. -->
+<!-- Do not edit: `.ci/differential page` writes this page from broker/tests/system/differential/differences.toml. -->
 
 # Differences from Apache Kafka
 

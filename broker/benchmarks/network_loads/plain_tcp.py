@@ -6,7 +6,7 @@ import time
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import ExitStack
 
-from .network import Network
+from shaped.network import Network
 
 PIECE_BYTES = 256 << 10
 # The connections are new, unlike those between brokers, so their slow start does not count.

@@ -16,7 +16,7 @@ MODES = ("overwrite", "overwrite-direct", "append", "append-direct")
 
 @functools.cache
 def program() -> Path:
-    manifest, target = repository() / ".ci/e2e.d/floor/Cargo.toml", target_directory() / "e2e/floor"
+    manifest, target = repository() / "broker/benchmarks/floor/Cargo.toml", target_directory() / "e2e/floor"
     build = ["cargo", "build", "--release", "--locked", "--manifest-path", manifest, "--target-dir", target]
     run(build, within=600, check=True)
     return target / "release/floor"

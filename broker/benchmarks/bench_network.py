@@ -17,11 +17,11 @@ from statistics import median
 import flow
 from beside_kafka import spread
 from kafka_nodes import KafkaNodes, install
+from network_loads import plain_tcp
+from network_loads.producing import Producers
 from paired import side
-from shaped import plain_tcp
 from shaped.network import Network
 from shaped.nodes import Nodes
-from shaped.producing import Producers
 from shaped.rate import payload_rate
 from stage import Stage
 

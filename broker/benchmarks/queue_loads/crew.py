@@ -4,12 +4,11 @@ import re
 import subprocess
 
 import flow
+from jobs.program import program
 from paired import loads
 from paired.side import WITHIN, Servers
 from stage import Stage
 from until import until
-
-from .program import program
 
 # A sample begins with this many times the jobs that it would take at the last rate.
 HEADROOM = 1.3

@@ -15,14 +15,14 @@ from contextlib import closing
 
 import flow
 from beside_kafka import spread
-from differential.connection import Connection
 from jars import classpath, compiled
 from paired import loads, side, warmup
 from paired.side import RETRIABLE, WITHIN, Side
 from stage import Stage, repository
+from system.differential.connection import Connection
 from until import until
 
-SOURCES = repository() / ".ci/e2e.d/commits"
+SOURCES = repository() / "broker/benchmarks/commits"
 RECORDS, PARTITIONS, MANY = 10, 3, 16
 TRANSACTION_KEY = 1
 # The first load makes Java compile most of what the others need. They get this share of its warm-up.

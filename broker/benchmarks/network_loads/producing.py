@@ -10,9 +10,8 @@ import flow
 import wire
 from paired import loads, traffic
 from paired.side import WITHIN, Side
+from shaped.network import Network
 from until import until
-
-from .network import Network
 
 PARTITIONS = 24
 # Kafka works on one request of a connection at a time, so each request in flight has its own connection.

@@ -1,4 +1,4 @@
-"""Measures share groups as a job queue, beside Apache Kafka and RabbitMQ. jobs/README.md describes the method."""
+"""Measures share groups as a job queue, beside Apache Kafka and RabbitMQ. queue_loads/README.md has the method."""
 
 import statistics
 import time
@@ -8,12 +8,13 @@ from contextlib import ExitStack, closing
 from beside_kafka import spread
 from cluster import Cluster
 from job_queue.queue import Queue
-from jobs import groups, scheduled, second_consumer
-from jobs.crew import Crew
+from jobs import groups
 from jobs.program import program
-from jobs.rabbitmq import RabbitMq
 from paired import side, warmup
 from paired.side import Servers, Side
+from queue_loads import scheduled, second_consumer
+from queue_loads.crew import Crew
+from queue_loads.rabbitmq import RabbitMq
 from stage import Stage
 
 PARTS = ("single", "join", "rabbitmq", "failover", "backlog", "delays")

@@ -11,8 +11,8 @@ INTRODUCTION = """\
 # Commands
 
 Each section lists the flags of one command, except for the common flags below. Every command has `--help`, and wrong
-usage ends with exit code 2. [json.txt](../../.ci/e2e.d/interface/recorded/json.txt) lists the keys that `--json`
-prints, for most commands under their [names in `broker` and `manager`](#broker-and-manager).
+usage ends with exit code 2. [json.txt](../../broker/tests/system/interface/recorded/json.txt) lists the keys that
+`--json` prints, for most commands under their [names in `broker` and `manager`](#broker-and-manager).
 
 ## Common flags"""
 SEPARATE_PROGRAMS = """\

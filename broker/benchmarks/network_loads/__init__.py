@@ -1,0 +1,1 @@
+"""The loads that bench_network.py sends over limited links."""

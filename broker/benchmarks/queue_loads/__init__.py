@@ -1,0 +1,1 @@
+"""The workers, the loads and the peer RabbitMQ that bench_queue.py measures."""
