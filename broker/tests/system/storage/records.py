@@ -13,8 +13,8 @@ from single_node import response
 from system.differential.codec import Message, decode_response, encode_request
 from until import until
 
-from .nodes import WITHIN, Nodes
-from .volumes import MIB
+from system.harness.nodes import WITHIN, Nodes
+from system.harness.volumes import MIB
 
 TIMEOUT_SECONDS = 5
 LARGE = b"x" * (MIB // 2)

@@ -12,9 +12,9 @@ from raw_client import BROKER_RESOURCE, Client
 from stage import http_get
 from until import until
 
-from .nodes import WITHIN, Nodes, broker_of, is_emptied, problem_kinds
+from system.harness.nodes import WITHIN, Nodes, broker_of, is_emptied, problem_kinds
 from .records import ErrorResponse, Partition, create_topic
-from .volumes import MIB, SIZE
+from system.harness.volumes import MIB, SIZE
 
 # 7.8 % of a volume.
 PARTITION_BYTES = 20 * MIB

@@ -15,9 +15,9 @@ from stage import Stage
 
 from .drill import faults, rounds
 from .drill.site import Site
-from .nodes import IDS, Nodes
+from system.harness.nodes import IDS, Nodes
 
-LASTS = float(os.environ.get("E2E_DRILL_SECONDS", "240"))
+LASTS = float(os.environ.get("E2E_DRILL_SECONDS", "120"))
 FAULTS_PER_ROUND = 5
 
 

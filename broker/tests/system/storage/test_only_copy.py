@@ -13,9 +13,9 @@ from transactions import raw
 from until import until
 
 from .damage import BLOCK, destroy_block, flip_bit, journal, locate, reported_offsets, segments
-from .nodes import WITHIN, Nodes, advises_recovery, problem_kinds
+from system.harness.nodes import WITHIN, Nodes, advises_recovery, problem_kinds
 from .records import ErrorResponse, Partition, Unavailable, create_topic
-from .volumes import MIB
+from system.harness.volumes import MIB
 
 BATCH = 10
 # The key of a control record with its length, and then the length of the value.

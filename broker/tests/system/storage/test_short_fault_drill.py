@@ -7,8 +7,8 @@ import pytest
 from report import Report
 
 from .drill import faults, rounds
-from .nodes import Nodes
-from .volumes import can_mount
+from system.harness.nodes import Nodes
+from system.harness.volumes import can_mount
 
 
 def test_a_single_node(stage, report):

@@ -10,9 +10,9 @@ from stage import CommandFailed
 from until import until
 
 from ..damage import flip_bit, journal, locate, reported_offsets, segments
-from ..nodes import IDS, WITHIN, advises_recovery, broker_of, find_problem, is_emptied
+from system.harness.nodes import IDS, WITHIN, advises_recovery, broker_of, find_problem, is_emptied
 from ..records import Partition, Unavailable
-from ..volumes import MIB
+from system.harness.volumes import MIB
 from .site import Site
 
 # All four large partitions fit on one volume, but no such partition fits on a tight volume.

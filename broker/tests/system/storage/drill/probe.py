@@ -4,7 +4,7 @@ import threading
 import time
 from collections.abc import Sequence
 
-from ..nodes import Nodes, NoStatus
+from system.harness.nodes import Nodes, NoStatus
 from ..records import Partition, Unavailable
 from .outages import Outages
 

@@ -6,7 +6,7 @@ from collections.abc import Callable, Iterable
 
 from report import Report
 
-from ..nodes import Nodes
+from system.harness.nodes import Nodes
 from .faults import Fault
 from .site import Site
 

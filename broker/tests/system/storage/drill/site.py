@@ -9,9 +9,9 @@ from typing import Any
 
 from until import until
 
-from ..nodes import WITHIN, Nodes, is_healthy
+from system.harness.nodes import WITHIN, Nodes, is_healthy
 from ..records import Partition, create_topic
-from ..volumes import MIB, SIZE
+from system.harness.volumes import MIB, SIZE
 from .probe import Probe
 
 
