@@ -8,8 +8,8 @@ import time
 from console.visitor import Api
 from schemas.orders import record
 from schemas.registry import Registry
-from single_node import SingleNode
 from stage import Stage, binary
+from system.harness.node import Node
 
 RECORDS, NEEDLES = 1_000_000, 10
 FILTER = "status = REFUNDED and total > 100"
@@ -56,9 +56,8 @@ def search(api: Api, topic: str) -> tuple[float, float]:
 def measure(rounds: int) -> str:
     lines = "\n".join(map(order, range(RECORDS))).encode()
     with Stage("bench-schemas") as stage:
-        node, registry = SingleNode(stage, "true"), Registry(stage)
-        node.process.argv += ["--schema-registry", registry.url]
-        node.start()
+        registry = Registry(stage)
+        node = Node(stage, "--schema-registry", registry.url).start()
         registry.start(node.bootstrap)
         registry.register("Avro", "AVRO", AVRO)
         registry.register("Protobuf", "PROTOBUF", PROTOBUF)

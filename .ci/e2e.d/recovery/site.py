@@ -16,7 +16,8 @@ import linked
 from clients import consumer
 from cluster import NOT_YET, STRICT
 from raw_client import Client
-from stage import Process, Stage, binary, http_get, run
+from stage import Stage, binary, http_get, run
+from system.harness.node import Node, free_ports
 from until import until
 
 from .bucket import WITHIN, Bucket, now_ms
@@ -24,7 +25,6 @@ from .contents import Pair, Partition, read_topic
 
 # The timestamp with which ListOffsets asks for the start of the local log.
 EARLIEST_LOCAL = -4
-LISTENERS = ("kafka", "http", "listen", "manager-listen", "manager-http")
 # For each node, the port of each listener.
 Ports = dict[int, dict[str, int]]
 
@@ -49,13 +49,15 @@ class Site:
 
         # Cluster configs are passed as variables, which a release that does not know them ignores.
         variables = {f"FLOTILLA_{key.upper().replace('.', '_')}": str(value) for key, value in (configs or {}).items()}
-        self.nodes: dict[int, Process] = {
-            node: stage.process(f"{name}-{node}", [], env=STRICT | variables) for node in range(1, size + 1)
+        self._members = {
+            node: Node(stage, "--id", node, name=f"{name}-{node}", data=self.data(node), env=STRICT | variables)
+            for node in range(1, size + 1)
         }
-        self.ports = self.free_ports()
+        self.nodes = {node: member.process for node, member in self._members.items()}
+        self.ports = {node: member.ports for node, member in self._members.items()}
 
     def free_ports(self) -> Ports:
-        return {node: {listener: self.stage.port() for listener in LISTENERS} for node in self.nodes}
+        return {node: free_ports(self.stage) for node in self.nodes}
 
     def address(self, node: int, listener: str) -> str:
         return f"127.0.0.1:{self.ports[node][listener]}"
@@ -74,14 +76,14 @@ class Site:
     def launch(self, nodes: Iterable[int], *flags: str) -> None:
         """Starts nodes without waiting for them."""
         managers = ",".join(f"{100 + node}={self.address(node, 'manager-listen')}" for node in self.nodes)
+        backup = [f"--bucket={self.bucket.url}", f"--backup-interval={self.interval}"] if self.bucket else []
+
         for node in nodes:
-            process = self.nodes[node]
-            process.argv = [binary("flotilla"), "serve", f"--data={self.data(node)}", f"--id={node}", *flags]
-            process.argv += [f"--managers={managers}", *(f"--{it}={self.address(node, it)}" for it in LISTENERS)]
+            member = self._members[node]
+            member.ports = self.ports[node]
             if self.bucket:
-                process.argv += [f"--bucket={self.bucket.url}", f"--backup-interval={self.interval}"]
-                process.env |= self.bucket.env
-            process.start()
+                member.process.env |= self.bucket.env
+            member.launch("--managers", managers, *backup, *flags)
 
     def start(self, *flags: str) -> "Site":
         """Starts all nodes that are down, and waits until the cluster works."""

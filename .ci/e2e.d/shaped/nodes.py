@@ -9,6 +9,7 @@ from pathlib import Path
 from cluster import NOT_YET, Cluster
 from soak.machine import Machine
 from stage import Stage, binary, run
+from system.harness.status import is_healthy
 from until import until
 
 from .network import Network
@@ -34,11 +35,11 @@ class Nodes(Cluster):
                 process.argv += self.tls_flags
 
     def wait_ready(self) -> "Nodes":
-        def is_healthy() -> bool:
-            status = self.manager("status", "--json", *self.tls_flags)
-            return status.returncode == 0 and len(json.loads(status.stdout)["brokers"]) == len(self.brokers)
+        def is_complete() -> bool:
+            status = json.loads(self.manager("status", "--json", *self.tls_flags).stdout)
+            return is_healthy(status) and len(status["brokers"]) == len(self.brokers)
 
-        until("the cluster is healthy", is_healthy, WITHIN, every=0.3, ignoring=NOT_YET)
+        until("the cluster is healthy, and has all brokers", is_complete, WITHIN, every=0.3, ignoring=NOT_YET)
         return self
 
     def metric(self, name: str, node: int) -> int:

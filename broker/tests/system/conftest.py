@@ -13,6 +13,8 @@ import pytest
 from report import Failed, Report
 from stage import Stage
 from system.backup.case import Case
+from system.harness.node import Node
+from system.harness.nodes import Nodes
 
 # The programs that most tests need, and their Debian packages.
 PACKAGES = {"kcat": "kcat", "strace": "strace", "chromedriver": "chromium-driver"}
@@ -35,6 +37,19 @@ def stage(request, report):
     with ExitStack() as stack:
         request.node.stash[OPEN_STAGE] = stack
         yield stack.enter_context(Stage(report.point))
+
+
+@pytest.fixture
+def start_nodes(request, stage):
+    """`start_nodes(3, *flags, **options)` returns a healthy cluster. The arguments are those of `Nodes`."""
+    stack = request.node.stash[OPEN_STAGE]
+    return lambda count, *flags, **options: stack.enter_context(Nodes(stage, count, *flags, **options))
+
+
+@pytest.fixture
+def start_node(stage):
+    """`start_node(*flags, **options)` returns a single node that is ready. The arguments are those of `Node`."""
+    return lambda *flags, **options: Node(stage, *flags, **options).start()
 
 
 @pytest.fixture

@@ -1,21 +1,19 @@
 """The check that every kind of bucket must pass."""
 
-import json
 import time
 
 import linked
 from report import Report
-from single_node import SingleNode
 from stage import Stage
 from stores import WITHIN, Bucket
+from system.harness.node import Node
+from system.harness.status import Status
 from until import until
 
 
-def round_trip(stage: Stage, bucket: Bucket, name: str, report: Report) -> SingleNode:
+def round_trip(stage: Stage, bucket: Bucket, name: str, report: Report) -> Node:
     """Starts a node that moves its records into the bucket, and reads them back as a consumer and by a restore."""
-    node = SingleNode(stage, "true")
-    bucket.give(node.process)
-    node.start()
+    node = Node(stage, *bucket.flags, "--backup-interval", "1s", env=bucket.env).start()
 
     tiered = ("remote.storage.enable=true", "local.retention.bytes=0")
     linked.create(node.bootstrap, "orders", 2, *tiered)
@@ -27,13 +25,13 @@ def round_trip(stage: Stage, bucket: Bucket, name: str, report: Report) -> Singl
     report.check(f"{name} serves old records", linked.read(node.bootstrap, "orders") == before)
 
     # The objects can be in the bucket before the state file that lists them.
-    until("the recovery point passes", lambda: _recovery_point_ms(node) >= written_ms, WITHIN, every=0.3)
+    node.wait_status("the recovery point passes", lambda status: _recovery_point_ms(status) >= written_ms, WITHIN)
     done = bucket.restore("--topic", "orders", "--as", "again", "--bootstrap", node.bootstrap)
     report.require("and a restore", done.returncode == 0, done.stderr)
     report.check("which has them all", linked.read(node.bootstrap, "again") == before)
     return node
 
 
-def _recovery_point_ms(node: SingleNode) -> int:
-    backup = json.loads(node.status("backup")) or {}
+def _recovery_point_ms(status: Status) -> int:
+    backup = status["backup"] or {}
     return backup.get("recovery_point_ms") or 0

@@ -105,7 +105,7 @@ def _azure(stage: Stage, issuers: Issuers, certs: Path, report: Report) -> None:
     node = round_trip(stage, bucket, "Azurite", report)
 
     until("the restored topic is uploaded", lambda: node.metric("flotilla_log_bytes") == 0, WITHIN, every=0.3)
-    node.command("topic", "alter", "again", "--config", "retention.ms=1")
+    node.run("topic", "alter", "again", "--config", "retention.ms=1")
     deleted = r'"DELETE /\S+ HTTP/1.1" 202'
     until("the node deletes old objects", lambda: re.search(deleted, server.process.log_since()), WITHIN, every=0.5)
     node.process.kill()

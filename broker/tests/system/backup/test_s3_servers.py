@@ -82,13 +82,11 @@ def _mock(stage: Stage, report: Report) -> None:
         is_clear = refused.returncode == 1 and expected in refused.stderr and "x-amz" not in refused.stderr.lower()
         report.check(f"a wrong {what} is named", is_clear, refused.stderr.strip())
     mock.clock_ahead = 3_630
-    until(
-        "the status names a wrong clock", lambda: "differ by 60 minutes" in node.status("problems"), WITHIN, every=0.3
-    )
+    node.wait_problem("differ by 60 minutes", within=WITHIN)
     mock.clock_ahead, mock.secret = 0, "rotated"
-    until("and a wrong key", lambda: "Check the keys" in node.status("problems"), WITHIN, every=0.3)
+    node.wait_problem("Check the keys", within=WITHIN)
     bucket.keys.write_text(bucket.keys.read_text().replace(SECRET, "rotated"))
-    until("new keys need no restart", lambda: node.status("problems") == "[]", WITHIN, every=0.3)
+    node.wait_status("new keys need no restart", lambda status: not status["problems"], WITHIN)
     log = node.process.log_since()
     report.check("the log has no secret and no signed URL", SECRET not in log and "x-amz" not in log.lower())
 

@@ -19,9 +19,9 @@ from cluster import NOT_YET, Cluster
 from compacted import Record
 from linked import create, flotilla
 from report import Report
-from single_node import SingleNode
 from stage import Stage, binary, run
 from stores import WITHIN, Rclone
+from system.harness.node import Node, after_shell
 from system.storage import range_readers
 from system.storage.range_readers import Range
 from until import until
@@ -181,16 +181,17 @@ def _full_disk(stage: Stage, bucket: Rclone, report: Report) -> None:
     if run(["unshare", "-rm", "true"]).returncode != 0:
         report.skip("a full disk, because there are no user namespaces")
         return
-    (stage.dir / "data").mkdir()
-    node = SingleNode(stage, f"mount -t tmpfs -o size=400m tmpfs {stage.dir / 'data'}")
-    node.process.argv[:0] = ["unshare", "-rm"]
-    bucket.give(node.process)
-    node.start()
+
+    data = stage.dir / "data"
+    data.mkdir()
+    wrapper = ["unshare", "-rm", *after_shell(f"mount -t tmpfs -o size=400m tmpfs {data}")]
+    node = Node(stage, *bucket.flags, "--backup-interval", "1s", data=data, env=bucket.env, wrapper=wrapper).start()
+
     create(node.bootstrap, "flood", 1, *TIERED, "segment.bytes=8000000")
     bucket.process.pause()
     fill = f'yes {"x" * 1000} | head -n 500000 | "$0" produce flood --bootstrap {node.bootstrap}'
     producer = stage.process("flood", ["sh", "-c", fill, binary("flotilla")]).start()
-    until("the disk is full", lambda: "disk" in node.status("problems"), WITHIN, every=0.5)
+    node.wait_problem("disk", within=WITHIN)
     bucket.process.resume()
     until("the producer ends", lambda: not producer.alive, 2 * WITHIN, every=0.5)
     report.check(

@@ -3,13 +3,12 @@
 import json
 import os
 import pty
-import random
 import subprocess
 
 import pytest
 
 from stage import binary, run
-from until import until
+from system.harness.node import Node, own_address
 
 BOM = b"\xef\xbb\xbf"
 HOUR_MS = 3_600_000
@@ -20,10 +19,9 @@ MARCH_MS = 1_709_251_200_000
 class Queue:
     def __init__(self, stage):
         self.dir = stage.dir
-        self.host = f"127.{random.randrange(1, 255)}.{random.randrange(255)}.1"
+        self.host = own_address()
         settings = {"FLOTILLA_HOST": self.host, "FLOTILLA_DEFAULT_PARTITIONS": "2"}
-        node = stage.process("node", [binary("flotilla"), "serve"], env=settings, cwd=stage.dir).start()
-        until("the node is ready", lambda: "Flotilla is ready" in node.log_since(), 60)
+        Node(stage, env=settings, default_ports=True, bare=True).start()
 
     def run(self, *words, typed=b"", **variables):
         environment = {**os.environ, "FLOTILLA_BOOTSTRAP": self.host, "XDG_CONFIG_HOME": str(self.dir), **variables}

@@ -1,10 +1,8 @@
 """With 10,000 partitions, every page stays small. large.js pretends a busy cluster; one topic of that size is real."""
 
-import random
 
-from console.visitor import WITHIN, Visitor
-from stage import binary, run
-from until import until
+from console.visitor import Visitor
+from system.harness.node import Node
 
 MAX_ELEMENTS = 2_000
 
@@ -54,14 +52,13 @@ def play(visitor):
 
 
 def play_on_a_real_topic(stage, browser, report):
-    host = f"127.{random.randrange(1, 255)}.{random.randrange(255)}.1"
-    node = stage.process("wide", [binary("flotilla"), "serve", "--host", host], cwd=stage.dir).start()
-    until("the node is ready", lambda: "Flotilla is ready" in node.log_since(), WITHIN)
-    for command in (["topic", "create", "wide", "-p", "10000"], ["produce", "wide", "needle", "-p", "7777"]):
-        run([binary("flotilla"), *command, "-b", host], 120, check=True)
-    visitor = Visitor(browser, report, f"http://{host}:8101")
+    node = Node(stage, name="wide", default_ports=True).start()
+    node.run("topic", "create", "wide", "-p", 10_000)
+    node.run("produce", "wide", "needle", "-p", 7777)
+
+    visitor = Visitor(browser, report, node.url("manager-http"))
     visitor.visit("#/topics/wide")
     visitor.sees("the one record of 10,000 real partitions", visitor.values, ["needle"])
     visitor.sees("their total", lambda: (visitor.figure("Records"), visitor.figure("Partitions")), ("1", "10,000"))
     browser.open("about:blank")
-    node.kill()
+    node.process.kill()

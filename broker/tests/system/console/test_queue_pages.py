@@ -1,7 +1,5 @@
 """On a single node, the console agrees with `flotilla queue list`, and shows why the jobs of a queue do not run."""
 
-import json
-import random
 import time
 
 import pytest
@@ -9,37 +7,21 @@ import pytest
 from browser import Browser
 from console.visitor import WITHIN, Api, Visitor
 from report import Report
-from stage import Stage, binary, run
+from stage import Stage
+from system.harness.node import Node
 from until import until
 
 COUNTS = ("waiting", "delayed", "running", "failed", "workers")
 HOUR_MS = 3_600_000
 
 
-class Node:
-    """`flotilla serve` on a loopback address of its own."""
-
-    def __init__(self, stage: Stage) -> None:
-        self.stage = stage
-        self.host = f"127.{random.randrange(1, 255)}.{random.randrange(255)}.1"
-        self.api = Api(8001, self.host)
-        process = stage.process("node", [binary("flotilla"), "serve", "--host", self.host], cwd=stage.dir).start()
-        until("the node is ready", lambda: "Flotilla is ready" in process.log_since(), WITHIN)
-
-    def run(self, command: str) -> str:
-        return run([binary("flotilla"), *command.split(), "-b", self.host], check=True).stdout
-
-    def listed(self, name: str) -> dict:
-        return next(queue for queue in json.loads(self.run("queue list --json"))["queues"] if queue["name"] == name)
-
-
 @pytest.mark.timeout(300)
-def test_the_console_shows_queues_as_the_commands_do(stage: Stage, report: Report) -> None:
-    node = Node(stage)
-    visitor = Visitor(Browser(stage), report, f"http://{node.host}:8101")
+def test_the_console_shows_queues_as_the_commands_do(stage: Stage, start_node, report: Report) -> None:
+    node = start_node(default_ports=True)
+    visitor = Visitor(Browser(stage), report, node.url("manager-http"))
     for name in ("archive", "billing", "mail", "reminders", "spare"):
-        node.run(f"queue create {name}")
-    node.run("queue delete spare --yes")
+        node.run("queue", "create", name)
+    node.run("queue", "delete", "spare", "--yes")
 
     visitor.visit("")
     visitor.reads("no warning about the only broker", "#problems", "This cluster has a single broker")
@@ -55,20 +37,20 @@ def test_the_console_shows_queues_as_the_commands_do(stage: Stage, report: Repor
 
 def _figures(visitor: Visitor, node: Node) -> None:
     """Each figure has another value, so that two figures cannot be swapped unnoticed."""
-    node.run("queue send billing a b c d e f")
-    node.run("queue send mail a b c d --delay 1d")
+    api = Api(node.ports["http"], node.host)
+    node.run("queue", "send", "billing", "a", "b", "c", "d", "e", "f")
+    node.run("queue", "send", "mail", "a", "b", "c", "d", "--delay", "1d")
     for number in range(10):
-        node.api("POST", f"/topics/mail/messages?timestamp_ms={int(time.time() * 1000) - 48 * HOUR_MS}", n=number)
+        api("POST", f"/topics/mail/messages?timestamp_ms={int(time.time() * 1000) - 48 * HOUR_MS}", n=number)
     for _ in range(3):
-        jobs = until("a job", lambda: node.api("POST", "/topics/mail/leases?consumer=mail&max=1")["messages"], WITHIN)
-        node.api("POST", "/topics/mail/acks?consumer=mail", reject=[jobs[0]["receipt"]], reason="no such mailbox")
-    work = ["queue", "work", "mail", "-b", node.host, "--concurrency", 2, "--", "sleep", 300]
-    node.stage.process("worker", [binary("flotilla"), *work]).start()
+        jobs = until("a job", lambda: api("POST", "/topics/mail/leases?consumer=mail&max=1")["messages"], WITHIN)
+        api("POST", "/topics/mail/acks?consumer=mail", reject=[jobs[0]["receipt"]], reason="no such mailbox")
+    node.spawn("worker", "queue", "work", "mail", "--concurrency", 2, "--", "sleep", 300)
 
     counts = [5, 4, 2, 3, 1]
-    until("queue list has the figures", lambda: [*map(node.listed("mail").get, COUNTS)] == counts, WITHIN)
-    assert node.listed("mail")["oldest_waiting_ms"] // HOUR_MS == 48
-    titles = [title.capitalize() for title in node.run("queue list").split()[1:7]]
+    until("queue list has the figures", lambda: [*map(_listed(node, "mail").get, COUNTS)] == counts, WITHIN)
+    assert _listed(node, "mail")["oldest_waiting_ms"] // HOUR_MS == 48
+    titles = [title.capitalize() for title in node.run("queue", "list").stdout.split()[1:7]]
     values = [*map(str, counts), "2 d"]
 
     visitor.sees("the titles of queue list", lambda: visitor.browser.texts("#queues th")[1:], titles)
@@ -83,38 +65,43 @@ def _discard(visitor: Visitor, node: Node) -> None:
     visitor.visit("#/groups/mail/failed")
     visitor.click("Discard")
     visitor.click("Keep the job")
-    assert node.listed("mail")["failed"] == 3
+    assert _listed(node, "mail")["failed"] == 3
 
     visitor.click("Discard")
     visitor.completes("that a job is discarded", "Discarded 1 failed job.")
     visitor.sees("the other jobs", lambda: visitor.browser.texts(".job a"), ["dead letter 1", "dead letter 2"])
     visitor.sees("their number", lambda: visitor.figure("Failed"), "2")
-    assert [*map(node.listed("mail").get, ("failed", "waiting"))] == [2, 5]
+    assert [*map(_listed(node, "mail").get, ("failed", "waiting"))] == [2, 5]
 
 
 def _warnings(visitor: Visitor, node: Node) -> None:
-    node.run("queue pause billing")
-    node.run("group alter reminders --config share.partition.max.delayed.records=2")
-    node.run("queue send reminders a b c --delay 1d")
-    node.run("queue send reminders now")
-    node.api("POST", "/topics/reminders/leases?consumer=reminders")
-    node.run("queue send archive a b c")
-    node.run("topic trim archive --to end --yes")
+    api = Api(node.ports["http"], node.host)
+    node.run("queue", "pause", "billing")
+    node.run("group", "alter", "reminders", "--config", "share.partition.max.delayed.records=2")
+    node.run("queue", "send", "reminders", "a", "b", "c", "--delay", "1d")
+    node.run("queue", "send", "reminders", "now")
+    api("POST", "/topics/reminders/leases?consumer=reminders")
+    node.run("queue", "send", "archive", "a", "b", "c")
+    node.run("topic", "trim", "archive", "--to", "end", "--yes")
 
     visitor.visit("")
     labelled = ["billingpaused", "remindersstalled", "mail", "archive3 dropped"]
     visitor.sees("paused and stalled queues first", lambda: _names(visitor), labelled)
     visitor.visit("#/groups/archive")
-    visitor.sees("the dropped jobs", lambda: visitor.figure("Dropped"), str(node.listed("archive")["dropped"]))
+    visitor.sees("the dropped jobs", lambda: visitor.figure("Dropped"), str(_listed(node, "archive")["dropped"]))
     visitor.visit("#/groups/reminders")
     visitor.reads("the remedy for a stall", ".warnings", "Raise share.partition.max.delayed.records")
-    node.run("group alter reminders --config share.partition.max.delayed.records=10")
+    node.run("group", "alter", "reminders", "--config", "share.partition.max.delayed.records=10")
     visitor.sees("that the remedy ends the stall", lambda: visitor.browser.text(".warnings"), "")
 
     visitor.visit("#/groups/billing")
     visitor.reads("how to end a pause", ".warnings", "flotilla queue resume billing")
-    node.run("queue resume billing")
+    node.run("queue", "resume", "billing")
     visitor.sees("that the pause has ended", lambda: visitor.browser.text(".warnings"), "")
+
+
+def _listed(node: Node, name: str) -> dict:
+    return next(queue for queue in node.json("queue", "list")["queues"] if queue["name"] == name)
 
 
 def _names(visitor: Visitor) -> list[str]:

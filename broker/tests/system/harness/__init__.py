@@ -1,1 +1,1 @@
-"""Tests of the harness and the checkers. These tests need none of Flotilla's programs."""
+"""Starts nodes for the tests. The tests in this folder check the harness, and need none of Flotilla's programs."""

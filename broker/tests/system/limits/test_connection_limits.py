@@ -8,17 +8,17 @@ import struct
 import pytest
 
 import wire
-from single_node import SingleNode, fetch, frame, metadata, response
+from system.harness.node import after_shell
+from system.harness.raw_requests import fetch, frame, metadata, response
 from until import until
 
 WITHIN = 40
 
 
 @pytest.mark.timeout(240)
-def test_connection_limits_apply_and_change_at_run_time(stage, report):
+def test_connection_limits_apply_and_change_at_run_time(start_node, report):
     resource.setrlimit(resource.RLIMIT_NOFILE, (resource.getrlimit(resource.RLIMIT_NOFILE)[1],) * 2)
-    node = SingleNode(stage, "ulimit -n 1024")
-    node.start()
+    node = start_node(wrapper=after_shell("ulimit -n 1024"))
     for part in (_all_ports_are_full, _per_address, _sizes, _idle):
         with contextlib.ExitStack() as stack:
             part(node, report, stack)
@@ -50,9 +50,9 @@ def _fill(node, stack, host):
 def _all_ports_are_full(node, report, stack):
     served = _fill(node, stack, 2)
     report.check("one client gets seven eighths of 470 connections", served == 411, served)
-    until("the status says so", lambda: "411 Kafka connections of one client" in node.status("problems"), WITHIN, 0.5)
+    node.wait_problem("411 Kafka connections of one client", within=WITHIN)
 
-    node.command("topic", "create", "jobs", "-p", "24")
+    node.run("topic", "create", "jobs", "-p", "24")
     node.post("/consumers", json.dumps({"topic": "jobs", "consumer": "workers", "shared": True}).encode())
     workers = [stack.enter_context(node.connect(1, "http")) for _ in range(85)]
     for worker in workers:
@@ -72,7 +72,7 @@ def _per_address(node, report, stack):
     until("earlier connections are closed", lambda: node.metric("flotilla_kafka_connections") == 0, WITHIN, 0.2)
     served = [_fill(node, stack, host) for host in (2, 3, 4, 1)]
     report.check("each address gets its limit, until the broker has max.connections", served == [3, 5, 0, 42], served)
-    until("the status says so", lambda: "raise max.connections.per.ip" in node.status("problems"), WITHIN, 0.5)
+    node.wait_problem("raise max.connections.per.ip", within=WITHIN)
 
 
 def _sizes(node, report, stack):

@@ -14,8 +14,9 @@ import pytest
 import zstandard
 
 import wire
-from single_node import SingleNode, fetch, metadata, response
 from stage import binary, run
+from system.harness.node import after_shell
+from system.harness.raw_requests import fetch, metadata, response
 from until import until
 
 MIB = 1 << 20
@@ -25,7 +26,7 @@ ERROR_AT = 18 + len(TOPIC)
 
 
 @pytest.mark.timeout(600)
-def test_a_node_stays_within_512_mib(stage, report):
+def test_a_node_stays_within_512_mib(stage, start_node, report):
     resource.setrlimit(resource.RLIMIT_NOFILE, (resource.getrlimit(resource.RLIMIT_NOFILE)[1],) * 2)
     try:
         cgroup = _make_cgroup()
@@ -33,8 +34,7 @@ def test_a_node_stays_within_512_mib(stage, report):
         report.skip(f"cannot make a memory cgroup, which needs root, and with version 2 a delegated controller: {why}")
         return
     try:
-        node = SingleNode(stage, f"echo $$ > {cgroup}/cgroup.procs")
-        node.start()
+        node = start_node(wrapper=after_shell(f"echo $$ > {cgroup}/cgroup.procs"))
         _tells_its_memory(node, report)
         for load in (_producers, _consumers, _benchmark, _lagging_consumers, _greedy_clients):
             try:
@@ -114,8 +114,8 @@ def _zeros(size):
 
 
 def _producers(node, report):
-    node.command("topic", "create", TOPIC, "-p", str(PARTITIONS), "-c", "max.message.bytes=15MiB")
-    node.command("produce", TOPIC, "first", "-p", "0")
+    node.run("topic", "create", TOPIC, "-p", str(PARTITIONS), "-c", "max.message.bytes=15MiB")
+    node.run("produce", TOPIC, "first", "-p", "0")
     for what, request, connections, each in [
         ("batches of 1 MB", _produce(_batch(1_000_000)), 400, 2),
         ("requests of 8 batches of 256 KiB", _produce(_batch(256 << 10), range(PARTITIONS)), 50, 2),
@@ -132,13 +132,13 @@ def _consumers(node, report):
 
 
 def _benchmark(node, _report):
-    node.command("bench", "--seconds", "5", "--partitions", "64")
+    node.run("bench", "--seconds", "5", "--partitions", "64")
 
 
 def _lagging_consumers(node, report):
     """Each partition of each request is a short read on a blocking thread, and each such thread keeps a heap."""
-    node.command("topic", "create", "wide", "-p", str(WIDE))
-    node.command("produce", "wide", "first", "-p", str(WIDE - 1))
+    node.run("topic", "create", "wide", "-p", str(WIDE))
+    node.run("produce", "wide", "first", "-p", str(WIDE - 1))
     _all_at_once(node, _produce(_batch(1000), range(WIDE), "wide"), 4, 20)
     # These batches push the small batches out of the log's cache.
     _all_at_once(node, _produce(_batch(1_000_000)), 4, 8)
@@ -151,7 +151,7 @@ def _lagging_consumers(node, report):
 
 
 def _greedy_clients(node, report):
-    node.command("topic", "create", "empty")
+    node.run("topic", "create", "empty")
     node.post("/consumers", json.dumps({"topic": TOPIC, "consumer": "reader"}).encode())
     posted = f"POST /topics/{TOPIC}/messages HTTP/1.1\r\nHost: h\r\nContent-Length: 4000000\r\n\r\n".encode()
     read = f"GET /topics/{TOPIC}/messages?consumer=reader&partition=0 HTTP/1.1\r\nHost: h\r\n\r\n".encode()
@@ -184,7 +184,7 @@ def _greedy_clients(node, report):
             "beside greedy clients from 20 addresses, metrics are served",
             node.metric("flotilla_kafka_connections") > 2500,
         )
-    node.command("produce", "wide", "last", "-p", "0")
+    node.run("produce", "wide", "last", "-p", "0")
     until(
         "it has released their memory", lambda: node.metric('flotilla_queue_bytes{queue="kafka_fetched"}') == 0, 90, 1
     )

@@ -1,7 +1,6 @@
 """A promotion keeps the state of queues and pipelines, or warns of what is missing."""
 
 import json
-from collections.abc import Iterator
 from functools import partial
 
 import pytest
@@ -10,25 +9,21 @@ from confluent_kafka import Producer
 import linked
 from cluster import NOT_YET, Cluster
 from linked import WITHIN, Link, create, flotilla
-from single_node import SingleNode
 from stage import Stage, binary, run
+from system.harness.node import Node
 from until import until
 
 pytestmark = pytest.mark.timeout(300)
 
 
 @pytest.fixture
-def source() -> Iterator[SingleNode]:
-    with Stage("source") as stage:
-        node = SingleNode(stage, "true")
-        node.start()
-        yield node
+def source(start_node) -> Node:
+    return start_node(name="source")
 
 
 @pytest.fixture
-def link(stage: Stage, source: SingleNode) -> Link:
-    destination = SingleNode(stage, "true")
-    destination.start()
+def link(stage: Stage, start_node, source: Node) -> Link:
+    destination = start_node()
     return Link(stage, source.bootstrap, destination.bootstrap)
 
 
@@ -66,7 +61,7 @@ def _inputs(link: Link) -> list[str]:
     return flotilla(link.here, "consume", "input", "--from-beginning").split()
 
 
-def test_a_standby_follows_settled_jobs_configs_and_a_reset(link: Link, source: SingleNode) -> None:
+def test_a_standby_follows_settled_jobs_configs_and_a_reset(link: Link, source: Node) -> None:
     _fill_queue(link.source)
     flotilla(link.source, "queue", "pause", "mail")
     link.start()
@@ -175,7 +170,7 @@ def test_a_forced_promotion_warns_of_separate_links(link: Link) -> None:
     assert "different links may skip work" in _warnings(link, "promote", "--force", "--topics", "input")
 
 
-def test_a_link_without_rights_on_group_configs_only_warns(stage: Stage, source: SingleNode) -> None:
+def test_a_link_without_rights_on_group_configs_only_warns(stage: Stage, source: Node) -> None:
     _fill_queue(source.bootstrap)
     cluster = Cluster(stage, managers=(101,))
     certs = cluster.encrypt()

@@ -16,7 +16,6 @@ from browser import Browser
 from cluster import NOT_YET, Cluster
 from linked import WITHIN, Link, create, flotilla
 from report import Report
-from single_node import SingleNode
 from stage import Process, Stage, binary, http_get, run
 from system.storage import range_readers
 from system.storage.range_readers import Range
@@ -27,10 +26,10 @@ MARKER_KEY = "\0\0\0"
 
 @pytest.mark.long
 @pytest.mark.timeout(600)
-def test_a_link_keeps_a_standby_that_can_be_promoted(stage, report):
-    single = SingleNode(stage, "true")
-    single.start()
-    node, source = single.process, single.bootstrap
+def test_a_link_keeps_a_standby_that_can_be_promoted(stage, start_node, report):
+    single = start_node(data=stage.dir / "data")
+    node = single.process
+    source = single.bootstrap
     cluster = Cluster(stage, over_http=True)
     for manager in cluster.managers.values():
         manager.argv.append("--console-data")

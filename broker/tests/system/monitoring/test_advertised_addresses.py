@@ -1,28 +1,26 @@
 """The status reports a broker whose advertised address does not lead to that broker."""
 
-from system.operations.single_node import SingleNode
+from system.harness.node import Node
+from system.harness.status import find_notice, find_problem
 
 
-def test_a_wrong_address_of_a_new_broker_is_reported_until_it_is_corrected(stage):
-    first = SingleNode(stage, "first")
-    first.start()
-    second = SingleNode(stage, "second")
-    joining = ("--id", 2, "--managers", f"101={first.host}")
+def test_a_wrong_address_of_a_new_broker_is_reported_until_it_is_corrected(stage, start_node):
+    first = start_node(name="first", default_ports=True)
+    second = Node(stage, "--id", 2, "--managers", f"101={first.host}", name="second", default_ports=True)
     closed = f"127.0.0.1:{stage.port()}"
 
-    second.start(*joining, "--advertise", closed)
-    first.wait_for("notices", f"cannot connect to broker 2 at the advertised address {closed}")
+    second.start("--advertise", closed)
+    first.wait_notice(f"cannot connect to broker 2 at the advertised address {closed}")
 
-    second.restart(*joining, "--advertise", f"{first.host}:9092")
-    first.wait_for("problems", "broker 2 advertises the same address as broker 1")
+    second.restart("--advertise", f"{first.host}:9092")
+    first.wait_problem("broker 2 advertises the same address as broker 1")
 
-    second.restart(*joining)
-    first.wait_for_no("problems", "advertise")
-    first.wait_for_no("notices", "advertise")
+    second.restart()
+    first.wait_status("the problem ends", lambda status: not find_problem(status, "advertise"))
+    first.wait_status("the notice ends", lambda status: not find_notice(status, "advertise"))
 
 
-def test_a_single_node_checks_its_own_address(stage):
-    node = SingleNode(stage)
-    node.start("--advertise", f"127.0.0.1:{stage.port()}")
+def test_a_single_node_checks_its_own_address(stage, start_node):
+    node = start_node("--advertise", f"127.0.0.1:{stage.port()}", default_ports=True)
 
-    node.wait_for("notices", "broker 1 cannot connect to itself")
+    node.wait_notice("broker 1 cannot connect to itself")

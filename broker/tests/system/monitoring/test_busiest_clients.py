@@ -1,10 +1,9 @@
 """The command and the console list the clients that cause the most load."""
 
-import json
 
 from browser import Browser
 from stage import run
-from system.operations.single_node import WITHIN, SingleNode
+from system.harness.commands import WITHIN
 from until import until
 
 CLIENT_ID = "<i>billing</i>\x1b[31m"
@@ -12,12 +11,11 @@ RECORD_BYTES = 500_000
 RUNS = 3
 
 
-def test_short_lived_clients_are_listed_and_their_ids_stay_text(stage):
-    node = SingleNode(stage)
-    node.start()
+def test_short_lived_clients_are_listed_and_their_ids_stay_text(stage, start_node):
+    node = start_node(default_ports=True)
     node.run("topic", "create", "orders")
     browser = Browser(stage)
-    browser.open(f"{node.console}/#/clients")
+    browser.open(f"{node.url('manager-http')}/#/clients")
 
     record = stage.dir / "record"
     record.write_bytes(b"x" * RECORD_BYTES)
@@ -25,7 +23,7 @@ def test_short_lived_clients_are_listed_and_their_ids_stay_text(stage):
         run(["kcat", "-P", "-b", node.host, "-t", "orders", "-X", f"client.id={CLIENT_ID}", record], check=True)
 
     def busiest():
-        clients = json.loads(node.run("cluster", "clients", "--json").stdout)["clients"]
+        clients = node.json("cluster", "clients")["clients"]
         return clients and clients[0]["bytes_in"] >= RUNS * RECORD_BYTES and clients[0]
 
     client = until("all runs are counted", busiest, WITHIN, 0.2)

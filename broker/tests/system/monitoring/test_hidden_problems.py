@@ -16,7 +16,8 @@ from prometheus_client.parser import text_string_to_metric_families
 
 from cluster import NOT_YET
 from stage import run
-from system.operations.nodes import Nodes
+from system.harness.node import latest_log
+from system.operations.configured import ConfiguredNodes
 from until import until
 
 WITHIN = 180
@@ -38,7 +39,7 @@ commonName = supplied
 """
 
 
-class Site(Nodes):
+class Site(ConfiguredNodes):
     def get(self, node, port, path, login=None):
         """It accepts any certificate, as a probe of Kubernetes does."""
         context = ssl.create_default_context()
@@ -60,13 +61,10 @@ class Site(Nodes):
     def wait_said(self, kind, *parts):
         """Waits until the status has one of its `problems` or `notices` with each part."""
 
-        def said():
-            status = self.json("cluster", "status")
-            if not all(any(part in line for line in status[kind]) for part in parts):
-                raise ValueError(status[kind])
-            return status
+        def has_all(status):
+            return all(any(part in line for line in status[kind]) for part in parts)
 
-        return until(f"the {kind} have {parts}", said, WITHIN, every=1, ignoring=NOT_YET)
+        return self.wait_status(f"the {kind} have {parts}", has_all, WITHIN)
 
     def openssl(self, line):
         run(["env", "-C", self.certs, "openssl", *line.split()], check=True)
@@ -96,12 +94,12 @@ def test_the_status_reports_states_that_look_healthy(stage, report):
 
 def grow(site, report):
     site.configure(1, f'host = "{site.hosts[1]}"')
-    site.wait_ready(site.start(1))
+    site.start(1)
     site.use(site.hosts[1])
     site.run("produce", "forgotten", "a")
     site.run("consume", "forgotten", "-g", "old")
-    report.check_none("a single node has no notice", site.json("cluster", "status")["notices"])
-    site.processes[1].terminate(60)
+    report.check_none("a single node has no notice", site.status()["notices"])
+    site.brokers[1].terminate(60)
 
     site.run("certs", "init", "--dir", site.certs)
     token = site.stage.dir / "admin-token"
@@ -109,9 +107,9 @@ def grow(site, report):
     for node, host in site.hosts.items():
         site.run("certs", "node", node, 100 + node, "--host", host, "--dir", site.certs)
         site.configure_cluster(node, (1, 2, 3))
-        with site.file(node).open("a") as file:
+        with site[node].config_file.open("a") as file:
             file.write('\ntoken-file = "../admin-token"')
-    site.wait_ready(site.start(2, 3, 1))
+    site.start(2, 3, 1)
     site.use(site.hosts[1], more='certs = "certs"')
     said = site.run("cluster", "add-manager", 102, check=False).stderr
     report.check("the token of the single node is called wrong", "the token is wrong" in said, said)
@@ -121,7 +119,7 @@ def grow(site, report):
     )
     for manager in (102, 103):
         site.run("cluster", "add-manager", manager)
-    until("the groups have three replicas", lambda: site.replicas("__consumer_offsets") == {3}, WITHIN, 1, NOT_YET)
+    until("the groups have 3 replicas", lambda: site.in_sync_counts("__consumer_offsets") == {3}, WITHIN, 1, NOT_YET)
     site.wait_healthy()
     site.wait_said("notices", "one replica, so a single disk failure loses their records: forgotten.")
     counted = site.series("cluster_topics_with_one_replica", MANAGER)
@@ -166,8 +164,7 @@ def stall(site, report):
     for words in (("consume", "orders", "-o", "start"), ("topic", "describe", "orders")):
         said = site.run(*words).stderr
         report.check(f"`{' '.join(words)}` names an open transaction", told in said, said)
-    argv = [site.processes[1].argv[0], "consume", "orders", "-b", site.hosts[1], "--certs", site.certs]
-    follower = site.stage.process("follower", argv).start()
+    follower = site.spawn("follower", "consume", "orders")
     until("so does a consumer that follows the topic", lambda: told in follower.log_since(), WITHIN)
     follower.kill()
     held = site.series("topic_held_back_records", BROKER, topic="orders")
@@ -180,7 +177,7 @@ def stall(site, report):
     producer.close()
     for consumer in consumers:
         consumer.close()
-    until("the notices end", lambda: not site.json("cluster", "status")["notices"], WITHIN, every=1)
+    until("the notices end", lambda: not site.status()["notices"], WITHIN, every=1)
 
 
 def certificates(site, report):
@@ -206,23 +203,23 @@ def certificates(site, report):
 
 
 def lose_the_majority(site, report):
-    for process in site.processes.values():
+    for process in site.brokers.values():
         process.kill()
-    site.start(1)
+    site[1].launch()
     site.wait_said("problems", "no leader is known")
     for words in (["partitions", "--problems"], ["partitions"], ["brokers"], ["rebalance", "--dry-run"]):
         done = site.run("cluster", *words, check=False)
         is_refused = done.returncode == 1 and not done.stdout and "does not know the current state" in done.stderr
         report.check(f"without a majority, `cluster {' '.join(words)}` fails", is_refused, done.stdout + done.stderr)
-    site.wait_ready(site.start(2, 3))
+    site.start(2, 3)
     site.wait_healthy()
     for node in (2, 3):
-        site.processes[node].kill()
+        site.brokers[node].kill()
     site.wait_said("problems", "no leader is known")
     routes = ("brokers", "topics", "partitions", "rebalance", "topics/orders/partitions/0")
     codes = [site.get(1, MANAGER, f"/v1/{route}")[0] for route in routes]
     report.check("so do the lists of a manager that has lost it", codes == [503] * len(routes), codes)
-    site.wait_ready(site.start(2, 3))
+    site.start(2, 3)
     site.wait_healthy()
 
 
@@ -253,9 +250,9 @@ def groups_of_a_user(site, report):
 
 
 def old_list(site, report):
-    process = site.processes[1]
+    process = site.brokers[1]
     process.terminate(60)
     site.configure_cluster(1, (1,))
-    begin = site.start(1)[1]
-    until("a warning", lambda: 'unlisted="102, 103"' in process.log_since(begin), WITHIN)
+    site[1].launch()
+    until("a warning", lambda: 'unlisted="102, 103"' in latest_log(process), WITHIN)
     report.note("seen", "a node that is started with its old list of managers says so")

@@ -5,14 +5,13 @@ import shutil
 import pytest
 
 from cluster import Cluster
-
-from .single_node import WITHIN, SingleNode
+from system.harness.commands import WITHIN
+from system.harness.node import ready_line
 
 
 @pytest.mark.parametrize("part", [".", "manager", "broker/groups", "broker/journal"])
-def test_a_node_exits_when_its_data_vanishes(stage, part):
-    node = SingleNode(stage)
-    node.start()
+def test_a_node_exits_when_its_data_vanishes(stage, start_node, part):
+    node = start_node(default_ports=True)
     node.run("produce", "orders", "first")
 
     node.process.expect_exit(74)
@@ -36,8 +35,9 @@ def test_separate_programs_exit_when_a_copy_replaces_their_directory(stage):
         assert "the data directory was deleted or replaced" in process.log_since()
 
 
-def test_only_the_first_ready_line_announces_a_new_cluster(stage):
-    node = SingleNode(stage)
+def test_only_the_first_ready_line_announces_a_new_cluster(start_node):
+    node = start_node(default_ports=True)
+    assert "new cluster" in ready_line(node.process)
 
-    assert "new cluster" in node.start()
-    assert "new cluster" not in node.restart()
+    node.restart()
+    assert "new cluster" not in ready_line(node.process)

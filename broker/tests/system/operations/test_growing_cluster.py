@@ -14,9 +14,11 @@ import pytest
 
 from cluster import NOT_YET
 from stage import binary
+from system.harness.commands import WITHIN
+from system.harness.node import own_address
 from until import until
 
-from .nodes import WITHIN, Nodes
+from .configured import ConfiguredNodes
 
 MOST_BYTES = 100_000_000
 # Whether the program prints BUILD_NOTE, by the name of its directory.
@@ -27,7 +29,7 @@ RECORDS = [f"record {number}" for number in range(100)]
 
 @pytest.mark.timeout(300)
 def test_a_single_node_grows_to_three_and_shrinks_again(stage, report):
-    nodes = Nodes(stage)
+    nodes = ConfiguredNodes(stage)
     alone(nodes, report)
     grow(nodes, report)
     console_with_acls(nodes, report)
@@ -35,23 +37,25 @@ def test_a_single_node_grows_to_three_and_shrinks_again(stage, report):
 
 
 def alone(nodes, report):
-    nodes.configure(1, f'host = "{nodes.first_host}"\nlog-format = "json"')
-    nodes.wait_ready(nodes.start(1))
-    nodes.use(nodes.first_host)
+    # The single node is on an address that the other nodes will not use.
+    host = own_address()
+    nodes.configure(1, f'host = "{host}"\nlog-format = "json"')
+    nodes.start(1)
+    nodes.use(host)
     nodes.run("produce", "orders", *RECORDS, "-p", 0)
     read = nodes.run("consume", "orders", "-g", "billing", "-n", 40).stdout.splitlines()
     report.check("a single node creates a topic on first use, and serves a group", read == RECORDS[:40], read[-1:])
     nodes.wait_healthy()
-    files = [path for path in (nodes.file(1).parent / "data").rglob("*") if path.is_file()]
+    files = [path for path in nodes[1].data.rglob("*") if path.is_file()]
     used = sum(max(path.stat().st_blocks * 512, path.stat().st_size) for path in files)
     report.check("its files take less than 100 MB", 0 < used < MOST_BYTES, f"{used / 1e6:.0f} MB")
 
-    nodes.processes[1].kill()
-    nodes.wait_ready(nodes.start(1))
+    nodes.brokers[1].kill()
+    nodes.start(1)
     read = nodes.run("consume", "orders", "-g", "billing", "-n", 10).stdout.splitlines()
     report.check("records and offsets survive SIGKILL", read == RECORDS[40:50], read[:1])
-    report.check("SIGTERM ends it with 0", nodes.processes[1].terminate(30) == 0)
-    lines = [line for line in nodes.processes[1].log_since().splitlines() if not line.startswith("--- start")]
+    report.check("SIGTERM ends it with 0", nodes.brokers[1].terminate(30) == 0)
+    lines = [line for line in nodes.brokers[1].log_since().splitlines() if not line.startswith("--- start")]
     report.check_none("each line of its log is JSON", [line for line in lines if not _is_object(line)])
     profile = Path(binary("flotilla")).parent.name
     if profile in HAS_BUILD_NOTE:
@@ -64,14 +68,14 @@ def grow(nodes, report):
     for node, host in nodes.hosts.items():
         nodes.run("certs", "node", node, 100 + node, "--host", host, "--dir", nodes.certs)
         nodes.configure_cluster(node, (1, 2, 3))
-    nodes.wait_ready(nodes.start(2, 3, 1))
+    nodes.start(2, 3, 1)
     nodes.use(nodes.hosts[1], more='certs = "certs"')
     for manager in (102, 103):
         said = nodes.run("cluster", "add-manager", manager).stdout
         report.check(f"manager {manager} gets a vote", f"manager {manager} is now a voter" in said, said.strip())
     nodes.run("topic", "alter", "orders", "--replicas", 3)
     for topic in ("orders", "__consumer_offsets"):
-        until(f"{topic} has three replicas", lambda t=topic: nodes.replicas(t) == {3}, WITHIN, 0.3, NOT_YET)
+        until(f"{topic} has three replicas", lambda t=topic: nodes.in_sync_counts(t) == {3}, WITHIN, 0.3, NOT_YET)
     nodes.wait_healthy()
     created = nodes.run("topic", "create", "secret", "-p", 1).stdout
     report.check("new topics have three replicas", "of 3 replicas" in created, created.strip())
@@ -114,7 +118,7 @@ def console_with_acls(nodes, report):
 
 
 def lose_the_first(nodes, report):
-    nodes.processes[1].kill()
+    nodes.brokers[1].kill()
     nodes.use(nodes.hosts[2], node=2, more='certs = "certs"\nuser = "root"\npassword-file = "root"')
     read = until(
         "the group reads on",
@@ -123,16 +127,16 @@ def lose_the_first(nodes, report):
         ignoring=NOT_YET,
     )
     report.check("without the first node, the group continues where it was", read == RECORDS[50:], read[:1])
-    nodes.wait_ready(nodes.start(1))
+    nodes.start(1)
     nodes.wait_healthy()
     said = nodes.run("cluster", "remove-manager", 101).stdout
     report.check("a manager can be removed", "manager 101 is no longer a voter" in said, said.strip())
     for node in (1, 2, 3):
-        nodes.processes[node].terminate(30)
+        nodes.brokers[node].terminate(30)
         nodes.configure_cluster(node, (2, 3))
-        nodes.wait_ready(nodes.start(node))
+        nodes.start(node)
     nodes.wait_healthy()
-    status = nodes.json("cluster", "status")
+    status = nodes.status()
     managers = status["managers_up"] + status["managers_down"]
     report.check("the other two remain, and node 1 is only a broker", managers == [102, 103], managers)
 

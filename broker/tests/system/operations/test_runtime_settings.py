@@ -7,21 +7,22 @@ from confluent_kafka.admin import AdminClient, AlterConfigOpType, ConfigEntry, C
 
 from cluster import NOT_YET
 from report import Report
-from stage import binary
+from system.harness.commands import WITHIN, NoStatus
+from system.harness.node import Node, own_address
 from until import until
 
-from .nodes import WITHIN, Nodes
+from .configured import ConfiguredNodes
 
 HOUR_MS = 3_600_000
 
 
-class Cluster(Nodes):
+class Cluster(ConfiguredNodes):
     def configure_node(self, node, more):
         listed = ", ".join(f'"{100 + other}={host}"' for other, host in self.hosts.items())
         self.configure(node, f"id = {node}\nmanagers = [{listed}]\n{more}")
 
     def reload(self, node, expected="Reloaded the settings"):
-        process = self.processes[node]
+        process = self.brokers[node]
         position = process.log_size()
         process.child.send_signal(signal.SIGHUP)
         until(f"node {node} says: {expected}", lambda: expected in process.log_since(position), WITHIN)
@@ -41,11 +42,10 @@ class Cluster(Nodes):
 
 @pytest.mark.timeout(300)
 def test_settings_change_while_the_cluster_runs(stage, report):
-    cluster = Cluster(stage)
+    cluster = Cluster(stage, env={"FLOTILLA_NUM_PARTITIONS": "4", "FLOTILLA_NUM_IO_THREADS": "8"})
     for node in cluster.hosts:
         cluster.configure_node(node, 'log.retention.hours = 2\nmax.connections = 900\nlog-level = "info"')
-        cluster.processes[node].argv[:0] = ["env", "FLOTILLA_NUM_PARTITIONS=4", "FLOTILLA_NUM_IO_THREADS=8"]
-    cluster.wait_ready(cluster.start(*cluster.hosts))
+    cluster.start(*cluster.hosts)
     cluster.use(*cluster.hosts.values())
     cluster.wait_healthy()
     from_files(cluster, report)
@@ -64,7 +64,7 @@ def from_files(cluster, report):
     found = partitions, retention.value, ConfigSource(retention.source)
     expected = 4, str(2 * HOUR_MS), ConfigSource.STATIC_BROKER_CONFIG
     report.check("a topic that is created on first use has the defaults of the brokers", found == expected, found)
-    warned = "FLOTILLA_NUM_IO_THREADS is not a known setting" in cluster.processes[1].log_since(0)
+    warned = "FLOTILLA_NUM_IO_THREADS is not a known setting" in cluster.brokers[1].log_since(0)
     report.check("an unknown variable gets a warning", warned)
 
 
@@ -97,7 +97,7 @@ def at_run_time(cluster, report):
 
 def reloaded(cluster, report):
     def notices():
-        return [notice for notice in cluster.json("cluster", "status")["notices"] if "disagree" in notice]
+        return [notice for notice in cluster.status()["notices"] if "disagree" in notice]
 
     cluster.configure_node(1, 'log.retention.hours = 1\nmax.connections = 900\nmax.connections.x = 1\nrack = "a"')
     said = cluster.reload(1, "cannot reload the settings")
@@ -105,7 +105,7 @@ def reloaded(cluster, report):
     cluster.configure_node(1, 'log.retention.hours = 1\nrack = "a"')
     said = cluster.reload(1)
     report.check("SIGHUP names the settings that need a restart", "require a restart: rack" in said, said)
-    notice = until("the status has a notice", notices, WITHIN, ignoring=NOT_YET)
+    notice = until("the status has a notice", notices, WITHIN, ignoring=NoStatus)
     value = cluster.run("cluster", "config", "get", "log.retention.ms").stdout
     report.check("while the files disagree, the value stays", value == f"{2 * HOUR_MS}\n", notice)
     for node in (2, 3):
@@ -122,9 +122,9 @@ def confirmed(cluster: Cluster, report: Report) -> None:
         cluster.reload(node, "deletes up to 1 record in 1 topic")
 
     def waiting() -> bool:
-        return sum("config confirm" in notice for notice in cluster.json("cluster", "status")["notices"]) == 3
+        return sum("config confirm" in notice for notice in cluster.status()["notices"]) == 3
 
-    until("the status has a notice for each file", waiting, WITHIN, ignoring=NOT_YET)
+    until("the status has a notice for each file", waiting, WITHIN, ignoring=NoStatus)
     kept = cluster.run("consume", "orders", "-o", "start").stdout
     report.check("a reload that would delete records waits", kept == "precious\n", kept)
 
@@ -136,10 +136,10 @@ def confirmed(cluster: Cluster, report: Report) -> None:
 def log_level(cluster, report):
     def debugs():
         """The nodes that write a line of level DEBUG while a client connects to each."""
-        begin = {node: process.log_size() for node, process in cluster.processes.items()}
+        begin = {node: process.log_size() for node, process in cluster.brokers.items()}
         for node in cluster.hosts:
             cluster.described(node, "broker", str(node))
-        return [node for node, position in begin.items() if "DEBUG" in cluster.processes[node].log_since(position)]
+        return [node for node, position in begin.items() if "DEBUG" in cluster.brokers[node].log_since(position)]
 
     cluster.configure_node(2, 'log-level = "debug"')
     cluster.reload(2)
@@ -154,11 +154,9 @@ def log_level(cluster, report):
 
 def behind_nat(stage, report):
     """Nothing listens at `host`, as in a container that publishes only its Kafka port."""
-    nodes = Nodes(stage)
-    argv = [binary("flotilla"), "serve", "--data", stage.dir / "nat"]
-    argv += ["--host", nodes.hosts[1], "--bind", nodes.hosts[2]]
-    process = stage.process("behind-nat", argv).start()
-    until("the node is ready", lambda: "Flotilla is ready" in process.log_since(0), WITHIN)
-    admin = AdminClient({"bootstrap.servers": nodes.hosts[2], "log_level": 0})
+    bound = own_address()
+    node = Node(stage, "--bind", bound, name="behind-nat", default_ports=True).start()
+
+    admin = AdminClient({"bootstrap.servers": bound, "log_level": 0})
     hosts = [broker.host for broker in admin.list_topics(timeout=WITHIN).brokers.values()]
-    report.check("a single node that cannot reach its own host starts", hosts == [nodes.hosts[1]], hosts)
+    report.check("a single node that cannot reach its own host starts", hosts == [node.host], hosts)

@@ -12,8 +12,8 @@ import pytest
 
 from jars import classpath, compiled, short_lived
 from report import Report
-from single_node import SingleNode
 from stage import Process, Stage, repository, run
+from system.harness.node import Node
 from until import until
 
 WITHIN = 90
@@ -37,22 +37,21 @@ while True:
 class Queue:
     """A new queue with running workers, which print `done: JOB` for each job."""
 
-    def __init__(self, stage: Stage, node: SingleNode, name: str, *flags: str) -> None:
+    def __init__(self, stage: Stage, node: Node, name: str, *flags: str) -> None:
         self._stage = stage
         self._node = node
         self.name = name
         self.workers: list[Process] = []
-        node.command("queue", "create", name, *flags)
+        node.run("queue", "create", name, *flags)
 
     def start(self, command: list[object], count: int) -> None:
-        url = f"http://127.0.0.1:{self._node.ports['http']}"
-        env = {"FLOTILLA_BOOTSTRAP": self._node.bootstrap, "FLOTILLA_URL": url}
+        env = {"FLOTILLA_BOOTSTRAP": self._node.bootstrap, "FLOTILLA_URL": self._node.url()}
         for number in range(count):
             self.workers.append(self._stage.process(f"{self.name}-{number}", [*command, self.name], env=env))
             self.workers[-1].start()
 
     def send(self, *jobs: str) -> None:
-        self._node.command("queue", "send", self.name, *jobs)
+        self._node.run("queue", "send", self.name, *jobs)
 
     def done_by_worker(self) -> list[list[str]]:
         return [re.findall(r"^done: (\S+)$", worker.log_since(), re.MULTILINE) for worker in self.workers]
@@ -73,13 +72,12 @@ class Queue:
         until(f"{self.name} has no job left", lambda: self.lag() == 0, WITHIN, every=0.2)
 
     def dead_letters(self) -> str:
-        return self._node.command("consume", f"{self.name}.dead", "--from-beginning", "--format", r"%v %h\n")
+        return self._node.run("consume", f"{self.name}.dead", "--from-beginning", "--format", r"%v %h\n").stdout
 
 
 @pytest.mark.timeout(600)
-def test_the_workers_of_the_manual_do_their_jobs(stage, report):
-    node = SingleNode(stage, "true")
-    node.start()
+def test_the_workers_of_the_manual_do_their_jobs(stage, start_node, report):
+    node = start_node()
 
     _default_workers(report, Queue(stage, node, "defaults"))
     for language, command in _examples(stage, report):

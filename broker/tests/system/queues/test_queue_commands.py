@@ -1,14 +1,13 @@
 """The commands of `flotilla queue` that send, hold back and delete jobs."""
 
-import json
 import os
 import subprocess
 from typing import Any
 
 import pytest
 
-from single_node import SingleNode
 from stage import Stage, binary
+from system.harness.node import Node
 from until import until
 
 WITHIN = 60
@@ -18,9 +17,8 @@ DAY_MS = 86_400_000
 class Mail:
     """The queue `mail` on a new node. Each job has one attempt."""
 
-    def __init__(self, stage: Stage) -> None:
-        self.node = SingleNode(stage, "true")
-        self.node.start()
+    def __init__(self, node: Node) -> None:
+        self.node = node
         self.run("create", "--attempts=1")
 
     def argv(self, verb: str, *words: str) -> list[str]:
@@ -43,7 +41,7 @@ class Mail:
         return done.stderr.decode()
 
     def json(self, verb: str, *words: str) -> Any:
-        return json.loads(self.node.command("queue", verb, "mail", "--json", *words))
+        return self.node.json("queue", verb, "mail", *words)
 
     def jobs(self, state: str) -> list[str]:
         return [job["value"] for job in self.json("jobs", "--state", state)["jobs"]]
@@ -55,12 +53,12 @@ class Mail:
 
     def keeps_days(self, days: int) -> bool:
         config = f"retention.ms={days * DAY_MS}"
-        return all(config in self.node.command("topic", "describe", topic) for topic in ("mail", "mail.dead"))
+        return all(config in self.node.run("topic", "describe", topic).stdout for topic in ("mail", "mail.dead"))
 
 
 @pytest.fixture
-def mail(stage: Stage) -> Mail:
-    return Mail(stage)
+def mail(start_node) -> Mail:
+    return Mail(start_node())
 
 
 def test_a_file_is_one_job_and_each_job_has_an_id(stage: Stage, mail: Mail) -> None:
@@ -142,7 +140,7 @@ def test_retention_covers_dead_letters_and_deletes_jobs_only_with_consent(mail: 
     mail.run("create", "--retention=0", "--yes", "--attempts=99", status=1)
     assert mail.keeps_days(60)
 
-    mail.node.command("topic", "alter", "mail.dead", "--config", "retention.ms=90d")
+    mail.node.run("topic", "alter", "mail.dead", "--config", "retention.ms=90d")
     assert "60 days (dead letters: 90 days)" in mail.run("create", "--retention=60d")
 
     assert "within seconds" in mail.run("create", "--retention=0", "--yes")

@@ -8,8 +8,8 @@ from contextlib import closing
 
 import pytest
 
-from single_node import SingleNode
 from stage import Stage, run
+from system.harness.node import Node
 from system.queues.commands import WITHIN, Shop
 from until import until
 
@@ -23,34 +23,26 @@ wait
 
 
 @pytest.fixture
-def node(stage: Stage) -> SingleNode:
-    node = SingleNode(stage, "true")
-    node.start()
-    return node
+def node(start_node) -> Node:
+    return start_node()
 
 
 @pytest.fixture
-def shop(stage: Stage, node: SingleNode) -> Iterator[Shop]:
+def shop(stage: Stage, node: Node) -> Iterator[Shop]:
     with closing(Shop(stage, node.bootstrap)) as shop:
         shop.queue("create", "--lock=4s", "--backoff=0")
         yield shop
 
 
-def start_again(node: SingleNode) -> None:
-    position = node.process.log_size()
-    node.process.start()
-    until("the node is ready", lambda: "Flotilla is ready" in node.process.log_since(position), WITHIN)
-
-
 @pytest.mark.parametrize(("concurrency", "workers"), [(1, 3), (3, 1), (8, 1)])
-def test_commands_continue_through_a_restart(node: SingleNode, shop: Shop, concurrency: int, workers: int) -> None:
+def test_commands_continue_through_a_restart(node: Node, shop: Shop, concurrency: int, workers: int) -> None:
     shop.queue("send", "a", "b", "c")
     for number in range(workers):
         shop.worker(f"worker-{number}", GATED, f"--concurrency={concurrency}")
     shop.wait_lines("started", 3)
 
     node.process.terminate(WITHIN)
-    start_again(node)
+    node.start()
     until("the jobs are locked again", lambda: shop.states() == ["running"] * 3, WITHIN)
     (shop.stage.dir / "gate").touch()
 
@@ -58,7 +50,7 @@ def test_commands_continue_through_a_restart(node: SingleNode, shop: Shop, concu
     assert sorted(shop.lines("started")) == sorted(shop.lines("finished")) == ["0:0", "0:1", "0:2"]
 
 
-def test_a_command_continues_through_a_restart_of_a_paused_queue(node: SingleNode, shop: Shop) -> None:
+def test_a_command_continues_through_a_restart_of_a_paused_queue(node: Node, shop: Shop) -> None:
     shop.queue("send", "a")
     # The job outlasts the attempts after which the worker would give up a job that is taken.
     worker = shop.worker("worker", f"{GATED}; sleep 8; echo >> survived", "--count=1")
@@ -66,7 +58,7 @@ def test_a_command_continues_through_a_restart_of_a_paused_queue(node: SingleNod
 
     shop.queue("pause")
     node.process.terminate(WITHIN)
-    start_again(node)
+    node.start()
     (shop.stage.dir / "gate").touch()
     shop.wait_lines("survived")
     shop.queue("resume")
@@ -75,7 +67,7 @@ def test_a_command_continues_through_a_restart_of_a_paused_queue(node: SingleNod
     assert shop.states() == []
 
 
-def test_a_job_that_ends_during_an_outage_is_accepted(node: SingleNode, shop: Shop) -> None:
+def test_a_job_that_ends_during_an_outage_is_accepted(node: Node, shop: Shop) -> None:
     shop.queue("send", "a")
     worker = shop.worker("worker", GATED, "--count=1")
     shop.wait_lines("started")
@@ -83,7 +75,7 @@ def test_a_job_that_ends_during_an_outage_is_accepted(node: SingleNode, shop: Sh
     node.process.kill()
     (shop.stage.dir / "gate").touch()
     shop.wait_lines("finished")
-    start_again(node)
+    node.start()
 
     assert worker.child.wait(WITHIN) == 0
     assert shop.states() == []

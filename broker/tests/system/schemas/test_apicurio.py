@@ -5,7 +5,6 @@ from confluent_kafka.schema_registry import SchemaRegistryClient
 
 from console.visitor import Api
 from schemas import orders
-from single_node import SingleNode
 
 from . import apicurio, commands
 from .generated import pipes
@@ -14,13 +13,11 @@ from .generated import pipes
 @pytest.mark.long
 @pytest.mark.needs("java", "mvn")
 @pytest.mark.timeout(1200)
-def test_schemas_work_with_apicurio_registry(stage, report):
+def test_schemas_work_with_apicurio_registry(stage, start_node, report):
     jar = apicurio.install()
 
     registry = apicurio.Apicurio(stage, jar)
-    node = SingleNode(stage, "true")
-    node.process.argv += ["--schema-registry", registry.url]
-    node.start()
+    node = start_node("--schema-registry", registry.url)
     registry.start(node.bootstrap)
 
     flotilla = commands.Commands(report, node.bootstrap, registry)

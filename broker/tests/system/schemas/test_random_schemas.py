@@ -7,16 +7,14 @@ import pytest
 from confluent_kafka.schema_registry import SchemaRegistryClient
 
 from schemas.registry import Registry
-from single_node import SingleNode
 
 from .commands import Commands
 from .generated import pipes, protobuf_schemas
 
 
 @pytest.mark.timeout(1200)
-def test_random_records_match_confluents_serializers(stage, report):
-    node = SingleNode(stage, "true")
-    node.start()
+def test_random_records_match_confluents_serializers(stage, start_node, report):
+    node = start_node()
     registry = Registry(stage)
     registry.start(node.bootstrap)
 

@@ -4,7 +4,9 @@ import shutil
 
 import pytest
 
-from system.operations.single_node import WITHIN, SingleNode
+from system.harness.commands import WITHIN
+from system.harness.node import Node
+from system.harness.status import find_problem
 from until import until
 
 
@@ -15,11 +17,10 @@ def certs(stage):
 
 @pytest.fixture
 def node(stage, certs):
-    node = SingleNode(stage)
+    node = Node(stage, certs=certs, default_ports=True)
     node.run("certs", "init", "--dir", certs)
     node.run("certs", "node", 1, 101, "--host", node.host, "--dir", certs)
-    node.start("--certs", certs)
-    return node
+    return node.start()
 
 
 def install(source, pattern, destination):
@@ -40,24 +41,24 @@ def test_a_certificate_without_its_key_is_a_problem_until_the_key_follows(node, 
     new = renew(node, certs, "--host", node.host)
 
     install(new, "node-*.pem", certs)
-    node.wait_for("problems", "manager 101 refuses its new certificate", "--certs", certs)
-    status = node.wait_for("problems", "broker 1 refuses its new certificate", "--certs", certs)
+    node.wait_problem("manager 101 refuses its new certificate")
+    status = node.wait_problem("broker 1 refuses its new certificate")
     assert not status["brokers"][0]["may_stop"]
 
     install(new, "node-*.key", certs)
-    node.wait_for_no("problems", "certificate", "--certs", certs)
+    node.wait_status("the problem ends", lambda status: not find_problem(status, "certificate"))
 
 
 def test_a_certificate_without_the_host_is_refused_and_is_reported_after_a_restart(node, certs):
     install(renew(node, certs), "node-1.*", certs)
-    node.wait_for("problems", f"not valid for the host {node.host}", "--certs", certs)
-    node.run("produce", "orders", "first", "--certs", certs)
+    node.wait_problem(f"not valid for the host {node.host}")
+    node.run("produce", "orders", "first")
 
-    node.restart("--certs", certs)
-    node.wait_for("notices", "not valid for its advertised host", "--certs", certs)
+    node.restart()
+    node.wait_notice("not valid for its advertised host")
 
-    assert node.run("topic", "list", "--certs", certs, check=False).returncode != 0
-    node.wait_for("problems", "not valid for its advertised host", "--certs", certs)
+    assert node.run("topic", "list", check=False).returncode != 0
+    node.wait_problem("not valid for its advertised host")
 
 
 def test_a_new_authority_is_a_problem_while_clients_reject_it(node, certs):
@@ -69,13 +70,12 @@ def test_a_new_authority_is_a_problem_while_clients_reject_it(node, certs):
     install(new, "*", certs)
     until("clients fail", lambda: node.run("topic", "list", "--certs", old, check=False).returncode, WITHIN, 0.5)
 
-    node.wait_for("problems", "broker 1 has a certificate from a new authority", "--certs", new)
+    node.wait_problem("broker 1 has a certificate from a new authority")
 
 
-def test_a_new_admin_token_replaces_the_old_token(stage):
+def test_a_new_admin_token_replaces_the_old_token(stage, start_node):
     token = stage.dir / "token"
-    node = SingleNode(stage)
-    node.start("--token-file", token)
+    node = start_node("--token-file", token, default_ports=True)
     old = shutil.copy(token, stage.dir / "old-token")
 
     def change_with(file):

@@ -4,6 +4,8 @@ import re
 from collections.abc import Iterable
 from pathlib import Path
 
+from system.harness.node import Node
+
 BLOCK = 4096
 
 
@@ -42,3 +44,9 @@ def _overwrite(file: Path, position: int, content: bytes) -> None:
     with open(file, "r+b") as opened:
         opened.seek(position)
         opened.write(content)
+
+
+def stop_with_empty_journal(node: Node) -> None:
+    """Small batches may exist only in the journal, until a start moves them to their segments."""
+    node.restart()
+    node.stop()

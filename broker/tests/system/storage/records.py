@@ -9,12 +9,12 @@ from typing import Any, TypeVar
 from kafka.record import MemoryRecords
 
 from raw_client import batch, error_codes
-from single_node import response
 from system.differential.codec import Message, decode_response, encode_request
-from until import until
-
-from system.harness.nodes import WITHIN, Nodes
+from system.harness.commands import WITHIN
+from system.harness.nodes import Nodes
+from system.harness.raw_requests import response
 from system.harness.volumes import MIB
+from until import until
 
 TIMEOUT_SECONDS = 5
 LARGE = b"x" * (MIB // 2)
@@ -125,13 +125,14 @@ class Partition:
         return decode_response(api, version, frame)[1]
 
     def _connect(self, node: int) -> socket.socket:
-        plain = socket.create_connection((self._nodes.host, self._nodes.kafka_port[node]), TIMEOUT_SECONDS + 1)
+        host = self._nodes[node].host
+        plain = socket.create_connection((host, self._nodes.kafka_port[node]), TIMEOUT_SECONDS + 1)
         plain.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
-        return self._tls.wrap_socket(plain, server_hostname=self._nodes.host) if self._tls else plain
+        return self._tls.wrap_socket(plain, server_hostname=host) if self._tls else plain
 
 
 def create_topic(nodes: Nodes, topic: str, partitions: int, replicas: int, *flags: str) -> list[Partition]:
-    nodes.topic("create", topic, "--partitions", partitions, "--replicas", replicas, *flags)
+    nodes.run("topic", "create", topic, "--partitions", partitions, "--replicas", replicas, *flags)
     return [Partition(nodes, topic, number) for number in range(partitions)]
 
 

@@ -12,10 +12,10 @@ from collections.abc import Iterator
 import pytest
 
 from stage import Stage
+from system.harness.nodes import Nodes
 
 from .drill import faults, rounds
 from .drill.site import Site
-from system.harness.nodes import IDS, Nodes
 
 LASTS = float(os.environ.get("E2E_DRILL_SECONDS", "120"))
 FAULTS_PER_ROUND = 5
@@ -31,7 +31,7 @@ def test_a_small_fault_stays_small(report):
         report.say(f"E2E_SEED={seed}")
         luck = random.Random(seed)
         # Five successive rounds cover all sizes.
-        count = IDS[seed % len(IDS)]
+        count = 1 + seed % faults.MOST_NODES
         with_tls = luck.random() < 0.5
 
         with Stage("fault-drill") as stage, Nodes(stage, count, on_volumes=True, with_tls=with_tls) as nodes:

@@ -9,13 +9,16 @@ import pytest
 import committed
 import compacted
 from raw_client import Client
+from system.harness.commands import WITHIN
+from system.harness.node import latest_log
+from system.harness.nodes import Nodes
+from system.harness.status import advises_recovery, problem_kinds
+from system.harness.volumes import MIB
 from transactions import raw
 from until import until
 
-from .damage import BLOCK, destroy_block, flip_bit, journal, locate, reported_offsets, segments
-from system.harness.nodes import WITHIN, Nodes, advises_recovery, problem_kinds
+from .damage import BLOCK, destroy_block, flip_bit, journal, locate, reported_offsets, segments, stop_with_empty_journal
 from .records import ErrorResponse, Partition, Unavailable, create_topic
-from system.harness.volumes import MIB
 
 BATCH = 10
 # The key of a control record with its length, and then the length of the value.
@@ -23,18 +26,17 @@ ABORT_MARKER = b"\x08\0\0\0\0\x0c"
 
 
 @pytest.fixture
-def nodes(stage):
-    with Nodes(stage, 1) as nodes:
-        yield nodes
+def nodes(start_nodes):
+    return start_nodes(1)
 
 
 def test_old_damage_fails_only_the_reads_of_its_batch(nodes):
     orders = _filled(nodes, "orders", "--config", f"segment.bytes={MIB}")
     # A partition takes a snapshot at the end of a segment.
     orders.grow_to(4 * MIB)
-    nodes.stop_with_empty_journal(1)
+    stop_with_empty_journal(nodes[1])
     flip_bit(*_locate(nodes, orders, 55))
-    nodes.start(1)
+    nodes[1].start()
 
     orders.write(b"before the damage is read")
     with pytest.raises(ErrorResponse):
@@ -50,22 +52,22 @@ def test_old_damage_fails_only_the_reads_of_its_batch(nodes):
         with pytest.raises(ErrorResponse):
             orders.try_fetch(offset)
 
-    nodes.stop(1)
+    nodes[1].stop()
     assert _lost(nodes, orders, _recover(nodes)) == list(range(50, 60))
 
 
 def test_one_recovery_repairs_a_bit_a_block_and_the_last_batch(nodes):
     bit, block, end, intact = (_filled(nodes, topic) for topic in ("bit", "block", "end", "intact"))
-    nodes.stop_with_empty_journal(1)
+    stop_with_empty_journal(nodes[1])
     flip_bit(*_locate(nodes, bit, 55))
     destroy_block(*_locate(nodes, block, 55))
     flip_bit(*_locate(nodes, end, 95))
 
-    nodes.start(1)
+    nodes[1].start()
     nodes.wait_status("the status advises a recovery", advises_recovery)
     _assert_status_suits_one_node(nodes)
     intact.write(b"beside damaged partitions")
-    nodes.stop(1)
+    nodes[1].stop()
 
     output = _recover(nodes)
     assert _lost(nodes, bit, output) == list(range(50, 60))
@@ -77,28 +79,28 @@ def test_one_recovery_repairs_a_bit_a_block_and_the_last_batch(nodes):
 
 def test_recovery_previews_keeps_the_damaged_file_and_runs_once(nodes):
     orders = _filled(nodes, "orders")
-    recover = ("log", "recover", nodes.data(1))
-    assert nodes.offline(*recover, "--yes", check=False).returncode == 2, "the node still runs"
+    recover = ("log", "recover", nodes[1].data)
+    assert nodes.run(*recover, "--yes", check=False).returncode == 2, "the node still runs"
 
-    nodes.stop_with_empty_journal(1)
+    stop_with_empty_journal(nodes[1])
     file, position = _locate(nodes, orders, 55)
     flip_bit(file, position)
     damaged = file.read_bytes()
 
     # Like a start, the preview opens the log, which appends the journal's entries to their segments.
-    assert reported_offsets(nodes.offline(*recover).stdout, orders.name) == list(range(50, 60))
+    assert reported_offsets(nodes.run(*recover).stdout, orders.name) == list(range(50, 60))
     assert file.read_bytes().startswith(damaged)
-    assert nodes.offline("log", "verify", nodes.data(1), check=False).returncode == 1
+    assert nodes.run("log", "verify", nodes[1].data, check=False).returncode == 1
 
-    output = nodes.offline(*recover, "--yes").stdout
+    output = nodes.run(*recover, "--yes").stdout
     repaired = _segment_digests(nodes)
-    assert nodes.offline(*recover, "--yes", check=False).returncode == 1
+    assert nodes.run(*recover, "--yes", check=False).returncode == 1
     assert _segment_digests(nodes) == repaired
-    nodes.offline("log", "verify", nodes.data(1))
+    nodes.run("log", "verify", nodes[1].data)
 
-    nodes.start(1)
+    nodes[1].start()
     assert _lost(nodes, orders, output) == list(range(50, 60))
-    kept = (nodes.data(1) / "broker/damaged").rglob("*")
+    kept = (nodes[1].data / "broker/damaged").rglob("*")
     assert any(path.is_file() and path.read_bytes().startswith(damaged) for path in kept)
 
 
@@ -106,15 +108,15 @@ def test_damage_in_the_last_entry_stops_the_partition_until_the_recovery(nodes):
     orders = _filled(nodes, "orders")
     # A large batch bypasses the journal, so no restart is needed, which would append another entry.
     orders.write(_label("orders", 100).ljust(300_000))
-    nodes.stop(1)
+    nodes[1].stop()
     flip_bit(*_locate(nodes, orders, 100))
 
-    nodes.start(1)
+    nodes[1].start()
     nodes.wait_status("the status advises a recovery", advises_recovery)
     with pytest.raises(Unavailable):
         orders.try_write(b"before the recovery")
 
-    nodes.stop(1)
+    nodes[1].stop()
     assert _lost(nodes, orders, _recover(nodes)) == [100]
 
 
@@ -122,12 +124,12 @@ def test_damage_in_the_last_entry_stops_the_partition_until_the_recovery(nodes):
 def test_damage_in_the_journal_spares_the_later_batches(nodes, starts_first):
     orders = _filled(nodes, "orders")
     nodes.brokers[1].kill()
-    flip_bit(*locate(journal(nodes.data(1)), _label("orders", 55)))
+    flip_bit(*locate(journal(nodes[1].data), _label("orders", 55)))
 
     if starts_first:
-        nodes.start(1)
+        nodes[1].start()
         nodes.wait_status("the status advises a recovery", advises_recovery)
-        nodes.stop(1)
+        nodes[1].stop()
 
     assert _lost(nodes, orders, _recover(nodes)) == list(range(50, 60))
 
@@ -139,13 +141,13 @@ def test_a_destroyed_journal_round_is_refused_without_harm(nodes):
     orders.write(b"a later batch")
     nodes.brokers[1].kill()
 
-    file, position = locate(journal(nodes.data(1)), b"a small batch")
+    file, position = locate(journal(nodes[1].data), b"a small batch")
     destroy_block(file, position)
     destroy_block(file, position + BLOCK)
     damaged = file.read_bytes()
 
     _assert_advice_keeps_the_data(_refused_start(nodes))
-    refusal = nodes.offline("log", "recover", nodes.data(1), "--yes", check=False)
+    refusal = nodes.run("log", "recover", nodes[1].data, "--yes", check=False)
     assert refusal.returncode == 2
     assert "journal" in refusal.stderr
     assert file.read_bytes() == damaged
@@ -159,8 +161,8 @@ def test_a_damaged_offset_commit_spares_the_other_commits(nodes):
             commit = {"CommittedOffset": 7, "CommittedMetadata": f"the commit of {topic}"}
             client.ask_group("OffsetCommit", 9, GroupId="billing", Topics=[{"Name": topic, "Partitions": [commit]}])
 
-    nodes.stop_with_empty_journal(1)
-    flip_bit(*locate(segments(nodes.data(1)), b"the commit of middle"))
+    stop_with_empty_journal(nodes[1])
+    flip_bit(*locate(segments(nodes[1].data), b"the commit of middle"))
     assert "__consumer_offsets/" in _recover(nodes)
 
     with closing(Client(nodes)) as client:
@@ -170,8 +172,8 @@ def test_a_damaged_offset_commit_spares_the_other_commits(nodes):
 
 def test_the_managers_log_is_repaired_from_the_brokers_copy(nodes):
     partitions = [_filled(nodes, topic) for topic in ("orders", "payments")]
-    nodes.stop_with_empty_journal(1)
-    flip_bit(*locate(segments(nodes.data(1), "manager"), b"orders"))
+    stop_with_empty_journal(nodes[1])
+    flip_bit(*locate(segments(nodes[1].data, "manager"), b"orders"))
 
     output = _recover(nodes)
     partitions.append(_filled(nodes, "refunds"))
@@ -181,8 +183,8 @@ def test_the_managers_log_is_repaired_from_the_brokers_copy(nodes):
 
 def test_a_damaged_identity_loses_nothing(nodes):
     orders = _filled(nodes, "orders")
-    nodes.stop(1)
-    flip_bit(nodes.data(1) / "broker/identity", 20)
+    nodes[1].stop()
+    flip_bit(nodes[1].data / "broker/identity", 20)
 
     _assert_advice_keeps_the_data(_refused_start(nodes))
     assert _lost(nodes, orders, _recover(nodes)) == []
@@ -195,9 +197,9 @@ def test_a_lost_abort_marker_exposes_no_aborted_record(nodes, is_v2):
     for value, commits in (("first payment", True), ("aborted payment", False), ("last payment", True)):
         producer.write(raw.unkeyed(value))
         producer.finish(commits)
-    nodes.stop_with_empty_journal(1)
+    stop_with_empty_journal(nodes[1])
 
-    file, position = locate(segments(nodes.data(1)), b"aborted payment")
+    file, position = locate(segments(nodes[1].data), b"aborted payment")
     flip_bit(file, file.read_bytes().index(ABORT_MARKER, position))
     assert "ledger/0" in _recover(nodes)
 
@@ -211,11 +213,11 @@ def test_a_compacted_topic_keeps_its_other_keys_and_is_compacted_again(nodes):
     written = compacted.write(nodes.bootstrap, "table", compacted.updates(100, 60, "first"), batch=BATCH)
     kept = compacted.survivors(written)
     _wait_table(nodes, kept)
-    nodes.stop_with_empty_journal(1)
+    stop_with_empty_journal(nodes[1])
 
     # The cleaner has copied the record forward, so the last occurrence is the one that consumers read.
     victim = next(record for record in kept if record.offset >= 50 and record.value)
-    file, _ = locate(segments(nodes.data(1)), victim.value.encode())
+    file, _ = locate(segments(nodes[1].data), victim.value.encode())
     flip_bit(file, file.read_bytes().rindex(victim.value.encode()))
 
     reported = reported_offsets(_recover(nodes), "table/0")
@@ -230,13 +232,13 @@ def test_a_compacted_topic_keeps_its_other_keys_and_is_compacted_again(nodes):
 def test_a_damaged_batch_does_not_stop_the_first_compaction(nodes):
     create_topic(nodes, "table", 1, 1, "--config", "cleanup.policy=compact")
     written = compacted.write(nodes.bootstrap, "table", compacted.updates(100, 60, "first"), batch=BATCH)
-    nodes.stop_with_empty_journal(1)
+    stop_with_empty_journal(nodes[1])
 
     victim = next(record for record in written[50:60] if record.value)
-    flip_bit(*locate(segments(nodes.data(1)), victim.value.encode()))
+    flip_bit(*locate(segments(nodes[1].data), victim.value.encode()))
     assert reported_offsets(_recover(nodes), "table/0") == list(range(50, 60))
 
-    nodes.topic("alter", "table", *compacted.config_flags(compacted.QUICK))
+    nodes.run("topic", "alter", "table", *compacted.config_flags(compacted.QUICK))
     _wait_table(nodes, compacted.survivors(written[:50] + written[60:]))
 
 
@@ -254,20 +256,20 @@ def _filled(nodes: Nodes, topic: str, *flags: str) -> Partition:
 
 
 def _locate(nodes: Nodes, partition: Partition, offset: int):
-    return locate(segments(nodes.data(1)), _label(partition.topic, offset))
+    return locate(segments(nodes[1].data), _label(partition.topic, offset))
 
 
 def _refused_start(nodes: Nodes) -> str:
     process = nodes.brokers[1].start()
     process.expect_exit(1)
     process.child.wait(WITHIN)
-    return nodes.output(1)
+    return latest_log(process)
 
 
 def _recover(nodes: Nodes) -> str:
     """Repairs and starts the stopped node. Returns the command's output."""
-    output = nodes.offline("log", "recover", nodes.data(1), "--yes").stdout
-    nodes.start(1)
+    output = nodes.run("log", "recover", nodes[1].data, "--yes").stdout
+    nodes[1].start()
     nodes.wait_healthy()
     return output
 
@@ -289,7 +291,7 @@ def _wait_table(nodes: Nodes, expected: list[compacted.Record]) -> None:
 
 
 def _segment_digests(nodes: Nodes) -> dict[str, str]:
-    return {str(file): hashlib.sha256(file.read_bytes()).hexdigest() for file in segments(nodes.data(1))}
+    return {str(file): hashlib.sha256(file.read_bytes()).hexdigest() for file in segments(nodes[1].data)}
 
 
 def _assert_advice_keeps_the_data(text: str) -> None:

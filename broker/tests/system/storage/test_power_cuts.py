@@ -18,8 +18,9 @@ from cluster import Cluster, ThreeNodes
 from raw_client import Client, Refused
 from report import Report
 from soak.disk import Disk, cut_power
-from stage import Process, Stage
+from stage import Stage
 from strace import Attached
+from system.harness.node import ready_line
 from until import TimedOut, until
 
 CUTS = int(os.environ.get("E2E_CUTS", 20))
@@ -32,6 +33,7 @@ CUTS_TO_DO_HARM = 5
 
 
 @pytest.mark.long
+@pytest.mark.endurance
 @pytest.mark.needs("root")
 @pytest.mark.timeout(300 + 60 * CUTS)
 def test_power_cuts_lose_nothing_unless_a_sync_is_skipped(stage, report):
@@ -126,10 +128,8 @@ class Site:
             logs = "".join(process.log_since() for process in cluster.nodes.values())
             return [line for line in logs.splitlines() if "damage" in line or "doubt" in line]
 
-        def is_back(process: Process) -> bool:
-            return "Flotilla is ready" in process.log_since().rpartition("--- start")[2]
-
-        until("the nodes are back, or find damage", lambda: damage() or all(map(is_back, cluster.nodes.values())), 120)
+        processes = cluster.nodes.values()
+        until("the nodes are back, or find damage", lambda: damage() or all(map(ready_line, processes)), 120)
         if found := damage():
             return found
         # Damage within a segment shows only when it is read, and its partition may then have no leader.

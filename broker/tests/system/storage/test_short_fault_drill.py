@@ -5,19 +5,19 @@ import random
 import pytest
 
 from report import Report
-
-from .drill import faults, rounds
 from system.harness.nodes import Nodes
 from system.harness.volumes import can_mount
 
+from .drill import faults, rounds
 
-def test_a_single_node(stage, report):
-    with Nodes(stage, 1, with_tls=True) as nodes:
-        _play(report, nodes, [faults.renew_without_host, faults.damage_only_replica])
+
+def test_a_single_node(start_nodes, report):
+    nodes = start_nodes(1, with_tls=True)
+    _play(report, nodes, [faults.renew_without_host, faults.damage_only_replica])
 
 
 @pytest.mark.timeout(600)
-def test_a_cluster(stage, report):
+def test_a_cluster(stage, start_nodes, report):
     on_volumes = can_mount(stage.dir)
     if on_volumes:
         first = [faults.kill_broker_beside_tight_disks, faults.grow_unevenly]
@@ -25,8 +25,8 @@ def test_a_cluster(stage, report):
         report.note("no disk fills up in this run", "mounts are not permitted, so the nodes use plain directories")
         first = [faults.kill_broker, faults.add_broker]
 
-    with Nodes(stage, 4, on_volumes=on_volumes) as nodes:
-        _play(report, nodes, [*first, faults.damage_replica, faults.drain_broker, faults.delete_directory])
+    nodes = start_nodes(4, on_volumes=on_volumes)
+    _play(report, nodes, [*first, faults.damage_replica, faults.drain_broker, faults.delete_directory])
 
 
 def _play(report: Report, nodes: Nodes, chosen: list[faults.Fault]) -> None:

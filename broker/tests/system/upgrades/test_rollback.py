@@ -5,7 +5,9 @@ from pathlib import Path
 
 import pytest
 
-from system.operations.single_node import WITHIN, SingleNode
+from system.harness.commands import WITHIN
+from system.harness.node import Node
+from system.harness.status import find_notice
 from until import until
 
 
@@ -17,7 +19,7 @@ def settled_level(node) -> int:
     """Waits until the cluster has the highest level that both nodes have registered."""
 
     def level():
-        cluster = node.cluster()
+        cluster = node.get("/cluster", "manager-http")
         levels = {part["feature_level"] for part in (cluster, *cluster["managers"], *cluster["brokers"])}
         return len(levels) == 1 and levels.pop()
 
@@ -25,15 +27,15 @@ def settled_level(node) -> int:
 
 
 def test_the_level_is_held_until_the_upgrade_is_finalised(stage):
-    node = SingleNode(stage)
+    node = Node(stage, default_ports=True)
     node.start("--max-feature-level", 10)
     node.run("produce", "orders", "held")
-    node.wait_for("notices", "the feature level is held at 10")
+    node.wait_notice("the feature level is held at 10")
     assert settled_level(node) == 10
 
     node.restart()
-    until("the level rises", lambda: node.cluster()["feature_level"] > 10, WITHIN)
-    node.wait_for_no("notices", "feature level")
+    until("the level rises", lambda: node.get("/cluster", "manager-http")["feature_level"] > 10, WITHIN)
+    node.wait_status("the notice ends", lambda status: not find_notice(status, "feature level"))
     newest = settled_level(node)
 
     node.restart("--max-feature-level", 10)
@@ -45,24 +47,26 @@ def test_the_level_is_held_until_the_upgrade_is_finalised(stage):
 
 
 @pytest.mark.long
+@pytest.mark.old_build
 @pytest.mark.skipif("E2E_OLD_BIN" not in os.environ, reason="E2E_OLD_BIN is not set: run .ci/upgrade")
-def test_the_previous_program_returns_after_an_upgrade(stage):
+def test_the_previous_program_returns_after_an_upgrade(start_node):
     previous = Path(os.environ["E2E_OLD_BIN"]) / "flotilla"
-    node = SingleNode(stage)
-    node.start(program=previous)
+    node = start_node(program=previous, default_ports=True)
     level = settled_level(node)
     node.run("produce", "orders", "before")
 
+    node.program = None
     node.restart("--max-feature-level", level)
     node.run("produce", "orders", "upgraded")
     node.run("produce", "invoices", "new-topic")
     assert consume(node, "orders", "-g", "billing") == ["before", "upgraded"]
     assert settled_level(node) == level
 
-    node.restart(program=previous)
+    node.program = previous
+    node.restart()
     node.run("produce", "orders", "returned")
 
     assert consume(node, "orders") == ["before", "upgraded", "returned"]
     assert consume(node, "orders", "-g", "billing") == ["returned"]
     assert consume(node, "invoices") == ["new-topic"]
-    until("the cluster is healthy", lambda: not node.status()["problems"], WITHIN, 0.5)
+    node.wait_healthy()

@@ -3,8 +3,8 @@
 import json
 
 from linked import create, flotilla
-from single_node import SingleNode
 from stage import Stage, binary, run
+from system.harness.node import Node
 from until import until
 
 from ..observer import Observer
@@ -12,9 +12,8 @@ from ..observer import Observer
 
 def play(observer: Observer) -> None:
     with Stage("bucket") as stage:
-        node, bucket = SingleNode(stage, "true"), ("--bucket", f"file://{stage.dir / 'bucket'}")
-        node.process.argv += [*bucket, "--backup-interval", "1"]
-        node.start()
+        bucket = ("--bucket", f"file://{stage.dir / 'bucket'}")
+        node = Node(stage, *bucket, "--backup-interval", "1").start()
         create(node.bootstrap, "saved", 1, "remote.storage.enable=true")
         flotilla(node.bootstrap, "produce", "saved", "text")
 
@@ -23,7 +22,7 @@ def play(observer: Observer) -> None:
             return bool(found["topics"] and found["bytes"] > 100)
 
         until("the record is uploaded", is_backed_up, 60, every=0.2, ignoring=ValueError)
-        status = ("--json", "--http", f"127.0.0.1:{node.ports['manager-http']}")
+        status = ("--json", "--http", node.address("manager-http"))
         observer.command("manager status", *status, case="with a bucket", filled=".backup. .brokers[].disk.")
         observer.command("broker backup list", *bucket, "--json")
         [cluster] = (stage.dir / "bucket").glob("[0-9a-f]*")

@@ -3,8 +3,8 @@
 import json
 
 from schemas.registry import Registry, framed
-from single_node import SingleNode
 from stage import Stage
+from system.harness.node import Node
 
 from ..observer import Observer
 from ..routes import Server
@@ -14,16 +14,15 @@ PLAIN = {"key": "a", "value": "b"}
 
 def play(observer: Observer) -> None:
     with Stage("decoding") as stage:
-        node, registry = SingleNode(stage, "true"), Registry(stage)
+        registry = Registry(stage)
         flags = ("--schema-registry", registry.url)
-        node.process.argv += flags
-        node.start()
+        node = Node(stage, *flags).start()
         registry.start(node.bootstrap)
         # The fields of a record's own JSON would be recorded as names.
         for schema in registry.register("texts", "AVRO", "string"), 99:
-            node.command("produce", "texts", "--partition=0", "--json-lines", _line(schema))
+            node.run("produce", "texts", "--partition=0", "--json-lines", _line(schema))
         headers = {f"__{part}_schema_id": [1, *bytes(16)] for part in ("key", "value")}
-        node.command("produce", "texts", "--partition=0", "--json-lines", json.dumps({**PLAIN, "headers": headers}))
+        node.run("produce", "texts", "--partition=0", "--json-lines", json.dumps({**PLAIN, "headers": headers}))
         ends = ("_schema", "_schema_guid", "_error")
         fields = " ".join(f"{{0}}.decoded.{part}{end}" for part in ("key", "value") for end in ends)
         consume = ("texts", "--from-beginning", "--json", *flags, "-b", node.bootstrap)

@@ -2,15 +2,14 @@
 
 from cluster import Cluster
 from linked import Link, create, flotilla
-from single_node import SingleNode
+from system.harness.node import Node
 
 from ..observer import Observer
 from ..routes import Server
 
 
 def play(observer: Observer, cluster: Cluster) -> None:
-    node = SingleNode(cluster.stage, "true")
-    node.start()
+    node = Node(cluster.stage).start()
     source = node.bootstrap
     at = ("--json", "--bootstrap", cluster.kafka(1))
     create(source, "copied", 1)

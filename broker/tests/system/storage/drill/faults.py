@@ -4,15 +4,18 @@ import shutil
 import tempfile
 from collections.abc import Callable
 from contextlib import suppress
+from functools import partial
 from pathlib import Path
 
 from stage import CommandFailed
+from system.harness.commands import WITHIN
+from system.harness.nodes import TLS_HOST
+from system.harness.status import advises_recovery, broker_of, find_problem, is_emptied
+from system.harness.volumes import MIB
 from until import until
 
-from ..damage import flip_bit, journal, locate, reported_offsets, segments
-from system.harness.nodes import IDS, WITHIN, advises_recovery, broker_of, find_problem, is_emptied
+from ..damage import flip_bit, journal, locate, reported_offsets, segments, stop_with_empty_journal
 from ..records import Partition, Unavailable
-from system.harness.volumes import MIB
 from .site import Site
 
 # All four large partitions fit on one volume, but no such partition fits on a tight volume.
@@ -20,6 +23,7 @@ LARGEST_MIB = 20
 TIGHT_PERCENT = 91
 DISK_FAILED = 74
 # Even a node that never checks its directory exits at last, when it cannot create a file.
+MOST_NODES = 5
 EXIT_WITHIN = 20
 
 Fault = Callable[[Site], None]
@@ -33,7 +37,7 @@ def possible(site: Site) -> list[Fault]:
         kill_broker: is_replicated,
         kill_broker_beside_tight_disks: is_replicated and count == 4 and nodes.on_volumes,
         kill_majority: count > 1,
-        add_broker: count < len(IDS),
+        add_broker: count < MOST_NODES,
         drain_broker: count > site.replicas,
         grow_unevenly: nodes.on_volumes,
         damage_replica: is_replicated,
@@ -48,7 +52,7 @@ def possible(site: Site) -> list[Fault]:
 def kill_broker(site: Site) -> None:
     node = site.any_node()
     _kill_until_lost(site, node)
-    site.nodes.start(node)
+    site.nodes[node].start()
 
 
 def kill_broker_beside_tight_disks(site: Site) -> None:
@@ -69,7 +73,7 @@ def kill_broker_beside_tight_disks(site: Site) -> None:
 
     for volume in nodes.volumes.values():
         volume.remove_filler()
-    nodes.start(node)
+    nodes[node].start()
 
 
 def kill_majority(site: Site) -> None:
@@ -92,12 +96,12 @@ def add_broker(site: Site) -> None:
 
 def drain_broker(site: Site) -> None:
     node = site.any_node()
-    drain = site.nodes.begin_drain(node)
+    drain = site.nodes.spawn(f"drain-{node}", "cluster", "drain", node)
     site.wait(f"broker {node} is drained", lambda: not drain.alive)
     assert drain.child.returncode == 0, drain.log_since()
 
     site.wait_served()
-    site.nodes.cluster("drain", node, "--undo")
+    site.nodes.run("cluster", "drain", node, "--undo")
 
 
 def grow_unevenly(site: Site) -> None:
@@ -122,14 +126,14 @@ def damage_replica(site: Site) -> None:
     offset = _write_victim(site, partition)
     value = partition.acknowledged[offset]
     node = site.luck.choice(site.holders(partition))
-    data = site.nodes.data(node)
-    site.nodes.stop(node)
+    data = site.nodes[node].data
+    site.nodes[node].stop()
 
     copies = [file for file in segments(data) + journal(data) if value in file.read_bytes()]
     assert copies, f"broker {node} does not store offset {offset} of {partition.name}"
     for file in copies:
         flip_bit(*locate([file], value))
-    site.nodes.start(node)
+    site.nodes[node].start()
 
 
 def damage_only_replica(site: Site) -> None:
@@ -143,16 +147,16 @@ def damage_only_replica(site: Site) -> None:
         return advises_recovery(status)
 
     with site.outage_of([partition]):
-        nodes.stop_with_empty_journal(1)
-        flip_bit(*locate(segments(nodes.data(1)), partition.acknowledged[offset]))
-        nodes.start(1)
+        stop_with_empty_journal(nodes[1])
+        flip_bit(*locate(segments(nodes[1].data), partition.acknowledged[offset]))
+        nodes[1].start()
         site.wait_status("the status reports the damage and its remedy", is_reported)
 
-        nodes.stop(1)
-        output = nodes.offline("log", "recover", nodes.data(1), "--yes").stdout
+        nodes[1].stop()
+        output = nodes.run("log", "recover", nodes[1].data, "--yes").stdout
         assert reported_offsets(output, partition.name) == [offset], f"offset {offset} is damaged, but: {output}"
         site.reported_lost[partition.name].add(offset)
-        nodes.start(1)
+        nodes[1].start()
 
 
 def delete_directory(site: Site) -> None:
@@ -162,16 +166,16 @@ def delete_directory(site: Site) -> None:
     process.expect_exit(DISK_FAILED)
 
     # The node may create a file during the first deletion.
-    shutil.rmtree(nodes.data(node), ignore_errors=True)
+    shutil.rmtree(nodes[node].data, ignore_errors=True)
     until(f"node {node} exits without its directory", lambda: not process.alive, EXIT_WITHIN)
-    shutil.rmtree(nodes.data(node), ignore_errors=True)
+    shutil.rmtree(nodes[node].data, ignore_errors=True)
     site.wait_served()
 
     process.start()
     for member in (100 + node, node) if node in nodes.with_manager else (node,):
         what = f"the disk of node {member} is replaced"
-        until(what, lambda member=member: nodes.cluster("replace", member), WITHIN, every=1, ignoring=CommandFailed)
-    nodes.wait_ready(node)
+        until(what, partial(nodes.run, "cluster", "replace", member), WITHIN, every=1, ignoring=CommandFailed)
+    nodes[node].wait_ready()
 
 
 def renew_without_host(site: Site) -> None:
@@ -179,7 +183,7 @@ def renew_without_host(site: Site) -> None:
 
 
 def renew_without_key(site: Site) -> None:
-    _renew_badly(site, site.nodes.host, "node-*.pem")
+    _renew_badly(site, TLS_HOST, "node-*.pem")
 
 
 def _kill_until_lost(site: Site, node: int) -> None:
@@ -208,7 +212,7 @@ def _renew_badly(site: Site, host: str, pattern: str) -> None:
     site.wait_status("the status reports the certificate", lambda status: find_problem(status, "certificate"))
     site.wait_served()
 
-    _renew(site, node, site.nodes.host, "node-*")
+    _renew(site, node, TLS_HOST, "node-*")
 
 
 def _renew(site: Site, node: int, host: str, pattern: str) -> None:
@@ -217,7 +221,7 @@ def _renew(site: Site, node: int, host: str, pattern: str) -> None:
     with tempfile.TemporaryDirectory(dir=site.nodes.stage.dir) as folder:
         for file in certs.glob("ca.*"):
             shutil.copy(file, folder)
-        site.nodes.offline("certs", "node", node, 100 + node, "--host", host, "--dir", folder)
+        site.nodes.run("certs", "node", node, 100 + node, "--host", host, "--dir", folder)
 
         for file in Path(folder).glob(pattern):
             file.replace(certs / file.name)

@@ -4,7 +4,9 @@ import threading
 import time
 from collections.abc import Sequence
 
-from system.harness.nodes import Nodes, NoStatus
+from system.harness.commands import NoStatus
+from system.harness.nodes import Nodes
+
 from ..records import Partition, Unavailable
 from .outages import Outages
 

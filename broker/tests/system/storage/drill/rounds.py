@@ -5,8 +5,8 @@ import random
 from collections.abc import Callable, Iterable
 
 from report import Report
-
 from system.harness.nodes import Nodes
+
 from .faults import Fault
 from .site import Site
 

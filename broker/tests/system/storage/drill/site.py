@@ -1,17 +1,18 @@
 """The cluster of one round, with its topics, its probe and the checks that follow each fault."""
 
-import json
 import random
 import time
 from collections.abc import Callable, Iterable, Iterator
 from contextlib import contextmanager
 from typing import Any
 
+from system.harness.commands import WITHIN
+from system.harness.nodes import Nodes
+from system.harness.status import Status, is_healthy
+from system.harness.volumes import MIB, SIZE
 from until import until
 
-from system.harness.nodes import WITHIN, Nodes, is_healthy
 from ..records import Partition, create_topic
-from system.harness.volumes import MIB, SIZE
 from .probe import Probe
 
 
@@ -33,14 +34,14 @@ class Site:
         self.wait_status("the managers plan no further move", self._is_settled)
         return sorted(self.nodes.replicas(partition.topic)[partition.number])
 
-    def _is_settled(self, status: dict[str, Any]) -> bool:
+    def _is_settled(self, status: Status) -> bool:
         for broker in status["brokers"]:
             volume = self.nodes.volumes.get(broker["id"])
             disk = broker.get("disk")
             if disk and volume and abs(SIZE - volume.used() - disk["free_bytes"]) > MIB:
                 return False
 
-        plan = json.loads(self.nodes.cluster("rebalance", "--dry-run", "--json").stdout)
+        plan = self.nodes.json("cluster", "rebalance", "--dry-run")
         return not plan["replicas"] and is_healthy(status) and is_healthy(self.nodes.status())
 
     def wait(self, what: str, condition: Callable[[], Any]) -> None:
@@ -48,7 +49,7 @@ class Site:
         until(what, lambda: self.probe.outages.findings or condition(), WITHIN, every=0.2)
         self.check_probe()
 
-    def wait_status(self, what: str, holds: Callable[[dict[str, Any]], Any]) -> None:
+    def wait_status(self, what: str, holds: Callable[[Status], Any]) -> None:
         self.nodes.wait_status(what, lambda status: self.probe.outages.findings or holds(status))
         self.check_probe()
 
