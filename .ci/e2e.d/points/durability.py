@@ -22,6 +22,8 @@ RECORDS = 15
 TRACED_RECORDS = 5
 VOTE_TRIALS = 2
 VOTE_DELAY_MIN = 2.0
+# A deposed leader refuses new records with NOT_LEADER_OR_FOLLOWER, and ends pending records with REQUEST_TIMED_OUT.
+LEADER_CHANGE_ERRORS = {6, 7}
 
 
 @dataclass(frozen=True)
@@ -98,16 +100,22 @@ def _produce(cluster: Cluster, count: int) -> list[Answered]:
     """
     answered: list[Answered] = []
 
-    def send_the_rest() -> list[Answered]:
+    def send_the_rest() -> list[Answered] | None:
         leader, _ = _leader_and_followers(cluster)
         with wire.Connection(cluster.kafka(leader)) as connection:
             while len(answered) < count:
                 marker = f"marker-{uuid.uuid4()}"
-                _, seconds = connection.produce(TOPIC, 0, marker.encode())
+                try:
+                    _, seconds = connection.produce(TOPIC, 0, marker.encode())
+                except wire.ProduceError as error:
+                    if error.code in LEADER_CHANGE_ERRORS:
+                        return None
+                    raise
+
                 answered.append(Answered(marker, leader, connection.local_port, seconds))
         return answered
 
-    return until(f"{count} records are acknowledged", send_the_rest, 90, ignoring=wire.ProduceError)
+    return until(f"{count} records are acknowledged", send_the_rest, 90)
 
 
 def _traced_produce(stage, cluster, report):
