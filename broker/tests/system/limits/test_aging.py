@@ -34,6 +34,7 @@ EXPIRIES = {"group.share.expiration.ms": 7 * DAY * 1000}
 
 
 @pytest.mark.long
+@pytest.mark.endurance
 @pytest.mark.needs("root")
 @pytest.mark.timeout(3600)
 def test_resource_use_stays_flat_through_a_year_of_churn(stage, report):

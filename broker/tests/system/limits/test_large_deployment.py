@@ -24,6 +24,7 @@ OPEN_FILES = 20_000
 
 
 @pytest.mark.long
+@pytest.mark.endurance
 @pytest.mark.timeout(1800)
 def test_three_nodes_serve_the_loads_of_a_large_deployment(stage, report):
     _, most = resource.getrlimit(resource.RLIMIT_NOFILE)

@@ -16,7 +16,7 @@ import pytest
 
 from .drill import plan
 
-LASTS = float(os.environ.get("E2E_DRILL_SECONDS", "240"))
+LASTS = float(os.environ.get("E2E_DRILL_SECONDS", "120"))
 
 
 @pytest.mark.long

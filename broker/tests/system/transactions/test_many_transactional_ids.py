@@ -30,6 +30,7 @@ INIT_PRODUCER_ID, TIMEOUT_MS = 22, 1000
 
 
 @pytest.mark.long
+@pytest.mark.endurance
 @pytest.mark.timeout(1800)
 def test_a_million_transactional_ids_fit_in_memory(stage, report):
     names = [f"orders-sink-of-a-flink-job-{number % 16}-{number}" for number in range(IDS)]
