@@ -69,10 +69,10 @@ def soak(site, report, seed, minutes):
             recover(site, load, report)
             for usage in usages:
                 usage.sample()
+            report.say("; ".join(map(str, usages)))
             if time.monotonic() > begin + AUDIT_EVERY * (audits + 1):
                 audits += 1
                 audit(site, load, report)
-                report.say("; ".join(map(str, usages)))
 
         report.say("all machines lose power")
         cut_power(site.disks.values(), site.nodes.values())

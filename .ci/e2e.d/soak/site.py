@@ -12,6 +12,8 @@ from .machine import Machine, make_bridge
 MANAGERS, BROKERS = (101, 102, 103), (1, 2, 3, 4)
 # These processes live through the whole run, because a restart would hide a leak.
 LONG_LIVED = (1, 101)
+# This setting limits the log's cache to 8 MiB. A drain empties the cache, so the default of 64 MiB would hide a leak.
+LONG_LIVED_BROKER_MEMORY = "256MiB"
 RESTORE_AFTER = 30  # seconds
 HEALED_WITHIN = 300  # seconds
 
@@ -21,6 +23,7 @@ class Site(Cluster):
         make_bridge()
         self.machines = {node: Machine(stage, node) for node in (*MANAGERS, *BROKERS)}
         super().__init__(stage, MANAGERS, BROKERS, machines=self.machines)
+        self.brokers[LONG_LIVED[0]].argv += ["--memory", LONG_LIVED_BROKER_MEMORY]
         self.disks = {node: Disk(self.data(node)) for node in self.nodes}
         for node, disk in self.disks.items():
             disk.hold(self.nodes[node])

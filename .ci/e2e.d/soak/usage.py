@@ -20,7 +20,7 @@ class Usage:
         self.cached = 0
 
     def sample(self):
-        self.samples["MiB"].append(self.process.status("RssAnon") // 1024)
+        self.samples["MiB"].append(round(self.process.status("RssAnon") / 1024, 1))
 
         paths = open_paths(self.process.pid)
         self.cached = cached_descriptors(paths)
