@@ -175,6 +175,7 @@ impl State {
         });
         let effective_sign = if has_latecomer && !copy.cluster.is_recovered { Sign::None } else { sign };
         copy.origin = Some((effective_sign, timeline));
+        self.marks.hit_if(effective_sign != sign, Mark::CopiedBeforeJoining);
 
         for machine in &mut copy.machines {
             if sign == Sign::Copied {

@@ -3,12 +3,13 @@
 use crate::marks::marks;
 
 marks! {
-    Marks, but [BucketIdReset, StartedInPrunedTimeline, CopiedWhileBranching]:
+    Marks, but [BucketIdReset, StartedInPrunedTimeline, CopiedWhileBranching, CopiedBeforeJoining]:
     BranchedAfterSign = "a cold copy or a recovered cluster began a timeline",
     BranchedWithoutSign = "a snapshot of running disks began a timeline",
     CloneStartedFirst = "a clone without a sign started before the bucket could reveal it",
     StartedInPrunedTimeline = "a copy without a sign started in a timeline that was pruned",
     CopiedWhileBranching = "a cold copy started from a broker that had not yet joined its new timeline",
+    CopiedBeforeJoining = "a cold copy started from a broker that was down when its cluster began a timeline",
     BucketIdReset = "an operator reset bucket.id, because the cluster had begun in the wrong bucket",
     LossReported = "a leader reported an object that had the only copy of its records",
     Dropped = "a disk dropped records that the bucket has",
