@@ -14,6 +14,9 @@
 //! | `verify`, `report` | compares the clusters, and names each difference |
 //! | `run`, `preview`, `status`, `promote`, `force`, `copy_back` | the commands |
 //! | [`restore`] | a link whose source is a bucket |
+//!
+//! The large commands return boxed futures. An `async fn` is compiled in the crate that polls it, so the crate of the
+//! command line would otherwise compile most of this crate, and do so again after each change to the server.
 #![forbid(unsafe_code)]
 
 mod acls;

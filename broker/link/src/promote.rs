@@ -9,6 +9,7 @@ use broker_client::offsets::OffsetSpec;
 use broker_core::link::CopyStep;
 use broker_core::record::Offset;
 use broker_core::service::group::GroupType;
+use futures_util::future::LocalBoxFuture;
 use tokio::time::{Instant, sleep_until};
 
 use crate::diff::TopicDiff;
@@ -41,7 +42,11 @@ impl Link {
     ///
     /// # Errors
     /// If a cluster does not list its topics, or the destination refuses the change.
-    pub async fn promote(&self, accepted: &[Accept]) -> Result<Promotion, Error> {
+    pub fn promote<'a>(&'a self, accepted: &'a [Accept]) -> LocalBoxFuture<'a, Result<Promotion, Error>> {
+        Box::pin(self.run_promote(accepted))
+    }
+
+    async fn run_promote(&self, accepted: &[Accept]) -> Result<Promotion, Error> {
         let mut report = Report::accepting(accepted);
         let diff = self.diff().await?;
         self.check_topics(&diff, &mut report).await;

@@ -9,6 +9,7 @@ use broker_client::offsets::OffsetSpec;
 use broker_client::retry::{Retriable, Retry};
 use broker_core::link::{LinkState, LinkStop, LinkTotals};
 use broker_core::record::now_ms;
+use futures_util::future::LocalBoxFuture;
 use tokio::sync::watch;
 use tokio::time::{Instant, sleep};
 
@@ -34,11 +35,15 @@ impl Link {
     pub async fn run(&self, stop: impl Future<Output = ()>) -> Result<(), Error> {
         let board = Board::default();
         tokio::select! {
-            outcome = self.follow(&board) => outcome?,
+            outcome = self.follow_boxed(&board) => outcome?,
             () = stop => {}
         }
         self.withdraw_problems(&board).await;
         Ok(())
+    }
+
+    fn follow_boxed<'a>(&'a self, board: &'a Board) -> LocalBoxFuture<'a, Result<(), Error>> {
+        Box::pin(self.follow(board))
     }
 
     async fn follow(&self, board: &Board) -> Result<(), Error> {

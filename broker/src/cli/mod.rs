@@ -46,6 +46,7 @@ mod user;
 mod verify;
 
 use std::io::Write;
+use std::pin::Pin;
 use std::process::ExitCode;
 
 use clap::{CommandFactory, Parser};
@@ -135,5 +136,10 @@ fn recover(args: flotilla_ops::flags::recover::RecoverArgs) -> ExitCode {
 }
 
 fn on_runtime(work: impl Future<Output = Result<(), Failure>>) -> Result<(), Failure> {
-    ServerRuntime::new().map_err(|why| Failure::new(format!("cannot start threads: {why}")))?.run(work)
+    let runtime = ServerRuntime::new().map_err(|why| Failure::new(format!("cannot start threads: {why}")))?;
+
+    // Without the trait object, each codegen unit with a part of tokio's `block_on` gets its own copy of every
+    // `async fn` that the command calls.
+    let work: Pin<Box<dyn Future<Output = _>>> = Box::pin(work);
+    runtime.run(work)
 }

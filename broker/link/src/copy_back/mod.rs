@@ -27,6 +27,7 @@ use std::collections::BTreeMap;
 use broker_client::TopicPartition;
 use broker_client::offsets::OffsetSpec;
 use flotilla_ops::table::count;
+use futures_util::future::LocalBoxFuture;
 use futures_util::{StreamExt, stream};
 
 use self::records::Matched;
@@ -56,7 +57,15 @@ impl Link {
     ///
     /// # Errors
     /// If a cluster does not list its topics or their offsets.
-    pub async fn copy_back(&self, accepted: &[Accept], is_dry_run: bool) -> Result<CopiedBack, Error> {
+    pub fn copy_back<'a>(
+        &'a self,
+        accepted: &'a [Accept],
+        is_dry_run: bool,
+    ) -> LocalBoxFuture<'a, Result<CopiedBack, Error>> {
+        Box::pin(self.run_copy_back(accepted, is_dry_run))
+    }
+
+    async fn run_copy_back(&self, accepted: &[Accept], is_dry_run: bool) -> Result<CopiedBack, Error> {
         let mut result = CopiedBack { report: Report::accepting(accepted), ..CopiedBack::default() };
 
         // The positions come first: they must not be newer than the records.

@@ -10,6 +10,7 @@ use std::collections::BTreeMap;
 
 use broker_client::TopicPartition;
 use broker_core::record::Isolation;
+use futures_util::future::LocalBoxFuture;
 use manager_metadata::configs::table::REMOTE_STORAGE_ENABLE;
 pub use scan::Blocked;
 
@@ -50,7 +51,11 @@ impl Link {
     ///
     /// # Errors
     /// If it cannot list the topics of both clusters, or their offsets at the source.
-    pub async fn preview(&self, scans_all: bool) -> Result<Preview, Error> {
+    pub fn preview(&self, scans_all: bool) -> LocalBoxFuture<'_, Result<Preview, Error>> {
+        Box::pin(self.run_preview(scans_all))
+    }
+
+    async fn run_preview(&self, scans_all: bool) -> Result<Preview, Error> {
         let diff = self.diff().await?;
         let linked = diff.linked.iter().map(|(name, pair)| (name, &pair.source));
         let topics: BTreeMap<&String, &Topic> = diff.absent.iter().chain(linked).collect();

@@ -8,6 +8,7 @@ use broker_bucket::state::{CatalogTopic, Configs, CoordinatorEntry};
 use broker_client::{Client, Error};
 use broker_core::protocol::ConfigResource;
 use flotilla_ops::table::count;
+use futures_util::future::LocalBoxFuture;
 use manager_metadata::configs::table::{LINK_SOURCE, ORIGIN};
 
 use super::groups::Groups;
@@ -68,7 +69,11 @@ impl Restore {
     ///
     /// # Errors
     /// If the cluster does not answer.
-    pub async fn run(&self) -> Result<Report, Error> {
+    pub fn run(&self) -> LocalBoxFuture<'_, Result<Report, Error>> {
+        Box::pin(self.restore_all())
+    }
+
+    async fn restore_all(&self) -> Result<Report, Error> {
         let mut report = Report::default();
         report.add_backup(&self.backup, self.allows_gaps);
         report.warnings.iter().for_each(|warning| (self.warn)(warning));

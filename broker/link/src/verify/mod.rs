@@ -20,6 +20,7 @@ mod retention;
 
 use std::time::Duration;
 
+use futures_util::future::LocalBoxFuture;
 pub(crate) use groups::GroupCheck;
 pub(crate) use offsets::{Copies, Deletions, missed};
 pub(crate) use retention::due_records;
@@ -63,7 +64,15 @@ impl Link {
     ///
     /// # Errors
     /// If a cluster does not list its topics.
-    pub async fn verify(&self, depth: Depth, accepted: &[Accept]) -> Result<Verification, Error> {
+    pub fn verify<'a>(
+        &'a self,
+        depth: Depth,
+        accepted: &'a [Accept],
+    ) -> LocalBoxFuture<'a, Result<Verification, Error>> {
+        Box::pin(self.run_verify(depth, accepted))
+    }
+
+    async fn run_verify(&self, depth: Depth, accepted: &[Accept]) -> Result<Verification, Error> {
         let mut report = Report::accepting(accepted);
         let deadline = Instant::now() + WAIT;
         let diff = self.await_topics(deadline).await?;
