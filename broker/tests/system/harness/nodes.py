@@ -52,7 +52,8 @@ class Nodes(NodeGroup):
     """A context manager that starts `count` nodes, and waits until the cluster is healthy.
 
     The first three nodes run managers, or else only the first node. Each `Node` gets `flags`, `env` and `options`.
-    Unless these override `STRICT`, topics are not created on first use.
+    Unless these override `STRICT`, topics are not created on first use. The managers replace the replicas of a broker
+    that is down for `restore_after` seconds.
     """
 
     def __init__(

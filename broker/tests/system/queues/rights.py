@@ -7,7 +7,7 @@ import ssl
 import time
 
 from job_queue.queue import WITHIN, same, soon
-from points.monitored import SingleNode
+from points.monitored import Metrics
 
 PASSWORD = "only for this test"
 RIGHTS = {
@@ -20,26 +20,30 @@ BYTES_PER_SECOND, BURST_SECONDS, DEBT_SECONDS = 10_000, 10, 2
 LEASE, ACK = "/topics/jobs/leases?consumer=workers", "/topics/jobs/acks?consumer=workers"
 
 
-def play(stage, report):
-    node = SingleNode(stage)
+def login(user):
+    credentials = base64.b64encode(f"{user}:{PASSWORD}".encode()).decode()
+    return {"Authorization": f"Basic {credentials}"}
+
+
+def play(stage, report, nodes):
     (secret := stage.dir / "password").write_text(PASSWORD)
     for user in ("root", *RIGHTS):
-        node.run("user", "create", user, "--new-password-file", secret)
+        nodes.run("user", "create", user, "--new-password-file", secret)
     for user, rights in RIGHTS.items():
-        node.run("acl", "allow", user, *rights)
-    node.run("acl", "allow", "owner", "read", "--topic", "other")
-    node.run("acl", "allow", "owner", "write", "--topic", "failed")
-    node.run("quota", "set", "worker", "--read", BYTES_PER_SECOND)
-    node.run("topic", "create", "jobs", "--partitions", 1)
-    node.run("cluster", "superuser", "root")
-    node.run("cluster", "access", "on")
-    tls = ssl.create_default_context(cafile=node.certs / "ca.pem")
+        nodes.run("acl", "allow", user, *rights)
+    nodes.run("acl", "allow", "owner", "read", "--topic", "other")
+    nodes.run("acl", "allow", "owner", "write", "--topic", "failed")
+    nodes.run("quota", "set", "worker", "--read", BYTES_PER_SECOND)
+    nodes.run("topic", "create", "jobs", "--partitions", 1)
+    nodes.run("cluster", "superuser", "root")
+    nodes.run("cluster", "access", "on")
+    tls = ssl.create_default_context(cafile=nodes.certs / "ca.pem")
+    port = nodes[1].ports["http"]
 
     def send(user, path, body=None, method="POST"):
-        login = base64.b64encode(f"{user}:{PASSWORD}".encode()).decode()
-        connection = http.client.HTTPSConnection("127.0.0.1", node.http, context=tls, timeout=WITHIN)
+        connection = http.client.HTTPSConnection("127.0.0.1", port, context=tls, timeout=WITHIN)
         try:
-            connection.request(method, path, json.dumps(body), {"Authorization": f"Basic {login}"})
+            connection.request(method, path, json.dumps(body), login(user))
             response = connection.getresponse()
             return response.status, json.loads(response.read())
         finally:
@@ -83,7 +87,7 @@ def play(stage, report):
     same(report, "also in the list", listed["topics"], {})
 
     def series(user):
-        return "flotilla_share_group_waiting_records" in {it.name for it in node.page(f"{user}:{PASSWORD}").samples}
+        return "flotilla_share_group_waiting_records" in {it.name for it in Metrics([port], login(user), tls).samples}
 
     soon(report, "and the metrics need both", lambda: [user for user in RIGHTS if series(user)], both)
 

@@ -16,5 +16,7 @@ def test_the_job_queue_works_over_http(stage, report):
     redrive.play(report, cluster)
     delays.play(report, cluster)
     workers.play(stage, report, cluster)
-    cluster.kill_all()
-    rights.play(stage, report)
+
+
+def test_acls_and_quotas_apply_to_workers(stage, report, start_nodes):
+    rights.play(stage, report, start_nodes(1, with_tls=True))
