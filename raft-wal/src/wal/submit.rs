@@ -31,6 +31,9 @@ const CHECKED: &str = "the check refuses operations on a group that does not exi
 /// The headers of several rounds share a buffer of this size.
 const ARENA_BYTES: usize = 4096;
 
+/// A reused batch may keep space for this many operations, however small the last batch was.
+const SPARE_OPERATIONS: usize = 1024;
+
 /// The operations of a batch, sorted by group.
 type Operations<'a> = Peekable<Drain<'a, (GroupId, Operation)>>;
 
@@ -56,6 +59,9 @@ impl Wal {
         for operations in batch.operations.chunk_by(|a, b| a.0 == b.0) {
             self.check(operations[0].0, operations)?;
         }
+
+        // A replica that catches up appends thousands of entries at once. Later batches do not need that capacity.
+        batch.operations.shrink_to(SPARE_OPERATIONS.max(4 * batch.operations.len()));
 
         let header_bytes = batch.operations.len() * FRAME_HEADER_LEN;
         if self.arena.capacity() < header_bytes {
@@ -356,4 +362,37 @@ fn check_hard_state(group: GroupId, present: HardState, attempted: HardState) ->
         return Err(SubmitError::HardStateReversal { group, present, attempted });
     }
     Ok(())
+}
+
+#[cfg(test)]
+mod tests {
+    use bytes::Bytes;
+    use raft_core::{Configuration, LogIndex};
+
+    use super::*;
+    use crate::{Options, RealFs};
+
+    #[test]
+    fn a_small_batch_frees_the_capacity_of_a_large_one() {
+        let dir = tempfile::tempdir().unwrap();
+        let (mut wal, _) = Wal::open(Arc::new(RealFs::new()), dir.path(), Options::default()).unwrap();
+        let group = GroupId::new(1, 1);
+        let entry = |index| Entry {
+            id: LogId::new(Term::new(1), LogIndex::new(index)),
+            kind: EntryKind::Command,
+            payload: b"entry".to_vec().into(),
+        };
+
+        let mut large = wal.batch();
+        large.create(group, &Configuration::none(), Bytes::new());
+        (1..=10_000).for_each(|index| large.append(group, entry(index)));
+        wal.submit(large).unwrap();
+
+        let mut small = wal.batch();
+        assert!(small.operations.capacity() > 10_000, "a second large batch would reuse the memory");
+        small.append(group, entry(10_001));
+        wal.submit(small).unwrap();
+
+        assert_eq!(wal.batch().operations.capacity(), SPARE_OPERATIONS);
+    }
 }
