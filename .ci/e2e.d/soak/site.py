@@ -14,6 +14,8 @@ MANAGERS, BROKERS = (101, 102, 103), (1, 2, 3, 4)
 LONG_LIVED = (1, 101)
 # This setting limits the log's cache to 8 MiB. A drain empties the cache, so the default of 64 MiB would hide a leak.
 LONG_LIVED_BROKER_MEMORY = "256MiB"
+# By default, mimalloc keeps freed memory for some seconds, so a sample would include the peak of the last fault.
+WITHOUT_ALLOCATOR_CACHE = {"MIMALLOC_PURGE_DELAY": "0"}
 RESTORE_AFTER = 30  # seconds
 HEALED_WITHIN = 300  # seconds
 
@@ -24,6 +26,8 @@ class Site(Cluster):
         self.machines = {node: Machine(stage, node) for node in (*MANAGERS, *BROKERS)}
         super().__init__(stage, MANAGERS, BROKERS, machines=self.machines)
         self.brokers[LONG_LIVED[0]].argv += ["--memory", LONG_LIVED_BROKER_MEMORY]
+        for node in LONG_LIVED:
+            self.nodes[node].env |= WITHOUT_ALLOCATOR_CACHE
         self.disks = {node: Disk(self.data(node)) for node in self.nodes}
         for node, disk in self.disks.items():
             disk.hold(self.nodes[node])

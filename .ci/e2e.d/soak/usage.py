@@ -7,8 +7,7 @@ from pathlib import Path
 from statistics import median
 
 # Caches fill during the first third of a run. The last third may use this much more than the second.
-GROWTH = 1.1
-SLACK = {"MiB": 8, "descriptors": 16}
+SLACK = {"MiB": 2, "descriptors": 4}
 # A file that is written with direct I/O is open twice.
 DESCRIPTORS_PER_FILE = 2
 
@@ -53,9 +52,9 @@ def cached_descriptors(paths):
 
 
 def thirds(values):
-    return [median(values[len(values) * part // 3 : len(values) * (part + 1) // 3]) for part in range(3)]
+    return [round(median(values[len(values) * part // 3 : len(values) * (part + 1) // 3]), 1) for part in range(3)]
 
 
 def is_flat(values, unit):
     _, second, last = thirds(values)
-    return last <= second * GROWTH + SLACK[unit]
+    return last <= second + SLACK[unit]
