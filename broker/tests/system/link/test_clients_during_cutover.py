@@ -45,8 +45,11 @@ def test_share_group_last(case: Case) -> None:
     move.write("jobs", 20)
     last = JOBS + 20
 
-    case.same("`promote` has no warning", move.promote("jobs"), [])
+    [warning] = move.promote("jobs")
     reported = share_start(kafka.raw_client(), "workers")
+    expected = f"share group 'workers' keeps only its start offsets, so up to {last - reported} jobs may run again"
+    case.check("`promote` counts the jobs that may run again", warning.startswith(expected), warning)
+
     move.destination.produce("jobs", "new")
 
     with closing(Worker(move.destination.bootstrap, "workers", "jobs")) as worker:
