@@ -11,13 +11,17 @@ WITHIN = 240
 
 
 class Meter:
-    """Counts what the machines `receivers` get from now on. They may receive `most` times the `useful` bytes."""
+    """Counts what the machines `receivers` get from now on. They may receive `most` times the `useful` bytes.
 
-    def __init__(self, network: Network, receivers: list[int], useful: int, most: float) -> None:
+    They may also receive `background` bytes a second, so that a small transfer does not fail on a busy machine.
+    """
+
+    def __init__(self, network: Network, receivers: list[int], useful: int, most: float, background: int = 0) -> None:
         self._network = network
         self._receivers = receivers
         self._useful = useful
         self._most = most
+        self._background = background
         self._before = network.received(*receivers)
         self._begin = time.monotonic()
 
@@ -33,7 +37,8 @@ class Meter:
 
         def is_done() -> object:
             done = condition()
-            assert self.ratio() <= self._most, f"too much traffic before {what}: {self}"
+            unrelated = self._background * (time.monotonic() - self._begin)
+            assert self.ratio() <= self._most + unrelated / self._useful, f"too much traffic before {what}: {self}"
             return done
 
         until(what, is_done, WITHIN, every=0.1)

@@ -14,6 +14,8 @@ pytestmark = [pytest.mark.long, pytest.mark.needs("root", "ip", "tc"), pytest.ma
 BROKERS = [1, 2, 3]
 FOLLOWERS = 2
 MOST_TRAFFIC = 1.2
+# Bytes a second for the nodes' heartbeats and this test's requests for metrics: 3 % of the slowest link.
+BACKGROUND = 40_000
 # The rate of the links in Mbit/s, and the size of the record.
 STEPS = [(200, 8_000_000), (100, 8_000_000), (20, 2_000_000), (10, 1_000_000), (10, 8_000_000)]
 
@@ -47,7 +49,7 @@ class Topic:
     def replicate(self, mbit: int, size: int, count: int) -> None:
         self._network.limit(mbit)
         self._written += size * count
-        meter = Meter(self._network, BROKERS, FOLLOWERS * size * count, MOST_TRAFFIC)
+        meter = Meter(self._network, BROKERS, FOLLOWERS * size * count, MOST_TRAFFIC, BACKGROUND)
         is_acknowledged = self._client.begin("orders", size, count)
 
         try:
