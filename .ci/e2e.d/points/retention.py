@@ -31,7 +31,8 @@ def play(stage, report):
     report.check_none(f"{WRITTEN_MIB} MiB are acknowledged", refused)
 
     # One more record stays, because the topic keeps at least as much as it should.
-    latest = count - KEPT_MIB * 2**20 // RECORD
+    latest = count - KEPT_MIB * 2**20 // RECORD - 1
+    # Retention deletes whole blocks. A block ends once it has 1 MiB, so two more of these records can stay.
     start = until("old records are deleted", lambda: _start_from(cluster, latest - 2), 60, ignoring=NOT_YET)
     report.check(f"{KEPT_MIB} MiB stay", start <= latest, f"the topic starts at {start} of {count}")
     used = until("the disks get room", lambda: _used_if_small(cluster), 60)
