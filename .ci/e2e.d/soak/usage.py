@@ -7,7 +7,8 @@ from pathlib import Path
 from statistics import median
 
 # Caches fill during the first third of a run. The last third may use this much more than the second.
-SLACK = {"MiB": 2, "descriptors": 4}
+# With a constant live heap, a broker grows by up to 3.6 MiB in that time, mostly by free blocks in the allocator's pages.
+SLACK = {"MiB": 5, "descriptors": 8}
 # A file that is written with direct I/O is open twice.
 DESCRIPTORS_PER_FILE = 2
 
