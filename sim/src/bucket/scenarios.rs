@@ -98,8 +98,8 @@ fn seeds_with_several_brokers() -> impl Iterator<Item = u64> {
     (0..).filter(|seed| World::new(*seed, None, None).shared.lock().plan.brokers > 1).take(2)
 }
 
-/// Recovers a cluster as history 1, which begins a timeline while broker 0 is down. Broker 0 is about to start.
-fn branched_without_broker_0(seed: u64) -> World {
+/// Recovers a cluster as history 1, which begins a timeline within a minute. Broker 0 is down for `down_seconds`.
+fn branched_without_broker_0(seed: u64, down_seconds: i64) -> World {
     let (mut world, image) = rolled_back(seed, Sign::Recovered);
     let latecomer = BrokerId { history: 1, broker: 0 };
 
@@ -107,7 +107,7 @@ fn branched_without_broker_0(seed: u64) -> World {
     {
         let state = &mut *world.shared.lock();
         state.machine(latecomer).checkpoint = image.machines[0].checkpoint;
-        state.machine(latecomer).starts_ms = state.now_ms + 61 * STEP_MS;
+        state.machine(latecomer).starts_ms = state.now_ms + down_seconds * STEP_MS;
     }
     run_for_a_minute(&mut world);
 
@@ -136,7 +136,7 @@ fn clone_with_broker_0_first(world: &mut World) {
 #[ignore = "slow: .ci/run runs it"]
 fn a_broker_copied_before_it_rejoins_shares_one_timeline_until_its_clone_branches() {
     for seed in seeds_with_several_brokers() {
-        let mut world = branched_without_broker_0(seed);
+        let mut world = branched_without_broker_0(seed, 180);
         let original = world.shared.lock().histories[1].cluster.timeline;
 
         clone_with_broker_0_first(&mut world);
@@ -157,7 +157,7 @@ fn a_broker_copied_before_it_rejoins_shares_one_timeline_until_its_clone_branche
 #[ignore = "slow: .ci/run runs it"]
 fn a_broker_copied_after_it_has_rejoined_is_not_excused() {
     for seed in seeds_with_several_brokers() {
-        let mut world = branched_without_broker_0(seed);
+        let mut world = branched_without_broker_0(seed, 61);
         let original = world.shared.lock().histories[1].cluster.timeline;
         run_for_a_minute(&mut world);
 
