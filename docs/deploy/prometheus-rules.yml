@@ -242,7 +242,7 @@ groups:
         for: 5m
         labels: { severity: warning }
         annotations:
-          summary: "{{ $value | humanize }} jobs on {{ $labels.instance }} wait behind the limit on delayed jobs, even if they are due. `flotilla cluster status` lists the groups. Raise `share.partition.max.delayed.records`, fix failing workers, or use a separate queue for jobs that are scheduled far ahead."
+          summary: "{{ $value | humanize }} jobs on {{ $labels.instance }} wait behind the limit on delayed or blocked jobs, even if they are due. `flotilla cluster status` lists the groups, the limit and the remedy."
           manual: docs/job-queue.md#the-limit-on-delayed-jobs
 
       - alert: FlotillaJobsFailed

@@ -160,6 +160,13 @@ invariants! {
     X37 = "a small record does not wait for the backlog of other groups",
     /// From the moment at which its leader knows of the pause.
     X38 = "a paused share group delivers no record",
+    /// In an ordered share group. Finished means that the record can never be delivered again, and that this is
+    /// committed.
+    X39 = "no record is delivered before the earlier records of its key are finished",
+    /// An ordered group commits each lock before the delivery, and a new leader honours the stored locks of any group.
+    X40 = "two live locks never hold one key, and a stored lock outlasts its leader",
+    /// The window is measured by the times in the log, and is shortened only by the limit on the number of ids.
+    X41 = "a job id is stored once within its window",
 }
 
 impl fmt::Display for Invariant {

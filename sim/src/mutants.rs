@@ -51,7 +51,7 @@ macro_rules! mutants {
     ($(
         $(#[doc = $story:literal])+
         $variant:ident = $number:literal, $name:literal,
-            workload: $workload:ident $(+ $feature:ident)?, invariant: $invariant:literal, origin: $origin:literal;
+            workload: $workload:ident $(+ $feature:ident)*, invariant: $invariant:literal, origin: $origin:literal;
     )+) => {
         mutants! {
             $($(#[doc = $story])+ $variant = $number, $name, invariant: $invariant, origin: $origin;)+
@@ -68,7 +68,7 @@ macro_rules! mutants {
             /// Whether the bug shows only with this feature.
             pub(crate) fn needs(self, feature: Feature) -> bool {
                 let needed: &[Feature] = match self {
-                    $(Self::$variant => &[$(Feature::$feature)?],)+
+                    $(Self::$variant => &[$(Feature::$feature),*],)+
                 };
                 needed.contains(&feature)
             }

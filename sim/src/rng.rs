@@ -40,6 +40,8 @@ pub enum Stream {
     Uploaders,
     /// The delays of share groups, and the wall clocks of their leaders.
     Delays,
+    /// Whether share groups store locks and are ordered, and how sessions end.
+    Order,
 }
 
 impl From<Stream> for u64 {
@@ -60,6 +62,7 @@ impl From<Stream> for u64 {
             Stream::Disk(host) => 16 + host,
             Stream::Lanes => 15,
             Stream::Delays => 1 << 33,
+            Stream::Order => 1 << 34,
             Stream::Uploaders => 1 << 34,
             Stream::Reads(host) => 1 << 32 | host,
         }

@@ -6,8 +6,8 @@
 
 use std::collections::BTreeMap;
 
-use broker_core::record::Repacked;
 use broker_core::record::builder::{NewRecord, Sequence, encode};
+use broker_core::record::{Repacked, named};
 use bytes::Bytes;
 use kafka_protocol::ResponseError;
 use kafka_protocol::messages::produce_request::{PartitionProduceData, TopicProduceData};
@@ -98,6 +98,11 @@ impl Producer {
     /// up. A batch must fit the topic's `max.message.bytes`: see [`broker_core::record::builder::MAX_BATCH_SIZE`] for the default.
     pub async fn send(&mut self, batches: BTreeMap<i32, Vec<NewRecord>>) -> Vec<Delivery> {
         self.send_batches(batches, Vec::len, |records, sequence| encode(sequence, records)).await
+    }
+
+    /// The same for [named batches](named). A batch with a repeated id is refused with `DUPLICATE_RESOURCE`.
+    pub async fn send_named(&mut self, batches: BTreeMap<i32, Vec<NewRecord>>) -> Vec<Delivery> {
+        self.send_batches(batches, Vec::len, |records, _| named::encode(records)).await
     }
 
     /// The same for records that were read from another cluster.

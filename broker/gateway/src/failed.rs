@@ -49,7 +49,9 @@ impl Failed {
                 StatusCode::CONFLICT,
                 "a group of another type already uses this name: choose another consumer name",
             )),
-            ResponseError::GroupMaxSizeReached => refused(StatusCode::CONFLICT),
+            ResponseError::GroupMaxSizeReached | ResponseError::DuplicateResource => {
+                refused(StatusCode::CONFLICT)
+            }
             // A partition that was just created, and offsets that were just deleted.
             ResponseError::UnknownTopicOrPartition | ResponseError::OffsetOutOfRange => Self::Again(text),
             // A fetch response has no message.

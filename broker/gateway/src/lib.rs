@@ -31,6 +31,7 @@ mod leases;
 mod limits;
 mod long_polls;
 mod message;
+mod naming;
 pub mod offsets;
 mod permits;
 mod producing;

@@ -255,6 +255,11 @@ paths:
           description: >-
             The producer's sequence number for this message in its partition. It starts at 0, and wraps to 0 after
             2147483647. A reused number is treated as a retry
+        - name: Idempotency-Key
+          in: header
+          schema: {type: string, minLength: 1, maxLength: 257}
+          description: >-
+            The message's id. Within the topic's `job.id.window.ms`, a repeat stores nothing and gets status 200
         - name: delay_ms
           in: query
           schema: {type: integer, minimum: 0}
@@ -269,14 +274,12 @@ paths:
             timestamp schedules the message
       requestBody: {description: "The message's value, byte for byte", content: {'*/*': {}}}
       responses:
+        '200':
+          description: An earlier request has stored the message with this `Idempotency-Key`
+          content: {application/json: {schema: {$ref: '#/components/schemas/Written'}}}
         '201':
           description: Created
-          content:
-            application/json:
-              schema:
-                type: object
-                required: [partition, offset]
-                properties: {partition: {type: integer}, offset: {type: integer}}
+          content: {application/json: {schema: {$ref: '#/components/schemas/Written'}}}
         '400': {$ref: '#/components/responses/Invalid'}
         '401': {$ref: '#/components/responses/Unauthenticated'}
         '403': {$ref: '#/components/responses/Forbidden'}
@@ -347,7 +350,7 @@ paths:
                   maxItems: 1000
                   description: >-
                     Objects with a `value` or `value_base64`, and optionally `key`, `key_base64`, `headers`, `partition`,
-                    `timestamp_ms` and `delay_ms`
+                    `timestamp_ms`, `delay_ms` and `id`
                   items:
                     type: object
                     additionalProperties: false
@@ -356,6 +359,7 @@ paths:
                       value_base64: {type: string}
                       key: {type: [string, 'null']}
                       key_base64: {type: string}
+                      id: {type: string, description: Like `Idempotency-Key` for a single message}
                       headers:
                         type: array
                         items:
@@ -384,6 +388,9 @@ paths:
         '401': {$ref: '#/components/responses/Unauthenticated'}
         '403': {$ref: '#/components/responses/Forbidden'}
         '404': {$ref: '#/components/responses/NotFound'}
+        '409':
+          description: An id belongs to a message with another key or value. No message was written
+          content: {application/json: {schema: {$ref: '#/components/schemas/BatchResults'}}}
         '413':
           description: The body or one message is too large. No message was written
           content: {application/json: {schema: {$ref: '#/components/schemas/BatchResults'}}}
@@ -448,6 +455,7 @@ paths:
                       properties:
                         receipt: {type: string, description: Identifies the lock in an acknowledgement}
                         deliveries: {type: integer, description: 1 for the first delivery}
+                        identity: {type: string, description: Stays the same through retries and a redrive}
                   lock_ms: {type: integer, description: How long the locks last. Absent if no message was leased}
         '400': {$ref: '#/components/responses/Invalid'}
         '401': {$ref: '#/components/responses/Unauthenticated'}
@@ -538,7 +546,7 @@ paths:
         - {name: consumer, in: query, required: true, schema: {type: string}, description: The consumer's name}
         - name: state
           in: query
-          schema: {type: string, enum: [waiting, scheduled, retrying, running, failing]}
+          schema: {type: string, enum: [waiting, blocked, scheduled, retrying, running, failing]}
           description: Lists only the jobs in this state
         - name: max
           in: query
@@ -554,6 +562,14 @@ paths:
                 required: [jobs, more]
                 properties:
                   more: {type: boolean, description: 'Whether the list was cut short, at `max` or after 10 seconds'}
+                  keys:
+                    type: array
+                    description: In an ordered group, the ten keys with the most blocked jobs
+                    items:
+                      type: object
+                      properties:
+                        key: {type: string, description: The first 100 bytes as text}
+                        blocked: {type: integer}
                   jobs:
                     type: array
                     items:
@@ -1514,6 +1530,13 @@ components:
         name: {type: string}
         partitions: {type: integer}
         replicas: {type: integer}
+    Written:
+      type: object
+      required: [partition, offset]
+      properties:
+        partition: {type: integer}
+        offset: {type: integer}
+        duplicate: {type: boolean, description: Whether an earlier request has stored the message. Only with an id}
     BatchResults:
       type: object
       properties:
@@ -1527,6 +1550,7 @@ components:
               result: {type: string, enum: [done, refused, unknown]}
               partition: {type: integer}
               offset: {type: integer, description: Present if the result is `done`}
+              duplicate: {type: boolean, description: Whether an earlier send has stored the message. Only with an id}
               error: {type: string, description: Present for any other result}
         error: {type: string, description: Present unless all messages were written}
     Configs: {type: object, additionalProperties: {type: [string, number, boolean, 'null']}}
@@ -1551,6 +1575,7 @@ components:
       required: [waiting, delayed, running, failed, oldest_waiting_ms, dropped, held_back, stalled, paused]
       properties:
         waiting: {type: integer, description: Jobs that are waiting for a worker}
+        blocked: {type: integer, description: Jobs that wait for an earlier job with the same key}
         delayed: {type: integer, description: Jobs that are not due yet}
         running: {type: integer, description: Jobs that a worker has locked}
         failed: {type: [integer, 'null'], description: Failed jobs that were not redriven or discarded. Null if unknown}
@@ -1558,15 +1583,18 @@ components:
         dropped:
           type: integer
           description: Jobs that were deleted unfinished or that failed without a dead letter, since the last reset
-        held_back: {type: integer, description: Jobs that are unread because of the limit on delayed jobs}
-        stalled: {type: boolean, description: Whether a job that is held back is due}
+        held_back: {type: integer, description: Jobs that are unread because of the limit on delayed or blocked jobs}
+        stalled: {type: boolean, description: Whether a job that is held back could run}
         paused: {type: boolean, description: Whether the delivery of jobs is paused}
+        ordered: {type: boolean, description: Whether the jobs of a key run one after the other}
+        at_blocked_limit: {type: boolean, description: Whether a partition has reached the limit on blocked jobs}
     Records:
       description: The records of a share group. Null for other groups, and if a leader does not respond
       type: [object, 'null']
       required: [waiting, delayed, locked, retried, archiving, archived, dead_lettered]
       properties:
         waiting: {type: integer, description: Records that are waiting for a worker}
+        blocked: {type: integer, description: Records that wait for an earlier record with the same key}
         delayed: {type: integer, description: Records that are not due yet}
         locked: {type: integer, description: Records that a worker has locked}
         retried: {type: integer, description: Unsettled records with at least one failed delivery}
@@ -1594,6 +1622,7 @@ components:
             properties:
               receipt: {type: string}
               deliveries: {type: integer}
+              identity: {type: string}
         lock_ms: {type: integer, description: How long the locks of `messages` last}
         lease_error: {type: string, description: Why no message was leased although the acknowledgements succeeded}
     QueueSettings:
@@ -1610,10 +1639,12 @@ components:
           type: integer
           description: 'The maximum wait after a failure. The wait doubles up to this limit. Default: 15 minutes'
         max_fetch: {type: integer, description: 'How many jobs one lease locks at most, or 0 for no limit. Default: 1'}
+        ordered: {type: boolean, description: 'Whether the jobs of a key run one after the other. Default: false'}
         replicas: {type: integer, writeOnly: true, description: The replication factor}
         dead_letter_topic: {type: string, readOnly: true}
         paused: {type: boolean, readOnly: true}
         max_delayed: {type: integer, readOnly: true, description: The limit on delayed jobs in each partition}
+        max_blocked_ranges: {type: integer, readOnly: true, description: The limit on blocked ranges in each partition}
     Message:
       description: >-
         A key or value that is not UTF-8 is returned as `key_base64` or `value_base64`. The same applies to headers

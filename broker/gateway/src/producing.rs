@@ -21,6 +21,7 @@ use crate::error::{HttpError, json};
 use crate::failed::retry_idempotent;
 use crate::gateway::Gateway;
 use crate::message::from_base64;
+use crate::naming::{Stored, idempotency_key};
 use crate::query::Query;
 use crate::scheduling::{Scheduling, Time};
 
@@ -115,10 +116,18 @@ pub(crate) async fn produce(
     struct Written {
         partition: i32,
         offset: i64,
+        #[serde(skip_serializing_if = "Option::is_none")]
+        duplicate: Option<bool>,
     }
     let authorize = || gateway.check(&principal, Operation::Write, Resource::Topic(&name));
     let Options { query, numbered, key, headers, time } = Options::parse(&uri)?;
+    let id = idempotency_key(request.headers())?;
+    if id.is_some() && numbered.is_some() {
+        return Err(HttpError::invalid("use Idempotency-Key, or producer and sequence, not both"));
+    }
     authorize()?;
+    id.as_ref().map_or(Ok(()), |_| gateway.check_job_ids())?;
+
     let limit = gateway.backend.batch_rules(name.as_str().into()).max_bytes;
     let (value, _permit) = gateway
         .receive(&principal, request.into_body(), limit)
@@ -129,30 +138,52 @@ pub(crate) async fn produce(
 
     let topic = gateway.topic_to_write(&principal, &name).await?;
     let count = topic.partitions.len().max(1) as i32;
-    let partition = match (query.number("partition", 0..=count - 1)?, numbered, &key) {
+    // Only the partition that has stored an id recognises it.
+    let by = key.as_deref().or(id.as_ref().map(|id| id.as_str().as_bytes()));
+    let partition = match (query.number("partition", 0..=count - 1)?, numbered, by) {
         (Some(partition), ..) => partition,
         // Only the partition that has a message knows its sequence. A default could change when the topic grows.
         (None, Some(_), _) => {
             return Err(HttpError::invalid("a producer's sequence numbers are per partition: add partition"));
         }
-        (None, None, Some(key)) => partition_of(key, count as u32),
+        (None, None, Some(by)) => partition_of(by, count as u32),
         (None, None, None) => gateway.next_partition(&topic),
     };
 
     let timestamp_ms =
         time.map(|time| Scheduling::of(&*gateway.backend, &name).timestamp(time)).transpose()?;
-    let record = NewRecord { key, headers, timestamp_ms, ..NewRecord::of(value) };
+    let mut record = NewRecord { key, headers, timestamp_ms, ..NewRecord::of(value) };
+    id.iter().for_each(|id| id.add_to(&mut record));
     check_size(&record, &name, limit)?;
 
-    let written = match numbered {
+    let written = |Stored { offset, is_duplicate }| {
+        let status = if is_duplicate == Some(true) { StatusCode::OK } else { StatusCode::CREATED };
+        json(status, &Written { partition, offset, duplicate: is_duplicate })
+    };
+    if let Some(id) = id {
+        let stored = gateway.append_named(&name, partition, &[id], &[record]).await;
+        return Ok(written(stored.map_err(explained_with_id)?[0]));
+    }
+
+    let appended = match numbered {
         Some(Numbered { producer, sequence }) => {
             let batch = builder::encode(Sequence { producer, epoch: 0, first: sequence }, &[record]);
             retry_idempotent(|| gateway.append(&name, partition, batch.clone())).await
         }
         None => gateway.append_message(&topic, partition, &record).await,
     };
-    let offset = written.map_err(|error| explained(error, numbered))?;
-    Ok(json(StatusCode::CREATED, &Written { partition, offset }))
+    Ok(written(Stored::at(appended.map_err(|error| explained(error, numbered))?)))
+}
+
+fn explained_with_id(error: HttpError) -> HttpError {
+    if error.status != StatusCode::GATEWAY_TIMEOUT {
+        return error;
+    }
+    let why = format!(
+        "{}. The message may have been written: send it again with the same Idempotency-Key",
+        error.message
+    );
+    HttpError::new(error.status, why)
 }
 
 /// Adds what to do after an unknown outcome.

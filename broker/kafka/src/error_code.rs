@@ -74,7 +74,11 @@ pub(crate) fn of_partition(error: &PartitionError) -> ResponseError {
         | PartitionError::NotReady
         | PartitionError::Early { .. }
         | PartitionError::Stopping => ResponseError::NotLeaderOrFollower,
-        PartitionError::Overloaded | PartitionError::NoMajority => ResponseError::NotEnoughReplicas,
+        PartitionError::Overloaded | PartitionError::NoMajority | PartitionError::JobIdInFlight => {
+            ResponseError::NotEnoughReplicas
+        }
+        PartitionError::RepeatedJobIds(_) => ResponseError::DuplicateResource,
+        PartitionError::NoJobIds => ResponseError::InvalidRequest,
         PartitionError::Unknown => ResponseError::RequestTimedOut,
         PartitionError::OutOfOrderSequence { .. } => ResponseError::OutOfOrderSequenceNumber,
         PartitionError::FencedProducer { .. } => ResponseError::InvalidProducerEpoch,

@@ -1,7 +1,7 @@
 //! Share sessions: the partitions from which a member of a share group fetches on this broker, and the owner of its locks.
 //!
-//! A session ends with the connection that has opened it, and its locks are released then. Other connections may use it
-//! meanwhile: franz-go acknowledges on a second one.
+//! A session ends with the connection that has opened it, and its locks are released then, except in ordered groups.
+//! Other connections may use it meanwhile: franz-go acknowledges on a second one.
 
 use std::collections::{BTreeSet, HashMap};
 use std::fmt;
@@ -9,7 +9,7 @@ use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::sync::{Arc, Weak};
 
 use broker_core::service::Backend;
-use broker_core::service::share::LockOwner;
+use broker_core::service::share::{LockOwner, SessionEnd};
 use kafka_protocol::ResponseError;
 use manager_metadata::TopicId;
 use manager_metadata::placement::MAX_REPLICAS_PER_BROKER;
@@ -58,6 +58,8 @@ pub(crate) struct ShareSession {
     all: Arc<ShareSessions>,
     backend: Arc<dyn Backend>,
     has_acquired: AtomicBool,
+    /// Whether the member has asked to close the session.
+    has_left: AtomicBool,
     state: Mutex<State>,
 }
 
@@ -114,12 +116,13 @@ impl ShareSessions {
             return Err(ResponseError::ShareSessionLimitReached);
         }
         let session = Arc::new(ShareSession {
-            owner: LockOwner::random(),
+            owner: LockOwner::session(uuid::Uuid::new_v4().as_u128()),
             closing: connection.has_ended.child_token(),
             member: member.clone(),
             all: self.clone(),
             backend: backend.clone(),
             has_acquired: AtomicBool::new(false),
+            has_left: AtomicBool::new(false),
             state: Mutex::default(),
         });
         opened.push(session.clone());
@@ -201,12 +204,23 @@ impl ShareSession {
     pub(crate) fn record_acquisition(&self, partition: PartitionKey) {
         self.state.lock().served = Some(partition);
         if self.closing.is_cancelled() {
-            self.backend.release_locks(self.owner);
+            self.release_locks();
         }
     }
 
+    /// Ends the session at the request of its member, who has stopped working on its records.
+    pub(crate) fn leave(&self) {
+        self.has_left.store(true, Ordering::SeqCst);
+        self.close();
+    }
+
+    fn release_locks(&self) {
+        let end = if self.has_left.load(Ordering::SeqCst) { SessionEnd::Closed } else { SessionEnd::Lost };
+        self.backend.release_locks(self.owner, end);
+    }
+
     /// Ends the session, and releases its locks.
-    pub(crate) fn close(&self) {
+    fn close(&self) {
         self.closing.cancel();
         *self.state.lock() = State::default();
         let mut all = self.all.members.lock();
@@ -215,7 +229,7 @@ impl ShareSession {
         }
         drop(all);
         if self.has_acquired.load(Ordering::SeqCst) {
-            self.backend.release_locks(self.owner);
+            self.release_locks();
         }
     }
 }

@@ -169,7 +169,7 @@ impl Broker {
         tasks.spawn("replication throttles", crate::replicas::throttles::run(client.clone()));
         tasks.spawn("membership changes", members::run(client.clone()));
         tasks.spawn("reassignments", reassignments::complete(client.clone()));
-        tasks.spawn("leader balance", balance::run(client.clone()));
+        tasks.spawn("leader balance", balance::run(client.clone(), backend.shares.clone()));
         tasks.spawn("uncommitted groups", groups.clone().run());
         tasks.spawn(
             "alerts",
@@ -293,9 +293,10 @@ impl Broker {
         self.handle().ended().await;
     }
 
-    /// Lets other brokers lead the partitions that this one leads. Takes 5 seconds at most. Call it before [`Broker::stop`] if
-    /// other brokers go on: their clients then need not wait for an election.
+    /// Lets other brokers lead the partitions that this one leads. Takes 6 seconds at most. Call it before
+    /// [`Broker::stop`] if other brokers go on: their clients then need not wait for an election.
     pub async fn hand_over(&self) {
+        let _handovers = self.backend.shares.prepare_handover(|_| true).await;
         let left = self.handle().hand_over(HANDING_OVER).await;
         if left > 0 {
             tracing::info!(left, "stop: no other broker can lead these partitions");
@@ -305,6 +306,8 @@ impl Broker {
     /// Stops the broker. It reads no more requests, has two seconds to answer those in flight, takes the snapshots
     /// that shorten its next start, and finishes its writes to disk.
     pub async fn stop(self) {
+        // The running jobs of a partition that no other broker has taken over continue after the restart.
+        let _handovers = self.backend.shares.prepare_handover(|_| true).await;
         if let Some(http) = self.http {
             http.stop().await;
         }

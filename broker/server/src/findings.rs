@@ -52,6 +52,7 @@ impl Findings {
         findings.notices.extend(groups.notice());
         findings.notices.extend(port.offsets_reader_notice());
         findings.notices.extend(backend.shares.setbacks.notices());
+        findings.notices.extend(registry.job_ids.lock().notice());
         let linked = Linked::of(&metadata, registry);
         findings.problems.extend(linked.problems());
         findings.notices.extend(linked.notice());

@@ -57,8 +57,8 @@ pub use args::{
     AclCommand, BackupCommand, BackupLocation, BenchArgs, Bootstrap, BrokerCli, BrokerOptions, BucketArgs,
     ClusterArgs, Command, ConsumeArgs, CreateQueueArgs, DevArgs, DevCommand, DevNodeArgs, GroupCommand,
     JobFilter, JobQueueCommand, LinkArgs, LinkCommand, LogCommand, ProduceArgs, QueueCommand, QuotaCommand,
-    RedriveArgs, RedriveOptions, ResetArgs, RestoreArgs, RightArgs, SaslMechanism, SchemaArgs, ServeArgs,
-    SourceArgs, TokenArgs, TopicCommand, TopicPatterns, TransactionCommand, TrimArgs, UserCommand,
+    RedriveArgs, RedriveOptions, ResetArgs, RestoreArgs, RightArgs, SaslMechanism, SchemaArgs, SendArgs,
+    ServeArgs, SourceArgs, TokenArgs, TopicCommand, TopicPatterns, TransactionCommand, TrimArgs, UserCommand,
     VerifyArgs, WhoseArgs, WorkArgs,
 };
 pub use failure::Failure;

@@ -17,6 +17,7 @@ use broker_client::queues::{JobId, QueueOutlook};
 use broker_client::{ErrorKind, IfAbsent};
 use broker_core::record::MAX_BATCH_BYTES;
 use broker_core::record::builder::{MAX_BATCH_SIZE, NewRecord};
+use broker_core::record::named::{JobName, Repeats};
 use broker_core::record::partitioner::partition_of;
 use broker_core::record::timestamp::{unit_mistake, with_topic_name};
 use flotilla_ops::input::time;
@@ -46,6 +47,8 @@ pub(super) struct SendOptions {
     pub(super) clock: QueueOutlook,
     /// How many ids to keep. The input may be endless.
     pub(super) most_ids: usize,
+    /// The name of the only record.
+    pub(super) id: Option<JobName>,
 }
 
 impl SendOptions {
@@ -89,6 +92,10 @@ pub(super) fn send(mut args: ProduceArgs, options: SendOptions) -> Result<Sent, 
     let schedule = Schedule::of(&args, topic.client(), options.now_ms())?;
     args.partition.map_or(Ok(()), |partition| check_partition(&topic, partition))?;
     let mut chunks = read(take(&mut args.records), args.file.clone(), syntax);
+    if options.id.is_some() {
+        chunks.check_single()?;
+    }
+
     let mut sender = Sender {
         args: &args,
         partitions: (topic.partitions().count() as u32).max(1),
@@ -104,6 +111,7 @@ pub(super) fn send(mut args: ProduceArgs, options: SendOptions) -> Result<Sent, 
         stored: BTreeMap::new(),
         options,
         ids: Vec::new(),
+        is_duplicate: false,
     };
     while let Some(chunk) = chunks.next() {
         let sent = match chunk {
@@ -126,7 +134,17 @@ pub(super) fn send(mut args: ProduceArgs, options: SendOptions) -> Result<Sent, 
     let place =
         only.map_or_else(|| count(sender.stored.len(), "partition"), |only| format!("partition {only}"));
     let mut text = format!("sent {} to {}, {place}", count(records, "record"), args.topic);
-    if let Some(due_ms) = sender.due_ms {
+    if let Some(id) = &sender.options.id {
+        json["duplicate"] = sender.is_duplicate.into();
+        if sender.is_duplicate {
+            text = format!(
+                "sent no record, because {} already has a job with the id '{}'",
+                args.topic,
+                id.as_str()
+            );
+        }
+    }
+    if let Some(due_ms) = sender.due_ms.filter(|_| !sender.is_duplicate) {
         json["due-ms"] = due_ms.into();
         text = format!("{text}, due at {}", time::show(due_ms - due_ms % 1000));
     }
@@ -165,10 +183,14 @@ struct Sender<'a> {
     options: SendOptions,
     /// The line numbers and the ids of the first records.
     ids: Vec<(u64, Option<JobId>)>,
+    /// Whether an earlier send has stored the named record.
+    is_duplicate: bool,
 }
 
 impl Sender<'_> {
     fn partition_of(&self, key: Option<&[u8]>, named: Option<i32>) -> i32 {
+        // Only the partition that has stored an id recognises it.
+        let key = key.or(self.options.id.as_ref().map(|id| id.as_str().as_bytes()));
         let usual =
             || key.map_or((self.random % self.partitions) as i32, |key| partition_of(key, self.partitions));
         self.args.partition.or(named.filter(|_| !self.args.by_key)).unwrap_or_else(usual)
@@ -234,6 +256,9 @@ impl Sender<'_> {
     /// Sends lines, with one batch in flight for each partition.
     fn send(&mut self, mut lines: Vec<Line>) -> Result<(), Failure> {
         self.apply_schedule(&mut lines);
+        if let Some(id) = &self.options.id {
+            lines.iter_mut().for_each(|line| id.add_to(&mut line.record));
+        }
         if let Some((index, failure)) = self.find_misscheduled(&lines) {
             lines.truncate(index);
             return self.send(lines).and(Err(failure));
@@ -271,8 +296,13 @@ impl Sender<'_> {
 
     fn send_once(&mut self, unsent: &mut BTreeMap<i32, VecDeque<Line>>) -> Result<(), Failure> {
         let batches = unsent.iter().map(|(partition, lines)| (*partition, fitting(lines, self.most)));
+        let deliveries = match self.options.id {
+            Some(_) => self.producer.send_named(batches.collect()).wait(),
+            None => self.producer.send(batches.collect()).wait(),
+        };
+
         let mut failure = None;
-        for delivery in self.producer.send(batches.collect()).wait() {
+        for delivery in deliveries {
             let Some(lines) = unsent.get_mut(&delivery.partition) else { continue };
             let first = lines.front().map_or(0, |line| line.number);
             match delivery.outcome {
@@ -287,6 +317,10 @@ impl Sender<'_> {
                 }
                 Outcome::Refused(ResponseError::MessageTooLarge) if delivery.records > 1 => {
                     self.most = self.most.min(size(lines.range(..delivery.records)) / 2);
+                }
+                Outcome::Refused(ResponseError::DuplicateResource) => {
+                    lines.clear();
+                    self.note_repeat(delivery.partition)?;
                 }
                 Outcome::Refused(why) => {
                     failure.get_or_insert_with(|| refusal(why, self.producer.refusal(), first, self.args));
@@ -304,6 +338,26 @@ impl Sender<'_> {
             }
         }
         failure.map_or(Ok(()), Err)
+    }
+
+    /// The partition has refused the named record, because it has stored a record with that id.
+    fn note_repeat(&mut self, partition: i32) -> Result<(), Failure> {
+        let repeats = self.producer.refusal().and_then(Repeats::parse);
+        let repeat = repeats.and_then(|Repeats(all)| all.first().copied());
+        let repeat =
+            repeat.ok_or_else(|| Failure::new("the leader refused the job's id, but did not say why"))?;
+
+        let first = JobId { partition, offset: repeat.offset };
+        if !repeat.is_same {
+            let failure =
+                Failure::new(format!("the id belongs to job {first}, which has another key or value"));
+            return Err(failure.hint("use a new id for a different job"));
+        }
+
+        self.is_duplicate = true;
+        self.stored.entry(partition).or_default();
+        self.ids.push((1, Some(first)));
+        Ok(())
     }
 
     /// What is stored after a failure.
@@ -373,6 +427,28 @@ struct Chunks {
 }
 
 impl Chunks {
+    /// Waits for the end of the input, and fails unless the input is one record. An invalid record is reported later.
+    fn check_single(&mut self) -> Result<(), Failure> {
+        let mut lines = Vec::new();
+        while lines.len() <= 1
+            && let Some(chunk) = self.next()
+        {
+            if chunk.is_err() {
+                self.next = Some(chunk);
+                return Ok(());
+            }
+            lines.extend(chunk.into_iter().flatten());
+        }
+
+        if lines.len() != 1 {
+            let found = if lines.is_empty() { "no job" } else { "several jobs" };
+            let failure = Failure::new(format!("--id names one job, but the input contains {found}"));
+            return Err(failure.hint("to send a text with several lines as one job, use --file"));
+        }
+        self.next = Some(Ok(lines));
+        Ok(())
+    }
+
     fn next(&mut self) -> Option<Chunk> {
         let mut chunk = self.next.take().or_else(|| self.chunks.recv().ok())?;
         let Ok(lines) = &mut chunk else { return Some(chunk) };

@@ -201,12 +201,28 @@ pub(super) fn request_partitions(name: &str, partitions: u32, at: &Bootstrap) ->
 
 fn grow(name: &str, partitions: u32, at: &Bootstrap, out: &mut impl Write) -> Result<(), Failure> {
     request_partitions(name, partitions, at)?;
+    if is_ordered_queue(name, at) {
+        note!(
+            "Warning: queue {name} is ordered, and most keys now belong to another partition. Until the earlier jobs \
+             of such a key have finished, its new jobs can overtake them, and a job with an id that was sent before is \
+             stored again."
+        );
+    }
+
     if at.json {
         writeln!(out, "{}", json!({"topic": name, "partitions": partitions}))?;
     } else {
         writeln!(out, "altered topic {name}: {partitions} partitions")?;
     }
     Ok(())
+}
+
+/// False also if the user may not see the configs of the group with this name.
+fn is_ordered_queue(name: &str, at: &Bootstrap) -> bool {
+    let configs = client(at).group_configs(name).wait().unwrap_or_default();
+    configs.iter().any(|config| {
+        config.name.as_str() == "share.delivery.order" && config.value.as_deref() == Some("key")
+    })
 }
 
 /// All configs of a topic. Empty if the user may not see them.

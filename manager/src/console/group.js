@@ -85,6 +85,7 @@ function groupFigures(group, ages) {
   if (isShare(group)) {
     const values = queueFigures(jobs, members.length);
     if (jobs?.failed && !group.awaiting_redrive_complete) values.Failed += "+";
+    if (jobs?.ordered) values.Blocked = number(jobs.blocked);
     if (jobs?.dropped) values.Dropped = number(jobs.dropped);
     return values;
   }

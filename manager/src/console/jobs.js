@@ -24,10 +24,19 @@ import { badge, bar, button, hint, notice, select } from "./widgets.js";
  * @property {string | null} value
  */
 
+/** @typedef {{key: string, blocked: number}} Backlog */
+
 const INTERVAL_MS = 3000;
 const MAX_JOBS = 200;
 /** The states of a job, with the colours of their badges. */
-const STATES = /** @type {const} */ ({ waiting: "", scheduled: "", retrying: "warn", running: "good", failing: "bad" });
+const STATES = /** @type {const} */ ({
+  waiting: "",
+  blocked: "",
+  scheduled: "",
+  retrying: "warn",
+  running: "good",
+  failing: "bad",
+});
 
 /**
  * The start of a job's value, with its key and a link below.
@@ -94,6 +103,18 @@ function columns(group, reload) {
   ];
 }
 
+/** The keys with the most blocked jobs. @returns {Table<Backlog>} */
+function backlogTable() {
+  /** @type {Table<Backlog>} */
+  const table = new Table("Keys with the largest backlogs", ({ key }) => key, [
+    { title: "Key", cell: ({ key }) => make("code", { className: "clamped" }, printable(key)), className: "long" },
+    numeric("Blocked jobs", ({ blocked }) => blocked, number),
+  ]);
+  table.element.classList.add("backlogs");
+  table.element.hidden = true;
+  return table;
+}
+
 /** @param {AbortSignal} signal @param {Group} group @param {() => void} onChange @returns {View<Group>} */
 export function jobsTab(signal, { group, partitions }, onChange) {
   const topics = [...new Set(partitions.map(({ topic }) => topic))];
@@ -113,6 +134,7 @@ export function jobsTab(signal, { group, partitions }, onChange) {
 
   /** @type {Table<Job>} */
   const table = new Table("Jobs", (job) => `${job.partition}/${job.offset}/${job.topic}`, columns(group, refresh));
+  const backlogs = backlogTable();
   const problem = notice();
   const partial = hint("");
 
@@ -121,13 +143,16 @@ export function jobsTab(signal, { group, partitions }, onChange) {
     const query = new URLSearchParams({ consumer: group, max: String(MAX_JOBS) });
     if (state.value) query.set("state", state.value);
 
-    /** @type {{jobs: Job[], more: boolean}} */
-    const { jobs, more } = await data(`${path`/topics/${chosen}/jobs`}?${query}`, { signal });
+    /** @type {{jobs: Job[], more: boolean, keys?: Backlog[]}} */
+    const { jobs, more, keys = [] } = await data(`${path`/topics/${chosen}/jobs`}?${query}`, { signal });
     const rows = jobs.map((job) => ({ ...job, topic: chosen }));
     table.update(rows, more ? "" : `There are no ${query.get("state") ?? "unfinished"} jobs.`);
     write(partial, more ? "The queue has more jobs than this list shows." : "");
+
+    backlogs.update(keys, "");
+    backlogs.element.hidden = !keys.length;
   });
 
   table.element.classList.add("jobs");
-  return { content: [problem.element, bar("", topic, state), table.element, partial] };
+  return { content: [problem.element, backlogs.element, bar("", topic, state), table.element, partial] };
 }

@@ -9,14 +9,17 @@ import { badge, link } from "./widgets.js";
 /**
  * @typedef {object} Jobs
  * @property {number} waiting
+ * @property {number} [blocked] Jobs that wait for an earlier job with the same key.
  * @property {number} delayed
  * @property {number} running
  * @property {number | null} failed
  * @property {number} oldest_waiting_ms
  * @property {number} dropped Jobs that were deleted unfinished, or that failed without a dead letter.
- * @property {number} held_back Unread jobs behind the limit on delayed jobs.
- * @property {boolean} stalled Whether a job that is held back is due.
+ * @property {number} held_back Unread jobs behind the limit on delayed or blocked jobs.
+ * @property {boolean} stalled Whether a job that is held back could run.
  * @property {boolean} paused
+ * @property {boolean} [ordered]
+ * @property {boolean} [at_blocked_limit]
  */
 
 /** @typedef {Jobs | null | undefined} KnownJobs Missing if a leader does not respond, or the broker is older. */
@@ -35,6 +38,23 @@ export const queueFigures = (jobs, workers) => ({
 /** A name that is safe in a command that a person copies into a shell. @param {string} name */
 const argument = (name) => (/^\w[\w.-]*$/.test(name) ? name : "NAME");
 
+/** Why jobs are unread, and what to do. @param {Jobs} jobs */
+function heldBack({ held_back, stalled, at_blocked_limit }) {
+  if (at_blocked_limit) {
+    return (
+      `The limit on blocked jobs keeps ${count(held_back, "job")} unread. Finish or cancel the jobs of the keys ` +
+      "that are listed under Jobs, or raise share.partition.max.blocked.ranges under Configs."
+    );
+  }
+
+  return (
+    `The limit on delayed jobs keeps ${count(held_back, "job")} unread` +
+    (stalled ? ", and at least one is due. " : ". ") +
+    "Raise share.partition.max.delayed.records under Configs, fix the workers if jobs are failing, " +
+    "or use a separate queue for jobs that are scheduled far ahead."
+  );
+}
+
 /** Why jobs do not run or are lost, each as a label and as a longer text. @param {Omit<Queue, "members">} _ */
 export function queueWarnings({ group, jobs }) {
   if (!jobs) return [];
@@ -48,11 +68,7 @@ export function queueWarnings({ group, jobs }) {
     {
       applies: jobs.held_back > 0,
       label: jobs.stalled ? "stalled" : `${number(jobs.held_back)} held back`,
-      text:
-        `The limit on delayed jobs keeps ${count(jobs.held_back, "job")} unread` +
-        (jobs.stalled ? ", and at least one is due. " : ". ") +
-        "Raise share.partition.max.delayed.records under Configs, fix the workers if jobs are failing, " +
-        "or use a separate queue for jobs that are scheduled far ahead.",
+      text: heldBack(jobs),
     },
     {
       applies: jobs.dropped > 0,
@@ -98,7 +114,10 @@ function figureColumn(title) {
 /** @returns {Table<Queue>} */
 export function queueTable() {
   /** @param {Queue} queue */
-  const name = (queue) => make("span", { className: "badges" }, link("groups", queue.group), ...queueBadges(queue));
+  function name(queue) {
+    const blocked = queue.jobs?.blocked ? [badge(`${number(queue.jobs.blocked)} blocked`, "")] : [];
+    return make("span", { className: "badges" }, link("groups", queue.group), ...queueBadges(queue), ...blocked);
+  }
 
   return new Table("Queues", ({ group }) => group, [
     { title: "Queue", cell: name, className: "long" },

@@ -23,6 +23,15 @@ impl Table {
         Self { aligns_columns: true, ..self }
     }
 
+    /// Removes the last column, with its heading, unless `is_kept`. Call it after adding the rows.
+    #[must_use]
+    pub fn keeping_last_column(mut self, is_kept: bool) -> Self {
+        if !is_kept {
+            self.rows.iter_mut().for_each(|row| drop(row.pop()));
+        }
+        self
+    }
+
     /// Adds a row. Clients choose some names, so each cell is made [`printable`].
     pub fn row<const N: usize>(&mut self, cells: [String; N]) {
         self.rows.push(cells.map(|cell| printable(&cell)).to_vec());

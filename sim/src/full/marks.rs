@@ -47,6 +47,8 @@ marks! {
     JobCompacted = "compaction removed an unfinished job",
     JobCancelled = "an operator cancelled a job",
     JobPostponedAgain = "a worker postponed a job that had waited for its time",
+    LockInherited = "a worker acknowledged a job at a later leader than the one that had locked it",
+    KeyUnblocked = "an ordered group delivered a record while a record of another key was blocked before it",
     DelayBoundReached = "a share group ended at its bound of delayed records",
     ReadFromBucket = "a replica read records that its log had dropped",
     UploadOvertaken = "a pass overtook an upload, which was given up",

@@ -43,6 +43,7 @@ impl RunOptions {
             Workload::Moves => plan.with_managers(seed),
             Workload::Transactions => plan.with_transactions(seed),
             Workload::ConsumerProtocol => plan.with_subscribers(),
+            Workload::JobIds => plan.with_only(App::NamedJobs),
             Workload::Links => plan.with_only(App::Linked),
             Workload::Shares if mix(seed) % 4 == 3 => plan.with_transactions(seed),
             Workload::Buckets if self.bucket_use() == Some(BucketUse::Transactional) => {

@@ -33,6 +33,8 @@ pub enum Workload {
     Buckets,
     /// Large commands and snapshots cross slow links, at first without any other fault
     SlowLinks,
+    /// Senders repeat jobs that have ids
+    JobIds,
 }
 
 /// A part of a workload that only some seeds run, unless a mutant needs that part.
@@ -48,6 +50,8 @@ pub(crate) enum Feature {
     Parts,
     /// Share groups delay records.
     Delays,
+    /// Share groups store their locks, and the first group delivers in the order of keys.
+    Order,
     /// See [`BucketUse::Tiered`].
     Tiering,
     /// See [`BucketUse::Transactional`].
@@ -77,6 +81,7 @@ impl Workload {
             7 | 23 => Self::Moves,
             11 => Self::Transactions,
             13 if is_below_ranges => Self::Links,
+            15 if is_below_ranges => Self::JobIds,
             19 => Self::ConsumerProtocol,
             21 if is_below_ranges => Self::Lanes,
             27 if is_below_ranges => Self::Shares,

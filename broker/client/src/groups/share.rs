@@ -43,7 +43,7 @@ pub(super) fn progress(group: &DescribeShareGroupOffsetsResponseGroup) -> Progre
     partitions.collect()
 }
 
-/// The sum of several partitions, with their earliest time and their greatest age.
+/// The sum of several partitions, with their earliest time, their greatest age, and the most blocked ranges of any.
 pub fn total(partitions: impl IntoIterator<Item = ShareProgress>) -> ShareProgress {
     partitions.into_iter().fold(ShareProgress::default(), |sum, it| ShareProgress {
         start_offset: None,
@@ -63,6 +63,10 @@ pub fn total(partitions: impl IntoIterator<Item = ShareProgress>) -> ShareProgre
         dropped: sum.dropped.saturating_add(it.dropped),
         last_dropped_ms: sum.last_dropped_ms.max(it.last_dropped_ms),
         clock_ms: None,
+        is_ordered: sum.is_ordered || it.is_ordered,
+        blocked: sum.blocked.saturating_add(it.blocked),
+        blocked_ranges: sum.blocked_ranges.max(it.blocked_ranges),
+        is_at_blocked_limit: sum.is_at_blocked_limit || it.is_at_blocked_limit,
     })
 }
 
@@ -80,6 +84,7 @@ pub(super) fn by_topic(partitions: &Progress) -> BTreeMap<String, Option<SharePr
 pub fn counts(progress: &ShareProgress, separator: char) -> BTreeMap<String, u64> {
     BTreeMap::from([
         ("waiting".to_owned(), progress.waiting()),
+        ("blocked".to_owned(), progress.blocked),
         ("delayed".to_owned(), progress.delayed),
         ("locked".to_owned(), progress.locked),
         ("retried".to_owned(), progress.retried),

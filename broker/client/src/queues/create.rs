@@ -6,6 +6,7 @@ use broker_core::protocol::ConfigResource;
 use broker_core::service::group::GroupType;
 use kafka_protocol::ResponseError;
 use manager_metadata::TopicName;
+use manager_metadata::configs::group_table::SHARE_DELIVERY_ORDER;
 use serde::Deserialize;
 
 use super::{Queue, QueueError, dead_letter_topic, number, value};
@@ -16,6 +17,7 @@ use crate::error::Error;
 use crate::groups::configs::is_default;
 use crate::offsets::OffsetSpec;
 
+const ORDER: &str = SHARE_DELIVERY_ORDER.name;
 const DAY_MS: u64 = 24 * 3_600_000;
 const RETENTION_MS: u64 = 14 * DAY_MS;
 /// How far ahead a job can be scheduled. Such a job keeps all later records on the disks until its own retention ends.
@@ -43,6 +45,8 @@ pub struct NewQueue {
     pub max_backoff_ms: Option<u64>,
     /// How many jobs one fetch locks at most.
     pub max_fetch: Option<u64>,
+    /// Whether the jobs of a key run one after the other.
+    pub ordered: Option<bool>,
 }
 
 impl NewQueue {
@@ -67,7 +71,11 @@ impl NewQueue {
             Some(chosen) => Some((name, chosen.to_string())),
             None => Some((name, default.filter(|_| !is_set(name))?.to_owned())),
         });
-        wanted.collect()
+        let order = self.ordered.map(|is_ordered| if is_ordered { "key" } else { "none" });
+        // Leaving the default in place needs no feature level.
+        let order =
+            order.filter(|order| *order != value(present, ORDER) && (*order == "key" || is_set(ORDER)));
+        wanted.chain(order.map(|order| (ORDER, order.to_owned()))).collect()
     }
 
     /// Sets every config with which a default of the cluster could delete jobs early.
@@ -147,6 +155,10 @@ impl Client {
         }
         self.alter_configs(ConfigResource::Group, name, &changes).await?;
         self.subscribe_from_start(name).await?;
+        if let Some(is_ordered) = wanted.ordered {
+            // A leader that does not know the order yet would deliver jobs out of order, which cannot be undone.
+            self.wait_for_leaders(name, |progress| progress.is_ordered == is_ordered).await?;
+        }
 
         Ok((self.describe_queue(name).await?, is_new))
     }

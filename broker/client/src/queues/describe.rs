@@ -48,6 +48,9 @@ pub struct QueueSettings {
     pub paused: bool,
     /// The limit on delayed jobs in each partition.
     pub max_delayed: u64,
+    pub ordered: bool,
+    /// The limit on ranges of blocked jobs in each partition.
+    pub max_blocked_ranges: u64,
 }
 
 impl Client {
@@ -93,6 +96,8 @@ impl Client {
             dead_letter_topic: (!letters.is_empty()).then(|| letters.to_owned()),
             paused: value(&group, "share.delivery.paused") == "true",
             max_delayed: setting("share.partition.max.delayed.records"),
+            ordered: value(&group, "share.delivery.order") == "key",
+            max_blocked_ranges: setting("share.partition.max.blocked.ranges"),
         };
 
         let progress = self.queue_progress(name).await?.into_values().collect::<Option<Vec<_>>>().map(total);

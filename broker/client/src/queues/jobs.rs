@@ -1,13 +1,17 @@
 //! Lists the unfinished jobs of a share group, and cancels them. The leaders know the states, and the topic has the
 //! contents.
 
+use std::cmp::Reverse;
+use std::collections::BTreeMap;
 use std::fmt;
 use std::str::FromStr;
 use std::time::Duration;
 
 use broker_core::protocol::tags::{JOBS_TAG, PURGE_TAG};
 use broker_core::record::{Content, Isolation};
-use broker_core::service::share::{CANCEL_TYPE, JobRange, JobState, NO_SESSION, Remarks, UnfinishedJobs};
+use broker_core::service::share::{
+    CANCEL_TYPE, JobRange, JobState, KeyBacklog, LISTED_KEYS, NO_SESSION, Remarks, UnfinishedJobs,
+};
 use bytes::Bytes;
 use kafka_protocol::ResponseError;
 use kafka_protocol::messages::share_acknowledge_request::{AcknowledgePartition, AcknowledgeTopic};
@@ -85,6 +89,8 @@ pub struct JobList {
     pub jobs: Vec<Job>,
     /// Whether the list has ended before all jobs were examined.
     pub more: bool,
+    /// In an ordered group, the keys with the most blocked jobs.
+    pub keys: Vec<KeyBacklog>,
 }
 
 impl Job {
@@ -150,17 +156,47 @@ impl Topic {
         let topic_id = self.id_for(group).await?;
         let mut search =
             Search { state, most, deadline: Instant::now() + LIST_WITHIN, found: JobList::default() };
+        let mut has_backlogs = false;
 
         for partition in self.partitions() {
             let mut from = Some(0);
             while let Some(offset) = from.filter(|_| !search.found.more) {
                 let mut known = self.clone().unfinished(group, topic_id, JobId { partition, offset }).await?;
+                has_backlogs |= !known.keys.is_empty();
                 from = known.ranges.last().map(|last| last.offsets.end).filter(|_| known.has_more);
                 known.ranges.retain(|range| search.may_want(range));
                 self.read_jobs(partition, &known, &mut search).await?;
             }
         }
+
+        if has_backlogs || search.found.more {
+            search.found.keys = self.largest_backlogs(group).await?;
+        }
         Ok(search.found)
+    }
+
+    /// The keys with the most blocked jobs in an ordered group, in descending order.
+    ///
+    /// # Errors
+    /// If a partition has no leader, or if the user may not read the group and the topic.
+    pub async fn largest_backlogs(&self, group: &str) -> Result<Vec<KeyBacklog>, QueueError> {
+        let topic_id = self.current_id().await?;
+
+        // A key can be in several partitions, and two long keys can look the same.
+        let mut sums = BTreeMap::<String, u64>::new();
+        for partition in self.partitions() {
+            let known =
+                self.clone().unfinished(group, topic_id, JobId { partition, offset: i64::MAX }).await?;
+            for KeyBacklog { key, blocked } in known.keys {
+                let sum = sums.entry(key).or_default();
+                *sum = sum.saturating_add(blocked);
+            }
+        }
+
+        let mut keys: Vec<_> = sums.into_iter().map(|(key, blocked)| KeyBacklog { key, blocked }).collect();
+        keys.sort_by_key(|backlog| Reverse(backlog.blocked));
+        keys.truncate(LISTED_KEYS);
+        Ok(keys)
     }
 
     /// Finishes a job that waits for a worker or for its time, so that it never runs.
@@ -259,6 +295,11 @@ impl Topic {
             let why = format!("no share group '{}' reads topic '{}'", group.escape_debug(), self.name());
             return Err(QueueError::Conflict(why));
         }
+        self.current_id().await
+    }
+
+    /// The id that the topic has now.
+    async fn current_id(&self) -> Result<Uuid, QueueError> {
         let found = self.client.metadata(Some(&[self.name()])).await?.topics.pop();
         Ok(found.ok_or_else(|| Error::from(ErrorKind::Omitted { name: self.name().to_owned() }))?.topic_id)
     }

@@ -39,9 +39,9 @@ impl QueueOutlook {
         self.progress.values().any(|it| it.is_paused)
     }
 
-    /// Whether the newest jobs of a partition wait behind the limit on delayed jobs.
-    pub fn holds_back(&self, partition: i32) -> bool {
-        self.progress.get(&partition).is_some_and(|it| it.held_back > 0)
+    /// The counts of a partition whose newest jobs wait behind the limit on delayed jobs or on blocked ranges.
+    pub fn holding_back(&self, partition: i32) -> Option<&ShareProgress> {
+        self.progress.get(&partition).filter(|it| it.held_back > 0)
     }
 
     /// The timestamp of a job that is due after `delay` by the leaders' clocks.

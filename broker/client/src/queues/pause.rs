@@ -1,7 +1,8 @@
-//! Pauses and resumes a queue.
+//! Pauses and resumes a queue, and waits until its leaders apply a change.
 
 use std::time::Duration;
 
+use broker_core::service::share::ShareProgress;
 use manager_metadata::configs::group_table::SHARE_DELIVERY_PAUSED;
 use tokio::time::{Instant, sleep};
 
@@ -22,10 +23,19 @@ impl Client {
         let change = (SHARE_DELIVERY_PAUSED.name, is_paused.then(|| "true".to_owned()));
         self.alter_group_configs(name, &[change]).await?;
 
+        self.wait_for_leaders(name, |progress| progress.is_paused == is_paused).await
+    }
+
+    /// Waits until the leader of each partition reports that it applies a change of the group's configs.
+    pub(super) async fn wait_for_leaders(
+        &self,
+        name: &str,
+        is_applied: impl Fn(ShareProgress) -> bool,
+    ) -> Result<(), QueueError> {
         let deadline = Instant::now() + CONFIRM_WITHIN;
         loop {
             let mut partitions = self.queue_progress(name).await?.into_iter();
-            let behind = partitions.find(|(_, progress)| progress.is_none_or(|it| it.is_paused != is_paused));
+            let behind = partitions.find(|(_, progress)| !progress.is_some_and(&is_applied));
             let Some((partition, _)) = behind else { return Ok(()) };
 
             if Instant::now() >= deadline {

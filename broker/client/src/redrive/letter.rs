@@ -4,6 +4,7 @@ use std::hash::{DefaultHasher, Hash, Hasher};
 use std::str::FromStr;
 
 use broker_core::record::builder::NewRecord;
+use broker_core::record::named::{identity, set_identity};
 use broker_core::record::{Content, MAX_BATCH_BYTES};
 use broker_core::share::LETTER_HEADERS;
 use uuid::Uuid;
@@ -109,13 +110,19 @@ impl Letter {
         hasher.finish()
     }
 
-    /// The job to send: its original, or else the copy in the letter. `None` if it is larger than any batch.
+    /// The job to send: its original, or else the copy in the letter, with the job's identity. `None` if it is larger
+    /// than any batch.
     pub(super) fn job(&self, original: Option<&Content>) -> Option<NewRecord> {
         let source = original.unwrap_or(&self.content);
         let mut job = NewRecord::copy_of(source, MAX_BATCH_BYTES)?;
         job.headers.retain(|(name, _)| {
             name != REDRIVES && (original.is_some() || !name.starts_with(LETTER_HEADERS))
         });
+
+        let of_original = || Some(identity(own_header(&self.content, "topic")?, self.partition, original?));
+        if let Some(identity) = self.field("identity").or_else(of_original) {
+            set_identity(&mut job, identity);
+        }
 
         let before = header(source, |name| name == REDRIVES.as_bytes()).and_then(|it| it.parse::<u64>().ok());
         let redrives = before.unwrap_or(0).saturating_add(1);
@@ -211,9 +218,18 @@ mod tests {
         let copied = letter(Some("copy"), &[("trace", "b")]);
         assert_eq!(
             copied.job(Some(&original)),
-            Some(new_record(Some("job"), &[("trace", "a"), (REDRIVES, "3")]))
+            Some(new_record(
+                Some("job"),
+                &[("trace", "a"), ("__job.id", "t:1:0:5:fbd8e0f8"), (REDRIVES, "3")]
+            ))
         );
         assert_eq!(copied.job(None), Some(new_record(Some("copy"), &[("trace", "b"), (REDRIVES, "1")])));
         assert!(matches!(letter(None, &[]).source(None, &[]), JobSource::Missing));
+
+        let identified = letter(Some("copy"), &[("__dlq.errors.identity", "first")]);
+        assert_eq!(
+            identified.job(None),
+            Some(new_record(Some("copy"), &[("__job.id", "first"), (REDRIVES, "1")]))
+        );
     }
 }

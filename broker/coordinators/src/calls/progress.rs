@@ -1,5 +1,6 @@
 //! The encoding of [`ShareProgress`] between brokers: a list with the fields of feature level 9, one with those of
-//! level 10, and one with those of level 12. An older broker does not send the later lists, and ignores them.
+//! level 10, one with those of level 12, and one with those of level 13. An older broker does not send the later lists,
+//! and ignores them.
 
 use broker_core::service::share::ShareProgress;
 use serde::Serialize;
@@ -7,6 +8,7 @@ use serde::Serialize;
 type Counts = (Option<i64>, [u64; 6]);
 type Delays = (u64, Option<i64>, bool, u64);
 type Setbacks = (u64, bool, bool, u64, Option<i64>, Option<i64>);
+type Order = (bool, u64, u64, bool);
 
 pub(super) fn encoded(all: &[Option<ShareProgress>]) -> impl Serialize {
     let counts = |it: ShareProgress| {
@@ -17,23 +19,28 @@ pub(super) fn encoded(all: &[Option<ShareProgress>]) -> impl Serialize {
     let setbacks = |it: &ShareProgress| {
         (it.held_back, it.is_stalled, it.is_paused, it.dropped, it.last_dropped_ms, it.clock_ms)
     };
+    let order = |it: &ShareProgress| (it.is_ordered, it.blocked, it.blocked_ranges, it.is_at_blocked_limit);
 
+    let orders: Vec<Order> = all.iter().flatten().map(order).collect();
     let setbacks: Vec<Setbacks> = all.iter().flatten().map(setbacks).collect();
     let counts: Vec<Option<Counts>> = all.iter().map(|it| it.map(counts)).collect();
-    (counts, all.iter().flatten().map(delays).collect::<Vec<Delays>>(), setbacks)
+    (counts, all.iter().flatten().map(delays).collect::<Vec<Delays>>(), setbacks, orders)
 }
 
 pub(super) fn decode(bytes: &[u8]) -> Option<Vec<Option<ShareProgress>>> {
     let (counts, rest): (Vec<Option<Counts>>, _) = postcard::take_from_bytes(bytes).ok()?;
     let (delays, rest) = postcard::take_from_bytes::<Vec<Delays>>(rest).unwrap_or_default();
     let mut delays = delays.into_iter();
-    let mut setbacks = postcard::from_bytes::<Vec<Setbacks>>(rest).unwrap_or_default().into_iter();
+    let (setbacks, rest) = postcard::take_from_bytes::<Vec<Setbacks>>(rest).unwrap_or_default();
+    let mut setbacks = setbacks.into_iter();
+    let mut orders = postcard::from_bytes::<Vec<Order>>(rest).unwrap_or_default().into_iter();
 
     let progress = |counts: Option<Counts>| {
         let (start_offset, [lag, locked, retried, archived, dead_lettered, archiving]) = counts?;
         let (delayed, next_due_ms, is_at_delay_bound, oldest_waiting_ms) = delays.next().unwrap_or_default();
         let (held_back, is_stalled, is_paused, dropped, last_dropped_ms, clock_ms) =
             setbacks.next().unwrap_or_default();
+        let (is_ordered, blocked, blocked_ranges, is_at_blocked_limit) = orders.next().unwrap_or_default();
         Some(ShareProgress {
             start_offset,
             lag,
@@ -52,6 +59,10 @@ pub(super) fn decode(bytes: &[u8]) -> Option<Vec<Option<ShareProgress>>> {
             dropped,
             last_dropped_ms,
             clock_ms,
+            is_ordered,
+            blocked,
+            blocked_ranges,
+            is_at_blocked_limit,
         })
     };
     Some(counts.into_iter().map(progress).collect())
@@ -68,9 +79,15 @@ mod tests {
         let new = ShareProgress { delayed: 4, next_due_ms: Some(5), oldest_waiting_ms: 6, ..old };
         let (level_9, delays) = ([2, 0, 1, 1, 2, 9, 2, 0, 0, 0, 3], [1, 4, 1, 10, 0, 6]);
         let bytes = postcard::to_allocvec(&encoded(&[None, Some(new)])).unwrap();
-        assert_eq!(bytes, [&level_9[..], &delays, &[1, 0, 0, 0, 0, 0, 0]].concat());
+        assert_eq!(bytes, [&level_9[..], &delays, &[1, 0, 0, 0, 0, 0, 0], &[1, 0, 0, 0, 0]].concat());
         assert_eq!(decode(&[&level_9[..], &delays].concat()), Some(vec![None, Some(new)]));
         assert_eq!(decode(&bytes), Some(vec![None, Some(new)]));
         assert_eq!(decode(&level_9), Some(vec![None, Some(old)]));
+
+        let ordered = ShareProgress { is_ordered: true, blocked: 7, blocked_ranges: 2, ..new };
+        assert_eq!(
+            decode(&postcard::to_allocvec(&encoded(&[Some(ordered)])).unwrap()),
+            Some(vec![Some(ordered)])
+        );
     }
 }

@@ -4,6 +4,7 @@ use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 
 use super::compaction::entries::BeginPass;
+use super::job_ids::table::DateJobIds;
 use super::producers::ages::AgeProducers;
 use super::remote::entries::{ForgetUploads, TimelineId, Uploaded};
 use super::retention::seals::Seal;
@@ -36,6 +37,8 @@ pub enum Command {
     LocalStartAt(Offset),
     /// An upload to another timeline than the first. Such timelines exist only from feature level 11 on.
     UploadedTo(TimelineId, Uploaded),
+    /// Of job ids.
+    DateJobIds(DateJobIds),
 }
 
 impl Command {
@@ -75,4 +78,4 @@ macro_rules! encoded_as_command {
     )*};
 }
 
-encoded_as_command!(Seal, BeginPass, UseTransactions, Settle, AgeProducers);
+encoded_as_command!(Seal, BeginPass, UseTransactions, Settle, AgeProducers, DateJobIds);

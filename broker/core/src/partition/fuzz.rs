@@ -82,7 +82,9 @@ impl Replica {
         let mut leader = state.ledger(|ledger| {
             assert!(ledger.is_sound());
             ledger.groups().for_each(|(_, group)| _ = group.progress(view.log_start..view.high_watermark));
-            ShareLeader::load(epoch, ledger, 0, |_| SharePolicy::from(&GroupConfigs::default()))
+            ShareLeader::load(epoch, ledger, crate::share::Moment::ZERO, |_| {
+                SharePolicy::from(&GroupConfigs::default())
+            })
         });
         leader.tick(Moment { time: Time::ZERO, wall_ms: 1_000 }, view.log_start);
         leader.start_at(1, view.log_start);

@@ -27,6 +27,7 @@ use super::SPARE_SLOTS;
 use super::answer::{Answer, BatchRefusal};
 use super::command::Command;
 use super::index::BatchIndex;
+use super::job_ids::pending::PendingIds;
 use super::link::entries::with_epoch;
 use super::producers::ages::Ages;
 use super::producers::early::{EarlyBatches, INSISTS, UNKNOWN_INSISTS};
@@ -59,6 +60,7 @@ pub struct PartitionMachine {
     /// The batches of `uncommitted` that have a sequence, by producer.
     in_flight: HashMap<ProducerId, VecDeque<(i16, Remembered)>>,
     early: EarlyBatches,
+    pending_ids: PendingIds,
     validator: TransactionValidator,
     soft: SoftState,
     applied: LogId,
@@ -80,6 +82,7 @@ impl PartitionMachine {
             uncommitted: VecDeque::new(),
             in_flight: HashMap::new(),
             early: EarlyBatches::default(),
+            pending_ids: PendingIds::default(),
             validator: TransactionValidator::new(state.clone()),
             soft: SoftState { role: RoleKind::Follower, term: Term::ZERO, leader: None },
             applied: LogId::ZERO,
@@ -191,6 +194,7 @@ impl PartitionMachine {
 
     fn commit(&mut self, batch: &Placed) {
         self.stable = self.state.note_batch(batch);
+        self.pending_ids.applied(batch.index, &self.state);
         self.first_needed.get_or_insert(batch.index);
         if batch.index.as_u64().is_multiple_of(TRIM_EVERY) {
             self.trim_index();
@@ -247,6 +251,7 @@ impl PartitionMachine {
             }
             Command::ForgetUploads(command) => self.state.forget_uploads(command, epoch),
             Command::LocalStartAt(offset) => self.first_needed = self.state.local_start_at(offset),
+            Command::DateJobIds(command) => self.state.date_job_ids(command),
             Command::UseTransactions(command) => {
                 if self.state.use_transactions(command.closed_max) {
                     self.validator.rebuild();
@@ -359,6 +364,9 @@ impl LogMachine for PartitionMachine {
         if let Err(why) = self.validator.check(&summary) {
             return refused(why);
         }
+        if self.pending_ids.is_repeated(&batch, &self.state) {
+            return refused(BatchRefusal::RepeatedJobId);
+        }
         if let Some(numbered) = &summary.numbered {
             let producer = numbered.producer.as_i64();
             match self.check_sequence(numbered) {
@@ -409,6 +417,7 @@ impl LogMachine for PartitionMachine {
         };
         let Some(summary) = Self::facts_at(self.appended_end(), id, summary) else { return };
         self.validator.appended(id.index, TxnEvent::of(&summary));
+        self.pending_ids.appended(id.index, bytes);
         if let Some(numbered) = &summary.numbered {
             let batch = Remembered::of(numbered, summary.base_offset, id.index);
             self.in_flight.entry(numbered.producer).or_default().push_back((numbered.epoch, batch));
@@ -418,6 +427,7 @@ impl LogMachine for PartitionMachine {
 
     fn truncated(&mut self, after: LogIndex) {
         self.validator.truncated(after);
+        self.pending_ids.truncated(after);
         let keep = self.uncommitted.partition_point(|batch| batch.index <= after);
         for lost in self.uncommitted.split_off(keep) {
             if let Some(numbered) = &lost.summary.numbered {
@@ -516,6 +526,7 @@ impl LogMachine for PartitionMachine {
         drop(shared);
         self.uncommitted.clear();
         self.in_flight.clear();
+        self.pending_ids = PendingIds::default();
         self.early = EarlyBatches::default();
         self.state.restore(inner);
         self.validator = TransactionValidator::new(self.state.clone());

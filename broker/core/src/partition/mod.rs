@@ -10,8 +10,8 @@
 //! Readers see the records below the high watermark. That is the commit index, expressed as an offset. With
 //! `read_committed` they stop earlier, at the first record of an open transaction.
 //!
-//! Each feature is a *section* with a folder: `producers`, `retention`, `compaction`, `transactions`, `share`, `link` and
-//! `remote`. It has the feature's state, its entries, and its part of the snapshot.
+//! Each feature is a *section* with a folder: `producers`, `retention`, `compaction`, `transactions`, `share`,
+//! `job_ids`, `link` and `remote`. It has the feature's state, its entries, and its part of the snapshot.
 
 mod answer;
 mod cold_reads;
@@ -24,6 +24,7 @@ mod followed;
 #[cfg(any(test, feature = "testing"))]
 pub(crate) mod fuzz;
 mod index;
+mod job_ids;
 mod link;
 mod machine;
 mod membership;
@@ -52,6 +53,8 @@ pub use damage::fillers::{Fillers, Loss};
 pub use damage::holes::Holes;
 pub use epochs::EpochTable;
 pub use followed::Followed;
+pub use job_ids::partition::JobIdUsage;
+pub use job_ids::table::{DateJobIds, JobIdPolicy};
 pub use machine::{PartitionMachine, producers_of};
 pub use membership::next_change;
 pub use producers::ages::AgeProducers;

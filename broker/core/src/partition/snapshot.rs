@@ -10,6 +10,7 @@ use serde::{Deserialize, Serialize};
 use super::compaction::base::Base;
 use super::epochs::EpochTable;
 use super::index::StoredIndex;
+use super::job_ids::table::JobIds;
 use super::producers::ages::Ages;
 use super::producers::table::{self, ProducerId, Window};
 use super::remote::table::{Remote, RowTimelines};
@@ -19,7 +20,7 @@ use super::share::deliveries::Deliveries;
 use super::transactions::open::Transactions;
 use crate::link::LinkState;
 use crate::record::Offset;
-use crate::share::DropsByGroup;
+use crate::share::{DropsByGroup, LocksByGroup};
 
 /// The first byte of a snapshot is its format. Only the log chooses it, never the feature level, which replicas learn at different
 /// times. In this one, a list of tagged [`Section`]s follows the other fields. A new feature adds a tag, and no format.
@@ -64,14 +65,16 @@ pub(crate) struct Sections {
     pub(crate) deliveries: Option<Deliveries>,
     pub(crate) link: Option<LinkState>,
     pub(crate) remote: Option<Remote>,
+    pub(crate) job_ids: Option<JobIds>,
 }
 
 impl Stored {
     pub(super) fn write(&self, out: &mut dyn io::Write) -> io::Result<()> {
         let written = match (&self.sections, &self.ages) {
-            (Sections { seals, base, transactions, deliveries, link: None, remote: None }, None)
-                if drops(deliveries).is_none() =>
-            {
+            (
+                Sections { seals, base, transactions, deliveries, link: None, remote: None, job_ids: None },
+                None,
+            ) if drops(deliveries).is_none() && locks(deliveries).is_none() => {
                 self.write_for_level_9((seals, base, transactions, deliveries), out)
             }
             _ => self
@@ -145,7 +148,7 @@ impl Stored {
     }
 
     fn encode_sections(&self) -> postcard::Result<Vec<Tagged<Bytes>>> {
-        let Sections { seals, base, transactions, deliveries, link, remote } = &self.sections;
+        let Sections { seals, base, transactions, deliveries, link, remote, job_ids } = &self.sections;
         let sections = [
             tagged(seals),
             tagged(base),
@@ -156,6 +159,8 @@ impl Stored {
             tagged(remote),
             tagged(&remote.as_ref().and_then(Remote::timelines)),
             tagged(&drops(deliveries)),
+            tagged(&locks(deliveries)),
+            tagged(job_ids),
         ];
 
         sections.into_iter().flatten().collect()
@@ -163,7 +168,7 @@ impl Stored {
 
     /// Fails at an unknown section: a replica without that state would differ from the others.
     fn with_sections(mut self, tagged: Vec<Tagged<&[u8]>>) -> Option<Self> {
-        let Sections { seals, base, transactions, deliveries, link, remote } = &mut self.sections;
+        let Sections { seals, base, transactions, deliveries, link, remote, job_ids } = &mut self.sections;
 
         for (tag, bytes) in tagged {
             match tag {
@@ -176,6 +181,8 @@ impl Stored {
                 Remote::TAG => *remote = Some(decode(bytes)?),
                 RowTimelines::TAG => *remote = Some(remote.take()?.with_timelines(decode(bytes)?)?),
                 DropsByGroup::TAG => deliveries.as_mut()?.ledger.restore_drops(decode(bytes)?)?,
+                LocksByGroup::TAG => deliveries.as_mut()?.ledger.restore_locks(decode(bytes)?)?,
+                JobIds::TAG => *job_ids = Some(decode(bytes)?),
                 _ => return None,
             }
         }
@@ -183,7 +190,7 @@ impl Stored {
     }
 
     fn sections_fit(&self) -> bool {
-        let Sections { seals, base, transactions, deliveries, link, remote } = &self.sections;
+        let Sections { seals, base, transactions, deliveries, link, remote, job_ids } = &self.sections;
         let offsets = &(self.start..self.end);
 
         fits(seals, offsets)
@@ -193,11 +200,16 @@ impl Stored {
             && fits(&self.ages, offsets)
             && fits(link, offsets)
             && fits(remote, offsets)
+            && fits(job_ids, offsets)
     }
 }
 
 fn drops(deliveries: &Option<Deliveries>) -> Option<DropsByGroup> {
     Some(deliveries.as_ref()?.ledger.drops()).filter(|drops| !drops.is_empty())
+}
+
+fn locks(deliveries: &Option<Deliveries>) -> Option<LocksByGroup> {
+    Some(deliveries.as_ref()?.ledger.locks()).filter(|locks| !locks.is_empty())
 }
 
 fn fits(section: &Option<impl Section>, offsets: &Range<Offset>) -> bool {

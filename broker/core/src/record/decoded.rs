@@ -66,6 +66,11 @@ impl<'a> DecodedBatch<'a> {
         self.plain.len()
     }
 
+    /// The encoded records, one after the other.
+    pub(crate) fn plain(&self) -> &[u8] {
+        &self.plain
+    }
+
     /// Passes each record to `visit`, in the order of their offsets.
     ///
     /// # Errors

@@ -42,7 +42,7 @@ fn encode(batch: &Batch, mut wanted: &[Range<Offset>]) -> Option<Vec<u8>> {
         compression => decompress_all(compression, batch.records()).ok()?.into(),
     };
     let (mut records, mut kept, mut record_count) = (Records::new(&plain), Vec::new(), 0);
-    let mut last_offset_delta = 0;
+    let mut last = batch.base_offset();
     while !wanted.is_empty() && !records.rest().is_empty() {
         let before = records.rest();
         let delta = records.next_head()?.offset_delta;
@@ -50,11 +50,26 @@ fn encode(batch: &Batch, mut wanted: &[Range<Offset>]) -> Option<Vec<u8>> {
         wanted = &wanted[wanted.partition_point(|range| range.end <= offset)..];
         if wanted.first().is_some_and(|range| range.contains(&offset)) {
             kept.extend_from_slice(&before[..before.len() - records.rest().len()]);
-            (record_count, last_offset_delta) = (record_count + 1, delta);
+            record_count += 1;
+            last = offset;
         }
     }
-    let attributes = batch.header().attributes & !CODEC_MASK;
-    BatchHeader { attributes, record_count, last_offset_delta, ..*batch.header() }.encode(&kept).ok()
+    encode_excerpt(batch.header(), &kept, record_count, last)
+}
+
+/// An uncompressed batch with `count` encoded records of the batch that has this header. The last record has the offset
+/// `last`.
+pub(crate) fn encode_excerpt(
+    header: &BatchHeader,
+    records: &[u8],
+    count: usize,
+    last: Offset,
+) -> Option<Vec<u8>> {
+    let attributes = header.attributes & !CODEC_MASK;
+    let record_count = count.try_into().ok()?;
+    let last_offset_delta = last.since(Offset::new(header.base_offset)).try_into().ok()?;
+
+    BatchHeader { attributes, record_count, last_offset_delta, ..*header }.encode(records).ok()
 }
 
 #[cfg(test)]

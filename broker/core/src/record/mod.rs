@@ -15,6 +15,7 @@
 //! - `content`: reads keys and values, for HTTP and for our client.
 //! - `control`, `isolation`: the markers of transactions, and what consumers do with them.
 //! - `excerpt`: cuts single records out of a batch, for share groups.
+//! - `named`: the ids that senders give to jobs, and the identities that workers see.
 //! - `decoded`, `rewrite`: read, filter and merge stored batches, for the cleaner.
 //! - `chunk`: takes the committed records of another cluster, for links.
 
@@ -34,6 +35,7 @@ pub(crate) mod header;
 mod isolation;
 mod join;
 mod lookup;
+pub mod named;
 pub mod partitioner;
 mod patch;
 mod position;
@@ -53,6 +55,7 @@ pub use content::{Content, contents};
 pub use control::ControlBatch;
 pub use decoded::{DecodedBatch, StoredRecord};
 pub use error::{BatchError, RecordError, rejection_reason};
+pub(crate) use excerpt::encode_excerpt;
 pub use excerpt::{excerpt, record_offsets};
 pub use header::{BatchHeader, HEADER_BYTES, MAGIC};
 pub use isolation::{Isolation, Visibility};

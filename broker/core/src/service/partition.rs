@@ -12,6 +12,7 @@ use super::compaction::CompactionStatus;
 use super::security::Denied;
 use super::transaction::{AbortedTxn, TransactionError};
 use crate::link::LinkState;
+use crate::record::named::Repeats;
 use crate::record::{Isolation, LeaderEpoch, Offset};
 
 /// Whether this replica may serve clients, and under which epoch.
@@ -213,6 +214,15 @@ pub enum PartitionError {
     /// A link's step is repeated or late, another link was faster, or the link has ended.
     #[error("the link's write does not start at the end of the partition, or the link has ended")]
     StaleCopy,
+    /// Records of a named batch have the ids of committed records.
+    #[error("{0}")]
+    RepeatedJobIds(Repeats),
+    /// A named batch repeats the id of a record that was not committed when the batch was checked.
+    #[error("another job with the same id is being stored; try again")]
+    JobIdInFlight,
+    /// Some replicas would not remember the ids of a named batch.
+    #[error("job ids need feature level 13: upgrade all managers and brokers")]
+    NoJobIds,
     /// Another broker leads the partition, or there is no leader.
     #[error("this broker does not lead the partition")]
     NotLeader {

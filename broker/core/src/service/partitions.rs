@@ -11,6 +11,7 @@ use serde::{Deserialize, Serialize};
 
 use super::partition::{PartitionError, PartitionRead};
 use crate::link::CheckedCopy;
+use crate::record::named::Claims;
 use crate::record::{CheckedBatch, DEFAULT_MAX_BATCH_BYTES, LeaderEpoch, Offset, RecordRules};
 
 /// A committed batch.
@@ -141,6 +142,21 @@ pub trait Partitions: Send + Sync + 'static {
         timeout: Duration,
     ) -> Result<Pending, PartitionError> {
         self.start_produce(topic, partition, batch, timeout).await
+    }
+
+    /// Like [`start_produce`](Self::start_produce) for a [named batch](crate::record::named) with these ids.
+    ///
+    /// # Errors
+    /// Also [`PartitionError::RepeatedJobIds`], [`PartitionError::JobIdInFlight`] and [`PartitionError::NoJobIds`].
+    async fn start_named(
+        &self,
+        topic: &str,
+        partition: i32,
+        batch: (CheckedBatch, Claims),
+        timeout: Duration,
+    ) -> Result<Pending, PartitionError> {
+        let _ = (topic, partition, batch, timeout);
+        Err(PartitionError::NoJobIds)
     }
 
     /// Like [`start_produce`](Self::start_produce) for the step of a link.

@@ -26,6 +26,10 @@ impl ShareRuntime {
         owner: LockOwner,
         limit: AcquireLimit,
     ) -> Result<Acquired, PartitionError> {
+        if let Some(signals) = self.signals(group) {
+            return Box::pin(self.acquire_in_order((group, &signals), owner, limit)).await;
+        }
+
         // A long aborted transaction, or many records that are not due, take many calls, so that the request keeps its deadline.
         for least_bytes in [0, SKIP_BYTES] {
             let view = self.serving()?;
@@ -71,8 +75,7 @@ impl ShareRuntime {
         reads: Vec<Read>,
         mut limit: AcquireLimit,
     ) -> Result<Acquired, PartitionError> {
-        let schedule =
-            self.host.delivery_delay().map(|delay| Schedule { delay, wall_ms: self.host.wall_ms() });
+        let schedule = self.schedule();
         let is_compacted = self.host.is_compacted();
         let offers = reads.into_iter().map(|(offsets, read)| {
             Offer::new(offsets, read, schedule).map(|it| it.of_compacted(is_compacted))
@@ -95,6 +98,11 @@ impl ShareRuntime {
         Ok(all)
     }
 
+    /// `None` if the topic's timestamps delay nothing.
+    pub(super) fn schedule(&self) -> Option<Schedule> {
+        self.host.delivery_delay().map(|delay| Schedule { delay, wall_ms: self.host.wall_ms() })
+    }
+
     /// About as many bytes as `records` records take.
     fn read_limit(&self, offsets: &Range<Offset>, records: u64, bytes: Range<usize>) -> ReadLimit {
         let from = offsets.start;
@@ -106,16 +114,16 @@ impl ShareRuntime {
 }
 
 /// Reads for one group.
-struct Reader<'a> {
-    runtime: &'a ShareRuntime,
-    group: u64,
-    isolation: Isolation,
-    view: PartitionView,
+pub(super) struct Reader<'a> {
+    pub(super) runtime: &'a ShareRuntime,
+    pub(super) group: u64,
+    pub(super) isolation: Isolation,
+    pub(super) view: PartitionView,
 }
 
 impl Reader<'_> {
     /// `None` if the group gets nothing of this read, or retention has overtaken it.
-    async fn read(
+    pub(super) async fn read(
         &self,
         offsets: &Range<Offset>,
         limit: ReadLimit,
@@ -186,7 +194,7 @@ impl Reader<'_> {
     }
 }
 
-fn size(read: &CommittedRead) -> usize {
+pub(super) fn size(read: &CommittedRead) -> usize {
     read.batches.iter().map(|it| it.len()).sum()
 }
 

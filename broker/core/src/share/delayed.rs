@@ -24,6 +24,11 @@ pub struct Moment {
     pub wall_ms: i64,
 }
 
+impl Moment {
+    /// The start of both clocks.
+    pub const ZERO: Self = Self { time: Time::ZERO, wall_ms: 0 };
+}
+
 /// The time `delay` after a timestamp.
 pub(super) fn later(time_ms: i64, delay: Duration) -> i64 {
     time_ms.saturating_add(delay.as_millis().try_into().unwrap_or(i64::MAX))
@@ -55,6 +60,11 @@ impl Delayed {
     /// The number of records.
     pub(super) fn count(&self) -> u64 {
         self.count
+    }
+
+    /// The offsets of all delayed records.
+    pub(super) fn offsets(&self) -> &RangeSet<Offset> {
+        &self.offsets
     }
 
     pub(super) fn overlaps(&self, offsets: &Range<Offset>) -> bool {

@@ -1,7 +1,9 @@
 //! A share-partition as requests use it.
 
+use std::future::pending;
 use std::pin::pin;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 
 use async_trait::async_trait;
 use manager_metadata::groups::{AutoOffsetReset, ShareStart, StartAt};
@@ -27,6 +29,8 @@ struct Handle {
     start: StartAt,
     auto_offset_reset: AutoOffsetReset,
     policy: SharePolicy,
+    /// Whether the request was the one that an ordered group has woken for a record.
+    was_woken: AtomicBool,
 }
 
 impl ShareRuntime {
@@ -40,7 +44,14 @@ impl ShareRuntime {
     ) -> Box<dyn SharePartition> {
         let of = Subscription { group, reset: start.reset };
         self.configure(group, policy);
-        Box::new(Handle { runtime: self.clone(), of, start: start.at, auto_offset_reset, policy })
+        Box::new(Handle {
+            runtime: self.clone(),
+            of,
+            start: start.at,
+            auto_offset_reset,
+            policy,
+            was_woken: AtomicBool::new(false),
+        })
     }
 }
 
@@ -63,8 +74,21 @@ impl Handle {
     }
 }
 
+/// A request that was woken may end without taking the record, for example because it only waits for one.
+impl Drop for Handle {
+    fn drop(&mut self) {
+        if *self.was_woken.get_mut() {
+            self.runtime.wake_next(self.of.group);
+        }
+    }
+}
+
 #[async_trait]
 impl SharePartition for Handle {
+    fn is_ordered(&self) -> bool {
+        self.policy.local.is_ordered
+    }
+
     fn leader_epoch(&self) -> LeaderEpoch {
         self.runtime.epoch
     }
@@ -103,9 +127,17 @@ impl SharePartition for Handle {
             if self.is_ready() {
                 return;
             }
+
+            let has_ready = async {
+                match self.runtime.signals(self.of.group) {
+                    Some(signals) => signals.has_ready.notified().await,
+                    None => pending().await,
+                }
+            };
             tokio::select! {
                 biased;
                 () = has_records => {}
+                () = has_ready => self.was_woken.store(true, Ordering::Relaxed),
                 changed = view.changed() => if changed.is_err() { return self.runtime.ended().await },
             }
         }
@@ -128,11 +160,8 @@ impl SharePartition for Handle {
     fn unfinished(&self, from: Offset) -> Result<UnfinishedJobs, ShareError> {
         let view = self.runtime.serving()?;
         let offsets = from.max(view.log_start)..view.end(self.policy.isolation);
-        let mut ranges = self
-            .runtime
-            .lock()
-            .queue(self.of)
-            .map(|queue| queue.unfinished(&offsets, RANGES_MAX + 1))
+        let (mut ranges, keys) = (self.runtime.lock().queue(self.of))
+            .map(|queue| (queue.unfinished(&offsets, RANGES_MAX + 1), queue.largest_backlogs()))
             .unwrap_or_default();
         let has_more = ranges.len() > RANGES_MAX;
         ranges.truncate(RANGES_MAX);
@@ -144,6 +173,7 @@ impl SharePartition for Handle {
             delay_ms: host.delivery_delay().map(|delay| later(0, delay)),
             wall_ms: host.wall_ms(),
             reads_committed: self.policy.isolation == Isolation::ReadCommitted,
+            keys,
         })
     }
 

@@ -15,10 +15,11 @@ use super::letter::Archiving;
 use super::offer::Offer;
 use super::policy::SharePolicy;
 use super::queue::Queue;
+use super::scan::Purpose;
 use super::settle::{Change, Outcome, Settle, Subscription, Transition};
 use crate::record::{LeaderEpoch, Offset};
 use crate::service::PartitionView;
-use crate::service::share::{Acknowledgements, AcquireLimit, Acquired, LockOwner, ShareError};
+use crate::service::share::{Acknowledgements, AcquireLimit, Acquired, LockOwner, SessionEnd, ShareError};
 
 /// The most changes in one entry, which then has less than a megabyte beside the reasons of rejections.
 const CHANGES_MAX: usize = 16_384;
@@ -43,6 +44,8 @@ pub struct ShareLeader {
     is_in_doubt: bool,
     /// How many locks of each group have expired since the host has last asked.
     expired_locks: BTreeMap<u64, u64>,
+    /// How many transfers of the leadership are under way. No record is acquired meanwhile.
+    handovers: usize,
 }
 
 /// Asks the managers for the current configs of groups. One question covers all decisions that were due when it began.
@@ -68,13 +71,13 @@ impl ShareLeader {
     pub fn load(
         epoch: LeaderEpoch,
         ledger: &Ledger,
-        wall_ms: i64,
+        now: Moment,
         policy_of: impl Fn(u64) -> SharePolicy,
     ) -> Self {
         let load = |(of, ledger): (Subscription, _)| {
             (
                 of.group,
-                Group { reset: of.reset, begun: 0, queue: Queue::load(ledger, policy_of(of.group), wall_ms) },
+                Group { reset: of.reset, begun: 0, queue: Queue::load(ledger, policy_of(of.group), now) },
             )
         };
         let groups: BTreeMap<_, _> = ledger.groups().map(load).collect();
@@ -89,6 +92,7 @@ impl ShareLeader {
             questions: 0,
             is_in_doubt: false,
             expired_locks: BTreeMap::new(),
+            handovers: 0,
         }
     }
 
@@ -101,7 +105,8 @@ impl ShareLeader {
     pub fn begin(&mut self, of: Subscription, start: Offset, policy: SharePolicy) -> u64 {
         self.begun(of).unwrap_or_else(|| {
             self.changes.push_back(Change { of, transition: Transition::Begin(start) });
-            let (begun, queue) = (self.issued(), Queue::load(&GroupLedger::new(of.reset, start), policy, 0));
+            let (begun, queue) =
+                (self.issued(), Queue::load(&GroupLedger::new(of.reset, start), policy, Moment::ZERO));
             self.groups.insert(of.group, Group { reset: of.reset, begun, queue });
             begun
         })
@@ -177,13 +182,66 @@ impl ShareLeader {
 
     /// The offsets among which a group's next records are, and how many it may lock. `None` if it can acquire nothing now.
     pub fn wanted(&self, group: u64, view: &PartitionView) -> Option<(Range<Offset>, u64)> {
-        self.readable(group, view).filter(|_| !self.groups[&group].queue.policy.local.is_paused)
+        self.readable(group, view).filter(|_| self.delivers(group))
+    }
+
+    /// Whether the group has begun, and neither a pause nor a handover stops its deliveries.
+    fn delivers(&self, group: u64) -> bool {
+        self.handovers == 0 && self.begun_queue(group).is_some_and(|queue| !queue.policy.local.is_paused)
+    }
+
+    /// The soft state of a group whose beginning is committed.
+    pub(super) fn begun_queue(&self, group: u64) -> Option<&Queue> {
+        self.groups.get(&group).filter(|group| group.begun <= self.committed).map(|group| &group.queue)
+    }
+
+    /// The offsets that an ordered group should read next, and how many of their records.
+    pub(super) fn next_scan(
+        &self,
+        group: u64,
+        view: &PartitionView,
+        purpose: Purpose,
+    ) -> Option<(Range<Offset>, usize)> {
+        let queue = self.begun_queue(group)?;
+        let (from, most) = queue.next_scan(purpose)?;
+        let offsets = from.max(view.log_start)..queue.end(view, self.is_in_doubt);
+
+        let is_wanted = purpose == Purpose::Count || self.delivers(group) && queue.room() > 0;
+        (is_wanted && !offsets.is_empty()).then_some((offsets, most))
+    }
+
+    /// Locks the next records of an ordered group. Also returns their ticket. Wait until all changes up to now are
+    /// committed, and then call [`Queue::deliver`].
+    pub(super) fn acquire_ready(
+        &mut self,
+        now: Time,
+        (group, owner): (u64, LockOwner),
+        view: &PartitionView,
+        limit: AcquireLimit,
+    ) -> Option<(Acquired, u64)> {
+        let (offsets, _) = self.wanted(group, view)?;
+        let ticket = self.issued();
+
+        let acquired =
+            self.change(group, |queue| queue.acquire_ready(now, (owner, ticket), offsets.end, limit))?;
+        (!acquired.records.is_empty()).then_some((acquired, ticket))
+    }
+
+    /// Stops all deliveries, and stores the locks that the next leader should know. Returns the number to wait for.
+    pub(super) fn begin_handover(&mut self) -> u64 {
+        self.handovers += 1;
+        self.change_all(Queue::store_locks);
+        self.issued()
+    }
+
+    pub(super) fn end_handover(&mut self) {
+        self.handovers -= 1;
     }
 
     /// Like [`wanted`](Self::wanted), but also for a paused group, whose scheduled records must still be counted.
     pub(super) fn readable(&self, group: u64, view: &PartitionView) -> Option<(Range<Offset>, u64)> {
-        let queue = &self.groups.get(&group).filter(|group| group.begun <= self.committed)?.queue;
-        let offsets = queue.first_available().max(view.log_start)..queue.end(view, self.is_in_doubt);
+        let queue = self.begun_queue(group)?;
+        let offsets = queue.next_wanted()?.max(view.log_start)..queue.end(view, self.is_in_doubt);
         (!offsets.is_empty() && queue.room() > 0).then(|| (offsets, queue.room()))
     }
 
@@ -212,7 +270,7 @@ impl ShareLeader {
         offer: &Offer,
         limit: AcquireLimit,
     ) -> Acquired {
-        if self.groups.get(&group).is_none_or(|group| group.begun > self.committed) {
+        if self.handovers > 0 || self.begun_queue(group).is_none() {
             return Acquired::default();
         }
         self.change(group, |queue| queue.acquire(now, owner, offer, limit)).unwrap_or_default()
@@ -256,9 +314,9 @@ impl ShareLeader {
         std::mem::take(&mut self.expired_locks)
     }
 
-    /// Releases all locks of an owner.
-    pub fn release(&mut self, now: Moment, owner: LockOwner) {
-        self.change_all(|queue| queue.release(now, owner));
+    /// Releases the locks of a session. If the session was lost, its locks in ordered groups expire instead.
+    pub fn release(&mut self, now: Moment, owner: LockOwner, end: SessionEnd) {
+        self.change_all(|queue| queue.release(now, owner, end));
     }
 
     /// Releases the locks that have expired, and ends the delays of records that are due or before the start of the log. Returns
@@ -276,7 +334,7 @@ impl ShareLeader {
 
     /// When to call [`tick`](Self::tick) for locks.
     pub fn next_deadline(&self) -> Option<Time> {
-        self.busy().filter_map(|(_, group)| group.queue.next_deadline).min()
+        self.busy().filter_map(|(_, group)| group.queue.next_tick()).min()
     }
 
     /// How many records the members of a group have locked.
@@ -293,6 +351,15 @@ impl ShareLeader {
     pub fn at_delay_bound(&self) -> Vec<Subscription> {
         let full = self.busy().filter(|(_, group)| group.queue.room_to_delay() == 0);
         full.map(|(number, group)| Subscription { group: *number, reset: group.reset }).collect()
+    }
+
+    /// The numbers of the ordered groups that have as many blocked ranges as they may.
+    pub fn at_blocked_limit(&self) -> Vec<u64> {
+        self.groups
+            .iter()
+            .filter(|(_, group)| group.queue.is_at_blocked_limit())
+            .map(|(number, _)| *number)
+            .collect()
     }
 
     /// For each group that has any, up to `most` records that wait for its dead-letter topic.
@@ -445,8 +512,6 @@ impl ShareLeader {
 impl Group {
     fn take_changes(&mut self, number: u64) -> impl Iterator<Item = Change> {
         let of = Subscription { group: number, reset: self.reset };
-        let outcomes = self.queue.outcomes.drain(..);
-        outcomes
-            .map(move |(offsets, outcome)| Change { of, transition: Transition::Records(offsets, outcome) })
+        self.queue.transitions.drain(..).map(move |transition| Change { of, transition })
     }
 }

@@ -8,6 +8,7 @@ use serde::{Deserialize, Serialize};
 
 use super::host::Dropped;
 use super::settle::{Cause, Change, Delay, Outcome, Subscription, Transition};
+use super::stored_locks::StoredLocks;
 use crate::record::Offset;
 use crate::service::share::ShareProgress;
 
@@ -31,6 +32,9 @@ pub struct GroupLedger {
     /// A snapshot stores these in a section of their own, which only feature level 12 reads.
     #[serde(skip)]
     drops: BTreeMap<Dropped, DropCount>,
+    /// These have a section of their own too, from feature level 13 on.
+    #[serde(skip)]
+    locks: StoredLocks,
 }
 
 /// The records that a group has dropped for one reason since its last reset.
@@ -44,6 +48,9 @@ pub struct DropCount {
 
 /// The dropped records by the number of their group, and by reason.
 pub type DropsByGroup = BTreeMap<u64, BTreeMap<Dropped, DropCount>>;
+
+/// The stored locks by the number of their group.
+pub type LocksByGroup = BTreeMap<u64, StoredLocks>;
 
 /// The replicated state of a record. Snapshots have its postcard encoding, so never reorder the variants.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -103,6 +110,9 @@ impl Ledger {
                 let drops = known.drops.entry(*why).or_default();
                 drops.last_ms = drops.last_ms.max(*wall_ms);
             }
+            (Transition::Lock(change), Some(known)) if known.reset == reset => {
+                known.locks.apply(change, known.start);
+            }
             _ => {}
         }
     }
@@ -133,6 +143,20 @@ impl Ledger {
         Some(())
     }
 
+    /// The locks of the groups that have ever stored a lock.
+    pub fn locks(&self) -> LocksByGroup {
+        let groups = self.groups.iter().filter(|(_, group)| group.locks.serial > 0);
+        groups.map(|(number, group)| (*number, group.locks.clone())).collect()
+    }
+
+    /// Adds the locks from a snapshot. `None` if a group is unknown.
+    pub fn restore_locks(&mut self, all: LocksByGroup) -> Option<()> {
+        for (number, locks) in all {
+            self.groups.get_mut(&number)?.locks = locks;
+        }
+        Some(())
+    }
+
     /// Whether commands can lead to this state.
     pub fn is_sound(&self) -> bool {
         self.groups.values().all(|group| {
@@ -146,7 +170,15 @@ impl Ledger {
 impl GroupLedger {
     /// The state of a group that starts at `start`.
     pub fn new(reset: u64, start: Offset) -> Self {
-        Self { reset, start, states: RangeMap::new(), archived: 0, dead_lettered: 0, drops: BTreeMap::new() }
+        Self {
+            reset,
+            start,
+            states: RangeMap::new(),
+            archived: 0,
+            dead_lettered: 0,
+            drops: BTreeMap::new(),
+            locks: StoredLocks::default(),
+        }
     }
 
     /// The number of the reset that it belongs to.
@@ -174,6 +206,11 @@ impl GroupLedger {
     /// The records after the start that were delivered, delayed or skipped.
     pub fn states(&self) -> impl Iterator<Item = (&Range<Offset>, &RecordState)> {
         self.states.iter()
+    }
+
+    /// The locks that a new leader restores.
+    pub fn locks(&self) -> &StoredLocks {
+        &self.locks
     }
 
     /// Counts the records, of which the group can read the offsets `readable`. Only the leader knows which are locked, or
@@ -225,6 +262,8 @@ impl GroupLedger {
             | Outcome::Compacted => RecordState::Settled,
             Outcome::Cancelled => RecordState::Cancelled,
         };
+        self.locks.end(&offsets, &state);
+
         let further = self.states.overlapping(&offsets).filter(|(_, known)| known.outranks(&state, outcome));
         let further: Vec<_> =
             further.map(|(range, known)| (overlap(range, &offsets), known.clone())).collect();
@@ -257,20 +296,25 @@ pub(super) fn overlap(one: &Range<Offset>, other: &Range<Offset>) -> Range<Offse
 }
 
 /// Ranges as a sorted list.
-mod listed {
+pub(super) mod listed {
     use serde::de::Error;
     use serde::{Deserializer, Serializer};
 
     use super::*;
 
-    type States = RangeMap<Offset, RecordState>;
-
-    pub(super) fn serialize<S: Serializer>(states: &States, out: S) -> Result<S::Ok, S::Error> {
-        states.iter().collect::<Vec<_>>().serialize(out)
+    pub(in crate::share) fn serialize<V: Serialize, S: Serializer>(
+        ranges: &RangeMap<Offset, V>,
+        out: S,
+    ) -> Result<S::Ok, S::Error> {
+        ranges.iter().collect::<Vec<_>>().serialize(out)
     }
 
-    pub(super) fn deserialize<'a, D: Deserializer<'a>>(bytes: D) -> Result<States, D::Error> {
-        let list = Vec::<(Range<Offset>, RecordState)>::deserialize(bytes)?;
+    pub(in crate::share) fn deserialize<'a, V, D>(bytes: D) -> Result<RangeMap<Offset, V>, D::Error>
+    where
+        V: Deserialize<'a> + Clone + Eq,
+        D: Deserializer<'a>,
+    {
+        let list = Vec::<(Range<Offset>, V)>::deserialize(bytes)?;
         let is_sound = list.iter().all(|(range, _)| Offset::ZERO <= range.start && range.start < range.end)
             && list.is_sorted_by(|(one, _), (next, _)| one.end <= next.start);
         is_sound.then(|| list.into_iter().collect()).ok_or_else(|| D::Error::custom("the ranges overlap"))

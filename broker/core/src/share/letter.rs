@@ -9,6 +9,7 @@ use tokio::sync::Semaphore;
 
 use super::settle::{Cause, Subscription};
 use crate::record::builder::{self, Header, NewRecord, Sequence};
+use crate::record::named::identity;
 use crate::record::{Batch, Batches, Content, HEADER_BYTES, MAX_BATCH_BYTES, Offset, contents};
 use crate::search::{examine, is_quick};
 use crate::service::{PartitionError, PartitionRead, ReadLimit};
@@ -97,7 +98,11 @@ impl DeadLetters<'_> {
         for (offset, cause) in &archiving.records {
             let mut letter = self.letter(*offset, cause);
             if let Some(originals) = &mut originals {
-                letter = with_copy(letter, originals.remove(offset), most);
+                let original = originals.remove(offset);
+                // A redrive of the copy could not compute the identity, because a letter has its own timestamp.
+                let identity = original.as_ref().map(|job| identity(self.topic, self.partition as i32, job));
+                letter.headers.extend(identity.map(|identity| header("identity", identity)));
+                letter = with_copy(letter, original, most);
             }
             bytes += letter.size();
             if bytes > most && !letters.is_empty() {

@@ -11,8 +11,14 @@
 //!         +---- Settle ----> the partition's own log ----------+
 //! ```
 //!
-//! Acquiring and renewing write nothing. Every other end of a lock is a [`Change`], and no member can acquire the record until
-//! that is committed. A new leader has no locks, so it delivers all unsettled records again.
+//! Every end of a lock is a [`Change`], and no member can acquire the record until that is committed. A new leader
+//! knows only the [`StoredLock`]s, and delivers all other unsettled records again. An ordered group stores each lock
+//! before the delivery. Any other group stores the locks of leases in the background, so that a short job writes
+//! nothing more.
+//!
+//! The order by key is soft state: the leader reads the keys of the unfinished records, and offers only the first
+//! record of each key. Changes are committed in their order, so a committed lock proves that the key's earlier records
+//! are finished.
 //!
 //! A backoff, a release with a delay and a timestamp in the future all give a record a [`Delay`], which is a change like the others.
 //! So a new leader knows all times without reading a record. Coming due writes nothing.
@@ -22,32 +28,40 @@
 //! delivers one that `read_committed` would hide. While it gets no answer, only such records wait.
 //!
 //! [`ShareRuntime`] runs a [`ShareLeader`], and leaves all I/O and time to a [`ShareHost`]: the broker, or the simulator.
-//! Decisions 47 and 49 explain the design.
+//! Decisions 47, 49 and 55 explain the design.
 
 mod acquiring;
+mod bodies;
 mod dead_letters;
 mod delayed;
 mod examined;
 mod handle;
+mod handover;
 mod held_back;
 mod host;
+mod keys;
 mod leader;
 mod ledger;
 mod letter;
 mod offer;
+mod ordered;
 mod policy;
 mod portable;
 mod queue;
 mod runtime;
+mod scan;
 mod settle;
+mod stored_locks;
 mod survey;
 #[cfg(test)]
 mod tests;
 
 pub use delayed::Moment;
+pub use handover::Handover;
 pub use host::{Dropped, ShareConfigs, ShareHost, Work};
+pub use keys::KeyHash;
 pub use leader::{Question, ShareLeader};
-pub use ledger::{DropCount, DropsByGroup, GroupLedger, Ledger, RecordState};
+pub use ledger::{DropCount, DropsByGroup, GroupLedger, Ledger, LocksByGroup, RecordState};
 pub use letter::{Archiving, DeadLetters, LETTER_HEADERS};
 pub use offer::{Offer, Schedule};
 pub use policy::{LocalPolicy, SharePolicy};
@@ -55,3 +69,4 @@ pub use portable::QueueState;
 pub use queue::ARCHIVING_RANGES_MAX;
 pub use runtime::ShareRuntime;
 pub use settle::{Cause, Change, Delay, Outcome, Settle, Subscription, Transition};
+pub use stored_locks::{LockChange, StoredLock, StoredLocks};

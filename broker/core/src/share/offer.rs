@@ -45,7 +45,7 @@ pub struct Schedule {
 
 impl Schedule {
     /// The rounded time of a record with this timestamp. `None` if it is due, or has no timestamp.
-    fn not_before_ms(&self, timestamp_ms: i64) -> Option<i64> {
+    pub(super) fn not_before_ms(&self, timestamp_ms: i64) -> Option<i64> {
         let due_ms = later(timestamp_ms, self.delay);
         (timestamp_ms >= 0 && due_ms > self.wall_ms).then(|| Delay::until(due_ms, 0).due_ms)
     }

@@ -41,7 +41,8 @@ pub struct SharePolicy {
     pub local: LocalPolicy,
 }
 
-/// What a leader takes from its own metadata. An old value loses no record, so the managers never confirm it.
+/// What a leader takes from its own metadata. The managers never confirm these values, because an old value loses no
+/// record. A command that pauses or orders a group waits until every leader applies the change.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct LocalPolicy {
     /// `share.retry.backoff.jitter.percent`
@@ -50,6 +51,12 @@ pub struct LocalPolicy {
     pub has_all_outcomes: bool,
     /// Whether the cluster has feature level 12, so that the ledger can count dropped records.
     pub counts_drops: bool,
+    /// Whether the cluster has feature level 13, so that the ledger can store locks.
+    pub stores_locks: bool,
+    /// Whether `share.delivery.order` is `key`.
+    pub is_ordered: bool,
+    /// `share.partition.max.blocked.ranges`
+    pub max_blocked_ranges: u32,
     /// `share.delivery.paused`
     pub is_paused: bool,
     /// The version of the broker's metadata. A request that has read an older version must not undo a pause.
@@ -63,6 +70,7 @@ impl SharePolicy {
         policy.as_of = metadata.changed_at();
         policy.local.has_all_outcomes = metadata.level() >= FeatureLevel::QUEUES;
         policy.local.counts_drops = metadata.level() >= FeatureLevel::WIDER_CONFIGS;
+        policy.local.stores_locks = metadata.level() >= FeatureLevel::ORDERED_JOBS;
         policy.local.version = policy.as_of.as_u64();
         policy
     }
@@ -108,6 +116,8 @@ impl From<&GroupConfigs> for SharePolicy {
             as_of: LogIndex::ZERO,
             local: LocalPolicy {
                 jitter_percent: configs.retry_jitter_percent,
+                is_ordered: configs.is_ordered,
+                max_blocked_ranges: configs.max_blocked_ranges,
                 is_paused: configs.is_paused,
                 ..LocalPolicy::default()
             },

@@ -10,8 +10,8 @@ use serde::{Deserialize, Serialize};
 
 use super::ledger::{Ledger, RecordState};
 
-/// Which jobs are settled, and the attempts and due times of the others. The limits on locks, delayed records and
-/// cancellations also limit its size.
+/// Which jobs are settled, and the attempts and due times of the others. The limits on locks, delayed records,
+/// blocked ranges and cancellations also limit its size.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct QueueState {
     reset: u64,

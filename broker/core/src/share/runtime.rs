@@ -12,13 +12,11 @@ use super::host::{ShareHost, Work};
 use super::leader::ShareLeader;
 use super::ledger::count;
 use super::policy::SharePolicy;
-use super::settle::{Change, Outcome, Settle, Transition};
+use super::settle::{COMMIT_TIMEOUT, Change, Outcome, Settle, Transition};
 use crate::clock::within;
 use crate::record::LeaderEpoch;
 use crate::service::{Leadership, PartitionError, PartitionRead, PartitionView};
 
-/// How long an answer waits for its commit. Kafka's default for a write of share state.
-const COMMIT_TIMEOUT: Duration = Duration::from_secs(5);
 /// The pause before a command is repeated.
 const SETTLE_BACKOFF: Duration = Duration::from_millis(50);
 /// The pause before a question is repeated.
@@ -110,15 +108,15 @@ impl ShareRuntime {
 
     /// Gives a group the configs that this broker knows. Requests that wait for a resume or a higher limit wake up.
     pub fn configure(&self, group: u64, policy: SharePolicy) {
-        let mut leader = self.lock();
-        let before = leader.policy(group);
+        let before = self.lock().policy(group);
         if before == Some(policy) {
             return;
         }
 
-        leader.configure(group, policy);
-        let has_changed = leader.policy(group) != before;
-        drop(leader);
+        let has_changed = self.with(|leader, _| {
+            leader.configure(group, policy);
+            leader.policy(group) != before
+        });
         if has_changed {
             self.has_records.notify_waiters();
         }
@@ -241,15 +239,26 @@ impl ShareRuntime {
 
     fn settled(&self, settle: &Settle) {
         let view = *self.view.borrow();
-        let (committed, has_records) = {
-            let mut leader = self.lock();
-            leader.settled(settle);
-            (leader.committed(), settle.changes.iter().any(|it| leader.wanted(it.of.group, &view).is_some()))
-        };
+        let mut leader = self.lock();
+        leader.settled(settle);
+
+        let mut has_records = false;
+        for changes in settle.changes.chunk_by(|one, next| one.of == next.of) {
+            let group = changes[0].of.group;
+            match leader.wanted(group, &view).and(leader.begun_queue(group)).map(|queue| queue.signals()) {
+                Some(Some(signals)) => signals.has_ready.notify_one(),
+                Some(None) => has_records = true,
+                None => {}
+            }
+        }
+        let committed = leader.committed();
+        drop(leader);
+
         self.committed.send_replace(Some(committed));
         if has_records {
             self.has_records.notify_waiters();
         }
+
         for Change { of, transition } in &settle.changes {
             let Transition::Records(offsets, outcome) = transition else { continue };
             if let Some(why) = outcome.dropped() {

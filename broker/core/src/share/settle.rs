@@ -1,16 +1,21 @@
 //! The command that changes the delivery state. The log has its postcard encoding, so never reorder variants or fields.
 
 use std::ops::Range;
+use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
 
 use super::host::Dropped;
+use super::stored_locks::LockChange;
 use crate::record::{LeaderEpoch, Offset};
+
+/// How long a response waits for the commit of its changes. Kafka's default for a write of share state.
+pub(super) const COMMIT_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// Changes of any share groups of a partition. Applying it twice changes nothing.
 ///
 /// Propose it only from feature level 9 on, with a delay or the reason of a rejection only from level 10 on, and with the
-/// variants that say so only from level 11 or 12 on.
+/// variants that say so only from level 11, 12 or 13 on.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Settle {
     /// The leader that made it. It is ignored in an entry of another one, to which a node may have forwarded it.
@@ -49,6 +54,8 @@ pub enum Transition {
     /// The next changes drop records for this reason, at this time of the leader's clock. From the first such change
     /// on, the ledger counts the records that are dropped for this reason. Needs level 12.
     Dropping(Dropped, i64),
+    /// A lock is stored or removed, if the group is at this reset. Needs level 13.
+    Lock(LockChange),
 }
 
 /// What has become of a record.
@@ -77,6 +84,11 @@ pub enum Outcome {
 }
 
 impl Outcome {
+    /// Whether the record will be delivered again.
+    pub(super) fn is_retry(&self) -> bool {
+        matches!(self, Self::Failed(_) | Self::Delayed(_) | Self::Postponed(_))
+    }
+
     /// Why the record is dropped, if it is.
     pub(super) fn dropped(&self) -> Option<Dropped> {
         match self {

@@ -15,13 +15,14 @@ const NO_RECORDS: AcquireLimit = AcquireLimit { records: 0, is_strict: true, byt
 
 impl ShareRuntime {
     /// Delays the next records of a group up to the first one that is due, as a member's fetch would. So they count as delayed
-    /// also while the group has no members. Then examines the records behind the limit. It is safe to cancel.
+    /// also while the group has no members. An ordered group reads keys too, so that its blocked records are known.
+    /// Then examines the records behind the limit. It is safe to cancel.
     pub async fn look_ahead(self: &Arc<Self>, of: Subscription) {
-        let unseen = || self.lock().queue(of).map(|queue| queue.unseen);
-        while self.host.delivery_delay().is_some()
-            && let Some(before) = unseen()
+        let position = || self.lock().queue(of).map(Queue::read_position);
+        while (self.host.delivery_delay().is_some() || self.signals(of.group).is_some())
+            && let Some(before) = position()
             && self.acquire(of.group, LockOwner(0), NO_RECORDS).await.is_ok()
-            && unseen() > Some(before)
+            && position() > Some(before)
         {}
         self.examine_held_back(of).await;
     }
@@ -45,7 +46,7 @@ impl ShareRuntime {
         let due_ms = earliest_ms.map(|earliest_ms| later(earliest_ms, delay.unwrap_or_default()));
         let overdue_ms = due_ms.and_then(|due_ms| u64::try_from(wall_ms.saturating_sub(due_ms)).ok());
 
-        ShareProgress {
+        let mut progress = ShareProgress {
             locked: queue.locked(),
             delayed: queue.delayed_count(),
             next_due_ms: queue.delayed.next_due_ms(),
@@ -54,14 +55,16 @@ impl ShareRuntime {
             is_stalled: overdue_ms.is_some(),
             oldest_waiting_ms: overdue_ms.unwrap_or(0),
             ..committed
-        }
+        };
+        queue.count_blocked(&mut progress, view.end(queue.policy.isolation));
+        progress
     }
 
     /// Reads the first record that waits for a member, and adds its age to the [counts](Self::count). If it is not due and the
     /// group is at its bound, it and all later ones count as delayed, except for one if the group is stalled.
     pub async fn with_age(&self, of: Subscription, mut progress: ShareProgress) -> ShareProgress {
         let Ok(view) = self.serving() else { return progress };
-        let first = self.lock().queue(of).map(Queue::first_available);
+        let first = self.lock().queue(of).map(Queue::first_waiting);
         let Some(first) = first.or(progress.start_offset.map(Offset::new)).filter(|_| progress.waiting() > 0)
         else {
             return progress;

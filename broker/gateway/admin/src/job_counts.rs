@@ -7,6 +7,7 @@ use serde::Serialize;
 #[derive(Serialize)]
 pub(crate) struct JobCounts {
     waiting: u64,
+    blocked: u64,
     delayed: u64,
     running: u64,
     failed: Option<u64>,
@@ -15,6 +16,8 @@ pub(crate) struct JobCounts {
     held_back: u64,
     stalled: bool,
     paused: bool,
+    ordered: bool,
+    at_blocked_limit: bool,
 }
 
 impl JobCounts {
@@ -22,6 +25,7 @@ impl JobCounts {
     pub(crate) fn of(progress: &ShareProgress, letters: Option<u64>) -> Self {
         Self {
             waiting: progress.waiting(),
+            blocked: progress.blocked,
             delayed: progress.delayed,
             running: progress.locked,
             failed: letters.map(|letters| letters.saturating_add(progress.archiving)),
@@ -30,6 +34,8 @@ impl JobCounts {
             held_back: progress.held_back,
             stalled: progress.is_stalled,
             paused: progress.is_paused,
+            ordered: progress.is_ordered,
+            at_blocked_limit: progress.is_at_blocked_limit,
         }
     }
 }

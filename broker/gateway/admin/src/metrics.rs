@@ -9,13 +9,15 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use axum::extract::Request;
+use broker_client::IfAbsent;
 use broker_client::groups::{GroupLag, GroupSummary, TopicLag};
 use broker_core::service::group::GroupType;
-use broker_core::service::share::ShareProgress;
+use broker_core::service::share::{KeyBacklog, ShareProgress};
 use broker_gateway::auth::Principal;
 use broker_kafka::{MAX_TOPIC_SERIES, OTHER_TOPICS};
 use flotilla_ops::http::{Peer, guard};
 use flotilla_ops::metrics::MetricsText;
+use futures_util::future::join_all;
 use manager_metadata::access::{Operation, Resource};
 use tokio::sync::Mutex;
 use tokio::time::{Instant, timeout};
@@ -27,8 +29,11 @@ use crate::dead_letters::AwaitingCounts;
 const MAX_LAG_SERIES: usize = 100_000;
 /// The same for share groups. Each pair has several series.
 const MAX_SHARE_SERIES: usize = 20_000;
+/// The most pairs whose keys a broker reports, those with the most blocked records, and how long it waits for the keys.
+const MAX_KEYED_PAIRS: usize = 20;
+const KEYS_WITHIN: Duration = Duration::from_secs(1);
 /// How long a scrape waits for the offsets of the groups. The ends of their partitions take 1.5 s more if a leader hangs, dead
-/// letters 1 s, and Prometheus waits 10 s in all.
+/// letters and keys 1 s each, and Prometheus waits 10 s in all.
 const WITHIN: Duration = Duration::from_secs(5);
 const DISK_WITHIN: Duration = Duration::from_secs(2);
 /// Scrapes within this time share one measurement, so that they cannot keep the other brokers busy.
@@ -37,7 +42,7 @@ const FRESH: Duration = Duration::from_millis(500);
 /// The name, the help text and the value of a metric.
 type ShareGauge = (&'static str, &'static str, fn(&ShareProgress) -> u64);
 
-const SHARE_GAUGES: [ShareGauge; 9] = [
+const SHARE_GAUGES: [ShareGauge; 12] = [
     (
         "flotilla_share_group_waiting_records",
         "Records of a topic that are waiting for a worker of a share group. Only the group's coordinator reports this metric.",
@@ -48,6 +53,24 @@ const SHARE_GAUGES: [ShareGauge; 9] = [
         "Longest time that the first waiting record of a partition has been due for a share group, based on the record's \
          timestamp. 0 if no record is waiting.",
         |it| it.oldest_waiting_ms / 1_000,
+    ),
+    (
+        "flotilla_share_group_blocked_records",
+        "Records of an ordered share group that wait for an earlier record with the same key. More workers do not \
+         reduce this number.",
+        |it| it.blocked,
+    ),
+    (
+        "flotilla_share_group_blocked_ranges",
+        "Ranges of blocked records in the fullest partition of an ordered share group. The limit is \
+         share.partition.max.blocked.ranges.",
+        |it| it.blocked_ranges,
+    ),
+    (
+        "flotilla_share_group_at_blocked_limit",
+        "1 if an ordered share group has reached share.partition.max.blocked.ranges in a partition, and so reads no \
+         new records from that partition.",
+        |it| it.is_at_blocked_limit.into(),
     ),
     (
         "flotilla_share_group_delayed_records",
@@ -113,8 +136,16 @@ pub(crate) struct Scraped {
     lags: Vec<Lag<TopicLag>>,
     shares: Vec<Lag<ShareProgress>>,
     awaiting: AwaitingCounts,
+    backlogs: Vec<Backlogs>,
     /// The groups that lack some of their series. At least 1 if the groups could not be listed.
     omitted: usize,
+}
+
+/// The keys with the most blocked records, of one group in one topic.
+struct Backlogs {
+    group: String,
+    topic: String,
+    keys: Vec<KeyBacklog>,
 }
 
 /// The last measurement, and its time.
@@ -196,6 +227,21 @@ impl Admin {
             "Dead letters of a share group from one topic that are still stored and have not been redriven or skipped.",
             shares().filter_map(|it| Some((it.labels(), scraped.awaiting.of(&it.group, &it.topic).known()?))),
         );
+        // A key is a part of a record.
+        let may_read = |topic: &str| self.may(&principal, Operation::Read, &Resource::Topic(topic));
+        let backlogs =
+            scraped.backlogs.iter().filter(|it| may_see(&it.group, &it.topic) && may_read(&it.topic));
+        page.labelled_gauges(
+            "flotilla_share_group_key_blocked_records",
+            "Blocked records of the ten keys with the largest backlogs in an ordered share group. Reported only to a \
+             scraper that may read the topic.",
+            backlogs.flat_map(|Backlogs { group, topic, keys }| {
+                keys.iter().map(|it| {
+                    let labels = [("group", group.as_str()), ("topic", topic.as_str()), ("key", it.key.as_str())];
+                    (labels, it.blocked)
+                })
+            }),
+        );
         page.gauges(
             ("flotilla_share_group_members", "group"),
             "Members of a share group, not counting HTTP workers. Reported for groups with at least one topic.",
@@ -234,13 +280,31 @@ impl Admin {
         if let Some((_, lags)) = scraped.as_ref().filter(|(at, _)| at.elapsed() < FRESH) {
             return lags.clone();
         }
-        let found = match self.own_groups(|_| true, Instant::now() + WITHIN).await {
+        let mut found = match self.own_groups(|_| true, Instant::now() + WITHIN).await {
             Some(groups) => {
                 Scraped::of(&groups, self.awaiting_in(&groups).await, (MAX_LAG_SERIES, MAX_SHARE_SERIES))
             }
             None => Scraped { omitted: 1, ..Scraped::default() },
         };
+        found.backlogs = self.largest_backlogs(&found.shares).await;
+
         scraped.insert((Instant::now(), Arc::new(found))).1.clone()
+    }
+
+    /// Leaves out a pair whose leaders do not answer in time.
+    async fn largest_backlogs(&self, shares: &[Lag<ShareProgress>]) -> Vec<Backlogs> {
+        let mut blocked: Vec<_> = shares.iter().filter(|pair| pair.records.blocked > 0).collect();
+        blocked.sort_by_key(|pair| Reverse(pair.records.blocked));
+
+        let mut asking = Vec::new();
+        for Lag { group, topic, .. } in blocked.into_iter().take(MAX_KEYED_PAIRS) {
+            asking.push(timeout(KEYS_WITHIN, async move {
+                let found = self.client.topic(topic, IfAbsent::Fail).await.ok()?;
+                let keys = found.largest_backlogs(group).await.ok()?;
+                Some(Backlogs { group: group.clone(), topic: topic.clone(), keys })
+            }));
+        }
+        join_all(asking).await.into_iter().flatten().flatten().collect()
     }
 }
 
@@ -269,7 +333,7 @@ impl Scraped {
             Reverse(lag.records.lag.saturating_add(awaiting.of(&lag.group, &lag.topic).letters))
         });
         incomplete.extend(shares.drain(most_shares.min(shares.len())..).map(|lag| lag.group));
-        Self { lags, shares, awaiting, omitted: incomplete.len() }
+        Self { lags, shares, awaiting, backlogs: Vec::new(), omitted: incomplete.len() }
     }
 }
 

@@ -5,6 +5,7 @@ use std::fmt::Display;
 use axum::body::Bytes;
 use axum::http::StatusCode;
 use broker_core::record::builder::{Header, NewRecord};
+use broker_core::record::named::JobName;
 use serde::{Deserialize, Deserializer};
 use serde_json::value::RawValue;
 
@@ -21,6 +22,7 @@ pub(super) struct NewMessage {
     pub(super) record: NewRecord,
     pub(super) partition: Option<i32>,
     pub(super) time: Option<Time>,
+    pub(super) id: Option<JobName>,
 }
 
 #[derive(Deserialize)]
@@ -44,6 +46,7 @@ struct JsonMessage<'a> {
     partition: Option<i32>,
     timestamp_ms: Option<i64>,
     delay_ms: Option<i64>,
+    id: Option<String>,
 }
 
 #[derive(Deserialize)]
@@ -83,15 +86,18 @@ fn parse_message(json: &RawValue) -> Result<NewMessage, HttpError> {
     }
 
     let value = message.value.map(text_of).transpose()?.flatten();
-    let record = NewRecord {
+    let mut record = NewRecord {
         key: either("key", message.key, message.key_base64)?.map(Bytes::from),
         value: either("value", value, message.value_base64)?.map(Bytes::from),
         headers: message.headers.into_iter().map(header).collect::<Result<_, _>>()?,
         timestamp_ms: None,
     };
     let time = Time::of(message.timestamp_ms, message.delay_ms)?;
+    let id = message.id.map(|id| id.parse::<JobName>()).transpose();
+    let id = id.map_err(|why| HttpError::invalid(format!("invalid id: {why}")))?;
+    id.iter().for_each(|id| id.add_to(&mut record));
 
-    Ok(NewMessage { record, partition: message.partition, time })
+    Ok(NewMessage { record, partition: message.partition, time, id })
 }
 
 /// A string is stored as its text, and any other JSON except null as it was written.

@@ -14,18 +14,18 @@ use axum::extract::{Path, Request, State};
 use axum::http::{StatusCode, Uri};
 use axum::response::Response;
 use broker_core::record::RecordError;
-use broker_core::record::builder::NewRecord;
 use broker_core::record::partitioner::partition_of;
 use broker_core::service::TopicInfo;
 use manager_metadata::access::{Operation, Resource};
 use serde::Serialize;
 
 use self::body::{BODY_BYTES_MAX, NewMessage, in_message};
-use self::sending::Outcome;
+use self::sending::{Outcome, Placed};
 use crate::appending::check_size;
 use crate::auth::Principal;
 use crate::error::{HttpError, json};
 use crate::gateway::Gateway;
+use crate::naming::{Stored, idempotency_key};
 use crate::query::Query;
 use crate::scheduling::Scheduling;
 
@@ -39,9 +39,20 @@ struct Results<'a> {
 #[derive(Serialize)]
 #[serde(tag = "result", rename_all = "lowercase")]
 enum MessageResult<'a> {
-    Done { partition: i32, offset: i64 },
-    Refused { partition: i32, error: &'a str },
-    Unknown { partition: i32, error: &'a str },
+    Done {
+        partition: i32,
+        offset: i64,
+        #[serde(skip_serializing_if = "Option::is_none")]
+        duplicate: Option<bool>,
+    },
+    Refused {
+        partition: i32,
+        error: &'a str,
+    },
+    Unknown {
+        partition: i32,
+        error: &'a str,
+    },
 }
 
 pub(crate) async fn produce(
@@ -53,6 +64,11 @@ pub(crate) async fn produce(
 ) -> Result<Response, HttpError> {
     let authorize = || gateway.check(&principal, Operation::Write, Resource::Topic(&name));
     Query::parse(&uri, &[])?;
+    if idempotency_key(request.headers())?.is_some() {
+        return Err(HttpError::invalid(
+            "Idempotency-Key names a single message: in a batch, give each message an `id`",
+        ));
+    }
     authorize()?;
 
     let received = gateway.receive(&principal, request.into_body(), BODY_BYTES_MAX).await?;
@@ -62,6 +78,10 @@ pub(crate) async fn produce(
 
     let messages = body::parse(&bytes)?;
     drop(bytes);
+    if messages.iter().any(|message| message.id.is_some()) {
+        gateway.check_job_ids()?;
+    }
+
     let topic = gateway.topic_to_write(&principal, &name).await?;
     let placed = place(&gateway, &topic, messages)?;
 
@@ -73,7 +93,7 @@ fn place(
     gateway: &Gateway,
     topic: &TopicInfo,
     messages: Vec<NewMessage>,
-) -> Result<BTreeMap<i32, Vec<(usize, NewRecord)>>, HttpError> {
+) -> Result<BTreeMap<i32, Vec<Placed>>, HttpError> {
     let name = &*topic.name;
     let partitions = topic.partitions.len().max(1) as i32;
     let size_limit = gateway.backend.batch_rules(name.into()).max_bytes;
@@ -82,26 +102,28 @@ fn place(
     // Messages without a key share one partition, so they keep their order.
     let keyless_partition = gateway.next_partition(topic);
 
-    let check = |NewMessage { mut record, partition, time }| {
+    let check = |NewMessage { mut record, partition, time, id }| {
         record.timestamp_ms = time.map(|time| scheduling.timestamp(time)).transpose()?;
         check_size(&record, name, size_limit)?;
         if needs_key && record.key.is_none() {
             return Err(HttpError::invalid(RecordError::NoKey));
         }
 
-        let by_key = || record.key.as_ref().map(|key| partition_of(key, partitions as u32));
+        // Only the partition that has stored an id recognises it.
+        let by = record.key.as_deref().or(id.as_ref().map(|id| id.as_str().as_bytes()));
+        let by_key = || by.map(|by| partition_of(by, partitions as u32));
         let partition = partition.or_else(by_key).unwrap_or(keyless_partition);
         if !(0..partitions).contains(&partition) {
             let last = partitions - 1;
             return Err(HttpError::invalid(format!("invalid partition {partition}: use 0 to {last}")));
         }
-        Ok((partition, record))
+        Ok((partition, record, id))
     };
 
     let mut placed = BTreeMap::<_, Vec<_>>::new();
     for (index, message) in messages.into_iter().enumerate() {
-        let (partition, record) = check(message).map_err(|error| in_message(index, error))?;
-        placed.entry(partition).or_default().push((index, record));
+        let (partition, record, id) = check(message).map_err(|error| in_message(index, error))?;
+        placed.entry(partition).or_default().push(Placed { index, record, id });
     }
     Ok(placed)
 }
@@ -109,7 +131,7 @@ fn place(
 /// As everywhere in this API, an error status other than 504 promises that nothing was written.
 fn respond(outcomes: &[Outcome]) -> Response {
     let results: Vec<_> = outcomes.iter().map(result_of).collect();
-    let mut errors = outcomes.iter().filter_map(|outcome| outcome.offset.as_ref().err());
+    let mut errors = outcomes.iter().filter_map(|outcome| outcome.stored.as_ref().err());
     let Some(first) = errors.next() else {
         return json(StatusCode::CREATED, &Results { results, error: None });
     };
@@ -133,8 +155,10 @@ fn respond(outcomes: &[Outcome]) -> Response {
 
 fn result_of(outcome: &Outcome) -> MessageResult<'_> {
     let partition = outcome.partition;
-    match &outcome.offset {
-        Ok(offset) => MessageResult::Done { partition, offset: *offset },
+    match &outcome.stored {
+        Ok(Stored { offset, is_duplicate }) => {
+            MessageResult::Done { partition, offset: *offset, duplicate: *is_duplicate }
+        }
         Err(error) if error.status == StatusCode::GATEWAY_TIMEOUT => {
             MessageResult::Unknown { partition, error: &error.message }
         }
@@ -150,7 +174,7 @@ mod tests {
     fn only_a_request_that_has_written_nothing_gets_a_status_that_says_so() {
         let outcome = |status: u16| {
             let error = HttpError::new(StatusCode::from_u16(status).unwrap(), "why");
-            Outcome { partition: 0, offset: if status == 201 { Ok(7) } else { Err(error) } }
+            Outcome { partition: 0, stored: if status == 201 { Ok(Stored::at(7)) } else { Err(error) } }
         };
 
         for (statuses, expected) in

@@ -4,9 +4,9 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use axum::body::Bytes;
 use axum::http::StatusCode;
 use broker_core::record::builder::{self, NewRecord};
+use broker_core::record::named::{JobName, NAMED_RECORDS_MAX};
 use broker_core::record::rejection_reason;
 use futures_util::{StreamExt, stream};
 use tokio::time::Instant;
@@ -15,6 +15,7 @@ use crate::appending::UNNUMBERED;
 use crate::error::HttpError;
 use crate::failed::{retry, unavailable};
 use crate::gateway::Gateway;
+use crate::naming::Stored;
 
 const PARTITIONS_AT_ONCE: usize = 32;
 /// No record batch is started after this time. The last one can take 30 s, and the connection closes after 60 s.
@@ -23,27 +24,64 @@ const START_WITHIN: Duration = Duration::from_secs(20);
 /// What has happened to one message.
 pub(super) struct Outcome {
     pub(super) partition: i32,
-    pub(super) offset: Result<i64, HttpError>,
+    pub(super) stored: Result<Stored, HttpError>,
 }
 
-/// A record batch, with the index in the request of each of its messages.
-struct Encoded {
+/// A message with its index in the request.
+pub(super) struct Placed {
+    pub(super) index: usize,
+    pub(super) record: NewRecord,
+    pub(super) id: Option<JobName>,
+}
+
+/// The messages of one record batch. Either all have ids, which differ, or none has.
+#[derive(Default)]
+struct Packed {
     indexes: Vec<usize>,
-    bytes: Bytes,
+    records: Vec<NewRecord>,
+    ids: Vec<JobName>,
+    size: usize,
+}
+
+impl Packed {
+    fn has_room(&self, message: &Placed, room: usize) -> bool {
+        let is_alike = match &message.id {
+            Some(id) => (1..NAMED_RECORDS_MAX).contains(&self.ids.len()) && !self.ids.contains(id),
+            None => self.ids.is_empty(),
+        };
+        is_alike && self.size + message.record.size() <= room
+    }
+
+    fn add(&mut self, Placed { index, record, id }: Placed) {
+        self.size += record.size();
+        self.indexes.push(index);
+        self.records.push(record);
+        self.ids.extend(id);
+    }
+
+    async fn append(&self, gateway: &Gateway, topic: &str, partition: i32) -> Result<Vec<Stored>, HttpError> {
+        if !self.ids.is_empty() {
+            return gateway.append_named(topic, partition, &self.ids, &self.records).await;
+        }
+
+        let bytes = builder::encode(UNNUMBERED, &self.records);
+        let first = retry(|| gateway.append(topic, partition, bytes.clone())).await?;
+        Ok((first..).take(self.records.len()).map(Stored::at).collect())
+    }
 }
 
 /// Sends the messages of each partition. Returns the outcomes in the order of the messages' indexes.
 pub(super) async fn send(
     gateway: &Arc<Gateway>,
     topic: &str,
-    placed: BTreeMap<i32, Vec<(usize, NewRecord)>>,
+    placed: BTreeMap<i32, Vec<Placed>>,
 ) -> Vec<Outcome> {
     let room = gateway.batch_room(topic);
     let deadline = Instant::now() + START_WITHIN;
 
     let mut sends = Vec::new();
     for (partition, messages) in placed {
-        sends.push(send_in_order(gateway, topic, partition, encode(messages, room), deadline));
+        sends.push(send_in_order(gateway, topic, partition, pack(messages, room), deadline));
     }
     let sent: Vec<_> = stream::iter(sends).buffer_unordered(PARTITIONS_AT_ONCE).collect().await;
 
@@ -51,20 +89,17 @@ pub(super) async fn send(
 }
 
 /// Packs messages into record batches of at most `room` bytes. A larger message gets a batch of its own.
-fn encode(messages: Vec<(usize, NewRecord)>, room: usize) -> Vec<Encoded> {
+fn pack(messages: Vec<Placed>, room: usize) -> Vec<Packed> {
     let mut messages = messages.into_iter().peekable();
     let mut batches = Vec::new();
 
     while let Some(first) = messages.next() {
-        let mut size = first.1.size();
-        let mut batch = vec![first];
-        while let Some(next) = messages.next_if(|(_, record)| size + record.size() <= room) {
-            size += next.1.size();
-            batch.push(next);
+        let mut batch = Packed::default();
+        batch.add(first);
+        while let Some(next) = messages.next_if(|next| batch.has_room(next, room)) {
+            batch.add(next);
         }
-
-        let (indexes, records): (Vec<_>, Vec<_>) = batch.into_iter().unzip();
-        batches.push(Encoded { indexes, bytes: builder::encode(UNNUMBERED, &records) });
+        batches.push(batch);
     }
     batches
 }
@@ -74,14 +109,14 @@ async fn send_in_order(
     gateway: &Gateway,
     topic: &str,
     partition: i32,
-    batches: Vec<Encoded>,
+    batches: Vec<Packed>,
     deadline: Instant,
 ) -> Vec<(usize, Outcome)> {
     let mut outcomes = Vec::new();
     let mut has_failed = false;
 
-    for Encoded { indexes, bytes } in batches {
-        let first_offset = if has_failed {
+    for batch in batches {
+        let stored = if has_failed {
             let why = "the message was not sent, because an earlier message for its partition failed";
             Err(HttpError::new(StatusCode::SERVICE_UNAVAILABLE, why))
         } else if Instant::now() >= deadline {
@@ -89,13 +124,13 @@ async fn send_in_order(
                 "the message was not sent, because earlier messages of the request took too long",
             ))
         } else {
-            retry(|| gateway.append(topic, partition, bytes.clone())).await.map_err(without_position)
+            batch.append(gateway, topic, partition).await.map_err(without_position)
         };
-        has_failed = first_offset.is_err();
+        has_failed = stored.is_err();
 
-        for (delta, index) in (0..).zip(indexes) {
-            let offset = first_offset.clone().map(|first| first + delta);
-            outcomes.push((index, Outcome { partition, offset }));
+        for (position, index) in batch.indexes.into_iter().enumerate() {
+            let stored = stored.as_ref().map(|all| all[position]).map_err(Clone::clone);
+            outcomes.push((index, Outcome { partition, stored }));
         }
     }
     outcomes

@@ -31,7 +31,7 @@ pub(super) enum AcknowledgeType {
 #[serde(rename_all = "lowercase")]
 pub(super) enum Outcome {
     Done,
-    /// The lock has expired, or its leader has changed. Nothing has changed.
+    /// The lock has expired, or was not stored before an election. Nothing has changed.
     Lost,
     /// Nothing has changed, for another reason.
     Refused,

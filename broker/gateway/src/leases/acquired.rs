@@ -27,6 +27,8 @@ pub(super) struct Job {
     pub(super) receipt: Receipt,
     /// 1 the first time.
     deliveries: i16,
+    /// Set when the job is handed out.
+    pub(super) identity: String,
 }
 
 /// The locks that one request has taken.
@@ -78,7 +80,12 @@ impl Acquired {
                 if let Some(deliveries) = locked.remove(&offset) {
                     let message = Message { partition, content };
                     self.bytes += message.size();
-                    self.jobs.push(Job { message, receipt: receipt(offset), deliveries });
+                    self.jobs.push(Job {
+                        message,
+                        receipt: receipt(offset),
+                        deliveries,
+                        identity: String::new(),
+                    });
                 }
             }
         }

@@ -8,6 +8,7 @@ use axum::extract::{Path, State};
 use axum::http::header::CONTENT_TYPE;
 use axum::http::{StatusCode, Uri};
 use axum::response::{IntoResponse, Response};
+use broker_core::record::named::identity;
 use broker_core::service::TopicInfo;
 use broker_core::service::share::Remarks;
 use serde::Serialize;
@@ -153,7 +154,11 @@ impl Leases {
         round: Round,
         results: Option<&Outcomes>,
     ) -> Result<Response, HttpError> {
-        let Round { acquired: Acquired { jobs, bytes, mut unused, .. }, lock_ms, turn, .. } = round;
+        let Round { acquired: Acquired { mut jobs, bytes, mut unused, .. }, lock_ms, turn, .. } = round;
+        for job in &mut jobs {
+            job.identity = identity(&topic.name, job.message.partition, &job.message.content);
+        }
+
         let leased = Leased { results, messages: &jobs, lock_ms };
         let length = response::length(&leased)?;
         let memory = match length {

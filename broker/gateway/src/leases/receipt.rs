@@ -7,7 +7,7 @@ use manager_metadata::TopicId;
 use serde::{Serialize, Serializer};
 use uuid::Uuid;
 
-/// Who holds locks at one leader of one partition. Locks end with the leader's term.
+/// Who holds locks at one leader of one partition. A lock that is not stored ends with the leader's term.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub(super) struct Holder {
     pub(super) partition: i32,

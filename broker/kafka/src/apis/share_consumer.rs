@@ -134,7 +134,7 @@ impl ShareConsumer {
 
     /// Closes the session if the request says so. Call it after the acknowledgements.
     pub(super) fn finish(&self) {
-        self.session.iter().filter(|_| self.is_final).for_each(|session| session.close());
+        self.session.iter().filter(|_| self.is_final).for_each(|session| session.leave());
     }
 
     /// Opens a partition, if the client may read it.

@@ -6,10 +6,11 @@ use std::time::Duration;
 
 use async_trait::async_trait;
 use broker_core::clock::{Clock, TokioClock};
-use broker_core::service::share::{LockOwner, ShareError, SharePartition, SharePartitions};
+use broker_core::service::share::{LockOwner, SessionEnd, ShareError, SharePartition, SharePartitions};
 use broker_core::service::{PartitionError, PartitionRead, TopicKey};
 use broker_core::share::{
-    Archiving, Ledger, QueueState, Settle, ShareConfigs, ShareHost, ShareLeader, SharePolicy, ShareRuntime,
+    Archiving, Ledger, Moment, QueueState, Settle, ShareConfigs, ShareHost, ShareLeader, SharePolicy,
+    ShareRuntime,
 };
 use manager_metadata::TopicId;
 use manager_metadata::groups::{ShareStart, StartAt};
@@ -71,7 +72,8 @@ impl SharePartitions for FakeBroker {
         let mut runtimes = self.share_runtimes.lock();
         runtimes.retain(|_, runtime| !runtime.has_ended());
         let runtime = runtimes.entry((group.to_owned(), topic, index)).or_insert_with(|| {
-            let leader = ShareLeader::load(epoch, &Ledger::default(), 0, |_| SharePolicy::from(&configs));
+            let leader =
+                ShareLeader::load(epoch, &Ledger::default(), Moment::ZERO, |_| SharePolicy::from(&configs));
             let (turns, host) = (Arc::new(Semaphore::new(1)), Box::new(AtOnce::default()));
             let runtime = ShareRuntime::new(leader, epoch, Box::new(partition), turns, host);
             tokio::spawn(runtime.clone().run());
@@ -98,10 +100,10 @@ impl SharePartitions for FakeBroker {
         self.metadata.lock().group_configs(group).max_fetch_records
     }
 
-    fn release_locks(&self, owner: LockOwner) {
+    fn release_locks(&self, owner: LockOwner, end: SessionEnd) {
         self.share_runtimes
             .lock()
             .values()
-            .for_each(|runtime| runtime.with(|leader, now| leader.release(now, owner)));
+            .for_each(|runtime| runtime.with(|leader, now| leader.release(now, owner, end)));
     }
 }

@@ -9,6 +9,7 @@ mod first_use;
 mod followers;
 mod groups;
 mod history;
+mod job_ids;
 pub(crate) mod partitions;
 mod placement;
 mod produce;
@@ -73,7 +74,7 @@ pub struct ClusterBackend {
     producing: Producing,
     pub(crate) producer_ids: ProducerIdPool,
     pub(crate) topic_changes: TopicChanges,
-    pub(crate) shares: Shares,
+    pub(crate) shares: Arc<Shares>,
     /// The advertised address that this broker cannot reach. The text continues "broker 1 ".
     pub(crate) address_notice: watch::Sender<Option<String>>,
     settings: BrokerSettings,
@@ -105,7 +106,7 @@ impl ClusterBackend {
             producer_ids: ProducerIdPool::default(),
             topic_changes: TopicChanges::new(client.clone(), defaults),
             address_notice: watch::Sender::new(None),
-            shares: Shares::new(),
+            shares: Arc::new(Shares::new()),
             settings,
             managers: managers.iter().map(|(id, address)| (id, address.clone())).collect(),
             may_require_authentication,

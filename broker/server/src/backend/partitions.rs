@@ -5,6 +5,7 @@ use std::time::Duration;
 use async_trait::async_trait;
 use broker_core::link::CheckedCopy;
 use broker_core::partition::{Aging, Command, PartitionReader, producers_of};
+use broker_core::record::named::Claims;
 use broker_core::record::{
     CheckedBatch, Compression, LeaderEpoch, MAX_BATCH_BYTES, Offset, RecordRules, now_ms,
 };
@@ -45,7 +46,7 @@ pub(crate) enum Usage {
 }
 
 impl ClusterBackend {
-    fn not_leader(&self, group: GroupId) -> PartitionError {
+    pub(super) fn not_leader(&self, group: GroupId) -> PartitionError {
         let metadata = self.metadata();
         let partition = metadata.partition(group);
         let live = leaders::live(self.handle());
@@ -261,6 +262,26 @@ impl Partitions for ClusterBackend {
         timeout: Duration,
     ) -> Result<Pending, PartitionError> {
         self.append(topic, partition, batch, timeout, ProposeOptions::default().inline(true)).await
+    }
+
+    async fn start_named(
+        &self,
+        topic: &str,
+        partition: i32,
+        (batch, claims): (CheckedBatch, Claims),
+        timeout: Duration,
+    ) -> Result<Pending, PartitionError> {
+        let begun = Instant::now();
+        self.check_job_ids(topic, partition, &claims, timeout).await?;
+
+        self.append(
+            topic,
+            partition,
+            batch,
+            timeout.saturating_sub(begun.elapsed()),
+            ProposeOptions::default(),
+        )
+        .await
     }
 
     async fn start_copy(

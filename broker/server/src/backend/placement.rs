@@ -64,7 +64,7 @@ async fn ask(backend: &ClusterBackend, leader: NodeId, mut groups: Vec<GroupId>)
     let client = &backend.client;
     groups.truncate(GROUPS_PER_CALL);
     if leader == client.handle().id() {
-        hand_over_now(client, &groups).await;
+        hand_over_now(client, &backend.shares, &groups).await;
     } else if client.view().current().level() >= FeatureLevel::CLUSTER_CONFIGS {
         calls::ask(&backend.peer_calls, leader, &Call::HandOver(groups), ANSWER_TIME).await;
     }

@@ -152,6 +152,8 @@ fn answered(answer: &[u8]) -> Result<Offset, PartitionError> {
         // The next attempt asks the coordinator, which knows whether the transaction has ended.
         Some(Answer::Refused(BatchRefusal::NotOpen)) => Err(TransactionError::Concurrent.into()),
         Some(Answer::Refused(BatchRefusal::OutsideTransaction)) => Err(TransactionError::InvalidState.into()),
+        // The next attempt finds the first record, if that has been committed.
+        Some(Answer::Refused(BatchRefusal::RepeatedJobId)) => Err(PartitionError::JobIdInFlight),
         Some(Answer::Refused(BatchRefusal::StaleCopy)) => Err(PartitionError::StaleCopy),
         Some(Answer::Refused(BatchRefusal::NoBatch) | Answer::Stepped) | None => Err(PartitionError::Storage),
     }

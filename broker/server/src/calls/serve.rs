@@ -52,7 +52,7 @@ async fn answer(backend: &ClusterBackend, from: NodeId, call: Call, receiver: Re
         }
         Call::ShareUses(question) => Response::ShareUses(backend.report_uses(&question)),
         Call::HandOver(groups) => {
-            Box::pin(hand_over_now(&backend.client, &groups)).await;
+            Box::pin(hand_over_now(&backend.client, &backend.shares, &groups)).await;
             Response::HandOver
         }
         Call::Leaders(groups) => Response::Leaders(backend.known_leaders(&groups)),

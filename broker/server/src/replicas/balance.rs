@@ -9,6 +9,7 @@
 
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
+use std::sync::Arc;
 use std::time::Duration;
 
 use flotilla_ops::{rounds, task};
@@ -16,6 +17,8 @@ use manager_metadata::{BrokerState, ManagerClient, Metadata};
 use raft_core::{GroupId, NodeId};
 use raft_net::{NodeHandle, NodeStatus, Outcome, Progress};
 use tokio::task::JoinSet;
+
+use crate::share::state::Shares;
 
 /// How often to look.
 const INTERVAL: Duration = Duration::from_secs(1);
@@ -31,32 +34,34 @@ const TIMEOUT: Duration = Duration::from_secs(2);
 type Successors = (Vec<NodeId>, bool);
 
 /// Looks and hands over until the node stops.
-pub(crate) async fn run(client: ManagerClient) {
+pub(crate) async fn run(client: ManagerClient, shares: Arc<Shares>) {
     let mut ticks = rounds::every(INTERVAL);
     let mut found = BTreeMap::new();
     loop {
         ticks.tick().await;
         let (metadata, handle) = (client.view().current(), client.handle());
         let misled = handle.read_status(|status| misled(&metadata, handle.id(), status));
-        hand_over(handle, &due(&mut found, misled)).await;
+        hand_over(handle, &shares, &due(&mut found, misled)).await;
     }
 }
 
 /// Hands these partitions over without patience, as far as this broker leads them and should not.
-pub(crate) async fn hand_over_now(client: &ManagerClient, groups: &[GroupId]) {
+pub(crate) async fn hand_over_now(client: &ManagerClient, shares: &Arc<Shares>, groups: &[GroupId]) {
     let (metadata, handle) = (client.view().current(), client.handle());
     let mut misled = handle.read_status(|status| misled(&metadata, handle.id(), status));
     let due: Vec<_> = groups.iter().filter_map(|group| misled.remove_entry(group)).collect();
     for some in due.chunks(AT_ONCE) {
-        hand_over(handle, some).await;
+        hand_over(handle, shares, some).await;
     }
 }
 
-async fn hand_over(handle: &NodeHandle, due: &[(GroupId, Successors)]) {
+async fn hand_over(handle: &NodeHandle, shares: &Arc<Shares>, due: &[(GroupId, Successors)]) {
     let mut transfers = JoinSet::new();
     for (group, to) in ready(handle, due).await {
         let handle = handle.clone();
+        let shares = shares.clone();
         transfers.spawn(task::named("leader balance", async move {
+            let _handovers = shares.prepare_handover(|leaving| leaving == group).await;
             match handle.transfer_leadership(group, Some(to), TIMEOUT).await {
                 Outcome::Done(_) => {
                     tracing::info!(%group, %to, "balance: moved the partition's leadership to another broker")

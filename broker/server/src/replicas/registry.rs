@@ -9,9 +9,10 @@ use broker_coordinators::group::GroupPartition;
 use broker_coordinators::transaction::TransactionPartition;
 use broker_core::partition::{ColdReads, PartitionReader, ProducerHistory, ReadAhead};
 use broker_core::service::PartitionRead;
-use parking_lot::RwLock;
+use parking_lot::{Mutex, RwLock};
 use raft_core::GroupId;
 
+use super::job_ids::JobIdReport;
 use crate::backup::backups::Backups;
 use crate::elections::Elections;
 use crate::overdue::Overdue;
@@ -23,6 +24,8 @@ pub struct Registry {
     partitions: RwLock<HashMap<GroupId, Hosted>>,
     /// The producers of these partitions, and of recently removed ones.
     pub(crate) producers: ProducerHistory,
+    /// The job ids of these partitions, as of the last round of retention.
+    pub(crate) job_ids: Mutex<JobIdReport>,
     /// Those of these partitions in which an open transaction holds records back.
     pub(crate) stalls: Stalls,
     /// What their leaders cannot get done.

@@ -22,6 +22,7 @@ use raft_core::GroupId;
 use raft_net::{NodeHandle, Outcome};
 use tokio::task::JoinSet;
 
+use super::job_ids::{self, JobIdReport};
 use super::registry::Registry;
 
 /// How often to look at each replica.
@@ -88,6 +89,7 @@ pub(crate) async fn run(client: ManagerClient, registry: Arc<Registry>) {
             replicas.retain(|group, _| registry.contains(*group));
             registry.producers.prune(now_ms(), ProducerPolicy::of(&client.view().current()).expiration_ms);
             submit(client.handle(), expire(&client, &registry, &mut replicas).await).await;
+            *registry.job_ids.lock() = JobIdReport::of(&client.view().current(), &registry);
         }
     }
 }
@@ -146,7 +148,7 @@ async fn observe(
     commands
 }
 
-/// The commands that delete old records and forget idle producers.
+/// The commands that delete old records, and forget idle producers and old job ids.
 async fn expire(
     client: &ManagerClient,
     registry: &Registry,
@@ -155,6 +157,7 @@ async fn expire(
     let known = client.view().current();
     if due(&known, registry, replicas).is_empty()
         && aging(&known, registry).next().is_none()
+        && job_ids::expiry(&known, registry).is_empty()
         && tiering(&known, registry, client.handle()).is_empty()
     {
         return Vec::new();
@@ -174,6 +177,7 @@ async fn expire(
         }
     }
     commands.extend(aging(&metadata, registry).chain(tiering(&metadata, registry, client.handle())));
+    commands.extend(job_ids::expiry(&metadata, registry));
     commands
 }
 

@@ -5,12 +5,16 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use async_trait::async_trait;
-use broker_core::clock::TokioClock;
+use broker_core::clock::{Clock, TokioClock};
 use broker_core::partition::PartitionReader;
 use broker_core::record::{Offset, now_ms};
-use broker_core::service::share::{LockOwner, ShareError, SharePartition, SharePartitions, ShareProgress};
+use broker_core::service::share::{
+    LockOwner, SessionEnd, ShareError, SharePartition, SharePartitions, ShareProgress,
+};
 use broker_core::service::{PartitionError, PartitionRead, TopicKey};
-use broker_core::share::{GroupLedger, QueueState, ShareLeader, SharePolicy, ShareRuntime, Subscription};
+use broker_core::share::{
+    GroupLedger, Moment, QueueState, ShareLeader, SharePolicy, ShareRuntime, Subscription,
+};
 use manager_metadata::groups::{ShareStart, StartAt};
 use manager_metadata::{Metadata, PartitionId, TopicId};
 use raft_core::GroupId;
@@ -35,10 +39,11 @@ impl ClusterBackend {
             return Ok(runtime.clone());
         }
         let metadata = self.metadata();
+        let host = Box::new(Host { backend: self.this.clone(), group, clock: TokioClock::default() });
+        let now = Moment { time: host.clock.now(), wall_ms: now_ms() };
         let leader = reader
             .state()
-            .ledger(|ledger| ShareLeader::load(epoch, ledger, now_ms(), |number| policy(&metadata, number)));
-        let host = Box::new(Host { backend: self.this.clone(), group, clock: TokioClock::default() });
+            .ledger(|ledger| ShareLeader::load(epoch, ledger, now, |number| policy(&metadata, number)));
         let runtime = ShareRuntime::new(
             leader,
             epoch,
@@ -66,7 +71,7 @@ impl ClusterBackend {
             return Ok(ShareProgress::default());
         };
         let of = Subscription { group: number, reset: start.reset };
-        // A client that sees a pause in the result relies on it being in force.
+        // A client that sees a pause or an order in the result relies on it being in force.
         let policy = policy(&metadata, number);
         runtime.configure(number, policy);
 
@@ -88,7 +93,12 @@ impl ClusterBackend {
             (None, StartAt::Configured) => ShareProgress::default(),
         };
         let progress = until(deadline, runtime.with_age(of, counted)).await.unwrap_or(counted);
-        Ok(ShareProgress { is_paused: policy.local.is_paused, clock_ms: Some(now_ms()), ..progress })
+        Ok(ShareProgress {
+            is_paused: policy.local.is_paused,
+            is_ordered: policy.local.is_ordered,
+            clock_ms: Some(now_ms()),
+            ..progress
+        })
     }
 }
 
@@ -140,9 +150,9 @@ impl SharePartitions for ClusterBackend {
         self.metadata().group_configs(group).max_fetch_records
     }
 
-    fn release_locks(&self, owner: LockOwner) {
+    fn release_locks(&self, owner: LockOwner, end: SessionEnd) {
         for runtime in self.shares.running() {
-            runtime.with(|leader, now| leader.release(now, owner));
+            runtime.with(|leader, now| leader.release(now, owner, end));
         }
     }
 }

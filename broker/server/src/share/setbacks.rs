@@ -1,11 +1,11 @@
 //! Tells the operator of jobs that share groups have dropped, that have outlasted their locks, that retention is about to delete,
-//! or that wait behind too many delayed ones or in a paused group.
+//! or that wait behind too many delayed or blocked ones, or in a paused group.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use broker_core::record::now_ms;
-use broker_core::service::share::DELAY_LIMIT_REMEDY;
+use broker_core::service::share::{BLOCKED_LIMIT_REMEDY, DELAY_LIMIT_REMEDY};
 use broker_core::share::{DropCount, Dropped};
 use flotilla_ops::metrics::MetricsText;
 use flotilla_ops::table::{count, printable};
@@ -39,13 +39,14 @@ pub(super) struct Endangered {
     pub(super) records: u64,
 }
 
-/// The records of a partition that the limit on delayed records keeps unread.
+/// The records of a partition that the limit on delayed records or on blocked ranges keeps unread.
 pub(super) struct HeldBack {
     pub(super) group: String,
     pub(super) partition: String,
     pub(super) records: u64,
     /// Whether one of the records would be delivered without that limit.
     pub(super) is_stalled: bool,
+    pub(super) is_at_blocked_limit: bool,
 }
 
 /// What the replicated state says, so that a restart does not erase it.
@@ -126,13 +127,20 @@ impl State {
             "and will hold back new jobs even if they are due"
         };
         let mut seen = BTreeSet::new();
-        let texts = self.held_back(is_stalled).filter(|it| seen.insert(it.group.as_str())).map(|it| {
+        let texts = self.held_back(is_stalled).filter(|it| seen.insert(it.group.as_str())).map(|held| {
+            let HeldBack { group, partition, records, is_at_blocked_limit, .. } = held;
+            let jobs = count(records, "job");
+            let group = quoted(group);
+
+            if *is_at_blocked_limit {
+                return format!(
+                    "holds back {jobs} in {partition}, because share group {group} has reached its limit on blocked \
+                     jobs: {BLOCKED_LIMIT_REMEDY}"
+                );
+            }
             format!(
-                "holds back {} in {}, {due}, because share group {} has reached its limit on delayed jobs: \
-                 {DELAY_LIMIT_REMEDY}",
-                count(it.records, "job"),
-                it.partition,
-                quoted(&it.group)
+                "holds back {jobs} in {partition}, {due}, because share group {group} has reached its limit on delayed \
+                 jobs: {DELAY_LIMIT_REMEDY}"
             )
         });
         first_of(texts, |others| format!("holds back jobs of {others}: see flotilla queue list"))
@@ -270,8 +278,8 @@ quoted(group))
         );
         page.gauge(
             "flotilla_share_held_back_records",
-            "Records that share groups do not read because they have reached share.partition.max.delayed.records, in \
-             the partitions that this broker leads.",
+            "Records that share groups do not read because they have reached share.partition.max.delayed.records or \
+             share.partition.max.blocked.ranges, in the partitions that this broker leads.",
             state.held_back.iter().map(|it| it.records).sum::<u64>(),
         );
         page.gauge(

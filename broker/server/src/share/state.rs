@@ -2,14 +2,20 @@
 
 use std::collections::HashMap;
 use std::sync::Arc;
+use std::time::Duration;
 
 use broker_coordinators::share::{RecentUses, ShareCoordinator};
-use broker_core::share::ShareRuntime;
+use broker_core::share::{Handover, ShareRuntime};
+use futures_util::future::join_all;
 use parking_lot::{Mutex, MutexGuard};
 use raft_core::GroupId;
 use tokio::sync::Semaphore;
+use tokio::time::timeout;
 
 use super::setbacks::Setbacks;
+
+/// How long a change of the leader waits until the locks are stored.
+const STORE_WITHIN: Duration = Duration::from_secs(1);
 
 pub(crate) struct Shares {
     /// The members of the groups that this broker coordinates.
@@ -43,6 +49,22 @@ impl Shares {
         let mut runtimes = self.runtimes();
         runtimes.retain(|_, runtime| !runtime.has_ended());
         runtimes.values().cloned().collect()
+    }
+
+    /// Stores the locks of these partitions for their next leaders. The partitions deliver no records until the result
+    /// is dropped.
+    pub(crate) async fn prepare_handover(&self, is_leaving: impl Fn(GroupId) -> bool) -> Vec<Handover> {
+        let leaving: Vec<_> = self
+            .runtimes()
+            .iter()
+            .filter(|(group, _)| is_leaving(**group))
+            .map(|(_, runtime)| runtime.clone())
+            .collect();
+        let handovers: Vec<_> = leaving.iter().map(ShareRuntime::begin_handover).collect();
+
+        // A partition that cannot commit must not keep the others from moving.
+        let _ = timeout(STORE_WITHIN, join_all(handovers.iter().map(Handover::stored))).await;
+        handovers
     }
 
     pub(super) fn recent_uses(&self) -> MutexGuard<'_, RecentUses> {

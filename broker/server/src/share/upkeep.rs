@@ -54,10 +54,13 @@ impl ClusterBackend {
 
         let mut full = Vec::new();
         for (partition, runtime) in self.shares.runtimes().iter() {
-            let groups = runtime.with(|leader, _| leader.at_delay_bound());
-            full.extend(groups.into_iter().map(|of| (*partition, of.group)));
+            let (delayed, blocked) =
+                runtime.with(|leader, _| (leader.at_delay_bound(), leader.at_blocked_limit()));
+            let groups = delayed.into_iter().map(|of| of.group).chain(blocked);
+            full.extend(groups.map(|group| (*partition, group)));
         }
         full.sort_unstable();
+        full.dedup();
 
         let mut held_back = Vec::new();
         for (partition, number) in full {
@@ -71,6 +74,7 @@ impl ClusterBackend {
                     partition: format!("partition {} of '{}'", id.as_u32(), topic.name),
                     records: progress.held_back,
                     is_stalled: progress.is_stalled && !progress.is_paused,
+                    is_at_blocked_limit: progress.is_at_blocked_limit,
                 });
             }
         }

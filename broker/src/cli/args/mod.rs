@@ -35,7 +35,7 @@ pub(crate) use dev::DEFAULT_HTTP;
 pub use dev::{ClusterArgs, DevArgs, DevCommand, DevNodeArgs};
 pub use groups::{GroupCommand, RedriveArgs, RedriveOptions, ResetArgs};
 pub use links::{LinkArgs, LinkCommand, SaslMechanism, SourceArgs, TopicPatterns};
-pub use queues::{CreateQueueArgs, JobFilter, JobQueueCommand};
+pub use queues::{CreateQueueArgs, JobFilter, JobQueueCommand, SendArgs};
 pub use quotas::{QuotaCommand, WhoseArgs};
 pub use records::{ConsumeArgs, ProduceArgs};
 pub use schemas::SchemaArgs;

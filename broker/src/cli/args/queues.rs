@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use broker_client::queues::JobId;
+use broker_core::record::named::JobName;
 use broker_core::service::share::JobState;
 use clap::{Args, Subcommand, value_parser};
 use flotilla_ops::input::units::{self, UnitError};
@@ -23,7 +24,7 @@ pub enum JobQueueCommand {
         mut_arg("file", |arg| arg.help("Send this whole file as one job. - is standard input. May be repeated")),
         mut_arg("records", |arg| arg.value_name("JOB").help("The jobs. If none are given, each line of standard input is a job"))
     )]
-    Send(ProduceArgs),
+    Send(Box<SendArgs>),
     /// Run a command for each job, with the job on its standard input. Exit status 0 completes the job, and any other
     /// status fails the attempt. After SIGTERM or Ctrl-C, the worker lets the running jobs finish before it exits.
     Work(WorkArgs),
@@ -33,7 +34,8 @@ pub enum JobQueueCommand {
         #[command(flatten)]
         at: Bootstrap,
     },
-    /// Show the settings of a queue, and how many jobs are waiting, delayed, running and failed.
+    /// Show the settings of a queue, and how many jobs are waiting, delayed, running and failed. For an ordered
+    /// queue, also list the keys with the most blocked jobs.
     Describe {
         /// The queue's name.
         name: String,
@@ -45,8 +47,8 @@ pub enum JobQueueCommand {
     Jobs {
         /// The queue's name.
         name: String,
-        /// List only the jobs in this state: waiting, delayed, running or failed. A delayed job is either scheduled or
-        /// retrying. A job is failing until its dead letter is written.
+        /// List only the jobs in this state: waiting, blocked, delayed, running or failed. A delayed job is either
+        /// scheduled or retrying. A job is failing until its dead letter is written.
         #[arg(long, value_parser = job_filter)]
         state: Option<JobFilter>,
         /// List at most this many jobs.
@@ -56,7 +58,7 @@ pub enum JobQueueCommand {
         #[command(flatten)]
         at: Bootstrap,
     },
-    /// Cancel a job that is waiting, scheduled or retrying, so that it never runs.
+    /// Cancel a job that is waiting, blocked, scheduled or retrying, so that it never runs.
     Cancel {
         /// The queue's name.
         name: String,
@@ -110,7 +112,7 @@ pub enum JobQueueCommand {
         #[command(flatten)]
         at: Bootstrap,
     },
-    /// Cancel all waiting and delayed jobs of a queue. Running jobs finish, and failed jobs are kept.
+    /// Cancel all waiting, blocked and delayed jobs of a queue. Running jobs finish, and failed jobs are kept.
     /// Asks for confirmation in a terminal.
     Purge {
         /// The queue's name.
@@ -135,11 +137,27 @@ pub enum JobQueueCommand {
     },
 }
 
+/// The flags of `flotilla queue send`.
+#[derive(Debug, Args)]
+pub struct SendArgs {
+    /// The jobs, and where they go.
+    #[command(flatten)]
+    pub records: ProduceArgs,
+    /// Name the job, so that the queue stores it only once. For 24 hours (job.id.window.ms), a repeat with this id
+    /// stores nothing, and prints where the first job is. Needs exactly one job.
+    #[arg(long, value_name = "ID")]
+    pub id: Option<JobName>,
+}
+
 /// The flags of `flotilla queue create`.
 #[derive(Debug, Args)]
 pub struct CreateQueueArgs {
     /// The queue's name.
     pub name: String,
+    /// Run the jobs of each key one after the other, in the order in which they were sent. Different keys run in
+    /// parallel. --ordered=false turns the order off again.
+    #[arg(long, value_name = "BOOL", num_args = 0..=1, require_equals = true, default_missing_value = "true")]
+    pub ordered: Option<bool>,
     /// How many attempts a job gets before it becomes a dead letter, from 1 to 25. Default: 5.
     #[arg(long, value_name = "N")]
     pub attempts: Option<u64>,
@@ -190,7 +208,7 @@ fn job_filter(text: &str) -> Result<JobFilter, &'static str> {
         state => state
             .parse()
             .map(JobFilter::State)
-            .or(Err("use waiting, delayed, running, failed, scheduled, retrying or failing")),
+            .or(Err("use waiting, blocked, delayed, running, failed, scheduled, retrying or failing")),
     }
 }
 

@@ -94,7 +94,7 @@ pub(super) fn run(name: &str, at: &Bootstrap, out: &mut impl Write) -> Result<()
             count(uncommitted, "partition")
         );
     }
-    let ShareProgress { archiving, next_due_ms, is_at_delay_bound, .. } =
+    let ShareProgress { archiving, next_due_ms, is_at_delay_bound, is_at_blocked_limit, .. } =
         share::total(partitions.iter().filter_map(|it| it.records));
     if let Some(due_ms) = next_due_ms {
         note!(
@@ -106,6 +106,12 @@ pub(super) fn run(name: &str, at: &Bootstrap, out: &mut impl Write) -> Result<()
         note!(
             "Hint: a partition has reached share.partition.max.delayed.records, so the group reads no new records from that \
              partition until some delayed records are due"
+        );
+    }
+    if is_at_blocked_limit {
+        note!(
+            "Hint: a partition has reached share.partition.max.blocked.ranges, so the group reads no new records from \
+             that partition until some blocked records are finished"
         );
     }
     if archiving > 0 {
@@ -164,6 +170,7 @@ fn table(partitions: &[Progress]) -> Table {
 }
 
 fn share_table(partitions: &[Progress]) -> Table {
+    let is_ordered = partitions.iter().any(|partition| partition.records.is_some_and(|it| it.is_ordered));
     let mut table = Table::new([
         "TOPIC",
         "PARTITION",
@@ -177,6 +184,7 @@ fn share_table(partitions: &[Progress]) -> Table {
         "MEMBERS",
         "DELAYED",
         "OLDEST",
+        "BLOCKED",
     ]);
     for Progress { topic, partition, committed, end, members, records, .. } in partitions {
         table.row([
@@ -192,7 +200,8 @@ fn share_table(partitions: &[Progress]) -> Table {
             members.len().to_string(),
             cell(records.map(|it| it.delayed)),
             cell(records.filter(|it| it.waiting() > 0).map(|it| seconds(it.oldest_waiting_ms))),
+            cell(records.map(|it| it.blocked)),
         ]);
     }
-    table
+    table.keeping_last_column(is_ordered)
 }

@@ -46,6 +46,7 @@ pub(super) fn create(args: CreateQueueArgs, out: &mut impl Write) -> Result<(), 
         backoff_ms: args.backoff,
         max_backoff_ms: args.max_backoff,
         max_fetch: args.max_fetch,
+        ordered: args.ordered,
     };
 
     let (mut queue, is_new) = client.create_queue(&wanted).wait().map_err(refused)?;

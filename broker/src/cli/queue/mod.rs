@@ -28,7 +28,7 @@ pub(super) fn run(command: JobQueueCommand) -> Result<(), Failure> {
     let out = &mut std::io::stdout();
     match command {
         JobQueueCommand::Create(args) => manage::create(args, out),
-        JobQueueCommand::Send(args) => send::run(args, out),
+        JobQueueCommand::Send(args) => send::run(*args, out),
         JobQueueCommand::Work(args) => {
             check_exists(&args.name, &args.at)?;
             on_runtime(work::run(args))

@@ -3,12 +3,12 @@
 use std::io::Write;
 
 use broker_client::queues::JobId;
-use broker_core::service::share::DELAY_LIMIT_REMEDY;
+use broker_core::service::share::{BLOCKED_LIMIT_REMEDY, DELAY_LIMIT_REMEDY};
 use flotilla_ops::note;
 
 use super::check_exists;
 use super::show::pause_notice;
-use crate::cli::args::ProduceArgs;
+use crate::cli::args::SendArgs;
 use crate::cli::connect::{Wait, client};
 use crate::cli::failure::Failure;
 use crate::cli::produce::{self, SendOptions, Sent};
@@ -16,7 +16,7 @@ use crate::cli::produce::{self, SendOptions, Sent};
 /// How many ids are printed without `--json`.
 const SHOWN_IDS: usize = 100;
 
-pub(super) fn run(args: ProduceArgs, out: &mut impl Write) -> Result<(), Failure> {
+pub(super) fn run(SendArgs { records: args, id }: SendArgs, out: &mut impl Write) -> Result<(), Failure> {
     let name = args.topic.clone();
     let is_json = args.at.json;
     let client = client(&args.at);
@@ -26,6 +26,7 @@ pub(super) fn run(args: ProduceArgs, out: &mut impl Write) -> Result<(), Failure
     let options = SendOptions {
         clock: client.queue_outlook(&name).wait(),
         most_ids: if is_json { usize::MAX } else { SHOWN_IDS },
+        id,
     };
     let Sent { text, mut json, ids, stored } = produce::send(args, options)?;
 
@@ -34,17 +35,21 @@ pub(super) fn run(args: ProduceArgs, out: &mut impl Write) -> Result<(), Failure
         writeln!(out, "{json}")?;
     } else {
         writeln!(out, "{text}")?;
-        note_ids(&ids, stored.values().sum());
+        note_ids(&ids, stored.values().sum::<usize>().max(ids.len()));
     }
 
     let outlook = client.queue_outlook(&name).wait();
     if outlook.is_paused() {
         note!("Warning: {}", pause_notice(&name));
     }
-    if stored.keys().any(|partition| outlook.holds_back(*partition)) {
+    if let Some(progress) = stored.keys().find_map(|partition| outlook.holding_back(*partition)) {
+        let (kind, remedy) = match progress.is_at_blocked_limit {
+            true => ("blocked", BLOCKED_LIMIT_REMEDY),
+            false => ("delayed", DELAY_LIMIT_REMEDY),
+        };
         note!(
-            "Warning: queue {name} has reached its limit on delayed jobs, so the newest jobs wait even if they are \
-             due. To deliver them, {DELAY_LIMIT_REMEDY}."
+            "Warning: queue {name} has reached its limit on {kind} jobs, so the newest jobs wait even if they are \
+             due. To deliver them, {remedy}."
         );
     }
     Ok(())

@@ -4,7 +4,9 @@ use std::io::Write;
 
 use broker_client::queues::{JobList, Queue, QueueError, QueueSettings};
 use broker_client::{Client, IfAbsent};
-use broker_core::service::share::{DELAY_LIMIT_REMEDY, JobState, ShareProgress};
+use broker_core::service::share::{
+    BLOCKED_LIMIT_REMEDY, DELAY_LIMIT_REMEDY, JobState, KeyBacklog, ShareProgress,
+};
 use flotilla_ops::input::time;
 use flotilla_ops::input::units::config_in_words;
 use flotilla_ops::note;
@@ -27,16 +29,19 @@ struct Summary {
     #[serde(flatten)]
     settings: QueueSettings,
     waiting: Option<u64>,
+    /// The jobs that wait for an earlier job with the same key.
+    blocked: Option<u64>,
     delayed: Option<u64>,
     running: Option<u64>,
     /// The dead letters that await a redrive, and the jobs that are about to become one.
     failed: Option<u64>,
     oldest_waiting_ms: Option<u64>,
     workers: usize,
-    /// The unread jobs behind the limit on delayed jobs.
+    /// The unread jobs behind the limit on delayed jobs or on blocked ranges.
     held_back: Option<u64>,
     /// Whether one of those jobs is due.
     stalled: Option<bool>,
+    at_blocked_limit: Option<bool>,
     dropped: Option<u64>,
     last_dropped_ms: Option<i64>,
 }
@@ -51,6 +56,7 @@ impl Summary {
         Ok(Self {
             settings,
             waiting: progress.map(|it| it.waiting()),
+            blocked: progress.map(|it| it.blocked),
             delayed: progress.map(|it| it.delayed),
             running: progress.map(|it| it.locked),
             failed: letters.ok().zip(progress).map(|(letters, progress)| letters + progress.archiving),
@@ -58,6 +64,7 @@ impl Summary {
             workers,
             held_back: progress.map(|it| it.held_back),
             stalled: progress.map(|it| it.is_stalled),
+            at_blocked_limit: progress.map(|it| it.is_at_blocked_limit),
             dropped: progress.map(|it| it.dropped),
             last_dropped_ms: progress.and_then(|it| it.last_dropped_ms),
         })
@@ -65,16 +72,20 @@ impl Summary {
 
     /// Says why jobs do not run, or never will.
     fn warn(&self) {
-        let QueueSettings { name, paused, max_delayed, .. } = &self.settings;
+        let QueueSettings { name, paused, max_delayed, max_blocked_ranges, .. } = &self.settings;
         if *paused {
             note!("Warning: {}", pause_notice(name));
         }
 
         if let Some(jobs) = self.held_back.filter(|jobs| *jobs > 0) {
             let state = if self.stalled == Some(true) { "is stalled" } else { "reads no new jobs" };
+            let (limit, remedy) = match self.at_blocked_limit {
+                Some(true) => (format!("{max_blocked_ranges} ranges of blocked jobs"), BLOCKED_LIMIT_REMEDY),
+                _ => (format!("{max_delayed} delayed jobs"), DELAY_LIMIT_REMEDY),
+            };
             note!(
-                "Warning: queue {name} {state}: the limit of {max_delayed} delayed jobs in a partition holds back {}. \
-                 To deliver such jobs, {DELAY_LIMIT_REMEDY}.",
+                "Warning: queue {name} {state}: the limit of {limit} in a partition holds back {}. To deliver such \
+                 jobs, {remedy}.",
                 count(jobs, "job")
             );
         }
@@ -106,10 +117,12 @@ pub(super) fn in_words(millis: u64) -> String {
 }
 
 fn counts_table(queues: &[Summary]) -> Table {
-    let mut table = Table::new(["QUEUE", "WAITING", "DELAYED", "RUNNING", "FAILED", "WORKERS", "OLDEST"]);
+    let mut table =
+        Table::new(["QUEUE", "WAITING", "DELAYED", "RUNNING", "FAILED", "WORKERS", "OLDEST", "BLOCKED"]);
     for queue in queues {
-        let [waiting, delayed, running, failed] = [queue.waiting, queue.delayed, queue.running, queue.failed]
-            .map(|number| number.map_or("?".to_owned(), |number| number.to_string()));
+        let [waiting, blocked, delayed, running, failed] =
+            [queue.waiting, queue.blocked, queue.delayed, queue.running, queue.failed]
+                .map(|number| number.map_or("?".to_owned(), |number| number.to_string()));
         let oldest = match queue.oldest_waiting_ms {
             None => "?".to_owned(),
             Some(_) if queue.waiting == Some(0) => "-".to_owned(),
@@ -123,7 +136,29 @@ fn counts_table(queues: &[Summary]) -> Table {
             failed,
             queue.workers.to_string(),
             oldest,
+            blocked,
         ]);
+    }
+    table.keeping_last_column(queues.iter().any(|queue| queue.settings.ordered))
+}
+
+/// The keys with the most blocked jobs. Keys are a part of the records, so the user must be allowed to read the queue.
+fn largest_backlogs(summary: &Summary, at: &Bootstrap) -> Result<Vec<KeyBacklog>, Failure> {
+    let name = &summary.settings.name;
+    if summary.blocked.is_none_or(|jobs| jobs == 0) {
+        return Ok(Vec::new());
+    }
+
+    let keys = find_topic(name, IfAbsent::Fail, at)?.largest_backlogs(name).wait();
+    Ok(keys
+        .inspect_err(|why| note!("Warning: cannot list the keys of queue {name}: {why}"))
+        .unwrap_or_default())
+}
+
+fn keys_table(keys: &[KeyBacklog]) -> Table {
+    let mut table = Table::new(["KEY", "BLOCKED"]).aligned_by_column();
+    for KeyBacklog { key, blocked } in keys {
+        table.row([key.clone(), blocked.to_string()]);
     }
     table
 }
@@ -167,7 +202,8 @@ pub(super) fn settings_table(client: &Client, settings: &QueueSettings) -> Table
     ];
 
     let mut table = Table::new(["SETTING", "VALUE"]).aligned_by_column();
-    rows.into_iter().for_each(|(name, value)| table.row([name.to_owned(), value]));
+    let order = settings.ordered.then(|| ("order", "by key".to_owned()));
+    order.into_iter().chain(rows).for_each(|(name, value)| table.row([name.to_owned(), value]));
     table
 }
 
@@ -198,12 +234,18 @@ pub(super) fn list(at: &Bootstrap, out: &mut impl Write) -> Result<(), Failure> 
 pub(super) fn describe(name: &str, at: &Bootstrap, out: &mut impl Write) -> Result<(), Failure> {
     let client = connect(at)?;
     let summary = Summary::of(&client, name).map_err(|error| failure("describe", name, error))?;
+    let keys = largest_backlogs(&summary, at)?;
     if at.json {
-        return Ok(writeln!(out, "{}", json!(summary))?);
+        let mut shown = json!(summary);
+        shown["keys"] = json!(keys);
+        return Ok(writeln!(out, "{shown}")?);
     }
 
     let settings = settings_table(&client, &summary.settings);
     write!(out, "{}\n{settings}", counts_table(std::slice::from_ref(&summary)))?;
+    if !keys.is_empty() {
+        write!(out, "\n{}", keys_table(&keys))?;
+    }
     summary.warn();
     if summary.failed.is_some_and(|failed| failed > 0) {
         note!("Hint: `flotilla queue jobs {name} --state failed` lists the failed jobs");
@@ -232,6 +274,7 @@ pub(super) fn jobs(
         let part =
             topic.jobs(name, state, most).wait().map_err(|error| failure("list the jobs of", name, error))?;
         list.jobs.extend(part.jobs);
+        list.keys = part.keys;
         list.more |= part.more || list.jobs.len() > most;
     }
     list.jobs.sort_by_key(|job| (job.id.partition, job.id.offset));

@@ -9,7 +9,7 @@ from prometheus_client.parser import text_string_to_metric_families
 from .recording import Name
 
 # The values of these labels depend on the release or on what clients do.
-OPEN_LABELS = {"version", "client", "resource", "topic", "group"}
+OPEN_LABELS = {"version", "client", "resource", "topic", "group", "key"}
 # Other metrics have a series for each value from the start.
 OPEN_IN_ONE_METRIC = {("flotilla_kafka_api_seconds", "api"), ("flotilla_group_info", "type")}
 

@@ -310,6 +310,12 @@ impl Command {
             Self::BeginTimeline { .. } => ("begin a timeline", FeatureLevel::TIMELINES),
             Self::AlterConfigs { changes, .. }
             | Self::ChangeGroup { change: GroupChange::Configs(changes), .. }
+                if changes.iter().any(ConfigChange::needs_ordered_jobs) =>
+            {
+                ("order jobs by key or configure job ids", FeatureLevel::ORDERED_JOBS)
+            }
+            Self::AlterConfigs { changes, .. }
+            | Self::ChangeGroup { change: GroupChange::Configs(changes), .. }
                 if changes.iter().any(ConfigChange::needs_wider_configs) =>
             {
                 ("use this config value", FeatureLevel::WIDER_CONFIGS)

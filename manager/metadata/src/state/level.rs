@@ -61,8 +61,11 @@ impl FeatureLevel {
     /// Adds `delete.topic.enable`, the switch for PLAIN without TLS, and Kafka's wider ranges of some configs.
     pub const WIDER_CONFIGS: Self = Self(12);
 
+    /// Adds the order by key, the stored locks and the job ids of share groups.
+    pub const ORDERED_JOBS: Self = Self(13);
+
     /// The highest level that this program knows.
-    pub const NEWEST: Self = Self::WIDER_CONFIGS;
+    pub const NEWEST: Self = Self::ORDERED_JOBS;
 
     /// The level with this number.
     pub const fn new(number: u16) -> Self {

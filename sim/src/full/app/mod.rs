@@ -10,6 +10,7 @@ mod faulty;
 pub(crate) mod groups;
 mod link;
 mod metadata;
+mod named_jobs;
 pub(crate) mod partition;
 mod producer_ages;
 mod reassignments;
@@ -55,6 +56,8 @@ pub(crate) enum App {
     TxnOffsets,
     /// A partition of `broker` that copies one of another cluster.
     Linked,
+    /// A partition of `broker` whose jobs have ids.
+    NamedJobs,
 }
 
 /// What clients see of an application: bytes that are equal for equal states.
@@ -180,6 +183,7 @@ impl App {
             Self::Bank => bank::host(),
             Self::Metadata => metadata::host(),
             Self::Partition => partition::host(mutant),
+            Self::NamedJobs => named_jobs::host(mutant),
             Self::Groups => groups::host(mutant),
             Self::Subscribers => subscribers::host(),
             Self::TxnStore => txn_store::host(),
@@ -205,6 +209,7 @@ impl App {
             Self::TxnStore => Box::new(txn_store::Decisions),
             Self::TxnPartition => Box::new(txn_partition::Consumers::new(register.clone(), compaction)),
             Self::TxnOffsets => Box::new(txn_offsets::Offsets::new(register.clone())),
+            Self::NamedJobs => Box::<named_jobs::Senders>::default(),
             Self::Linked => Box::new(link::Links::new(mutant)),
         }
     }

@@ -13,8 +13,8 @@ use std::sync::atomic::Ordering;
 
 use broker_core::partition::cleaner::Policy;
 use broker_core::partition::{
-    AgeProducers, Answer, BatchRefusal, BeginPass, Command, Keep, PRODUCERS_MAX, PartitionMachine,
-    PartitionState, Seal, WINDOW, producers_of,
+    AgeProducers, Answer, BatchRefusal, BeginPass, Command, DateJobIds, Keep, PRODUCERS_MAX,
+    PartitionMachine, PartitionState, Seal, WINDOW, producers_of,
 };
 use broker_core::record::{BatchHeader, HEADER_BYTES, MAGIC, Offset};
 use broker_core::service::{CompactionStatus, PartitionView, ProducerIdentity};
@@ -69,7 +69,8 @@ pub(super) fn host(mutant: Option<Mutant>) -> Hosted {
             mutant @ (Mutant::SnapshotWithoutProducers
             | Mutant::SnapshotWithoutSeals
             | Mutant::SnapshotWithoutPasses
-            | Mutant::SnapshotWithoutShareGroups),
+            | Mutant::SnapshotWithoutShareGroups
+            | Mutant::SnapshotWithoutJobIds),
         ) => {
             let forgets = PartitionMachine::new(if mutant == Mutant::SnapshotWithoutProducers {
                 0
@@ -86,15 +87,16 @@ pub(super) fn host(mutant: Option<Mutant>) -> Hosted {
             | Mutant::CommandOfOldTermApplied
             | Mutant::CommandOfOldResetApplied
             | Mutant::ProducerAgedByTimestamps
-            | Mutant::DelayAboveSettled),
+            | Mutant::DelayAboveSettled
+            | Mutant::UncommittedJobIdsIgnored),
         ) => Hosted::new(FaultyPartition { real, end, mutant, pass: 0 }, view),
         _ => Hosted::new(real, view),
     };
     Hosted { readers: Readers { partition: Some(shared), ..Readers::default() }, ..hosted }
 }
 
-/// A partition whose snapshots lack the producers, the seals, the passes or the share groups: they are those of another machine,
-/// which remembers none.
+/// A partition whose snapshots lack the producers, the seals, the passes, the share groups or the job ids: they are
+/// those of another machine, which remembers none.
 struct Forgetful {
     real: PartitionMachine,
     forgets: PartitionMachine,
@@ -131,6 +133,9 @@ impl LogMachine for Forgetful {
             }
             (Mutant::SnapshotWithoutShareGroups, Body::Command(command)) => {
                 Settle::from_bytes(command).is_some()
+            }
+            (Mutant::SnapshotWithoutJobIds, Body::Command(command)) => {
+                DateJobIds::from_bytes(command).is_some()
             }
             _ => false,
         };

@@ -40,7 +40,7 @@ impl Cluster {
         let mut at = plan.members[member];
         let id = plan.group;
         let what = match kind {
-            10..75 if matches!(plan.app, App::Partition | App::Linked) => What::Propose,
+            10..75 if matches!(plan.app, App::Partition | App::Linked | App::NamedJobs) => What::Propose,
             // Most records there come from transactions.
             10..25 if plan.app == App::TxnPartition => What::Propose,
             25..75 if plan.app == App::TxnPartition => return Ok(()),

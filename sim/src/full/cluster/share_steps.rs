@@ -7,15 +7,20 @@ use std::rc::Rc;
 use std::sync::Arc;
 use std::task::{Context, Poll, Waker};
 
+use broker_core::clock::Clock;
 use broker_core::record::{LeaderEpoch, Offset};
 use broker_core::service::share::{
-    AcknowledgeType, Acknowledgements, AcquireLimit, Acquired, LockOwner, ShareError, SharePartition,
+    AcknowledgeType, Acknowledgements, AcquireLimit, Acquired, LockOwner, SessionEnd, ShareError,
+    SharePartition,
 };
-use broker_core::share::{Delay, RecordState, ShareLeader, ShareRuntime, Subscription};
+use broker_core::share::{
+    Change, Delay, Ledger, Moment, Outcome, RecordState, ShareLeader, ShareRuntime, Subscription, Transition,
+};
 use manager_metadata::groups::{AutoOffsetReset, ShareStart, StartAt};
 use tokio::sync::Semaphore;
 
 use super::Cluster;
+use super::share_delays::WEEK;
 use super::share_host::Leader;
 use super::tasks::{Place, Then};
 use crate::full::mutant::Mutant;
@@ -37,6 +42,27 @@ pub(super) struct Running {
     resets: Rc<RefCell<BTreeMap<u64, u64>>>,
 }
 
+/// The ledger as a new leader sees it.
+fn as_loaded(ledger: &Ledger, mutant: Option<Mutant>) -> Ledger {
+    let mut loaded = ledger.clone();
+
+    for (of, group) in ledger.groups() {
+        let delayed = group.states().filter(|(_, state)| matches!(state, RecordState::Delayed(_)));
+        for (offsets, _) in delayed.filter(|_| mutant == Some(Mutant::DelayedRecordFreesKey)) {
+            loaded
+                .apply(&Change { of, transition: Transition::Records(offsets.clone(), Outcome::Cancelled) });
+        }
+
+        if mutant == Some(Mutant::StoredLocksForgotten) {
+            for (offsets, lock) in group.locks().iter() {
+                let failed = Outcome::Failed(lock.delivery_count);
+                loaded.apply(&Change { of, transition: Transition::Records(offsets.clone(), failed) });
+            }
+        }
+    }
+    loaded
+}
+
 impl Cluster {
     /// The runtime on a host, which starts with the first request of its epoch.
     fn share_runtime(&mut self, host: usize) -> Checked<Option<Running>> {
@@ -51,14 +77,24 @@ impl Cluster {
         }
         let known: Vec<_> =
             (0..self.shares.starts.len() as u64).map(|it| self.shares.known_policy(host, it)).collect();
+        let io = self.io(host).with_slack(TIMER_SLACK);
+        let mut now = Moment { time: io.now(), wall_ms: self.clocks(host).1 };
+        if self.mutant == Some(Mutant::InheritedLockNeverExpires) {
+            now.time = now.time.after(WEEK);
+        }
+
         let (leader, resets) = replica.shared.state.ledger(|ledger| {
             let resets = ledger.groups().map(|(of, _)| (of.group, of.reset)).collect();
-            (ShareLeader::load(epoch, ledger, self.clocks(host).1, |group| known[group as usize]), resets)
+            (
+                ShareLeader::load(epoch, &as_loaded(ledger, self.mutant), now, |group| known[group as usize]),
+                resets,
+            )
         });
+        self.shares.book.borrow_mut().loaded(self.clocks(host), epoch);
         self.note(host, "share+", self.shares.partition, 0, || format!("epoch {epoch}"));
         let ignores_letters =
             self.mutant == Some(Mutant::InheritedLettersNotWritten) && !leader.archiving(1).is_empty();
-        let (io, view) = (self.io(host).with_slack(TIMER_SLACK), replica.shared.view.clone());
+        let view = replica.shared.view.clone();
         let (topic_delay, skew_ms) =
             (self.shares.book.borrow().topic_delay, self.shares.delays.skew_ms(host));
         let leap_ms = (self.mutant == Some(Mutant::AcquiredBeforeDelayCommits)).then(Arc::default);
@@ -225,11 +261,15 @@ impl Cluster {
         })
     }
 
-    /// The connection of a worker has closed.
+    /// A worker has closed its session, or has lost its connection.
     pub(super) fn end_session(&mut self, host: usize, owner: LockOwner) -> Checked {
         if let Some(running) = self.share_runtime(host)? {
-            running.runtime.with(|leader, now| leader.release(now, owner));
-            self.shares.book.borrow_mut().released(running.runtime.epoch(), owner);
+            let end = if self.shares.order_rng.chance(500) { SessionEnd::Closed } else { SessionEnd::Lost };
+            let known =
+                if self.mutant == Some(Mutant::LostSessionFreesKey) { SessionEnd::Closed } else { end };
+
+            running.runtime.with(|leader, now| leader.release(now, owner, known));
+            self.shares.book.borrow_mut().released(running.runtime.epoch(), owner, end);
         }
         Ok(())
     }

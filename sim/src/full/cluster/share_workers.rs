@@ -43,13 +43,17 @@ fn ranges(kinds: impl Iterator<Item = (Offset, AcknowledgeType)>) -> Vec<(Range<
 impl Cluster {
     pub(super) fn start_workers(&mut self, group: u64) {
         for number in 0..self.shares.rng.between(2, 5) {
-            let session = (number % 2 == 0).then(|| self.new_owner());
+            let session = (number % 2 == 0).then(|| self.new_session());
             self.rest(Worker { group, session });
         }
     }
 
     fn new_owner(&mut self) -> LockOwner {
         LockOwner(self.shares.rng.any().into())
+    }
+
+    fn new_session(&mut self) -> LockOwner {
+        LockOwner::session(self.new_owner().0)
     }
 
     fn has_mishap(&mut self) -> bool {
@@ -93,7 +97,7 @@ impl Cluster {
             if worker.session.is_some() {
                 self.soon(self.place(host), move |it| it.end_session(host, owner));
             }
-            let session = worker.session.map(|_| self.new_owner());
+            let session = worker.session.map(|_| self.new_session());
             return self.rest(Worker { session, ..worker });
         }
         let held = Acknowledgements {

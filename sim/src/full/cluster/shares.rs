@@ -24,6 +24,7 @@ use crate::full::app::Model;
 use crate::full::app::shares::{Book, BrokenInvariant, SharedPartition};
 use crate::full::mutant::Mutant;
 use crate::full::plan::{Micros, PARTITIONS, Plan};
+use crate::full::workload::Feature;
 use crate::invariant::{Checked, Invariant, Violation};
 use crate::rng::{Rng, Stream};
 
@@ -35,6 +36,8 @@ const PAUSE: Micros = 300_000;
 pub(super) struct Shares {
     pub(super) rng: Rng,
     pub(super) delays: Delays,
+    /// Decides how sessions end.
+    pub(super) order_rng: Rng,
     /// The one partition that the share groups read. `None` if the history has none.
     pub(super) partition: Option<GroupId>,
     pub(super) book: Rc<RefCell<Book>>,
@@ -64,7 +67,7 @@ impl Shares {
         let mut delays = Delays::new(seed, plan.nodes, mutant);
         let partition =
             if plan.has_transactions() { PARTITIONS[rng.below(2) as usize] } else { GroupId::ROOT };
-        let policies: Vec<_> = (0..rng.between(1, 2))
+        let mut policies: Vec<_> = (0..rng.between(1, 2))
             .map(|_| SharePolicy {
                 lock_duration: Duration::from_millis(rng.between(40, 500)),
                 delivery_count_limit: rng.between(2, 5) as u16,
@@ -80,20 +83,25 @@ impl Shares {
                 },
                 has_dead_letters: rng.chance(600),
                 as_of: LogIndex::ZERO,
-                local: LocalPolicy {
-                    jitter_percent: 0,
-                    has_all_outcomes: true,
-                    counts_drops: true,
-                    is_paused: false,
-                    version: 0,
-                },
+                local: LocalPolicy { has_all_outcomes: true, counts_drops: true, ..LocalPolicy::default() },
             })
             .map(|policy| delays.of_group(policy))
             .collect();
+
+        let mut order_rng = Rng::new(seed, Stream::Order);
+        if mutant.map_or(order_rng.chance(600), |mutant| mutant.needs(Feature::Order)) {
+            let most = if order_rng.chance(500) { 8 } else { 99 };
+            policies.iter_mut().for_each(|policy| policy.local.stores_locks = true);
+            policies[0].local.is_ordered = mutant.is_some() || order_rng.chance(700);
+            policies[0].local.max_blocked_ranges = order_rng.between(1, most) as u32;
+        }
+
+        let mut old_policies = policies.clone();
+        old_policies[0].local.is_ordered &= mutant != Some(Mutant::OldConfigsIgnoreOrder);
         Self {
             partition: has_shares.then_some(partition),
             starts: vec![vec![Offset::ZERO]; policies.len()],
-            cut_off: (rng.below(plan.nodes as u64) as usize, policies.clone()),
+            cut_off: (rng.below(plan.nodes as u64) as usize, old_policies),
             book: Rc::new(RefCell::new(Book::new(policies, delays.of_topic()))),
             leaders: BTreeMap::new(),
             read_stalls: BTreeMap::new(),
@@ -105,6 +113,7 @@ impl Shares {
             has_pauses: mutant.map_or(seed % 4 == 3, |mutant| mutant == Mutant::OldMetadataEndsPause),
             rng,
             delays,
+            order_rng,
         }
     }
 
@@ -222,9 +231,10 @@ impl Cluster {
     /// In a healed cluster, each group settles all records that come due (X19).
     pub(super) fn check_shares(&mut self) -> Checked {
         let Some(partition) = self.shares.partition else { return Ok(()) };
-        let (kept, mut book) = (self.shared_offsets(), self.shares.book.borrow_mut());
+        let records = self.oracle.model(partition).records().expect("share groups keep them");
+        let mut book = self.shares.book.borrow_mut();
         let mut groups = (0..self.shares.starts.len()).map(|group| self.shares.current(group as u64));
-        let checked = groups.try_for_each(|of| book.check_done(of, kept.clone()));
+        let checked = groups.try_for_each(|of| book.check_done(of, records));
         book.marks.drain(..).for_each(|mark| self.summary.marks.hit(mark));
         match checked {
             Err(seen) if !self.shares.is_unreadable => {

@@ -550,4 +550,37 @@ mutants! {
     /// A request that has read the metadata before a pause ends that pause.
     OldMetadataEndsPause = 226, "old metadata ends a pause",
         workload: Shares, invariant: "X38", origin: "the design of job queues";
+
+    /// A new leader does not read the keys of delayed records, so a job overtakes an earlier one that is in its
+    /// backoff.
+    DelayedRecordFreesKey = 227, "delayed record frees its key",
+        workload: Shares + Delays + Order, invariant: "X39", origin: "the design of ordered jobs";
+
+    /// A leader has an old copy of the group's configs, and does not know that the group is ordered.
+    OldConfigsIgnoreOrder = 228, "old configs ignore the order",
+        workload: Shares + Order, invariant: "X39, X40", origin: "the design of ordered jobs";
+
+    /// An ordered group delivers a record while its lock is on the way to the log. So a deposed leader delivers too.
+    DeliveredBeforeLockCommits = 229, "delivered before its lock commits",
+        workload: Shares + Order, invariant: "X39, X40", origin: "the design of ordered jobs";
+
+    /// A new leader delivers a running job to a second worker.
+    StoredLocksForgotten = 230, "stored locks forgotten",
+        workload: Shares + Order, invariant: "X18, X40", origin: "the design of ordered jobs";
+
+    /// The worker of an inherited lock has died, and its key stays blocked.
+    InheritedLockNeverExpires = 231, "inherited lock never expires",
+        workload: Shares + Order, invariant: "X18, X19", origin: "the design of ordered jobs";
+
+    /// A connection closes, and an ordered group delivers the job again while its worker is still running it.
+    LostSessionFreesKey = 232, "lost session frees its key",
+        workload: Shares + Order, invariant: "X40", origin: "the design of ordered jobs";
+
+    /// A leader compares an id only with the committed records, so two senders at the same time store two jobs.
+    UncommittedJobIdsIgnored = 233, "uncommitted job ids ignored",
+        workload: JobIds, invariant: "X41", origin: "KIP-98, on duplicates";
+
+    /// A partition that starts from a snapshot does not know which ids it has stored.
+    SnapshotWithoutJobIds = 234, "snapshot without its job ids",
+        workload: JobIds, invariant: "R5, X41", origin: "Raft §7";
 }

@@ -6,7 +6,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::partition::section::Section;
 use crate::record::Offset;
-use crate::share::{DropsByGroup, Ledger, Settle};
+use crate::share::{DropsByGroup, Ledger, LocksByGroup, Settle};
 
 /// What an entry takes in the log beside its changes, and what a change takes, in bytes.
 const ENTRY_BYTES: u64 = 100;
@@ -32,6 +32,14 @@ impl Section for Deliveries {
 
 impl Section for DropsByGroup {
     const TAG: u8 = 9;
+
+    fn fits(&self, _: &Range<Offset>) -> bool {
+        true
+    }
+}
+
+impl Section for LocksByGroup {
+    const TAG: u8 = 10;
 
     fn fits(&self, _: &Range<Offset>) -> bool {
         true

@@ -1,7 +1,6 @@
 //! Acquiring the records of a share-partition, and acknowledging them.
 
 use std::collections::BTreeMap;
-use std::hash::Hasher;
 use std::ops::Range;
 use std::time::Duration;
 
@@ -9,9 +8,9 @@ use async_trait::async_trait;
 use bytes::Bytes;
 use manager_metadata::TopicId;
 use manager_metadata::configs::table::MAX_DELAY_MS;
-use siphasher::sip128::{Hasher128, SipHasher13};
 
 use super::jobs::UnfinishedJobs;
+use super::owner::{LockOwner, SessionEnd};
 use crate::protocol::tags::{REJECT_REASON_TAG, RELEASE_DELAY_TAG};
 use crate::record::{LeaderEpoch, Offset};
 use crate::service::PartitionError;
@@ -32,24 +31,6 @@ pub const CANCEL_TYPE: i8 = 102;
 
 /// The longest reason of a failure, in bytes. It stays in the replicated state until its dead letter is written.
 pub const REASON_BYTES_MAX: usize = 512;
-
-/// Who holds an acquisition lock: a share session, or a lease.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct LockOwner(pub u128);
-
-impl LockOwner {
-    /// An owner that no client can name.
-    pub fn random() -> Self {
-        Self(uuid::Uuid::new_v4().as_u128())
-    }
-
-    /// The owner with this name, on every broker.
-    pub fn named(name: &str) -> Self {
-        let mut hasher = SipHasher13::new();
-        hasher.write(name.as_bytes());
-        Self(hasher.finish128().as_u128())
-    }
-}
 
 /// What a member says of a record that it has acquired.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -186,7 +167,8 @@ pub enum ShareError {
     /// No member of the group has asked for the topic.
     #[error("the share group is not subscribed to this topic")]
     NotSubscribed,
-    /// The lock has expired, has ended with its session or its leader, or has never been this member's.
+    /// The lock has expired, has ended with its session, was not stored before an election, or has never been this
+    /// member's.
     #[error("this member holds no acquisition lock on offset {0}")]
     LockLost(Offset),
     /// The group does not allow renewals.
@@ -207,6 +189,9 @@ pub enum ShareError {
 pub trait SharePartition: Send + Sync + 'static {
     /// The epoch of the leader.
     fn leader_epoch(&self) -> LeaderEpoch;
+
+    /// Whether the group delivers in the order of keys, and so commits each lock before the delivery.
+    fn is_ordered(&self) -> bool;
 
     /// Commits where the group starts, unless that is done.
     async fn begin(&self) -> Result<(), ShareError>;
@@ -271,6 +256,7 @@ pub trait SharePartitions: Send + Sync + 'static {
     /// The group's `share.fetch.max.records`, if it has a limit.
     fn max_fetch_records(&self, group: &str) -> Option<u64>;
 
-    /// Releases all locks of an owner. Does not wait for the commit.
-    fn release_locks(&self, owner: LockOwner);
+    /// Releases the locks of a session. If the session was lost, its locks in ordered groups expire instead. Does not
+    /// wait for the commit.
+    fn release_locks(&self, owner: LockOwner, end: SessionEnd);
 }

@@ -19,6 +19,20 @@ pub struct UnfinishedJobs {
     pub wall_ms: i64,
     /// Whether the group skips aborted records.
     pub reads_committed: bool,
+    /// In an ordered group, the keys with the most blocked records in the whole partition, in descending order.
+    pub keys: Vec<KeyBacklog>,
+}
+
+/// The most keys in a list of backlogs.
+pub const LISTED_KEYS: usize = 10;
+
+/// The records that wait for an earlier record with the same key.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct KeyBacklog {
+    /// The key as text. A long key is shortened, and ends with an ellipsis.
+    pub key: String,
+    /// The number of records, including scheduled records.
+    pub blocked: u64,
 }
 
 /// Consecutive records in the same state.
@@ -43,6 +57,8 @@ pub enum JobState {
     Unread,
     /// It waits for a worker.
     Waiting,
+    /// It waits for an earlier job with the same key. Needs feature level 13.
+    Blocked,
     /// It waits for its time, and no delivery has failed.
     Scheduled,
     /// It waits for its time after a failure.
@@ -59,6 +75,7 @@ impl JobState {
         match self {
             Self::Unread => "unread",
             Self::Waiting => "waiting",
+            Self::Blocked => "blocked",
             Self::Scheduled => "scheduled",
             Self::Retrying => "retrying",
             Self::Running => "running",
@@ -72,8 +89,9 @@ impl FromStr for JobState {
 
     /// Reads a state that users see, in any letter case.
     fn from_str(text: &str) -> Result<Self, Self::Err> {
-        let shown = [Self::Waiting, Self::Scheduled, Self::Retrying, Self::Running, Self::Failing];
+        let shown =
+            [Self::Waiting, Self::Blocked, Self::Scheduled, Self::Retrying, Self::Running, Self::Failing];
         let found = shown.into_iter().find(|state| state.as_str().eq_ignore_ascii_case(text.trim()));
-        found.ok_or("use waiting, scheduled, retrying, running or failing")
+        found.ok_or("use waiting, blocked, scheduled, retrying, running or failing")
     }
 }

@@ -3,16 +3,17 @@
 mod delivery;
 mod groups;
 mod jobs;
+mod owner;
 mod progress;
 
 pub use delivery::{
-    AcknowledgeType, Acknowledgements, AcquireLimit, Acquired, AcquiredRecords, CANCEL_TYPE, LockOwner,
-    NO_SESSION, POSTPONE_TYPE, REASON_BYTES_MAX, RETURN_TYPE, Remarks, ShareError, SharePartition,
-    SharePartitions,
+    AcknowledgeType, Acknowledgements, AcquireLimit, Acquired, AcquiredRecords, CANCEL_TYPE, NO_SESSION,
+    POSTPONE_TYPE, REASON_BYTES_MAX, RETURN_TYPE, Remarks, ShareError, SharePartition, SharePartitions,
 };
 pub use groups::{
     REDRIVE_INFIX, ShareAssignment, ShareGroupDescription, ShareGroups, ShareHeartbeat,
     ShareMemberDescription, ShareMembership,
 };
-pub use jobs::{JobRange, JobState, UnfinishedJobs};
-pub use progress::{DELAY_LIMIT_REMEDY, ShareProgress};
+pub use jobs::{JobRange, JobState, KeyBacklog, LISTED_KEYS, UnfinishedJobs};
+pub use owner::{LockOwner, SessionEnd};
+pub use progress::{BLOCKED_LIMIT_REMEDY, DELAY_LIMIT_REMEDY, ShareProgress};

@@ -6,6 +6,10 @@ use serde::{Deserialize, Serialize};
 pub const DELAY_LIMIT_REMEDY: &str = "raise the group's share.partition.max.delayed.records, fix the workers if jobs \
     are failing, or use a separate queue for jobs that are scheduled far ahead";
 
+/// What an operator can do about an ordered group that has reached its [limit](ShareProgress::is_at_blocked_limit).
+pub const BLOCKED_LIMIT_REMEDY: &str = "finish or cancel the jobs of the keys with the largest backlogs, which \
+    `flotilla queue describe` lists, or raise the group's share.partition.max.blocked.ranges";
+
 /// The records of a share-partition, as its leader counts them.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default, rename_all = "kebab-case")]
@@ -32,9 +36,10 @@ pub struct ShareProgress {
     pub is_at_delay_bound: bool,
     /// How long ago the first record that waits for a member was due by its timestamp. 0 if none waits.
     pub oldest_waiting_ms: u64,
-    /// The offsets that the group does not read, because it is at the limit on delayed records. Part of `lag`.
+    /// The offsets that the group does not read, because it is at the limit on delayed records or on blocked ranges.
+    /// Part of `lag`.
     pub held_back: u64,
-    /// Whether a record that is held back is due.
+    /// Whether a record that is held back is due, or no job is available at the limit on blocked ranges.
     pub is_stalled: bool,
     /// Whether the leader applies `share.delivery.paused`.
     pub is_paused: bool,
@@ -44,11 +49,21 @@ pub struct ShareProgress {
     pub last_dropped_ms: Option<i64>,
     /// The leader's wall clock, which decides when records are due.
     pub clock_ms: Option<i64>,
+    /// Whether the leader applies `share.delivery.order=key`.
+    pub is_ordered: bool,
+    /// The records that wait for an earlier record with the same key. While the group is stalled at the limit on
+    /// blocked ranges, the unread records count too. Part of `lag`.
+    pub blocked: u64,
+    /// The ranges of blocked records, which `share.partition.max.blocked.ranges` limits.
+    pub blocked_ranges: u64,
+    /// Whether the group reads no new record, because it has reached that limit.
+    pub is_at_blocked_limit: bool,
 }
 
 impl ShareProgress {
     /// The offsets that wait for a member.
     pub const fn waiting(&self) -> u64 {
-        self.lag.saturating_sub(self.locked).saturating_sub(self.archiving).saturating_sub(self.delayed)
+        let available = self.lag.saturating_sub(self.locked).saturating_sub(self.archiving);
+        available.saturating_sub(self.delayed).saturating_sub(self.blocked)
     }
 }

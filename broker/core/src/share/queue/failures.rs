@@ -13,15 +13,19 @@ use crate::share::settle::{Cause, Delay, Outcome};
 const REASONS_MAX: usize = 4_096;
 
 impl Queue {
-    /// Ends locks as failures. Returns the number of their records.
+    /// Ends locks without an acknowledgement. Returns the number of records that workers may have got.
     pub(super) fn release_if(&mut self, now: Moment, is_over: impl Fn(&Lock) -> bool) -> u64 {
         let over = self.locks.iter().filter(|(_, lock)| is_over(lock));
         let over: Vec<_> = over.map(|(offsets, lock)| (offsets.clone(), *lock)).collect();
 
         let mut records = 0;
         for (offsets, lock) in over {
-            records += count(&offsets);
-            self.fail(now, offsets, lock, None);
+            records += if lock.is_undelivered() { 0 } else { count(&offsets) };
+            if lock.blames_owner() {
+                self.fail(now, offsets, lock, None);
+            } else {
+                self.unlock(offsets, Outcome::Failed(lock.earlier_failures()));
+            }
         }
         records
     }
@@ -66,7 +70,7 @@ impl Queue {
         lock: Lock,
         delay: Option<Duration>,
     ) {
-        let delay = after(now, delay.unwrap_or_default(), lock.delivery_count - 1);
+        let delay = after(now, delay.unwrap_or_default(), lock.earlier_failures());
         self.unlock(offsets, Outcome::Postponed(delay));
     }
 

@@ -12,7 +12,7 @@ use crate::share::portable::{QueueState, Stage};
 use crate::share::settle::{Delay, Outcome};
 
 /// An installation stops at this many ranges of unsettled records, or of changes. No group reaches that by itself.
-const RANGES_MAX: usize = 200_000;
+const RANGES_MAX: usize = 600_000;
 
 impl Queue {
     /// Changes only records before `end` that wait for a worker or for their time.
@@ -24,7 +24,7 @@ impl Queue {
         for (offsets, stage) in state.ranges() {
             let offsets = Offset::new(offsets.start)..Offset::new(offsets.end).min(end);
             let unsettled = self.available.len() + self.settling.len() + delayed.len();
-            if offsets.is_empty() || unsettled.max(self.outcomes.len()) >= RANGES_MAX {
+            if offsets.is_empty() || unsettled.max(self.transitions.len()) >= RANGES_MAX {
                 break;
             }
 
@@ -71,7 +71,7 @@ impl Queue {
         }
 
         if matches!(outcome, Outcome::Settled | Outcome::Cancelled) {
-            self.outcomes.push((offsets, outcome));
+            self.emit(offsets, outcome);
         } else {
             // The commit treats the outcome as the end of a lock.
             self.held += count(&offsets);

@@ -23,8 +23,14 @@ impl Queue {
             }
         };
 
-        for (offsets, failures) in self.available.iter() {
-            add(&(offsets.start..offsets.end.min(self.unseen)), JobState::Waiting, *failures, None);
+        for (offsets, failures) in self.available.overlapping(wanted).take(most) {
+            let mut next = offsets.start;
+            for blocked in self.blocked_among(overlap(offsets, wanted)) {
+                add(&(next..blocked.start), JobState::Waiting, *failures, None);
+                add(&blocked, JobState::Blocked, *failures, None);
+                next = blocked.end;
+            }
+            add(&(next..offsets.end.min(self.unseen)), JobState::Waiting, *failures, None);
             add(&(offsets.start.max(self.unseen)..offsets.end), JobState::Unread, 0, None);
         }
         for offsets in self.scheduling.iter() {
@@ -61,12 +67,12 @@ impl Queue {
     /// Cancels all records before `end` that wait for a worker or for their time. Returns their number.
     pub(in crate::share) fn purge(&mut self, end: Offset) -> u64 {
         let mut ranges = self.delayed.take_before(end);
-        ranges.extend(std::iter::from_fn(|| self.take_before(end)));
+        ranges.extend(std::iter::from_fn(|| self.take_first(Offset::ZERO..end)));
         let records = ranges.iter().map(count).sum();
 
         for offsets in ranges {
             self.remember(offsets.clone(), None);
-            self.outcomes.push((offsets, Outcome::Cancelled));
+            self.emit(offsets, Outcome::Cancelled);
         }
         records
     }
@@ -98,7 +104,7 @@ impl Queue {
         }
         self.examined.forget(offset);
         self.remember(offsets.clone(), None);
-        self.outcomes.push((offsets, Outcome::Cancelled));
+        self.emit(offsets, Outcome::Cancelled);
         Ok(())
     }
 }

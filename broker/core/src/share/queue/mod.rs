@@ -3,6 +3,8 @@
 mod failures;
 mod install;
 mod jobs;
+mod locks;
+mod order;
 
 use std::collections::VecDeque;
 use std::ops::Range;
@@ -10,12 +12,15 @@ use std::ops::Range;
 use raft_core::Time;
 use rangemap::{RangeMap, RangeSet};
 
+use self::locks::{Lock, Standing};
+use self::order::Order;
+pub(super) use self::order::Signals;
 use super::delayed::{Delayed, Moment};
 use super::examined::Examined;
 use super::ledger::{GroupLedger, RecordState, count, overlap};
 use super::offer::{Offer, Run};
 use super::policy::SharePolicy;
-use super::settle::{Cause, Delay, Outcome};
+use super::settle::{Cause, Delay, Outcome, Transition};
 use crate::record::{Isolation, Offset};
 use crate::service::PartitionView;
 use crate::service::share::{
@@ -29,13 +34,6 @@ pub const ARCHIVING_RANGES_MAX: usize = 4_096;
 const REMEMBERED_RANGES_MAX: usize = 4_096;
 /// The end of all offsets.
 const END: Offset = Offset::new(i64::MAX);
-
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-struct Lock {
-    owner: LockOwner,
-    deadline: Time,
-    delivery_count: u16,
-}
 
 /// An offset is in at most one of `available`, `locks`, `settling`, `delayed`, `exhausted` and `archiving`. If it is in none, it
 /// is settled.
@@ -75,13 +73,20 @@ pub(super) struct Queue {
     /// The number of offsets in `locks`, and of those in `settling` that were locked.
     held: u64,
     /// No lock ends earlier.
-    pub(super) next_deadline: Option<Time>,
-    /// The outcomes to replicate, in their order. [`Outcome::Archiving`] is only a proposal: see [`SharePolicy::verdict`].
-    pub(super) outcomes: Vec<(Range<Offset>, Outcome)>,
+    next_deadline: Option<Time>,
+    /// When to store the locks of leases.
+    store_at: Option<Time>,
+    /// The serial of the last change of a stored lock.
+    lock_serial: u64,
+    /// `None` unless the group delivers in the order of keys.
+    order: Option<Box<Order>>,
+    /// The changes to replicate, in their order. [`Outcome::Archiving`] is only a proposal: see
+    /// [`SharePolicy::verdict`].
+    pub(super) transitions: Vec<Transition>,
 }
 
 impl Queue {
-    pub(super) fn load(ledger: &GroupLedger, policy: SharePolicy, wall_ms: i64) -> Self {
+    pub(super) fn load(ledger: &GroupLedger, policy: SharePolicy, now: Moment) -> Self {
         let mut queue = Self {
             policy,
             available: [(ledger.start()..END, 0)].into_iter().filter(|(all, _)| !all.is_empty()).collect(),
@@ -102,19 +107,26 @@ impl Queue {
             has_remembered: false,
             held: 0,
             next_deadline: None,
-            outcomes: Vec::new(),
+            store_at: None,
+            lock_serial: 0,
+            order: policy.local.is_ordered.then(Box::default),
+            transitions: Vec::new(),
         };
         for (offsets, state) in ledger.states() {
             queue.available.remove(offsets.clone());
-            match state {
-                RecordState::Available(failures) => queue.failed(offsets.clone(), *failures),
-                RecordState::Archiving(cause) => queue.archiving.insert(offsets.clone(), cause.clone()),
-                RecordState::Delayed(delay) => {
-                    queue.delayed.insert(offsets.clone(), delay.inherited(wall_ms))
+            for offsets in ledger.locks().held.gaps(offsets) {
+                match state {
+                    RecordState::Available(failures) => queue.failed(offsets, *failures),
+                    RecordState::Archiving(cause) => queue.archiving.insert(offsets, cause.clone()),
+                    RecordState::Delayed(delay) => {
+                        queue.delayed.insert(offsets, delay.inherited(now.wall_ms))
+                    }
+                    RecordState::Settled | RecordState::Cancelled => {}
                 }
-                RecordState::Settled | RecordState::Cancelled => {}
             }
         }
+
+        queue.inherit_locks(ledger.locks(), now.time);
         queue
     }
 
@@ -136,17 +148,18 @@ impl Queue {
 
     /// Whether it may have locks, or has records that are delayed or wait for the dead-letter topic.
     pub(super) fn is_busy(&self) -> bool {
-        self.next_deadline.is_some() || !self.archiving.is_empty() || self.delayed.count() > 0
+        self.next_tick().is_some() || !self.archiving.is_empty() || self.delayed.count() > 0
     }
 
-    /// Forgets who has accepted which records, unless one was settled since the last call.
+    /// Forgets who has accepted which records, and the cached records, unless a record was settled since the last call.
     pub(super) fn rest(&mut self) {
         if !std::mem::take(&mut self.has_remembered) {
             (self.remembered, self.remembered_order) = Default::default();
+            self.order.iter_mut().for_each(|order| order.clear_cache());
         }
     }
 
-    pub(super) fn first_available(&self) -> Offset {
+    fn first_available(&self) -> Offset {
         self.available.first_range_value().map_or(END, |(first, _)| first.start)
     }
 
@@ -181,10 +194,19 @@ impl Queue {
     /// Takes each of the two parts of a policy, unless it has a newer one.
     pub(super) fn configure(&mut self, policy: SharePolicy) {
         let local = std::cmp::max_by_key(self.policy.local, policy.local, |local| local.version);
+        let isolation = self.policy.isolation;
         if policy.as_of >= self.policy.as_of {
             self.policy = policy;
         }
         self.policy.local = local;
+
+        // The isolation level decides which records have a key, so the keys are read again after it has changed.
+        if !local.is_ordered {
+            self.order = None;
+        } else if self.order.is_none() || isolation != self.policy.isolation {
+            self.order = Some(Box::default());
+            self.store_locks();
+        }
     }
 
     /// Whether records wait for the managers to confirm the delivery count limit.
@@ -208,34 +230,40 @@ impl Queue {
     /// Gives up the available records that the log has deleted.
     pub(super) fn start_at(&mut self, log_start: Offset) {
         let outcome = if self.policy.local.has_all_outcomes { Outcome::Expired } else { Outcome::Settled };
-        while let Some(deleted) = self.take_before(log_start) {
-            self.outcomes.push((deleted, outcome.clone()));
+        while let Some(deleted) = self.take_first(Offset::ZERO..log_start) {
+            self.emit(deleted, outcome.clone());
         }
+        self.move_cursor(log_start);
     }
 
-    /// Settles the available offsets before `end`, for which the offer has no records.
-    fn skip_to(&mut self, end: Offset, offer: &Offer) {
-        while let Some(skipped) = self.take_before(end) {
+    /// Settles the available offsets among these, for which the offer has no records.
+    fn skip(&mut self, offsets: Range<Offset>, offer: &Offer) {
+        while let Some(skipped) = self.take_first(offsets.clone()) {
             let removed =
                 if self.policy.local.has_all_outcomes { offer.compacted(&skipped) } else { Vec::new() };
             let mut next = skipped.start;
 
             for offsets in removed {
-                self.outcomes
-                    .extend((next < offsets.start).then_some((next..offsets.start, Outcome::Settled)));
+                self.emit(next..offsets.start, Outcome::Settled);
                 next = offsets.end;
-                self.outcomes.push((offsets, Outcome::Compacted));
+                self.emit(offsets, Outcome::Compacted);
             }
-            self.outcomes.extend((next < skipped.end).then_some((next..skipped.end, Outcome::Settled)));
+            self.emit(next..skipped.end, Outcome::Settled);
         }
     }
 
-    /// Removes the first available offsets, if they are before `end`.
-    fn take_before(&mut self, end: Offset) -> Option<Range<Offset>> {
-        let (first, _) = self.available.first_range_value().filter(|(first, _)| first.start < end)?;
-        let taken = first.start..first.end.min(end);
+    /// Removes the first range of available offsets among these.
+    fn take_first(&mut self, offsets: Range<Offset>) -> Option<Range<Offset>> {
+        let (first, _) = self.available.overlapping(&offsets).next().filter(|_| !offsets.is_empty())?;
+        let taken = overlap(first, &offsets);
         self.take(&taken);
         Some(taken)
+    }
+
+    /// Whether the next delivery may be the record's last. If the record crashes its consumer again, no other record
+    /// must be archived with it.
+    fn is_last_delivery(&self, failures: u16) -> bool {
+        failures >= self.policy.delivery_count_limit.saturating_sub(1).max(2)
     }
 
     /// Locks the first available records, and delays those among them that are not due. Taking no others first is what bounds the
@@ -248,7 +276,7 @@ impl Queue {
         limit: AcquireLimit,
     ) -> Acquired {
         let (mut acquired, mut taken) = (Acquired::default(), 0);
-        if self.first_available() < offer.offsets.start {
+        if self.first_available() < offer.offsets.start || self.order.is_some() {
             return acquired;
         }
         let deadline = now.after(self.policy.lock_duration);
@@ -258,7 +286,7 @@ impl Queue {
                 false => u64::MAX,
             };
             for Run { offsets: run, not_before_ms } in runs {
-                self.skip_to(run.start, offer);
+                self.skip(Offset::ZERO..run.start, offer);
                 while let Some((first, &failures)) = self.available.first_range_value()
                     && first.start < run.end
                 {
@@ -273,8 +301,7 @@ impl Queue {
                         continue;
                     }
                     let end = if is_unseen { end } else { end.min(self.unseen) };
-                    // If it crashes its consumer again, no other record is archived with it.
-                    let is_last = failures >= self.policy.delivery_count_limit.saturating_sub(1).max(2);
+                    let is_last = self.is_last_delivery(failures);
                     let room = self.room().min(most.saturating_sub(taken));
                     if room == 0 || self.policy.local.is_paused || is_last && (taken > 0 || !limit.is_first) {
                         return acquired;
@@ -285,7 +312,11 @@ impl Queue {
                     taken += count(&offsets);
                     self.held += count(&offsets);
                     self.take(&offsets);
-                    self.lock(offsets.clone(), Lock { owner, deadline, delivery_count });
+                    self.lock(
+                        offsets.clone(),
+                        Lock { owner, deadline, delivery_count, key: None, standing: Standing::Volatile },
+                    );
+                    self.store_soon(now, owner);
                     match acquired.records.last_mut() {
                         Some(last)
                             if (last.offsets.end, last.delivery_count) == (offsets.start, delivery_count) =>
@@ -300,7 +331,7 @@ impl Queue {
                 }
             }
         }
-        self.skip_to(offer.offsets.end, offer);
+        self.skip(Offset::ZERO..offer.offsets.end, offer);
         acquired
     }
 
@@ -327,7 +358,7 @@ impl Queue {
             for (locked, lock) in self.locks.overlapping(offsets) {
                 let locked = overlap(locked, offsets);
                 may_repeat(next..locked.start)?;
-                if lock.owner != *owner || lock.deadline <= now.time {
+                if !lock.is_held_by(*owner, now.time) {
                     return Err(ShareError::LockLost(locked.start));
                 }
                 next = locked.end;
@@ -347,7 +378,7 @@ impl Queue {
                     self.fail(now, offsets, lock, remarks.delay);
                 }
                 AcknowledgeType::Postpone => self.postpone(now, offsets, lock, remarks.delay),
-                AcknowledgeType::Return => self.unlock(offsets, Outcome::Failed(lock.delivery_count - 1)),
+                AcknowledgeType::Return => self.unlock(offsets, Outcome::Failed(lock.earlier_failures())),
                 AcknowledgeType::Reject => {
                     let cause = match &remarks.reason {
                         Some(reason) => Cause::Explained(lock.delivery_count, reason.clone()),
@@ -355,9 +386,7 @@ impl Queue {
                     };
                     self.unlock(offsets, Outcome::Archiving(cause));
                 }
-                AcknowledgeType::Renew => {
-                    self.lock(offsets, Lock { deadline: now.time.after(self.policy.lock_duration), ..lock });
-                }
+                AcknowledgeType::Renew => self.renew(now.time, offsets, lock),
             }
         }
         Ok(())
@@ -369,17 +398,18 @@ impl Queue {
             self.expired_locks += self.release_if(now, |lock| lock.deadline <= now.time);
             self.next_deadline = self.locks.iter().map(|(_, lock)| lock.deadline).min();
         }
-        let deleted = self.delayed.take_before(log_start);
-        self.outcomes.extend(deleted.into_iter().map(|offsets| (offsets, Outcome::Expired)));
+        if self.store_at.is_some_and(|time| time <= now.time) {
+            self.store_locks();
+        }
+
+        for deleted in self.delayed.take_before(log_start) {
+            self.emit(deleted, Outcome::Expired);
+        }
         let delayed = self.delayed.count();
         while let Some((offsets, failures)) = self.delayed.pop_due(now.wall_ms) {
             self.failed(offsets, failures);
         }
         self.delayed.count() < delayed
-    }
-
-    pub(super) fn release(&mut self, now: Moment, owner: LockOwner) {
-        self.release_if(now, |lock| lock.owner == owner);
     }
 
     /// The first records that wait for the dead-letter topic.
@@ -394,7 +424,7 @@ impl Queue {
         for offsets in waiting {
             self.archiving.remove(offsets.clone());
             self.remember(offsets.clone(), None);
-            self.outcomes.push((offsets, outcome.clone()));
+            self.emit(offsets, outcome.clone());
         }
     }
 
@@ -408,10 +438,11 @@ impl Queue {
             }
             self.settling.remove(offsets.clone());
         }
-        if !matches!(outcome, Outcome::Failed(_) | Outcome::Delayed(_) | Outcome::Postponed(_))
-            && !self.reasons.is_empty()
-        {
-            self.reasons.remove(offsets.clone());
+        if !outcome.is_retry() {
+            self.finish(&offsets);
+            if !self.reasons.is_empty() {
+                self.reasons.remove(offsets.clone());
+            }
         }
         match outcome {
             Outcome::Failed(failures) => self.failed(offsets, failures),
@@ -430,14 +461,17 @@ impl Queue {
     }
 
     fn failed(&mut self, offsets: Range<Offset>, failures: u16) {
-        match failures >= self.policy.delivery_count_limit {
-            true => self.exhausted.insert(offsets, failures),
-            false => self.available.insert(offsets, failures),
+        if failures >= self.policy.delivery_count_limit {
+            return self.exhausted.insert(offsets, failures);
         }
+
+        self.order.iter_mut().for_each(|order| order.offer(&offsets));
+        self.available.insert(offsets, failures);
     }
 
-    /// Removes the first available offsets.
+    /// Removes available offsets that the group has come to.
     fn take(&mut self, offsets: &Range<Offset>) {
+        self.order.iter_mut().for_each(|order| order.withdraw(offsets));
         self.available.remove(offsets.clone());
         self.unseen = self.unseen.max(offsets.end);
     }
@@ -449,23 +483,26 @@ impl Queue {
         self.propose(offsets, 0, Outcome::Delayed(delay));
     }
 
-    fn lock(&mut self, offsets: Range<Offset>, lock: Lock) {
-        self.next_deadline = Some(self.next_deadline.map_or(lock.deadline, |next| next.min(lock.deadline)));
-        self.locks.insert(offsets, lock);
-    }
-
-    fn unlock(&mut self, offsets: Range<Offset>, outcome: Outcome) {
-        let deliveries = self.locks.get(&offsets.start).map_or(0, |lock| lock.delivery_count);
-        self.locks.remove(offsets.clone());
-        self.propose(offsets, deliveries, outcome);
-    }
-
     fn propose(&mut self, offsets: Range<Offset>, deliveries: u16, outcome: Outcome) {
         if matches!(outcome, Outcome::Delayed(_) | Outcome::Postponed(_)) {
             self.delaying += count(&offsets);
         }
         self.settling.insert(offsets.clone(), deliveries);
-        self.outcomes.push((offsets, outcome));
+        self.emit(offsets, outcome);
+    }
+
+    /// Has an outcome replicated, unless it is for no records.
+    fn emit(&mut self, offsets: Range<Offset>, outcome: Outcome) {
+        if offsets.is_empty() {
+            return;
+        }
+
+        // The key's next record is delivered only once its lock is committed, which cannot happen before this outcome
+        // is. A record that is proposed for archiving may still get another delivery.
+        if !outcome.is_retry() && !matches!(outcome, Outcome::Archiving(_)) {
+            self.finish(&offsets);
+        }
+        self.transitions.push(Transition::Records(offsets, outcome));
     }
 
     fn remember(&mut self, offsets: Range<Offset>, accepted_by: Option<LockOwner>) {

@@ -59,7 +59,7 @@ fn an_expired_lock_and_a_closed_connection_back_off_and_a_returned_record_does_n
     let mut bench = Bench::new(&[3], BACKOFF);
     assert_eq!((bench.acquire(ANN, 2), bench.acquire(BOB, 1)), (vec![(0, 1, 1)], vec![(2, 2, 1)]));
     bench.settle(ANN, 0..1, Return);
-    bench.leader.release(bench.moment(), BOB);
+    bench.leader.release(bench.moment(), BOB, SessionEnd::Lost);
     bench.pass(LOCK);
     bench.commit();
     assert_eq!([0, 1, 2].map(|offset| bench.delay_of(offset)), [None, Some((1, 31_100)), Some((1, 1_100))]);

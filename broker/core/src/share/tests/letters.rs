@@ -112,6 +112,7 @@ fn letters_have_kafkas_headers_and_a_copy_if_that_fits() {
             "__dlq.errors.delivery.count=3",
             "__dlq.errors.message=Offset delivery count exceeded the threshold.",
             "__dlq.errors.topic.id=ffffffff-ffff-ffff-ffff-ffffffffffff",
+            "__dlq.errors.identity=jobs:2:5:0:7c97d4c6",
         ]
     );
 }
@@ -124,6 +125,7 @@ fn a_letter_keeps_the_headers_of_its_job_if_they_fit_and_carries_the_reason() {
         let headers = [("trace", vec![b'x'; trace_bytes]), ("__dlq.errors.topic", b"earlier".to_vec())];
         let job = NewRecord {
             headers: headers.map(|(name, value)| (name.to_owned(), Some(value))).into(),
+            timestamp_ms: Some(0),
             ..NewRecord::of("job")
         };
         let job = read(builder::encode(Sequence { producer: -1, epoch: -1, first: -1 }, &[job]));
@@ -149,6 +151,6 @@ fn a_letter_keeps_the_headers_of_its_job_if_they_fit_and_carries_the_reason() {
         [&small[0], &small[1], &small[8]],
         ["trace=x", "__dlq.errors.topic=jobs", "__dlq.errors.reason=no such file"]
     );
-    assert_eq!(large[..8], small[1..]);
-    assert!(large[8].starts_with("__dlq.errors.copy.omitted=The headers have"), "{large:?}");
+    assert_eq!(large[..9], small[1..]);
+    assert!(large[9].starts_with("__dlq.errors.copy.omitted=The headers have"), "{large:?}");
 }

@@ -78,7 +78,7 @@ fn a_lock_does_not_expire_while_its_acceptance_is_replicated() {
         bench.acknowledge(ANN, 0..1, Accept).expect("locked");
         let settle = bench.leader.next_settle().expect("a command");
         bench.pass(LOCK * 2);
-        bench.leader.release(bench.moment(), ANN);
+        bench.leader.release(bench.moment(), ANN, SessionEnd::Lost);
         assert_eq!((bench.leader.next_settle(), bench.acquire(BOB, 1)), (Some(settle.clone()), vec![]));
         if is_committed {
             bench.apply(&settle);
@@ -125,7 +125,7 @@ fn a_record_that_crashes_each_consumer_is_archived_alone() {
     let mut bench = Bench::new(&[3], POLICY);
     for delivery in 1..=4 {
         assert_eq!(bench.acquire(ANN, 3), [(0, 2, delivery)]);
-        bench.leader.release(bench.moment(), ANN);
+        bench.leader.release(bench.moment(), ANN, SessionEnd::Lost);
         bench.commit();
     }
     assert_eq!(bench.acquire_with(ANN, AcquireLimit { is_first: false, ..strictly(3) }), Acquired::default());
@@ -133,7 +133,7 @@ fn a_record_that_crashes_each_consumer_is_archived_alone() {
         let acquired = bench.acquire_with(ANN, strictly(3));
         assert_eq!((listed(&acquired), acquired.is_alone), (vec![(offset, offset, 5)], true));
         if crashes {
-            bench.leader.release(bench.moment(), ANN)
+            bench.leader.release(bench.moment(), ANN, SessionEnd::Lost)
         } else {
             bench.settle(ANN, offset..offset + 1, Accept)
         }

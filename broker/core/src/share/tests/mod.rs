@@ -6,9 +6,11 @@ mod jobs;
 mod letters;
 mod locks;
 mod model;
+mod order;
 mod portable;
 mod reading;
 mod runtime;
+mod stored_locks;
 
 use std::ops::Range;
 use std::time::Duration;
@@ -19,7 +21,9 @@ use raft_core::{LogIndex, Time};
 use super::*;
 use crate::record::{Isolation, LeaderEpoch, Offset};
 use crate::service::share::AcknowledgeType::{self, *};
-use crate::service::share::{Acknowledgements, AcquireLimit, Acquired, LockOwner, Remarks, ShareError};
+use crate::service::share::{
+    Acknowledgements, AcquireLimit, Acquired, LockOwner, Remarks, SessionEnd, ShareError,
+};
 use crate::service::{CommittedRead, Leadership, PartitionView};
 use crate::testing::sample::{self, Sample};
 
@@ -41,6 +45,9 @@ const POLICY: SharePolicy = SharePolicy {
         jitter_percent: 0,
         has_all_outcomes: true,
         counts_drops: true,
+        stores_locks: false,
+        is_ordered: false,
+        max_blocked_ranges: 100_000,
         is_paused: false,
         version: 0,
     },
@@ -102,7 +109,7 @@ impl Bench {
         let (end, of) = (Offset::new(end), Subscription { group: 7, reset: 1 });
         let empty = PartitionView::empty(Leadership::Serving(epoch(1)));
         let view = PartitionView { high_watermark: end, last_stable: end, ..empty };
-        let leader = ShareLeader::load(epoch(1), &Ledger::default(), 0, |_| policy);
+        let leader = ShareLeader::load(epoch(1), &Ledger::default(), Moment::ZERO, |_| policy);
         let (ledger, confirmed) = (Ledger::default(), Some(policy));
         let mut bench = Self {
             log,
@@ -197,9 +204,12 @@ impl Bench {
     /// Another replica takes over, from a snapshot.
     fn elect(&mut self) {
         self.epoch += 1;
-        self.ledger =
-            postcard::from_bytes(&postcard::to_allocvec(&self.ledger).expect("bytes")).expect("a ledger");
-        self.leader = ShareLeader::load(epoch(self.epoch), &self.ledger, self.wall_ms, |_| self.policy);
+        let snapshot = postcard::to_allocvec(&(&self.ledger, self.ledger.locks())).expect("bytes");
+        let (ledger, locks) = postcard::from_bytes(&snapshot).expect("a ledger");
+        self.ledger = ledger;
+        self.ledger.restore_locks(locks).expect("known groups");
+
+        self.leader = ShareLeader::load(epoch(self.epoch), &self.ledger, self.moment(), |_| self.policy);
     }
 
     fn group(&self) -> &GroupLedger {

@@ -1,12 +1,15 @@
 //! The runtime, with a log that commits when the test says so.
 
 use std::sync::Arc;
+use std::sync::atomic::{AtomicUsize, Ordering};
 
 use async_trait::async_trait;
 use manager_metadata::groups::{AutoOffsetReset, GroupConfigs, ShareStart, StartAt};
 use tokio::sync::{Semaphore, mpsc, oneshot, watch};
-use tokio::time::Instant;
+use tokio::task::JoinSet;
+use tokio::time::{Instant, timeout};
 
+use super::order::{ORDERED, keyed};
 use super::*;
 use crate::clock::{Clock, TokioClock};
 use crate::record::now_ms;
@@ -127,7 +130,7 @@ fn run(
 }
 
 fn run_on(partition: impl PartitionRead, host: Host) -> Arc<ShareRuntime> {
-    let leader = ShareLeader::load(epoch(1), &Ledger::default(), 0, |_| POLICY);
+    let leader = ShareLeader::load(epoch(1), &Ledger::default(), Moment::ZERO, |_| POLICY);
     let runtime =
         ShareRuntime::new(leader, epoch(1), Box::new(partition), Arc::new(Semaphore::new(1)), Box::new(host));
     tokio::spawn(runtime.clone().run());
@@ -390,4 +393,96 @@ async fn one_call_gets_records_that_have_returned_in_different_batches() {
         (listed(&acquired), acquired.batches.len()),
         ([5, 7, 2_500, 3_999].map(|at| (at, at, 2)).into(), 3)
     );
+}
+
+/// One batch with the keys a, a, b and b. Counts its reads.
+struct Keyed(watch::Receiver<PartitionView>, Arc<AtomicUsize>);
+
+#[async_trait]
+impl PartitionRead for Keyed {
+    fn watch(&self) -> watch::Receiver<PartitionView> {
+        self.0.clone()
+    }
+
+    async fn read(&self, _: Offset, _: ReadLimit) -> Result<Vec<Bytes>, PartitionError> {
+        self.1.fetch_add(1, Ordering::Relaxed);
+        tokio::task::yield_now().await;
+        Ok(vec![keyed(0, "aabb", &[])])
+    }
+
+    async fn read_committed(&self, from: Offset, limit: ReadLimit) -> Result<CommittedRead, PartitionError> {
+        Ok(CommittedRead { batches: self.read(from, limit).await?, aborted: Vec::new() })
+    }
+
+    fn bytes_from(&self, _: Offset) -> u64 {
+        100
+    }
+
+    fn latest(&self) -> Option<Offset> {
+        None
+    }
+
+    fn end_of_epoch(&self, _: LeaderEpoch) -> Option<(LeaderEpoch, Offset)> {
+        None
+    }
+}
+
+fn open_ordered(runtime: &Arc<ShareRuntime>) -> Box<dyn SharePartition> {
+    runtime.open(7, ShareStart { reset: 1, at: StartAt::Earliest }, ORDERED, AutoOffsetReset::Latest)
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_leader_that_cannot_commit_a_lock_delivers_nothing_to_an_ordered_group() {
+    let (_view, watch) = watch::channel(Bench::new(&[4], POLICY).view);
+    let (commands, mut log) = mpsc::unbounded_channel();
+    let partition =
+        open_ordered(&run_on(Keyed(watch, Arc::default()), Host { log: Some(commands), ..Host::default() }));
+    assert_eq!(tokio::join!(partition.begin(), answer(&mut log, true)).0, Ok(()));
+
+    assert_eq!(partition.acquire(ANN, strictly(1)).await, Err(PartitionError::NotReady.into()));
+    assert!(matches!(answer(&mut log, true).await[..], [Transition::Lock(_)]));
+}
+
+#[tokio::test(start_paused = true)]
+async fn the_workers_of_an_ordered_group_share_one_read() {
+    let (_view, watch) = watch::channel(Bench::new(&[4], POLICY).view);
+    let reads = Arc::<AtomicUsize>::default();
+    let partition = open_ordered(&run_on(Keyed(watch, reads.clone()), Host::default()));
+    let take = || async { listed(&partition.acquire(ANN, strictly(1)).await.expect("the leader serves")) };
+
+    let (first, second, third) = tokio::join!(take(), take(), take());
+    assert_eq!([first, second, third].concat().len(), 2);
+    partition.acknowledge(&accepting(0..1)).await.expect("Ann has the lock");
+    assert_eq!(take().await, [(1, 1, 1)]);
+    assert_eq!(reads.load(Ordering::Relaxed), 1);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_free_key_wakes_one_waiting_request_which_wakes_the_next_if_it_leaves_the_record() {
+    let (_view, watch) = watch::channel(Bench::new(&[4], POLICY).view);
+    let runtime = run_on(Keyed(watch, Arc::default()), Host::default());
+    let worker = open_ordered(&runtime);
+    assert_eq!(worker.acquire(ANN, strictly(9)).await.map(|it| it.count()), Ok(2));
+
+    let mut waiting = JoinSet::new();
+    for _ in 0..3 {
+        let partition = open_ordered(&runtime);
+        waiting.spawn(async move {
+            partition.ready().await;
+            partition
+        });
+    }
+    // In virtual time, a timeout ends only when all tasks wait.
+    let second = Duration::from_secs(1);
+    assert!(timeout(second, waiting.join_next()).await.is_err());
+
+    worker.acknowledge(&accepting(0..1)).await.expect("Ann has the lock");
+    let woken = waiting.join_next().await;
+    assert!(timeout(second, waiting.join_next()).await.is_err());
+
+    drop(woken);
+    let woken = waiting.join_next().await.expect("a task").expect("no panic");
+    assert_eq!(woken.acquire(BOB, strictly(9)).await.map(|it| listed(&it)), Ok(vec![(1, 1, 1)]));
+    drop(woken);
+    assert!(timeout(second, waiting.join_next()).await.is_err());
 }

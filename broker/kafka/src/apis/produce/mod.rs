@@ -5,6 +5,7 @@
 //! batch is acknowledged only after its [`Pending`] has ended with `Ok`.
 
 mod copy;
+mod named;
 pub(crate) mod request;
 mod response;
 mod transaction;
@@ -12,6 +13,7 @@ mod transaction;
 use std::time::Duration;
 
 use broker_core::link::CheckedCopy;
+use broker_core::record::named::is_wrapped;
 use broker_core::record::{BatchError, CheckedBatch, Compression, Validated, now_ms};
 use broker_core::service::{Backend, PartitionError, Pending, TopicKey};
 use bytes::Bytes;
@@ -182,6 +184,10 @@ pub(crate) async fn start(call: Call<'_>) -> Result<Started, CallError> {
                             .map(|(pending, volume)| Appending { pending, append_time: None, volume }),
                         Err(denied) => Err(Refused::new(error_code::of_denied(denied), &denied)),
                     }
+                }
+                None if records.as_deref().is_some_and(is_wrapped) => {
+                    let batch = detached(records, frame_bytes);
+                    Box::pin(named::start(context, &name, index, batch, deadline)).await
                 }
                 None => match check(context, version, &name, detached(records, frame_bytes)).await {
                     Ok(batch) => match unknown_id() {

@@ -80,6 +80,15 @@ impl<'a> Acquiring<'a> {
         }
     }
 
+    /// Whether the group delivers in the order of keys.
+    pub(super) fn is_ordered(&self) -> bool {
+        self.slots.iter().flat_map(|slot| &slot.partition).any(|partition| partition.is_ordered())
+    }
+
+    pub(super) fn has_records(&self) -> bool {
+        self.slots.iter().any(|slot| !slot.acquired.records.is_empty())
+    }
+
     /// Returns the memory that is reserved for the records.
     pub(super) async fn acquire(&mut self, limit: AcquireLimit, deadline: Instant) -> Reserved {
         let closing = self.consumer.session.as_ref().map(|session| &session.closing);

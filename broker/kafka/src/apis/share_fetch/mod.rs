@@ -1,7 +1,8 @@
 //! ShareFetch: a member of a share group acknowledges records, and acquires the next ones (KIP-932).
 //!
-//! The acknowledgements are committed first, so the locks that they free count for the same request. It is answered as soon as it
-//! has any record, or a partition has an error. One that asks for no records waits until there are some, and acquires none.
+//! The acknowledgements are applied first, so the locks that they free count for the same request. It is answered as
+//! soon as it has any record, or a partition has an error. One that asks for no records waits until there are some, and
+//! acquires none.
 
 mod acquiring;
 
@@ -109,11 +110,6 @@ async fn fetch(
         let _ = call.backend().catch_up(CATCH_UP).await;
     }
 
-    named.retain(|named| !named.batches.is_empty());
-    let results = gather::each(&named, AT_ONCE, |named| consumer.acknowledge(call, named)).await;
-    consumer.finish();
-    let acknowledged: BTreeMap<_, _> = named.iter().map(|named| named.key).zip(results).collect();
-
     let quota = call.quota(QuotaKind::Fetch);
     let most = call
         .context
@@ -129,10 +125,26 @@ async fn fetch(
         bytes: usize::try_from(request.max_bytes).unwrap_or(0).min(most).min(MAX_BYTES),
         is_first: true,
     };
+
+    named.retain(|named| !named.batches.is_empty());
     let mut acquiring = Acquiring::open(call, &consumer, partitions).await;
-    // The client should learn at once that it has lost a lock.
-    let deadline = if acknowledged.values().all(Result::is_ok) { deadline } else { Instant::now() };
-    let memory = acquiring.acquire(limit, deadline).await;
+    let acknowledging = gather::each(&named, AT_ONCE, |named| consumer.acknowledge(call, named));
+    let (results, mut memory) = if acquiring.is_ordered() && !named.is_empty() {
+        // An ordered group commits its locks too, so one commit serves the acknowledgements and the next records.
+        Box::pin(async { tokio::join!(biased; acknowledging, acquiring.acquire(limit, Instant::now())) })
+            .await
+    } else {
+        (acknowledging.await, Reserved::default())
+    };
+    consumer.finish();
+    let acknowledged: BTreeMap<_, _> = named.iter().map(|named| named.key).zip(results).collect();
+
+    if !acquiring.has_records() {
+        // The client should learn at once that it has lost a lock.
+        let deadline = if acknowledged.values().all(Result::is_ok) { deadline } else { Instant::now() };
+        memory = acquiring.acquire(limit, deadline).await;
+    }
+
     let slots = acquiring.slots;
     let bytes = slots.iter().map(|slot| count(call, slot)).sum();
     let throttled = quota.map_or(Duration::ZERO, |quota| quota.take(bytes));

@@ -1,4 +1,4 @@
-//! Keeps the lock of a running job, and regains the lock after the partition has got a new leader.
+//! Keeps the lock of a running job, and regains a lock that was not stored yet when the partition got a new leader.
 //!
 //! A lock belongs to the worker, not to a delivery. So once any fetch of the worker has locked the job again, renewals
 //! and acknowledgements succeed again.

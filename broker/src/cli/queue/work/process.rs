@@ -7,6 +7,7 @@ use std::thread;
 use std::time::Duration;
 
 use broker_client::share_consumer::{LockedJob, Verdict};
+use broker_core::record::named::identity;
 use rustix::process::{Pid, Signal, kill_process_group};
 use tokio::sync::{oneshot, watch};
 use tokio::time::timeout;
@@ -48,6 +49,7 @@ impl Process {
         command
             .env("JOB_QUEUE", &args.name)
             .env("JOB_ID", job.id())
+            .env("JOB_IDENTITY", identity(&args.name, job.partition, &job.record))
             .env("JOB_ATTEMPT", job.attempt.to_string());
         command.env("JOB_KEY", key.unwrap_or_default()).env(MARK, &mark);
         // Ctrl-C in a terminal must not reach the command, which is to finish its job.

@@ -93,3 +93,12 @@ def _play_queue(observer: Observer, cluster: Cluster) -> None:
     queue("jobs", "mail", "--state", "failed", case="failed", filled=".jobs[]")
     queue("discard", "mail", "--all", "--yes")
     queue("delete", "mail", "--yes")
+
+    # This queue stays, because a key's metric appears only while jobs are blocked.
+    request = partial(request, topic="orders")
+    queue("create", "orders", "--ordered")
+    queue("send", "orders", "--key", "ann", "--id", "order-1", "first", case="named")
+    named = {"messages": [{"key": "ann", "id": "order-2", "value": "second"}]}
+    request("POST /topics/{topic}/batch", json.dumps(named).encode(), case="named", status=201, filled=".results[]")
+    queue("describe", "orders", case="ordered", filled=".keys[]")
+    request("GET /topics/{topic}/jobs?consumer=orders&state=blocked", case="blocked", filled=".keys[]")

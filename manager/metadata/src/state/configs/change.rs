@@ -84,6 +84,17 @@ impl ConfigChange {
         matches!(&self.operation, ConfigOperation::Set(value) if super::needs_wider_configs(&self.name, value))
     }
 
+    /// Whether it needs feature level 13.
+    pub(in crate::state) fn needs_ordered_jobs(&self) -> bool {
+        let configs = [
+            group_table::SHARE_DELIVERY_ORDER,
+            group_table::SHARE_MAX_BLOCKED_RANGES,
+            table::JOB_ID_MAX_COUNT,
+            table::JOB_ID_WINDOW_MS,
+        ];
+        self.operation != ConfigOperation::Delete && configs.iter().any(|config| config.name == self.name)
+    }
+
     /// Whether it changes a cluster config.
     pub fn is_of_cluster(&self) -> bool {
         super::cluster::find(&self.name).is_some()

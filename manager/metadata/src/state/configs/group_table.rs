@@ -17,10 +17,12 @@ pub const GROUP_CONFIGS: &[ConfigDef] = &[
     offload("share.assignor.offload.enable", "group.share.assignor.offload.enable", OWN_PACE),
     SHARE_AUTO_OFFSET_RESET,
     SHARE_DELIVERY_COUNT_LIMIT,
+    SHARE_DELIVERY_ORDER,
     SHARE_DELIVERY_PAUSED,
     SHARE_FETCH_MAX_RECORDS,
     SHARE_HEARTBEAT_INTERVAL_MS,
     SHARE_ISOLATION_LEVEL,
+    SHARE_MAX_BLOCKED_RANGES,
     SHARE_MAX_DELAYED_RECORDS,
     SHARE_MAX_RECORD_LOCKS,
     SHARE_LOCK_DURATION_MS,
@@ -107,6 +109,15 @@ pub const SHARE_DELIVERY_COUNT_LIMIT: ConfigDef = config(
     "The maximum number of times that a share group delivers a record.",
 );
 
+/// `share.delivery.order`
+pub const SHARE_DELIVERY_ORDER: ConfigDef = config(
+    "share.delivery.order",
+    None,
+    Syntax::OneOf(&["none", "key"]),
+    "Not in Kafka. With `key`, a share group delivers a record only when every earlier record with the same key in the \
+     partition is finished.",
+);
+
 /// `share.delivery.paused`
 pub const SHARE_DELIVERY_PAUSED: ConfigDef = config(
     "share.delivery.paused",
@@ -140,6 +151,17 @@ pub const SHARE_ISOLATION_LEVEL: ConfigDef = config(
     Syntax::OneOf(&["read_uncommitted", "read_committed"]),
     "Whether a share group sees uncommitted records. With `read_committed`, the group waits for open transactions to end \
      and skips the records of aborted transactions.",
+);
+
+/// `share.partition.max.blocked.ranges`
+pub const SHARE_MAX_BLOCKED_RANGES: ConfigDef = config(
+    "share.partition.max.blocked.ranges",
+    None,
+    // With more, the state of a queue would not fit into the request that copies it to a standby.
+    int(100_000, 1, 200_000),
+    "Not in Kafka. With `share.delivery.order=key`, the maximum number of ranges of blocked records per partition. \
+     Consecutive records with the same key are one range. At this limit, the group reads no new records from the \
+     partition.",
 );
 
 /// `share.partition.max.delayed.records`

@@ -31,6 +31,8 @@ pub const TOPIC_CONFIGS: &[ConfigDef] = &[
     config("flush.ms", Some("log.flush.interval.ms"), long(i64::MAX, 0), ALWAYS_SYNCED),
     FOLLOWER_THROTTLED_REPLICAS,
     config("index.interval.bytes", Some("log.index.interval.bytes"), int(4096, 0, i32::MAX), NO_INDEX_FILES),
+    JOB_ID_MAX_COUNT,
+    JOB_ID_WINDOW_MS,
     LEADER_THROTTLED_REPLICAS,
     LOCAL_RETENTION_BYTES,
     LOCAL_RETENTION_MS,
@@ -323,6 +325,24 @@ pub const SHARE_DELIVERY_DELAY_MS: ConfigDef = config(
     int(-1, 0, MAX_DELAY_MS),
     "Not in Kafka. Delays delivery to share groups: a record is delivered no earlier than this long after its timestamp. -1 \
      disables the delay, even for timestamps in the future.",
+);
+
+/// `job.id.max.count`
+pub const JOB_ID_MAX_COUNT: ConfigDef = config(
+    "job.id.max.count",
+    None,
+    int(100_000, 1, 1_000_000),
+    "Not in Kafka. The maximum number of job ids that a partition remembers. At this limit, the partition forgets its \
+     oldest ids before `job.id.window.ms` has passed.",
+);
+
+/// `job.id.window.ms`
+pub const JOB_ID_WINDOW_MS: ConfigDef = config(
+    "job.id.window.ms",
+    None,
+    int(24 * 3_600_000, 1_000, i32::MAX),
+    "Not in Kafka. How long a partition remembers the id of a job that was sent with `--id` or `Idempotency-Key`. \
+     During that time, a second job with the same id is not stored.",
 );
 
 /// `flotilla.link.problems`

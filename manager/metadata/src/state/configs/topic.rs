@@ -136,6 +136,9 @@ impl TopicSettings {
 
     /// The feature level that can store these configs.
     pub fn level(&self) -> FeatureLevel {
+        if self.own(&table::JOB_ID_WINDOW_MS).is_some() || self.own(&table::JOB_ID_MAX_COUNT).is_some() {
+            return FeatureLevel::ORDERED_JOBS;
+        }
         if self.own(&table::ORIGIN).is_some() || self.own(&table::LINK_PROBLEMS).is_some() {
             return FeatureLevel::TIMELINES;
         }
@@ -200,6 +203,16 @@ impl TopicSettings {
     /// `errors.deadletterqueue.group.enable`
     pub fn takes_dead_letters(&self) -> bool {
         self.get(&table::DEAD_LETTERS_ENABLE) == Some("true")
+    }
+
+    /// `job.id.window.ms`
+    pub fn job_id_window_ms(&self) -> i64 {
+        self.number(&table::JOB_ID_WINDOW_MS)
+    }
+
+    /// `job.id.max.count`
+    pub fn job_id_max_count(&self) -> u64 {
+        self.number(&table::JOB_ID_MAX_COUNT).unsigned_abs()
     }
 
     /// `share.delivery.delay.ms`. `None` if timestamps delay nothing.

@@ -20,6 +20,10 @@ pub struct GroupConfigs {
     pub lock_duration: Duration,
     /// `share.delivery.count.limit`
     pub delivery_count_limit: u16,
+    /// Whether `share.delivery.order` is `key`.
+    pub is_ordered: bool,
+    /// `share.partition.max.blocked.ranges`
+    pub max_blocked_ranges: u32,
     /// `share.delivery.paused`
     pub is_paused: bool,
     /// `share.partition.max.record.locks`
@@ -84,6 +88,8 @@ impl GroupConfigs {
             retry_backoff: time(&names::SHARE_RETRY_BACKOFF_MS),
             retry_backoff_max: time(&names::SHARE_RETRY_BACKOFF_MAX_MS),
             retry_jitter_percent: number(&names::SHARE_RETRY_JITTER_PERCENT) as u8,
+            is_ordered: text(&names::SHARE_DELIVERY_ORDER) == Some("key"),
+            max_blocked_ranges: number(&names::SHARE_MAX_BLOCKED_RANGES) as u32,
             is_paused: text(&names::SHARE_DELIVERY_PAUSED) == Some("true"),
             is_renew_enabled: text(&names::SHARE_RENEW_ENABLE) != Some("false"),
             reads_committed: text(&names::SHARE_ISOLATION_LEVEL) == Some("read_committed"),

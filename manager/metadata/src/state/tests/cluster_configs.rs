@@ -240,6 +240,26 @@ fn a_bound_widens_the_range_of_a_session_timeout_while_it_is_set() {
     assert_eq!(Metadata::decode(&metadata.encode()), Ok(metadata));
 }
 
+#[test]
+fn the_configs_of_ordered_jobs_need_level_13() {
+    let of_group = |name, value| Command::ChangeGroup {
+        name: "mail".to_owned(),
+        change: GroupChange::Configs(changes(&[(name, value)])),
+    };
+    let mut metadata = cluster_at(FeatureLevel::ORDERED_JOBS);
+
+    for (name, value) in [("share.delivery.order", "key"), ("share.partition.max.blocked.ranges", "7")] {
+        assert_eq!(of_group(name, value).level(), FeatureLevel::ORDERED_JOBS);
+        assert!(of_group(name, "").level() < FeatureLevel::ORDERED_JOBS);
+        assert!(matches!(refuse(&metadata, of_group(name, "0")), Response::ChangeGroup(Err(_))));
+        apply(&mut metadata, of_group(name, value));
+    }
+
+    let configs = metadata.group_configs("mail");
+    assert_eq!((configs.is_ordered, configs.max_blocked_ranges), (true, 7));
+    assert_eq!(Metadata::decode(&metadata.encode()), Ok(metadata));
+}
+
 /// A line for each command, and the state after them. Never change this file.
 const VERSION_10: &str = include_str!("version-10-configs.txt");
 

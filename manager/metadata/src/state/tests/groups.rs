@@ -245,6 +245,8 @@ fn configs_count_before_their_group_exists() {
     let defaults = GroupConfigs {
         lock_duration: seconds(30),
         delivery_count_limit: 5,
+        is_ordered: false,
+        max_blocked_ranges: 100_000,
         is_paused: false,
         max_record_locks: 2000,
         max_fetch_records: None,
@@ -284,6 +286,8 @@ fn configs_count_before_their_group_exists() {
     let set = GroupConfigs {
         lock_duration: seconds(1),
         delivery_count_limit: 10,
+        is_ordered: false,
+        max_blocked_ranges: 100_000,
         is_paused: false,
         max_record_locks: 100,
         max_fetch_records: Some(4),

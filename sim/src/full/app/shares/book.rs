@@ -1,26 +1,26 @@
-//! What the workers of share groups may rely on (X17 to X20, X26, X27 and X34).
+//! What the workers of share groups may rely on (X17 to X20, X26, X27, X34, X39 and X40).
 //!
 //! The book hears of each delivery and acknowledgement from the leader that made it. An entry of the log may move a record only as
 //! its last delivery has ended, or because the group cannot see the record.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::ops::Range;
 use std::time::Duration;
 
 use broker_core::record::{Isolation, LeaderEpoch, Offset};
-use broker_core::service::share::{AcknowledgeType, Acknowledgements, Acquired, LockOwner};
+use broker_core::service::share::{AcknowledgeType, Acknowledgements, Acquired, LockOwner, SessionEnd};
 use broker_core::share::{
     Archiving, Cause, Change, Delay, Ledger, Outcome, RecordState, Settle, SharePolicy, Subscription,
     Transition,
 };
 
-use super::delivery::{Delivery, backoff};
+use super::delivery::Delivery;
 use super::each;
+use super::order::Keys;
 use super::tally::Tally;
 use crate::full::app::compaction::{Ledger as Records, records_of};
 use crate::full::marks::Mark;
 use crate::full::plan::Micros;
-use crate::invariant::Invariant::{self, X17, X18, X19, X20, X26, X27, X34};
+use crate::invariant::Invariant::{self, X17, X18, X19, X20, X26, X27, X34, X39, X40};
 
 /// The most by which the wall clocks of two leaders differ, in milliseconds.
 pub(crate) const SKEW_MS: i64 = 300;
@@ -57,6 +57,10 @@ pub(crate) struct Book {
     pub(crate) to_cancel: BTreeSet<(u64, Offset)>,
     /// The epoch in which a cancellation was answered.
     pub(crate) cancelled: BTreeMap<(Subscription, Offset), LeaderEpoch>,
+    /// The serial of the last change of a stored lock.
+    lock_serials: BTreeMap<Subscription, u64>,
+    /// The records whose locks each leader has inherited.
+    inherited: BTreeSet<(LeaderEpoch, Subscription, Offset)>,
     /// The dead-letter topic.
     letters: BTreeSet<(Subscription, Offset, Cause)>,
     pub(crate) marks: Vec<Mark>,
@@ -92,21 +96,21 @@ impl Book {
                 what()
             );
             self.hit_if(accepted.is_some(), Mark::DeposedLeaderDelivered);
-            let deadline = now + policy.lock_duration.as_micros() as Micros;
-            let (wait, may_seem_last) =
-                ((backoff(&policy, count), wall_ms), count >= self.first_limits[of.group as usize]);
-            let delivery = Delivery {
-                owner,
-                count,
-                deadline,
-                end: None,
-                has_reason: false,
-                policy,
-                wait,
-                may_seem_last,
-            };
+            if policy.local.is_ordered {
+                self.check_order(now, (epoch, of, offset), (owner, count), records)
+                    .map_err(|(invariant, seen)| (invariant, format!("{}, {seen}", what())))?;
+            }
+
+            let delivery =
+                Delivery::new((now, wall_ms), (owner, count), policy, self.first_limits[of.group as usize]);
             let last = self.deliveries.insert((epoch, of, offset), delivery);
-            demand!(last.is_none_or(|last| !last.is_locked(now)), X18, "{}, during {last:?}", what());
+            let is_kept = policy.local.is_ordered || last.is_some_and(|last| last.is_inherited);
+            demand!(
+                last.is_none_or(|last| !last.is_locked(now)),
+                if is_kept { X40 } else { X18 },
+                "{}, during {last:?}",
+                what()
+            );
             let state = self.tally(epoch, of).map(|tally| tally.state(offset));
             let original = records.original(offset, policy.isolation == Isolation::ReadCommitted);
             // An earlier leader may have found it due by another clock.
@@ -120,7 +124,14 @@ impl Book {
             let failures = match state {
                 Some(RecordState::Available(failures)) => Some(failures),
                 Some(RecordState::Delayed(Delay { failures, due_ms })) => {
-                    demand!(due_ms <= wall_ms, X26, "{}, at {wall_ms}; the log has {state:?}", what());
+                    // The leader that has stored the lock has found the record due by another clock.
+                    let skew_ms = if self.inherited.contains(&(epoch, of, offset)) { SKEW_MS } else { 0 };
+                    demand!(
+                        due_ms <= wall_ms + skew_ms,
+                        X26,
+                        "{}, at {wall_ms}; the log has {state:?}",
+                        what()
+                    );
                     self.hit_if(true, Mark::DelayedDelivered);
                     Some(failures)
                 }
@@ -136,6 +147,57 @@ impl Book {
             let found = sent.iter().find(|record| record.offset == offset);
             demand!(found.is_some() && found == original, X19, "{}, with {found:?} for {original:?}", what());
         }
+        Ok(())
+    }
+
+    /// A new leader has loaded the ledger. The stored locks begin again.
+    pub(crate) fn loaded(&mut self, clocks: (Micros, i64), epoch: LeaderEpoch) {
+        let Some((_, tallies)) = self.tallies.range(..=epoch).next_back() else { return };
+
+        for (&group, tally) in tallies {
+            let policy = self.policies[group as usize];
+            for (offset, lock) in &tally.locks {
+                let key = (epoch, Subscription { group, reset: tally.reset }, *offset);
+                let delivery = Delivery::new(
+                    clocks,
+                    (lock.owner, lock.delivery_count),
+                    policy,
+                    self.first_limits[group as usize],
+                );
+                self.deliveries.insert(key, Delivery { is_inherited: true, ..delivery });
+                self.inherited.insert(key);
+            }
+        }
+    }
+
+    /// An ordered group delivers a record. An error's text continues a sentence about that delivery.
+    fn check_order(
+        &mut self,
+        now: Micros,
+        (epoch, of, offset): (LeaderEpoch, Subscription, Offset),
+        holder: (LockOwner, u16),
+        records: &Records,
+    ) -> Result<(), BrokenInvariant> {
+        let tally = self.tally(epoch, of).ok_or_else(|| (X40, "before the group has begun".to_owned()))?;
+        let keys = Keys { records, policy: self.policies[of.group as usize], tally };
+        let has_same_key =
+            |other: Offset| other != offset && keys.of(other).is_some_and(|key| Some(key) == keys.of(offset));
+
+        let earlier = keys.unfinished_before(offset).find(|earlier| has_same_key(*earlier));
+        demand!(earlier.is_none(), X39, "before offset {earlier:?} with the same key is finished");
+
+        let stored = tally.locks.get(&offset).map(|lock| (lock.owner, lock.delivery_count));
+        demand!(stored == Some(holder), X40, "but the log has the lock {stored:?}");
+
+        let mut deliveries =
+            self.deliveries.range((epoch, of, Offset::ZERO)..=(epoch, of, Offset::new(i64::MAX)));
+        let running = deliveries.find(|((.., other), last)| last.is_locked(now) && has_same_key(*other));
+        demand!(running.is_none(), X40, "while its key has the lock {running:?}");
+
+        let mut seen = BTreeSet::new();
+        let has_passed =
+            keys.unfinished_before(offset).filter_map(|at| keys.of(at)).any(|key| !seen.insert(key));
+        self.hit_if(has_passed, Mark::KeyUnblocked);
         Ok(())
     }
 
@@ -161,6 +223,11 @@ impl Book {
             self.hit_if(is_replaced, Mark::LostLockRefused);
             return Ok(());
         }
+        let is_inherited = |(at, kind)| {
+            self.deliveries.get(&(epoch, of, at)).is_some_and(|last| last.is_inherited && is_held(last, kind))
+        };
+        self.hit_if(all().any(is_inherited), Mark::LockInherited);
+
         for (offset, kind) in all() {
             match self.deliveries.get_mut(&(epoch, of, offset)) {
                 Some(last) if is_held(last, kind) => match kind {
@@ -183,7 +250,8 @@ impl Book {
                     // retention has then deleted it. X17 holds this one to its answer.
                     let has_failed = |it: Delivery| {
                         let may_return = it.count < policy.delivery_count_limit
-                            || it.end == Some(AcknowledgeType::Postpone);
+                            || it.end == Some(AcknowledgeType::Postpone)
+                            || it.is_inherited;
                         !it.is_locked(now) && it.is_failure() && may_return
                     };
                     let is_inherited =
@@ -211,10 +279,12 @@ impl Book {
     }
 
     /// A leader has seen the session of a worker end.
-    pub(crate) fn released(&mut self, epoch: LeaderEpoch, owner: LockOwner) {
+    pub(crate) fn released(&mut self, epoch: LeaderEpoch, owner: LockOwner, end: SessionEnd) {
         for (_, last) in self.deliveries.iter_mut().filter(|((at, ..), it)| *at == epoch && it.owner == owner)
         {
-            last.end.get_or_insert(AcknowledgeType::Release);
+            if end == SessionEnd::Closed || !last.policy.local.is_ordered {
+                last.end.get_or_insert(AcknowledgeType::Release);
+            }
         }
     }
 
@@ -251,6 +321,13 @@ impl Book {
                         }
                     }
                 }
+                (Transition::Lock(change), Some(tally)) if tally.reset == of.reset => {
+                    let serial = self.lock_serials.entry(*of).or_default();
+                    if change.serial > *serial {
+                        *serial = change.serial;
+                        tally.change_lock(change);
+                    }
+                }
                 (Transition::Records(..), _) => self.hit_if(true, Mark::SettleOfOldReset),
                 _ => {}
             }
@@ -262,7 +339,7 @@ impl Book {
                 (self.policies[*group as usize], tally.begun(self.first_limits[*group as usize]));
             let most = u64::from(policy.max_delayed_records + policy.max_record_locks);
             demand!(
-                begun <= most,
+                begun <= most || policy.local.is_ordered,
                 X27,
                 "has {begun} records under way in group {group}, which allows {most}"
             );
@@ -271,15 +348,21 @@ impl Book {
         Ok(())
     }
 
-    /// Checks that a group has nothing left to do in a partition with these offsets. Records of next week stay, and so do all that
-    /// the group has not come to if those fill its bound.
-    pub(crate) fn check_done(&mut self, of: Subscription, kept: Range<Offset>) -> Result<(), String> {
+    /// Checks that a group has nothing left to do in a partition. Records of next week stay, and so do the records that
+    /// they block, and all that the group has not come to if those fill a bound.
+    pub(crate) fn check_done(&mut self, of: Subscription, records: &Records) -> Result<(), String> {
+        let kept = records.offsets();
+        let policy = self.policies[of.group as usize];
         let tally = self.tallies.keys().next_back().and_then(|epoch| self.tally(*epoch, of));
         let tally = tally.ok_or_else(|| format!("{of:?} has not begun"))?;
-        let far: BTreeSet<_> =
+        let mut far: BTreeSet<_> =
             tally.delayed_beyond(NEVER_MS).filter(|offset| *offset >= kept.start).collect();
-        let is_at_bound = far.len() >= self.policies[of.group as usize].max_delayed_records as usize;
+        let is_at_bound = far.len() >= policy.max_delayed_records as usize;
         let end = if is_at_bound { tally.end() } else { kept.end };
+        if policy.local.is_ordered {
+            far.extend(Keys { records, policy, tally }.blocked_by(&far, tally.start..end));
+        }
+
         if let Some(offset) =
             each(&(tally.start..end)).find(|at| !tally.is_finished(*at) && !far.contains(at))
         {

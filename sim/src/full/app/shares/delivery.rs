@@ -25,15 +25,37 @@ pub(super) struct Delivery {
     pub(super) wait: (Duration, i64),
     /// Whether a leader with old configs may take this for the last delivery. A record that then gets another one does not wait.
     pub(super) may_seem_last: bool,
+    /// Whether an earlier leader has stored the lock.
+    pub(super) is_inherited: bool,
 }
 
 /// The backoff after this many failures.
-pub(super) fn backoff(policy: &SharePolicy, failures: u16) -> Duration {
+fn backoff(policy: &SharePolicy, failures: u16) -> Duration {
     let most = policy.retry_backoff_max.max(policy.retry_backoff);
     (1..failures).fold(policy.retry_backoff, |wait, _| most.min(2 * wait))
 }
 
 impl Delivery {
+    /// A lock that begins now.
+    pub(super) fn new(
+        (now, wall_ms): (Micros, i64),
+        (owner, count): (LockOwner, u16),
+        policy: SharePolicy,
+        first_limit: u16,
+    ) -> Self {
+        Self {
+            owner,
+            count,
+            deadline: now + policy.lock_duration.as_micros() as Micros,
+            end: None,
+            has_reason: false,
+            policy,
+            wait: (backoff(&policy, count), wall_ms),
+            may_seem_last: count >= first_limit,
+            is_inherited: false,
+        }
+    }
+
     pub(super) fn is_locked(&self, now: Micros) -> bool {
         self.end.is_none() && now < self.deadline
     }

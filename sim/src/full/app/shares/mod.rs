@@ -5,9 +5,11 @@
 //! | `tally` | the state of each record, as the log has it |
 //! | `delivery` | what may become of a record after a delivery |
 //! | `book` | what leaders have told workers, and whether the log agrees with that |
+//! | `order` | which records wait for others with the same key |
 
 mod book;
 mod delivery;
+mod order;
 mod tally;
 
 use std::cell::RefCell;
@@ -16,7 +18,7 @@ use std::rc::Rc;
 
 use broker_core::partition::Command;
 use broker_core::record::{BatchHeader, LeaderEpoch, Offset};
-use broker_core::share::Settle;
+use broker_core::share::{Ledger as ShareLedger, Settle};
 use bytes::{Buf, Bytes};
 use raft_net::LogMachine;
 
@@ -32,7 +34,7 @@ pub(crate) use delivery::REASON;
 pub(crate) fn with_ledger(Hosted { machine, view, readers }: Hosted) -> Hosted {
     let state = readers.partition.as_ref().expect("share groups read partitions").state.clone();
     let view = move |machine: &dyn LogMachine| {
-        let ledger = state.ledger(encode);
+        let ledger = state.ledger(|ledger| encode(&(ledger, ledger.locks())));
         [&(ledger.len() as u32).to_be_bytes()[..], &ledger, &view(machine)].concat().into()
     };
     Hosted { machine, view: Box::new(view), readers }
@@ -104,7 +106,10 @@ impl Model for SharedPartition {
             };
         };
         let (epoch, is_applied) = (LeaderEpoch::from_term(effect.term), answer == Settle::APPLIED);
-        let (ledger, records) = (decode(&ledger)?, self.all_records());
+        let (mut ledger, locks): (ShareLedger, _) = decode(&ledger)?;
+        ledger.restore_locks(locks).ok_or("has locks of an unknown share group")?;
+
+        let records = self.all_records();
         let checked = self.book.borrow_mut().committed(epoch, &settle, is_applied, &ledger, records);
         checked.map_err(|(invariant, seen)| {
             self.broken = Some(invariant);

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use broker_core::record::Offset;
-use broker_core::share::{Delay, GroupLedger, Outcome, RecordState};
+use broker_core::share::{Delay, GroupLedger, LockChange, Outcome, RecordState, StoredLock};
 
 use super::each;
 
@@ -13,6 +13,7 @@ pub(super) struct Tally {
     /// The first record that is not settled.
     pub(super) start: Offset,
     states: BTreeMap<Offset, RecordState>,
+    pub(super) locks: BTreeMap<Offset, StoredLock>,
     archived: u64,
     dead_lettered: u64,
 }
@@ -29,15 +30,17 @@ fn stage(state: &RecordState) -> (u8, u16, bool) {
 
 impl Tally {
     pub(super) fn new(reset: u64, start: Offset) -> Self {
-        Self { reset, start, states: BTreeMap::new(), archived: 0, dead_lettered: 0 }
+        Self { reset, start, states: BTreeMap::new(), locks: BTreeMap::new(), archived: 0, dead_lettered: 0 }
     }
 
     /// What a replica has.
     pub(super) fn of(ledger: &GroupLedger) -> Self {
         let states = ledger.states().flat_map(|(offsets, state)| each(offsets).map(|at| (at, state.clone())));
+        let locks = ledger.locks().iter().flat_map(|(offsets, lock)| each(offsets).map(|at| (at, *lock)));
         let progress = ledger.progress(Offset::ZERO..Offset::ZERO);
         Self {
             states: states.collect(),
+            locks: locks.collect(),
             archived: progress.archived,
             dead_lettered: progress.dead_lettered,
             ..Self::new(ledger.reset(), ledger.start())
@@ -76,6 +79,16 @@ impl Tally {
         self.states.iter().filter(move |(_, state)| is_far(state)).map(|(offset, _)| *offset)
     }
 
+    /// Stores or removes a lock.
+    pub(super) fn change_lock(&mut self, change: &LockChange) {
+        for offset in each(&change.offsets) {
+            match change.lock {
+                Some(lock) => self.locks.insert(offset, lock),
+                None => self.locks.remove(&offset),
+            };
+        }
+    }
+
     /// Moves a record on. Returns its former state, or `None` if it had come that far already.
     pub(super) fn advance(&mut self, offset: Offset, outcome: &Outcome) -> Option<RecordState> {
         let state = match outcome {
@@ -89,6 +102,10 @@ impl Tally {
             | Outcome::Compacted => RecordState::Settled,
             Outcome::Cancelled => RecordState::Cancelled,
         };
+        if self.locks.get(&offset).is_some_and(|lock| stage(&state) >= (0, lock.delivery_count, false)) {
+            self.locks.remove(&offset);
+        }
+
         let is_put_off = |former: &RecordState| match (former, outcome) {
             (RecordState::Delayed(old), Outcome::Postponed(new)) => {
                 old.failures == new.failures && old.due_ms < new.due_ms

@@ -1,0 +1,35 @@
+//! Prepares a share-partition for a planned change of its leader, so that the next leader knows every running job of a
+//! lease.
+
+use std::sync::Arc;
+
+use super::runtime::ShareRuntime;
+
+/// While this exists, the partition delivers no records. Keep it until the transfer of the leadership has ended.
+#[must_use]
+pub struct Handover {
+    runtime: Arc<ShareRuntime>,
+    /// The number of the last change that stores a lock.
+    number: u64,
+}
+
+impl ShareRuntime {
+    /// Stops all deliveries, and begins to store the locks.
+    pub fn begin_handover(self: &Arc<Self>) -> Handover {
+        Handover { runtime: self.clone(), number: self.with(|leader, _| leader.begin_handover()) }
+    }
+}
+
+impl Handover {
+    /// Waits until the locks are committed, for a bounded time. A lock that is not committed ends with this leader.
+    pub async fn stored(&self) {
+        let _ = self.runtime.commit_of(self.number).await;
+    }
+}
+
+impl Drop for Handover {
+    fn drop(&mut self) {
+        self.runtime.lock().end_handover();
+        self.runtime.has_records.notify_waiters();
+    }
+}

@@ -1,0 +1,123 @@
+//! Reads the keys of an ordered group, has the leader lock records, and delivers them once their locks are committed.
+//!
+//! A deposed leader cannot commit a lock, so it delivers nothing.
+
+use std::ops::Range;
+use std::sync::Arc;
+
+use super::acquiring::{Reader, batches_of, size};
+use super::offer::Offer;
+use super::queue::Signals;
+use super::runtime::ShareRuntime;
+use super::scan::{Purpose, Scan};
+use crate::record::Offset;
+use crate::search::{examine, is_quick};
+use crate::service::share::{AcquireLimit, Acquired, LockOwner};
+use crate::service::{PartitionError, PartitionView, ReadLimit};
+
+/// The size of a call's first read. Each further read is twice as large, up to the maximum.
+const READ_BYTES_MIN: usize = 64 << 10;
+const READ_BYTES_MAX: usize = 1 << 20;
+/// The most reads for one call. They pass a few million blocked records, and the next call continues.
+const READS_MAX: usize = 256;
+
+impl ShareRuntime {
+    /// `None` unless the group is ordered.
+    pub(super) fn signals(&self, group: u64) -> Option<Arc<Signals>> {
+        self.lock().begun_queue(group)?.signals().cloned()
+    }
+
+    /// Wakes one waiting request of an ordered group, if there may be a record for it.
+    pub(super) fn wake_next(&self, group: u64) {
+        let view = *self.view.borrow();
+        let leader = self.lock();
+        if let Some(signals) = leader.begun_queue(group).and_then(|queue| queue.signals())
+            && leader.wanted(group, &view).is_some()
+        {
+            signals.has_ready.notify_one();
+        }
+    }
+
+    /// Locks the first records that are not blocked. With a limit of no records, only reads some more keys.
+    pub(super) async fn acquire_in_order(
+        &self,
+        (group, signals): (u64, &Signals),
+        owner: LockOwner,
+        limit: AcquireLimit,
+    ) -> Result<Acquired, PartitionError> {
+        let purpose = if limit.records == 0 { Purpose::Count } else { Purpose::Deliver };
+        let mut read_bytes = READ_BYTES_MIN;
+        let mut reading = None;
+        let mut scan = None;
+
+        for _ in 0..READS_MAX {
+            let view = self.serving()?;
+            let (locked, next_scan) = self.with(|leader, now| {
+                leader.start_at(group, view.log_start);
+                if let Some(scan) = scan.take() {
+                    leader.change(group, |queue| queue.absorb(scan));
+                }
+
+                let locked = leader.acquire_ready(now.time, (group, owner), &view, limit);
+                (locked.map(|locked| (locked, leader.issued())), leader.next_scan(group, &view, purpose))
+            });
+
+            if let Some(((acquired, ticket), number)) = locked {
+                drop(reading);
+                self.wake_next(group);
+                return self.deliver(group, acquired, ticket, number).await;
+            }
+
+            let Some((offsets, most)) = next_scan else { break };
+            if reading.is_none() {
+                // The request that was reading before may have found records for this one too.
+                reading = Some(signals.reading.lock().await);
+                continue;
+            }
+
+            let bytes = ReadLimit::AtLeastOneBatch(read_bytes.min(limit.bytes));
+            scan = self.scan(group, view, (offsets, most), bytes, purpose).await?;
+            read_bytes = READ_BYTES_MAX.min(2 * read_bytes);
+        }
+        Ok(Acquired::default())
+    }
+
+    /// Waits for the commit of the change `number`. If that fails, the locks expire without counting as deliveries.
+    async fn deliver(
+        &self,
+        group: u64,
+        mut acquired: Acquired,
+        ticket: u64,
+        number: u64,
+    ) -> Result<Acquired, PartitionError> {
+        self.commit_of(number).await.map_err(|_| PartitionError::NotReady)?;
+
+        let is_known = self.with(|leader, now| {
+            leader.change(group, |queue| queue.deliver(now.time, ticket, &mut acquired.records)).is_some()
+        });
+        Ok(if is_known { acquired } else { Acquired::default() })
+    }
+
+    /// `None` if the group gets nothing of this read, or retention has overtaken it.
+    async fn scan(
+        &self,
+        group: u64,
+        view: PartitionView,
+        (offsets, most): (Range<Offset>, usize),
+        limit: ReadLimit,
+        purpose: Purpose,
+    ) -> Result<Option<Scan>, PartitionError> {
+        let Some(policy) = self.lock().policy(group) else { return Ok(None) };
+        let reader = Reader { runtime: self, group, isolation: policy.isolation, view };
+        let Some(read) = reader.read(&offsets, limit).await? else { return Ok(None) };
+
+        let schedule = self.schedule();
+        let is_compacted = self.host.is_compacted();
+        let is_quick = size(&read) <= 2 * READ_BYTES_MIN && batches_of(&read).all(|batch| is_quick(&batch));
+        let scanning = examine(&self.turns, is_quick, move || {
+            let offer = Offer::new(offsets, read, None).map_err(|_| PartitionError::Storage)?;
+            Ok(Some(Scan::new(offer.of_compacted(is_compacted), most, schedule, purpose)))
+        });
+        scanning.await?
+    }
+}

@@ -1,0 +1,93 @@
+//! Expires the job ids of the partitions that this broker leads, and tells the operator how long the ids are
+//! remembered.
+
+use broker_core::partition::{JobIdPolicy, JobIdUsage, PartitionReader};
+use broker_core::record::now_ms;
+use broker_core::service::PartitionRead;
+use bytes::Bytes;
+use flotilla_ops::metrics::MetricsText;
+use flotilla_ops::table::count;
+use manager_metadata::{Metadata, Topic};
+use raft_core::GroupId;
+
+use super::registry::Registry;
+
+/// The partitions that this broker leads, each with its topic.
+fn led<'a>(
+    metadata: &'a Metadata,
+    registry: &'a Registry,
+) -> impl Iterator<Item = (&'a Topic, GroupId, PartitionReader)> {
+    metadata.topics().flat_map(move |topic| {
+        topic.partitions.iter().filter_map(move |partition| {
+            let reader = registry.get(partition.group)?;
+            reader.watch().borrow().serving().ok()?;
+            Some((&**topic, partition.group, reader))
+        })
+    })
+}
+
+/// The commands that forget the ids whose window has passed.
+pub(super) fn expiry(metadata: &Metadata, registry: &Registry) -> Vec<(GroupId, Bytes)> {
+    let now_ms = now_ms();
+    let due = led(metadata, registry).filter_map(|(topic, group, reader)| {
+        reader.state().job_id_usage(now_ms)?;
+        let command = reader.state().job_id_expiry(JobIdPolicy::of(metadata.topic_configs(topic)), now_ms)?;
+        Some((group, command.to_bytes()))
+    });
+    due.collect()
+}
+
+/// The job ids in the partitions that this broker leads.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct JobIdReport {
+    ids: u64,
+    shortest_window_ms: Option<i64>,
+    /// The topic whose limit has shortened its window the most.
+    shortened: Option<(String, JobIdUsage)>,
+}
+
+impl JobIdReport {
+    pub(super) fn of(metadata: &Metadata, registry: &Registry) -> Self {
+        let now_ms = now_ms();
+        let mut report = Self::default();
+
+        for (topic, _, reader) in led(metadata, registry) {
+            let Some(usage) = reader.state().job_id_usage(now_ms) else { continue };
+            report.ids += usage.count;
+            report.shortest_window_ms =
+                Some(report.shortest_window_ms.unwrap_or(i64::MAX).min(usage.window_ms));
+
+            if usage.is_shortened
+                && report.shortened.as_ref().is_none_or(|(_, known)| usage.window_ms < known.window_ms)
+            {
+                report.shortened = Some((topic.name.to_string(), usage));
+            }
+        }
+        report
+    }
+
+    /// The text continues "broker 1 ".
+    pub(crate) fn notice(&self) -> Option<String> {
+        let (topic, usage) = self.shortened.as_ref()?;
+        Some(format!(
+            "remembers the job ids of topic '{topic}' for only {}, because a partition has reached its limit of {}. A \
+             later repeat of a job is stored again: raise the topic's job.id.max.count, or lower its job.id.window.ms",
+            count(seconds(usage.window_ms), "second"),
+            count(usage.count, "id")
+        ))
+    }
+
+    pub(crate) fn add_metrics(&self, page: &mut MetricsText) {
+        page.gauge("flotilla_job_ids", "Job ids that the partitions led by this broker remember.", self.ids);
+        page.gauge(
+            "flotilla_job_id_window_seconds",
+            "Shortest time for which a partition led by this broker remembers job ids. The time is below \
+             job.id.window.ms if the partition has reached job.id.max.count. 0 if no partition remembers an id.",
+            self.shortest_window_ms.map_or(0, seconds),
+        );
+    }
+}
+
+fn seconds(millis: i64) -> u64 {
+    millis.unsigned_abs().div_ceil(1_000).max(1)
+}
