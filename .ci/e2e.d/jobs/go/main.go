@@ -12,6 +12,10 @@ func main() {
 	switch args := os.Args[1:]; {
 	case len(args) == 4 && args[0] == "worker":
 		runWorker(args[1], args[2], args[3])
+	case len(args) == 4 && args[0] == "ordered-worker":
+		runOrderedWorker(args[1], args[2], args[3])
+	case len(args) == 6 && args[0] == "bench" && args[1] == "group":
+		serve(&groupQueue{shareQueue{args[2], args[3], number(args[5]), false}}, number(args[4]))
 	case len(args) == 3 && args[0] == "lag":
 		printLag(args[1], args[2])
 	case len(args) == 6 && args[0] == "bench" && args[1] == "rabbitmq":

@@ -40,6 +40,26 @@ def test_whole_queue(case: Case) -> None:
         case.check("the scheduled job waits", "reminder" in target.command("queue", "jobs", queue))
 
 
+def test_ordered_queue(case: Case) -> None:
+    site = case.start()
+    site.command("queue", "create", "mail", "--ordered")
+    site.command("queue", "send", "mail", "--key=a", "--delay=7d", "a1")
+    site.command("queue", "send", "mail", "--key-separator=:", "a:a2", "b:b1", "b:b2")
+    site.command("queue", "work", "mail", "--count=1", "--", "true")
+    site.wait_backed_up(POSITIONS_MS)
+
+    spare = case.spare()
+    case.restore(spare)
+    show = ("--count=1", "--", "sh", "-c", 'echo "$(cat) $JOB_IDENTITY"')
+    ran = [target.command("queue", "work", "mail", *show) for target in (site, spare)]
+    case.check("the same job runs next, with the same identity", ran[0] == ran[1] and ran[0].startswith("b2 "), ran)
+    case.check("its key blocks a job", "a2" in spare.command("queue", "jobs", "mail", "--state=blocked"))
+
+    site.command("queue", "send", "mail", "--id=lost", "password reset")
+    sent = spare.command("queue", "send", "mail", "--id=lost", "password reset")
+    case.check("an id whose job is not in the backup is accepted", sent.startswith("sent 1 record"), sent)
+
+
 def test_purged_input_and_transactions(case: Case) -> None:
     site = case.start(configs={"bucket.undo.window.ms": HOUR_MS})
     for topic in ("input", "output", "ledger"):

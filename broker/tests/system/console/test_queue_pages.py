@@ -32,6 +32,7 @@ def test_the_console_shows_queues_as_the_commands_do(stage: Stage, start_node, r
     _figures(visitor, node)
     _discard(visitor, node)
     _warnings(visitor, node)
+    _blocked_jobs(visitor, node)
     visitor.check_no_complaints()
 
 
@@ -98,6 +99,19 @@ def _warnings(visitor: Visitor, node: Node) -> None:
     visitor.reads("how to end a pause", ".warnings", "flotilla queue resume billing")
     node.run("queue", "resume", "billing")
     visitor.sees("that the pause has ended", lambda: visitor.browser.text(".warnings"), "")
+
+
+def _blocked_jobs(visitor: Visitor, node: Node) -> None:
+    key = "<img src=x onerror=alert(1)>"
+    node.run("queue", "create", "orders", "--ordered")
+    node.run("queue", "send", "orders", "--key", key, "a", "b", "c")
+    node.run("queue", "send", "orders", "--key", "ann", "d", "e")
+
+    visitor.visit("")
+    visitor.sees("the blocked jobs in the overview", lambda: "orders3 blocked" in _names(visitor), True)
+    visitor.visit("#/groups/orders/jobs")
+    visitor.sees("them apart from the waiting jobs", lambda: [*map(visitor.figure, ("Waiting", "Blocked"))], ["2", "3"])
+    visitor.sees("the keys as text", lambda: visitor.rows(0, 1, within=".backlogs"), [[key, "2"], ["ann", "1"]])
 
 
 def _listed(node: Node, name: str) -> dict:

@@ -56,7 +56,18 @@ def _install(cluster: Cluster, state: object) -> int:
 
     sender = _text(NAME) + _text("operator") + struct.pack(">i", -(2**31))
     body = sender + b"\2" + topic_id + b"\2" + bytes(4) + b"\1\0\0"
-    return int.from_bytes(_call(cluster, ACKNOWLEDGE, body, json.dumps(state).encode())[:2], "big")
+    return int.from_bytes(
+        _call(cluster, ACKNOWLEDGE, body, json.dumps(state, separators=(",", ":")).encode())[:2], "big"
+    )
+
+
+def test_the_largest_state_of_an_ordered_queue_fits_into_a_request(stage: Stage) -> None:
+    cluster = Cluster(stage, managers=(101,), brokers=(1,), over_http=True).start().wait_ready()
+    assert Queue(cluster, NAME, NAME).send("POST", "/queues", name=NAME, replicas=1, ordered=True)[0] == 201
+
+    blocked = [[1, {"open": 0}], [1, "settled"]] * (200_000 + 10_000)
+    delayed = [[1, {"delayed": [1, 1_800_000_000_000]}], [1, "settled"]] * 50_000
+    assert _install(cluster, {"reset": 0, "start": 0, "runs": blocked + delayed}) == 0
 
 
 @pytest.mark.timeout(300)

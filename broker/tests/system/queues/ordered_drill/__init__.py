@@ -1,0 +1,1 @@
+"""The workers and the checker of the drill of an ordered queue."""
