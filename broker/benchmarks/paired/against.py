@@ -7,14 +7,16 @@ import math
 import os
 import random
 from collections.abc import Collection, Iterator
+from contextlib import closing
 from pathlib import Path
 from statistics import fmean, median, quantiles
 
+from queue_loads.crew import share_crew
 from stage import Stage
 
 from . import failover, loads, side
 
-PARTS = ("loads", "failover")
+PARTS = ("loads", "jobs", "failover")
 # With fewer rounds, the bootstrap interval is too narrow.
 MIN_ROUNDS = 20
 # New clusters bound the use of the disk, and average out the luck of a process with its memory and its files.
@@ -28,6 +30,7 @@ def measure(programs: str, rounds: int, seconds: float, parts: Collection[str]) 
     for first in range(0, rounds, ROUNDS_PER_START):
         count = min(ROUNDS_PER_START, rounds - first)
         figures = list(_rounds(Path(programs), count, seconds)) if "loads" in parts else []
+        figures += _job_rounds(Path(programs), count, seconds) if "jobs" in parts else []
         figures += failover.rounds(Path(programs), count) if "failover" in parts else []
         for name, ours, theirs in figures:
             costs.setdefault(name, []).append((ours, theirs))
@@ -67,6 +70,27 @@ def _rounds(programs: Path, count: int, seconds: float) -> Iterator[tuple[str, f
                 figures = {load: load.report(load.sample(seconds)) for load in order}
                 for what, value in figures[ours].items():
                     yield f"{ours.name}: {what}", value, figures[theirs][what]
+
+
+def _job_rounds(programs: Path, count: int, seconds: float) -> Iterator[tuple[str, float, float]]:
+    """The same for 100 workers of an unordered share group, with franz-go and over HTTP."""
+    with Stage("bench") as our_stage, Stage("bench-other") as their_stage, Stage("bench-clients") as clients:
+        sides = side.flotilla("these", our_stage), side.flotilla("other", their_stage, programs)
+        for client in ("default", "http"):
+            with (
+                closing(share_crew(clients, sides[0], 100, 1, client)) as ours,
+                closing(share_crew(clients, sides[1], 100, 1, client)) as theirs,
+            ):
+                order = random.sample([ours, theirs], 2)
+                for crew in order:
+                    crew.join()
+                    crew.sample(seconds)
+
+                for _ in range(count):
+                    order.reverse()
+                    samples = {crew: crew.sample(seconds) for crew in order}
+                    yield f"{ours.name}: jobs/s", samples[ours].rate, samples[theirs].rate
+                    yield f"{ours.name}: us of CPU", samples[ours].server_us, samples[theirs].server_us
 
 
 def _loads(one: side.Side) -> list[loads.Load]:

@@ -2,11 +2,13 @@
 
 import re
 import subprocess
+from collections.abc import Sequence
 
 import flow
+from jobs import groups
 from jobs.program import program
 from paired import loads
-from paired.side import WITHIN, Servers
+from paired.side import WITHIN, Servers, Side
 from stage import Stage
 from until import until
 
@@ -17,14 +19,26 @@ SLOWEST_FILL = 1000
 
 
 class Crew:
-    """`workers` connections that each hold `held` jobs at a time. `client` is one of README.md. Close it after use."""
+    """`workers` connections that each hold `held` jobs at a time. `client` is one of README.md. Close it after use.
 
-    def __init__(self, stage: Stage, side: Servers, client: str, queue: str, workers: int, held: int) -> None:
+    `command` replaces the Go program with another that takes the same arguments and commands.
+    """
+
+    def __init__(
+        self,
+        stage: Stage,
+        side: Servers,
+        client: str,
+        queue: str,
+        workers: int,
+        held: int,
+        command: Sequence[object] = (),
+    ) -> None:
         self.side, self.queue = side, queue
         self.name = f"{workers} worker{'s' * (workers > 1)} with {held} job{'s' * (held > 1)}{' each' * (workers > 1)}"
         self.name += " over HTTP" * client.startswith("http")
         self.failures = 0
-        argv = [program(), "bench", client, side.bootstrap, queue, workers, held]
+        argv = [*(command or (program(), "bench")), client, side.bootstrap, queue, workers, held]
         self._process = stage.process(f"{side.name}-{queue}", argv, stdin=subprocess.PIPE).start()
         # No worker may run out of jobs, because it would wait for more.
         self._reserve = 4 * workers * held
@@ -33,6 +47,10 @@ class Crew:
 
     def __str__(self) -> str:
         return f"{self.side.name}, {self.name}"
+
+    def shape(self, keys: int, exponent: float = 0, codec: str = "none", job_ms: int = 0) -> None:
+        """Gives later jobs keys with a Zipf distribution, which is uniform for the exponent 0, and a duration."""
+        self._ask(f"shape {keys} {exponent} {codec} {job_ms}ms")
 
     def fill(self, jobs: float) -> None:
         """Adds jobs until so many wait."""
@@ -51,13 +69,13 @@ class Crew:
         self.prepare(seconds)
         return self.drain(seconds)
 
-    def drain(self, seconds: float) -> loads.Sample:
-        """Works without adding jobs. It ends early if they run out."""
+    def drain(self, seconds: float, left: int = 0) -> loads.Sample:
+        """Works without adding jobs. It ends early if they run out, or if only `left` remain."""
         if self._waiting < 2 * self._reserve:
             raise RuntimeError(f"{self} has too few jobs: {self._waiting}")
 
         def work() -> flow.Load:
-            jobs, lasted, failures = self._ask(f"work {seconds} {self._reserve}", seconds)
+            jobs, lasted, failures = self._ask(f"work {seconds} {max(left, self._reserve)}", seconds)
             self.failures += int(failures)
             return flow.Load(int(jobs), float(lasted), [])
 
@@ -92,3 +110,21 @@ class Crew:
         waiting, *rest = until(f"{self}: {command}", answer, seconds + WITHIN)[1].split()
         self._waiting = int(waiting)
         return rest
+
+
+def share_crew(
+    stage: Stage,
+    side: Side,
+    workers: int,
+    held: int,
+    client: str = "default",
+    configs: dict[str, object] | None = None,
+    partitions: int = 1,
+) -> Crew:
+    """The workers of a new topic, in a share group with these configs. Workers over HTTP connect to the leader."""
+    topic = side.create_topic(partitions)
+    groups.configure(side.admin, topic.name, configs or {})
+    if client == "http":
+        (leader,) = topic.leaders
+        client = f"http://{side.http[leader]}"
+    return Crew(stage, side, client, topic.name, workers, held)
