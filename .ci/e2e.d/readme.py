@@ -33,6 +33,7 @@ GUIDES = (
     "docs/start.md",
     "docs/http.md",
     "docs/job-queue.md",
+    "docs/ordered-jobs.md",
     "docs/operate/move-in.md",
     "docs/operate/standby.md",
     "docs/operate/backup.md",
