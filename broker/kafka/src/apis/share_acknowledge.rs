@@ -32,8 +32,8 @@ pub(super) const API: Api = Api {
     ],
 };
 
-/// About twice the JSON of a group that has reached the highest limits on locks and delayed records.
-const STATE_BYTES_MAX: usize = 8 << 20;
+/// A group at the highest limits on locks, delayed records and blocked ranges has about 9 MB of JSON.
+const STATE_BYTES_MAX: usize = 12 << 20;
 
 pub(super) async fn answer(mut call: Call<'_>) -> Result<Response, CallError> {
     let request = call.decode().await?;

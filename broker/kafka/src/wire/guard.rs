@@ -20,7 +20,7 @@ pub(crate) const ELEMENTS_MAX: usize = 200_000;
 /// partition may hash or copy the name of its topic. A name of 249 bytes with [`ELEMENTS_MAX`] partitions fits.
 const NAME_BYTES_MAX: usize = 64 << 20;
 /// How many bytes of a queue's state count as one element. The generated decoders do not look into that tagged field.
-const STATE_BYTES_PER_ELEMENT: usize = 48;
+const STATE_BYTES_PER_ELEMENT: usize = 64;
 
 /// Checks the body of a request, as the fields of its API describe it. Returns the number of its elements, and
 /// where in the frame it ends.
