@@ -54,6 +54,8 @@ def _round_trip(report, operator, queue, letters):
     )
     same(report, "and then none is left", _redrive(queue), {})
     found = sorted((it["partition"], it["key"], it["value"], _headers(it)) for it in _fail(report, queue, letters))
+    origins = [headers.pop("__job.id").split(":")[:3] for *_, headers in found]
+    same(report, "each job keeps its identity", origins, [[queue.topic, str(it), "0"] for it in range(3)])
     wanted = [(it, "k", f"job {it}", {"trace": str(it), "__dlq.redrives": "1"}) for it in range(3)]
     same(report, "each job is back in its partition", found, wanted)
 
