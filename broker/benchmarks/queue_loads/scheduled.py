@@ -54,7 +54,12 @@ def failover(cluster: Cluster, name: str) -> float:
     queue = _schedule(cluster, name, 3 * BOUND, BOUND // 10)
     while not (_work(queue) and queue.group()["partitions"][0]["at_delay_bound"]):
         pass
-    leader = cluster.brokers[cluster.wait_led(name, 1)[0]]
+    return next_lease_after_kill(cluster, queue)[0]
+
+
+def next_lease_after_kill(cluster: Cluster, queue: Queue) -> tuple[float, list[dict[str, object]]]:
+    """Kills the leader. Returns the seconds until a worker has jobs, and those jobs, which it accepts."""
+    leader = cluster.brokers[cluster.wait_led(queue.topic, 1)[0]]
     begin = time.monotonic()
     leader.kill()
     while not (jobs := queue.try_lease(1, wait_ms=1000)[1].get("messages")):
@@ -63,4 +68,4 @@ def failover(cluster: Cluster, name: str) -> float:
     queue.ack(accept=jobs)
     leader.start()
     cluster.wait_ready().wait_no_problems("after the kill")
-    return taken
+    return taken, jobs
