@@ -8,7 +8,7 @@ use serde::Serialize;
 type Counts = (Option<i64>, [u64; 6]);
 type Delays = (u64, Option<i64>, bool, u64);
 type Setbacks = (u64, bool, bool, u64, Option<i64>, Option<i64>);
-type Order = (bool, u64, u64, bool);
+type Order = (bool, u64, u64, bool, bool);
 
 pub(super) fn encoded(all: &[Option<ShareProgress>]) -> impl Serialize {
     let counts = |it: ShareProgress| {
@@ -19,7 +19,9 @@ pub(super) fn encoded(all: &[Option<ShareProgress>]) -> impl Serialize {
     let setbacks = |it: &ShareProgress| {
         (it.held_back, it.is_stalled, it.is_paused, it.dropped, it.last_dropped_ms, it.clock_ms)
     };
-    let order = |it: &ShareProgress| (it.is_ordered, it.blocked, it.blocked_ranges, it.is_at_blocked_limit);
+    let order = |it: &ShareProgress| {
+        (it.is_ordered, it.blocked, it.blocked_ranges, it.is_at_blocked_limit, it.awaits_promotion)
+    };
 
     let orders: Vec<Order> = all.iter().flatten().map(order).collect();
     let setbacks: Vec<Setbacks> = all.iter().flatten().map(setbacks).collect();
@@ -40,7 +42,8 @@ pub(super) fn decode(bytes: &[u8]) -> Option<Vec<Option<ShareProgress>>> {
         let (delayed, next_due_ms, is_at_delay_bound, oldest_waiting_ms) = delays.next().unwrap_or_default();
         let (held_back, is_stalled, is_paused, dropped, last_dropped_ms, clock_ms) =
             setbacks.next().unwrap_or_default();
-        let (is_ordered, blocked, blocked_ranges, is_at_blocked_limit) = orders.next().unwrap_or_default();
+        let (is_ordered, blocked, blocked_ranges, is_at_blocked_limit, awaits_promotion) =
+            orders.next().unwrap_or_default();
         Some(ShareProgress {
             start_offset,
             lag,
@@ -63,6 +66,7 @@ pub(super) fn decode(bytes: &[u8]) -> Option<Vec<Option<ShareProgress>>> {
             blocked,
             blocked_ranges,
             is_at_blocked_limit,
+            awaits_promotion,
         })
     };
     Some(counts.into_iter().map(progress).collect())
@@ -79,12 +83,13 @@ mod tests {
         let new = ShareProgress { delayed: 4, next_due_ms: Some(5), oldest_waiting_ms: 6, ..old };
         let (level_9, delays) = ([2, 0, 1, 1, 2, 9, 2, 0, 0, 0, 3], [1, 4, 1, 10, 0, 6]);
         let bytes = postcard::to_allocvec(&encoded(&[None, Some(new)])).unwrap();
-        assert_eq!(bytes, [&level_9[..], &delays, &[1, 0, 0, 0, 0, 0, 0], &[1, 0, 0, 0, 0]].concat());
+        assert_eq!(bytes, [&level_9[..], &delays, &[1, 0, 0, 0, 0, 0, 0], &[1, 0, 0, 0, 0, 0]].concat());
         assert_eq!(decode(&[&level_9[..], &delays].concat()), Some(vec![None, Some(new)]));
         assert_eq!(decode(&bytes), Some(vec![None, Some(new)]));
         assert_eq!(decode(&level_9), Some(vec![None, Some(old)]));
 
-        let ordered = ShareProgress { is_ordered: true, blocked: 7, blocked_ranges: 2, ..new };
+        let ordered =
+            ShareProgress { is_ordered: true, blocked: 7, blocked_ranges: 2, awaits_promotion: true, ..new };
         assert_eq!(
             decode(&postcard::to_allocvec(&encoded(&[Some(ordered)])).unwrap()),
             Some(vec![Some(ordered)])

@@ -151,7 +151,10 @@ impl ShareCoordinator {
         if cluster.metadata().share_group(name.as_str()).is_none() {
             cluster.check_name(name).await?;
         }
-        let _closed = self.close(cluster, name).await?;
+
+        // A restore or a link must set the offsets even if workers are already waiting for the promotion.
+        let is_harmless = has_no_deliveries(&cluster.metadata(), name, &change);
+        let _closed = if is_harmless { None } else { Some(self.close(cluster, name).await?) };
         cluster.check_dead_letters(name, &change).await?;
         self.change(cluster, name, change, CHANGE_TIME).await
     }
@@ -200,6 +203,14 @@ impl ShareCoordinator {
             Situation { now: Time::ZERO.after(self.started.elapsed()), tenure, metadata: &metadata },
         ))
     }
+}
+
+/// Whether a change only resets topics of which the group's members get no records.
+fn has_no_deliveries(metadata: &Metadata, name: &GroupName, change: &GroupChange) -> bool {
+    let GroupChange::Reset(resets) = change else { return false };
+    let awaits =
+        |id| metadata.topic_by_id(id).is_some_and(|topic| metadata.awaits_promotion(name.as_str(), topic));
+    !resets.is_empty() && resets.iter().all(|reset| awaits(reset.topic))
 }
 
 fn exists(at: Situation<'_>, name: &GroupName) -> bool {

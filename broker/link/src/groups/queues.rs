@@ -12,7 +12,7 @@ use broker_core::share::QueueState;
 use flotilla_ops::table::count;
 use futures_util::{StreamExt, stream};
 use kafka_protocol::ResponseError;
-use manager_metadata::configs::group_table::GROUP_CONFIGS;
+use manager_metadata::configs::group_table::{GROUP_CONFIGS, SHARE_BEFORE_PROMOTION};
 use manager_metadata::configs::table;
 use tokio::time::{Instant, sleep};
 
@@ -77,7 +77,8 @@ impl Queue {
         let deletes = wanted.contains_key(FLOTILLA_CONFIG);
 
         let changed = wanted.iter().filter(|(name, value)| {
-            (deletes || value.is_some()) && present.get(*name).is_some_and(|present| present != *value)
+            let is_copied = *name != SHARE_BEFORE_PROMOTION.name && (deletes || value.is_some());
+            is_copied && present.get(*name).is_some_and(|present| present != *value)
         });
         Ok(changed.map(|(name, value)| (name.as_str(), value.as_deref())).collect())
     }

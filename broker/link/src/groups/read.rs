@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use broker_client::groups::{GroupSummary, Position, Positions};
+use broker_client::groups::{GroupOffsets, GroupSummary, Position, Positions};
 use broker_client::{Client, Error, TopicPartition};
 use broker_core::service::group::GroupType;
 use futures_util::{StreamExt, stream};
@@ -26,6 +26,7 @@ pub(crate) struct Group {
     pub(crate) group_type: GroupType,
     /// `consumer`, `streams` and so on.
     pub(crate) protocol_type: String,
+    /// Workers that only wait for the promotion do not count.
     pub(crate) has_members: bool,
     pub(crate) positions: Result<Positions, Error>,
 }
@@ -92,8 +93,11 @@ impl Groups {
             groups.all.extend(part.iter().zip(outcomes).map(|(group, positions)| listed(group, positions)));
         }
 
-        let shares = stream::iter(&sharing)
-            .map(async |it| listed(it, client.list_share_group_offsets(&it.name).await));
+        let shares = stream::iter(&sharing).map(async |summary| {
+            let (name, mut group) = listed(summary, client.list_share_group_offsets(&summary.name).await);
+            group.has_members = group.has_members && !awaits_promotion(client, &name).await;
+            (name, group)
+        });
         groups.all.extend(shares.buffer_unordered(REQUESTS_AT_ONCE).collect::<Vec<_>>().await);
         groups
     }
@@ -165,6 +169,14 @@ fn listed(summary: &GroupSummary, positions: Result<Positions, Error>) -> (Strin
         positions,
     };
     (summary.name.clone(), group)
+}
+
+/// Whether the leaders of a share group report that they deliver no records before the promotion.
+async fn awaits_promotion(client: &Client, name: &str) -> bool {
+    let Ok(GroupOffsets::Shared(partitions)) = client.group_offsets(name, GroupType::Share).await else {
+        return false;
+    };
+    partitions.values().flatten().map(|progress| progress.awaits_promotion).min() == Some(true)
 }
 
 fn reason(error: &Error) -> String {

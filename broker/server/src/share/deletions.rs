@@ -100,6 +100,7 @@ impl SharedPartition<'_> {
                 StartAt::Configured => continue,
             };
             let of = Subscription { group: group.number, reset: start.reset };
+            let raft_group = self.topic.partitions[self.partition.as_u32() as usize].group;
 
             self.runtime.with(|leader, _| match leader.begun(of) {
                 Some(_) => {}
@@ -107,7 +108,7 @@ impl SharedPartition<'_> {
                 None if leader.archiving(1).iter().any(|letters| letters.of.group == of.group) => {
                     is_complete = false
                 }
-                None => drop(leader.begin(of, offset, policy(metadata, of.group))),
+                None => drop(leader.begin(of, offset, policy(metadata, of.group, raft_group))),
             });
         }
         is_complete

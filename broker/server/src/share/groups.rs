@@ -26,6 +26,17 @@ impl ClusterBackend {
         self.shares.coordinator.list(self)
     }
 
+    /// Has the status say so if the workers of a group wait for a restore or a promotion.
+    fn note_early_workers(&self, name: &str) {
+        let metadata = self.metadata();
+        let Some(group) = metadata.share_group(name) else { return };
+
+        let mut topics = group.topics().filter_map(|id| metadata.topic_by_id(id));
+        if topics.any(|topic| metadata.awaits_promotion(name, topic)) {
+            self.shares.setbacks.note_early_workers(name);
+        }
+    }
+
     /// Deletes a share group that has no members. The leaders of its partitions then drop their state.
     pub async fn delete_share_group(&self, group: &GroupName) -> Result<(), GroupError> {
         self.shares.coordinator.change_empty(self, group, GroupChange::Delete).await?;
@@ -53,11 +64,11 @@ impl ShareGroups for ClusterBackend {
 
     async fn share_heartbeat(&self, request: ShareHeartbeat) -> Result<ShareMembership, GroupError> {
         let group = request.group.clone();
-        self.shares
-            .coordinator
-            .heartbeat(self, request)
-            .await
-            .inspect(|_| self.note_share_use(group.as_str()))
+        let membership = self.shares.coordinator.heartbeat(self, request).await?;
+
+        self.note_share_use(group.as_str());
+        self.note_early_workers(group.as_str());
+        Ok(membership)
     }
 
     async fn describe_share_group(&self, group: GroupName) -> Result<ShareGroupDescription, GroupError> {

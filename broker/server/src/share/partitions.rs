@@ -41,9 +41,9 @@ impl ClusterBackend {
         let metadata = self.metadata();
         let host = Box::new(Host { backend: self.this.clone(), group, clock: TokioClock::default() });
         let now = Moment { time: host.clock.now(), wall_ms: now_ms() };
-        let leader = reader
-            .state()
-            .ledger(|ledger| ShareLeader::load(epoch, ledger, now, |number| policy(&metadata, number)));
+        let leader = reader.state().ledger(|ledger| {
+            ShareLeader::load(epoch, ledger, now, |number| policy(&metadata, number, group))
+        });
         let runtime = ShareRuntime::new(
             leader,
             epoch,
@@ -72,7 +72,7 @@ impl ClusterBackend {
         };
         let of = Subscription { group: number, reset: start.reset };
         // A client that sees a pause or an order in the result relies on it being in force.
-        let policy = policy(&metadata, number);
+        let policy = policy(&metadata, number, raft_group);
         runtime.configure(number, policy);
 
         until(deadline, runtime.look_ahead(of)).await;
@@ -95,6 +95,7 @@ impl ClusterBackend {
         let progress = until(deadline, runtime.with_age(of, counted)).await.unwrap_or(counted);
         Ok(ShareProgress {
             is_paused: policy.local.is_paused,
+            awaits_promotion: policy.local.awaits_promotion,
             is_ordered: policy.local.is_ordered,
             clock_ms: Some(now_ms()),
             ..progress
@@ -124,7 +125,9 @@ impl SharePartitions for ClusterBackend {
         self.note_share_use(group);
         let runtime = self.share_runtime(raft_group, &reader)?;
         let configs = metadata.group_configs(group);
-        let policy = SharePolicy::new(&configs, &metadata);
+        let mut policy = SharePolicy::new(&configs, &metadata);
+        policy.local.awaits_promotion =
+            metadata.topic_by_id(topic).is_some_and(|topic| metadata.awaits_promotion(group, topic));
         Ok(runtime.open(number, start, policy, configs.auto_offset_reset))
     }
 
@@ -167,7 +170,13 @@ fn start_of(
     Some((group.number, group.start(topic, partition)?))
 }
 
-/// The configs of the group with this number. The defaults if the metadata does not have it.
-pub(super) fn policy(metadata: &Metadata, number: u64) -> SharePolicy {
-    configs_in(metadata, number).policy
+/// The policy of the group with this number in a partition. The defaults if the metadata does not have the group.
+pub(super) fn policy(metadata: &Metadata, number: u64, partition: GroupId) -> SharePolicy {
+    let mut policy = configs_in(metadata, number).policy;
+    if let Some((group, (topic, _))) =
+        metadata.share_group_by_number(number).zip(metadata.partition_of(partition))
+    {
+        policy.local.awaits_promotion = metadata.awaits_promotion(&group.name, topic);
+    }
+    policy
 }

@@ -1,11 +1,11 @@
 //! Tells the operator of jobs that share groups have dropped, that have outlasted their locks, that retention is about to delete,
-//! or that wait behind too many delayed or blocked ones, or in a paused group.
+//! or that wait behind too many delayed or blocked ones, in a paused group, or for a promotion.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use broker_core::record::now_ms;
-use broker_core::service::share::{BLOCKED_LIMIT_REMEDY, DELAY_LIMIT_REMEDY};
+use broker_core::service::share::{BLOCKED_LIMIT_REMEDY, DELAY_LIMIT_REMEDY, PROMOTION_REMEDY};
 use broker_core::share::{DropCount, Dropped};
 use flotilla_ops::metrics::MetricsText;
 use flotilla_ops::table::{count, printable};
@@ -14,6 +14,8 @@ use tokio::time::Instant;
 
 /// How long the status mentions dropped records.
 const REMEMBERED: Duration = Duration::from_secs(3_600);
+/// How long the status mentions workers that wait for a promotion, after their last heartbeat.
+const EARLY_WORKERS_REMEMBERED: Duration = Duration::from_secs(20);
 /// How often the log mentions those of one group.
 const WARN_EVERY: Duration = Duration::from_secs(10);
 /// How many groups the status names, and how much of each name.
@@ -76,6 +78,8 @@ struct State {
     held_back: Vec<HeldBack>,
     standing: Standing,
     endangered: Vec<Endangered>,
+    /// The groups whose workers wait for a promotion, with the time of their last heartbeat.
+    early_workers: BTreeMap<String, Instant>,
 }
 
 struct Loss {
@@ -192,7 +196,12 @@ impl Setbacks {
             }
             loss.at.elapsed() < REMEMBERED
         });
+        state.early_workers.retain(|_, seen| seen.elapsed() < EARLY_WORKERS_REMEMBERED);
         state.held_back = held_back;
+    }
+
+    pub(super) fn note_early_workers(&self, group: &str) {
+        self.0.lock().early_workers.insert(group.to_owned(), Instant::now());
     }
 
     /// Ends the notices of deleted groups, once the log has all their records.
@@ -247,13 +256,22 @@ impl Setbacks {
         let endangered =
             first_of(endangered, |others| format!("will soon delete unfinished jobs of {others}"));
         let paused = state.standing.paused.iter().map(|group| {
-format!(
-                "delivers no jobs of share group {}, because the group is paused. To continue, run flotilla queue \
-                 resume, or reset the group's share.delivery.paused",
-quoted(group))
-});
+            let group = quoted(group);
+            format!(
+                "delivers no jobs of share group {group}, because the group is paused. To continue, run flotilla queue \
+                 resume, or reset the group's share.delivery.paused"
+            )
+        });
         let paused = first_of(paused, |others| format!("has paused {others}"));
-        [dropped, endangered, state.describe_held_back(false), paused].concat()
+
+        let early = state.early_workers.keys().map(|group| {
+            format!(
+                "has workers of share group {} that get no jobs, because {PROMOTION_REMEDY}",
+                quoted(group)
+            )
+        });
+        let early = first_of(early, |others| format!("has workers of {others} that wait for a promotion"));
+        [dropped, endangered, state.describe_held_back(false), paused, early].concat()
     }
 
     pub(crate) fn add_metrics(&self, page: &mut MetricsText) {

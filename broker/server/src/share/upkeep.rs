@@ -73,7 +73,7 @@ impl ClusterBackend {
                     group: group.name.clone(),
                     partition: format!("partition {} of '{}'", id.as_u32(), topic.name),
                     records: progress.held_back,
-                    is_stalled: progress.is_stalled && !progress.is_paused,
+                    is_stalled: progress.is_stalled && !progress.is_paused && !progress.awaits_promotion,
                     is_at_blocked_limit: progress.is_at_blocked_limit,
                 });
             }
@@ -98,7 +98,7 @@ impl ClusterBackend {
                     reader.state().ledger(|ledger| ledger.groups().map(|(of, _)| of).collect());
                 for of in states {
                     if is_current(&metadata, group, of) {
-                        runtime.configure(of.group, policy(&metadata, of.group));
+                        runtime.configure(of.group, policy(&metadata, of.group, group));
                     } else {
                         unknown.push((group, runtime.clone(), of));
                     }

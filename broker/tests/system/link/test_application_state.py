@@ -82,6 +82,39 @@ def test_a_standby_follows_settled_jobs_configs_and_a_reset(link: Link, source: 
     _check_queue(link.here)
 
 
+def test_a_worker_on_a_standby_runs_only_the_jobs_that_are_unfinished_at_the_promotion(
+    stage: Stage, link: Link, source: Node
+) -> None:
+    _fill_queue(link.source)
+    link.start()
+    _warnings(link, "verify")
+    argv = [binary("flotilla"), "queue", "work", "mail", "-b", link.here, "--", "sh", "-c", 'echo "ran $(cat)"']
+    worker = stage.process("worker", argv).start()
+    until("the worker says why it waits", lambda: "delivers no jobs" in worker.log_since(), WITHIN)
+
+    flotilla(link.source, "queue", "send", "mail", "copied")
+    _await_output(link.here, "copied", "queue", "jobs", "mail")
+    flotilla(link.source, "consume", "mail", "--share", "mail", "--count", 1)
+    flotilla(link.source, "queue", "send", "mail", "unfinished")
+    _warnings(link, "verify")
+
+    source.process.kill()
+    _warnings(link, "promote", "--force")
+    until("the worker continues", lambda: "ran unfinished" in worker.log_since(), WITHIN)
+    assert [line for line in worker.log_since().splitlines() if line.startswith("ran ")] == ["ran unfinished"]
+
+
+def test_the_workers_of_a_queue_can_move_before_the_promotion(link: Link) -> None:
+    _fill_queue(link.source)
+    link.start()
+    _warnings(link, "verify")
+    flotilla(link.here, "group", "alter", "mail", "--config", "share.delivery.before.promotion=true")
+
+    flotilla(link.source, "queue", "send", "mail", "moved")
+    assert _warnings(link, "verify") == ""
+    assert flotilla(link.here, "consume", "mail", "--share", "mail", "--count", 1).split() == ["moved"]
+
+
 def test_a_planned_promotion_copies_what_verify_finds_missing(link: Link) -> None:
     _fill_queue(link.source)
     flotilla(link.source, "queue", "send", "mail", "third")

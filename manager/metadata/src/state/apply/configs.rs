@@ -106,6 +106,18 @@ impl Metadata {
         }
     }
 
+    /// Whether a share group delivers no record of a topic until the topic is promoted. The topic's jobs may be
+    /// finished in the backup or at the source of the link, which this cluster does not know yet.
+    pub fn awaits_promotion(&self, group: &str, topic: &Topic) -> bool {
+        let configs = self.topic_configs(topic);
+        if configs.link_source().is_none() {
+            return false;
+        }
+
+        let is_queue = group == topic.name.as_str() && configs.delivery_delay().is_some();
+        configs.is_of_restore() || !self.group_configs(group).delivers_before_promotion.unwrap_or(!is_queue)
+    }
+
     pub(super) fn alter_configs(
         &mut self,
         at: LogIndex,

@@ -87,6 +87,7 @@ impl ConfigChange {
     /// Whether it needs feature level 13.
     pub(in crate::state) fn needs_ordered_jobs(&self) -> bool {
         let configs = [
+            group_table::SHARE_BEFORE_PROMOTION,
             group_table::SHARE_DELIVERY_ORDER,
             group_table::SHARE_MAX_BLOCKED_RANGES,
             table::JOB_ID_MAX_COUNT,

@@ -16,6 +16,7 @@ pub const GROUP_CONFIGS: &[ConfigDef] = &[
     assignment_interval("share.assignment.interval.ms", "group.share.assignment.interval.ms", OWN_PACE),
     offload("share.assignor.offload.enable", "group.share.assignor.offload.enable", OWN_PACE),
     SHARE_AUTO_OFFSET_RESET,
+    SHARE_BEFORE_PROMOTION,
     SHARE_DELIVERY_COUNT_LIMIT,
     SHARE_DELIVERY_ORDER,
     SHARE_DELIVERY_PAUSED,
@@ -99,6 +100,15 @@ pub const SHARE_AUTO_OFFSET_RESET: ConfigDef = config(
     Syntax::OffsetReset,
     "Where a share group starts in a partition that it has not read yet. Partitions that are added after the group \
      subscribed are read from the beginning.",
+);
+
+/// `share.delivery.before.promotion`
+pub const SHARE_BEFORE_PROMOTION: ConfigDef = config(
+    "share.delivery.before.promotion",
+    None,
+    Syntax::OneOf(&["auto", "true", "false"]),
+    "Not in Kafka. Whether a share group delivers the records of a topic that a link is still copying. With `auto`, \
+     a queue does not, and other groups do. A link does not copy this config.",
 );
 
 /// `share.delivery.count.limit`

@@ -175,6 +175,11 @@ impl TopicSettings {
         self.own(&table::LINK_SOURCE)
     }
 
+    /// Whether `flotilla.origin` says that a restore has created the topic.
+    pub fn is_of_restore(&self) -> bool {
+        self.own(&table::ORIGIN).is_some_and(|origin| origin.starts_with("cluster="))
+    }
+
     /// `remote.storage.enable`
     pub fn is_tiered(&self) -> bool {
         self.get(&table::REMOTE_STORAGE_ENABLE) == Some("true")

@@ -26,6 +26,8 @@ pub struct GroupConfigs {
     pub max_blocked_ranges: u32,
     /// `share.delivery.paused`
     pub is_paused: bool,
+    /// `share.delivery.before.promotion`, unless it is `auto`.
+    pub delivers_before_promotion: Option<bool>,
     /// `share.partition.max.record.locks`
     pub max_record_locks: u32,
     /// `share.fetch.max.records`, unless it is 0.
@@ -91,6 +93,8 @@ impl GroupConfigs {
             is_ordered: text(&names::SHARE_DELIVERY_ORDER) == Some("key"),
             max_blocked_ranges: number(&names::SHARE_MAX_BLOCKED_RANGES) as u32,
             is_paused: text(&names::SHARE_DELIVERY_PAUSED) == Some("true"),
+            delivers_before_promotion: text(&names::SHARE_BEFORE_PROMOTION)
+                .and_then(|text| text.parse().ok()),
             is_renew_enabled: text(&names::SHARE_RENEW_ENABLE) != Some("false"),
             reads_committed: text(&names::SHARE_ISOLATION_LEVEL) == Some("read_committed"),
             auto_offset_reset: text(&names::SHARE_AUTO_OFFSET_RESET)
