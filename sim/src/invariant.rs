@@ -167,6 +167,8 @@ invariants! {
     X40 = "two live locks never hold one key, and a stored lock outlasts its leader",
     /// The window is measured by the times in the log, and is shortened only by the limit on the number of ids.
     X41 = "a job id is stored once within its window",
+    /// The leader confirms a retry only once it is committed.
+    X42 = "a retry makes only the chosen delayed jobs due, and outlasts its leader",
 }
 
 impl fmt::Display for Invariant {

@@ -46,6 +46,7 @@ marks! {
     WaitingJobDeleted = "retention removed a waiting job",
     JobCompacted = "compaction removed an unfinished job",
     JobCancelled = "an operator cancelled a job",
+    JobsMadeDue = "an operator made delayed jobs due",
     JobPostponedAgain = "a worker postponed a job that had waited for its time",
     LockInherited = "a worker acknowledged a job at a later leader than the one that had locked it",
     KeyUnblocked = "an ordered group delivered a record while a record of another key was blocked before it",

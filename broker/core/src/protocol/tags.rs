@@ -51,3 +51,7 @@ pub const PURGE_TAG: i32 = 10_011;
 /// array of an error code and the [`QueueState`](crate::share::QueueState), or null. In a ShareAcknowledge without a
 /// session: the state to [install](crate::service::share::SharePartition::install) in the request's only partition.
 pub const QUEUE_STATE_TAG: i32 = 10_012;
+
+/// In a ShareAcknowledge without a session: the [`DelayedJobs`](crate::share::DelayedJobs) of the request's only
+/// partition, in JSON. The response has the number of records that have become due, in 8 big-endian bytes.
+pub const DUE_TAG: i32 = 10_013;

@@ -11,8 +11,9 @@ use manager_metadata::groups::{AutoOffsetReset, ShareStart, StartAt};
 use super::delayed::later;
 use super::policy::SharePolicy;
 use super::portable::QueueState;
+use super::queue::Queue;
 use super::runtime::ShareRuntime;
-use super::settle::Subscription;
+use super::settle::{DelayedJobs, Subscription};
 use crate::record::{Isolation, LeaderEpoch, Offset, now_ms};
 use crate::search::Search;
 use crate::service::PartitionError;
@@ -113,6 +114,10 @@ impl SharePartition for Handle {
 
     fn is_ready(&self) -> bool {
         let Ok(view) = self.runtime.serving() else { return true };
+        if self.policy.local.awaits_promotion {
+            return false;
+        }
+
         let leader = self.runtime.lock();
         leader.begun(self.of).is_none_or(|begun| begun > leader.committed())
             || leader.wanted(self.of.group, &view).is_some()
@@ -144,6 +149,10 @@ impl SharePartition for Handle {
     }
 
     async fn acquire(&self, owner: LockOwner, limit: AcquireLimit) -> Result<Acquired, ShareError> {
+        // A worker must not choose where the group starts, because the restore or the link is about to do that.
+        if self.policy.local.awaits_promotion {
+            return Ok(Acquired::default());
+        }
         self.begin().await?;
         Ok(self.runtime.acquire(self.of.group, owner, limit).await?)
     }
@@ -160,9 +169,13 @@ impl SharePartition for Handle {
     fn unfinished(&self, from: Offset) -> Result<UnfinishedJobs, ShareError> {
         let view = self.runtime.serving()?;
         let offsets = from.max(view.log_start)..view.end(self.policy.isolation);
-        let (mut ranges, keys) = (self.runtime.lock().queue(self.of))
-            .map(|queue| (queue.unfinished(&offsets, RANGES_MAX + 1), queue.largest_backlogs()))
-            .unwrap_or_default();
+        let leader = self.runtime.lock();
+        let queue = leader.queue(self.of);
+        let mut ranges = queue.map(|queue| queue.unfinished(&offsets, RANGES_MAX + 1)).unwrap_or_default();
+        let reasons = queue.map(|queue| queue.reasons(&offsets, RANGES_MAX)).unwrap_or_default();
+        let keys = queue.map(Queue::largest_backlogs).unwrap_or_default();
+        drop(leader);
+
         let has_more = ranges.len() > RANGES_MAX;
         ranges.truncate(RANGES_MAX);
 
@@ -174,7 +187,26 @@ impl SharePartition for Handle {
             wall_ms: host.wall_ms(),
             reads_committed: self.policy.isolation == Isolation::ReadCommitted,
             keys,
+            reasons,
         })
+    }
+
+    async fn make_due(&self, jobs: &DelayedJobs) -> Result<u64, ShareError> {
+        self.begin().await?;
+        if jobs.includes_scheduled {
+            self.runtime.look_ahead(self.of).await;
+        }
+
+        // Only a committed delay can end.
+        let pending = self.runtime.lock().issued();
+        self.runtime.commit_of(pending).await.map_err(|_| PartitionError::NotReady)?;
+
+        let (records, number) = self.runtime.with(|leader, _| {
+            let records = leader.change(self.of.group, |queue| queue.make_due(jobs));
+            (records.unwrap_or(0), leader.issued())
+        });
+        self.runtime.commit_of(number).await?;
+        Ok(records)
     }
 
     async fn purge(&self) -> Result<u64, ShareError> {

@@ -1,5 +1,6 @@
 //! Finds out whether a due record waits behind the limit on delayed records. Only reports use this, never deliveries.
 
+use std::ops::Range;
 use std::time::Duration;
 
 use super::acquiring::batches_of;
@@ -8,6 +9,7 @@ use super::offer::{Offer, Schedule};
 use super::queue::Queue;
 use super::runtime::ShareRuntime;
 use super::settle::Subscription;
+use crate::record::Offset;
 use crate::search::{examine, is_quick};
 use crate::service::{PartitionView, ReadLimit};
 
@@ -37,6 +39,21 @@ impl ShareRuntime {
         }
     }
 
+    /// Reads the first committed records among these offsets. `None` if there are none, or if the read has failed.
+    pub(super) async fn offer_of(&self, offsets: Range<Offset>, schedule: Schedule) -> Option<Offer> {
+        if offsets.is_empty() {
+            return None;
+        }
+        let read = self
+            .partition
+            .read_committed(offsets.start, ReadLimit::AtLeastOneBatch(READ_BYTES))
+            .await
+            .ok()?;
+
+        let is_quick = batches_of(&read).all(|batch| is_quick(&batch));
+        examine(&self.turns, is_quick, move || Offer::new(offsets, read, Some(schedule))).await.ok()?.ok()
+    }
+
     /// `None` if nothing is left to examine, or if the read has failed.
     async fn examine_block(&self, group: u64) -> Option<()> {
         let view = self.serving().ok()?;
@@ -45,13 +62,7 @@ impl ShareRuntime {
             gap.filter(|_| queue.room_to_delay() == 0)
         })??;
 
-        let read =
-            self.partition.read_committed(gap.start, ReadLimit::AtLeastOneBatch(READ_BYTES)).await.ok()?;
-        let wanted = gap.clone();
-        let is_quick = batches_of(&read).all(|batch| is_quick(&batch));
-        let offer = examine(&self.turns, is_quick, move || Offer::new(wanted, read, Some(TIMESTAMPS)));
-        let offer = offer.await.ok()?.ok()?;
-
+        let offer = self.offer_of(gap.clone(), TIMESTAMPS).await?;
         let block = gap.start..gap.end.min(offer.offsets.end);
         let wall_ms = self.host.wall_ms();
         self.lock().change(group, |queue| {

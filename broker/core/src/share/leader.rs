@@ -185,9 +185,9 @@ impl ShareLeader {
         self.readable(group, view).filter(|_| self.delivers(group))
     }
 
-    /// Whether the group has begun, and neither a pause nor a handover stops its deliveries.
+    /// Whether the group has begun, and neither its policy nor a handover stops its deliveries.
     fn delivers(&self, group: u64) -> bool {
-        self.handovers == 0 && self.begun_queue(group).is_some_and(|queue| !queue.policy.local.is_paused)
+        self.handovers == 0 && self.begun_queue(group).is_some_and(|queue| queue.policy.local.delivers())
     }
 
     /// The soft state of a group whose beginning is committed.
@@ -421,11 +421,15 @@ impl ShareLeader {
             self.committed += 1;
             // A change before its beginning is one of an earlier reset.
             let group = self.groups.get_mut(&of.group).filter(|group| group.begun < self.committed);
-            if let (Some(group), Transition::Records(offsets, outcome)) = (group, transition) {
-                group.queue.committed(offsets, outcome);
-                self.busy.extend(group.queue.is_busy().then_some(of.group));
-                self.asking.extend(group.queue.has_exhausted().then_some(of.group));
+            let Some(Group { queue, .. }) = group else { continue };
+
+            match transition {
+                Transition::Records(offsets, outcome) => queue.committed(offsets, outcome),
+                Transition::Due(_, jobs) => queue.end_delays(&jobs),
+                _ => continue,
             }
+            self.busy.extend(queue.is_busy().then_some(of.group));
+            self.asking.extend(queue.has_exhausted().then_some(of.group));
         }
     }
 

@@ -7,7 +7,7 @@ use rangemap::RangeMap;
 use serde::{Deserialize, Serialize};
 
 use super::host::Dropped;
-use super::settle::{Cause, Change, Delay, Outcome, Subscription, Transition};
+use super::settle::{Cause, Change, Delay, DelayedJobs, Outcome, Subscription, Transition};
 use super::stored_locks::StoredLocks;
 use crate::record::Offset;
 use crate::service::share::ShareProgress;
@@ -112,6 +112,9 @@ impl Ledger {
             }
             (Transition::Lock(change), Some(known)) if known.reset == reset => {
                 known.locks.apply(change, known.start);
+            }
+            (Transition::Due(serial, jobs), Some(known)) if known.reset == reset => {
+                known.make_due(*serial, jobs)
             }
             _ => {}
         }
@@ -244,6 +247,22 @@ impl GroupLedger {
             }
         }
         progress
+    }
+
+    fn make_due(&mut self, serial: u64, jobs: &DelayedJobs) {
+        if serial <= self.locks.serial {
+            return;
+        }
+        self.locks.serial = serial;
+
+        let due = |(offsets, state): (&Range<Offset>, &RecordState)| match *state {
+            RecordState::Delayed(delay) => {
+                Some((jobs.among(offsets, delay)?, RecordState::Delayed(Delay { due_ms: 0, ..delay })))
+            }
+            _ => None,
+        };
+        let due: Vec<_> = self.states.iter().filter_map(due).collect();
+        self.states.extend(due);
     }
 
     fn advance(&mut self, offsets: &Range<Offset>, outcome: &Outcome) {

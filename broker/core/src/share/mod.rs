@@ -68,5 +68,5 @@ pub use policy::{LocalPolicy, SharePolicy};
 pub use portable::QueueState;
 pub use queue::ARCHIVING_RANGES_MAX;
 pub use runtime::ShareRuntime;
-pub use settle::{Cause, Change, Delay, Outcome, Settle, Subscription, Transition};
+pub use settle::{Cause, Change, Delay, DelayedJobs, Outcome, Settle, Subscription, Transition};
 pub use stored_locks::{LockChange, StoredLock, StoredLocks};

@@ -104,6 +104,11 @@ impl Offer {
         Self { is_compacted, ..self }
     }
 
+    /// The first offset of a marker or of an aborted record, from an offset on.
+    pub(super) fn first_hidden(&self, from: Offset) -> Option<Offset> {
+        self.hidden.iter().find(|offsets| offsets.end > from).map(|offsets| offsets.start.max(from))
+    }
+
     /// Of offsets without a record for the group, those whose records compaction has removed.
     pub(super) fn compacted(&self, skipped: &Range<Offset>) -> Vec<Range<Offset>> {
         if self.is_compacted { self.hidden.gaps(skipped).collect() } else { Vec::new() }

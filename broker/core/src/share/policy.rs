@@ -59,8 +59,17 @@ pub struct LocalPolicy {
     pub max_blocked_ranges: u32,
     /// `share.delivery.paused`
     pub is_paused: bool,
+    /// Whether the group [awaits the promotion](Metadata::awaits_promotion) of this partition's topic.
+    pub awaits_promotion: bool,
     /// The version of the broker's metadata. A request that has read an older version must not undo a pause.
     pub version: u64,
+}
+
+impl LocalPolicy {
+    /// Whether the group may deliver records.
+    pub(super) fn delivers(&self) -> bool {
+        !self.is_paused && !self.awaits_promotion
+    }
 }
 
 impl SharePolicy {

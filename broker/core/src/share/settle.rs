@@ -6,6 +6,7 @@ use std::time::Duration;
 use serde::{Deserialize, Serialize};
 
 use super::host::Dropped;
+use super::ledger::overlap;
 use super::stored_locks::LockChange;
 use crate::record::{LeaderEpoch, Offset};
 
@@ -56,6 +57,26 @@ pub enum Transition {
     Dropping(Dropped, i64),
     /// A lock is stored or removed, if the group is at this reset. Needs level 13.
     Lock(LockChange),
+    /// Delayed records become due, if the group is at this reset. The number is a [serial](LockChange::serial). Needs
+    /// level 13.
+    Due(u64, DelayedJobs),
+}
+
+/// The delayed records that an operator makes due.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct DelayedJobs {
+    /// The records are among these offsets.
+    pub offsets: Range<Offset>,
+    /// Whether records without a failed delivery are included.
+    pub includes_scheduled: bool,
+}
+
+impl DelayedJobs {
+    /// The selected part of a range with this delay.
+    pub fn among(&self, offsets: &Range<Offset>, delay: Delay) -> Option<Range<Offset>> {
+        let selected = overlap(offsets, &self.offsets);
+        (!selected.is_empty() && (self.includes_scheduled || delay.failures > 0)).then_some(selected)
+    }
 }
 
 /// What has become of a record.
@@ -105,7 +126,7 @@ impl Outcome {
 pub struct Delay {
     /// How many of its deliveries have failed. 0 if its timestamp delays it.
     pub failures: u16,
-    /// When it is due by the wall clock of the leader, in milliseconds since 1970.
+    /// When it is due by the wall clock of the leader, in milliseconds since 1970. 0 if an operator has made it due.
     pub due_ms: i64,
 }
 

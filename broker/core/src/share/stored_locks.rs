@@ -26,7 +26,8 @@ pub struct StoredLock {
 /// Stores or removes a lock.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct LockChange {
-    /// Counts the lock changes of a group since its last reset, so that a repeated command cannot undo a later change.
+    /// Counts the lock changes and the [`Due`](super::Transition::Due) changes of a group since its last reset, so that
+    /// a repeated command cannot undo a later change.
     pub serial: u64,
     /// The locked records.
     pub offsets: Range<Offset>,

@@ -14,17 +14,28 @@ use crate::service::share::{AcquireLimit, LockOwner, ShareProgress};
 const NO_RECORDS: AcquireLimit = AcquireLimit { records: 0, is_strict: true, bytes: 1 << 20, is_first: true };
 
 impl ShareRuntime {
-    /// Delays the next records of a group up to the first one that is due, as a member's fetch would. So they count as delayed
-    /// also while the group has no members. An ordered group reads keys too, so that its blocked records are known.
-    /// Then examines the records behind the limit. It is safe to cancel.
+    /// Delays the next records of a group that are not due, so that they count as delayed even while the group has no
+    /// members. An ordered group reads keys too, so that its blocked records are known. Then examines the records
+    /// behind the limit. It is safe to cancel.
     pub async fn look_ahead(self: &Arc<Self>, of: Subscription) {
         let position = || self.lock().queue(of).map(Queue::read_position);
         while (self.host.delivery_delay().is_some() || self.signals(of.group).is_some())
             && let Some(before) = position()
             && self.acquire(of.group, LockOwner(0), NO_RECORDS).await.is_ok()
-            && position() > Some(before)
+            && (position() > Some(before)
+                || self.preview(of.group).await.is_some() && position() > Some(before))
         {}
         self.examine_held_back(of).await;
+    }
+
+    /// Reads the records that follow waiting records. `None` if the group may not read further, or the read has failed.
+    async fn preview(&self, group: u64) -> Option<()> {
+        let view = self.serving().ok()?;
+        let has_room = |queue: &&Queue| queue.room_to_preview() > 0;
+        let unseen = self.lock().begun_queue(group).filter(has_room)?.unseen;
+
+        let offer = self.offer_of(unseen..view.last_stable, self.schedule()?).await?;
+        self.with(|leader, _| leader.change(group, |queue| queue.preview(&offer)))
     }
 
     /// Passes the markers and the aborted records that come next for a group, so that they do not count as waiting jobs. It can be

@@ -1,13 +1,13 @@
 //! ShareAcknowledge: a member of a share group accepts, releases, rejects or renews records (KIP-932). The response waits until that
 //! is committed.
 
-use broker_core::protocol::tags::{PURGE_TAG, QUEUE_STATE_TAG};
+use broker_core::protocol::tags::{DUE_TAG, PURGE_TAG, QUEUE_STATE_TAG};
 use kafka_protocol::messages::share_acknowledge_response::{
     LeaderIdAndEpoch, NodeEndpoint, PartitionData, ShareAcknowledgeResponse, ShareAcknowledgeTopicResponse,
 };
 use kafka_protocol::messages::{ApiKey, ShareAcknowledgeRequest};
-use manager_metadata::TopicId;
 use manager_metadata::access::Operation;
+use manager_metadata::{FeatureLevel, TopicId};
 
 use super::call::{Call, CallError};
 use super::share_consumer::{
@@ -62,9 +62,18 @@ async fn acknowledge(
         })
     }));
     if request.unknown_tagged_fields.contains_key(&PURGE_TAG) {
-        let records = consumer.open_only(call, &named)?.purge().await?.to_be_bytes().to_vec();
-        let base = ShareAcknowledgeResponse::default().with_unknown_tagged_field(PURGE_TAG, records.into());
-        return Ok(Extended { base, added: [0; 4] });
+        return Ok(counted(PURGE_TAG, consumer.open_only(call, &named)?.purge().await?));
+    }
+
+    if let Some(json) = request.unknown_tagged_fields.get(&DUE_TAG) {
+        if call.backend().feature_level() < FeatureLevel::ORDERED_JOBS {
+            return Err(Failure::invalid(
+                "retrying jobs needs feature level 13: upgrade all managers and brokers",
+            ));
+        }
+        let jobs =
+            serde_json::from_slice(json).map_err(|_| Failure::invalid("the selection of jobs is invalid"))?;
+        return Ok(counted(DUE_TAG, consumer.open_only(call, &named)?.make_due(&jobs).await?));
     }
 
     if let Some(json) = request.unknown_tagged_fields.get(&QUEUE_STATE_TAG) {
@@ -105,6 +114,15 @@ async fn acknowledge(
     });
     let base = response.with_node_endpoints(endpoints.collect());
     Ok(Extended { base, added: lock_timeout_ms(call, &consumer).to_be_bytes() })
+}
+
+/// The response to an operator's request that has changed this many records.
+fn counted(tag: i32, records: u64) -> Extended<ShareAcknowledgeResponse> {
+    let records = records.to_be_bytes().to_vec().into();
+    Extended {
+        base: ShareAcknowledgeResponse::default().with_unknown_tagged_field(tag, records),
+        added: [0; 4],
+    }
 }
 
 #[cfg(any(test, feature = "testing"))]

@@ -150,7 +150,7 @@ impl ShareConsumer {
         call.backend().share_partition(&self.group, topic, index)
     }
 
-    /// Opens the only partition of a request that purges jobs or installs their state.
+    /// Opens the only partition of a request that purges jobs, makes them due or installs their state.
     pub(super) fn open_only(
         &self,
         call: &Call<'_>,

@@ -1,11 +1,11 @@
-//! The delays of a history with share groups: the configs, the wall clocks, cancellations, and what workers add to their
-//! acknowledgements.
+//! The delays of a history with share groups: the configs, the wall clocks, cancellations, retries, and what workers
+//! add to their acknowledgements.
 
 use std::time::Duration;
 
 use broker_core::record::Offset;
 use broker_core::service::share::Remarks;
-use broker_core::share::{LocalPolicy, SharePolicy};
+use broker_core::share::{DelayedJobs, LocalPolicy, SharePolicy};
 
 use crate::full::app::shares::{REASON, SKEW_MS};
 use crate::full::mutant::Mutant;
@@ -17,6 +17,7 @@ pub(super) const WEEK: Duration = Duration::from_secs(7 * 24 * 3_600);
 
 pub(super) struct Delays {
     rng: Rng,
+    retry_rng: Rng,
     /// Half of the histories have none.
     is_on: bool,
     /// The chance in a thousand that a release with a delay is for next week.
@@ -31,7 +32,7 @@ impl Delays {
         let is_on = rng.chance(500) || mutant.is_some_and(|it| it.needs(Feature::Delays));
         let far = if rng.chance(400) { rng.between(500, 1_000) } else { 0 };
         let skews_ms = (0..hosts).map(|_| rng.below(SKEW_MS as u64) as i64).collect();
-        Self { rng, is_on, far, skews_ms }
+        Self { rng, retry_rng: Rng::new(!seed, Stream::Delays), is_on, far, skews_ms }
     }
 
     /// The topic's `share.delivery.delay.ms`. The timestamps of records are below a few seconds.
@@ -79,6 +80,13 @@ impl Delays {
     pub(super) fn job_to_cancel(&mut self, groups: u64, end: Offset) -> (u64, Offset) {
         let offset = end.as_i64() - self.rng.below(60) as i64;
         (self.rng.below(groups), Offset::new(offset.max(0)))
+    }
+
+    /// Sometimes the operator makes the delayed jobs near an offset due, and cancels nothing.
+    pub(super) fn jobs_to_retry(&mut self, near: Offset) -> Option<DelayedJobs> {
+        let rng = &mut self.retry_rng;
+        let offsets = near..near.plus(rng.between(1, 30) as u32);
+        rng.chance(200).then(|| DelayedJobs { offsets, includes_scheduled: rng.chance(500) })
     }
 
     pub(super) fn skew_ms(&self, host: usize) -> i64 {

@@ -59,6 +59,13 @@ fn is_delay(change: &Change) -> bool {
 
 /// What mutants write to the log in place of a job's true end.
 fn misreport(mutant: Option<Mutant>, change: &mut Change) {
+    if let Transition::Due(_, jobs) = &mut change.transition {
+        jobs.includes_scheduled |= mutant == Some(Mutant::RetryIncludesScheduledJobs);
+        if mutant == Some(Mutant::RetryOnlyInMemory) {
+            change.transition = Transition::Records(jobs.offsets.clone(), Fate::Failed(0));
+        }
+    }
+
     let Transition::Records(_, fate) = &mut change.transition else { return };
     *fate = match (mutant, &*fate) {
         (Some(Mutant::DeletedJobsCountAsFinished), Fate::Expired)

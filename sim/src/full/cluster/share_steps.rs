@@ -14,7 +14,8 @@ use broker_core::service::share::{
     SharePartition,
 };
 use broker_core::share::{
-    Change, Delay, Ledger, Moment, Outcome, RecordState, ShareLeader, ShareRuntime, Subscription, Transition,
+    Change, Delay, DelayedJobs, Ledger, Moment, Outcome, RecordState, ShareLeader, ShareRuntime,
+    Subscription, Transition,
 };
 use manager_metadata::groups::{AutoOffsetReset, ShareStart, StartAt};
 use tokio::sync::Semaphore;
@@ -258,6 +259,23 @@ impl Cluster {
                 it.shares.book.borrow_mut().cancelled.entry(job).or_insert(running.runtime.epoch());
             }
             Ok(())
+        })
+    }
+
+    /// An operator makes delayed jobs due.
+    pub(super) fn retry(&mut self, (host, group): (usize, u64), jobs: DelayedJobs) -> Checked {
+        let Some(running) = self.share_runtime(host)? else { return Ok(()) };
+        let (partition, reset) = self.open_shared(host, group, &running);
+        running.resets.borrow_mut().entry(group).and_modify(|it| *it = reset.max(*it)).or_insert(reset);
+        let request = self.shares.book.borrow_mut().retries.requested(group, &jobs);
+
+        self.spawn(host, async move { partition.make_due(&jobs).await }, move |it, outcome| {
+            it.note(host, "retry", it.shares.partition, 0, || format!("group {group}: {outcome:?}"));
+            if !outcome.is_ok_and(|records| records > 0) {
+                return Ok(());
+            }
+            let checked = it.shares.book.borrow().retries.answered(request);
+            checked.map_err(|breach| it.share_violation(host, breach))
         })
     }
 

@@ -156,7 +156,7 @@ impl Cluster {
         }
     }
 
-    /// The operator cancels one of the last records, in whatever state it is.
+    /// The operator cancels one of the last records, or makes some of them due, in whatever state they are.
     fn plan_cancellation(&mut self) {
         let Some(pause) = self.shares.delays.until_cancellation() else { return };
         self.after(Place::Client, pause, |it| {
@@ -167,7 +167,10 @@ impl Cluster {
             let (group, offset) = it.shares.delays.job_to_cancel(it.shares.starts.len() as u64, end);
             let host = it.route(it.shares.group());
 
-            it.soon(it.place(host), move |it| it.cancel((host, group), offset));
+            match it.shares.delays.jobs_to_retry(offset) {
+                Some(jobs) => it.soon(it.place(host), move |it| it.retry((host, group), jobs)),
+                None => it.soon(it.place(host), move |it| it.cancel((host, group), offset)),
+            }
             it.plan_cancellation();
             Ok(())
         });

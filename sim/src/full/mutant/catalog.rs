@@ -583,4 +583,12 @@ mutants! {
     /// A partition that starts from a snapshot does not know which ids it has stored.
     SnapshotWithoutJobIds = 234, "snapshot without its job ids",
         workload: JobIds, invariant: "R5, X41", origin: "Raft §7";
+
+    /// The jobs that an operator has made due wait again after an election.
+    RetryOnlyInMemory = 235, "retry only in memory",
+        workload: Shares + Delays, invariant: "X26, X42", origin: "the design of job queues";
+
+    /// A retry of the jobs in backoff also delivers next week's scheduled jobs.
+    RetryIncludesScheduledJobs = 236, "retry includes scheduled jobs",
+        workload: Shares + Delays, invariant: "X42", origin: "the design of job queues";
 }

@@ -11,10 +11,11 @@ use manager_metadata::configs::table::MAX_DELAY_MS;
 
 use super::jobs::UnfinishedJobs;
 use super::owner::{LockOwner, SessionEnd};
+use super::reason::{REASON_BYTES_MAX, as_stored};
 use crate::protocol::tags::{REJECT_REASON_TAG, RELEASE_DELAY_TAG};
 use crate::record::{LeaderEpoch, Offset};
 use crate::service::PartitionError;
-use crate::share::QueueState;
+use crate::share::{DelayedJobs, QueueState};
 
 /// The session epoch of a ShareFetch or ShareAcknowledge without a share session, as the HTTP API sends them. The member id is
 /// then the owner of the locks, which outlive the connection.
@@ -28,9 +29,6 @@ pub const POSTPONE_TYPE: i8 = 101;
 
 /// The type with which a ShareAcknowledge asks for [`SharePartition::cancel`]. It needs no lock.
 pub const CANCEL_TYPE: i8 = 102;
-
-/// The longest reason of a failure, in bytes. It stays in the replicated state until its dead letter is written.
-pub const REASON_BYTES_MAX: usize = 512;
 
 /// What a member says of a record that it has acquired.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -87,12 +85,8 @@ pub struct Remarks {
 
 impl Remarks {
     /// Shortens the reason to what a leader accepts. A worker that sends a whole stack trace must not fail to end its job.
-    pub fn new(delay: Option<Duration>, mut reason: Option<String>) -> Self {
-        if let Some(reason) = &mut reason {
-            let end = (0..=REASON_BYTES_MAX).rfind(|at| reason.is_char_boundary(*at));
-            reason.truncate(end.unwrap_or(0));
-        }
-        Self { delay, reason }
+    pub fn new(delay: Option<Duration>, reason: Option<String>) -> Self {
+        Self { delay, reason: reason.map(|reason| as_stored(&reason)) }
     }
 
     /// Reads the tagged fields of a partition. `None` if one is invalid.
@@ -219,6 +213,9 @@ pub trait SharePartition: Send + Sync + 'static {
 
     /// Cancels all records that wait for a worker or for their time. Returns their number once that is committed.
     async fn purge(&self) -> Result<u64, ShareError>;
+
+    /// Makes delayed records due now. Returns their number once that is committed. It needs feature level 13.
+    async fn make_due(&self, jobs: &DelayedJobs) -> Result<u64, ShareError>;
 
     /// Moves the records that wait for a worker or for their time forward to their state in another cluster. Returns
     /// once that is committed. It needs feature level 11.

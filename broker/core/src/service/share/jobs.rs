@@ -21,6 +21,8 @@ pub struct UnfinishedJobs {
     pub reads_committed: bool,
     /// In an ordered group, the keys with the most blocked records in the whole partition, in descending order.
     pub keys: Vec<KeyBacklog>,
+    /// Sorted ranges with the last reason that a worker has given this leader for a failure.
+    pub reasons: Vec<(Range<i64>, String)>,
 }
 
 /// The most keys in a list of backlogs.

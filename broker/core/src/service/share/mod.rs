@@ -5,10 +5,11 @@ mod groups;
 mod jobs;
 mod owner;
 mod progress;
+mod reason;
 
 pub use delivery::{
     AcknowledgeType, Acknowledgements, AcquireLimit, Acquired, AcquiredRecords, CANCEL_TYPE, NO_SESSION,
-    POSTPONE_TYPE, REASON_BYTES_MAX, RETURN_TYPE, Remarks, ShareError, SharePartition, SharePartitions,
+    POSTPONE_TYPE, RETURN_TYPE, Remarks, ShareError, SharePartition, SharePartitions,
 };
 pub use groups::{
     REDRIVE_INFIX, ShareAssignment, ShareGroupDescription, ShareGroups, ShareHeartbeat,
@@ -16,4 +17,5 @@ pub use groups::{
 };
 pub use jobs::{JobRange, JobState, KeyBacklog, LISTED_KEYS, UnfinishedJobs};
 pub use owner::{LockOwner, SessionEnd};
-pub use progress::{BLOCKED_LIMIT_REMEDY, DELAY_LIMIT_REMEDY, ShareProgress};
+pub use progress::{BLOCKED_LIMIT_REMEDY, DELAY_LIMIT_REMEDY, PROMOTION_REMEDY, ShareProgress};
+pub use reason::{REASON_BYTES_MAX, without_colours, without_middle};

@@ -10,6 +10,12 @@ pub const DELAY_LIMIT_REMEDY: &str = "raise the group's share.partition.max.dela
 pub const BLOCKED_LIMIT_REMEDY: &str = "finish or cancel the jobs of the keys with the largest backlogs, which \
     `flotilla queue describe` lists, or raise the group's share.partition.max.blocked.ranges";
 
+/// Why a group that [awaits a promotion](ShareProgress::awaits_promotion) delivers nothing, and what an operator can
+/// do.
+pub const PROMOTION_REMEDY: &str = "a restore or a link is still copying the topic, and the jobs may have run \
+    elsewhere. Wait until the restore ends or the topic is promoted. To move the workers before a promotion, set the \
+    group's share.delivery.before.promotion=true";
+
 /// The records of a share-partition, as its leader counts them.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default, rename_all = "kebab-case")]
@@ -43,6 +49,8 @@ pub struct ShareProgress {
     pub is_stalled: bool,
     /// Whether the leader applies `share.delivery.paused`.
     pub is_paused: bool,
+    /// Whether the group delivers nothing until a restore ends, or until the linked topic is promoted.
+    pub awaits_promotion: bool,
     /// The unfinished records that were given up without a dead letter since the last reset, except cancelled jobs.
     pub dropped: u64,
     /// When a record was last dropped, in milliseconds since 1970. `None` below feature level 12.

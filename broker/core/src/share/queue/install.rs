@@ -9,10 +9,12 @@ use crate::record::Offset;
 use crate::share::examined::Examined;
 use crate::share::ledger::{count, overlap};
 use crate::share::portable::{QueueState, Stage};
-use crate::share::settle::{Delay, Outcome};
+use crate::share::settle::{Delay, DelayedJobs, Outcome};
 
 /// An installation stops at this many ranges of unsettled records, or of changes. No group reaches that by itself.
 const RANGES_MAX: usize = 600_000;
+/// Each range that becomes due takes a pass over the delayed records. A later installation continues.
+const DUE_RANGES_MAX: usize = 100;
 
 impl Queue {
     /// Changes only records before `end` that wait for a worker or for their time.
@@ -46,6 +48,20 @@ impl Queue {
 
         for (offsets, delay) in delayed {
             self.delayed.insert(offsets, delay);
+        }
+        self.install_due(state);
+    }
+
+    /// Makes the delayed records due that an operator has made due in the other cluster.
+    fn install_due(&mut self, state: &QueueState) {
+        let is_due = |stage: &Stage| matches!(stage, Stage::Delayed(_, 0)) && self.policy.local.stores_locks;
+        let due = state.ranges().filter(|(_, stage)| is_due(stage));
+        let due = due.map(|(offsets, _)| Offset::new(offsets.start)..Offset::new(offsets.end));
+        let behind: Vec<_> =
+            due.filter(|offsets| self.delayed.overlaps(offsets)).take(DUE_RANGES_MAX).collect();
+
+        for offsets in behind {
+            self.make_due(&DelayedJobs { offsets, includes_scheduled: true });
         }
     }
 

@@ -59,6 +59,14 @@ impl Queue {
         all
     }
 
+    /// The last reasons for the failures of up to `most` ranges among these offsets.
+    pub(in crate::share) fn reasons(&self, wanted: &Range<Offset>, most: usize) -> Vec<(Range<i64>, String)> {
+        let known = self.reasons.overlapping(wanted).take(most);
+        known
+            .map(|(offsets, reason)| (offsets.start.as_i64()..offsets.end.as_i64(), reason.clone()))
+            .collect()
+    }
+
     /// Whether a change of the record is not committed yet.
     pub(in crate::share) fn is_changing(&self, offset: Offset) -> bool {
         self.settling.contains_key(&offset)

@@ -1,5 +1,6 @@
 //! The records of one share group on the leader: which are available, which are delayed, and who has locked the others.
 
+mod due;
 mod failures;
 mod install;
 mod jobs;
@@ -76,7 +77,7 @@ pub(super) struct Queue {
     next_deadline: Option<Time>,
     /// When to store the locks of leases.
     store_at: Option<Time>,
-    /// The serial of the last change of a stored lock.
+    /// The serial of the last change that has one. See [`LockChange::serial`](super::LockChange::serial).
     lock_serial: u64,
     /// `None` unless the group delivers in the order of keys.
     order: Option<Box<Order>>,
@@ -303,7 +304,8 @@ impl Queue {
                     let end = if is_unseen { end } else { end.min(self.unseen) };
                     let is_last = self.is_last_delivery(failures);
                     let room = self.room().min(most.saturating_sub(taken));
-                    if room == 0 || self.policy.local.is_paused || is_last && (taken > 0 || !limit.is_first) {
+                    if room == 0 || !self.policy.local.delivers() || is_last && (taken > 0 || !limit.is_first)
+                    {
                         return acquired;
                     }
                     let room = if is_last { 1 } else { u32::try_from(room).unwrap_or(u32::MAX) };
@@ -476,7 +478,7 @@ impl Queue {
         self.unseen = self.unseen.max(offsets.end);
     }
 
-    /// Delays the first available records, which were never delivered.
+    /// Delays available records that were never delivered.
     fn schedule(&mut self, offsets: Range<Offset>, delay: Delay) {
         self.take(&offsets);
         self.scheduling.insert(offsets.clone());

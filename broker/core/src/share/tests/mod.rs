@@ -2,6 +2,7 @@
 
 mod confirming;
 mod delays;
+mod due;
 mod jobs;
 mod letters;
 mod locks;
@@ -49,6 +50,7 @@ const POLICY: SharePolicy = SharePolicy {
         is_ordered: false,
         max_blocked_ranges: 100_000,
         is_paused: false,
+        awaits_promotion: false,
         version: 0,
     },
 };

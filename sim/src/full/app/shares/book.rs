@@ -1,4 +1,4 @@
-//! What the workers of share groups may rely on (X17 to X20, X26, X27, X34, X39 and X40).
+//! What the workers of share groups may rely on (X17 to X20, X26, X27, X34, X39, X40 and X42).
 //!
 //! The book hears of each delivery and acknowledgement from the leader that made it. An entry of the log may move a record only as
 //! its last delivery has ended, or because the group cannot see the record.
@@ -16,6 +16,7 @@ use broker_core::share::{
 use super::delivery::Delivery;
 use super::each;
 use super::order::Keys;
+use super::retries::Retries;
 use super::tally::Tally;
 use crate::full::app::compaction::{Ledger as Records, records_of};
 use crate::full::marks::Mark;
@@ -57,7 +58,8 @@ pub(crate) struct Book {
     pub(crate) to_cancel: BTreeSet<(u64, Offset)>,
     /// The epoch in which a cancellation was answered.
     pub(crate) cancelled: BTreeMap<(Subscription, Offset), LeaderEpoch>,
-    /// The serial of the last change of a stored lock.
+    pub(crate) retries: Retries,
+    /// The serial of the last change that has one.
     lock_serials: BTreeMap<Subscription, u64>,
     /// The records whose locks each leader has inherited.
     inherited: BTreeSet<(LeaderEpoch, Subscription, Offset)>,
@@ -116,7 +118,8 @@ impl Book {
             // An earlier leader may have found it due by another clock.
             let scheduled_ms = original.and_then(|it| self.scheduled_ms(it.timestamp_ms));
             demand!(
-                scheduled_ms.is_none_or(|it| it <= wall_ms + SKEW_MS),
+                scheduled_ms.is_none_or(|it| it <= wall_ms + SKEW_MS)
+                    || self.retries.was_made_due(of, offset),
                 X26,
                 "{}, at {wall_ms} for {scheduled_ms:?}",
                 what()
@@ -127,7 +130,7 @@ impl Book {
                     // The leader that has stored the lock has found the record due by another clock.
                     let skew_ms = if self.inherited.contains(&(epoch, of, offset)) { SKEW_MS } else { 0 };
                     demand!(
-                        due_ms <= wall_ms + skew_ms,
+                        due_ms <= wall_ms + skew_ms || self.retries.is_stale(of, offset, due_ms),
                         X26,
                         "{}, at {wall_ms}; the log has {state:?}",
                         what()
@@ -328,6 +331,14 @@ impl Book {
                         tally.change_lock(change);
                     }
                 }
+                (Transition::Due(number, jobs), Some(tally)) if tally.reset == of.reset => {
+                    let serial = self.lock_serials.entry(*of).or_default();
+                    if *number > *serial {
+                        *serial = *number;
+                        self.retries.committed(*of, jobs, tally.make_due(jobs))?;
+                        self.hit_if(true, Mark::JobsMadeDue);
+                    }
+                }
                 (Transition::Records(..), _) => self.hit_if(true, Mark::SettleOfOldReset),
                 _ => {}
             }
@@ -389,6 +400,12 @@ impl Book {
         outcome: &Outcome,
         records: &Records,
     ) -> Result<(), BrokenInvariant> {
+        if let Outcome::Postponed(delay) = outcome
+            && self.retries.note_postponement(of, offset, *delay)
+        {
+            return Ok(());
+        }
+
         let earlier = self.ended.get(&(of, offset)).copied();
         if let Outcome::Delayed(Delay { failures: 0, due_ms }) = outcome {
             let wanted = records.original(offset, false).and_then(|it| self.scheduled_ms(it.timestamp_ms));

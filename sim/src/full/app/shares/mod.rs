@@ -10,6 +10,7 @@
 mod book;
 mod delivery;
 mod order;
+mod retries;
 mod tally;
 
 use std::cell::RefCell;

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use broker_core::record::Offset;
-use broker_core::share::{Delay, GroupLedger, LockChange, Outcome, RecordState, StoredLock};
+use broker_core::share::{Delay, DelayedJobs, GroupLedger, LockChange, Outcome, RecordState, StoredLock};
 
 use super::each;
 
@@ -87,6 +87,20 @@ impl Tally {
                 None => self.locks.remove(&offset),
             };
         }
+    }
+
+    /// Makes delayed records due, and returns them.
+    pub(super) fn make_due(&mut self, jobs: &DelayedJobs) -> Vec<Offset> {
+        let mut due = Vec::new();
+        for (offset, state) in self.states.range_mut(jobs.offsets.clone()) {
+            if let RecordState::Delayed(delay) = state
+                && (jobs.includes_scheduled || delay.failures > 0)
+            {
+                delay.due_ms = 0;
+                due.push(*offset);
+            }
+        }
+        due
     }
 
     /// Moves a record on. Returns its former state, or `None` if it had come that far already.
