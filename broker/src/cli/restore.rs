@@ -42,9 +42,9 @@ pub(super) async fn run(args: RestoreArgs) -> Result<(), Failure> {
         None => None,
     };
 
-    let filled = target.as_ref().map(|(target, _)| target).filter(|_| is_whole);
+    let filled = target.as_ref().map(|(target, _)| target);
     let (mut backup, Chosen { timeline, others, .. }, coverage) = await_backup(&args, filled).await?;
-    refuse_own_empty_backup(&args, &backup, filled)?;
+    refuse_own_empty_backup(&args, &backup, filled.filter(|_| is_whole))?;
     let newest = backup.newest_positions(&timeline).await.map_err(|why| Failure::new(why.to_string()))?;
 
     let is_covered = coverage.gaps.is_empty();
@@ -173,7 +173,7 @@ async fn find(args: &RestoreArgs, target: Option<&Target>) -> Result<(Backup, Ch
     let selection = Selection {
         cluster: args.cluster.as_deref().map(|id| trim(id).to_owned()),
         timeline: args.timeline,
-        past_ms: choice.past_ms(),
+        choice: choice.clone(),
     };
 
     let url = &args.location.bucket;

@@ -145,9 +145,7 @@ impl Backup {
     pub async fn open(timeline: &Timeline, choice: &Choice) -> Result<Option<Self>, ReadError> {
         let (files, mut gaps) = usable_files(timeline, choice.now_ms);
         let mut reader = Reader::new(&timeline.folder);
-        let has_topic = |catalog: &Catalog| {
-            choice.topic.iter().all(|name| catalog.topics.iter().any(|it| it.name == *name))
-        };
+        let has_topic = |catalog: &Catalog| choice.fits(catalog);
 
         // Records can have timestamps from before their topic existed. Only those timestamps decide `--until` then.
         let mut is_past = choice.past_ms().is_some();
@@ -160,6 +158,10 @@ impl Backup {
         }
         let Some((file, mut catalog)) = found else { return Ok(None) };
         catalog.topics.retain(|topic| choice.topic.as_ref().is_none_or(|name| *name == topic.name));
+        if is_past {
+            catalogs::add_later_partitions(&mut reader, &files, (file, &mut catalog), choice.until_ms)
+                .await?;
+        }
 
         let mut backup = Self {
             folder: timeline.folder.clone(),
@@ -205,6 +207,17 @@ impl Backup {
         Ok(Some(backup))
     }
 
+    /// The newest catalog of a timeline that contains the chosen topic, up to the time of `--at`.
+    ///
+    /// # Errors
+    /// As [`open`](Self::open).
+    pub async fn catalog_for(timeline: &Timeline, choice: &Choice) -> Result<Option<Catalog>, ReadError> {
+        let mut reader = Reader::new(&timeline.folder);
+        let ranked = catalogs::ranked(&timeline.files, choice.at_ms);
+        let found = catalogs::find(&mut reader, &ranked, |catalog| choice.fits(catalog)).await?;
+        Ok(found.map(|(_, catalog)| catalog))
+    }
+
     /// Whether the timeline has ever had a topic, as far as its catalogs reach back.
     ///
     /// # Errors
@@ -232,12 +245,14 @@ impl Backup {
                         self.known.entry(*group).and_modify(|known| known.note(entry, &state));
                     }
                 }
-                Content::Catalog(older) if file.stamp < chosen.stamp => {
-                    for (_, known) in self.known.iter_mut().filter(|(group, _)| older.predates(**group)) {
-                        known.note_absent(&file, &older);
+                Content::Catalog(other) => {
+                    let is_absent = |group| {
+                        other.predates(group) && (file.stamp < chosen.stamp || self.catalog.predates(group))
+                    };
+                    for (_, known) in self.known.iter_mut().filter(|(group, _)| is_absent(**group)) {
+                        known.note_absent(&file, &other);
                     }
                 }
-                Content::Catalog(_) => {}
             }
             // A deposed leader may have written the newest file, so a later epoch can be in any file after the point.
             until(

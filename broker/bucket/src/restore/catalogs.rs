@@ -1,10 +1,10 @@
 //! Chooses the catalog of a restore. The log of the metadata orders the catalogs, and a time only selects among them.
 
 use std::cmp::Reverse;
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::ops::ControlFlow;
 
-use super::reader::{Content, Reader};
+use super::reader::{Content, Reader, until};
 use crate::object::ReadError;
 use crate::state::{CLOCK_SLACK_MS, Catalog, StateFile};
 
@@ -28,6 +28,11 @@ impl Choice {
     /// The time whose state is wanted. `None` means the latest state.
     pub fn past_ms(&self) -> Option<i64> {
         self.at_ms.into_iter().chain(self.until_ms).min()
+    }
+
+    /// Whether a catalog contains the chosen topic, if a topic was chosen.
+    pub(super) fn fits(&self, catalog: &Catalog) -> bool {
+        self.topic.iter().all(|name| catalog.topics.iter().any(|topic| topic.name == *name))
     }
 }
 
@@ -73,6 +78,36 @@ pub(super) async fn find(
     } else {
         reader.scan(catalogs.iter().copied(), visit).await
     }
+}
+
+/// Adds the partitions that the topics of a past catalog have gained since. Their records are among the later records
+/// that a restore promises. With `until_ms`, only the first catalog after that time can still matter.
+pub(super) async fn add_later_partitions(
+    reader: &mut Reader<'_>,
+    files: &[StateFile],
+    (chosen, catalog): (StateFile, &mut Catalog),
+    until_ms: Option<i64>,
+) -> Result<(), ReadError> {
+    let mut later = ranked(files, None);
+    later.retain(|file| file.stamp > chosen.stamp);
+    let beyond = later.iter().take_while(|file| until_ms.is_some_and(|ms| file.stamp.time_ms > ms)).count();
+    later.drain(..beyond.saturating_sub(1));
+
+    // The newest catalog of a topic has all its partitions. Only a deleted topic needs older catalogs.
+    let mut open: BTreeMap<_, _> = catalog.topics.iter_mut().map(|topic| (topic.id, topic)).collect();
+    let visit = |_, content| {
+        if let Content::Catalog(newer) = content {
+            for grown in newer.topics {
+                if let Some(topic) = open.remove(&grown.id)
+                    && grown.partitions.starts_with(&topic.partitions)
+                {
+                    topic.partitions = grown.partitions;
+                }
+            }
+        }
+        until(open.is_empty())
+    };
+    reader.scan(distinct(&later), visit).await.map(drop)
 }
 
 /// The time of the last catalog before `chosen` that has another topic with the same name as its only topic.

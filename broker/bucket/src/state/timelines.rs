@@ -63,6 +63,11 @@ impl Timeline {
         self.files.first().map(|file| file.stamp.time_ms)
     }
 
+    /// The time of its oldest state file.
+    pub fn first_written_ms(&self) -> Option<i64> {
+        self.files.last().map(|file| file.stamp.time_ms)
+    }
+
     /// Whether it has a catalog from this time or earlier. With `None`, any catalog counts.
     pub fn has_catalog(&self, at_ms: Option<i64>) -> bool {
         self.files.iter().any(|file| file.is_catalog() && at_ms.is_none_or(|at| file.stamp.time_ms <= at))

@@ -1,14 +1,17 @@
 //! Chooses the cluster and the timeline whose backup to read. Where there are several candidates, the user must choose.
 
+use std::collections::BTreeSet;
 use std::fmt::Write;
 use std::sync::Arc;
 
-use broker_bucket::restore::{Backup, Chosen};
-use broker_bucket::state::Timeline;
+use broker_bucket::restore::{Backup, Choice, Chosen};
+use broker_bucket::state::{Catalog, Timeline};
 use broker_bucket::store::{Store, StoreError};
 use broker_bucket::{ReadError, inventory};
 use broker_core::partition::TimelineId;
 use flotilla_ops::input::time;
+use manager_metadata::configs::table::ORIGIN;
+use uuid::Uuid;
 
 use super::target::Target;
 
@@ -19,8 +22,8 @@ pub struct Selection {
     pub cluster: Option<String>,
     /// The timeline.
     pub timeline: Option<TimelineId>,
-    /// The time whose state is wanted, in milliseconds since 1970.
-    pub past_ms: Option<i64>,
+    /// The topic and the time.
+    pub choice: Choice,
 }
 
 /// Why no backup was chosen. A list has one candidate on each line.
@@ -46,7 +49,7 @@ pub enum ChoiceError {
 }
 
 impl Selection {
-    /// Finds the only timeline that fits. `target` is the cluster that a whole restore fills.
+    /// Finds the only timeline that fits. `target` is the cluster that the restore fills.
     ///
     /// # Errors
     /// See [`ChoiceError`].
@@ -64,14 +67,20 @@ impl Selection {
             }
         }
 
-        if let Some(target) = target.filter(|_| clusters.len() > 1) {
-            narrow(&mut clusters, target).await?;
+        if clusters.len() > 1 {
+            match (&self.choice.topic, target) {
+                (Some(topic), _) => self.narrow_by_topic(&mut clusters, topic, target).await?,
+                (None, Some(target)) => narrow(&mut clusters, target).await?,
+                (None, None) => {}
+            }
+        }
+        if clusters.len() > 1 {
+            self.drop_replaced(&mut clusters).await?;
         }
         if clusters.len() > 1 {
             let mut list = String::new();
             for timelines in &clusters {
-                let last_ms =
-                    timelines.iter().filter_map(Timeline::last_written_ms).max().unwrap_or_default();
+                let last_ms = last_written_ms(timelines).unwrap_or_default();
                 let _ = write!(list, "\n  {}, last written {}", cluster_of(timelines), time::show(last_ms));
             }
             return Err(ChoiceError::SeveralClusters(list));
@@ -81,8 +90,71 @@ impl Selection {
         self.choose_timeline(clusters.pop().ok_or(absent)?)
     }
 
+    /// Keeps the clusters whose backups contain the topic. Among those, prefers the source of a restore that was
+    /// interrupted, and then the target's own backup.
+    async fn narrow_by_topic(
+        &self,
+        clusters: &mut Vec<Vec<Timeline>>,
+        topic: &str,
+        target: Option<&Target>,
+    ) -> Result<(), ReadError> {
+        let mut having = Vec::new();
+        for timelines in clusters.iter() {
+            if self.catalog_of(timelines).await?.is_some() {
+                having.push(cluster_of(timelines).to_owned());
+            }
+        }
+
+        let unfinished = target.and_then(|target| Some(target.topics.get(topic)?.source()?.0));
+        let preferred = unfinished.into_iter().chain(target.map(|target| target.cluster.as_str()));
+        // If no backup has the topic, the error about the target's own backup says so.
+        let is_possible = |id: &&str| match having.is_empty() {
+            true => clusters.iter().any(|timelines| cluster_of(timelines) == *id),
+            false => having.iter().any(|known| known == id),
+        };
+
+        match preferred.into_iter().find(is_possible) {
+            Some(id) => clusters.retain(|timelines| cluster_of(timelines) == id),
+            None if having.is_empty() => {}
+            None => clusters.retain(|timelines| having.iter().any(|id| id == cluster_of(timelines))),
+        }
+        Ok(())
+    }
+
+    /// Drops each lost cluster that another candidate has replaced. A cluster that has written after its copy began is
+    /// not lost: the copy may be a rehearsal.
+    async fn drop_replaced(&self, clusters: &mut Vec<Vec<Timeline>>) -> Result<(), ReadError> {
+        let mut known = Vec::new();
+        for timelines in clusters.iter() {
+            known.extend(self.catalog_of(timelines).await?.map(|catalog| (timelines, catalog)));
+        }
+
+        let mut replaced = Vec::new();
+        for (lost, topics) in &known {
+            let is_successor = |(timelines, catalog): &(&Vec<Timeline>, Catalog)| {
+                let begun_ms = timelines.iter().filter_map(Timeline::first_written_ms).min();
+                last_written_ms(lost) < begun_ms && has_restored_most(catalog, topics)
+            };
+            replaced.extend(known.iter().any(is_successor).then(|| cluster_of(lost).to_owned()));
+        }
+
+        clusters.retain(|timelines| replaced.iter().all(|id| id != cluster_of(timelines)));
+        Ok(())
+    }
+
+    /// A catalog of a cluster that fits the chosen topic and time.
+    async fn catalog_of(&self, timelines: &[Timeline]) -> Result<Option<Catalog>, ReadError> {
+        let latest = Timeline::candidates(timelines, None);
+        for timeline in latest.into_iter().chain(timelines) {
+            if let Some(catalog) = Backup::catalog_for(timeline, &self.choice).await? {
+                return Ok(Some(catalog));
+            }
+        }
+        Ok(None)
+    }
+
     fn choose_timeline(&self, mut timelines: Vec<Timeline>) -> Result<Chosen, ChoiceError> {
-        let mut candidates = Timeline::candidates(&timelines, self.past_ms);
+        let mut candidates = Timeline::candidates(&timelines, self.choice.past_ms());
         if candidates.is_empty() {
             candidates = Timeline::candidates(&timelines, None);
         }
@@ -127,6 +199,20 @@ async fn narrow(clusters: &mut Vec<Vec<Timeline>>, target: &Target) -> Result<()
         clusters.remove(own);
     }
     Ok(())
+}
+
+/// Whether more than half of the topics of `lost` were restored. Some copies may have been deleted since.
+fn has_restored_most(catalog: &Catalog, lost: &Catalog) -> bool {
+    let origins = catalog.topics.iter().filter_map(|topic| topic.configs.get(ORIGIN.name));
+    let items = origins.flat_map(|origin| origin.split(','));
+    let sources: BTreeSet<Uuid> =
+        items.filter_map(|item| item.strip_prefix("topic=")?.parse().ok()).collect();
+
+    2 * lost.topics.iter().filter(|topic| sources.contains(&topic.id)).count() > lost.topics.len()
+}
+
+fn last_written_ms(timelines: &[Timeline]) -> Option<i64> {
+    timelines.iter().filter_map(Timeline::last_written_ms).max()
 }
 
 fn cluster_of(timelines: &[Timeline]) -> &str {

@@ -12,6 +12,7 @@ use futures_util::future::LocalBoxFuture;
 use manager_metadata::configs::table::{LINK_SOURCE, ORIGIN};
 
 use super::groups::Groups;
+use super::members;
 use super::origin::Origin;
 use super::records::{self, Outcomes, Progress};
 use super::report::{Report, named};
@@ -78,6 +79,7 @@ impl Restore {
         report.add_backup(&self.backup, self.allows_gaps);
         report.warnings.iter().for_each(|warning| (self.warn)(warning));
         let (wanted, unusable) = self.sort_out(&mut report).await?;
+        report.failures.extend(members::refusals(self, &wanted).await?);
         if !report.failures.is_empty() {
             return Ok(Report { is_refused: true, ..report });
         }

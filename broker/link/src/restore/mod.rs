@@ -1,13 +1,14 @@
 //! `flotilla restore`: a link whose source is a bucket.
 //!
-//! It chooses the backup (`choose`), creates linked `topics`, copies their `records`, adds the `settings` and the offsets of groups,
-//! checks the result (`verify`), and promotes the topics. Each topic records its `origin`. The command itself keeps no state, so it
-//! can be repeated after an interruption.
+//! It chooses the backup (`choose`), refuses groups with `members`, creates linked `topics`, copies their `records`,
+//! adds the `settings` and the offsets of groups, checks the result (`verify`), and promotes the topics. Each topic
+//! records its `origin`. The command itself keeps no state, so it can be repeated after an interruption.
 
 mod cautions;
 mod choose;
 mod command;
 mod groups;
+mod members;
 mod origin;
 mod records;
 mod report;
