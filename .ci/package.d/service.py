@@ -4,6 +4,7 @@ The arguments are the root directory of that Debian, which stays unchanged, and 
 has filled. The container has no network but its loopback address.
 """
 
+import json
 import os
 import shlex
 import sys
@@ -18,6 +19,16 @@ from until import until
 RELEASE = "0d83df4"
 CONFIG = "/etc/flotilla/flotilla.toml"
 LINK = "flotilla-link@old"
+WORKER = "flotilla-worker@mail"
+WORKER_FILES = "/var/lib/flotilla-worker-mail"
+# A command that gets SIGTERM claims success, although its work is undone.
+SEND_MAIL = """#!/bin/sh
+trap 'exit 0' TERM
+job=$(cat)
+touch "$job.begun"
+until [ -e "$job.gate" ]; do sleep 0.1; done
+touch "$job.done"
+"""
 (INSTALLING,) = blocks(INSTALL, "Install the package")
 
 
@@ -133,6 +144,45 @@ def link(stage: Stage) -> None:
     sh(f"systemctl start {LINK}")
 
 
+def worker(stage: Stage) -> None:
+    """The worker is left running, so that the removal of the package has to stop it."""
+    sh(f"echo {shlex.quote(SEND_MAIL)} > /usr/local/bin/send-mail; chmod +x /usr/local/bin/send-mail")
+    sh("flotilla queue create mail --attempts 1")
+    sh(*blocks("docs/job-workers.md", "Run a worker as a service"))
+
+    _begin_job("first")
+    sh(f"systemctl stop --no-block {WORKER}")
+    until("the worker drains", lambda: "Finishing" in sh(f"journalctl -u {WORKER}"), 60, every=0.5)
+    sh(f"touch {WORKER_FILES}/first.gate")
+    until("the worker stops", lambda: state("ActiveState", WORKER) != "deactivating", 60, every=0.5)
+    report.check("a stop lets the job finish", _job("0:0") == ("finished", None) and _has_file("first.done"))
+    report.check("the worker stops cleanly", state("Result", WORKER) == "success", state("Result", WORKER))
+
+    sh(f"""mkdir /etc/systemd/system/{WORKER}.service.d
+        printf '[Service]\\nKillMode=control-group\\n' > /etc/systemd/system/{WORKER}.service.d/default.conf
+        systemctl daemon-reload; systemctl start {WORKER}""")
+    _begin_job("second")
+    sh(f"systemctl stop {WORKER}")
+    report.check("systemd's default returns the job without an attempt", _job("0:1") == ("waiting", 0), _job("0:1"))
+
+    sh(f"touch {WORKER_FILES}/second.gate; systemctl revert {WORKER}; systemctl start {WORKER}")
+    until("the next worker runs the job", lambda: _has_file("second.done"), 60, every=0.5)
+
+
+def _begin_job(name: str) -> None:
+    sh(f"flotilla queue send mail {name}")
+    until(f"the job {name} begins", lambda: _has_file(f"{name}.begun"), 60, every=0.5)
+
+
+def _has_file(name: str) -> bool:
+    return bool(holds(f"[ -e {WORKER_FILES}/{name} ]"))
+
+
+def _job(job: str) -> tuple[str, int | None]:
+    shown = json.loads(sh(f"flotilla queue show mail {job} --json"))
+    return shown["state"], shown["attempts"]
+
+
 def upgrade_and_purge(stage):
     report.check("dpkg finds only the config file changed", sh("dpkg --verify flotilla").split()[2:] == [CONFIG])
     edited, process = sh(f"cat {CONFIG}"), state("MainPID")
@@ -140,7 +190,9 @@ def upgrade_and_purge(stage):
     report.check("an upgrade keeps the config file", sh(f"cat {CONFIG}") == edited)
     report.check("it restarts nothing", [state("MainPID"), state("UnitFileState")] == [process, "enabled"])
     link_process = state("MainPID", LINK)
+    worker_process = state("MainPID", WORKER)
     sh("dpkg --remove flotilla")
+    report.check("a removal stops the worker", worker_process != "0" and not holds(f"[ -e /proc/{worker_process} ]"))
     report.check("a removal stops the link", link_process != "0" and not holds(f"[ -e /proc/{link_process} ]"))
     report.check("a removal stops the service", not holds(f"[ -e /proc/{process} ]"))
     left = sh("find /usr/bin /etc/systemd /lib/systemd/ -name 'flotilla*'")
@@ -191,4 +243,4 @@ def switch(stage):
 if __name__ == "__main__":
     network.isolate()
     with own_cgroups() as cgroups:
-        play(boot, first_start, restarts, link, upgrade_and_purge, switch)
+        play(boot, first_start, restarts, link, worker, upgrade_and_purge, switch)

@@ -12,10 +12,13 @@ use super::Bootstrap;
 /// The flags of `flotilla queue work`.
 #[derive(Clone, Debug, Args)]
 pub struct WorkArgs {
-    /// The queue's name.
-    pub name: String,
-    /// The program and its arguments, after `--`. The program gets the environment variables JOB_QUEUE, JOB_ID, JOB_ATTEMPT
-    /// and JOB_KEY. No newline is added to the job, so in a shell use `job=$(cat)` instead of `read`.
+    /// The queue's name. With several queues, the worker takes a job from a later queue only if no earlier queue has
+    /// a job available.
+    #[arg(required = true, value_name = "NAME")]
+    pub names: Vec<String>,
+    /// The program and its arguments, after `--`. The program gets the environment variables JOB_QUEUE, JOB_ID,
+    /// JOB_IDENTITY, JOB_ATTEMPT, JOB_KEY and JOB_HEADER_NAME. No newline is added to the job, so in a shell use
+    /// `job=$(cat)` instead of `read`.
     #[arg(last = true, required = true, value_name = "COMMAND")]
     pub command: Vec<OsString>,
     /// How many jobs run at the same time.
@@ -27,6 +30,10 @@ pub struct WorkArgs {
     /// Stop the command if it runs longer than this, and count the attempt as failed. Default: no limit.
     #[arg(long, value_name = "DURATION", value_parser = units::seconds)]
     pub timeout: Option<Duration>,
+    /// After SIGTERM or Ctrl-C, stop the commands that still run after this time. Their attempts do not count.
+    /// Default: no limit.
+    #[arg(long, value_name = "DURATION", value_parser = units::seconds)]
+    pub stop_timeout: Option<Duration>,
     /// How long a command and its children may take to exit after SIGTERM, before they get SIGKILL. Applies after
     /// --timeout, after a lost lock, and when the worker ends.
     #[arg(long, value_name = "DURATION", default_value = "5s", value_parser = units::seconds)]

@@ -4,7 +4,7 @@ import json
 import os
 import signal
 from collections.abc import Iterator
-from contextlib import closing
+from contextlib import closing, suppress
 
 import pytest
 
@@ -144,6 +144,76 @@ def test_a_hangup_drains_the_worker_except_under_nohup(shop: Shop) -> None:
     assert shop.states() == []
 
 
+@pytest.mark.parametrize("handler", ["-", "exit 0", "exit 1"])
+def test_a_signal_to_every_process_costs_no_attempt_and_accepts_no_job(shop: Shop, handler: str) -> None:
+    shop.queue("send", "a", "b")
+    worker = shop.worker("worker", f"trap '{handler}' TERM; {GATED}", "--concurrency=2")
+    shop.wait_lines("started", 2)
+
+    _signal_all(shop)
+    assert worker.child.wait(WITHIN) == 0
+    assert _attempts(shop) == [("waiting", 0)] * 2
+    assert "job 0:1 was interrupted" in worker.log_since()
+
+
+def test_a_command_that_ignores_the_signal_finishes_its_job(shop: Shop) -> None:
+    shop.queue("send", "a")
+    worker = shop.worker("worker", f"trap '' TERM; {GATED}")
+    shop.wait_lines("started")
+
+    _signal_all(shop)
+    until("the worker drains", lambda: "Finishing" in worker.log_since(), WITHIN)
+    (shop.stage.dir / "gate").touch()
+    assert worker.child.wait(WITHIN) == 0
+    assert shop.states() == []
+
+
+@pytest.mark.parametrize(("flags", "signals", "status"), [((), 2, 1), (("--stop-timeout=1s",), 1, 0)])
+def test_a_forced_stop_costs_no_attempt(shop: Shop, flags: tuple[str, ...], signals: int, status: int) -> None:
+    shop.queue("send", "a")
+    worker = shop.worker("worker", STUBBORN, "--grace=1s", *flags)
+    shop.wait_lines("started")
+
+    for _ in range(signals):
+        worker.signal(signal.SIGTERM)
+        until("the worker drains", lambda: "Finishing" in worker.log_since(), WITHIN)
+    assert worker.child.wait(WITHIN) == status
+    assert _attempts(shop) == [("waiting", 0)]
+
+
+def test_a_signal_to_only_the_command_or_the_guard_is_no_stop(shop: Shop) -> None:
+    shop.queue("send", "a")
+    worker = shop.worker("worker", f'[ "$JOB_ATTEMPT" != 1 ] || kill $$; {GATED}', "--count=2")
+    shop.wait_lines("started")
+
+    (guard,) = set(shop.processes()) - {worker.pid, *shop.processes("JOB_QUEUE=jobs")}
+    os.kill(guard, signal.SIGTERM)
+    (shop.stage.dir / "gate").touch()
+    assert worker.child.wait(WITHIN) == 0
+    assert "failed after 1 attempt: killed by signal 15" in worker.log_since()
+    assert shop.states() == []
+
+
+def test_a_command_gets_the_headers_of_its_own_job(shop: Shop) -> None:
+    shop.queue("send", "a", "--header=tenant=acme", "--header=trace-id=a b", f"--header=long={'x' * 5000}")
+    done = run(shop.argv("work", "--count=1", "--", "env"), env={"JOB_HEADER_OTHER": "inherited"})
+
+    variables = sorted(line for line in done.stdout.splitlines() if line.startswith("JOB_HEADER"))
+    assert variables == ["JOB_HEADERS_OMITTED=1", "JOB_HEADER_TENANT=acme", "JOB_HEADER_TRACE_ID=a b"]
+
+
+def _signal_all(shop: Shop) -> None:
+    """Signals the worker first, and then its other processes, as systemd does by default."""
+    commands = set(shop.processes("JOB_QUEUE=jobs"))
+    for process in sorted(shop.processes(), key=commands.__contains__):
+        with suppress(ProcessLookupError):
+            os.kill(process, signal.SIGTERM)
+
+
+def _attempts(shop: Shop) -> list[tuple[str, int]]:
+    return [(job["state"], job["attempts"]) for job in json.loads(shop.queue("jobs", "--json"))["jobs"]]
+
+
 def test_a_timeout_allows_cleanup_and_fails_the_attempt(shop: Shop) -> None:
     shop.queue("send", "a")
     worker = shop.worker("worker", STUBBORN, "--count=1", "--timeout=2s")
@@ -180,7 +250,7 @@ def test_the_reason_keeps_the_message_and_the_end(shop: Shop) -> None:
     assert reason(" ") == "exit status 1"
     assert reason("first\r\n\n  second") == "exit status 1: first | second"
     assert reason("Error: no\n" + "    at f\n" * 200 + "\nNode.js") == "exit status 1: Error: no | at f | Node.js"
-    assert reason("a" + "é" * 900 + "z") == f"exit status 1: a{'é' * 59}...{'é' * 59}z"
+    assert reason("a" + "é" * 900 + "z") == f"exit status 1: a{'é' * 59}…{'é' * 60}z"
 
     long = reason("日本語\n" * 9000 + "the end")
     assert long.endswith("日本語 | the end")

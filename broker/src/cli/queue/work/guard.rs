@@ -2,6 +2,9 @@
 //!
 //! The guard is this program under another name. The worker sends it the process group of each command through a
 //! socket, which the kernel closes when the worker ends.
+//!
+//! The guard has its own session and its own name, so a signal reaches the guard only if its sender addresses every
+//! process, as systemd does by default. That tells the worker that its commands were interrupted.
 
 use std::io::{self, ErrorKind, Read, Write};
 use std::os::fd::{AsFd, OwnedFd};
@@ -9,11 +12,13 @@ use std::os::unix::net::UnixStream;
 use std::os::unix::process::CommandExt;
 use std::path::PathBuf;
 use std::process::{Child, Command, ExitCode, Stdio};
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 
 use flotilla_ops::note;
-use flotilla_ops::process::{ReloadSignal, StopSignals};
 use rustix::process::Pid;
+use signal_hook::consts::{SIGHUP, SIGINT, SIGTERM};
 use uuid::Uuid;
 
 use super::family::Family;
@@ -26,6 +31,10 @@ const FORGET_EVERY: Duration = Duration::from_millis(100);
 const START_WITHIN: Duration = Duration::from_millis(100);
 /// Sent in place of a process group when the worker exits in an orderly way.
 const FINISHED: i32 = 0;
+/// Sent in place of a process group to ask whether the guard has got a signal. The answer is one byte.
+const QUESTION: i32 = -1;
+/// How long the guard may take to answer.
+const ANSWER_WITHIN: Duration = Duration::from_secs(5);
 
 /// The worker's handle to its guard.
 pub(super) struct Guard {
@@ -47,12 +56,32 @@ impl Guard {
 
         let mut guard = Self { process, socket, worker, grace };
         guard.socket.read_exact(&mut [0])?;
+        guard.socket.set_read_timeout(Some(ANSWER_WITHIN))?;
         Ok(guard)
     }
 
     pub(super) fn watch(&mut self, group: Pid) {
         // If the guard is gone, `revive` notices.
         let _ = self.socket.write_all(&group.as_raw_nonzero().get().to_ne_bytes());
+    }
+
+    /// Whether the guard has got a signal to stop. A signal that was sent before the call is never missed.
+    pub(super) fn was_signalled(&mut self) -> bool {
+        let mut answer = [0];
+        let asked =
+            self.socket.write_all(&QUESTION.to_ne_bytes()).and_then(|()| self.socket.read_exact(&mut answer));
+
+        // A late answer would be taken for that of the next question.
+        if asked.is_err() {
+            self.discard();
+        }
+        answer == [1]
+    }
+
+    /// Kills the guard, so that [`revive`](Self::revive) starts a guard that has got no signal.
+    pub(super) fn discard(&mut self) {
+        let _ = self.process.kill();
+        let _ = self.process.wait();
     }
 
     /// Replaces a guard that was killed. The new guard finds the running commands by their mark.
@@ -97,9 +126,10 @@ fn run() -> Result<(), Box<dyn std::error::Error>> {
 
     // The signals that end the worker must not end the guard.
     rustix::process::setsid()?;
-    let runtime = tokio::runtime::Builder::new_current_thread().enable_io().build()?;
-    let _entered = runtime.enter();
-    let _caught = (StopSignals::listen()?, ReloadSignal::listen()?);
+    let was_signalled = Arc::new(AtomicBool::new(false));
+    for signal in [SIGTERM, SIGINT, SIGHUP] {
+        signal_hook::flag::register(signal, was_signalled.clone())?;
+    }
 
     let mut socket = UnixStream::from(io::stdin().as_fd().try_clone_to_owned()?);
     socket.set_read_timeout(Some(FORGET_EVERY))?;
@@ -107,7 +137,7 @@ fn run() -> Result<(), Box<dyn std::error::Error>> {
     let _ = socket.write_all(&[0]);
 
     let mut family = Family { groups: Vec::new(), mark: worker.to_string() };
-    follow(&mut socket, &mut family);
+    follow(&mut socket, &mut family, &was_signalled);
 
     // The worker was the only reader. A shell that prints "Terminated" would die of SIGPIPE before its cleanup.
     let _readers = family.open_error_pipes();
@@ -116,11 +146,12 @@ fn run() -> Result<(), Box<dyn std::error::Error>> {
 }
 
 /// Tracks the commands until the worker ends.
-fn follow(socket: &mut UnixStream, family: &mut Family) {
+fn follow(socket: &mut UnixStream, family: &mut Family, was_signalled: &AtomicBool) {
     let mut forgotten_at = Instant::now();
     loop {
         let mut message = [0; 4];
         match socket.read_exact(&mut message).map(|()| i32::from_ne_bytes(message)) {
+            Ok(QUESTION) => drop(socket.write_all(&[was_signalled.load(Ordering::SeqCst).into()])),
             Ok(..=FINISHED) => return,
             Ok(group) => family.groups.extend(Pid::from_raw(group)),
             Err(why) if why.kind() == ErrorKind::WouldBlock => {}

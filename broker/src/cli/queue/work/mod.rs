@@ -7,18 +7,20 @@ mod input;
 mod lock;
 mod process;
 mod reason;
+mod report;
 mod stop;
+mod variables;
 
 use std::sync::Arc;
 use std::time::Duration;
 
-use broker_client::IfAbsent;
-use broker_client::share_consumer::{LockedJob, ShareConsumer, Verdict};
+use broker_client::share_consumer::{Lease, LockedJob, ShareConsumer, Verdict};
+use broker_client::{Error, IfAbsent};
 use flotilla_ops::note;
 use flotilla_ops::table::printable;
 use parking_lot::Mutex;
 use tokio::task::{JoinError, JoinSet};
-use tokio::time::sleep;
+use tokio::time::{sleep, timeout};
 use uuid::Uuid;
 
 use self::guard::Guard;
@@ -33,20 +35,30 @@ use crate::cli::group::refusal;
 const CHECK_EVERY: Duration = Duration::from_millis(250);
 /// The pause after the cluster was unavailable for longer than the client retries.
 const PAUSE: Duration = Duration::from_secs(1);
+/// How long a worker with several queues waits for its partitions in each group, before it takes any job.
+const JOIN_WITHIN: Duration = Duration::from_secs(10);
 
 /// What the tasks of all jobs share.
 struct Worker {
     id: Uuid,
     args: WorkArgs,
     stop: Stop,
-    running: Running,
+    /// In the order of their priority.
+    queues: Vec<Source>,
     guard: Mutex<Guard>,
+}
+
+/// One queue of a worker.
+struct Source {
+    name: String,
+    running: Running,
 }
 
 /// Fetches jobs, and starts their tasks.
 struct Dispatcher {
     worker: Arc<Worker>,
-    consumer: ShareConsumer,
+    /// One for each queue.
+    consumers: Vec<ShareConsumer>,
     tasks: JoinSet<Ended>,
     /// How many more commands must end to reach `--count`.
     left: u64,
@@ -55,6 +67,8 @@ struct Dispatcher {
 
 /// The result of a job's task.
 struct Ended {
+    /// The position of the job's queue.
+    queue: usize,
     id: String,
     /// `None` if the command was not started.
     outcome: Option<Result<(), Failure>>,
@@ -71,16 +85,24 @@ pub(super) async fn run(args: WorkArgs) -> Result<(), Failure> {
     if args.reject_status.is_some() && args.reject_status == args.postpone_status {
         return Err(Failure::new("--reject-status and --postpone-status must differ"));
     }
-    let stop = Stop::on_signals()?;
-    let topic = client(&args.at).with_retry(RECORDS_RETRY).topic(&args.name, IfAbsent::Fail).await?;
-    let consumer = ShareConsumer::new(topic, &args.name).reading_all();
+    let stop = Stop::on_signals(args.stop_timeout)?;
+
+    let client = client(&args.at).with_retry(RECORDS_RETRY);
+    let mut queues = Vec::<Source>::new();
+    let mut consumers = Vec::new();
+    for name in &args.names {
+        if queues.iter().all(|queue| queue.name != *name) {
+            consumers.push(ShareConsumer::new(client.topic(name, IfAbsent::Fail).await?, name).reading_all());
+            queues.push(Source { name: name.clone(), running: Running::default() });
+        }
+    }
 
     let id = Uuid::new_v4();
     let guard = Mutex::new(Guard::start(id, args.grace).map_err(guard_failure)?);
     let left = args.count.unwrap_or(u64::MAX);
-    let worker = Arc::new(Worker { id, args, stop, running: Running::default(), guard });
+    let worker = Arc::new(Worker { id, args, stop, queues, guard });
 
-    Dispatcher { worker, consumer, tasks: JoinSet::new(), left, failure: None }.run().await
+    Dispatcher { worker, consumers, tasks: JoinSet::new(), left, failure: None }.run().await
 }
 
 fn guard_failure(why: std::io::Error) -> Failure {
@@ -101,6 +123,10 @@ impl Worker {
 
 impl Dispatcher {
     async fn run(mut self) -> Result<(), Failure> {
+        if self.consumers.len() > 1 {
+            self.join().await;
+        }
+
         loop {
             // Only between fetches: a response on its way may contain a job that a task has just finished.
             while let Some(ended) = self.tasks.try_join_next() {
@@ -119,9 +145,21 @@ impl Dispatcher {
         }
 
         // If this fails, the group notices after the session timeout.
-        let _ = tokio::time::timeout(PAUSE, self.consumer.leave()).await;
+        for consumer in self.consumers {
+            let _ = timeout(PAUSE, consumer.leave()).await;
+        }
         self.worker.guard.lock().finish();
         self.failure.map_or(Ok(()), Err)
+    }
+
+    /// Without this, the queue whose group answers first would deliver first. A fetch reports any error again.
+    async fn join(&mut self) {
+        for consumer in &mut self.consumers {
+            tokio::select! {
+                _ = timeout(JOIN_WITHIN, consumer.join()) => {}
+                () = self.worker.stop.after(Stage::Draining, Duration::ZERO) => return,
+            }
+        }
     }
 
     fn free_capacity(&self) -> u64 {
@@ -132,22 +170,23 @@ impl Dispatcher {
     }
 
     async fn fetch(&mut self, most: u64) {
-        let polled = tokio::select! {
-            polled = self.consumer.poll(most as i32) => polled,
+        let (queue, polled) = tokio::select! {
+            polled = poll(&mut self.consumers, most as i32) => polled,
             // A fetch that is abandoned may have locked jobs, so a healthy one gets the time to end.
             () = self.worker.stop.after(Stage::Draining, PAUSE) => return,
         };
 
         match polled {
             Ok(leases) => {
-                let jobs = leases.into_iter().flat_map(|lease| self.consumer.split(lease));
-                let new: Vec<_> = jobs.filter_map(|job| self.worker.running.adopt(job)).collect();
+                let jobs = leases.into_iter().flat_map(|lease| self.consumers[queue].split(lease));
+                let new: Vec<_> =
+                    jobs.filter_map(|job| self.worker.queues[queue].running.adopt(job)).collect();
                 for job in new {
-                    self.start(job, Delivery::Fresh);
+                    self.start(queue, job, Delivery::Fresh);
                 }
             }
             Err(error) if error.code().is_some_and(|code| !code.is_retriable()) => {
-                self.fail(refusal(&self.worker.args.name, error));
+                self.fail(refusal(&self.worker.queues[queue].name, error));
             }
             Err(error) => {
                 note!("Warning: cannot fetch jobs, and will try again: {}", printable(&error.to_string()));
@@ -161,7 +200,9 @@ impl Dispatcher {
         let heartbeat = async {
             sleep(CHECK_EVERY).await;
             // The locks do not depend on the membership.
-            let _ = self.consumer.stay().await;
+            for consumer in &mut self.consumers {
+                let _ = consumer.stay().await;
+            }
         };
         tokio::select! {
             Some(ended) = self.tasks.join_next() => self.end(ended),
@@ -169,26 +210,27 @@ impl Dispatcher {
         }
     }
 
-    fn start(&mut self, job: LockedJob, delivery: Delivery) {
+    fn start(&mut self, queue: usize, job: LockedJob, delivery: Delivery) {
         let is_wanted = self.free_capacity() > 0;
         let worker = self.worker.clone();
-        worker.running.add(&job);
+        worker.queues[queue].running.add(&job);
 
         self.tasks.spawn(async move {
+            let source = &worker.queues[queue];
             let outcome = if delivery == Delivery::Repeated && worker.has_lost(&job).await {
                 None
             } else if is_wanted && worker.stop.stage() == Stage::Working {
-                Some(attempt::run(&worker, &job).await)
+                Some(attempt::run(&worker, source, &job).await)
             } else {
-                let _ = attempt::acknowledge(&worker, &job, &Verdict::Return).await;
+                let _ = attempt::acknowledge(&worker, source, &job, &Verdict::Return).await;
                 None
             };
-            Ended { id: job.id(), outcome }
+            Ended { queue, id: job.id(), outcome }
         });
     }
 
     fn end(&mut self, ended: Result<Ended, JoinError>) {
-        let Ok(Ended { id, outcome }) = ended else {
+        let Ok(Ended { queue, id, outcome }) = ended else {
             return self.fail(Failure::new("the task that runs a job failed"));
         };
 
@@ -196,8 +238,8 @@ impl Dispatcher {
         if let Some(Err(failure)) = outcome {
             self.fail(failure);
         }
-        if let Some(job) = self.worker.running.remove(&id) {
-            self.start(job, Delivery::Repeated);
+        if let Some(job) = self.worker.queues[queue].running.remove(&id) {
+            self.start(queue, job, Delivery::Repeated);
         }
     }
 
@@ -205,4 +247,17 @@ impl Dispatcher {
         self.worker.stop.advance(Stage::Draining);
         self.failure.get_or_insert(failure);
     }
+}
+
+/// Takes jobs from the first queue that has any. If none has, waits a moment for the first queue.
+async fn poll(consumers: &mut [ShareConsumer], most: i32) -> (usize, Result<Vec<Lease>, Error>) {
+    if consumers.len() > 1 {
+        for (queue, consumer) in consumers.iter_mut().enumerate() {
+            match consumer.poll_now(most).await {
+                Ok(leases) if leases.is_empty() => {}
+                polled => return (queue, polled),
+            }
+        }
+    }
+    (0, consumers[0].poll(most).await)
 }

@@ -7,19 +7,17 @@ use std::thread;
 use std::time::Duration;
 
 use broker_client::share_consumer::{LockedJob, Verdict};
-use broker_core::record::named::identity;
 use rustix::process::{Pid, Signal, kill_process_group};
 use tokio::sync::{oneshot, watch};
 use tokio::time::timeout;
 
 use super::family::{Family, MARK};
-use super::input;
 use super::reason::Tail;
+use super::stop::ignores;
+use super::{input, variables};
 use crate::cli::args::WorkArgs;
 use crate::cli::failure::Failure;
 
-/// The longest key that goes into the environment.
-const KEY_BYTES_MAX: usize = 4_096;
 /// How long to wait for the end of standard error after the command has ended. A child may keep the pipe open.
 const DRAIN_WITHIN: Duration = Duration::from_millis(250);
 
@@ -35,23 +33,17 @@ impl Process {
     /// Starts the command, and passes its process group to `started` as early as possible.
     pub(super) fn start(
         args: &WorkArgs,
-        job: &LockedJob,
+        (queue, job): (&str, &LockedJob),
         mark: String,
         started: impl FnOnce(Pid),
     ) -> Result<Self, Failure> {
-        let key = job.record.key.as_deref().and_then(|key| std::str::from_utf8(key).ok());
-        let key = key.filter(|key| key.len() <= KEY_BYTES_MAX && !key.contains('\0'));
         let input = input::containing(job.record.value.as_deref().unwrap_or_default())
             .map_err(|why| Failure::new(format!("cannot store the input of job {}: {why}", job.id())))?;
 
         let mut command = Command::new(&args.command[0]);
         command.args(&args.command[1..]).stdin(input).stderr(Stdio::piped());
-        command
-            .env("JOB_QUEUE", &args.name)
-            .env("JOB_ID", job.id())
-            .env("JOB_IDENTITY", identity(&args.name, job.partition, &job.record))
-            .env("JOB_ATTEMPT", job.attempt.to_string());
-        command.env("JOB_KEY", key.unwrap_or_default()).env(MARK, &mark);
+        variables::set(&mut command, queue, job);
+        command.env(MARK, &mark);
         // Ctrl-C in a terminal must not reach the command, which is to finish its job.
         command.process_group(0);
 
@@ -71,6 +63,19 @@ impl Process {
             return Err(failure(why));
         }
         Ok(Self { family: Family { groups: vec![group], mark }, grace: args.grace, exit, status: None, tail })
+    }
+
+    /// Whether the command is running, and ignores SIGTERM.
+    pub(super) fn ignores_termination(&self) -> bool {
+        self.family.groups.first().and_then(|leader| ignores(leader.as_raw_nonzero(), Signal::TERM))
+            == Some(true)
+    }
+
+    /// Whether a signal that asks a process to stop has ended the command. A shell then exits with 128 plus the signal.
+    pub(super) fn was_terminated(&self) -> bool {
+        let Some(Ok(status)) = self.status else { return false };
+        let signal = status.signal().or(status.code().map(|code| code - 128));
+        [Signal::TERM, Signal::INT, Signal::HUP].iter().any(|stop| Some(stop.as_raw()) == signal)
     }
 
     /// Waits until the command has ended. It can be cancelled.

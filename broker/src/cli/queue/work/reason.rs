@@ -1,11 +1,11 @@
 //! Turns the end of a command's standard error into the reason for a failure.
 
-use broker_core::service::share::REASON_BYTES_MAX;
+use broker_core::service::share::{REASON_BYTES_MAX, without_colours, without_middle};
 
 /// Enough for a deep stack trace and the message above it.
 const KEPT_BYTES: usize = 64 << 10;
-/// How much of each end of a long line is kept, if the reason must be shortened.
-const LINE_END_BYTES: usize = 120;
+/// How much of a long line is kept, if the reason must be shortened.
+const LINE_BYTES: usize = 243;
 const SEPARATOR: &str = " | ";
 
 /// The last bytes of standard error.
@@ -22,7 +22,7 @@ impl Tail {
 
     /// One line that consists of `cause` and as much of the tail as a broker stores.
     pub(super) fn reason(&self, cause: &str) -> String {
-        let text = String::from_utf8_lossy(&self.0);
+        let text = without_colours(&String::from_utf8_lossy(&self.0));
         let mut lines: Vec<_> = text.split(['\n', '\r']).filter(|line| !line.trim().is_empty()).collect();
         let whole = lines.iter().map(|line| line.trim()).collect::<Vec<_>>().join(SEPARATOR);
         let Some(last) = lines.pop() else { return cause.to_owned() };
@@ -35,19 +35,17 @@ impl Tail {
         // The frames of a stack trace are indented, and would displace the message. Only the first frame is kept.
         lines.dedup_by(|next, first| next.starts_with([' ', '\t']) && first.starts_with([' ', '\t']));
         lines.push(last);
-        let short: Vec<_> = lines.iter().map(|line| without_middle(line.trim())).collect();
+        let short: Vec<_> = lines.iter().map(|line| without_middle(line.trim(), LINE_BYTES)).collect();
         format!("{cause}: {}", end_of(&short.join(SEPARATOR), space))
     }
 }
 
-fn without_middle(line: &str) -> String {
-    if line.len() <= 2 * LINE_END_BYTES {
-        return line.to_owned();
+/// The last `bytes` of a text, including an ellipsis if the text is longer.
+fn end_of(text: &str, bytes: usize) -> String {
+    if text.len() <= bytes {
+        return text.to_owned();
     }
-    let start = (0..=LINE_END_BYTES).rev().find_map(|at| line.get(..at)).unwrap_or_default();
-    format!("{start}...{}", end_of(line, LINE_END_BYTES))
-}
 
-fn end_of(text: &str, bytes: usize) -> &str {
-    (text.len().saturating_sub(bytes)..text.len()).find_map(|at| text.get(at..)).unwrap_or_default()
+    let first = text.len() - bytes.saturating_sub('…'.len_utf8());
+    format!("…{}", (first..text.len()).find_map(|at| text.get(at..)).unwrap_or_default())
 }

@@ -1,10 +1,12 @@
 //! What makes a worker stop: signals, and a standard output without a reader.
 
+use std::fmt::Display;
 use std::os::fd::AsFd;
 use std::time::Duration;
 
 use flotilla_ops::note;
 use flotilla_ops::process::{ReloadSignal, StopSignals};
+use rustix::process::Signal;
 use tokio::io::Interest;
 use tokio::net::unix::pipe::Sender;
 use tokio::sync::watch;
@@ -14,6 +16,8 @@ use crate::cli::failure::Failure;
 
 /// An output that reports no state in this time is full, and so still open.
 const OUTPUT_STATE_WITHIN: Duration = Duration::from_millis(250);
+/// How long after the signal for a command the same signal may reach the worker.
+const SIGNAL_WITHIN: Duration = Duration::from_secs(1);
 
 /// How far the worker is in stopping.
 #[derive(Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord)]
@@ -22,7 +26,9 @@ pub(super) enum Stage {
     Working,
     /// The worker takes no further job.
     Draining,
-    /// The worker stops the running commands.
+    /// `--stop-timeout` has passed, and the worker stops the running commands.
+    Overdue,
+    /// A second signal has arrived, which also stops the running commands.
     Now,
 }
 
@@ -31,21 +37,30 @@ pub(super) enum Stage {
 pub(super) struct Stop(watch::Sender<Stage>);
 
 impl Stop {
-    pub(super) fn on_signals() -> Result<Self, Failure> {
+    pub(super) fn on_signals(limit: Option<Duration>) -> Result<Self, Failure> {
         let shared = Self::default();
+
+        if let Some(limit) = limit {
+            let stop = shared.clone();
+            tokio::spawn(async move {
+                stop.after(Stage::Draining, limit).await;
+                stop.advance(Stage::Overdue);
+            });
+        }
 
         let mut signals = StopSignals::listen()?;
         let stop = shared.clone();
         tokio::spawn(async move {
             signals.next().await;
             stop.advance(Stage::Draining);
-            note!("Finishing the running jobs. A second signal kills them.");
+            note!("Finishing the running jobs. A second signal stops them, and returns them to the queue.");
             signals.next().await;
             stop.advance(Stage::Now);
         });
 
-        // A closing terminal may send SIGHUP twice, so SIGHUP never counts as the second signal.
-        if is_hangup_ignored() == Some(false) {
+        // A closing terminal may send SIGHUP twice, so SIGHUP never counts as the second signal. A handler would undo
+        // `nohup`.
+        if ignores("self", Signal::HUP) == Some(false) {
             let mut hangup = ReloadSignal::listen()?;
             let stop = shared.clone();
             tokio::spawn(async move {
@@ -65,6 +80,11 @@ impl Stop {
         self.0.send_modify(|stage| *stage = to.max(*stage));
     }
 
+    /// Whether the worker is stopping, or begins to stop within a moment. Its own signal may arrive after a command's.
+    pub(super) async fn is_near(&self) -> bool {
+        timeout(SIGNAL_WITHIN, self.after(Stage::Draining, Duration::ZERO)).await.is_ok()
+    }
+
     /// Ends `delay` after the worker has reached a stage.
     pub(super) async fn after(&self, stage: Stage, delay: Duration) {
         let _ = self.0.subscribe().wait_for(|reached| *reached >= stage).await;
@@ -72,11 +92,11 @@ impl Stop {
     }
 }
 
-/// Whether the worker runs under `nohup`, which a handler for SIGHUP would undo. Only Linux reports this.
-fn is_hangup_ignored() -> Option<bool> {
-    let status = std::fs::read_to_string("/proc/self/status").ok()?;
+/// Whether a process, named as in /proc, ignores a signal. Only Linux reports this.
+pub(super) fn ignores(process: impl Display, signal: Signal) -> Option<bool> {
+    let status = std::fs::read_to_string(format!("/proc/{process}/status")).ok()?;
     let mask = status.lines().find_map(|line| line.strip_prefix("SigIgn:"))?;
-    Some(u128::from_str_radix(mask.trim(), 16).ok()? & 1 == 1)
+    Some(u128::from_str_radix(mask.trim(), 16).ok()? >> (signal.as_raw() - 1) & 1 == 1)
 }
 
 /// Whether standard output, which the commands inherit, is a pipe without a reader or a closed terminal.
