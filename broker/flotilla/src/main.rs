@@ -155,7 +155,8 @@ fn run() -> Result<ExitCode, String> {
     let args = subject::as_argument(&program, std::env::args_os().collect());
     let args = profile::of_source(args, &environment)?;
     let (program, doubts) = profile::apply(program, args.iter().cloned(), &environment)?;
-    let matches = program.get_matches_from(args);
+    let matches =
+        program.try_get_matches_from(args).unwrap_or_else(|error| broker::cli::exit_for_usage(error));
     doubts.check(leaf(&matches))?;
     Ok(match Cli::from_arg_matches(&matches).unwrap_or_else(|error| error.exit()).command {
         Command::Serve(Serve { ephemeral, config }) => {

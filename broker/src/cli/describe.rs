@@ -59,6 +59,12 @@ pub(super) fn run(name: &str, all: bool, at: &Bootstrap, out: &mut impl Write) -
         some => some.iter().map(i32::to_string).collect::<Vec<_>>().join(","),
     };
     let number = |number: Option<i64>| number.map_or_else(|| "-".to_owned(), |number| number.to_string());
+
+    // A broker that is cut off sees the same as the last running broker.
+    let alone = match &brokers[..] {
+        [only] if partitions.iter().any(|partition| partition.away.len() > 1) => Some(only.node_id.0),
+        _ => None,
+    };
     let mut table = Table::new([
         "PARTITION",
         "LEADER",
@@ -81,7 +87,7 @@ pub(super) fn run(name: &str, all: bool, at: &Bootstrap, out: &mut impl Write) -
             // Only a leader can tell.
             partition.leader.map_or_else(|| "?".to_owned(), |_| list(&partition.in_sync)),
             list(&partition.behind),
-            list(&partition.away),
+            if alone.is_some() { "?".to_owned() } else { list(&partition.away) },
             list(&partition.damaged),
             number(partition.start),
             number(partition.end),
@@ -89,6 +95,12 @@ pub(super) fn run(name: &str, all: bool, at: &Bootstrap, out: &mut impl Write) -
         ]);
     }
     write!(out, "{table}")?;
+    if let Some(broker) = alone {
+        note!(
+            "Warning: broker {broker} reaches no other broker, so it cannot tell whether the others are down or it is \
+             cut off itself. Ask another broker with --bootstrap, or run `flotilla cluster status`."
+        );
+    }
     HeldBack::between(&reports.last_stable, &reports.ends).tell(name, &client);
     if !reports.compaction.is_empty() {
         write!(out, "\n{}", compaction::table(reports.compaction.into_iter()))?;

@@ -42,6 +42,7 @@ mod topic;
 mod topic_configs;
 mod transaction;
 mod trim;
+mod usage;
 mod user;
 mod verify;
 
@@ -64,6 +65,7 @@ pub use args::{
 pub use failure::Failure;
 pub use flotilla_ops::password::{Password, PasswordError};
 pub use queue::work::guard::JOB_GUARD;
+pub use usage::exit_for_usage;
 
 /// Runs the command line of this process.
 pub fn main() -> ExitCode {
@@ -71,7 +73,7 @@ pub fn main() -> ExitCode {
         return queue::work::guard::main();
     }
 
-    match BrokerCli::parse().command {
+    match BrokerCli::try_parse().unwrap_or_else(|error| exit_for_usage(error)).command {
         Command::Serve(args) => {
             serve::as_server((args.options.log_format, args.options.log_level), serve::run(*args))
         }

@@ -60,6 +60,7 @@ pub fn total(partitions: impl IntoIterator<Item = ShareProgress>) -> ShareProgre
         held_back: sum.held_back.saturating_add(it.held_back),
         is_stalled: sum.is_stalled || it.is_stalled,
         is_paused: sum.is_paused || it.is_paused,
+        awaits_promotion: sum.awaits_promotion || it.awaits_promotion,
         dropped: sum.dropped.saturating_add(it.dropped),
         last_dropped_ms: sum.last_dropped_ms.max(it.last_dropped_ms),
         clock_ms: None,

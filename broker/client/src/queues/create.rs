@@ -9,8 +9,8 @@ use manager_metadata::TopicName;
 use manager_metadata::configs::group_table::SHARE_DELIVERY_ORDER;
 use serde::Deserialize;
 
-use super::{Queue, QueueError, dead_letter_topic, number, value};
-use crate::admin::{ConfigEntry, Detail, NewTopic};
+use super::{Queue, QueueError, dead_letter_topic, value};
+use crate::admin::{ConfigEntry, NewTopic};
 use crate::client::Client;
 use crate::cluster::IfAbsent;
 use crate::error::Error;
@@ -18,10 +18,16 @@ use crate::groups::configs::is_default;
 use crate::offsets::OffsetSpec;
 
 const ORDER: &str = SHARE_DELIVERY_ORDER.name;
+/// Group configs, each with its field in [`NewQueue`].
+const LOCK: (&str, &str) = ("share.record.lock.duration.ms", "lock_ms");
+const ATTEMPTS: (&str, &str) = ("share.delivery.count.limit", "attempts");
+const BACKOFF: (&str, &str) = ("share.retry.backoff.ms", "backoff_ms");
+const MAX_BACKOFF: (&str, &str) = ("share.retry.backoff.max.ms", "max_backoff_ms");
+const MAX_FETCH: (&str, &str) = ("share.fetch.max.records", "max_fetch");
 const DAY_MS: u64 = 24 * 3_600_000;
 const RETENTION_MS: u64 = 14 * DAY_MS;
 /// How far ahead a job can be scheduled. Such a job keeps all later records on the disks until its own retention ends.
-const SCHEDULE_AHEAD_MS: u64 = 30 * DAY_MS;
+pub(super) const SCHEDULE_AHEAD_MS: u64 = 30 * DAY_MS;
 
 /// A queue to create. The field names are those in JSON. A setting that is `None` keeps its value, or gets the default for queues.
 #[derive(Clone, Debug, Default, Deserialize)]
@@ -47,6 +53,12 @@ pub struct NewQueue {
     pub max_fetch: Option<u64>,
     /// Whether the jobs of a key run one after the other.
     pub ordered: Option<bool>,
+    /// Whether to create a queue again that has lost its group, although its finished jobs then run again.
+    #[serde(default)]
+    pub repeat_finished: bool,
+    /// Set if the caller may not change the configs of an existing topic.
+    #[serde(skip)]
+    pub keeps_topic_configs: bool,
 }
 
 impl NewQueue {
@@ -54,12 +66,12 @@ impl NewQueue {
     fn group_configs(&self, present: &[ConfigEntry]) -> Vec<(&'static str, String)> {
         let dead_letters = dead_letter_topic(&self.name);
         let all = [
-            ("share.record.lock.duration.ms", self.lock_ms, None),
-            ("share.delivery.count.limit", self.attempts, None),
-            ("share.retry.backoff.ms", self.backoff_ms, Some("5000")),
-            ("share.retry.backoff.max.ms", self.max_backoff_ms, None),
+            (LOCK.0, self.lock_ms, None),
+            (ATTEMPTS.0, self.attempts, None),
+            (BACKOFF.0, self.backoff_ms, Some("5000")),
+            (MAX_BACKOFF.0, self.max_backoff_ms, None),
             ("share.retry.backoff.jitter.percent", None, Some("50")),
-            ("share.fetch.max.records", self.max_fetch, Some("1")),
+            (MAX_FETCH.0, self.max_fetch, Some("1")),
             ("share.auto.offset.reset", None, Some("earliest")),
             ("share.isolation.level", None, Some("read_committed")),
             ("errors.deadletterqueue.topic.name", None, Some(dead_letters.as_str())),
@@ -94,7 +106,7 @@ impl NewQueue {
         }
     }
 
-    fn job_topic(&self) -> NewTopic {
+    pub(super) fn job_topic(&self) -> NewTopic {
         let configs = [
             ("share.delivery.delay.ms", "0".to_owned()),
             ("message.timestamp.type", "CreateTime".to_owned()),
@@ -134,7 +146,7 @@ impl Client {
         let present = self.group_configs(name).await?;
         let configs = wanted.group_configs(&present);
         let changes: Vec<_> = configs.iter().map(|(name, value)| (*name, Some(value.as_str()))).collect();
-        self.validate_configs(ConfigResource::Group, name, &changes).await?;
+        self.validate_configs(ConfigResource::Group, name, &changes).await.map_err(invalid_setting)?;
 
         // A group that has a dead-letter topic keeps it.
         let target = match value(&present, "errors.deadletterqueue.topic.name") {
@@ -148,7 +160,7 @@ impl Client {
 
         let is_new = !self.exists(name).await? && self.create_if_absent(wanted.job_topic()).await?;
         if !is_new {
-            self.check_existing(wanted).await?;
+            self.adopt(wanted, &present, has_dead_letters).await?;
         }
         if !has_dead_letters {
             self.create_if_absent(wanted.letter_topic()).await?;
@@ -177,37 +189,6 @@ impl Client {
         }
     }
 
-    /// Refuses a topic that was not made for a queue, or that differs from what was asked for.
-    async fn check_existing(&self, wanted: &NewQueue) -> Result<(), QueueError> {
-        let name = &wanted.name;
-        self.topic(name, IfAbsent::Fail).await?;
-        let configs = self.configs(ConfigResource::Topic, name, Detail::Values).await?;
-        if number(&configs, "share.delivery.delay.ms").is_none()
-            || value(&configs, "cleanup.policy") != "delete"
-        {
-            return Err(QueueError::Conflict(format!(
-                "topic '{name}' exists, and is not a queue. Choose another name. To make each of its records a job, first run \
-                 `flotilla topic alter {name} -c share.delivery.delay.ms=0 -c cleanup.policy=delete`"
-            )));
-        }
-
-        let partitions = self.metadata(Some(&[name])).await?.topics.pop().unwrap_or_default().partitions;
-        let replicas = partitions.first().map(|partition| partition.replica_nodes.len() as u64);
-        let alter = format!("`flotilla topic alter {name}`");
-        let alter_both = format!("{alter} and `flotilla topic alter {}`", dead_letter_topic(name));
-        let settings = [
-            ("number of partitions", wanted.partitions.map(u64::from), Some(partitions.len() as u64), &alter),
-            ("number of replicas", wanted.replicas.map(u64::from), replicas, &alter_both),
-            ("retention", wanted.retention_ms, number(&configs, "retention.ms"), &alter_both),
-        ];
-        match settings.iter().find(|(_, wanted, found, _)| wanted.is_some() && wanted != found) {
-            Some((what, .., remedy)) => Err(QueueError::Conflict(format!(
-                "queue '{name}' already exists with a different {what}. Change it with {remedy}"
-            ))),
-            None => Ok(()),
-        }
-    }
-
     /// Fixes where the group starts, so that it misses no job that arrives before its first worker.
     async fn subscribe_from_start(&self, name: &str) -> Result<(), Error> {
         let starts = self.topic(name, IfAbsent::Fail).await?.offsets(OffsetSpec::Start).await?;
@@ -223,4 +204,14 @@ impl Client {
             set => set,
         }
     }
+}
+
+/// Names a refused value by the field that the user has set, and not by its group config.
+fn invalid_setting(error: Error) -> QueueError {
+    let text = error.to_string();
+    let found = [LOCK, ATTEMPTS, BACKOFF, MAX_BACKOFF, MAX_FETCH].into_iter().find_map(|(config, field)| {
+        let (_, why) = text.split_once(&format!(" for {config}: "))?;
+        Some(QueueError::InvalidSetting { field, why: why.to_owned() })
+    });
+    found.unwrap_or(QueueError::Client(error))
 }

@@ -100,8 +100,15 @@ impl Client {
             max_blocked_ranges: setting("share.partition.max.blocked.ranges"),
         };
 
-        let progress = self.queue_progress(name).await?.into_values().collect::<Option<Vec<_>>>().map(total);
-        Ok(Queue { settings, progress, workers: view.members.len() })
+        Ok(Queue { settings, progress: self.queue_counts(name).await?, workers: view.members.len() })
+    }
+
+    /// The jobs of all partitions. `None` if a leader has not answered.
+    ///
+    /// # Errors
+    /// If the user may not describe the group.
+    pub async fn queue_counts(&self, name: &str) -> Result<Option<ShareProgress>, Error> {
+        Ok(self.queue_progress(name).await?.into_values().collect::<Option<Vec<_>>>().map(total))
     }
 
     /// The jobs of each partition. `None` where the leader has not answered.

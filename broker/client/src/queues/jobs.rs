@@ -1,31 +1,24 @@
-//! Lists the unfinished jobs of a share group, and cancels them. The leaders know the states, and the topic has the
-//! contents.
+//! Lists the unfinished jobs of a share group. The leaders know the states, and the topic has the contents.
 
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
-use std::fmt;
-use std::str::FromStr;
 use std::time::Duration;
 
-use broker_core::protocol::tags::{JOBS_TAG, PURGE_TAG};
+use broker_core::protocol::tags::JOBS_TAG;
 use broker_core::record::{Content, Isolation};
-use broker_core::service::share::{
-    CANCEL_TYPE, JobRange, JobState, KeyBacklog, LISTED_KEYS, NO_SESSION, Remarks, UnfinishedJobs,
-};
+use broker_core::service::share::{JobRange, JobState, KeyBacklog, LISTED_KEYS, NO_SESSION, UnfinishedJobs};
 use bytes::Bytes;
-use kafka_protocol::ResponseError;
-use kafka_protocol::messages::share_acknowledge_request::{AcknowledgePartition, AcknowledgeTopic};
+use kafka_protocol::messages::ShareFetchRequest;
 use kafka_protocol::messages::share_fetch_request::{FetchPartition, FetchTopic};
-use kafka_protocol::messages::{ShareAcknowledgeRequest, ShareFetchRequest};
 use serde::Serialize;
 use tokio::time::Instant;
 use uuid::Uuid;
 
-use super::QueueError;
+use super::{JobId, QueueError, start_of};
 use crate::api::text;
 use crate::consumer::{Consumer, Fetched};
 use crate::error::{Error, ErrorKind};
-use crate::share_consumer::{Holder, is_answered};
+use crate::share_consumer::is_answered;
 use crate::topic::Topic;
 
 /// How much of a key or a value a list shows, in bytes.
@@ -35,39 +28,15 @@ const PLAIN_BYTES: u64 = 16 << 20;
 /// How long a list may search.
 const LIST_WITHIN: Duration = Duration::from_secs(10);
 
-/// Where a job is, written as `PARTITION:OFFSET`.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
-pub struct JobId {
-    /// Its partition.
-    pub partition: i32,
-    /// Its offset.
-    pub offset: i64,
-}
-
-impl fmt::Display for JobId {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{}:{}", self.partition, self.offset)
-    }
-}
-
-impl FromStr for JobId {
-    type Err = &'static str;
-
-    fn from_str(text: &str) -> Result<Self, Self::Err> {
-        let id = text.trim().split_once(':').and_then(|(partition, offset)| {
-            Some(Self { partition: partition.parse().ok()?, offset: offset.parse().ok()? })
-        });
-        id.filter(|id| id.partition >= 0 && id.offset >= 0)
-            .ok_or("a job's id is PARTITION:OFFSET, such as 0:17")
-    }
-}
-
 /// An unfinished job. The field names are those in JSON.
 #[derive(Clone, Debug, Serialize)]
 pub struct Job {
-    /// Where it is.
-    #[serde(flatten)]
+    /// The job's id.
     pub id: JobId,
+    /// The two parts of the id.
+    pub partition: i32,
+    /// See `partition`.
+    pub offset: i64,
     /// Never [`JobState::Unread`].
     pub state: JobState,
     /// How many deliveries count so far.
@@ -76,10 +45,14 @@ pub struct Job {
     pub due_ms: Option<i64>,
     /// The timestamp of its record.
     pub timestamp_ms: i64,
-    /// The beginning of its key, as text.
+    /// Why its last attempt has failed, if the present leader knows that.
+    pub reason: Option<String>,
+    /// Its key as text. A shortened key ends with an ellipsis.
     pub key: Option<String>,
-    /// The beginning of its value, as text.
+    /// The same for its value.
     pub value: Option<String>,
+    /// Whether the key or the value is shortened.
+    pub truncated: bool,
 }
 
 /// The first unfinished jobs, by partition and offset.
@@ -94,7 +67,7 @@ pub struct JobList {
 }
 
 impl Job {
-    fn new(partition: i32, record: &Content, range: &JobRange, known: &UnfinishedJobs) -> Self {
+    pub(super) fn new(partition: i32, record: &Content, range: &JobRange, known: &UnfinishedJobs) -> Self {
         let (state, due_ms) = match range.state {
             JobState::Unread => {
                 let due_ms = known.delay_ms.map(|delay| record.timestamp_ms.saturating_add(delay));
@@ -103,17 +76,22 @@ impl Job {
             }
             state => (state, range.due_ms),
         };
-        let shown =
-            |bytes: &Bytes| String::from_utf8_lossy(&bytes[..bytes.len().min(SHOWN_BYTES)]).into_owned();
+        let offset = record.offset.as_i64();
+        let reason = known.reasons.get(known.reasons.partition_point(|(offsets, _)| offsets.end <= offset));
+        let shown = |bytes: &Bytes| start_of(bytes, SHOWN_BYTES);
 
         Self {
-            id: JobId { partition, offset: record.offset.as_i64() },
+            id: JobId { partition, offset },
+            partition,
+            offset,
             state,
             attempts: range.attempts,
             due_ms,
             timestamp_ms: record.timestamp_ms,
+            reason: reason.filter(|(offsets, _)| offsets.contains(&offset)).map(|(_, text)| text.clone()),
             key: record.key.as_ref().map(shown),
             value: record.value.as_ref().map(shown),
+            truncated: record.key.iter().chain(&record.value).any(|bytes| bytes.len() > SHOWN_BYTES),
         }
     }
 }
@@ -199,98 +177,8 @@ impl Topic {
         Ok(keys)
     }
 
-    /// Finishes a job that waits for a worker or for its time, so that it never runs.
-    ///
-    /// # Errors
-    /// [`QueueError::Conflict`] if the job is running or finished.
-    pub async fn cancel_job(&self, group: &str, job: JobId) -> Result<(), QueueError> {
-        let topic_id = self.id_for(group).await?;
-        if !self.partitions().any(|partition| partition == job.partition) {
-            return Err(QueueError::Invalid(format!(
-                "topic '{}' has no partition {}",
-                self.name(),
-                job.partition
-            )));
-        }
-
-        let holder = Holder { topic: self.clone(), topic_id, group: text(group), member: text("operator") };
-        let answer =
-            holder.send(job.partition, &[job.offset..=job.offset], CANCEL_TYPE, &Remarks::default()).await;
-        match answer.outcome {
-            Ok(()) => Ok(()),
-            Err(error) if answer.is_in_doubt => Err(QueueError::Unknown(format!(
-                "job {job} may or may not have been cancelled, so list the jobs again: {error}"
-            ))),
-            Err(error) if error.code() == Some(ResponseError::InvalidRecordState) => {
-                Err(QueueError::Conflict(error.to_string()))
-            }
-            Err(error) => Err(error.into()),
-        }
-    }
-
-    /// Cancels all jobs that wait for a worker or for their time. Running jobs continue, and no record is deleted.
-    /// Returns the number of cancelled jobs, which is too low if a leader's response was lost.
-    ///
-    /// # Errors
-    /// [`QueueError::Unknown`] if only some partitions were purged.
-    pub async fn purge_jobs(&self, group: &str) -> Result<u64, QueueError> {
-        let topic_id = self.id_for(group).await?;
-        let mut total = 0u64;
-
-        for partition in self.partitions() {
-            match self.clone().purge_partition(group, topic_id, partition).await {
-                Ok(jobs) => total = total.saturating_add(jobs),
-                Err(error) if total == 0 => return Err(error),
-                Err(error) => {
-                    let why =
-                        format!("the purge stopped at partition {partition}, after {total} of the jobs");
-                    return Err(QueueError::Unknown(format!("{why}: {error}")));
-                }
-            }
-        }
-        Ok(total)
-    }
-
-    async fn purge_partition(self, group: &str, topic_id: Uuid, partition: i32) -> Result<u64, QueueError> {
-        let answer = self.change_jobs(group, (topic_id, partition), PURGE_TAG, Bytes::new()).await?;
-        let jobs = answer.and_then(|it| it[..].try_into().ok());
-        let why = "the partition's leader cannot purge jobs: upgrade all brokers";
-        jobs.map(u64::from_be_bytes).ok_or_else(|| QueueError::Conflict(why.to_owned()))
-    }
-
-    /// Sends the leader a ShareAcknowledge that consists of a tagged field. Returns the same field of the response.
-    pub(crate) async fn change_jobs(
-        mut self,
-        group: &str,
-        (topic_id, partition): (Uuid, i32),
-        tag: i32,
-        value: Bytes,
-    ) -> Result<Option<Bytes>, Error> {
-        let partitions = vec![AcknowledgePartition::default().with_partition_index(partition)];
-        let request = ShareAcknowledgeRequest::default()
-            .with_group_id(Some(text(group).into()))
-            .with_member_id(Some(text("operator")))
-            .with_share_session_epoch(NO_SESSION)
-            .with_topics(vec![
-                AcknowledgeTopic::default().with_topic_id(topic_id).with_partitions(partitions),
-            ])
-            .with_unknown_tagged_field(tag, value);
-
-        let mut failing = None;
-        loop {
-            let leader =
-                self.by_leader([(partition, ())]).into_keys().map(|leader| (leader, request.clone()));
-            for response in self.exchange(&leader.collect::<Vec<_>>()).await {
-                if is_answered(response.error_code, response.error_message.as_deref())? {
-                    return Ok(response.unknown_tagged_fields.get(&tag).cloned());
-                }
-            }
-            self.find_leader(&mut failing, partition, true).await?;
-        }
-    }
-
     /// The id of the topic, if the share group reads it.
-    async fn id_for(&self, group: &str) -> Result<Uuid, QueueError> {
+    pub(super) async fn id_for(&self, group: &str) -> Result<Uuid, QueueError> {
         if !self.client.share_group_reads(group, self.name()).await? {
             let why = format!("no share group '{}' reads topic '{}'", group.escape_debug(), self.name());
             return Err(QueueError::Conflict(why));
@@ -305,7 +193,7 @@ impl Topic {
     }
 
     /// Asks the leader for the unfinished records from an offset on.
-    async fn unfinished(
+    pub(super) async fn unfinished(
         mut self,
         group: &str,
         topic_id: Uuid,

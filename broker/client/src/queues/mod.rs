@@ -3,25 +3,37 @@
 //!
 //! - `create`, `delete`: each step can be repeated, so a second attempt completes an interrupted one.
 //! - `describe`: the settings and the numbers of jobs.
-//! - `jobs`: lists, cancels and purges the unfinished jobs of any share group.
+//! - `jobs`: lists the unfinished jobs of any share group. `change` cancels and retries them, and `show` looks up an
+//!   `id`.
+//! - `adopt`: checks a topic that exists before its queue. `repeats` counts the jobs that would run again.
 //! - `pause`: stops and resumes deliveries.
 //! - `outlook`: what a sender should know about a queue.
 //! - `dead_letters`: checks that a topic can take the dead letters of a group.
 
+mod adopt;
+mod change;
 mod create;
 mod dead_letters;
 mod delete;
 mod describe;
+mod id;
 mod jobs;
 mod outlook;
 mod pause;
+mod repeats;
+mod show;
 
+pub use self::change::Changed;
 pub use self::create::NewQueue;
 pub use self::describe::{Queue, QueueSettings};
-pub use self::jobs::{Job, JobId, JobList};
+pub use self::id::JobId;
+pub use self::jobs::{Job, JobList};
 pub use self::outlook::QueueOutlook;
+pub use self::repeats::deletion_warning;
+pub use self::show::JobDetails;
 use crate::admin::ConfigEntry;
 use crate::error::Error;
+use crate::redrive::RedriveError;
 
 /// The name of the topic that [`Client::create_queue`](crate::Client::create_queue) makes for dead letters.
 pub fn dead_letter_topic(queue: &str) -> String {
@@ -46,6 +58,38 @@ pub enum QueueError {
     /// The request may or may not have taken effect.
     #[error("{0}")]
     Unknown(String),
+    /// A setting of a new queue has an invalid value.
+    #[error("invalid {field}: {why}")]
+    InvalidSetting {
+        /// The setting's field in [`NewQueue`].
+        field: &'static str,
+        /// The valid values.
+        why: String,
+    },
+    /// A queue has lost its group or its offsets, and its topic still contains this many records.
+    #[error(
+        "the queue no longer knows which jobs are finished, because its group or its offsets were deleted. If it is \
+         created again, every record of its topic runs again as a job: {0} in all"
+    )]
+    WouldRepeat(u64),
+}
+
+impl From<RedriveError> for QueueError {
+    fn from(error: RedriveError) -> Self {
+        match error {
+            RedriveError::Client(error) => Self::Client(error),
+            other => Self::Conflict(other.to_string()),
+        }
+    }
+}
+
+/// The first `most` bytes as text, with an ellipsis if there are more.
+pub(crate) fn start_of(bytes: &[u8], most: usize) -> String {
+    let start = &bytes[..bytes.len().min(most)];
+    let text = String::from_utf8_lossy(start);
+
+    // The cut may have split a character.
+    if start.len() < bytes.len() { format!("{}…", text.trim_end_matches('\u{fffd}')) } else { text.into() }
 }
 
 fn value<'a>(configs: &'a [ConfigEntry], name: &str) -> &'a str {

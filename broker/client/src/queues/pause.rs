@@ -22,7 +22,14 @@ impl Client {
         self.queue_group(name).await?;
         let change = (SHARE_DELIVERY_PAUSED.name, is_paused.then(|| "true".to_owned()));
         self.alter_group_configs(name, &[change]).await?;
+        self.confirm_pause(name, is_paused).await
+    }
 
+    /// Waits until the leader of each partition applies a pause or a resume.
+    ///
+    /// # Errors
+    /// [`QueueError::Unknown`] if a leader has not confirmed the change.
+    pub async fn confirm_pause(&self, name: &str, is_paused: bool) -> Result<(), QueueError> {
         self.wait_for_leaders(name, |progress| progress.is_paused == is_paused).await
     }
 

@@ -9,6 +9,8 @@ use broker_core::record::{Content, MAX_BATCH_BYTES};
 use broker_core::share::LETTER_HEADERS;
 use uuid::Uuid;
 
+use crate::queues::JobId;
+
 /// The header that counts how often a job was redriven.
 const REDRIVES: &str = "__dlq.redrives";
 
@@ -70,6 +72,11 @@ impl Letter {
         let Envelope { partition, offset, .. } =
             Envelope::of(&content).filter(|it| it.group == group && it.topic == topic)?;
         Some(Self { partition, offset, content })
+    }
+
+    /// The id that the job had in its queue.
+    pub(super) fn job_id(&self) -> JobId {
+        JobId { partition: self.partition, offset: self.offset }
     }
 
     /// The value of the header `__dlq.errors.NAME`.

@@ -10,9 +10,10 @@ use super::index::OwnerKey;
 use super::letter::{JobSource, Letter};
 use super::mailbox::Mailbox;
 use crate::error::Error;
+use crate::queues::{JobId, start_of};
 
 /// The most offsets of one read.
-const READ_OFFSETS: usize = 1_000;
+pub(super) const READ_OFFSETS: usize = 1_000;
 /// How many bytes of a key, a value or a reason are listed.
 const TEXT_BYTES: usize = 512;
 
@@ -28,6 +29,8 @@ pub struct FailedJobs {
 /// A dead letter that awaits a redrive. The field names are those in JSON.
 #[derive(Clone, Debug, Serialize)]
 pub struct FailedJob {
+    /// The id that the job had in its queue.
+    pub id: JobId,
     /// Where the letter is.
     #[serde(flatten)]
     pub letter: LetterId,
@@ -49,6 +52,8 @@ pub struct FailedJob {
     pub key: Option<String>,
     /// The start of the job's value, as text.
     pub value: Option<String>,
+    /// Whether the key or the value is shortened, and so ends with an ellipsis.
+    pub truncated: bool,
 }
 
 /// Whether a redrive can send a job.
@@ -63,13 +68,6 @@ pub enum JobStatus {
     Missing,
 }
 
-fn start_of(bytes: &[u8]) -> String {
-    let start = &bytes[..bytes.len().min(TEXT_BYTES)];
-    let text = String::from_utf8_lossy(start);
-    // The cut may have split a character.
-    if start.len() < bytes.len() { format!("{}…", text.trim_end_matches('\u{fffd}')) } else { text.into() }
-}
-
 impl FailedJob {
     fn new(partition: i32, letter: &Letter, source: JobSource<'_>) -> Self {
         let (status, job) = match source {
@@ -79,10 +77,11 @@ impl FailedJob {
             JobSource::Missing => (JobStatus::Missing, &letter.content),
         };
         let Content { key, value, .. } = job;
-        let text = |bytes: &Option<Bytes>| bytes.as_deref().map(start_of);
-        let field = |name| letter.field::<String>(name).map(|text| start_of(text.as_bytes()));
+        let text = |bytes: &Option<Bytes>| bytes.as_deref().map(|bytes| start_of(bytes, TEXT_BYTES));
+        let field = |name| letter.field::<String>(name).map(|text| start_of(text.as_bytes(), TEXT_BYTES));
 
         Self {
+            id: letter.job_id(),
             letter: LetterId { partition, offset: letter.content.offset.as_i64() },
             timestamp_ms: letter.content.timestamp_ms,
             job_partition: letter.partition,
@@ -93,6 +92,7 @@ impl FailedJob {
             status,
             key: text(key),
             value: text(value),
+            truncated: key.iter().chain(value).any(|bytes| bytes.len() > TEXT_BYTES),
         }
     }
 }

@@ -29,7 +29,7 @@ pub struct Mailbox {
     pub(super) letters: Topic,
     pub(super) jobs: Topic,
     /// The id of `jobs`, and that of the topic from which a link or a restore has filled it at the same offsets.
-    job_topic_ids: Vec<Uuid>,
+    pub(super) job_topic_ids: Vec<Uuid>,
     /// By the partitions of `letters`.
     pub(super) slots: BTreeMap<i32, Slot>,
 }

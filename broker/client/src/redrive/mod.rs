@@ -8,8 +8,10 @@
 //! - `plan`: refuses a redrive that would do harm. `steps`, `outbox`, `commit`: send and commit.
 //! - `discard`: commits without sending.
 //! - `count`, `list`: the letters that await a redrive.
+//! - `by_id`: finds, redrives and discards the letters of jobs with given ids.
 //! - `shared`: what the clones of a client keep between calls.
 
+mod by_id;
 mod commit;
 mod count;
 mod cursor;
@@ -28,14 +30,17 @@ use broker_core::service::group::{GroupType, NAME_BYTES_MAX};
 use broker_core::service::share::REDRIVE_INFIX;
 use serde::Serialize;
 
+pub use self::by_id::FailedById;
 pub use self::count::{Awaiting, LetterOwner};
 pub use self::discard::Discard;
 pub use self::list::{FailedJob, FailedJobs, JobStatus};
 pub use self::mailbox::Mailbox;
+pub(crate) use self::read::read;
 pub(crate) use self::shared::Shared;
 pub use self::steps::Redrive;
 use crate::error::Error;
 use crate::groups::{GroupSummary, GroupView};
+use crate::queues::JobId;
 
 /// What to tell a person who deletes the position of a redrive.
 pub const POSITION_WARNING: &str = "this group is not used by consumers: it records which dead letters were redriven. \
@@ -157,6 +162,10 @@ pub enum RedriveError {
     NotTaken { topic: String, why: String },
     #[error("topic '{topic}' has no dead letter of this group and topic at {letter}")]
     NoSuchLetter { topic: String, letter: LetterId },
+    #[error("there is no failed job {job} that awaits a redrive")]
+    NoSuchJob { job: JobId },
+    #[error("the dead-letter topic '{topic}' is too large to be searched in time: use the command line")]
+    SearchTimedOut { topic: String },
     #[error("the dead letter at {letter} was already redriven or discarded")]
     AlreadyRedriven { letter: LetterId },
     #[error(

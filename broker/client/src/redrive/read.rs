@@ -18,7 +18,7 @@ const READ_WITHIN: Duration = Duration::from_secs(60);
 
 /// Reads the records at the first of these offsets, which are sorted and not beyond the partition's end. Also returns the offset
 /// before which it has found all that exist.
-pub(super) async fn read(
+pub(crate) async fn read(
     topic: &Topic,
     partition: i32,
     isolation: Isolation,

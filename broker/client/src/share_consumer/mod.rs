@@ -17,7 +17,7 @@ use kafka_protocol::messages::share_fetch_request::{FetchPartition, FetchTopic};
 use kafka_protocol::messages::share_fetch_response::{AcquiredRecords, PartitionData};
 use kafka_protocol::messages::{BrokerId, ShareFetchRequest, ShareGroupHeartbeatRequest};
 use kafka_protocol::protocol::StrBytes;
-use tokio::time::{Instant, sleep};
+use tokio::time::{Instant, sleep, sleep_until};
 use uuid::Uuid;
 
 pub(crate) use self::locks::Holder;
@@ -155,6 +155,37 @@ impl ShareConsumer {
     /// # Errors
     /// If the group or the topic refuses it, or if it is time to give up a partition.
     pub async fn poll(&mut self, most: i32) -> Result<Vec<Lease>, Error> {
+        self.poll_next(most, true).await
+    }
+
+    /// Asks each leader in turn until one has records. It waits neither for records nor for a missing leader.
+    ///
+    /// # Errors
+    /// If the group or the topic refuses the consumer.
+    pub async fn poll_now(&mut self, most: i32) -> Result<Vec<Lease>, Error> {
+        let leaders = self.topic.by_leader(self.assigned.iter().map(|partition| (*partition, ()))).len();
+        for _ in 0..leaders.max(1) {
+            let leases = self.poll_next(most, false).await?;
+            if !leases.is_empty() {
+                return Ok(leases);
+            }
+        }
+        Ok(Vec::new())
+    }
+
+    /// Joins the group, and waits until the group has assigned partitions.
+    ///
+    /// # Errors
+    /// If the group refuses the consumer.
+    pub async fn join(&mut self) -> Result<(), Error> {
+        while self.assigned.is_empty() {
+            sleep_until(self.beat_at).await;
+            self.beat().await?;
+        }
+        Ok(())
+    }
+
+    async fn poll_next(&mut self, most: i32, may_wait: bool) -> Result<Vec<Lease>, Error> {
         self.stay().await?;
         let leaders = self.topic.by_leader(self.assigned.iter().map(|it| (*it, *it)));
         let is_led = |partition: &i32| leaders.values().flatten().any(|it| it == partition);
@@ -162,7 +193,7 @@ impl ShareConsumer {
         let mut leases = Vec::new();
         self.polls += 1;
         if let Some((leader, partitions)) = leaders.iter().nth(self.polls % leaders.len().max(1)) {
-            let wait = if self.idle_polls >= leaders.len() { WAIT } else { Duration::ZERO };
+            let wait = if may_wait && self.idle_polls >= leaders.len() { WAIT } else { Duration::ZERO };
             let request = self.holder().fetch_request(partitions, most, wait);
             let mut unanswered = partitions.clone();
             for response in self.topic.exchange(&[(*leader, request)]).await {
@@ -176,7 +207,7 @@ impl ShareConsumer {
                 }
             }
             missing = missing.or(unanswered.first().copied());
-        } else {
+        } else if may_wait {
             sleep(WAIT).await;
         }
         leases.retain(|lease| !lease.acquired.is_empty());
@@ -184,7 +215,7 @@ impl ShareConsumer {
         match missing {
             None => self.failing = None,
             Some(partition) => {
-                self.topic.find_leader(&mut self.failing, partition, leases.is_empty()).await?
+                self.topic.find_leader(&mut self.failing, partition, may_wait && leases.is_empty()).await?
             }
         }
         Ok(leases)

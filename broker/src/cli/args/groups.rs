@@ -2,6 +2,7 @@
 
 use broker_client::groups::Move;
 use broker_client::offsets::Target;
+use broker_client::queues::JobId;
 use broker_client::redrive::LetterId;
 use clap::{ArgGroup, Args, Subcommand};
 use flotilla_ops::input::{time, trim};
@@ -102,6 +103,9 @@ pub struct RedriveArgs {
 /// The flags that `flotilla group redrive` and `flotilla queue redrive` share.
 #[derive(Debug, Args)]
 pub struct RedriveOptions {
+    /// Redrive only the failed jobs with these ids, such as 0:17.
+    #[arg(value_name = "JOB", conflicts_with_all = ["offset", "max"])]
+    pub jobs: Vec<JobId>,
     /// Send the jobs to this topic instead of their original topic.
     #[arg(long, value_name = "TOPIC")]
     pub to: Option<String>,

@@ -58,12 +58,41 @@ pub enum JobQueueCommand {
         #[command(flatten)]
         at: Bootstrap,
     },
-    /// Cancel a job that is waiting, blocked, scheduled or retrying, so that it never runs.
+    /// Show the state, the attempts, the reason for the last failure and the whole content of jobs.
+    Show {
+        /// The queue's name.
+        name: String,
+        /// The ids of the jobs, such as 0:17.
+        #[arg(required = true, value_name = "JOB")]
+        jobs: Vec<JobId>,
+        /// Print only the value of each job, byte for byte.
+        #[arg(long, conflicts_with = "json")]
+        raw: bool,
+        /// The broker to connect to.
+        #[command(flatten)]
+        at: Bootstrap,
+    },
+    /// Make delayed jobs due now. Without ids, this applies to all jobs that wait after a failed attempt.
+    Retry {
+        /// The queue's name.
+        name: String,
+        /// The ids of scheduled or retrying jobs.
+        #[arg(value_name = "JOB")]
+        jobs: Vec<JobId>,
+        /// Make the scheduled jobs due too.
+        #[arg(long, conflicts_with = "jobs")]
+        all: bool,
+        /// The broker to connect to.
+        #[command(flatten)]
+        at: Bootstrap,
+    },
+    /// Cancel jobs that are waiting, blocked, scheduled or retrying, so that they never run.
     Cancel {
         /// The queue's name.
         name: String,
-        /// The job's id from `queue send` or `queue jobs`, such as 0:17.
-        job: JobId,
+        /// The ids of the jobs, such as 0:17.
+        #[arg(required = true, value_name = "JOB")]
+        jobs: Vec<JobId>,
         /// The broker to connect to.
         #[command(flatten)]
         at: Bootstrap,
@@ -83,11 +112,11 @@ pub enum JobQueueCommand {
     Discard {
         /// The queue's name.
         name: String,
-        /// The job's id from `queue jobs --state failed`, such as 0:17.
-        #[arg(required_unless_present = "all")]
-        job: Option<JobId>,
+        /// The ids from `queue jobs --state failed`, such as 0:17.
+        #[arg(required_unless_present = "all", value_name = "JOB")]
+        jobs: Vec<JobId>,
         /// Discard all failed jobs.
-        #[arg(long, conflicts_with = "job")]
+        #[arg(long, conflicts_with = "jobs")]
         all: bool,
         /// Delete without confirmation.
         #[arg(long)]
@@ -182,6 +211,9 @@ pub struct CreateQueueArgs {
     /// The replication factor. Default: the cluster's default replication factor.
     #[arg(long, short, value_name = "N", value_parser = value_parser!(u8).range(1..))]
     pub replicas: Option<u8>,
+    /// Run the finished jobs again, if the queue's group or its offsets were deleted.
+    #[arg(long)]
+    pub repeat_finished: bool,
     /// Shorten the retention of an existing queue without confirmation, even if that deletes jobs.
     #[arg(long)]
     pub yes: bool,

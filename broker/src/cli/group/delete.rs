@@ -2,9 +2,11 @@
 
 use std::io::{IsTerminal, Write};
 
+use broker_client::Client;
 use broker_client::groups::GroupView;
+use broker_client::queues::deletion_warning;
 use broker_client::redrive::POSITION_WARNING;
-use broker_core::service::share::REDRIVE_INFIX;
+use broker_core::service::group::GroupType;
 use flotilla_ops::confirm::confirmed;
 use flotilla_ops::note;
 use flotilla_ops::table::printable;
@@ -12,7 +14,7 @@ use serde_json::json;
 
 use super::refusal::{absent, refusal};
 use crate::cli::args::Bootstrap;
-use crate::cli::connect::{Wait, connect};
+use crate::cli::connect::{Wait, connect, for_display};
 use crate::cli::failure::Failure;
 
 fn confirm(what: &str, yes: bool) -> Result<(), Failure> {
@@ -22,20 +24,25 @@ fn confirm(what: &str, yes: bool) -> Result<(), Failure> {
     Ok(())
 }
 
-fn warn_of_redrive_position(group: &GroupView) {
+/// Says which jobs may run again once the group has lost its offsets in one topic, or in all topics.
+fn warn_of_repeats(client: &Client, group: &GroupView, topic: Option<&str>) {
     if group.is_redrive_position() {
         note!("Warning: {POSITION_WARNING}.");
+    } else if group.group_type == GroupType::Share && group.members.is_empty() {
+        let jobs = for_display(client).jobs_repeated_after_deletion(&group.name, topic).wait();
+        deletion_warning(&group.name, jobs.ok()).inspect(|warning| note!("Warning: {warning}."));
     }
 }
 
 pub(super) fn group(name: &str, yes: bool, at: &Bootstrap, out: &mut impl Write) -> Result<(), Failure> {
-    if name.contains(REDRIVE_INFIX) {
-        let group = connect(at)?.describe_group(name).wait().map_err(|error| refusal(name, error))?;
-        group.iter().for_each(warn_of_redrive_position);
+    // If the group cannot be described, the deletion says why.
+    let client = connect(at)?;
+    if let Ok(Some(group)) = client.describe_group(name).wait() {
+        warn_of_repeats(&client, &group, None);
     }
 
     confirm(&format!("group {name} and its offsets"), yes)?;
-    connect(at)?.delete_group(name).wait().map_err(|error| refusal(name, error))?;
+    client.delete_group(name).wait().map_err(|error| refusal(name, error))?;
     if at.json {
         writeln!(out, "{}", json!({"group": name, "deleted": true}))?;
     } else {
@@ -61,7 +68,7 @@ pub(super) fn offsets(
             .hint("`flotilla group describe` lists the topics of a group"));
     }
     let what = format!("the offsets of group {name} in topic {topic}");
-    warn_of_redrive_position(&group);
+    warn_of_repeats(&client, &group, Some(topic));
     confirm(&what, yes)?;
     client.delete_offsets(name, group_type, topic, &partitions).wait().map_err(refused)?;
     if at.json {

@@ -4,7 +4,9 @@ use std::io::Write;
 use std::time::Duration;
 
 use broker_client::Client;
+use broker_client::queues::JobId;
 use broker_client::redrive::{FailedJob, JobStatus, LetterId, RedriveError};
+use broker_core::service::share::{without_colours, without_middle};
 use flotilla_ops::input::time;
 use flotilla_ops::note;
 use flotilla_ops::table::{Table, count};
@@ -16,10 +18,11 @@ use crate::cli::failure::Failure;
 
 /// How many jobs of a topic are listed without `--max`.
 const LISTED_DEFAULT: u64 = 100;
-pub(crate) const PAGE: u64 = 1_000;
-pub(crate) const PAGE_WITHIN: Duration = Duration::from_secs(10);
-/// How much of a reason or a value the table shows.
+const PAGE: u64 = 1_000;
+const PAGE_WITHIN: Duration = Duration::from_secs(10);
+/// How much of a value and of a reason the table shows.
 const CELL_CHARS: usize = 60;
+const REASON_BYTES: usize = 120;
 
 /// The first failed jobs of one topic.
 pub(crate) struct Listed {
@@ -63,11 +66,31 @@ pub(crate) fn find(
     })
 }
 
+/// Reads the failed jobs with these ids.
+pub(super) fn find_by_id(
+    client: &Client,
+    group: &str,
+    topic: &str,
+    ids: &[JobId],
+) -> Result<Listed, RedriveError> {
+    let mailbox = client.mailbox(group, topic).wait()?;
+
+    let mut jobs = Vec::new();
+    for &letter in mailbox.find_failed(ids, None).wait()?.letters() {
+        jobs.extend(mailbox.list(letter, 1, Instant::now() + PAGE_WITHIN).wait()?.dead_letters);
+    }
+
+    let dead_letter_topic = mailbox.dead_letter_topic().to_owned();
+    Ok(Listed { topic: topic.to_owned(), dead_letter_topic, jobs, has_more: false })
+}
+
 pub(super) fn print_json(group: &str, topics: &[Listed], out: &mut impl Write) -> Result<(), Failure> {
     let job = |job: &FailedJob| {
-        json!({"partition": job.letter.partition, "offset": job.letter.offset, "timestamp-ms": job.timestamp_ms,
+        json!({"id": job.id, "partition": job.letter.partition, "offset": job.letter.offset,
+               "timestamp-ms": job.timestamp_ms,
                "job-partition": job.job_partition, "job-offset": job.job_offset, "attempts": job.attempts,
-               "reason": job.reason, "message": job.message, "status": job.status, "key": job.key, "value": job.value})
+               "reason": job.reason, "message": job.message, "status": job.status, "key": job.key, "value": job.value,
+               "truncated": job.truncated})
     };
     let topic = |it: &Listed| {
         json!({"topic": it.topic, "dead-letter-topic": it.dead_letter_topic, "more": it.has_more,
@@ -80,20 +103,19 @@ pub(super) fn print_json(group: &str, topics: &[Listed], out: &mut impl Write) -
 
 pub(super) fn print(topics: &[Listed], out: &mut impl Write) -> Result<(), Failure> {
     let jobs = || topics.iter().flat_map(|it| it.jobs.iter().map(move |job| (it, job)));
-    let Some((first, _)) = jobs().next() else {
+    if jobs().next().is_none() {
         note!("No dead letter awaits a redrive.");
         return Ok(());
-    };
+    }
 
-    let mut table = Table::new(["TOPIC", "PARTITION", "OFFSET", "FAILED", "ATTEMPTS", "REASON", "JOB"]);
+    let mut table = Table::new(["TOPIC", "ID", "FAILED", "ATTEMPTS", "REASON", "JOB"]);
     for (listed, job) in jobs() {
         table.row([
             listed.topic.clone(),
-            job.letter.partition.to_string(),
-            job.letter.offset.to_string(),
+            job.id.to_string(),
             time::show(job.timestamp_ms - job.timestamp_ms % 1_000),
             job.attempts.map_or_else(|| "-".to_owned(), |attempts| attempts.to_string()),
-            cell(job.reason.as_deref().or(job.message.as_deref())),
+            reason_cell(job.reason.as_deref().or(job.message.as_deref())),
             match job.status {
                 JobStatus::Ready => cell(job.value.as_deref()),
                 JobStatus::Uncertain => format!("(uncertain) {}", cell(job.value.as_deref())),
@@ -107,11 +129,7 @@ pub(super) fn print(topics: &[Listed], out: &mut impl Write) -> Result<(), Failu
         let shown = count(listed.jobs.len(), "failed job");
         note!("Hint: the list ends after {shown} of {}. Raise --max to see more", listed.topic);
     }
-    note!(
-        "Nothing was sent. PARTITION and OFFSET locate the dead letter in topic '{}': pass them as --partition and --offset \
-         to redrive one job.",
-        first.dead_letter_topic
-    );
+    note!("Nothing was sent. To redrive only some of these jobs, pass their ids.");
     Ok(())
 }
 
@@ -121,4 +139,10 @@ pub(crate) fn cell(text: Option<&str>) -> String {
         Some((end, _)) => format!("{}…", &text[..end]),
         None => text.to_owned(),
     }
+}
+
+/// A reason in one line. Earlier releases stored colour codes.
+pub(crate) fn reason_cell(reason: Option<&str>) -> String {
+    let plain = without_colours(reason.unwrap_or("-"));
+    without_middle(&plain.split_whitespace().collect::<Vec<_>>().join(" "), REASON_BYTES)
 }

@@ -4,11 +4,13 @@ use std::collections::BTreeSet;
 use std::io::Write;
 
 use broker_client::Client;
+use broker_client::queues::JobId;
 use broker_client::redrive::{Redrive, RedriveCounts, RedriveError, RedriveRequest, check_names};
 use broker_core::service::group::GroupType;
 use flotilla_ops::input::units::config_in_words;
 use flotilla_ops::note;
 use flotilla_ops::table::count;
+use kafka_protocol::ResponseError::{GroupAuthorizationFailed, TopicAuthorizationFailed};
 use serde_json::json;
 
 use super::failed_jobs;
@@ -27,6 +29,12 @@ pub(crate) fn run(args: &RedriveArgs, out: &mut impl Write) -> Result<(), Failur
 
     let client = connect(&args.at)?;
     let topics = args.topic.clone().map_or_else(|| topics_of(&client, group), |topic| Ok([topic].into()))?;
+    if !args.options.jobs.is_empty() && topics.len() > 1 {
+        return Err(Failure::new(format!(
+            "group '{group}' reads several topics, and each has its own job ids"
+        ))
+        .hint("choose the topic with --topic"));
+    }
     if args.options.dry_run {
         return list(&client, args, &topics, out);
     }
@@ -34,13 +42,17 @@ pub(crate) fn run(args: &RedriveArgs, out: &mut impl Write) -> Result<(), Failur
     let mut shown = Vec::new();
     for (place, topic) in topics.iter().enumerate() {
         let wanted = request(args, topic);
-        let planned = match client.plan_redrive(wanted).wait() {
-            // A single letter belongs to only one of the group's topics.
-            Err(RedriveError::NoSuchLetter { .. }) if place + 1 < topics.len() => continue,
-            planned => planned.map_err(|error| failure(wanted, error))?,
+        let counts = if args.options.jobs.is_empty() {
+            let planned = match client.plan_redrive(wanted).wait() {
+                // A single letter belongs to only one of the group's topics.
+                Err(RedriveError::NoSuchLetter { .. }) if place + 1 < topics.len() => continue,
+                planned => planned.map_err(|error| failure(wanted, error))?,
+            };
+            redrive(planned, wanted, args.options.max.unwrap_or(u64::MAX))?
+        } else {
+            redrive_by_id(&client, wanted, &args.options.jobs)?
         };
 
-        let counts = redrive(planned, wanted, args.options.max.unwrap_or(u64::MAX))?;
         let RedriveCounts { redriven, missing, uncertain, skipped, remaining, delay_ms } = counts;
         if args.at.json {
             shown.push(json!({"topic": topic, "to": wanted.target, "redriven": redriven, "missing": missing, "skipped": skipped,
@@ -76,11 +88,14 @@ fn list(
     topics: &BTreeSet<String>,
     out: &mut impl Write,
 ) -> Result<(), Failure> {
-    let find = |topic: &String| {
-        failed_jobs::find(client, &args.name, topic, args.options.letter(), args.options.max)
-            .map_err(|error| failure(request(args, topic), error))
-    };
-    let listed = topics.iter().map(find).collect::<Result<Vec<_>, _>>()?;
+    let mut listed = Vec::new();
+    for topic in topics {
+        let found = match &args.options.jobs[..] {
+            [] => failed_jobs::find(client, &args.name, topic, args.options.letter(), args.options.max),
+            ids => failed_jobs::find_by_id(client, &args.name, topic, ids),
+        };
+        listed.push(found.map_err(|error| failure(request(args, topic), error))?);
+    }
 
     if args.at.json {
         failed_jobs::print_json(&args.name, &listed, out)
@@ -148,22 +163,44 @@ fn redrive(mut redrive: Redrive, wanted: RedriveRequest<'_>, most: u64) -> Resul
     }
 }
 
+/// Sends nothing unless each id belongs to a failed job.
+fn redrive_by_id(
+    client: &Client,
+    wanted: RedriveRequest<'_>,
+    ids: &[JobId],
+) -> Result<RedriveCounts, Failure> {
+    let refused = |error| failure(wanted, error);
+    let mailbox = client.mailbox(wanted.group, wanted.topic).wait().map_err(refused)?;
+    let jobs = mailbox.find_failed(ids, None).wait().map_err(refused)?;
+
+    let mut counts = RedriveCounts::default();
+    let outcome = client.redrive_jobs(wanted, &jobs, &mut counts).wait();
+    if outcome.is_err() && counts.redriven > 0 {
+        note!("Warning: the redrive stopped after {}.", count(counts.redriven, "job"));
+    }
+    outcome.map(|()| counts).map_err(refused)
+}
+
 fn failure(wanted: RedriveRequest<'_>, error: RedriveError) -> Failure {
     let what = Failure::new(format!("cannot redrive topic '{}': {error}", wanted.topic));
     match error {
         RedriveError::Client(error)
-            if error.code() == Some(kafka_protocol::ResponseError::GroupAuthorizationFailed) =>
+            if matches!(error.code(), Some(GroupAuthorizationFailed | TopicAuthorizationFailed)) =>
         {
-            let (group, position) = (wanted.group, wanted.position_group());
+            let RedriveRequest { group, topic, target, .. } = wanted;
             what.hint(format!(
-                "a redrive requires the permissions describe-configs on group '{group}', and read on group '{position}'"
+                "a redrive needs the ACLs read and describe-configs on group '{group}', read on group '{}', read on \
+                 topic '{topic}' and on the dead-letter topic, and write and describe-configs on topic '{target}'",
+                wanted.position_group()
             ))
         }
         RedriveError::OtherReaders { .. } => what.hint("add --to TOPIC, or --force"),
         RedriveError::JobUncertain { .. } => {
             what.hint("check the record with --dry-run, and send it with --include-uncertain")
         }
-        RedriveError::NoSuchLetter { .. } | RedriveError::AlreadyRedriven { .. } => {
+        RedriveError::NoSuchLetter { .. }
+        | RedriveError::NoSuchJob { .. }
+        | RedriveError::AlreadyRedriven { .. } => {
             what.hint("--dry-run lists the dead letters that await a redrive")
         }
         _ => what,

@@ -7,12 +7,12 @@ use broker_client::groups::{Move, Reset, ResetError};
 use broker_client::{ErrorKind, TopicPartition};
 use broker_core::service::group::GroupType;
 use flotilla_ops::note;
-use flotilla_ops::table::Table;
+use flotilla_ops::table::{Table, count};
 use serde_json::json;
 
 use super::refusal::refusal;
 use crate::cli::args::ResetArgs;
-use crate::cli::connect::{RECORDS_RETRY, Wait, connect, for_offsets, hint_at_gap};
+use crate::cli::connect::{RECORDS_RETRY, Wait, connect, for_display, for_offsets, hint_at_gap};
 use crate::cli::failure::Failure;
 
 pub(super) fn run(args: &ResetArgs, out: &mut impl Write) -> Result<(), Failure> {
@@ -37,6 +37,18 @@ pub(super) fn run(args: &ResetArgs, out: &mut impl Write) -> Result<(), Failure>
     let reset = Reset { to: args.to(), topic: args.topic.as_deref(), partition: args.partition };
     let planned = for_offsets(&client, RECORDS_RETRY).plan_reset(&offsets, reset).wait();
     let (before, after) = (offsets.positions(), planned.map_err(|error| unplanned(args, error))?);
+    if group_type == GroupType::Share {
+        match for_display(&client).jobs_repeated_from(name, &after).wait() {
+            Ok(0) => {}
+            Ok(jobs) => {
+                note!("Warning: after this reset, up to {} will run again.", count(jobs, "finished job"))
+            }
+            Err(_) => {
+                note!("Warning: after this reset, the finished jobs from the new offsets on will run again.")
+            }
+        }
+    }
+
     if !args.is_dry_run() {
         client.set_offsets(name, group_type, &after).wait().map_err(refused)?;
     }

@@ -1,16 +1,16 @@
-//! `queue create`, `pause`, `resume`, `cancel`, `purge` and `delete`.
+//! `queue create`, `pause`, `resume`, `purge` and `delete`.
 
 use std::io::Write;
 
 use broker_client::IfAbsent;
-use broker_client::queues::{JobId, NewQueue, QueueError};
+use broker_client::queues::{NewQueue, QueueError};
 use flotilla_ops::note;
 use flotilla_ops::table::count;
 use kafka_protocol::ResponseError;
 use serde_json::json;
 
+use super::describe::{in_words, settings_table, unfinished};
 use super::retention::RetentionChange;
-use super::show::{in_words, settings_table, unfinished};
 use super::{check_exists, confirm, failure};
 use crate::cli::args::{Bootstrap, CreateQueueArgs};
 use crate::cli::connect::{Wait, connect, find_topic};
@@ -47,6 +47,8 @@ pub(super) fn create(args: CreateQueueArgs, out: &mut impl Write) -> Result<(), 
         max_backoff_ms: args.max_backoff,
         max_fetch: args.max_fetch,
         ordered: args.ordered,
+        repeat_finished: args.repeat_finished,
+        keeps_topic_configs: false,
     };
 
     let (mut queue, is_new) = client.create_queue(&wanted).wait().map_err(refused)?;
@@ -79,9 +81,6 @@ pub(super) fn set_paused(
             Some(ResponseError::InvalidConfig) => {
                 failure.hint("pausing needs feature level 12: upgrade all nodes")
             }
-            Some(ResponseError::GroupAuthorizationFailed) => {
-                failure.hint(format!("grant describe and alter-configs on group '{name}'"))
-            }
             _ => failure,
         }
     })?;
@@ -109,17 +108,6 @@ pub(super) fn purge(name: &str, yes: bool, at: &Bootstrap, out: &mut impl Write)
         return Ok(writeln!(out, "{}", json!({"queue": name, "purged": purged}))?);
     }
     Ok(writeln!(out, "purged {} of queue {name}", count(purged, "job"))?)
-}
-
-pub(super) fn cancel(name: &str, job: JobId, at: &Bootstrap, out: &mut impl Write) -> Result<(), Failure> {
-    check_exists(name, at)?;
-    let cancelled = find_topic(name, IfAbsent::Fail, at)?.cancel_job(name, job).wait();
-    cancelled.map_err(|error| failure("change", name, error))?;
-
-    if at.json {
-        return Ok(writeln!(out, "{}", json!({"queue": name, "job": job.to_string(), "cancelled": true}))?);
-    }
-    Ok(writeln!(out, "cancelled job {job} of queue {name}")?)
 }
 
 pub(super) fn delete(name: &str, yes: bool, at: &Bootstrap, out: &mut impl Write) -> Result<(), Failure> {

@@ -1,21 +1,27 @@
 //! `flotilla queue`: a topic, a share group and a dead-letter topic under one name.
 //!
-//! - `manage`: creates, pauses, purges and deletes a queue, and cancels a job. `retention` changes both its topics.
-//! - `send`: sends jobs.
-//! - `show`: lists and describes queues and jobs. `failed` lists and discards failed jobs.
+//! - `manage`: creates, pauses, purges and deletes a queue. `retention` changes both its topics.
+//! - `send`: sends jobs. `change` cancels and retries them.
+//! - `describe`: lists and describes queues. `jobs` lists and shows jobs, and `failed` lists and discards failed jobs.
 //! - `work`: takes jobs, and runs a command for each.
 
+mod change;
+mod describe;
 mod failed;
+mod jobs;
 mod manage;
 mod retention;
 mod send;
-mod show;
 pub(super) mod work;
 
 use std::io::IsTerminal;
 
+use broker_client::Error;
 use broker_client::queues::QueueError;
+use broker_core::service::group::GroupType;
+use broker_core::service::share::REDRIVE_INFIX;
 use flotilla_ops::confirm::confirmed;
+use flotilla_ops::note;
 use kafka_protocol::ResponseError;
 
 use super::args::{Bootstrap, JobQueueCommand, RedriveArgs};
@@ -30,18 +36,23 @@ pub(super) fn run(command: JobQueueCommand) -> Result<(), Failure> {
         JobQueueCommand::Create(args) => manage::create(args, out),
         JobQueueCommand::Send(args) => send::run(*args, out),
         JobQueueCommand::Work(args) => {
-            check_exists(&args.name, &args.at)?;
+            for name in &args.names {
+                check_exists(name, &args.at)?;
+                warn_of_start(name, &args.at);
+            }
             on_runtime(work::run(args))
         }
-        JobQueueCommand::List { at } => show::list(&at, out),
-        JobQueueCommand::Describe { name, at } => show::describe(&name, &at, out),
-        JobQueueCommand::Jobs { name, state, max, at } => show::jobs(&name, state, max as usize, &at, out),
-        JobQueueCommand::Cancel { name, job, at } => manage::cancel(&name, job, &at, out),
+        JobQueueCommand::List { at } => describe::list(&at, out),
+        JobQueueCommand::Describe { name, at } => describe::describe(&name, &at, out),
+        JobQueueCommand::Jobs { name, state, max, at } => jobs::list(&name, state, max as usize, &at, out),
+        JobQueueCommand::Show { name, jobs, raw, at } => jobs::show(&name, &jobs, raw, &at, out),
+        JobQueueCommand::Retry { name, jobs, all, at } => change::retry(&name, &jobs, all, &at, out),
+        JobQueueCommand::Cancel { name, jobs, at } => change::cancel(&name, &jobs, &at, out),
         JobQueueCommand::Redrive { name, options, at } => {
             check_exists(&name, &at)?;
             group::redrive::run(&RedriveArgs { topic: Some(name.clone()), name, options, at }, out)
         }
-        JobQueueCommand::Discard { name, job, yes, at, .. } => failed::discard(&name, job, yes, &at, out),
+        JobQueueCommand::Discard { name, jobs, yes, at, .. } => failed::discard(&name, &jobs, yes, &at, out),
         JobQueueCommand::Pause { name, at } => manage::set_paused(&name, true, &at, out),
         JobQueueCommand::Resume { name, at } => manage::set_paused(&name, false, &at, out),
         JobQueueCommand::Purge { name, yes, at } => manage::purge(&name, yes, &at, out),
@@ -59,6 +70,22 @@ fn check_exists(name: &str, at: &Bootstrap) -> Result<(), Failure> {
     }
 }
 
+/// Tells a worker if it will get no jobs, or may get finished jobs.
+fn warn_of_start(name: &str, at: &Bootstrap) {
+    let client = client(at);
+    let outlook = client.queue_outlook(name).wait();
+
+    if outlook.progress.values().any(|progress| progress.awaits_promotion) {
+        note!("Warning: {}", describe::promotion_notice(name));
+    } else if outlook.progress.is_empty()
+        && client.group_offsets(name, GroupType::Share).wait().is_ok_and(|offsets| !offsets.reads(name))
+    {
+        note!(
+            "Warning: group {name} has no offsets in its topic. If they were deleted, finished jobs now run again."
+        );
+    }
+}
+
 /// In a terminal, asks whether to delete `what`, and fails unless the user agrees.
 fn confirm(yes: bool, what: &str) -> Result<(), Failure> {
     if yes || !std::io::stdin().is_terminal() || confirmed(what)? {
@@ -72,7 +99,46 @@ fn failure(verb: &str, name: &str, error: QueueError) -> Failure {
     match error {
         QueueError::Absent(_) => Failure::new(error.to_string())
             .hint("`flotilla queue list` shows the queues, and `flotilla queue create` creates a queue"),
+        QueueError::Client(error) if is_denied(&error) => failed(&what, error).hint(permissions(verb, name)),
         QueueError::Client(error) => failed(&what, error),
+        QueueError::InvalidSetting { field, why } => {
+            let flag = field.trim_end_matches("_ms").replace('_', "-");
+            let unit = if field.ends_with("_ms") { ", in milliseconds" } else { "" };
+            Failure::new(format!("{what}: invalid --{flag}{unit}: {why}"))
+        }
+        QueueError::WouldRepeat(_) => Failure::new(format!("{what}: {error}")).hint(format!(
+            "to run the jobs again, add --repeat-finished. To skip all of them, first run `flotilla group \
+             reset-offsets {name} --share --topic {name} --to latest`"
+        )),
         other => Failure::new(format!("{what}: {other}")),
     }
+}
+
+fn is_denied(error: &Error) -> bool {
+    use ResponseError::{GroupAuthorizationFailed, TopicAuthorizationFailed};
+    matches!(error.code(), Some(GroupAuthorizationFailed | TopicAuthorizationFailed))
+}
+
+/// The ACLs that a command needs. A broker does not say which of them is missing.
+fn permissions(verb: &str, name: &str) -> String {
+    let both = format!("topic '{name}' and group '{name}'");
+    let letters = format!("read on topic '{name}.dead' and group '{name}{REDRIVE_INFIX}{name}'");
+
+    let needed = match verb {
+        "create" => format!(
+            "create on both topics, read and describe-configs on {both}, write on topic '{name}.dead', and \
+             alter-configs on group '{name}'"
+        ),
+        "delete" => format!(
+            "delete on {both}, on topic '{name}.dead' and on group '{name}{REDRIVE_INFIX}{name}', and alter-configs on \
+             group '{name}'"
+        ),
+        "describe" => format!("describe and describe-configs on {both}, and {letters}"),
+        "pause" | "resume" => format!("describe on {both}, and alter-configs on group '{name}'"),
+        "show a job of" | "list the failed jobs of" | "discard the failed jobs of" => {
+            format!("read on {both}, describe-configs on group '{name}', and {letters}")
+        }
+        _ => format!("read on {both}"),
+    };
+    format!("this needs the ACLs {needed}")
 }

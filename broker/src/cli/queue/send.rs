@@ -7,7 +7,7 @@ use broker_core::service::share::{BLOCKED_LIMIT_REMEDY, DELAY_LIMIT_REMEDY};
 use flotilla_ops::note;
 
 use super::check_exists;
-use super::show::pause_notice;
+use super::describe::pause_notice;
 use crate::cli::args::SendArgs;
 use crate::cli::connect::{Wait, client};
 use crate::cli::failure::Failure;

@@ -1,11 +1,12 @@
-//! `queue list`, `queue describe` and `queue jobs`.
+//! `queue list` and `queue describe`.
 
 use std::io::Write;
 
-use broker_client::queues::{JobList, Queue, QueueError, QueueSettings};
+use broker_client::queues::{Queue, QueueError, QueueSettings};
+use broker_client::redrive::RedriveError;
 use broker_client::{Client, IfAbsent};
 use broker_core::service::share::{
-    BLOCKED_LIMIT_REMEDY, DELAY_LIMIT_REMEDY, JobState, KeyBacklog, ShareProgress,
+    BLOCKED_LIMIT_REMEDY, DELAY_LIMIT_REMEDY, KeyBacklog, PROMOTION_REMEDY, ShareProgress,
 };
 use flotilla_ops::input::time;
 use flotilla_ops::input::units::config_in_words;
@@ -15,19 +16,16 @@ use serde::Serialize;
 use serde_json::json;
 
 use super::retention::limits_of;
-use super::{check_exists, failure};
-use crate::cli::args::{Bootstrap, JobFilter};
+use super::{failure, is_denied, permissions};
+use crate::cli::args::Bootstrap;
 use crate::cli::connect::{Wait, connect, find_topic};
 use crate::cli::failure::Failure;
-
-/// How many characters of a job a table shows.
-const SHOWN_CHARS: usize = 60;
 
 /// A queue in JSON. A number is `None` if a leader has not answered, or the user may not read it.
 #[derive(Serialize)]
 struct Summary {
     #[serde(flatten)]
-    settings: QueueSettings,
+    settings: Settings,
     waiting: Option<u64>,
     /// The jobs that wait for an earlier job with the same key.
     blocked: Option<u64>,
@@ -44,14 +42,36 @@ struct Summary {
     at_blocked_limit: Option<bool>,
     dropped: Option<u64>,
     last_dropped_ms: Option<i64>,
+    awaits_promotion: Option<bool>,
+}
+
+/// A worker's permissions suffice for the counts, but not for the settings.
+#[derive(Serialize)]
+#[serde(untagged)]
+enum Settings {
+    Known(QueueSettings),
+    Denied { name: String },
 }
 
 impl Summary {
     fn of(client: &Client, name: &str) -> Result<Self, QueueError> {
-        let Queue { settings, progress, workers } = client.describe_queue(name).wait()?;
+        let (settings, progress, workers) = match client.describe_queue(name).wait() {
+            Ok(Queue { settings, progress, workers }) => (Settings::Known(settings), progress, workers),
+            Err(QueueError::Client(error)) if is_denied(&error) => {
+                let workers = client.queue_group(name).wait()?.members.len();
+                (Settings::Denied { name: name.to_owned() }, client.queue_counts(name).wait()?, workers)
+            }
+            Err(error) => return Err(error),
+        };
+
         let letters = client.awaiting_redrive(name, name).wait();
-        let letters =
-            letters.inspect_err(|why| note!("Warning: cannot count the failed jobs of queue {name}: {why}"));
+        match &letters {
+            Err(RedriveError::Client(error)) if is_denied(error) => {
+                note!("Warning: some details of queue {name} are hidden: {}", permissions("describe", name));
+            }
+            Err(why) => note!("Warning: cannot count the failed jobs of queue {name}: {why}"),
+            Ok(_) => {}
+        }
 
         Ok(Self {
             settings,
@@ -67,12 +87,34 @@ impl Summary {
             at_blocked_limit: progress.map(|it| it.is_at_blocked_limit),
             dropped: progress.map(|it| it.dropped),
             last_dropped_ms: progress.and_then(|it| it.last_dropped_ms),
+            awaits_promotion: progress.map(|it| it.awaits_promotion),
         })
+    }
+
+    fn name(&self) -> &str {
+        match &self.settings {
+            Settings::Known(QueueSettings { name, .. }) | Settings::Denied { name } => name,
+        }
+    }
+
+    fn is_ordered(&self) -> bool {
+        match &self.settings {
+            Settings::Known(settings) => settings.ordered,
+            Settings::Denied { .. } => self.blocked > Some(0),
+        }
     }
 
     /// Says why jobs do not run, or never will.
     fn warn(&self) {
-        let QueueSettings { name, paused, max_delayed, max_blocked_ranges, .. } = &self.settings;
+        if self.awaits_promotion == Some(true) {
+            note!("Warning: {}", promotion_notice(self.name()));
+        }
+
+        let Settings::Known(QueueSettings { name, paused, max_delayed, max_blocked_ranges, .. }) =
+            &self.settings
+        else {
+            return;
+        };
         if *paused {
             note!("Warning: {}", pause_notice(name));
         }
@@ -107,6 +149,10 @@ pub(super) fn pause_notice(name: &str) -> String {
     format!("queue {name} is paused. To deliver its jobs, run `flotilla queue resume {name}`.")
 }
 
+pub(super) fn promotion_notice(name: &str) -> String {
+    format!("queue {name} delivers no jobs, because {PROMOTION_REMEDY}.")
+}
+
 /// The jobs that are waiting, delayed or running.
 pub(super) fn unfinished(progress: &ShareProgress) -> u64 {
     progress.lag.saturating_sub(progress.archiving)
@@ -129,7 +175,7 @@ fn counts_table(queues: &[Summary]) -> Table {
             Some(millis) => in_words(millis.div_ceil(1_000).max(1) * 1_000),
         };
         table.row([
-            queue.settings.name.clone(),
+            queue.name().to_owned(),
             waiting,
             delayed,
             running,
@@ -139,12 +185,12 @@ fn counts_table(queues: &[Summary]) -> Table {
             blocked,
         ]);
     }
-    table.keeping_last_column(queues.iter().any(|queue| queue.settings.ordered))
+    table.keeping_last_column(queues.iter().any(Summary::is_ordered))
 }
 
 /// The keys with the most blocked jobs. Keys are a part of the records, so the user must be allowed to read the queue.
 fn largest_backlogs(summary: &Summary, at: &Bootstrap) -> Result<Vec<KeyBacklog>, Failure> {
-    let name = &summary.settings.name;
+    let name = summary.name();
     if summary.blocked.is_none_or(|jobs| jobs == 0) {
         return Ok(Vec::new());
     }
@@ -216,6 +262,9 @@ pub(super) fn list(at: &Bootstrap, out: &mut impl Write) -> Result<(), Failure> 
     for name in names {
         match Summary::of(&client, &name) {
             Err(QueueError::Absent(_)) => {}
+            Err(QueueError::Client(error)) if is_denied(&error) => {
+                note!("Warning: queue {name} is left out: {}", permissions("describe", &name));
+            }
             summary => queues.push(summary.map_err(|error| failure("describe", &name, error))?),
         }
     }
@@ -234,6 +283,11 @@ pub(super) fn list(at: &Bootstrap, out: &mut impl Write) -> Result<(), Failure> 
 pub(super) fn describe(name: &str, at: &Bootstrap, out: &mut impl Write) -> Result<(), Failure> {
     let client = connect(at)?;
     let summary = Summary::of(&client, name).map_err(|error| failure("describe", name, error))?;
+    let Settings::Known(settings) = &summary.settings else {
+        let what = format!("cannot describe queue '{name}': this user may not read its settings");
+        return Err(Failure::new(what).hint(permissions("describe", name)));
+    };
+
     let keys = largest_backlogs(&summary, at)?;
     if at.json {
         let mut shown = json!(summary);
@@ -241,7 +295,7 @@ pub(super) fn describe(name: &str, at: &Bootstrap, out: &mut impl Write) -> Resu
         return Ok(writeln!(out, "{shown}")?);
     }
 
-    let settings = settings_table(&client, &summary.settings);
+    let settings = settings_table(&client, settings);
     write!(out, "{}\n{settings}", counts_table(std::slice::from_ref(&summary)))?;
     if !keys.is_empty() {
         write!(out, "\n{}", keys_table(&keys))?;
@@ -249,59 +303,6 @@ pub(super) fn describe(name: &str, at: &Bootstrap, out: &mut impl Write) -> Resu
     summary.warn();
     if summary.failed.is_some_and(|failed| failed > 0) {
         note!("Hint: `flotilla queue jobs {name} --state failed` lists the failed jobs");
-    }
-    Ok(())
-}
-
-pub(super) fn jobs(
-    name: &str,
-    filter: Option<JobFilter>,
-    most: usize,
-    at: &Bootstrap,
-    out: &mut impl Write,
-) -> Result<(), Failure> {
-    check_exists(name, at)?;
-    let (adjective, states) = match filter {
-        None => ("unfinished", vec![None]),
-        Some(JobFilter::State(state)) => (state.as_str(), vec![Some(state)]),
-        Some(JobFilter::Delayed) => ("delayed", vec![Some(JobState::Scheduled), Some(JobState::Retrying)]),
-        Some(JobFilter::Failed) => return super::failed::list(name, most, at, out),
-    };
-
-    let topic = find_topic(name, IfAbsent::Fail, at)?;
-    let mut list = JobList::default();
-    for state in states {
-        let part =
-            topic.jobs(name, state, most).wait().map_err(|error| failure("list the jobs of", name, error))?;
-        list.jobs.extend(part.jobs);
-        list.keys = part.keys;
-        list.more |= part.more || list.jobs.len() > most;
-    }
-    list.jobs.sort_by_key(|job| (job.id.partition, job.id.offset));
-    list.jobs.truncate(most);
-
-    if at.json {
-        let mut shown = json!(list);
-        for (index, job) in list.jobs.iter().enumerate() {
-            shown["jobs"][index]["id"] = job.id.to_string().into();
-        }
-        return Ok(writeln!(out, "{shown}")?);
-    }
-
-    let mut table = Table::new(["ID", "STATE", "ATTEMPTS", "DUE", "JOB"]).aligned_by_column();
-    for job in &list.jobs {
-        let value = job.value.as_deref().unwrap_or("-").chars().take(SHOWN_CHARS).collect();
-        let due = job.due_ms.map_or("-".to_owned(), time::show);
-        table.row([job.id.to_string(), job.state.as_str().to_owned(), job.attempts.to_string(), due, value]);
-    }
-
-    if !list.jobs.is_empty() {
-        write!(out, "{table}")?;
-    } else if !list.more {
-        note!("Queue {name} has no {adjective} jobs.");
-    }
-    if list.more {
-        note!("The list is incomplete: it ends after {most} jobs (--max), or after 10 seconds of searching.");
     }
     Ok(())
 }

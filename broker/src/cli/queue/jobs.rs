@@ -1,0 +1,148 @@
+//! `queue jobs` and `queue show`.
+
+use std::io::Write;
+
+use broker_client::IfAbsent;
+use broker_client::queues::{JobDetails, JobId, JobList};
+use broker_core::service::share::JobState;
+use flotilla_ops::input::time;
+use flotilla_ops::note;
+use flotilla_ops::table::{Table, is_hidden};
+use serde_json::json;
+
+use super::{check_exists, failure};
+use crate::cli::args::{Bootstrap, JobFilter};
+use crate::cli::connect::{Wait, find_topic};
+use crate::cli::failure::Failure;
+use crate::cli::group::failed_jobs::{cell, reason_cell};
+
+pub(super) fn list(
+    name: &str,
+    filter: Option<JobFilter>,
+    most: usize,
+    at: &Bootstrap,
+    out: &mut impl Write,
+) -> Result<(), Failure> {
+    check_exists(name, at)?;
+    let (adjective, states) = match filter {
+        None => ("unfinished", vec![None]),
+        Some(JobFilter::State(state)) => (state.as_str(), vec![Some(state)]),
+        Some(JobFilter::Delayed) => ("delayed", vec![Some(JobState::Scheduled), Some(JobState::Retrying)]),
+        Some(JobFilter::Failed) => return super::failed::list(name, most, at, out),
+    };
+
+    let topic = find_topic(name, IfAbsent::Fail, at)?;
+    let mut list = JobList::default();
+    for state in states {
+        let part =
+            topic.jobs(name, state, most).wait().map_err(|error| failure("list the jobs of", name, error))?;
+        list.jobs.extend(part.jobs);
+        list.keys = part.keys;
+        list.more |= part.more || list.jobs.len() > most;
+    }
+    list.jobs.sort_by_key(|job| job.id);
+    list.jobs.truncate(most);
+
+    if at.json {
+        return Ok(writeln!(out, "{}", json!(list))?);
+    }
+
+    let mut table = Table::new(["ID", "STATE", "ATTEMPTS", "DUE", "JOB", "REASON"]).aligned_by_column();
+    for job in &list.jobs {
+        table.row([
+            job.id.to_string(),
+            job.state.as_str().to_owned(),
+            job.attempts.to_string(),
+            job.due_ms.map_or("-".to_owned(), time::show),
+            cell(job.value.as_deref()),
+            reason_cell(job.reason.as_deref()),
+        ]);
+    }
+
+    if !list.jobs.is_empty() {
+        write!(out, "{}", table.keeping_last_column(list.jobs.iter().any(|job| job.reason.is_some())))?;
+    } else if !list.more {
+        note!("Queue {name} has no {adjective} jobs.");
+    }
+    if list.more {
+        note!("The list is incomplete: it ends after {most} jobs (--max), or after 10 seconds of searching.");
+    }
+    Ok(())
+}
+
+/// With `--json`, each job is one line.
+pub(super) fn show(
+    name: &str,
+    ids: &[JobId],
+    is_raw: bool,
+    at: &Bootstrap,
+    out: &mut impl Write,
+) -> Result<(), Failure> {
+    check_exists(name, at)?;
+    let topic = find_topic(name, IfAbsent::Fail, at)?;
+
+    for (place, &id) in ids.iter().enumerate() {
+        let job =
+            topic.show_job(name, id, None).wait().map_err(|error| failure("show a job of", name, error))?;
+        let job = job.ok_or_else(|| Failure::new(format!("queue '{name}' has no job {id}")))?;
+
+        if at.json {
+            writeln!(out, "{}", json!(job))?;
+        } else if is_raw {
+            let content =
+                job.content.ok_or_else(|| Failure::new(format!("the content of job {id} is deleted")))?;
+            out.write_all(content.value.as_deref().unwrap_or_default())?;
+        } else {
+            write!(out, "{}{}", if place > 0 { "\n" } else { "" }, described(&job))?;
+        }
+    }
+    Ok(out.flush()?)
+}
+
+fn described(job: &JobDetails) -> String {
+    let state = match job.state {
+        "failed" if !job.awaits_redrive => "failed, and since redriven or discarded",
+        "finished" => "finished: accepted or cancelled",
+        "deleted" => "deleted by retention or a trim",
+        state => state,
+    };
+    let content = job.content.as_ref();
+
+    let mut rows = vec![
+        ("id", Some(job.id.to_string())),
+        ("state", Some(state.to_owned())),
+        ("attempts", job.attempts.map(|attempts| attempts.to_string())),
+        ("timestamp", content.map(|content| time::show(content.timestamp_ms))),
+        ("due", job.due_ms.map(time::show)),
+        ("failed", job.failed_ms.map(time::show)),
+        ("reason", job.reason.as_deref().map(|reason| text(reason.as_bytes()))),
+        ("identity", job.identity.as_deref().map(|identity| text(identity.as_bytes()))),
+        ("key", content.and_then(|content| content.key.as_deref()).map(text)),
+    ];
+    for (name, value) in content.into_iter().flat_map(|content| content.headers()) {
+        rows.push(("header", Some(format!("{}={}", text(name), text(value.unwrap_or_default())))));
+    }
+    rows.push(("value", content.and_then(|content| content.value.as_deref()).map(text)));
+
+    // Further lines are indented, so that a job cannot imitate a row.
+    let line = |(name, value): (&str, Option<String>)| {
+        Some(format!("{name:11}{}\n", value?.replace('\n', "\n           ")))
+    };
+    rows.into_iter().filter_map(line).collect()
+}
+
+/// All bytes, as text that cannot control a terminal.
+fn text(bytes: &[u8]) -> String {
+    let mut text = String::new();
+    for chunk in bytes.utf8_chunks() {
+        for letter in chunk.valid().chars() {
+            match letter {
+                '\n' | '\t' => text.push(letter),
+                _ if is_hidden(letter) => text.extend(letter.escape_default()),
+                _ => text.push(letter),
+            }
+        }
+        text.extend(chunk.invalid().escape_ascii().map(char::from));
+    }
+    text
+}
