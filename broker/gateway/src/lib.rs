@@ -83,12 +83,16 @@ POST   /consumers                    {\"topic\": \"jobs\", \"consumer\": \"worke
 POST   /topics/TOPIC/leases          ?consumer=  &max=  &wait_ms=
 POST   /topics/TOPIC/acks            ?consumer=  &lease=  &wait_ms=  {\"accept\": [\"RECEIPT\"]}, or release, postpone, reject, renew
 GET    /topics/TOPIC/jobs            ?consumer=  &state=  &max=
-POST   /topics/TOPIC/cancel          ?consumer=  &partition=  &offset=
-POST   /queues                       {\"name\": \"jobs\"}
+POST   /topics/TOPIC/cancel          ?consumer=  &job=0:17,0:18
+POST   /queues                       {\"name\": \"jobs\"}. GET lists the queues
+POST   /leases                       ?queues=urgent,normal  &max=  &wait_ms=
+GET    /queues/QUEUE/jobs/JOB        one job, whole, with its state
+POST   /queues/QUEUE/retry           ?job=  or  ?all=true  makes delayed jobs due now
+POST   /queues/QUEUE/pause           or resume, or purge
 POST   /topics/TOPIC/messages        ?delay_ms=  or  ?timestamp_ms=
 GET    /topics/TOPIC/dead-letters    ?consumer=  &max=  the failed jobs that await a redrive
-POST   /topics/TOPIC/redrive         ?consumer=  sends them again, or only one: &partition=  &offset=
-POST   /topics/TOPIC/discard         ?consumer=  &partition=  &offset=  discards a failed job
+POST   /topics/TOPIC/redrive         ?consumer=  sends them again, or only some: &job=
+POST   /topics/TOPIC/discard         ?consumer=  &job=  discards failed jobs
 
 For operators:
 
@@ -140,6 +144,7 @@ fn routes(gateway: Arc<Gateway>, admin: Router) -> Router {
         .route("/topics/{topic}/batch", post(batch::produce))
         .route("/topics/{topic}/size", get(consuming::size))
         .route("/topics/{topic}/leases", post(leases::lease::lease).with_state(shared.clone()))
+        .route("/leases", post(leases::lease::lease_by_priority).with_state(shared.clone()))
         .route("/topics/{topic}/acks", post(leases::acks::acknowledge).with_state(shared))
         .route("/producers", post(producing::register))
         .with_state(gateway.clone())

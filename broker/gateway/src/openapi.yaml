@@ -455,6 +455,7 @@ paths:
                       properties:
                         receipt: {type: string, description: Identifies the lock in an acknowledgement}
                         deliveries: {type: integer, description: 1 for the first delivery}
+                        id: {type: string, description: 'The job''s id, as `PARTITION:OFFSET`'}
                         identity: {type: string, description: Stays the same through retries and a redrive}
                   lock_ms: {type: integer, description: How long the locks last. Absent if no message was leased}
         '400': {$ref: '#/components/responses/Invalid'}
@@ -575,6 +576,7 @@ paths:
                     items:
                       type: object
                       properties:
+                        id: {type: string}
                         partition: {type: integer}
                         offset: {type: integer}
                         state: {type: string}
@@ -583,8 +585,10 @@ paths:
                           description: The deliveries so far that count towards the delivery limit
                         due_ms: {description: 'When the job is due, or null if it is not delayed'}
                         timestamp_ms: {type: integer}
-                        key: {description: 'The first 200 bytes as text, or null'}
-                        value: {description: 'The first 200 bytes as text, or null'}
+                        reason: {description: 'Why the last attempt failed, or null'}
+                        key: {description: 'Text, or null. After 200 bytes, an ellipsis replaces the rest'}
+                        value: {description: As `key`}
+                        truncated: {type: boolean, description: Whether the key or the value is shortened}
         '400': {$ref: '#/components/responses/Invalid'}
         '401': {$ref: '#/components/responses/Unauthenticated'}
         '403': {$ref: '#/components/responses/Forbidden'}
@@ -596,12 +600,13 @@ paths:
     parameters: [{$ref: '#/components/parameters/topic'}]
     post:
       operationId: cancelJob
-      summary: Cancels a job that is waiting, scheduled or retrying. 409 if it is running or finished
+      summary: Cancels jobs that are waiting, scheduled or retrying. 409 if a job is running or finished
       x-access: '`read` on the topic and the group'
       parameters:
         - {name: consumer, in: query, required: true, schema: {type: string}, description: The consumer's name}
-        - {name: partition, in: query, required: true, schema: {type: integer}, description: The job's partition}
-        - {name: offset, in: query, required: true, schema: {type: integer}, description: The job's offset}
+        - {name: job, in: query, schema: {type: string}, description: 'Up to 100 job ids, such as `0:17,0:18`'}
+        - {name: partition, in: query, schema: {type: integer}, description: 'With `offset`, replaces `job`'}
+        - {name: offset, in: query, schema: {type: integer}, description: The job's offset}
       responses:
         '200':
           description: OK
@@ -614,6 +619,45 @@ paths:
         '503': {$ref: '#/components/responses/Unavailable'}
         '504': {$ref: '#/components/responses/OutcomeUnknown'}
   /queues:
+    get:
+      operationId: listQueues
+      summary: Lists the queues with their job counts
+      x-access: Shows the queues whose topic and group it may `describe`
+      responses:
+        '200':
+          description: OK
+          content:
+            application/json:
+              schema:
+                type: object
+                required: [queues, complete]
+                properties:
+                  complete: {type: boolean, description: False if a broker has not listed its queues}
+                  queues:
+                    type: array
+                    items:
+                      type: object
+                      description: The counts are those of `JobCounts`, and are missing if a leader does not respond
+                      required: [name, workers]
+                      properties:
+                        name: {type: string}
+                        workers: {type: [integer, 'null'], description: HTTP workers do not count}
+                        waiting: {$ref: '#/components/schemas/JobCounts/properties/waiting'}
+                        blocked: {$ref: '#/components/schemas/JobCounts/properties/blocked'}
+                        delayed: {$ref: '#/components/schemas/JobCounts/properties/delayed'}
+                        running: {$ref: '#/components/schemas/JobCounts/properties/running'}
+                        failed: {$ref: '#/components/schemas/JobCounts/properties/failed'}
+                        oldest_waiting_ms: {$ref: '#/components/schemas/JobCounts/properties/oldest_waiting_ms'}
+                        dropped: {$ref: '#/components/schemas/JobCounts/properties/dropped'}
+                        held_back: {$ref: '#/components/schemas/JobCounts/properties/held_back'}
+                        stalled: {$ref: '#/components/schemas/JobCounts/properties/stalled'}
+                        paused: {$ref: '#/components/schemas/JobCounts/properties/paused'}
+                        ordered: {$ref: '#/components/schemas/JobCounts/properties/ordered'}
+                        at_blocked_limit: {$ref: '#/components/schemas/JobCounts/properties/at_blocked_limit'}
+                        awaits_promotion: {$ref: '#/components/schemas/JobCounts/properties/awaits_promotion'}
+        '400': {$ref: '#/components/responses/Invalid'}
+        '401': {$ref: '#/components/responses/Unauthenticated'}
+        '503': {$ref: '#/components/responses/Unavailable'}
     post:
       operationId: createQueue
       summary: Creates a job queue, or changes the given settings of an existing queue
@@ -637,6 +681,154 @@ paths:
         '413': {$ref: '#/components/responses/TooLarge'}
         '503': {$ref: '#/components/responses/Unavailable'}
         '504': {$ref: '#/components/responses/OutcomeUnknown'}
+  /queues/{queue}/jobs/{job}:
+    parameters:
+      - {$ref: '#/components/parameters/queue'}
+      - {name: job, in: path, required: true, schema: {type: string}}
+    get:
+      operationId: showJob
+      summary: Returns the state, the attempts, the reason and the whole content of a job
+      x-access: '`read` on the topic, the dead-letter topic and the group'
+      responses:
+        '200':
+          description: OK
+          content:
+            application/json:
+              schema:
+                type: object
+                required: [id, state, attempts, due_ms, failed_ms, awaits_redrive, reason, identity]
+                properties:
+                  id: {type: string}
+                  state:
+                    type: string
+                    enum: [waiting, blocked, scheduled, retrying, running, failing, failed, finished, deleted]
+                    description: A finished job was accepted or cancelled. Of a deleted job, only the id is left
+                  attempts: {type: [integer, 'null']}
+                  due_ms: {type: [integer, 'null']}
+                  failed_ms: {type: [integer, 'null']}
+                  awaits_redrive: {type: boolean, description: False once a failed job is redriven or discarded}
+                  reason: {type: [string, 'null']}
+                  identity: {type: [string, 'null']}
+                  timestamp_ms: {$ref: '#/components/schemas/Message/properties/timestamp_ms'}
+                  key: {$ref: '#/components/schemas/Message/properties/key'}
+                  key_base64: {$ref: '#/components/schemas/Message/properties/key_base64'}
+                  value: {$ref: '#/components/schemas/Message/properties/value'}
+                  value_base64: {$ref: '#/components/schemas/Message/properties/value_base64'}
+                  headers: {$ref: '#/components/schemas/Message/properties/headers'}
+        '400': {$ref: '#/components/responses/Invalid'}
+        '401': {$ref: '#/components/responses/Unauthenticated'}
+        '403': {$ref: '#/components/responses/Forbidden'}
+        '404': {$ref: '#/components/responses/NotFound'}
+        '409': {$ref: '#/components/responses/Conflict'}
+        '503': {$ref: '#/components/responses/Unavailable'}
+        '504': {$ref: '#/components/responses/OutcomeUnknown'}
+  /queues/{queue}/retry:
+    parameters: [{$ref: '#/components/parameters/queue'}]
+    post:
+      operationId: retryJobs
+      summary: Makes delayed jobs due now. By default, these are the jobs that wait after a failure
+      x-access: '`read` on the topic and the group'
+      parameters:
+        - {name: job, in: query, schema: {type: string}, description: 'Up to 100 job ids, such as `0:17,0:18`'}
+        - {name: all, in: query, schema: {type: boolean}, description: Includes the scheduled jobs}
+      responses:
+        '200':
+          description: OK
+          content:
+            application/json:
+              schema: {type: object, properties: {queue: {type: string}, retried: {type: integer}}}
+        '400': {$ref: '#/components/responses/Invalid'}
+        '401': {$ref: '#/components/responses/Unauthenticated'}
+        '403': {$ref: '#/components/responses/Forbidden'}
+        '404': {$ref: '#/components/responses/NotFound'}
+        '409': {$ref: '#/components/responses/Conflict'}
+        '503': {$ref: '#/components/responses/Unavailable'}
+        '504': {$ref: '#/components/responses/OutcomeUnknown'}
+  /queues/{queue}/purge:
+    parameters: [{$ref: '#/components/parameters/queue'}]
+    post:
+      operationId: purgeQueue
+      summary: Cancels all waiting, blocked and delayed jobs
+      x-access: '`read` on the topic and the group'
+      responses:
+        '200':
+          description: OK
+          content:
+            application/json:
+              schema: {type: object, properties: {queue: {type: string}, purged: {type: integer}}}
+        '400': {$ref: '#/components/responses/Invalid'}
+        '401': {$ref: '#/components/responses/Unauthenticated'}
+        '403': {$ref: '#/components/responses/Forbidden'}
+        '404': {$ref: '#/components/responses/NotFound'}
+        '409': {$ref: '#/components/responses/Conflict'}
+        '503': {$ref: '#/components/responses/Unavailable'}
+        '504': {$ref: '#/components/responses/OutcomeUnknown'}
+  /queues/{queue}/pause:
+    parameters: [{$ref: '#/components/parameters/queue'}]
+    post:
+      operationId: pauseQueue
+      summary: Stops all deliveries
+      x-access: '`describe` on the topic, and `alter-configs` on the group'
+      responses:
+        '200':
+          description: OK
+          content:
+            application/json:
+              schema: {type: object, properties: {queue: {type: string}, paused: {type: boolean}}}
+        '400': {$ref: '#/components/responses/Invalid'}
+        '401': {$ref: '#/components/responses/Unauthenticated'}
+        '403': {$ref: '#/components/responses/Forbidden'}
+        '404': {$ref: '#/components/responses/NotFound'}
+        '409': {$ref: '#/components/responses/Conflict'}
+        '503': {$ref: '#/components/responses/Unavailable'}
+        '504': {$ref: '#/components/responses/OutcomeUnknown'}
+  /queues/{queue}/resume:
+    parameters: [{$ref: '#/components/parameters/queue'}]
+    post:
+      operationId: resumeQueue
+      summary: Ends a pause
+      x-access: '`describe` on the topic, and `alter-configs` on the group'
+      responses:
+        '200':
+          description: OK
+          content:
+            application/json:
+              schema: {type: object, properties: {queue: {type: string}, paused: {type: boolean}}}
+        '400': {$ref: '#/components/responses/Invalid'}
+        '401': {$ref: '#/components/responses/Unauthenticated'}
+        '403': {$ref: '#/components/responses/Forbidden'}
+        '404': {$ref: '#/components/responses/NotFound'}
+        '409': {$ref: '#/components/responses/Conflict'}
+        '503': {$ref: '#/components/responses/Unavailable'}
+        '504': {$ref: '#/components/responses/OutcomeUnknown'}
+  /leases:
+    post:
+      operationId: leaseByPriority
+      summary: Leases from the first of several queues that has a job. The field `queue` names that queue
+      x-access: '`read` on the topics and the groups'
+      parameters:
+        - {name: queues, in: query, required: true, schema: {type: string}, description: 'Such as `urgent,normal`'}
+        - {name: max, in: query, schema: {type: integer, minimum: 1, maximum: 1000}, description: As for one topic}
+        - {name: wait_ms, in: query, schema: {type: integer, minimum: 0, maximum: 30000}, description: As for one topic}
+      responses:
+        '200':
+          description: OK
+          content:
+            application/json:
+              schema:
+                type: object
+                required: [messages]
+                properties:
+                  queue: {type: string, description: Absent if no message was leased}
+                  messages: {$ref: '#/components/schemas/Acks/properties/messages'}
+                  lock_ms: {type: integer}
+        '400': {$ref: '#/components/responses/Invalid'}
+        '401': {$ref: '#/components/responses/Unauthenticated'}
+        '403': {$ref: '#/components/responses/Forbidden'}
+        '404': {$ref: '#/components/responses/NotFound'}
+        '409': {$ref: '#/components/responses/Conflict'}
+        '413': {$ref: '#/components/responses/TooLarge'}
+        '503': {$ref: '#/components/responses/Unavailable'}
   /topics/{topic}/dead-letters:
     parameters: [{$ref: '#/components/parameters/topic'}]
     get:
@@ -675,6 +867,7 @@ paths:
                         [partition, offset, timestamp_ms, job_partition, job_offset, attempts, reason, message, status,
                          key, value]
                       properties:
+                        id: {type: string, description: The id that the job had in its queue}
                         partition: {type: integer, description: The partition of the dead-letter topic}
                         offset: {type: integer, description: The offset of the dead letter}
                         timestamp_ms: {type: integer, description: When the dead letter was written}
@@ -691,6 +884,7 @@ paths:
                           description: Whether a redrive can send the job
                         key: {type: [string, 'null'], description: 'The first 512 bytes of the key, as text'}
                         value: {type: [string, 'null'], description: 'The first 512 bytes of the value, as text'}
+                        truncated: {type: boolean, description: Whether the key or the value ends with an ellipsis}
                   next:
                     type: [object, 'null']
                     required: [partition, offset]
@@ -706,12 +900,13 @@ paths:
     parameters: [{$ref: '#/components/parameters/topic'}]
     post:
       operationId: discardFailedJob
-      summary: Discards a failed job, so that no redrive sends the job. 409 if already redriven or discarded
+      summary: Discards failed jobs, so that no redrive sends them
       x-access: '`read` on the topic, the dead-letter topic, the group and the group `GROUP.redrive.TOPIC`'
       parameters:
         - {name: consumer, in: query, required: true, schema: {type: string}, description: The consumer's name}
-        - {name: partition, in: query, required: true, schema: {type: integer}, description: The dead letter's partition}
-        - {name: offset, in: query, required: true, schema: {type: integer}, description: The dead letter's offset}
+        - {name: job, in: query, schema: {type: string}, description: 'Up to 100 job ids, such as `0:17,0:18`'}
+        - {name: partition, in: query, schema: {type: integer}, description: 'With `offset`, replaces `job`'}
+        - {name: offset, in: query, schema: {type: integer}, description: The dead letter's offset}
       responses:
         '200':
           description: OK
@@ -745,14 +940,15 @@ paths:
           in: query
           schema: {type: boolean}
           description: Sends the jobs even if other groups read the topic and will receive them too
+        - {name: job, in: query, schema: {type: string}, description: 'Up to 100 job ids, such as `0:17,0:18`'}
         - name: partition
           in: query
           schema: {type: integer}
-          description: 'With `offset`, redrives a single dead letter: its partition in the dead-letter topic'
+          description: With `offset`, replaces `job`
         - name: offset
           in: query
           schema: {type: integer}
-          description: 'With `partition`, redrives a single dead letter: its offset in the dead-letter topic'
+          description: The dead letter's offset
         - name: include_uncertain
           in: query
           schema: {type: boolean}
@@ -1131,6 +1327,8 @@ paths:
       operationId: deleteGroup
       summary: Deletes a group and its offsets. 409 while it has members
       x-access: '`delete` on the group'
+      parameters:
+        - {name: dry_run, in: query, schema: {type: boolean}, description: Only returns the `warning`}
       responses:
         '200':
           description: OK
@@ -1141,7 +1339,8 @@ paths:
                 required: [group]
                 properties:
                   group: {type: string}
-                  warning: {type: string, description: Present only if the group recorded the position of a redrive}
+                  dry_run: {type: boolean}
+                  warning: {type: string, description: Present only if finished jobs may run again}
         '400': {$ref: '#/components/responses/Invalid'}
         '401': {$ref: '#/components/responses/Unauthenticated'}
         '403': {$ref: '#/components/responses/Forbidden'}
@@ -1185,6 +1384,7 @@ paths:
                 properties:
                   group: {type: string}
                   dry_run: {type: boolean}
+                  repeated_jobs: {type: [integer, 'null'], description: The finished jobs that a share group forgets}
                   partitions:
                     type: array
                     items:
@@ -1488,6 +1688,7 @@ components:
     certificate: {type: mutualTLS, description: A client certificate signed by the cluster's CA}
   parameters:
     topic: {name: topic, in: path, required: true, schema: {type: string}}
+    queue: {name: queue, in: path, required: true, schema: {type: string}}
     group: {name: group, in: path, required: true, schema: {type: string}}
     name: {name: name, in: path, required: true, schema: {type: string}, description: The user's name}
   responses:
@@ -1588,6 +1789,7 @@ components:
         paused: {type: boolean, description: Whether the delivery of jobs is paused}
         ordered: {type: boolean, description: Whether the jobs of a key run one after the other}
         at_blocked_limit: {type: boolean, description: Whether a partition has reached the limit on blocked jobs}
+        awaits_promotion: {type: boolean, description: Whether a restore or a link keeps the jobs from workers}
     Records:
       description: The records of a share group. Null for other groups, and if a leader does not respond
       type: [object, 'null']
@@ -1622,6 +1824,7 @@ components:
             properties:
               receipt: {type: string}
               deliveries: {type: integer}
+              id: {type: string}
               identity: {type: string}
         lock_ms: {type: integer, description: How long the locks of `messages` last}
         lease_error: {type: string, description: Why no message was leased although the acknowledgements succeeded}
@@ -1640,6 +1843,7 @@ components:
           description: 'The maximum wait after a failure. The wait doubles up to this limit. Default: 15 minutes'
         max_fetch: {type: integer, description: 'How many jobs one lease locks at most, or 0 for no limit. Default: 1'}
         ordered: {type: boolean, description: 'Whether the jobs of a key run one after the other. Default: false'}
+        repeat_finished: {type: boolean, writeOnly: true, description: Runs finished jobs again if the group was deleted}
         replicas: {type: integer, writeOnly: true, description: The replication factor}
         dead_letter_topic: {type: string, readOnly: true}
         paused: {type: boolean, readOnly: true}

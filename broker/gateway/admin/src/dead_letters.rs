@@ -21,6 +21,7 @@ use serde_json::json;
 use tokio::time::Instant;
 
 use crate::admin::Admin;
+use crate::jobs::job_ids;
 use crate::redrive::{letter, refusal};
 
 /// How long one request reads letters to count them. The next request continues there.
@@ -127,10 +128,15 @@ pub(crate) async fn discard(
     Path(topic): Path<String>,
     uri: Uri,
 ) -> Result<Response, HttpError> {
-    let query = Query::parse(&uri, &["consumer", "partition", "offset"])?;
+    let query = Query::parse(&uri, &["consumer", "job", "partition", "offset"])?;
     let group = consumer(query.text("consumer"))?;
-    let letter = letter(&query)?
-        .ok_or_else(|| HttpError::invalid("specify the dead letter's partition and offset"))?;
+    let ids = job_ids(&query)?;
+    let letter = letter(&query)?;
+    if ids.is_empty() && letter.is_none() {
+        return Err(HttpError::invalid(
+            "specify the job's id, as in job=0:17, or the dead letter's partition and offset",
+        ));
+    }
 
     gateway.check_reader(&principal, &topic, group)?;
     gateway.check(&principal, Operation::Read, Resource::Group(&format!("{group}{REDRIVE_INFIX}{topic}")))?;
@@ -138,13 +144,20 @@ pub(crate) async fn discard(
     gateway.topic(&topic).await?;
 
     let _turn = gateway.reading.acquire(&principal.client(), 1).await;
-    let planned = gateway.client.plan_discard(group, &topic, Some(letter)).await.map_err(refusal)?;
-    let discarded = planned.commit().await.map_err(|error| match refusal(error) {
+    let discarded = if ids.is_empty() {
+        let planned = gateway.client.plan_discard(group, &topic, letter).await.map_err(refusal)?;
+        planned.commit().await.map(|discarded| discarded.letters)
+    } else {
+        let jobs = gateway.failed_by_id(&principal, (group, &topic), &ids).await?;
+        gateway.client.discard_jobs(group, &topic, &jobs).await
+    };
+
+    let discarded = discarded.map_err(|error| match refusal(error) {
         error if error.status == StatusCode::SERVICE_UNAVAILABLE => {
             let why = format!("the job may or may not have been discarded: {}", error.message);
             HttpError::new(StatusCode::GATEWAY_TIMEOUT, why)
         }
         error => error,
     })?;
-    Ok(json(StatusCode::OK, &json!({"discarded": discarded.letters})))
+    Ok(json(StatusCode::OK, &json!({"discarded": discarded})))
 }

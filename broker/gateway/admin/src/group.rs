@@ -8,6 +8,7 @@ use axum::http::{StatusCode, Uri};
 use axum::response::Response;
 use broker_client::groups::{GroupView, Move, PartitionLag, Reset, ResetError, share};
 use broker_client::offsets::by_number;
+use broker_client::queues::deletion_warning;
 use broker_client::redrive::POSITION_WARNING;
 use broker_client::{Error, TopicPartition};
 use broker_core::service::TopicInfo;
@@ -25,11 +26,25 @@ use serde_json::{Value, json};
 
 use crate::admin::Admin;
 use crate::job_counts::JobCounts;
+use crate::redrive::flag;
 
 impl Admin {
     /// The group with this name, of whichever type.
     pub(crate) async fn group_view(&self, name: &str) -> Result<Option<GroupView>, HttpError> {
         Ok(self.client.describe_group(consumer(Some(name))?).await?)
+    }
+
+    /// Says which jobs may run again after a group is deleted.
+    async fn deletion_warning(&self, name: &str) -> Result<Option<String>, HttpError> {
+        if self.backend.share_group(name).is_some() {
+            return Ok(deletion_warning(
+                name,
+                self.display.jobs_repeated_after_deletion(name, None).await.ok(),
+            ));
+        }
+
+        let group = if name.contains(REDRIVE_INFIX) { self.group_view(name).await? } else { None };
+        Ok(group.filter(GroupView::is_redrive_position).map(|_| POSITION_WARNING.to_owned()))
     }
 
     /// Sets the offsets of a group in one topic.
@@ -134,14 +149,18 @@ pub(crate) async fn delete(
     Path(name): Path<String>,
     uri: Uri,
 ) -> Result<Response, HttpError> {
-    Query::parse(&uri, &[])?;
+    let is_dry_run = flag(&Query::parse(&uri, &["dry_run"])?, "dry_run")?;
     gateway.check(&principal, Operation::Delete, Resource::Group(&name))?;
     let (group, client) = (consumer(Some(&name))?, gateway.once.with_timeout(RETRY_TIMEOUT));
-    let before = match group.contains(REDRIVE_INFIX) {
-        true => gateway.group_view(group).await?,
-        false => None,
-    };
-    let warning = before.filter(GroupView::is_redrive_position).map(|_| POSITION_WARNING);
+    let mut deleted = json!({"group": name});
+    if let Some(warning) = gateway.deletion_warning(group).await? {
+        deleted["warning"] = warning.into();
+    }
+    if is_dry_run {
+        gateway.group_view(group).await?.ok_or_else(|| absent(group))?;
+        deleted["dry_run"] = true.into();
+        return Ok(json(StatusCode::OK, &deleted));
+    }
 
     retry(|| async {
         client.delete_group(group).await.map_err(|error| match error.code() {
@@ -150,11 +169,6 @@ pub(crate) async fn delete(
         })
     })
     .await?;
-
-    let mut deleted = json!({"group": name});
-    if let Some(warning) = warning {
-        deleted["warning"] = warning.into();
-    }
     Ok(json(StatusCode::OK, &deleted))
 }
 
@@ -214,6 +228,11 @@ pub(crate) async fn reset(
             "the group has no offsets in the selected partitions: specify an existing 'topic', and use 'to'",
         ),
     })?;
+    let repeated_jobs = match group_type {
+        GroupType::Share => gateway.display.jobs_repeated_from(&name, &after).await.ok(),
+        _ => None,
+    };
+
     let changes = topics.iter().map(|topic| {
         let of_topic = after.range((topic.name.to_string(), 0)..=(topic.name.to_string(), i32::MAX));
         (topic, of_topic.map(|(partition, offset)| (partition.clone(), *offset)).collect::<BTreeMap<_, _>>())
@@ -236,5 +255,8 @@ pub(crate) async fn reset(
         json!({"topic": topic, "partition": number, "before": before.get(partition), "after": offset})
     });
     let partitions: Value = partitions.collect();
-    Ok(json(StatusCode::OK, &json!({"group": name, "dry_run": dry_run, "partitions": partitions})))
+    Ok(json(
+        StatusCode::OK,
+        &json!({"group": name, "dry_run": dry_run, "partitions": partitions, "repeated_jobs": repeated_jobs}),
+    ))
 }

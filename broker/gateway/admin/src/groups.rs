@@ -75,25 +75,44 @@ pub(crate) async fn list(
     }
     let query = Query::parse(&uri, &["contains"])?;
     let part = query.text("contains").unwrap_or_default().to_lowercase();
-    gateway.ready().await?;
-    // The offsets of many groups can take as much memory as messages.
-    let _turn = gateway.reading.acquire(&principal.client(), 1).await;
-    let may_see = |resource: Resource<&str>| gateway.may(&principal, Operation::Describe, &resource);
-    let is_wanted = |name: &str| name.to_lowercase().contains(&part) && may_see(Resource::Group(name));
-    let GroupList { mut groups, gaps, .. } =
-        gateway.client.list_groups(is_wanted, MAX_GROUPS, Instant::now() + LIST_TIMEOUT).await?;
-    for offsets in groups.iter_mut().filter_map(|group| group.offsets.as_mut()) {
-        offsets.retain_topics(|topic| may_see(Resource::Topic(topic)));
-    }
-    let complete = gaps.is_empty() && groups.iter().all(|group| group.members.is_some());
-    let lags = gateway.display.lags(&groups).await;
-    let groups: Vec<_> = groups.into_iter().zip(lags).collect();
-    let awaiting = gateway.awaiting_in(&groups).await;
+    let is_wanted = |name: &str| name.to_lowercase().contains(&part);
+
+    let Listing { groups, awaiting, is_complete } = gateway.listing(&principal, is_wanted).await?;
     let groups = groups.into_iter().filter_map(|group| Group::of(group, &awaiting)).collect();
-    Ok(json(StatusCode::OK, &Groups { groups, complete }))
+    Ok(json(StatusCode::OK, &Groups { groups, complete: is_complete }))
+}
+
+/// The groups that a client may see, without the topics that it may not see.
+pub(crate) struct Listing {
+    pub(crate) groups: Vec<(GroupSummary, GroupLag)>,
+    pub(crate) awaiting: AwaitingCounts,
+    pub(crate) is_complete: bool,
 }
 
 impl Admin {
+    pub(crate) async fn listing(
+        &self,
+        principal: &Principal,
+        is_wanted: impl Fn(&str) -> bool,
+    ) -> Result<Listing, HttpError> {
+        self.ready().await?;
+
+        // The offsets of many groups can take as much memory as messages.
+        let _turn = self.reading.acquire(&principal.client(), 1).await;
+        let may_see = |resource: Resource<&str>| self.may(principal, Operation::Describe, &resource);
+        let is_shown = |name: &str| is_wanted(name) && may_see(Resource::Group(name));
+        let GroupList { mut groups, gaps, .. } =
+            self.client.list_groups(is_shown, MAX_GROUPS, Instant::now() + LIST_TIMEOUT).await?;
+        for offsets in groups.iter_mut().filter_map(|group| group.offsets.as_mut()) {
+            offsets.retain_topics(|topic| may_see(Resource::Topic(topic)));
+        }
+
+        let is_complete = gaps.is_empty() && groups.iter().all(|group| group.members.is_some());
+        let lags = self.display.lags(&groups).await;
+        let groups: Vec<_> = groups.into_iter().zip(lags).collect();
+        Ok(Listing { awaiting: self.awaiting_in(&groups).await, groups, is_complete })
+    }
+
     /// Those groups of this coordinator that are wanted, with their lag. `None` if it still loads some.
     pub(crate) async fn own_groups(
         &self,

@@ -1,4 +1,5 @@
-//! The jobs of a share group in the words of `flotilla queue list`, for `GET /groups` and `GET /groups/G`.
+//! The jobs of a share group in the words of `flotilla queue list`, for `GET /queues`, `GET /groups` and `GET
+//! /groups/G`.
 
 use broker_core::service::share::ShareProgress;
 use serde::Serialize;
@@ -18,6 +19,7 @@ pub(crate) struct JobCounts {
     paused: bool,
     ordered: bool,
     at_blocked_limit: bool,
+    awaits_promotion: bool,
 }
 
 impl JobCounts {
@@ -36,6 +38,7 @@ impl JobCounts {
             paused: progress.is_paused,
             ordered: progress.is_ordered,
             at_blocked_limit: progress.is_at_blocked_limit,
+            awaits_promotion: progress.awaits_promotion,
         }
     }
 }

@@ -4,7 +4,7 @@
 //! - `topics`, `topic`, `groups`, `group`, `group_configs`, `cluster`, `transactions`, `access`: list, describe and change.
 //! - `consumers`, `shared`: register a consumer. `dead_letters`: counts, lists and discards its failed jobs.
 //!   `redrive`: sends them again.
-//! - `queues`: creates a queue, and lists and cancels jobs. `job_counts`: the figures of a queue.
+//! - `queues`: creates, lists and pauses queues. `jobs`: shows and changes their jobs. `job_counts`: their figures.
 //! - `monitor`, `metrics`, `uncommitted`: the series and the notice that name a topic or a group.
 #![forbid(unsafe_code)]
 
@@ -17,6 +17,7 @@ mod group;
 mod group_configs;
 mod groups;
 mod job_counts;
+mod jobs;
 mod metrics;
 mod monitor;
 mod queues;
@@ -44,9 +45,14 @@ pub fn routes(gateway: Arc<Gateway>) -> Router {
         .route("/topics/{topic}/dead-letters", get(dead_letters::list))
         .route("/topics/{topic}/discard", post(dead_letters::discard))
         .route("/topics/{topic}/redrive", post(redrive::redrive))
-        .route("/topics/{topic}/jobs", get(queues::jobs))
-        .route("/topics/{topic}/cancel", post(queues::cancel))
-        .route("/queues", post(queues::create))
+        .route("/topics/{topic}/jobs", get(jobs::list))
+        .route("/topics/{topic}/cancel", post(jobs::cancel))
+        .route("/queues", get(queues::list).post(queues::create))
+        .route("/queues/{queue}/jobs/{job}", get(jobs::show))
+        .route("/queues/{queue}/retry", post(jobs::retry))
+        .route("/queues/{queue}/purge", post(jobs::purge))
+        .route("/queues/{queue}/pause", post(queues::pause))
+        .route("/queues/{queue}/resume", post(queues::resume))
         .route("/consumers", post(consumers::register))
         .route("/groups", get(groups::list))
         .route("/groups/{group}", get(group::describe).patch(group_configs::alter).delete(group::delete))

@@ -1,25 +1,33 @@
-//! `POST /queues`, and the unfinished jobs of a share group: `GET /topics/T/jobs` and `POST /topics/T/cancel`.
+//! Creates, lists, pauses and resumes queues.
 
 use axum::Extension;
 use axum::extract::{Path, Request, State};
 use axum::http::{StatusCode, Uri};
 use axum::response::Response;
-use broker_client::IfAbsent;
-use broker_client::queues::{JobId, NewQueue, QueueError, dead_letter_topic};
-use broker_client::topic::Topic;
-use broker_core::service::share::JobState;
+use broker_client::queues::{NewQueue, QueueError, dead_letter_topic};
+use broker_core::service::group::GroupType;
 use broker_gateway::auth::Principal;
 use broker_gateway::error::{HttpError, json};
 use broker_gateway::offsets::consumer;
 use broker_gateway::query::Query;
 use manager_metadata::access::{Operation, Resource};
+use manager_metadata::configs::group_table::SHARE_DELIVERY_PAUSED;
+use serde::Serialize;
 use serde_json::json;
 
 use crate::admin::Admin;
+use crate::groups::Listing;
+use crate::job_counts::JobCounts;
 use crate::topics::CHANGE_WITHIN;
 
-/// The most jobs in one list.
-const JOBS_MAX: usize = 1_000;
+#[derive(Serialize)]
+struct Listed {
+    name: String,
+    workers: Option<usize>,
+    /// `None` if a leader has not answered.
+    #[serde(flatten)]
+    jobs: Option<JobCounts>,
+}
 
 pub(crate) async fn create(
     State(gateway): State<Admin>,
@@ -28,8 +36,10 @@ pub(crate) async fn create(
     request: Request,
 ) -> Result<Response, HttpError> {
     Query::parse(&uri, &[])?;
-    let wanted: NewQueue =
+    let mut wanted: NewQueue =
         gateway.receive_json(&principal, request, r#"{"name": "jobs", "attempts": 5}"#).await?;
+    wanted.keeps_topic_configs =
+        !gateway.may(&principal, Operation::AlterConfigs, &Resource::Topic(&wanted.name));
     let name = consumer(Some(&wanted.name))?;
     let letters = dead_letter_topic(name);
 
@@ -58,45 +68,65 @@ pub(crate) async fn create(
     Ok(json(if is_new { StatusCode::CREATED } else { StatusCode::OK }, &queue.settings))
 }
 
-pub(crate) async fn jobs(
+pub(crate) async fn list(
     State(gateway): State<Admin>,
     Extension(principal): Extension<Principal>,
-    Path(name): Path<String>,
     uri: Uri,
 ) -> Result<Response, HttpError> {
-    let query = Query::parse(&uri, &["consumer", "state", "max"])?;
-    let group = consumer(query.text("consumer"))?;
-    let most = query.number("max", 1..=JOBS_MAX)?.unwrap_or(100);
-    let state = query.text("state").map(str::parse::<JobState>).transpose();
-    let state = state.map_err(|why| HttpError::invalid(format!("invalid state: {why}")))?;
+    Query::parse(&uri, &[])?;
+    let Listing { groups, awaiting, is_complete } = gateway.listing(&principal, |_| true).await?;
 
-    let topic = gateway.job_topic(&principal, &name, group).await?;
-    let _turn = gateway.reading.acquire(&principal.client(), 1).await;
-    Ok(json(StatusCode::OK, &topic.jobs(group, state, most).await.map_err(refusal)?))
+    let mut queues = Vec::new();
+    for (group, lag) in groups {
+        let Some(progress) = lag.shared.get(&group.name).filter(|_| group.group_type == GroupType::Share)
+        else {
+            continue;
+        };
+        let letters = awaiting.of(&group.name, &group.name).known();
+        let jobs = progress.map(|progress| JobCounts::of(&progress, letters));
+        queues.push(Listed { name: group.name, workers: group.members, jobs });
+    }
+
+    queues.sort_by(|one, other| one.name.cmp(&other.name));
+    Ok(json(StatusCode::OK, &json!({"queues": queues, "complete": is_complete})))
 }
 
-pub(crate) async fn cancel(
+pub(crate) async fn pause(
     State(gateway): State<Admin>,
     Extension(principal): Extension<Principal>,
     Path(name): Path<String>,
     uri: Uri,
 ) -> Result<Response, HttpError> {
-    let query = Query::parse(&uri, &["consumer", "partition", "offset"])?;
-    let group = consumer(query.text("consumer"))?;
-    let place = query.number("partition", 0..=i32::MAX)?.zip(query.number("offset", 0..=i64::MAX)?);
-    let (partition, offset) =
-        place.ok_or_else(|| HttpError::invalid("specify the job's partition and offset"))?;
+    Query::parse(&uri, &[])?;
+    gateway.set_paused(&principal, &name, true).await
+}
 
-    let topic = gateway.job_topic(&principal, &name, group).await?;
-    topic.cancel_job(group, JobId { partition, offset }).await.map_err(refusal)?;
-    Ok(json(StatusCode::OK, &json!({"cancelled": true})))
+pub(crate) async fn resume(
+    State(gateway): State<Admin>,
+    Extension(principal): Extension<Principal>,
+    Path(name): Path<String>,
+    uri: Uri,
+) -> Result<Response, HttpError> {
+    Query::parse(&uri, &[])?;
+    gateway.set_paused(&principal, &name, false).await
 }
 
 impl Admin {
-    async fn job_topic(&self, principal: &Principal, name: &str, group: &str) -> Result<Topic, HttpError> {
-        self.check_reader(principal, name, group)?;
-        self.topic(name).await?;
-        Ok(self.client.topic(name, IfAbsent::Fail).await?)
+    async fn set_paused(
+        &self,
+        principal: &Principal,
+        name: &str,
+        is_paused: bool,
+    ) -> Result<Response, HttpError> {
+        self.check(principal, Operation::AlterConfigs, Resource::Group(name))?;
+        self.check(principal, Operation::Describe, Resource::Topic(name))?;
+        self.ready().await?;
+        self.client.queue_group(name).await.map_err(refusal)?;
+
+        let change = (SHARE_DELIVERY_PAUSED.name, is_paused.then(|| "true".to_owned()));
+        self.alter_group_configs(principal, name, &[change]).await?;
+        self.client.confirm_pause(name, is_paused).await.map_err(refusal)?;
+        Ok(json(StatusCode::OK, &json!({"queue": name, "paused": is_paused})))
     }
 }
 
@@ -104,7 +134,11 @@ pub(crate) fn refusal(error: QueueError) -> HttpError {
     match error {
         QueueError::Client(error) => error.into(),
         QueueError::Absent(_) => HttpError::new(StatusCode::NOT_FOUND, error),
-        QueueError::Invalid(_) => HttpError::invalid(error),
+        QueueError::Invalid(_) | QueueError::InvalidSetting { .. } => HttpError::invalid(error),
+        QueueError::WouldRepeat(_) => {
+            let remedy = r#"To run the jobs again, add "repeat_finished": true"#;
+            HttpError::new(StatusCode::CONFLICT, format!("{error}. {remedy}"))
+        }
         QueueError::Conflict(_) => HttpError::new(StatusCode::CONFLICT, error),
         QueueError::Unknown(_) => HttpError::new(StatusCode::GATEWAY_TIMEOUT, error),
     }

@@ -7,7 +7,8 @@ use axum::extract::{Path, State};
 use axum::http::{StatusCode, Uri};
 use axum::response::Response;
 use broker_client::ErrorKind;
-use broker_client::redrive::{LetterId, RedriveError, RedriveRequest};
+use broker_client::queues::JobId;
+use broker_client::redrive::{FailedById, LetterId, RedriveCounts, RedriveError, RedriveRequest};
 use broker_gateway::auth::Principal;
 use broker_gateway::error::{HttpError, json};
 use broker_gateway::offsets::consumer;
@@ -16,6 +17,7 @@ use manager_metadata::access::{Operation, Resource};
 use tokio::time::Instant;
 
 use crate::admin::Admin;
+use crate::jobs::{SEARCH_WITHIN, job_ids};
 
 /// The most dead letters that one call reads.
 const LETTERS_MAX: u64 = 1_000;
@@ -28,10 +30,13 @@ pub(crate) async fn redrive(
     Path(topic): Path<String>,
     uri: Uri,
 ) -> Result<Response, HttpError> {
-    let query =
-        Query::parse(&uri, &["consumer", "max", "to", "force", "partition", "offset", "include_uncertain"])?;
+    let query = Query::parse(
+        &uri,
+        &["consumer", "max", "to", "force", "job", "partition", "offset", "include_uncertain"],
+    )?;
     let most = query.number("max", 1..=LETTERS_MAX)?.unwrap_or(LETTERS_MAX);
     let group = consumer(query.text("consumer"))?;
+    let ids = job_ids(&query)?;
     let target = query.text("to").unwrap_or(&topic);
     let wanted = RedriveRequest {
         group,
@@ -51,12 +56,30 @@ pub(crate) async fn redrive(
 
     let _turn = gateway.reading.acquire(&principal.client(), 1).await;
     let may_see = |group: &str| gateway.may(&principal, Operation::Describe, &Resource::Group(group));
-    let mut redrive = gateway.client.plan_redrive(wanted).await.map_err(|mut error| {
+    let refused = |mut error| {
         if let RedriveError::OtherReaders { groups, .. } = &mut error {
             groups.retain(|group| may_see(group));
         }
         refusal(error)
-    })?;
+    };
+
+    if !ids.is_empty() {
+        let jobs = gateway.failed_by_id(&principal, (group, &topic), &ids).await?;
+        let mut counts = RedriveCounts::default();
+        return match gateway.client.redrive_jobs(wanted, &jobs, &mut counts).await {
+            Ok(()) => Ok(json(StatusCode::OK, &counts)),
+            Err(error) if counts.redriven > 0 || matches!(error, RedriveError::Client(_)) => {
+                let why = format!(
+                    "some jobs may have been sent, so list the failed jobs again: {}",
+                    refused(error).message
+                );
+                Err(HttpError::new(StatusCode::GATEWAY_TIMEOUT, why))
+            }
+            Err(error) => Err(refused(error)),
+        };
+    }
+
+    let mut redrive = gateway.client.plan_redrive(wanted).await.map_err(refused)?;
     gateway.check(&principal, Operation::Read, Resource::Topic(redrive.dead_letter_topic()))?;
     let deadline = Instant::now() + STEPS_WITHIN;
     while Instant::now() < deadline {
@@ -75,7 +98,21 @@ pub(crate) async fn redrive(
     Ok(json(StatusCode::OK, &redrive.counts()))
 }
 
-fn flag(query: &Query, name: &str) -> Result<bool, HttpError> {
+impl Admin {
+    /// Finds the dead letters of failed jobs, if the client may read them.
+    pub(crate) async fn failed_by_id(
+        &self,
+        principal: &Principal,
+        (group, topic): (&str, &str),
+        ids: &[JobId],
+    ) -> Result<FailedById, HttpError> {
+        let mailbox = self.client.mailbox(group, topic).await.map_err(refusal)?;
+        self.check(principal, Operation::Read, Resource::Topic(mailbox.dead_letter_topic()))?;
+        mailbox.find_failed(ids, Some(Instant::now() + SEARCH_WITHIN)).await.map_err(refusal)
+    }
+}
+
+pub(crate) fn flag(query: &Query, name: &str) -> Result<bool, HttpError> {
     match query.text(name).map(str::to_ascii_lowercase).as_deref() {
         None | Some("false" | "0") => Ok(false),
         Some("" | "true" | "1") => Ok(true),
@@ -99,7 +136,9 @@ pub(crate) fn refusal(error: RedriveError) -> HttpError {
         }
         RedriveError::Client(error) => error.into(),
         RedriveError::LongName { .. } => HttpError::invalid(error),
-        RedriveError::NoSuchLetter { .. } => HttpError::new(StatusCode::NOT_FOUND, error),
+        RedriveError::NoSuchLetter { .. } | RedriveError::NoSuchJob { .. } => {
+            HttpError::new(StatusCode::NOT_FOUND, error)
+        }
         RedriveError::JobUncertain { .. } => HttpError::new(
             StatusCode::CONFLICT,
             format!("{error}: add include_uncertain=true to send that record"),

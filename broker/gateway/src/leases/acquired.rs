@@ -27,7 +27,8 @@ pub(super) struct Job {
     pub(super) receipt: Receipt,
     /// 1 the first time.
     deliveries: i16,
-    /// Set when the job is handed out.
+    /// This and the next field are set when the job is handed out.
+    pub(super) id: String,
     pub(super) identity: String,
 }
 
@@ -84,6 +85,7 @@ impl Acquired {
                         message,
                         receipt: receipt(offset),
                         deliveries,
+                        id: String::new(),
                         identity: String::new(),
                     });
                 }

@@ -1,4 +1,4 @@
-//! `POST /topics/T/leases`: locks messages for a worker, and returns them.
+//! `POST /topics/T/leases` and `POST /leases`: locks messages for a worker, and returns them.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -36,12 +36,19 @@ const BETWEEN_ROUNDS: Duration = Duration::from_millis(10);
 
 #[derive(Serialize)]
 struct Leased<'a> {
+    /// Only if the worker has named several queues.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    queue: Option<&'a str>,
     #[serde(skip_serializing_if = "Option::is_none")]
     results: Option<&'a Outcomes>,
     messages: &'a [Job],
     #[serde(skip_serializing_if = "Option::is_none")]
     lock_ms: Option<i32>,
 }
+
+/// The most queues of one request, and the pause of a request that has found no job in any.
+const QUEUES_MAX: usize = 16;
+const BETWEEN_SWEEPS: Duration = Duration::from_millis(100);
 
 /// What a worker asks for.
 #[derive(Clone, Copy)]
@@ -77,12 +84,66 @@ pub(crate) async fn lease(
     take(&gateway, &principal, wanted).await
 }
 
+/// Leases from the first of several queues that has a job.
+pub(crate) async fn lease_by_priority(
+    State(gateway): State<Arc<Leases>>,
+    Extension(principal): Extension<Principal>,
+    uri: Uri,
+) -> Result<Response, HttpError> {
+    let query = Query::parse(&uri, &["queues", "max", "wait_ms"])?;
+    let most = query.number("max", 1..=MESSAGES_MAX)?.unwrap_or(1);
+    let deadline = Instant::now() + wait(&query)?;
+    let names: Vec<_> = query.text("queues").unwrap_or_default().split(',').map(str::trim).collect();
+    if names.contains(&"") || names.len() > QUEUES_MAX {
+        return Err(HttpError::invalid(format!("name 1 to {QUEUES_MAX} queues, as in queues=urgent,normal")));
+    }
+
+    // A mistake in a later name must not stay hidden while an earlier queue has jobs.
+    for name in &names {
+        gateway.check_reader(&principal, name, consumer(Some(name))?)?;
+        gateway.check_registered(&*gateway.topic(name).await?, name).await?;
+    }
+
+    let mut permit = None;
+    loop {
+        for name in &names {
+            let wanted =
+                LeaseRequest { topic: name, consumer: name, most, wait: Duration::ZERO, results: None };
+            if let Some(response) = try_take(&gateway, &principal, wanted, Some(name)).await? {
+                return Ok(response);
+            }
+        }
+        if Instant::now() >= deadline {
+            return Ok(without_messages(None));
+        }
+
+        if permit.is_none() {
+            permit = Some(gateway.permit_to_wait(&principal.client())?);
+        }
+        sleep_until(deadline.min(Instant::now() + BETWEEN_SWEEPS)).await;
+    }
+}
+
+fn without_messages(results: Option<&Outcomes>) -> Response {
+    json(StatusCode::OK, &Leased { queue: None, results, messages: &[], lock_ms: None })
+}
+
 /// Waits for messages, and returns the response.
 pub(super) async fn take(
     gateway: &Leases,
     principal: &Principal,
     wanted: LeaseRequest<'_>,
 ) -> Result<Response, HttpError> {
+    Ok(try_take(gateway, principal, wanted, None).await?.unwrap_or_else(|| without_messages(wanted.results)))
+}
+
+/// `None` if no message has become available in time. `shown_queue` goes into the response.
+async fn try_take(
+    gateway: &Leases,
+    principal: &Principal,
+    wanted: LeaseRequest<'_>,
+    shown_queue: Option<&str>,
+) -> Result<Option<Response>, HttpError> {
     let LeaseRequest { topic: name, consumer, results, .. } = wanted;
     let group_limit = gateway.backend.max_fetch_records(consumer);
     let most = group_limit.map_or(wanted.most, |limit| wanted.most.min(limit as usize));
@@ -105,7 +166,10 @@ pub(super) async fn take(
         let mut round = gateway.acquire_shared(&client, (&topic, consumer), most).await;
         if !round.acquired.jobs.is_empty() {
             drop(place);
-            return gateway.hand_out(principal, (&topic, consumer), round, results).await;
+            return gateway
+                .hand_out(principal, (&topic, consumer), round, results, shown_queue)
+                .await
+                .map(Some);
         }
         round.turn = None;
         let Acquired { unused, unreadable, .. } = round.acquired;
@@ -142,7 +206,7 @@ pub(super) async fn take(
         }
         gateway.watch(queue, deadline.min(Instant::now() + watch)).await;
     }
-    Ok(json(StatusCode::OK, &Leased { results, messages: &[], lock_ms: None }))
+    Ok(None)
 }
 
 impl Leases {
@@ -153,13 +217,15 @@ impl Leases {
         (topic, consumer): (&Arc<TopicInfo>, &str),
         round: Round,
         results: Option<&Outcomes>,
+        queue: Option<&str>,
     ) -> Result<Response, HttpError> {
         let Round { acquired: Acquired { mut jobs, bytes, mut unused, .. }, lock_ms, turn, .. } = round;
         for job in &mut jobs {
+            job.id = format!("{}:{}", job.message.partition, job.message.content.offset);
             job.identity = identity(&topic.name, job.message.partition, &job.message.content);
         }
 
-        let leased = Leased { results, messages: &jobs, lock_ms };
+        let leased = Leased { queue, results, messages: &jobs, lock_ms };
         let length = response::length(&leased)?;
         let memory = match length {
             ..=SMALL_BYTES => Ok(None),

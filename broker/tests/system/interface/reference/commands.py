@@ -40,8 +40,8 @@ COMMON = (
     ),
     ("Every command of `atm` accepts:", "atm", "--timeout --json"),
 )
-# If a command has this many flags of an earlier sibling, it lists them with a link instead of explaining them again.
-MIN_REPEATED = 5
+# If an earlier command has explained flags in this many words, a later command lists those flags with a link.
+MIN_REPEATED_WORDS = 18
 SYNONYM = "The same as the command"
 # Such a description of an argument adds nothing to the heading.
 OBVIOUS = re.compile(r"The (topic|node id|(name|id) of the \w+|[\w ]+'s? names?)")
@@ -94,18 +94,25 @@ def sections(commands: list[Command], common: list[set[Option]], settings: list[
 def _explained_elsewhere(
     command: Command, own: list[Option], explained: dict[Command, list[Option]], settings: list[Option]
 ) -> tuple[list[Option], str]:
-    """The options that the page of settings or a sibling command explains, and the item that lists them."""
-    parent, _, word = command.name.rpartition(" ")
+    """The options that the page of settings or an earlier command explains, and the item that lists them."""
+    word = command.name.rpartition(" ")[2]
     if word in ("serve", "check") and (same := [option for option in own if option in settings]):
         names = "A flag for each setting" if same == settings else _names(same)
         return same, f"{names}: see [Configuration](configuration.md#settings)"
 
-    for earlier, options in explained.items():
-        same = [option for option in own if option in options and not _is_required(option, command)]
-        if earlier.name.rpartition(" ")[0] == parent and len(same) >= MIN_REPEATED:
-            anchor = re.sub(r"[^\w -]", "", _title(earlier)).lower().replace(" ", "-")
-            return same, f"{_names(same)}: as in [`{earlier.name}`](#{anchor})"
-    return [], ""
+    def repeated(earlier: Command) -> list[Option]:
+        is_same_program = earlier.name.split()[0] == command.name.split()[0]
+        return [it for it in own if is_same_program and it in explained[earlier] and not _is_required(it, command)]
+
+    def words(earlier: Command) -> int:
+        return sum(len(option.meaning.split()) for option in repeated(earlier))
+
+    best = max(explained, key=words, default=None)
+    if best is None or words(best) < MIN_REPEATED_WORDS:
+        return [], ""
+
+    anchor = re.sub(r"[^\w -]", "", _title(best)).lower().replace(" ", "-")
+    return repeated(best), f"{_names(repeated(best))}: as in [`{best.name}`](#{anchor})"
 
 
 def _title(command: Command) -> str:

@@ -81,6 +81,16 @@ def _play_queue(observer: Observer, cluster: Cluster) -> None:
         "POST /topics/{topic}/acks?consumer=mail&lease=1&wait_ms=1000", postponed, case="lease", filled=".messages[]"
     )
 
+    request = partial(request, queue="mail")
+    request("GET /queues", filled=".queues[]")
+    request("GET /queues/{queue}/jobs/{job}", job="0:3")
+    queue("show", "mail", "0:3")
+    queue("retry", "mail", "--all")
+    for action in ("retry?all=true", "pause", "resume"):
+        request(f"POST /queues/{{queue}}/{action}")
+    request("POST /leases?queues=mail&max=1&wait_ms=1000", filled=".messages[]")
+    request("POST /queues/{queue}/purge")
+    request("DELETE /groups/{group}?dry_run=true", group="mail", case="dry run")
     queue("describe", "mail")
     queue("list", filled=".queues[]")
     queue("redrive", "mail", filled=".topics[]")

@@ -1,0 +1,158 @@
+//! The jobs of a share group: lists, shows, cancels, retries and purges them.
+
+use std::time::Duration;
+
+use axum::Extension;
+use axum::extract::{Path, State};
+use axum::http::{StatusCode, Uri};
+use axum::response::Response;
+use broker_client::IfAbsent;
+use broker_client::queues::{Changed, JobId};
+use broker_client::topic::Topic;
+use broker_core::service::share::JobState;
+use broker_gateway::auth::Principal;
+use broker_gateway::error::{HttpError, json};
+use broker_gateway::offsets::consumer;
+use broker_gateway::query::Query;
+use serde_json::json;
+use tokio::time::Instant;
+
+use crate::admin::Admin;
+use crate::queues::refusal;
+use crate::redrive::flag;
+
+/// The most jobs in one list.
+const JOBS_MAX: usize = 1_000;
+/// The most ids in one request. Each takes a commit.
+const IDS_MAX: usize = 100;
+/// How long a request searches the dead letters for a job. A manager waits 5 s for the response.
+pub(crate) const SEARCH_WITHIN: Duration = Duration::from_secs(4);
+
+pub(crate) async fn list(
+    State(gateway): State<Admin>,
+    Extension(principal): Extension<Principal>,
+    Path(name): Path<String>,
+    uri: Uri,
+) -> Result<Response, HttpError> {
+    let query = Query::parse(&uri, &["consumer", "state", "max"])?;
+    let group = consumer(query.text("consumer"))?;
+    let most = query.number("max", 1..=JOBS_MAX)?.unwrap_or(100);
+    let state = query.text("state").map(str::parse::<JobState>).transpose();
+    let state = state.map_err(|why| HttpError::invalid(format!("invalid state: {why}")))?;
+
+    let topic = gateway.job_topic(&principal, &name, group).await?;
+    let _turn = gateway.reading.acquire(&principal.client(), 1).await;
+    Ok(json(StatusCode::OK, &topic.jobs(group, state, most).await.map_err(refusal)?))
+}
+
+pub(crate) async fn show(
+    State(gateway): State<Admin>,
+    Extension(principal): Extension<Principal>,
+    Path((name, id)): Path<(String, String)>,
+    uri: Uri,
+) -> Result<Response, HttpError> {
+    Query::parse(&uri, &[])?;
+    let id = job_id(&id)?;
+    let topic = gateway.queue_topic(&principal, &name).await?;
+    gateway.check_letter_reader(&principal, &name)?;
+
+    let _turn = gateway.reading.acquire(&principal.client(), 1).await;
+    let job = topic.show_job(&name, id, Some(Instant::now() + SEARCH_WITHIN)).await.map_err(refusal)?;
+    let absent = || HttpError::new(StatusCode::NOT_FOUND, format!("queue '{name}' has no job {id}"));
+    Ok(json(StatusCode::OK, &job.ok_or_else(absent)?))
+}
+
+pub(crate) async fn cancel(
+    State(gateway): State<Admin>,
+    Extension(principal): Extension<Principal>,
+    Path(name): Path<String>,
+    uri: Uri,
+) -> Result<Response, HttpError> {
+    let query = Query::parse(&uri, &["consumer", "job", "partition", "offset"])?;
+    let group = consumer(query.text("consumer"))?;
+    let mut jobs = job_ids(&query)?;
+    let place = query.number("partition", 0..=i32::MAX)?.zip(query.number("offset", 0..=i64::MAX)?);
+    jobs.extend(place.map(|(partition, offset)| JobId { partition, offset }));
+    if jobs.is_empty() {
+        return Err(HttpError::invalid("specify the job's id, as in job=0:17, or its partition and offset"));
+    }
+
+    let topic = gateway.job_topic(&principal, &name, group).await?;
+    all_done(topic.cancel_jobs(group, &jobs).await.map_err(refusal)?, "cancelled")?;
+    Ok(json(StatusCode::OK, &json!({"cancelled": true})))
+}
+
+pub(crate) async fn retry(
+    State(gateway): State<Admin>,
+    Extension(principal): Extension<Principal>,
+    Path(name): Path<String>,
+    uri: Uri,
+) -> Result<Response, HttpError> {
+    let query = Query::parse(&uri, &["job", "all"])?;
+    let jobs = job_ids(&query)?;
+    let includes_scheduled = flag(&query, "all")?;
+    if includes_scheduled && !jobs.is_empty() {
+        return Err(HttpError::invalid("specify either job or all"));
+    }
+
+    let topic = gateway.queue_topic(&principal, &name).await?;
+    let retried = match jobs.is_empty() {
+        true => topic.retry_all(&name, includes_scheduled).await.map_err(refusal)?,
+        false => all_done(topic.retry_jobs(&name, &jobs).await.map_err(refusal)?, "made due")?,
+    };
+    Ok(json(StatusCode::OK, &json!({"queue": name, "retried": retried})))
+}
+
+pub(crate) async fn purge(
+    State(gateway): State<Admin>,
+    Extension(principal): Extension<Principal>,
+    Path(name): Path<String>,
+    uri: Uri,
+) -> Result<Response, HttpError> {
+    Query::parse(&uri, &[])?;
+    let purged = gateway.queue_topic(&principal, &name).await?.purge_jobs(&name).await.map_err(refusal)?;
+    Ok(json(StatusCode::OK, &json!({"queue": name, "purged": purged})))
+}
+
+/// The ids in the parameter `job`, which commas separate.
+pub(crate) fn job_ids(query: &Query) -> Result<Vec<JobId>, HttpError> {
+    let Some(list) = query.text("job") else { return Ok(Vec::new()) };
+    if query.text("partition").or(query.text("offset")).is_some() {
+        return Err(HttpError::invalid("specify either job, or partition and offset"));
+    }
+    if list.split(',').count() > IDS_MAX {
+        return Err(HttpError::invalid(format!("a request can name at most {IDS_MAX} jobs")));
+    }
+    list.split(',').map(job_id).collect()
+}
+
+fn job_id(text: &str) -> Result<JobId, HttpError> {
+    text.parse().map_err(|why| HttpError::invalid(format!("invalid job '{text:.40}': {why}")))
+}
+
+/// The number of changed jobs. If any job was refused, the error has the status of the first, and names the others.
+fn all_done(Changed { done, refused }: Changed, verb: &str) -> Result<u64, HttpError> {
+    let mut errors = refused.into_iter().map(|(_, error)| refusal(error));
+    let Some(first) = errors.next() else { return Ok(done.len() as u64) };
+
+    let mut parts: Vec<_> = [first.message].into_iter().chain(errors.map(|error| error.message)).collect();
+    if !done.is_empty() {
+        let ids: Vec<_> = done.iter().map(JobId::to_string).collect();
+        parts.push(format!("these jobs were {verb}: {}", ids.join(", ")));
+    }
+    Err(HttpError::new(first.status, parts.join("; ")))
+}
+
+impl Admin {
+    async fn job_topic(&self, principal: &Principal, name: &str, group: &str) -> Result<Topic, HttpError> {
+        self.check_reader(principal, name, group)?;
+        self.topic(name).await?;
+        Ok(self.client.topic(name, IfAbsent::Fail).await?)
+    }
+
+    async fn queue_topic(&self, principal: &Principal, name: &str) -> Result<Topic, HttpError> {
+        let topic = self.job_topic(principal, name, consumer(Some(name))?).await?;
+        self.client.queue_group(name).await.map_err(refusal)?;
+        Ok(topic)
+    }
+}
