@@ -1,10 +1,10 @@
 // The failed jobs that await a redrive: those of all queues on a page, and those of one queue in its tab.
 
-import { href, recordHref } from "./address.js";
+import { href } from "./address.js";
 import { data, isTransient, path, poll } from "./api.js";
 import { openDialog, warning } from "./dialog.js";
 import { moment, number, printable, sentence } from "./format.js";
-import { jobSummary } from "./jobs.js";
+import { jobSummary, reasonText } from "./job.js";
 import { make, write } from "./page.js";
 import { redriveOne } from "./redrive.js";
 import { numeric, Table } from "./table.js";
@@ -23,6 +23,7 @@ import { button, card, heading, hint, notice } from "./widgets.js";
  * @typedef {object} FailedJob
  * @property {string} group
  * @property {string} topic
+ * @property {string} id
  * @property {string} dead_letter_topic
  * @property {number} partition Of the dead letter.
  * @property {number} offset
@@ -63,21 +64,21 @@ async function failedJobs({ group, topic }, most, signal) {
   const { dead_letter_topic, dead_letters, next } = await data(target, { signal });
 
   /** @type {FailedJob[]} */
-  const jobs = dead_letters.map((/** @type {object} */ letter) => ({ ...letter, group, topic, dead_letter_topic }));
+  const jobs = dead_letters.map((/** @type {FailedJob} */ letter) => {
+    const id = `${letter.job_partition}:${letter.job_offset}`;
+    return { ...letter, id, group, topic, dead_letter_topic };
+  });
   return { jobs, hasMore: next !== null };
 }
 
 /** @param {FailedJob} job */
-function summary(job) {
-  const place = recordHref(job.dead_letter_topic, job.partition, job.offset);
-  return jobSummary(job.status === "missing" ? "The job was deleted" : job, place, `dead letter ${job.offset}`);
-}
+const summary = (job) => jobSummary(job, job.status === "missing" ? "The job was deleted" : undefined);
 
 /** @param {FailedJob} job @param {() => void} reload */
 function discard(job, reload) {
   const { group, topic, partition, offset } = job;
   openDialog({
-    title: `Discard a failed job of ${group}?`,
+    title: `Discard job ${job.id} of ${group}?`,
     content: [summary(job), warning("The job will no longer count as failed, and no redrive will send the job again.")],
     action: "Discard the job",
     dismiss: "Keep the job",
@@ -94,10 +95,10 @@ function discard(job, reload) {
 /** @param {boolean} namesGroup @param {() => void} reload @returns {import("./table.js").Column<FailedJob>[]} */
 function columns(namesGroup, reload) {
   /** @param {FailedJob} job */
-  const queue = ({ group, topic }) =>
-    namesGroup
-      ? make("a", { href: href("groups", group, "failed"), className: "name clamped" }, printable(group))
-      : make("a", { href: href("topics", topic), className: "name clamped" }, topic);
+  function queue({ group, topic }) {
+    const target = namesGroup ? href(group === topic ? "queues" : "groups", group, "failed") : href("topics", topic);
+    return make("a", { href: target, className: "name clamped" }, printable(namesGroup ? group : topic));
+  }
 
   /** @param {FailedJob} job */
   function action(job) {
@@ -116,7 +117,7 @@ function columns(namesGroup, reload) {
     { title: "Job", cell: summary, className: "job" },
     {
       title: "Reason",
-      cell: (job) => make("span", { className: "clamped", title: reasonOf(job) }, reasonOf(job)),
+      cell: (job) => reasonText(reasonOf(job)),
       order: reasonOf,
       className: "reason",
     },

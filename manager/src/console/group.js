@@ -1,6 +1,6 @@
 // The page of a group: its lag over time, its partitions, its members, its configs and the jobs of a queue.
 
-import { href, recordHref } from "./address.js";
+import { address, href, recordHref } from "./address.js";
 import { Ages } from "./ages.js";
 import { data, offsetsInterval, path, poll } from "./api.js";
 import { Chart } from "./chart.js";
@@ -8,10 +8,11 @@ import { configsTab } from "./configs.js";
 import { typeOf } from "./consumers.js";
 import { openDialog, warning } from "./dialog.js";
 import { failedTab } from "./failed.js";
-import { contains, duration, number, printable, runs, total } from "./format.js";
+import { contains, duration, number, printable, runs, sentence, total } from "./format.js";
 import { jobsTab } from "./jobs.js";
 import { count, make, show, write } from "./page.js";
 import { queueFigures, queueWarnings } from "./queue.js";
+import { queueButtons } from "./queue-actions.js";
 import { redrive } from "./redrive.js";
 import { resetOffsets } from "./reset.js";
 import { extendLag } from "./series.js";
@@ -58,6 +59,9 @@ const RECORDS = Object.entries({ Waiting: "waiting", Delayed: "delayed", Running
 
 /** @param {Group} group */
 const isShare = (group) => typeOf(group) === "share";
+
+/** @param {Group} group */
+const isQueue = (group) => isShare(group) && group.partitions.some(({ topic }) => topic === group.group);
 
 /** @param {number | null} milliseconds */
 const age = (milliseconds) => (milliseconds ? duration(milliseconds) : "\u2013");
@@ -128,24 +132,24 @@ export function groupPage(signal, name) {
   const top = summary(facts.element);
   /** @type {Chart | undefined} */
   let chart;
+  /** A queue opens on its jobs, and any other group on its partitions. @type {import("./tabs.js").Tab<Group>} */
+  const partitions = { name: "partitions", title: "Partitions", open: (_, group) => positionsTab(group, ages) };
   const views = tabs(signal, [
-    { name: "partitions", title: "Partitions", open: (_, group) => positionsTab(group, ages) },
+    { ...partitions, isShown: (it) => !isQueue(it) },
     { name: "jobs", title: "Jobs", isShown: isShare, open: (signal, it) => jobsTab(signal, it, reload) },
     { name: "failed", title: "Failed jobs", isShown: isShare, open: (signal, it) => failedTab(signal, it, reload) },
+    { ...partitions, isShown: isQueue },
     { name: "members", title: "Members", isShown: (it) => !isShare(it), open: membersTab },
     { name: "members", title: "Workers", isShown: isShare, open: membersTab },
     { name: "configs", title: "Configs", open: () => configsTab("group", name, reload) },
   ]);
   const again = button("Redrive failed jobs", () => redrive(name, group.partitions, reload));
   const letters = make("a", { className: "name", hidden: true }, "Dead letters");
-  const actions = [
-    letters,
-    again,
-    button("Reset offsets", () => resetOffsets(group, reload)),
-    button("Delete group", () => deleteGroup(group), { className: "danger" }),
-  ];
+  const controls = make("span", { className: "queue-controls" });
+  const remove = button("Delete group", () => deleteGroup(group), { className: "danger" });
+  const actions = [letters, again, button("Reset offsets", () => resetOffsets(group, reload)), remove, controls];
   const warnings = make("div", { className: "warnings" });
-  const failedJobs = make("a", { href: href("groups", name, "failed") });
+  const failedJobs = make("a", { href: href(address().section, name, "failed") });
   const page = subject(actions, top, views.element);
   const reload = poll(
     signal,
@@ -156,7 +160,12 @@ export function groupPage(signal, name) {
       await ages.look(group.redrive_position || isShare(group) ? [] : group.partitions);
       page.reveal();
       facts.update(groupFigures(group, ages));
-      again.hidden = !isShare(group);
+      // Deleting a queue's group would make its finished jobs run again.
+      remove.hidden = isQueue(group);
+      again.hidden = !isShare(group) || isQueue(group);
+      const buttons = isQueue(group) ? queueButtons(name, group.jobs, reload) : [];
+      show(controls, buttons, { key: ({ textContent }) => textContent, create: (control) => control });
+
       const failed = group.configs?.find((config) => config.name === "errors.deadletterqueue.topic.name")?.value;
       Object.assign(letters, { hidden: !failed, href: href("topics", failed ?? "") });
       const awaiting = group.awaiting_redrive;
@@ -288,18 +297,28 @@ function membersTab(_, group) {
 /** @param {Group} group */
 function deleteGroup(group) {
   const name = group.group;
+  const target = path`/groups/${name}`;
   const loss = group.redrive_position
     ? "If you delete this group, the next redrive resends the jobs of all dead letters that are still stored."
     : isShare(group)
-      ? "This deletes the group's progress. Its consumers then start as configured by share.auto.offset.reset."
+      ? "This deletes the group's progress. If its workers then start at the earliest record, finished jobs run again."
       : "This deletes the group's offsets. Its consumers then start as configured by their auto.offset.reset.";
+  const effect = warning(loss);
+  if (isShare(group)) {
+    // Without the broker's count, the general warning stays.
+    data(`${target}?dry_run=true`, { method: "DELETE" }).then(
+      (planned) => planned.warning && write(effect, sentence(planned.warning)),
+      () => {},
+    );
+  }
+
   openDialog({
     title: `Delete group ${name}?`,
-    content: [warning(loss)],
+    content: [effect],
     action: "Delete group",
     destroys: true,
     async submit() {
-      await data(path`/groups/${name}`, { method: "DELETE" });
+      await data(target, { method: "DELETE" });
       location.hash = href("groups");
       return `Group ${name} was deleted.`;
     },

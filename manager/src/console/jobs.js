@@ -1,9 +1,9 @@
-// The tab with the unfinished jobs of a share group, and the dialog that cancels one.
+// The tab with the unfinished jobs of a share group, and the dialogs that cancel and retry a job.
 
-import { recordHref } from "./address.js";
 import { data, path, poll } from "./api.js";
 import { openDialog, warning } from "./dialog.js";
 import { duration, moment, number, printable } from "./format.js";
+import { jobSummary, reasonText } from "./job.js";
 import { make, write } from "./page.js";
 import { numeric, Table } from "./table.js";
 import { badge, bar, button, hint, notice, select } from "./widgets.js";
@@ -13,13 +13,16 @@ import { badge, bar, button, hint, notice, select } from "./widgets.js";
 
 /**
  * @typedef {object} Job
+ * @property {string} group
  * @property {string} topic
+ * @property {string} id
  * @property {number} partition
  * @property {number} offset
  * @property {keyof typeof STATES} state
  * @property {number} attempts
  * @property {number | null} due_ms
  * @property {number | null} timestamp_ms
+ * @property {string | null} [reason]
  * @property {string | null} key
  * @property {string | null} value
  */
@@ -38,33 +41,13 @@ const STATES = /** @type {const} */ ({
   failing: "bad",
 });
 
-/**
- * The start of a job's value, with its key and a link below.
- * @param {{key: string | null, value: string | null} | string} job Or why there is none.
- * @param {string} href @param {string} place The text of the link.
- */
-export function jobSummary(job, href, place) {
-  const { key, value } = typeof job === "string" ? { key: null, value: null } : job;
-  const content = value
-    ? make("code", { className: "clamped" }, printable(value))
-    : make("i", {}, typeof job === "string" ? job : "No value");
-  const below = [make("a", { href, className: "name" }, place), key ? `, key ${printable(key)}` : ""];
-  return make("div", { className: "stack" }, content, make("small", { className: "clamped" }, ...below));
-}
-
-/** @param {Job} job */
-function summary(job) {
-  const { topic, partition, offset } = job;
-  return jobSummary(job, recordHref(topic, partition, offset), `partition ${partition}, offset ${offset}`);
-}
-
 /** @param {string} group @param {Job} job @param {() => void} reload */
 function cancel(group, job, reload) {
-  const { topic, partition, offset } = job;
+  const { topic, id, partition, offset } = job;
   openDialog({
-    title: `Cancel job ${offset} of ${topic}?`,
+    title: `Cancel job ${id} of ${topic}?`,
     content: [
-      summary(job),
+      jobSummary(job),
       warning(`The job will not be delivered to ${group} again or dead-lettered. Other groups can still read it.`),
     ],
     action: "Cancel the job",
@@ -74,7 +57,22 @@ function cancel(group, job, reload) {
       const query = new URLSearchParams({ consumer: group, partition: String(partition), offset: String(offset) });
       await data(`${path`/topics/${topic}/cancel`}?${query}`, { method: "POST" });
       reload();
-      return `Job ${offset} was cancelled.`;
+      return `Job ${id} was cancelled.`;
+    },
+  });
+}
+
+/** @param {Job} job @param {() => void} reload */
+function retry(job, reload) {
+  const { group, id } = job;
+  openDialog({
+    title: `Run job ${id} of ${group} now?`,
+    content: [jobSummary(job)],
+    action: "Run now",
+    async submit() {
+      await data(`${path`/queues/${group}/retry`}?${new URLSearchParams({ job: id })}`, { method: "POST" });
+      reload();
+      return `Job ${id} is due now.`;
     },
   });
 }
@@ -85,17 +83,23 @@ const dueIn = (time) => (time && time > Date.now() ? `in ${duration(time - Date.
 /** @param {string} group @param {() => void} reload @returns {import("./table.js").Column<Job>[]} */
 function columns(group, reload) {
   /** @param {Job} job */
-  const state = ({ state, due_ms }) =>
-    make("span", { className: "badges" }, badge(state, STATES[state]), make("small", {}, dueIn(due_ms)));
+  function state({ state, due_ms, reason }) {
+    const label = make("span", { className: "badges" }, badge(state, STATES[state]), make("small", {}, dueIn(due_ms)));
+    return make("div", { className: "stack" }, label, reason ? reasonText(printable(reason)) : "");
+  }
 
   /** @param {Job} job */
-  const action = (job) =>
-    ["running", "failing"].includes(job.state)
-      ? ""
-      : button("Cancel job", () => cancel(group, job, reload), { className: "danger" });
+  function action(job) {
+    if (["running", "failing"].includes(job.state)) return "";
+
+    const isDelayed = job.topic === group && ["scheduled", "retrying"].includes(job.state);
+    const now = isDelayed ? button("Run now", () => retry(job, reload)) : "";
+    const remove = button("Cancel job", () => cancel(group, job, reload), { className: "danger" });
+    return make("span", { className: "badges" }, now, remove);
+  }
 
   return [
-    { title: "Job", cell: summary, order: ({ offset }) => offset, className: "job" },
+    { title: "Job", cell: (job) => jobSummary(job), order: ({ offset }) => offset, className: "job" },
     { title: "State", cell: state, order: ({ state }) => state, className: "reason" },
     numeric("Attempts", ({ attempts }) => attempts, number, "attempts"),
     numeric("Timestamp", ({ timestamp_ms }) => timestamp_ms, (time) => moment(time ?? -1).slice(0, 19), "minor"),
@@ -145,7 +149,7 @@ export function jobsTab(signal, { group, partitions }, onChange) {
 
     /** @type {{jobs: Job[], more: boolean, keys?: Backlog[]}} */
     const { jobs, more, keys = [] } = await data(`${path`/topics/${chosen}/jobs`}?${query}`, { signal });
-    const rows = jobs.map((job) => ({ ...job, topic: chosen }));
+    const rows = jobs.map((job) => ({ ...job, group, topic: chosen, id: `${job.partition}:${job.offset}` }));
     table.update(rows, more ? "" : `There are no ${query.get("state") ?? "unfinished"} jobs.`);
     write(partial, more ? "The queue has more jobs than this list shows." : "");
 

@@ -1,4 +1,4 @@
-// A queue in the words of `flotilla queue list`: its six figures, its warnings, and the overview's table of queues.
+// A queue in the words of `flotilla queue list`: its six figures, its warnings, and the table of queues.
 
 import { href } from "./address.js";
 import { duration, number } from "./format.js";
@@ -20,10 +20,11 @@ import { badge, link } from "./widgets.js";
  * @property {boolean} paused
  * @property {boolean} [ordered]
  * @property {boolean} [at_blocked_limit]
+ * @property {boolean} [awaits_promotion]
  */
 
 /** @typedef {Jobs | null | undefined} KnownJobs Missing if a leader does not respond, or the broker is older. */
-/** @typedef {{group: string, members: number, jobs?: KnownJobs}} Queue */
+/** @typedef {{group: string, members: number, topics?: object, jobs?: KnownJobs}} Queue */
 
 /** @param {KnownJobs} jobs @param {number} workers @returns {Record<string, string>} */
 export const queueFigures = (jobs, workers) => ({
@@ -66,6 +67,11 @@ export function queueWarnings({ group, jobs }) {
       text: `The queue is paused, so workers get no jobs. To continue, run: flotilla queue resume ${argument(group)}`,
     },
     {
+      applies: jobs.awaits_promotion,
+      label: "standby",
+      text: "Workers get no jobs until the restore ends or the topic is promoted, because jobs may run elsewhere.",
+    },
+    {
       applies: jobs.held_back > 0,
       label: jobs.stalled ? "stalled" : `${number(jobs.held_back)} held back`,
       text: heldBack(jobs),
@@ -98,12 +104,16 @@ export const worstFirst = (queues) =>
       (other.jobs?.waiting ?? 0) - (one.jobs?.waiting ?? 0),
   );
 
+/** A share group is a queue if it reads the topic of its own name. @param {Queue} queue */
+const sectionOf = ({ group, topics = {} }) => (Object.hasOwn(topics, group) ? "queues" : "groups");
+
 /** @param {string} title @returns {import("./table.js").Column<Queue>} */
 function figureColumn(title) {
   /** @param {Queue} queue */
-  function cell({ group, jobs, members }) {
+  function cell(queue) {
+    const { group, jobs, members } = queue;
     const text = queueFigures(jobs, members)[title];
-    const failed = make("a", { href: href("groups", group, "failed"), className: "name failed" }, text);
+    const failed = make("a", { href: href(sectionOf(queue), group, "failed"), className: "name failed" }, text);
     // A phone has no room for the table's head, and shows the title with each figure.
     return make("span", { title }, title === "Failed" && jobs?.failed ? failed : text);
   }
@@ -111,16 +121,21 @@ function figureColumn(title) {
   return { title, cell, className: "number" };
 }
 
-/** @returns {Table<Queue>} */
-export function queueTable() {
+/** @param {import("./table.js").Column<Queue>[]} [further] The last columns. @returns {Table<Queue>} */
+export function queueTable(further = []) {
   /** @param {Queue} queue */
   function name(queue) {
     const blocked = queue.jobs?.blocked ? [badge(`${number(queue.jobs.blocked)} blocked`, "")] : [];
-    return make("span", { className: "badges" }, link("groups", queue.group), ...queueBadges(queue), ...blocked);
+    const labels = [...queueBadges(queue), ...blocked];
+    return make("span", { className: "badges" }, link(sectionOf(queue), queue.group), ...labels);
   }
 
-  return new Table("Queues", ({ group }) => group, [
+  /** @type {Table<Queue>} */
+  const table = new Table("Queues", ({ group }) => group, [
     { title: "Queue", cell: name, className: "long" },
     ...Object.keys(queueFigures(null, 0)).map(figureColumn),
+    ...further,
   ]);
+  table.element.classList.add("queue-list");
+  return table;
 }

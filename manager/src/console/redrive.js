@@ -1,10 +1,9 @@
 // The dialogs that send the jobs of a share group's dead letters again: all of a topic, or a single one.
 
-import { recordHref } from "./address.js";
 import { data, path } from "./api.js";
 import { openDialog, warning } from "./dialog.js";
 import { duration, number } from "./format.js";
-import { jobSummary } from "./jobs.js";
+import { jobSummary } from "./job.js";
 import { count } from "./page.js";
 import { field, input, row, select } from "./widgets.js";
 
@@ -63,9 +62,9 @@ export function redriveOne(job, reload) {
   const force = forceChoice();
 
   openDialog({
-    title: `Redrive a job of ${group}`,
+    title: `Redrive job ${job.id} of ${group}`,
     content: [
-      jobSummary(job, recordHref(job.dead_letter_topic, partition, offset), `dead letter ${offset}`),
+      jobSummary(job),
       warning(effect),
       field("If other groups read that topic", force),
     ],

@@ -86,13 +86,15 @@ export function resetOffsets({ group, group_type, members, partitions }, reload)
     action: "Preview",
     async submit() {
       const [json, dry_run] = [wanted(), preview.hidden];
-      const { partitions } = await data(path`/groups/${group}/offsets`, { method: "POST", json: { ...json, dry_run } });
+      const request = { method: "POST", json: { ...json, dry_run } };
+      const { partitions, repeated_jobs } = await data(path`/groups/${group}/offsets`, request);
       if (!dry_run) {
         reload();
         return `The offsets of ${number(partitions.length)} of the group's partitions were reset.`;
       }
       table.update(partitions, "");
-      const forgets = " Its locks are released, and finished jobs after the new offsets are delivered again.";
+      const jobs = repeated_jobs == null ? "later finished jobs" : `up to ${count(repeated_jobs, "finished job")}`;
+      const forgets = ` Its locks are released${repeated_jobs === 0 ? "" : `, and ${jobs} will run again`}.`;
       write(outcome, effect(partitions) + (group_type === "share" ? forgets : ""));
       // A field may have changed while the broker answered.
       showPreview(JSON.stringify(json) === JSON.stringify(wanted()));

@@ -9,6 +9,7 @@ import { failedPage } from "./failed.js";
 import { printable } from "./format.js";
 import { groupPage } from "./group.js";
 import { find } from "./page.js";
+import { queuesPage } from "./queues.js";
 import { topicPage } from "./topic.js";
 import { topicsPage } from "./topics.js";
 import { transactionsPage } from "./transactions.js";
@@ -21,6 +22,7 @@ import { heading, hint } from "./widgets.js";
 const SECTIONS = new Map([
   ["topics", [topicsPage, topicPage]],
   ["groups", [groupsPage, groupPage]],
+  ["queues", [queuesPage, groupPage]],
   ["failed", [failedPage]],
   ["transactions", [transactionsPage]],
   ["brokers", [brokersPage, brokerPage]],

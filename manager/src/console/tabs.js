@@ -20,7 +20,7 @@ import { make } from "./page.js";
  * A tab opens when the page has its first data.
  * @template Data
  * @param {AbortSignal} signal
- * @param {Tab<Data>[]} all The first one is the default.
+ * @param {Tab<Data>[]} all The first tab that is shown is the default.
  */
 export function tabs(signal, all) {
   const { section, name } = address();
@@ -35,7 +35,8 @@ export function tabs(signal, all) {
   function open() {
     if (latest === undefined) return;
     for (const [at, link] of links.entries()) link.hidden = all[at].isShown?.(latest) === false;
-    const chosen = all.find((tab, at) => tab.name === address().tab && !links[at].hidden) ?? all[0];
+    const shown = all.filter((_, at) => !links[at].hidden);
+    const chosen = shown.find((tab) => tab.name === address().tab) ?? shown[0];
     links.forEach((link, at) => (link.ariaCurrent = all[at] === chosen ? "page" : null));
     ending.abort();
     ending = new AbortController();

@@ -25,7 +25,7 @@ export const bar = (title, ...controls) =>
 export const heading = (title, ...controls) =>
   make("div", { className: "bar heading" }, make("h2", { tabIndex: -1 }, printable(title)), ...controls);
 
-/** A link to the page of a topic or a group. @param {"topics" | "groups"} section @param {string} name */
+/** A link to the page of a topic, a group or a queue. @param {string} section @param {string} name */
 export const link = (section, name) =>
   section === "topics" && INTERNAL_TOPICS.includes(name)
     ? make("b", {}, name)

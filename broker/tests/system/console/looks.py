@@ -10,6 +10,7 @@ PAGES = {
     "#/groups": "#page td",
     f"#/groups/{LONG}": "#page td",
     f"#/groups/{LONG}-shared": "#page td",
+    "#/queues": "#page td",
     "#/failed": "#page td",
     "#/brokers": "#page td",
     "#/brokers/1": "#page td",
@@ -23,6 +24,7 @@ def play(visitor, api):
     api("POST", f"/topics/{LONG}/messages?key={LONG}&header={LONG}={LONG}", text=LONG)
     api("POST", "/consumers", topic=LONG, consumer=LONG)
     api("POST", "/consumers", topic=LONG, consumer=f"{LONG}-shared", shared=True)
+    api("POST", "/queues", name=LONG[:200])
     browser.emulate(375, 812, "dark")
     for address, content in PAGES.items():
         page = address.replace(LONG, "NAME") or "the overview"

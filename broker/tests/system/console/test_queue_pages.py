@@ -5,7 +5,7 @@ import time
 import pytest
 
 from browser import Browser
-from console.visitor import WITHIN, Api, Visitor
+from console.visitor import MARKUP, WITHIN, Api, Visitor
 from report import Report
 from stage import Stage
 from system.harness.node import Node
@@ -33,6 +33,7 @@ def test_the_console_shows_queues_as_the_commands_do(stage: Stage, start_node, r
     _discard(visitor, node)
     _warnings(visitor, node)
     _blocked_jobs(visitor, node)
+    _controls(visitor, node)
     visitor.check_no_complaints()
 
 
@@ -70,7 +71,7 @@ def _discard(visitor: Visitor, node: Node) -> None:
 
     visitor.click("Discard")
     visitor.completes("that a job is discarded", "Discarded 1 failed job.")
-    visitor.sees("the other jobs", lambda: visitor.browser.texts(".job a"), ["dead letter 1", "dead letter 2"])
+    visitor.sees("the other jobs", lambda: visitor.browser.texts(".job-id"), ["job 0:5", "job 0:6"])
     visitor.sees("their number", lambda: visitor.figure("Failed"), "2")
     assert [*map(_listed(node, "mail").get, ("failed", "waiting"))] == [2, 5]
 
@@ -112,6 +113,40 @@ def _blocked_jobs(visitor: Visitor, node: Node) -> None:
     visitor.visit("#/groups/orders/jobs")
     visitor.sees("them apart from the waiting jobs", lambda: [*map(visitor.figure, ("Waiting", "Blocked"))], ["2", "3"])
     visitor.sees("the keys as text", lambda: visitor.rows(0, 1, within=".backlogs"), [[key, "2"], ["ann", "1"]])
+
+
+def _controls(visitor: Visitor, node: Node) -> None:
+    node.run("queue", "create", "reports", "--attempts=2", "--backoff=1d")
+    node.run("queue", "send", "reports", "x" * 900 + MARKUP, "b", "c")
+    failing = ("--", "sh", "-c", 'printf "a frame\\n%.0s" $(seq 30) >&2; echo "KeyError: $0" >&2; exit 1', MARKUP)
+    node.run("queue", "work", "reports", "--count=1", "--reject-status=1", *failing)
+    node.run("queue", "work", "reports", "--count=2", *failing)
+
+    visitor.visit("#/queues?q=reports")
+    visitor.sees("a queue's figures", lambda: visitor.rows(0, 1, 2, 4), [["reports", "0", "2", "1"]])
+    visitor.click("Pause", "#page td button")
+    visitor.completes("that the queue is paused", "was paused")
+    visitor.click("reports", "#page td a")
+    visitor.sees("that a queue opens on its jobs", lambda: visitor.browser.texts(".job-id"), ["job 0:1", "job 0:2"])
+    visitor.reads("why a job waits", ".reason", f"KeyError: {MARKUP}")
+    assert visitor.browser.texts(".heading button.danger:not([hidden])") == ["Purge"]
+
+    visitor.click("Run now")
+    visitor.completes("that one job is due", "Job 0:1 is due now.")
+    visitor.click("Retry", ".heading button")
+    visitor.completes("that the other job is due", "Made 1 job due now.")
+
+    visitor.click("Failed jobs", ".tabs a")
+    visitor.reads("the end of a reason", ".reason", f"KeyError: {MARKUP}")
+    visitor.click("job 0:0", ".job-id")
+    visitor.reads("the whole job", ".job-details dd", "x" * 900 + MARKUP)
+    visitor.check_no_markup("a job and its reason")
+    visitor.click("Close")
+
+    for button, said in (("Redrive", "Redrove 1 job."), ("Purge", "Purged 3 jobs."), ("Resume", "was resumed")):
+        visitor.click(button, ".heading button")
+        visitor.completes(f"the result of {button}", said)
+    assert not any(map(_listed(node, "reports").get, ("waiting", "delayed", "failed", "paused")))
 
 
 def _listed(node: Node, name: str) -> dict:
