@@ -44,6 +44,8 @@ pub(crate) struct Progress {
     pub(crate) standing: Standing,
     /// See [`Raft::set_peer_priority`](crate::Raft::set_peer_priority).
     pub(crate) priority: u8,
+    /// See [`Raft::defer_promotion`](crate::Raft::defer_promotion).
+    pub(crate) is_deferred: bool,
 }
 
 /// What a peer is in the latest membership.
@@ -89,6 +91,7 @@ impl Progress {
             heartbeat_due: true,
             commit_told: LogIndex::ZERO,
             prompt_until: LogIndex::ZERO,
+            is_deferred: false,
             standing,
             priority: 1,
         }

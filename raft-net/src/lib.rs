@@ -161,7 +161,7 @@ pub use machine::{Body, CannotApply, LogMachine, Prepared, WriteState};
 pub use metrics::counters::Counts;
 pub use metrics::histogram::{Histogram, Times};
 pub use metrics::load::{Load, Queue, QueueUnit};
-pub use node::{GroupSpec, GroupStatus, Health, NodeStatus, OpenGroupError, Throttle};
+pub use node::{CopyRate, GroupSpec, GroupStatus, Health, NodeStatus, OpenGroupError, Throttle};
 pub use offline::migrate_log::migrate_log;
 pub use offline::stored::{StoredError, StoredGroup, read_snapshot, read_stored};
 pub use offline::verify_log::verify_log;

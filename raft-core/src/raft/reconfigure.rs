@@ -256,6 +256,17 @@ impl Raft {
         leader.peers.remove(&self.me.node);
     }
 
+    /// While `is_deferred`, this leader promotes a learner only if it lacks no committed entry.
+    ///
+    /// Defer the promotion while a rate limit holds entries back. A new voter would get those entries in one burst.
+    pub fn defer_promotion(&mut self, node: NodeId, is_deferred: bool) {
+        if let Role::Leader(leader) = &mut self.role
+            && let Some(progress) = leader.peers.get_mut(&node)
+        {
+            progress.is_deferred = is_deferred;
+        }
+    }
+
     /// Takes the next step of a membership change, if its time has come.
     pub(super) fn manage_membership(&mut self, now: Time) {
         let membership = self.membership();
@@ -292,7 +303,8 @@ impl Raft {
         let is_learner = self.membership().learners().iter().any(|learner| learner.replica == replica);
         leader.peer(replica).filter(|_| is_learner).is_some_and(|p| {
             let lag = self.commit.since(p.matched);
-            p.matched >= self.membership_index() && lag <= self.options.promotion_lag
+            let allowed = if p.is_deferred { 0 } else { self.options.promotion_lag };
+            p.matched >= self.membership_index() && lag <= allowed
         })
     }
 

@@ -14,6 +14,7 @@ use crate::metrics::counters::Counters;
 use crate::node::mutant::Mutant;
 use crate::node::output::{Output, Ticket};
 use crate::node::peer::congestion::Congestion;
+use crate::node::peer::copy_budget::CopyBudget;
 use crate::node::peer::delays::Delays;
 use crate::node::peer::neighbours::Neighbours;
 use crate::node::peer::throttles::Throttles;
@@ -58,6 +59,7 @@ pub(crate) struct Host {
     pub(crate) reads: LogReads,
     pub(crate) states: StateWorks,
     pub(crate) throttles: Throttles,
+    pub(crate) copies: CopyBudget,
     /// The leader of each group, with the highest term heard of.
     pub(crate) leaders: BTreeMap<GroupId, (Term, NodeId)>,
     pub(crate) leader_types: LeaderTypes,
@@ -109,6 +111,7 @@ impl Host {
             reads: LogReads::default(),
             states: StateWorks::default(),
             throttles: Throttles::default(),
+            copies: CopyBudget::default(),
             leaders: BTreeMap::new(),
             leader_types: LeaderTypes::default(),
             behind: BTreeMap::new(),
@@ -145,6 +148,7 @@ impl Host {
     /// Adds an entry to the next round of the log.
     pub(crate) fn append(&mut self, group: GroupId, entry: Entry) {
         self.batch_bytes += entry.payload.len();
+        self.copies.appended(group, entry.payload.len());
         self.batch.append(group, entry);
     }
 
@@ -166,6 +170,9 @@ impl Host {
         if let Some(pending) = self.requests.take(ticket) {
             if is_leader {
                 self.counters.commit_times.record(now.since(pending.began()));
+                if let Some(yielding) = self.copies.yielding() {
+                    yielding.committed(now, pending.began());
+                }
             }
             self.answer(ticket, pending.done(response));
         }

@@ -54,6 +54,7 @@ pub(crate) use mutant::Mutant;
 pub(crate) use open::former_members;
 pub use open::{GroupSpec, OpenGroupError};
 pub use output::{Output, Ticket};
+pub use peer::copy_budget::CopyRate;
 pub(crate) use peer::inquiry::{Inquiry, Part, Report};
 pub use peer::progress::Question;
 pub use peer::throttles::Throttle;
@@ -432,5 +433,15 @@ impl Node {
     /// Replaces the throttles of this node. See [`NodeHandle::throttle_learners`](crate::NodeHandle::throttle_learners).
     pub fn throttle_learners(&mut self, now: Time, throttles: Vec<Throttle>) {
         self.ready.extend(self.host.throttles.replace(now, throttles));
+    }
+
+    /// See [`NodeHandle::set_copy_rate`](crate::NodeHandle::set_copy_rate).
+    pub fn set_copy_rate(&mut self, now: Time, rate: CopyRate) {
+        self.host.copies.set(now, rate, &mut self.ready);
+    }
+
+    /// See [`NodeHandle::waiting_copies`](crate::NodeHandle::waiting_copies).
+    pub fn waiting_copies(&self) -> BTreeSet<GroupId> {
+        self.host.copies.waiting().chain(self.host.throttles.waiting()).collect()
     }
 }

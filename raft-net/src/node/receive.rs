@@ -2,7 +2,7 @@
 
 use bytes::Bytes;
 use raft_core::{GroupId, Message, NodeId, ReplicaId, Time};
-use raft_wal::{DiskRoom, Entry};
+use raft_wal::{DiskRoom, Entry, EntryKind};
 
 use crate::control::ControlMessage;
 use crate::frame::{Frame, FrameBody};
@@ -191,6 +191,13 @@ impl Node {
         }
         if is_flooded && !entries.is_empty() || !fits {
             return;
+        }
+
+        if let Some(yielding) = self.host.copies.yielding()
+            && entries.last().is_some_and(|entry| entry.kind == EntryKind::Batch)
+            && group.core.membership().is_voter(self.me)
+        {
+            yielding.serves_client(now);
         }
 
         // Messages from non-members also reach the core, because the current leader may be a member that this replica

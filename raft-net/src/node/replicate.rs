@@ -1,11 +1,12 @@
 //! Feeding followers from the log, as fast as their queues take it.
 
-use raft_core::{LogIndex, Message, NodeId, TermRuns};
+use raft_core::{LogIndex, Message, NodeId, ReplicaId, TermRuns, Time};
 use raft_wal::{Entry, Wal};
 
 use crate::frame::{FrameBody, entries_cost};
 use crate::node::group::{Group, payload_bytes};
 use crate::node::host::{Host, Peer};
+use crate::node::peer::copy_budget::CopyId;
 use crate::send_queue::SMALL_BYTES;
 
 /// The largest append that may use the reserved part of a [crowded](Peer::is_crowded) queue.
@@ -14,7 +15,7 @@ const IN_SYNC_BYTES: usize = 256 << 10;
 impl Group {
     /// Sends every follower the appends it is due, while its queue has room. Requests a read of the log for entries
     /// that are not in memory. Returns the bytes of the entries sent.
-    pub(crate) fn replicate(&mut self, host: &mut Host, wal: &Wal) -> u64 {
+    pub(crate) fn replicate(&mut self, host: &mut Host, now: Time, wal: &Wal) -> u64 {
         if !self.is_leader() {
             return 0;
         }
@@ -24,6 +25,10 @@ impl Group {
         followers.extend(self.core.peers());
 
         for to in followers.drain(..) {
+            if let Some(yielding) = host.copies.yielding() {
+                yielding.acknowledged(now, (self.id, to), || self.core.matched(to));
+            }
+
             let sent_before = sent;
             while let Some(peer) = host.peers.get(&to) {
                 let is_crowded = peer.is_crowded;
@@ -49,7 +54,7 @@ impl Group {
                     }
                     None
                 };
-                let bytes = if frames == 0 { None } else { self.send_append(host, to, find) };
+                let bytes = if frames == 0 { None } else { self.send_append(host, now, to, find) };
 
                 // With a hole, the read could fail at once, again and again, until this leader has stepped down.
                 if let Some((range, max_bytes)) = missing.filter(|_| self.hole_repair.is_none()) {
@@ -73,9 +78,9 @@ impl Group {
     }
 
     /// Sends a follower the entries that were read for it, if it still needs them and has room.
-    pub(crate) fn feed(&mut self, host: &mut Host, to: NodeId, mut entries: Vec<Entry>) {
+    pub(crate) fn feed(&mut self, host: &mut Host, now: Time, to: NodeId, mut entries: Vec<Entry>) {
         let Some((1.., room)) = host.peers.get(&to).map(Peer::room) else { return };
-        self.send_append(host, to, |range, _| {
+        self.send_append(host, now, to, |range, _| {
             // Since the read began, the follower may have received the first of them, or lost entries before them.
             let first = range.before().index.next();
             let skipped = entries.iter().position(|entry| entry.id.index == first)?;
@@ -97,6 +102,7 @@ impl Group {
     fn send_append(
         &mut self,
         host: &mut Host,
+        now: Time,
         to: NodeId,
         find: impl FnOnce(&TermRuns, u64) -> Option<Vec<Entry>>,
     ) -> Option<u64> {
@@ -108,7 +114,9 @@ impl Group {
         let votes = host.peers.get(&to).is_some_and(|peer| self.core.membership().is_voter(peer.replica));
         let commit = self.core.commit();
         let mut needs_snapshot = false;
+        let mut has_backlog = None;
         let is_probing = self.core.is_probing(to);
+        let is_repair = !votes && self.lacks_voter(host);
 
         let request = self.core.poll_append(to, |range, max_bytes| {
             needs_snapshot = range.before().index == LogIndex::ZERO && self.standings.newcomers.contains(&to);
@@ -116,10 +124,11 @@ impl Group {
                 return None;
             }
 
-            let allowance = if votes { u64::MAX } else { host.throttles.allowance(self.id, to) };
+            let allowance = if votes { u64::MAX } else { host.allowance(now, (self.id, to), is_repair) };
             if allowance == 0 {
                 return None;
             }
+            let max_bytes = max_bytes.min(allowance);
 
             let mut found = if votes || range.last_index() <= commit {
                 find(range, max_bytes)?
@@ -136,6 +145,12 @@ impl Group {
             }
 
             let last = found.last()?.id.index;
+            if !votes {
+                let expected = Some(last).filter(|_| !is_probing);
+                let had_grant = host.copies.sent(now, (self.id, to), entries_cost(&found) as u64, expected);
+                has_backlog = Some(had_grant && last < commit);
+            }
+
             bytes = payload_bytes(&found);
             entries = found;
             Some((last, bytes))
@@ -144,8 +159,29 @@ impl Group {
         if needs_snapshot {
             self.core.require_snapshot(to);
         }
+        if let Some(has_backlog) = has_backlog {
+            self.core.defer_promotion(to, has_backlog);
+        }
         host.send(self.id, to, FrameBody::Raft { message: Message::Append(request?), entries });
         Some(bytes)
+    }
+
+    /// Whether another voter is not connected with the disk that has its vote.
+    fn lacks_voter(&self, host: &Host) -> bool {
+        let is_there = |voter: &ReplicaId| {
+            voter.node == host.id || host.peers.get(&voter.node).is_some_and(|peer| peer.replica == *voter)
+        };
+        !self.core.membership().voters().voters().iter().all(is_there)
+    }
+}
+
+impl Host {
+    /// How many bytes both the throttles and the budget let a copy send now.
+    fn allowance(&mut self, now: Time, copy @ (group, to): CopyId, is_repair: bool) -> u64 {
+        match self.throttles.allowance(group, to) {
+            0 => 0,
+            bytes => bytes.min(self.copies.allowance(now, copy, is_repair)),
+        }
     }
 }
 

@@ -34,6 +34,7 @@ impl Node {
             self.ping(now);
             self.compare_members(now);
             self.host.throttles.refill(now, &mut self.ready);
+            self.host.copies.on_ping(now);
         }
 
         self.end_overdue(now);
@@ -59,7 +60,8 @@ impl Node {
         }
 
         let timer = self.timers.first().map(|(at, _)| *at);
-        let others = [timer, self.mark_at, self.host.requests.next_deadline()];
+        let others =
+            [timer, self.mark_at, self.host.requests.next_deadline(), self.host.copies.next_deadline()];
         others.into_iter().flatten().chain([self.ping_at, self.scrub_at]).min()
     }
 
@@ -72,6 +74,7 @@ impl Node {
         self.write_batch(now);
 
         self.ready.extend(self.wal.take_damage_reports());
+        self.host.copies.grant(now, &mut self.ready);
         self.serve_groups(now);
         self.begin_campaigns(now);
         if self.host.requests.is_retry_due(now) {
@@ -166,7 +169,7 @@ impl Node {
             group.update_standing(&mut self.host, now, false);
 
             if !is_stalled {
-                moved += group.replicate(&mut self.host, &self.wal);
+                moved += group.replicate(&mut self.host, now, &self.wal);
             }
             budget = budget.saturating_sub(moved);
 

@@ -123,7 +123,7 @@ pub fn config_value(name: &str, value: &str) -> Result<String, UnitError> {
     }
     Ok(match name.rsplit('.').next() {
         Some("bytes") => size(value, 1)?.to_string(),
-        Some("rate") => rate(value, 1)?.to_string(),
+        Some("rate") if !value.eq_ignore_ascii_case("auto") => rate(value, 1)?.to_string(),
         _ => value.to_owned(),
     })
 }

@@ -3,7 +3,7 @@
 //! | file | what it does |
 //! |---|---|
 //! | `liveness.rs`, `neighbours.rs`, `campaigns.rs`, `campaign_queue.rs` | which nodes live, so that idle groups can sleep; who campaigns when a node dies |
-//! | `throttles.rs` | how fast learners receive their logs |
+//! | `throttles.rs`, `copy_budget.rs`, `yielding.rs` | how fast learners receive their logs |
 //! | `delays.rs`, `congestion.rs`, `stretch.rs` | how slow the peers and their links are, and how far that stretches timeouts |
 //! | `removed.rs` | telling a replica that it was removed while it was away |
 //! | `progress.rs`, `behind.rs` | asking the other members how far they are; telling all nodes who is behind |
@@ -21,6 +21,7 @@ pub(super) mod campaign_queue;
 mod campaigns;
 mod commits;
 pub(super) mod congestion;
+pub(super) mod copy_budget;
 pub(super) mod delays;
 pub(super) mod freshness;
 pub(super) mod heard;
@@ -38,3 +39,4 @@ mod stretch;
 mod survey;
 pub(super) mod throttles;
 pub(super) mod versions;
+mod yielding;

@@ -69,6 +69,11 @@ impl Throttles {
         old.into_iter().flat_map(|bucket| bucket.waiting).collect()
     }
 
+    /// The groups that wait for credit.
+    pub(crate) fn waiting(&self) -> impl Iterator<Item = GroupId> {
+        self.0.iter().flat_map(|bucket| bucket.waiting.iter().copied())
+    }
+
     /// How many bytes a group may send to a learner now. If none, the group is woken once there is credit.
     pub(crate) fn allowance(&mut self, group: GroupId, to: NodeId) -> u64 {
         let mut allowance = u64::MAX;

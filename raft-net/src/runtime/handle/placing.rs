@@ -59,6 +59,18 @@ impl NodeHandle {
         self.look(move |node, now| node.throttle_learners(now, throttles)).await;
     }
 
+    /// Sets how fast this node, as a leader, sends entries to all learners together. Throttles apply in addition. Voters
+    /// and snapshots are never slowed. The rate is forgotten at a restart.
+    pub async fn set_copy_rate(&self, rate: crate::CopyRate) {
+        self.look(move |node, now| node.set_copy_rate(now, rate)).await;
+    }
+
+    /// The groups in which a learner waits for the [copy rate](Self::set_copy_rate) or a
+    /// [throttle](Self::throttle_learners) of this node. Such a learner is not stuck, although its log may not grow.
+    pub async fn waiting_copies(&self) -> BTreeSet<GroupId> {
+        self.look(|node, _| node.waiting_copies()).await.unwrap_or_default()
+    }
+
     /// Removes the log of an open group that goes on without this node. Returns whether it is gone.
     ///
     /// `committed` has the term and the commit index of a leader whose [members](crate::Progress::members) are others. If the log
