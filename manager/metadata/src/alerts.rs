@@ -21,6 +21,7 @@ const MAX_OFFENDERS: usize = 16;
 const MAX_STOPPED_REPLICAS: usize = 800;
 const MAX_DAMAGED: usize = 32;
 const MAX_UNCLEANABLE: usize = 200;
+const MAX_PEERS: usize = 256;
 const MAX_TEXT_BYTES: usize = 4 << 10;
 
 /// The problems that one broker reports.
@@ -48,6 +49,12 @@ pub struct Alerts {
     pub notices: Vec<String>,
     /// Whether its certificate has expired, so that no node can connect to it again.
     pub has_expired_certificate: bool,
+    /// Whether its syncs have been slow for a while.
+    pub has_slow_disk: bool,
+    /// The bytes per second of the busiest partitions that it leads.
+    pub traffic: Vec<(GroupId, u64)>,
+    /// The first brokers that it is connected to. Empty unless all its partitions have leaders.
+    pub reached: BTreeSet<BrokerId>,
     /// Whether it refuses its new certificate files, so that it must not restart.
     pub has_refused_certificate: bool,
     /// The time up to which the bucket has all that it leads, in milliseconds since 1970. `None` if it cannot say.
@@ -140,6 +147,12 @@ impl Alerts {
         Self { disk, damaged, ..self }
     }
 
+    /// Adds the first 256 of the brokers that it is connected to. Call this only if all its partitions have leaders.
+    #[must_use]
+    pub fn with_reached(self, brokers: impl Iterator<Item = BrokerId>) -> Self {
+        Self { reached: brokers.take(MAX_PEERS).collect(), ..self }
+    }
+
     /// Adds the first problems and notices, about 4 KiB of each.
     pub fn with_texts(self, problems: Vec<String>, notices: Vec<String>) -> Self {
         let first = |texts: Vec<String>| {
@@ -160,6 +173,9 @@ impl Alerts {
         // Long client ids must not keep problems out of the status.
         if report.len() > MAX_REPORT_BYTES && !self.busiest_clients.is_empty() {
             return Self { busiest_clients: Vec::new(), ..self.clone() }.encode();
+        }
+        if report.len() > MAX_REPORT_BYTES && !(self.traffic.is_empty() && self.reached.is_empty()) {
+            return Self { traffic: Vec::new(), reached: BTreeSet::new(), ..self.clone() }.encode();
         }
         report.into()
     }
@@ -184,7 +200,15 @@ mod tests {
         let groups: Vec<_> = (0..5_000).map(|n| GroupId::from_u64(u64::MAX - n)).collect();
         let texts = vec!["\0".repeat(100); 100];
         let broker = BrokerId::new(crate::MAX_BROKER_ID);
-        let copies = vec![crate::disks::UnfinishedCopy { group: groups[0], from: broker, to: broker }; 500];
+        let copies = vec![
+            crate::disks::UnfinishedCopy {
+                group: groups[0],
+                from: broker,
+                to: broker,
+                can_return: false
+            };
+            500
+        ];
         let sizes = groups.iter().map(|group| (*group, u64::MAX)).collect();
         let disk = DiskReport::new(raft_net::Space { free: u64::MAX, total: u64::MAX }, sizes, copies);
         let damaged = vec![DamagedRecords { group: groups[0], offsets: Some((i64::MAX, i64::MAX)) }; 100];

@@ -27,10 +27,10 @@ use crate::state::groups::{GroupChange, GroupRefused};
 use crate::state::{
     AccessRefused, AddPartitionsRefused, AllocateProducerIdsRefused, AlterSettingsRefused, AssignmentChange,
     BrokerId, BrokerRefused, BrokerRegistration, BrokerState, Command, CreateTopicRefused,
-    DeleteTopicRefused, FeatureLevel, MAX_PARTITIONS_PER_TOPIC, Metadata, NewGroups, Partition, PartitionId,
-    ProducerIdBlock, RaiseLevelRefused, RegisterBrokerRefused, Registration, ReplaceDiskRefused, Replicas,
-    Response, SetReplicasRefused, SettingChange, TooOld, TopicCreated, TopicDeleted, TopicId, TopicKind,
-    TopicName, TopicRef,
+    DeleteTopicRefused, Demotion, FeatureLevel, MAX_PARTITIONS_PER_TOPIC, Metadata, NewGroups, Partition,
+    PartitionId, ProducerIdBlock, RaiseLevelRefused, RegisterBrokerRefused, Registration, ReplaceDiskRefused,
+    Replicas, Response, SetReplicasRefused, SettingChange, TooOld, TopicCreated, TopicDeleted, TopicId,
+    TopicKind, TopicName, TopicRef,
 };
 
 /// The timeout of a request, unless [`ManagerClient::with_timeout`] sets another.
@@ -204,6 +204,19 @@ impl ManagerClient {
         state: BrokerState,
     ) -> Result<(), RequestError<BrokerRefused>> {
         self.submit(Command::SetBrokerState { broker, state }, pick!(SetBrokerState)).await
+    }
+
+    /// Changes the demotion of a broker from `before` to `after`.
+    ///
+    /// # Errors
+    /// [`RequestError`]. It is safe to repeat the call.
+    pub async fn demote(
+        &self,
+        broker: BrokerId,
+        before: Option<Demotion>,
+        after: Option<Demotion>,
+    ) -> Result<(), RequestError<BrokerRefused>> {
+        self.submit(Command::Demote { broker, before, after }, pick!(SetBrokerState)).await
     }
 
     /// Removes a broker that holds no partition. Its disk can never return. First wait until each group that it held has
@@ -437,6 +450,14 @@ impl ManagerClient {
         epoch: u64,
     ) -> Result<u64, RequestError<SetReplicasRefused>> {
         self.submit(Command::Assign(AssignmentChange::Complete { group, epoch }), pick!(SetReplicas)).await
+    }
+
+    /// Lets the managers balance the partitions of a topic again: see [`AssignmentChange::Unpin`].
+    ///
+    /// # Errors
+    /// [`RequestError`]. It is safe to repeat the call.
+    pub async fn unpin(&self, topic: TopicId) -> Result<(), RequestError<AlterSettingsRefused>> {
+        self.submit(Command::Assign(AssignmentChange::Unpin { topic }), pick!(AlterSettings)).await
     }
 
     /// Whether the cluster has the level for [`Command::Assign`], or reaches it in a moment.

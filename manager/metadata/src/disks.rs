@@ -6,10 +6,11 @@
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
 
-use raft_core::GroupId;
+use raft_core::{GroupId, Membership};
 use raft_net::Space;
 use serde::{Deserialize, Serialize};
 
+use crate::reassign::plan::MOVES_AT_ONCE;
 use crate::state::{BrokerId, Metadata, Partition};
 
 /// Balancing fills a disk up to this percentage. It is below [`NEARLY_FULL`], so that a replica does not move back.
@@ -80,6 +81,21 @@ pub struct UnfinishedCopy {
     pub from: BrokerId,
     /// The broker that gets the copy.
     pub to: BrokerId,
+    /// Whether `from` is still registered with the disk that votes.
+    #[serde(default)]
+    pub can_return: bool,
+}
+
+impl UnfinishedCopy {
+    /// The move of a partition with these members, if the managers began it. A user's reassignment is for the user to cancel.
+    pub fn of(metadata: &Metadata, group: GroupId, members: &Membership) -> Option<Self> {
+        members.learners().iter().find_map(|learner| {
+            let voter = learner.replaces?;
+            let can_return = metadata.broker(voter.node).is_some_and(|broker| broker.replica == voter);
+            let copy = Self { group, from: voter.node, to: learner.replica.node, can_return };
+            (copy.from != copy.to && metadata.reassignment(group).is_none()).then_some(copy)
+        })
+    }
 }
 
 /// What one broker reports about its disk.
@@ -96,6 +112,8 @@ pub struct DiskReport {
     pub copies: Vec<UnfinishedCopy>,
     /// The snapshots that this broker is receiving, each with the bytes that have arrived.
     pub incoming: Vec<(GroupId, u64)>,
+    /// The partitions whose copies wait for this broker's copy rate or throttles.
+    pub waiting: Vec<GroupId>,
 }
 
 impl DiskReport {
@@ -110,13 +128,19 @@ impl DiskReport {
         sizes.sort_unstable();
 
         copies.truncate(MAX_COPIES);
-        Self { usage, sizes, other_size, copies, incoming: Vec::new() }
+        Self { usage, sizes, other_size, copies, ..Self::default() }
     }
 
     /// Adds the first 64 of these incoming snapshots.
     #[must_use]
     pub fn with_incoming(self, incoming: impl IntoIterator<Item = (GroupId, u64)>) -> Self {
         Self { incoming: incoming.into_iter().take(MAX_COPIES).collect(), ..self }
+    }
+
+    /// Adds the first 256 of these waiting copies, which is as many as the managers move at once.
+    #[must_use]
+    pub fn with_waiting(self, waiting: impl IntoIterator<Item = GroupId>) -> Self {
+        Self { waiting: waiting.into_iter().take(MOVES_AT_ONCE).collect(), ..self }
     }
 
     fn listed(&self, group: GroupId) -> Option<u64> {
@@ -161,6 +185,22 @@ impl Disks {
         sizes.chain(self.largest.get(&partition.group).copied()).max().unwrap_or(0)
     }
 
+    /// Whether a report lists the size of this partition. If not, [`Self::size`] is only a limit.
+    pub(crate) fn lists(&self, group: GroupId) -> bool {
+        self.largest.contains_key(&group)
+    }
+
+    /// The partitions that the reports list, with their sizes.
+    pub(crate) fn listed(&self) -> impl Iterator<Item = (GroupId, u64)> {
+        self.largest.iter().map(|(group, bytes)| (*group, *bytes))
+    }
+
+    /// The most bytes that a broker lacks of a partition.
+    pub(crate) fn missing(&self, partition: &Partition, broker: BrokerId) -> u64 {
+        let held = self.reports.get(&broker).and_then(|report| report.listed(partition.group));
+        self.size(partition).saturating_sub(held.unwrap_or(0))
+    }
+
     /// The bytes that each broker has still to copy for the partitions that are assigned to it. `moving` names the targets of the
     /// managers' moves.
     pub fn incoming(
@@ -178,7 +218,7 @@ impl Disks {
                 let Some(report) = self.reports.get(broker) else { continue };
                 let held = report.listed(group);
                 let missing = if moving.get(&group) == Some(broker) {
-                    self.size(partition).saturating_sub(held.unwrap_or(0))
+                    self.missing(partition, *broker)
                 } else {
                     self.largest.get(&group).unwrap_or(&0).saturating_sub(held.unwrap_or(report.other_size))
                 };

@@ -107,3 +107,18 @@ pub(crate) fn apply_noop(metadata: &mut Metadata, term: u64) {
     metadata.end_entry(LogId::new(Term::new(term), metadata.changed_at().next()));
     assert_eq!(metadata.check_invariants(), Ok(()));
 }
+
+/// The metadata after these commands, in a cluster with the newest feature level and the brokers 1 to `brokers`.
+pub fn newest_cluster(brokers: u64, commands: &[Command]) -> Metadata {
+    let knows = FeatureLevel::NEWEST;
+    let manager = NodeId::new(101);
+    let mut all = vec![
+        Command::RegisterManager { manager, knows },
+        Command::RaiseLevel { to: knows, managers: vec![manager] },
+    ];
+
+    let broker = |id| Command::RegisterBroker(BrokerRegistration { knows, ..registration(id) });
+    all.extend((1..=brokers).map(broker));
+    all.extend_from_slice(commands);
+    apply_all(&all)
+}

@@ -5,6 +5,7 @@
 //! This happens only while no broker is draining or waits to be replaced, because each move copies a whole partition. Pinned
 //! partitions count as load, but stay where their user put them.
 
+use std::cmp::Reverse;
 use std::collections::BTreeMap;
 
 use raft_core::GroupId;
@@ -16,6 +17,9 @@ use crate::disks::{BALANCE_LIMIT, NEARLY_FULL};
 use crate::placement::{Candidate, Count, Load};
 use crate::state::{BrokerId, Metadata, Partition, Replicas, Topic};
 
+/// A partition is large if it has more than this fraction of the fullest broker's bytes.
+const LARGE_FRACTION: u64 = 20;
+
 /// The same brokers in another order, so that another one leads.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Reorder {
@@ -25,6 +29,13 @@ pub struct Reorder {
     pub epoch: u64,
     /// Its brokers, the new preferred leader first.
     pub replicas: Replicas,
+}
+
+impl Reorder {
+    /// Makes one of a partition's brokers its preferred leader.
+    pub(super) fn of(partition: &Partition, leader: BrokerId) -> Self {
+        Self { group: partition.group, epoch: partition.epoch, replicas: partition.replicas.led_by(leader) }
+    }
 }
 
 /// The topics with a partition that has several replicas on one host, although another host could take one of them. `ready`
@@ -57,13 +68,13 @@ pub(super) enum Class {
 }
 
 impl Situation<'_> {
-    fn topics(&self, class: Class) -> impl Iterator<Item = &Topic> {
+    pub(super) fn topics(&self, class: Class) -> impl Iterator<Item = &Topic> {
         let coordinators = class == Class::Coordinators;
         self.metadata.topics().map(|topic| &**topic).filter(move |it| it.kind.is_internal() == coordinators)
     }
 
     /// The partitions of a topic that may move.
-    fn partitions<'a>(&self, topic: &'a Topic) -> impl Iterator<Item = &'a Partition> {
+    pub(super) fn partitions<'a>(&self, topic: &'a Topic) -> impl Iterator<Item = &'a Partition> {
         topic.partitions.iter().filter(|partition| {
             self.is_settled(partition)
                 && !self.metadata.is_pinned(partition.group)
@@ -86,23 +97,69 @@ impl Situation<'_> {
     /// Moves replicas away from racks and hosts with another replica of their partition, then from the brokers with the most of their
     /// topic, and then from the fullest brokers, at most `room` of them. Differences of less than a tenth stay as they are.
     ///
-    /// Each move makes one of these more even, and none that comes before it less so. So this ends.
+    /// Each move makes one of these more even, and none that comes before it less so. So this ends. Large partitions move
+    /// first, as far as that also evens out the bytes.
     pub(super) fn level_replicas(&self, class: Class, room: usize, mut targets: Targets) -> Vec<Move> {
         let mut moves: BTreeMap<GroupId, Move> = BTreeMap::new();
         for aim in [Aim::Racks, Aim::Hosts, Aim::Topic, Aim::Loads] {
+            if matches!(aim, Aim::Topic | Aim::Loads) && class == Class::Records && targets.may_improve(aim) {
+                self.level_large_partitions(aim, room, &mut targets, &mut moves);
+            }
+
             let mut goes_on = targets.may_improve(aim);
             for topic in self.topics(class) {
                 if !goes_on || moves.len() >= room {
                     break;
                 }
                 let before = moves.len();
-                self.level_topic(topic, aim, room, &mut targets, &mut moves);
+                self.level_topic(topic, aim, room, &mut targets, &mut moves, None);
                 goes_on = moves.len() == before || targets.may_improve(aim);
             }
         }
         moves.into_values().collect()
     }
 
+    /// Tries each partition that has a noticeable share of a broker's bytes, the largest first.
+    fn level_large_partitions(
+        &self,
+        aim: Aim,
+        room: usize,
+        targets: &mut Targets,
+        moves: &mut BTreeMap<GroupId, Move>,
+    ) {
+        let mut stored: BTreeMap<BrokerId, u64> = BTreeMap::new();
+        let mut large = Vec::new();
+        for (group, bytes) in self.disks.listed() {
+            let Some((topic, id)) = self.metadata.partition_of(group) else { continue };
+            let replicas =
+                moves.get(&group).map_or(&topic.partitions[id.as_usize()].replicas, |it| &it.replicas);
+            for broker in replicas.as_slice() {
+                let sum = stored.entry(*broker).or_default();
+                *sum = sum.saturating_add(bytes);
+            }
+            large.push((Reverse(bytes), group, topic));
+        }
+
+        let most = stored.values().copied().max().unwrap_or(0);
+        large
+            .retain(|(Reverse(bytes), _, topic)| *bytes > most / LARGE_FRACTION && !topic.kind.is_internal());
+        large.sort_unstable_by_key(|(bytes, group, _)| (*bytes, *group));
+
+        for (Reverse(bytes), group, topic) in large {
+            if moves.contains_key(&group) {
+                continue;
+            }
+
+            self.level_topic(topic, aim, room, targets, moves, Some((group, &stored)));
+            if let Some(next) = moves.get(&group) {
+                stored.entry(next.from).and_modify(|sum| *sum = sum.saturating_sub(bytes));
+                let sum = stored.entry(next.to).or_default();
+                *sum = sum.saturating_add(bytes);
+            }
+        }
+    }
+
+    /// With `only`, moves at most that partition, and only if the brokers' bytes become more even.
     fn level_topic(
         &self,
         topic: &Topic,
@@ -110,6 +167,7 @@ impl Situation<'_> {
         room: usize,
         targets: &mut Targets,
         moves: &mut BTreeMap<GroupId, Move>,
+        only: Option<(GroupId, &BTreeMap<BrokerId, u64>)>,
     ) {
         let planned =
             topic.partitions.iter().map(|it| moves.get(&it.group).map_or(&it.replicas, |it| &it.replicas));
@@ -121,12 +179,16 @@ impl Situation<'_> {
         };
         for partition in self.partitions(topic).filter(|it| !self.postponed.contains(&it.group)) {
             let Partition { group, epoch, replicas, .. } = partition;
-            if moves.len() >= room || moves.contains_key(group) {
+            if moves.len() >= room || moves.contains_key(group) || only.is_some_and(|(it, _)| it != *group) {
                 continue;
             }
             let held = |broker| in_topic.get(&broker).map_or(0, |load| load.replicas);
-            let keeps_even = |from, to| held(to) < held(from);
             let need = Need { bytes: self.disks.size(partition), limit: BALANCE_LIMIT };
+            let stored = |broker| only.map(|(_, stored)| stored.get(&broker).copied().unwrap_or(0));
+            let evens_bytes = |from, to| {
+                stored(from).zip(stored(to)).is_none_or(|(from, to)| from.saturating_sub(to) > need.bytes)
+            };
+            let keeps_even = |from, to| held(to) < held(from) && evens_bytes(from, to);
             let chosen = of_topic.as_ref().unwrap_or(targets).improve(partition, aim, need, keeps_even);
             let Some((from, to)) = chosen else { continue };
             let Some(changed) = exchange(replicas, from, to) else { continue };
@@ -159,15 +221,11 @@ impl Situation<'_> {
                 if !most.should_give_to(least) {
                     continue;
                 }
-                let mut order = partition.replicas.as_slice().to_vec();
-                order.retain(|id| *id != next);
-                order.insert(0, next);
-                let Ok(replicas) = Replicas::new(order) else { continue };
                 for (broker, count) in [(first, most.minus_one()), (next, least.plus_one())] {
                     in_topic.entry(broker).or_default().leaders = count.in_topic;
                     totals.insert(broker, count.in_total);
                 }
-                orders.push(Reorder { group: partition.group, epoch: partition.epoch, replicas });
+                orders.push(Reorder::of(partition, next));
             }
         }
         orders

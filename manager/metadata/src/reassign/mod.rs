@@ -4,9 +4,13 @@
 
 pub mod advice;
 pub mod balance;
+pub mod demotions;
+pub mod factor;
 pub mod offsets;
 pub mod plan;
+pub mod progress;
 mod relief;
 mod space;
 mod targets;
 pub mod tracker;
+pub mod traffic;

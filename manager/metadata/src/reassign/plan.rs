@@ -12,9 +12,10 @@ use raft_core::{GroupId, NodeId};
 use super::balance::{Class, Reorder};
 use super::space::{FreeSpace, Need};
 use super::targets::Targets;
+use super::traffic::Traffic;
 use crate::disks::{COPY_LIMIT, CRITICAL, Disks, NEARLY_FULL};
 use crate::placement::Candidate;
-use crate::state::{BrokerId, BrokerState, Metadata, Partition, Replicas};
+use crate::state::{BrokerId, BrokerState, Demotion, Metadata, Partition, Replicas, TopicName};
 
 /// How many partitions are copied to new brokers at the same time, in the whole cluster.
 pub const MOVES_AT_ONCE: usize = 256;
@@ -30,6 +31,8 @@ pub struct Situation<'a> {
     pub metadata: &'a Metadata,
     /// What the live brokers report about their disks.
     pub disks: &'a Disks,
+    /// The traffic of the busiest partitions.
+    pub traffic: &'a Traffic,
     /// The registered brokers that are not connected, and for how long. All others are live.
     pub away: &'a BTreeMap<BrokerId, Duration>,
     /// The partitions that are being copied, each with the broker that gets the copy.
@@ -44,7 +47,7 @@ pub struct Situation<'a> {
     pub keep_leader: &'a BTreeSet<GroupId>,
     /// Partitions that are led, although the metadata does not tell why. See [`super::tracker::MoveTracker::has_leaders`].
     pub led: &'a BTreeSet<GroupId>,
-    /// A broker is lost once it is away for this long.
+    /// A broker is lost once it is away for this long, unless it is demoted for maintenance.
     pub restore_after: Duration,
 }
 
@@ -90,24 +93,27 @@ pub struct Plan {
     pub homeless: BTreeMap<BrokerId, usize>,
     /// For each lost or draining broker: how many of its partitions fit on no other disk, and how many bytes are missing.
     pub too_large: BTreeMap<BrokerId, (usize, u64)>,
-    /// Moves that cancel a copy to a full disk. They copy nothing.
+    /// Moves that cancel a copy, because its disk is full or its reason is gone. They copy nothing.
     pub cancellations: Vec<Move>,
     /// For each lost or draining broker: how many of its partitions have too few live replicas to change anything.
     pub stopped: BTreeMap<BrokerId, usize>,
     /// For each broker with stuck copies: how many of them no other live broker can take.
     pub stuck: BTreeMap<BrokerId, usize>,
+    /// The topics whose pins prevent a move or a change of the leader. Only the tracker adds them.
+    pub pinned: BTreeSet<TopicName>,
 }
 
 impl Situation<'_> {
     /// Plans the next moves. The same situation gives the same plan.
     pub fn plan(&self) -> Plan {
         let mut plan = Plan::default();
-        let leaving: BTreeSet<BrokerId> = self.leaving().collect();
+        let leaving = leaving(self.metadata, self.away, self.restore_after);
         let room = MOVES_AT_ONCE.saturating_sub(self.moving.len());
         let brokers = self.targets();
         let space = FreeSpace::new(self.disks, self.metadata, self.moving);
-        let new_targets =
-            |brokers| Targets::new(brokers, self.metadata, self.moving.values().copied(), space.clone());
+        let new_targets = |brokers: &[Candidate]| {
+            Targets::new(brokers, self.metadata, self.moving.values().copied(), space.clone())
+        };
         let mut targets = new_targets(&brokers);
 
         // A full disk stops writes and a missing replica does not, so the fullest disks get the free space first.
@@ -119,20 +125,40 @@ impl Situation<'_> {
         self.relieve(NEARLY_FULL, room, &mut targets, &mut plan.moves);
 
         if plan.moves.is_empty() && self.may_balance(&leaving) {
+            let mut brokers = brokers.clone();
+            brokers.retain(|it| self.metadata.demotion(it.broker).is_none());
+
             // Coordinators go first, because their moves change the load that the other partitions even out.
             let coordinators = self.coordinator_loads(&brokers);
             plan.moves = self.level_replicas(Class::Coordinators, room, new_targets(&coordinators));
             if plan.moves.is_empty() {
-                plan.moves = self.level_replicas(Class::Records, room, targets);
+                plan.moves = self.level_replicas(Class::Records, room, new_targets(&brokers));
             }
             if plan.moves.is_empty() && self.moving.is_empty() {
                 plan.orders = self.level_leaders(Class::Coordinators, ORDERS_AT_ONCE, &coordinators);
                 if plan.orders.is_empty() {
                     plan.orders = self.level_leaders(Class::Records, ORDERS_AT_ONCE, &brokers);
                 }
+                if plan.orders.is_empty() {
+                    plan.orders = self.level_traffic(&brokers);
+                }
             }
         }
         plan
+    }
+
+    /// The topics whose pins prevent a move or a change of the leader. `plan` is the result of [`Self::plan`].
+    pub(super) fn blocked_by_pins(&self, plan: &Plan) -> BTreeSet<TopicName> {
+        let is_idle = plan.moves.is_empty() && plan.orders.is_empty() && self.moving.is_empty();
+        let Some(metadata) = is_idle.then(|| self.metadata.without_pins()).flatten() else {
+            return BTreeSet::new();
+        };
+
+        let free = Situation { metadata: &metadata, ..*self }.plan();
+        let groups =
+            free.moves.iter().map(|next| next.group).chain(free.orders.iter().map(|order| order.group));
+        let pinned = groups.filter(|group| self.metadata.is_pinned(*group));
+        pinned.filter_map(|group| Some(metadata.partition_of(group)?.0.name.clone())).collect()
     }
 
     /// Balancing waits while a broker drains or may return soon, and while a lost broker has replicas that could be replaced.
@@ -236,14 +262,7 @@ impl Situation<'_> {
     }
 
     fn is_lost(&self, broker: BrokerId) -> bool {
-        self.away.get(&broker).is_some_and(|time| *time >= self.restore_after)
-    }
-
-    /// The brokers that should hold nothing.
-    fn leaving(&self) -> impl Iterator<Item = BrokerId> {
-        let brokers = self.metadata.brokers();
-        let leaves = |id: BrokerId, state| self.is_lost(id) || state == BrokerState::Draining;
-        brokers.filter(move |broker| leaves(broker.id(), broker.state)).map(|broker| broker.id())
+        is_lost(self.metadata, self.away, self.restore_after, broker)
     }
 
     /// The live brokers in service that can take copies, with their loads.
@@ -284,8 +303,28 @@ impl Situation<'_> {
     pub(super) fn is_settled(&self, Partition { group, .. }: &Partition) -> bool {
         !self.moving.contains_key(group)
             && !self.stuck.contains_key(group)
-            && self.metadata.reassignment(*group).is_none()
+            && self.metadata.transition(*group).is_none()
     }
+}
+
+fn is_lost(
+    metadata: &Metadata,
+    away: &BTreeMap<BrokerId, Duration>,
+    after: Duration,
+    broker: BrokerId,
+) -> bool {
+    let is_expected_back = matches!(metadata.demotion(broker), Some(Demotion::Maintenance { .. }));
+    away.get(&broker).is_some_and(|time| *time >= after) && !is_expected_back
+}
+
+/// The brokers that should hold nothing, because they are lost or draining.
+pub(super) fn leaving(
+    metadata: &Metadata,
+    away: &BTreeMap<BrokerId, Duration>,
+    restore_after: Duration,
+) -> BTreeSet<BrokerId> {
+    let leaves = |id, state| state == BrokerState::Draining || is_lost(metadata, away, restore_after, id);
+    metadata.brokers().filter(|broker| leaves(broker.id(), broker.state)).map(|broker| broker.id()).collect()
 }
 
 /// The same brokers with `to` in the place of `from`.

@@ -8,7 +8,8 @@ use std::time::Duration;
 use raft_core::{GroupId, LogIndex, NodeId};
 use raft_net::Progress;
 
-use super::plan::{Move, Plan, Situation, Stuck};
+use super::plan::{self, Move, Plan, Situation, Stuck, exchange};
+use super::traffic::Traffic;
 use crate::disks::{COPY_LIMIT, CRITICAL, DiskReport, Disks, NEARLY_FULL, UnfinishedCopy};
 use crate::state::{BrokerId, Metadata};
 
@@ -64,6 +65,10 @@ struct Copying {
     is_full: bool,
     /// The broker that votes in the place of `to`, as the partition's leader reports.
     voter: Option<BrokerId>,
+    /// Whether that broker still has the disk that votes.
+    can_return: bool,
+    /// The broker that the move replaces, if that broker was lost or draining and is back in service.
+    recalled_by: Option<BrokerId>,
 }
 
 impl Copying {
@@ -77,6 +82,8 @@ impl Copying {
             quiet: Duration::ZERO,
             is_full: false,
             voter: None,
+            can_return: false,
+            recalled_by: None,
         }
     }
 
@@ -85,8 +92,8 @@ impl Copying {
     }
 }
 
-/// See the module's documentation. Each round calls [`Self::look`], [`Self::hear_disks`], [`Self::hear`] and
-/// [`Self::plan`]. The leading manager then begins the moves for which [`Self::may_begin`].
+/// See the module's documentation. Each round calls [`Self::look`], [`Self::hear_disks`], [`Self::hear_traffic`],
+/// [`Self::hear`] and [`Self::plan`]. The leading manager then begins the moves for which [`Self::may_begin`].
 #[derive(Clone, Debug)]
 pub struct MoveTracker {
     restore_after: Duration,
@@ -105,6 +112,9 @@ pub struct MoveTracker {
     unreported: BTreeMap<BrokerId, Duration>,
     /// The brokers whose disks have just passed a threshold, and how long their replicas stay.
     just_filled: BTreeMap<BrokerId, Duration>,
+    /// The lost and draining brokers.
+    leaving: BTreeSet<BrokerId>,
+    traffic: Arc<Traffic>,
 }
 
 impl MoveTracker {
@@ -122,6 +132,8 @@ impl MoveTracker {
             disks: Arc::default(),
             unreported: BTreeMap::new(),
             just_filled: BTreeMap::new(),
+            leaving: BTreeSet::new(),
+            traffic: Arc::default(),
         }
     }
 
@@ -156,10 +168,64 @@ impl MoveTracker {
             metadata.partition(group).is_some_and(|partition| partition.replicas.contains(broker))
         };
         self.moving.retain(|group, copying| is_wanted(*group, copying.to));
+        self.recall(metadata);
+
         let step = elapsed.min(MAX_STEP);
         // A broker that restarts may have more room.
         self.avoided.retain(|broker, rest| goes_on(rest, step) && !self.away.contains_key(broker));
         self.postponed.retain(|_, rest| goes_on(rest, step));
+    }
+
+    /// Marks the moves from a broker that is no longer lost or draining. Nothing records why a move began, so only this
+    /// moment tells such a move from one that balancing would begin again.
+    fn recall(&mut self, metadata: &Metadata) {
+        let mut leaving = plan::leaving(metadata, &self.away, self.restore_after);
+        // A broker is back only once it is live. Before that, its demotion may only have delayed its replacement.
+        leaving.extend(self.leaving.iter().filter(|broker| self.away.contains_key(broker)));
+
+        for (group, copying) in &mut self.moving {
+            let recorded = metadata.transition(*group).and_then(|transition| transition.removing().next());
+            let Some(from) = recorded.or(copying.before) else { continue };
+            let was_leaving = copying.recalled_by.is_some() || self.leaving.contains(&from);
+            copying.recalled_by = Some(from).filter(|_| was_leaving && !leaving.contains(&from));
+        }
+        self.leaving = leaving;
+    }
+
+    /// The moves whose reason is gone, each as the move back to its voter. A copy that is nearly complete continues.
+    fn needless_moves(&self, metadata: &Metadata) -> impl Iterator<Item = Move> {
+        self.moving.iter().filter_map(|(&group, copying)| {
+            let partition = metadata.partition(group)?;
+            let voter = copying.voter.filter(|_| copying.can_return && !copying.is_stuck())?;
+
+            let is_needless = copying.recalled_by.is_some() || self.leaving.contains(&copying.to);
+            let can_keep = !self.leaving.contains(&voter)
+                && !self.away.contains_key(&voter)
+                && !self.disks.exceeds(voter, NEARLY_FULL);
+            let is_nearly_complete =
+                self.disks.missing(partition, copying.to) < self.disks.size(partition) / 10;
+            if !is_needless || !can_keep || is_nearly_complete {
+                return None;
+            }
+
+            let replicas = exchange(&partition.replicas, copying.to, voter)?;
+            Some(Move { group, epoch: partition.epoch, from: copying.to, to: voter, replicas })
+        })
+    }
+
+    /// Takes the latest reports of the partitions' traffic.
+    pub fn hear_traffic(&mut self, reported: impl Iterator<Item = (GroupId, u64)>, elapsed: Duration) {
+        Arc::make_mut(&mut self.traffic).hear(reported, elapsed.min(MAX_STEP));
+    }
+
+    /// The traffic of the busiest partitions.
+    pub fn traffic(&self) -> &Arc<Traffic> {
+        &self.traffic
+    }
+
+    /// The lost and draining brokers.
+    pub fn leaving(&self) -> &BTreeSet<BrokerId> {
+        &self.leaving
     }
 
     /// Takes the latest disk reports. They also name the unfinished moves, including those that a former leading manager began.
@@ -204,13 +270,14 @@ impl MoveTracker {
     fn adopt<'a>(&mut self, metadata: &Metadata, copies: impl Iterator<Item = &'a UnfinishedCopy>) {
         self.moving.values_mut().for_each(|copying| copying.voter = None);
 
-        for &UnfinishedCopy { group, from, to } in copies {
+        for &UnfinishedCopy { group, from, to, can_return } in copies {
             let replicas = metadata.partition(group).map(|partition| &partition.replicas);
             let is_current =
                 replicas.is_some_and(|replicas| replicas.contains(to) && !replicas.contains(from));
             if self.leads && is_current && !self.away.contains_key(&to) {
                 let copying = self.moving.entry(group).or_insert_with(|| Copying::new(to));
                 copying.voter = metadata.broker(from).map(|_| from);
+                copying.can_return = can_return;
             }
         }
     }
@@ -246,13 +313,14 @@ impl MoveTracker {
     }
 
     /// What the new replicas of [`Self::moving`] say. Forgets the moves whose new replica has a vote now. Returns those that
-    /// are stuck since this round. While a partition has no leader, its copy cannot grow, and is not stuck.
+    /// are stuck since this round. A copy is not stuck while its partition has no leader, or while it waits for a rate limit.
     pub fn hear(
         &mut self,
         said: &Answers,
         elapsed: Duration,
         is_led: impl Fn(GroupId) -> bool,
     ) -> Vec<(GroupId, BrokerId)> {
+        let waiting: BTreeSet<_> = self.disks.reports().values().flat_map(|report| &report.waiting).collect();
         let mut stuck = Vec::new();
         self.moving.retain(|group, copying| {
             let progress = said.get(&(*group, copying.to));
@@ -264,7 +332,7 @@ impl MoveTracker {
 
             if last > copying.last || received > copying.received || self.away.contains_key(&copying.to) {
                 copying.quiet = Duration::ZERO;
-            } else if is_led(*group) {
+            } else if is_led(*group) && !waiting.contains(group) {
                 copying.quiet += elapsed.min(MAX_STEP);
             }
             copying.received = if last > copying.last { 0 } else { received.max(copying.received) };
@@ -314,19 +382,25 @@ impl MoveTracker {
             let Copying { to, before, is_second, is_full, voter, .. } = *copying;
             (*group, Stuck { on: to, before, may_go_on: !is_second, cancel_to: voter.filter(|_| is_full) })
         });
-        let mut plan = Situation {
+
+        // A broker that is about to get its replicas back only looks empty.
+        let recalling = self.moving.values().filter_map(|copying| copying.recalled_by);
+        let situation = Situation {
             metadata,
             disks: &self.disks,
+            traffic: &self.traffic,
             away: &self.away,
             moving: &moving,
             stuck: &stuck.collect(),
-            avoided: &self.avoided.keys().copied().collect(),
+            avoided: &self.avoided.keys().copied().chain(recalling).collect(),
             postponed: &self.postponed.keys().copied().collect(),
             keep_leader: &self.keep_leader,
             led: &self.led,
             restore_after: self.restore_after,
-        }
-        .plan();
+        };
+        let mut plan = situation.plan();
+        plan.pinned = situation.blocked_by_pins(&plan);
+        plan.cancellations.extend(self.needless_moves(metadata));
 
         plan.moves.retain(|next| !self.just_filled.contains_key(&next.from));
         if self.unreported.values().any(|waited| *waited < REPORT_WAIT) {
@@ -370,6 +444,11 @@ impl MoveTracker {
         } else {
             self.postponed.insert(next.group, POSTPONED_FOR);
         }
+    }
+
+    /// A partition has got another preferred leader.
+    pub fn reordered(&mut self, group: GroupId) {
+        Arc::make_mut(&mut self.traffic).rest(group);
     }
 
     /// A partition could not get another preferred leader. Others get their turn first.

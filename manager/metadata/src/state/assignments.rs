@@ -2,9 +2,10 @@
 //!
 //! A partition is *pinned* once a user has chosen its brokers. The managers do not move a pinned partition to balance the
 //! cluster, but they still replace a replica on a lost or draining broker, or on a disk that is about to reject writes.
-//! Their own moves are no reassignments.
+//! Their own moves are no reassignments, and pin nothing. A [`Transition`] describes both kinds.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
 
 use raft_core::GroupId;
 use serde::{Deserialize, Serialize};
@@ -51,12 +52,19 @@ pub enum AssignmentChange {
         /// The group of the partition.
         group: GroupId,
     },
-    /// Ends a reassignment, and pins the partition. Its leader sends this once the target replicas are the committed voters.
+    /// Ends a move, or ends a reassignment and pins the partition. The partition's leader sends this once the target replicas
+    /// are the committed voters.
     Complete {
         /// The group of the partition.
         group: GroupId,
         /// The epoch of the replicas that the leader has compared with its voters.
         epoch: u64,
+    },
+    /// Unpins all partitions of a topic. A reassignment in progress continues as a move of the managers. The response is a
+    /// [`super::Response::AlterSettings`].
+    Unpin {
+        /// The topic.
+        topic: TopicId,
     },
 }
 
@@ -85,7 +93,46 @@ pub struct Reassignment {
     pub removing: Vec<BrokerId>,
 }
 
+/// A partition whose voters are on the way to its assigned brokers, through a reassignment or a move of the managers.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Transition<'a> {
+    /// The brokers from before the transition. They vote until their successors have caught up.
+    pub original: &'a Replicas,
+    /// The assigned brokers.
+    pub target: &'a Replicas,
+}
+
+impl<'a> Transition<'a> {
+    /// The brokers that get a replica.
+    pub fn adding(self) -> impl Iterator<Item = BrokerId> + 'a {
+        self.target.without(self.original)
+    }
+
+    /// The brokers that lose their replicas. Some may be decommissioned already.
+    pub fn removing(self) -> impl Iterator<Item = BrokerId> + 'a {
+        self.original.without(self.target)
+    }
+}
+
 impl Metadata {
+    /// The transition of this partition, if it is in one. Below feature level 13, the managers' moves are not recorded.
+    pub fn transition(&self, group: GroupId) -> Option<Transition<'_>> {
+        let original = self.assignments.original.get(&group).or_else(|| self.moves.get(&group))?;
+        Some(Transition { original, target: &self.partition(group)?.replicas })
+    }
+
+    /// The groups of the partitions that are in a transition.
+    pub fn in_transition(&self) -> impl Iterator<Item = GroupId> {
+        self.reassigning().chain(self.moves.keys().copied())
+    }
+
+    /// The same metadata as if no partition were pinned. `None` if none is.
+    pub(crate) fn without_pins(&self) -> Option<Self> {
+        let original = self.assignments.original.clone();
+        let assignments = Arc::new(Assignments { pinned: BTreeSet::new(), original });
+        (!self.assignments.pinned.is_empty()).then(|| Self { assignments, ..self.clone() })
+    }
+
     /// Whether a user has chosen the brokers of this partition, or is reassigning it.
     pub fn is_pinned(&self, group: GroupId) -> bool {
         self.assignments.pinned.contains(&group) || self.assignments.original.contains_key(&group)
@@ -98,10 +145,14 @@ impl Metadata {
 
     /// The reassignment of this partition, if a user has started one and it is not complete.
     pub fn reassignment(&self, group: GroupId) -> Option<Reassignment> {
-        let original = self.assignments.original.get(&group)?;
-        let target = &self.partition(group)?.replicas;
-        let adding = target.without(original).collect();
-        let removing: Vec<_> = original.without(target).filter(|id| self.broker(*id).is_some()).collect();
-        Some(Reassignment { replicas: [target.as_slice(), &removing].concat(), adding, removing })
+        self.assignments.original.get(&group).and_then(|_| self.as_reassignment(group))
+    }
+
+    /// The transition of this partition in Kafka's terms, whoever has started it.
+    pub fn as_reassignment(&self, group: GroupId) -> Option<Reassignment> {
+        let transition = self.transition(group)?;
+        let adding = transition.adding().collect();
+        let removing: Vec<_> = transition.removing().filter(|id| self.broker(*id).is_some()).collect();
+        Some(Reassignment { replicas: [transition.target.as_slice(), &removing].concat(), adding, removing })
     }
 }

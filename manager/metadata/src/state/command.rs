@@ -10,9 +10,11 @@ use serde::{Deserialize, Serialize};
 
 use super::access::{AccessChange, Resource};
 use super::assignments::AssignmentChange;
+use super::configs::cluster::moves;
 use super::configs::{
     Author, ConfigChange, ConfigEdit, ConfigResource, ConfigValues, came_with_timelines, needs_wider_configs,
 };
+use super::demotion::Demotion;
 use super::groups::{GroupChange, GroupRefused};
 use super::level::FeatureLevel;
 use super::model::{BrokerState, ProducerIdBlock, TopicKind};
@@ -157,6 +159,15 @@ pub enum Command {
         author: Author,
         /// The change, with the effect and the response of its own command.
         edit: ConfigEdit,
+    },
+    /// Begins, changes or ends the demotion of a broker. The response is a [`Response::SetBrokerState`].
+    Demote {
+        /// The broker.
+        broker: BrokerId,
+        /// The demotion that the proposer knows.
+        before: Option<Demotion>,
+        /// The new demotion.
+        after: Option<Demotion>,
     },
 }
 
@@ -308,6 +319,16 @@ impl Command {
                 (name, level.max(FeatureLevel::TIMELINES))
             }
             Self::BeginTimeline { .. } => ("begin a timeline", FeatureLevel::TIMELINES),
+            Self::Demote { .. } => ("demote a broker", FeatureLevel::MOVES),
+            Self::Assign(AssignmentChange::Unpin { .. }) => ("unpin a topic", FeatureLevel::MOVES),
+            Self::AlterConfigs { resource: ConfigResource::Broker(_), changes }
+                if changes.iter().any(|change| moves::is_config(&change.name)) =>
+            {
+                ("configure moves", FeatureLevel::MOVES)
+            }
+            Self::ReportConfigFile { values, .. } if values.keys().any(|name| moves::is_config(name)) => {
+                ("configure moves", FeatureLevel::MOVES)
+            }
             Self::AlterConfigs { changes, .. }
             | Self::ChangeGroup { change: GroupChange::Configs(changes), .. }
                 if changes.iter().any(ConfigChange::needs_ordered_jobs) =>

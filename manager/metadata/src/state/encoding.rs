@@ -50,7 +50,8 @@ pub enum DecodeError {
 
 /// The state at level 1, after the level itself. From level 2 on, [`Access`] follows it, from level 3 on
 /// [`LastRecovery`], from level 5 on [`DynamicConfigs`] and [`Assignments`], from level 6 on the held topics, from
-/// level 9 on the groups, from level 10 on [`ClusterConfigs`], and from level 11 on the timeline.
+/// level 9 on the groups, from level 10 on [`ClusterConfigs`], from level 11 on the timeline, and from level 13 on
+/// the moves and the demotions, if there are any.
 #[derive(Serialize, Deserialize)]
 struct State {
     managers: Vec<(NodeId, FeatureLevel)>,
@@ -102,6 +103,8 @@ impl Metadata {
             next_producer_id: self.next_producer_id,
             changed_at: self.changed_at,
         };
+        let moves: BTreeMap<_, _> = self.moves.iter().collect();
+        let has_moves = !moves.is_empty() || !self.demotions.is_empty();
         let parts = [
             (FeatureLevel::FIRST, to_bytes(&(self.level, state))),
             (FeatureLevel::ACCESS, to_bytes(&*self.access)),
@@ -111,6 +114,10 @@ impl Metadata {
             (FeatureLevel::SHARE_GROUPS, to_bytes(&self.groups)),
             (FeatureLevel::CLUSTER_CONFIGS, to_bytes(&*self.cluster_configs)),
             (FeatureLevel::TIMELINES, to_bytes(&self.timeline)),
+            (
+                FeatureLevel::MOVES,
+                if has_moves { to_bytes(&(moves, &*self.demotions)) } else { Default::default() },
+            ),
         ];
         let parts = parts.iter().filter(|(since, _)| *since <= self.level);
         parts.map(|(_, part)| &part[..]).collect::<Vec<_>>().concat().into()
@@ -186,7 +193,8 @@ impl State {
         let held = added.take(FeatureLevel::COMPACTION)?;
         let groups = added.take(FeatureLevel::SHARE_GROUPS)?;
         let cluster: ClusterConfigs = added.take(FeatureLevel::CLUSTER_CONFIGS)?;
-        let timeline = added.take(FeatureLevel::TIMELINES).filter(|_| added.rest.is_empty())?;
+        let timeline = added.take(FeatureLevel::TIMELINES)?;
+        let (moves, demotions): (BTreeMap<GroupId, Replicas>, _) = added.take_last(FeatureLevel::MOVES)?;
         let founders = self.founders;
         let topics = self.topics.into_iter().map(|topic| topic.restore(&founders, &cluster).map(Arc::new));
         let topics = topics.collect::<Option<Vec<_>>>()?;
@@ -216,6 +224,8 @@ impl State {
             groups,
             cluster_configs: Arc::new(cluster),
             timeline,
+            moves: moves.into_iter().collect(),
+            demotions: Arc::new(demotions),
             changed_at: self.changed_at,
         })
     }
@@ -237,6 +247,17 @@ impl<'a> AddedParts<'a> {
         let (part, _) = postcard::take_from_bytes(self.rest).ok()?;
         self.rest = self.rest.strip_prefix(&to_bytes(&part)[..])?;
         Some(part)
+    }
+
+    /// Decodes the last part, which is left out while it is empty.
+    fn take_last<T: Default + PartialEq + Serialize + Deserialize<'a>>(
+        &mut self,
+        since: FeatureLevel,
+    ) -> Option<T> {
+        if self.rest.is_empty() {
+            return Some(T::default());
+        }
+        self.take(since).filter(|part| *part != T::default() && self.rest.is_empty())
     }
 }
 

@@ -23,8 +23,10 @@ impl Metadata {
         self.check_access()?;
         self.check_groups()?;
         rule(self.is_within_limits(), "users, ACLs, quotas and groups have a bound")?;
-        let mut assigned = self.assignments.groups();
+        let mut assigned = self.assignments.groups().chain(self.moves.keys().copied());
         rule(assigned.all(|group| self.partition(group).is_some()), "only existing partitions are assigned")?;
+        let mut reassigning = self.reassigning();
+        rule(reassigning.all(|group| !self.moves.contains_key(&group)), "a partition is in one transition")?;
         let mut held = self.held.iter().map(|id| self.topic_by_id(*id));
         rule(
             held.all(|topic| topic.is_some_and(|it| it.asks_for_compaction())),
@@ -64,6 +66,10 @@ impl Metadata {
         rule(
             self.cluster_configs.is_valid(&self.brokers.keys().copied().collect()),
             "cluster configs are valid, and come from registered brokers",
+        )?;
+        rule(
+            self.demotions().all(|(id, _)| self.broker(id).is_some()),
+            "only registered brokers are demoted",
         )?;
         let mut unconfirmed = self.recovery.unconfirmed.iter();
         rule(

@@ -64,6 +64,9 @@ impl FeatureLevel {
     /// Adds the order by key, the stored locks and the job ids of share groups.
     pub const ORDERED_JOBS: Self = Self(13);
 
+    /// Adds the record of the managers' moves, demotions, the removal of pins, and the configs of moves.
+    pub const MOVES: Self = Self::ORDERED_JOBS;
+
     /// The highest level that this program knows.
     pub const NEWEST: Self = Self::ORDERED_JOBS;
 

@@ -11,6 +11,7 @@ use rpds::RedBlackTreeMapSync;
 use super::access::Access;
 use super::assignments::Assignments;
 use super::configs::{ClusterConfigs, DynamicConfigs};
+use super::demotion::Demotion;
 use super::groups::Groups;
 use super::hosts::Hosts;
 use super::level::FeatureLevel;
@@ -51,6 +52,9 @@ pub struct Metadata {
     pub(super) groups: Groups,
     pub(super) cluster_configs: Arc<ClusterConfigs>,
     pub(super) timeline: Timeline,
+    /// The partitions that the managers are moving, with their replicas from before the move.
+    pub(super) moves: RedBlackTreeMapSync<GroupId, Replicas>,
+    pub(super) demotions: Arc<BTreeMap<BrokerId, Demotion>>,
     pub(super) changed_at: LogIndex,
 }
 
@@ -76,6 +80,8 @@ impl Default for Metadata {
             groups: Groups::default(),
             cluster_configs: Arc::default(),
             timeline: Timeline::default(),
+            moves: RedBlackTreeMapSync::new_sync(),
+            demotions: Arc::default(),
             changed_at: LogIndex::ZERO,
         }
     }

@@ -18,6 +18,7 @@ mod assignments;
 pub(crate) mod command;
 mod compaction;
 pub mod configs;
+mod demotion;
 mod encoding;
 pub(crate) mod entries;
 mod group_queries;
@@ -37,11 +38,12 @@ mod settings;
 mod timeline;
 
 pub use apply::Unreadable;
-pub use assignments::{AssignmentChange, Reassignment};
+pub use assignments::{AssignmentChange, Reassignment, Transition};
 pub use command::{
     BrokerRegistration, Command, CommandError, NewGroups, Registration, Response, TopicCreated, TopicDeleted,
 };
 pub use configs::TopicSettings;
+pub use demotion::Demotion;
 pub use encoding::DecodeError;
 pub use internal::{CONSUMER_OFFSETS, InternalTopic, TRANSACTION_STATE};
 pub use level::FeatureLevel;

@@ -111,6 +111,12 @@ pub enum BrokerRefused {
         /// How many.
         partitions: u64,
     },
+    /// Another command has changed the broker's demotion.
+    #[error("the demotion of broker {broker} has just changed: try again")]
+    OtherDemotion {
+        /// The broker.
+        broker: BrokerId,
+    },
 }
 
 /// Why brokers cannot hold a partition.

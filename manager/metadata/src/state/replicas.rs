@@ -61,6 +61,18 @@ impl Replicas {
         self.0.iter().copied().filter(|broker| !others.contains(*broker))
     }
 
+    /// The same brokers with this one first.
+    pub(crate) fn led_by(&self, leader: BrokerId) -> Self {
+        let mut brokers = self.0.to_vec();
+        brokers.sort_by_key(|broker| *broker != leader);
+        Self(brokers.into())
+    }
+
+    /// Whether both have the same brokers, in any order.
+    pub(super) fn is_permutation_of(&self, others: &Self) -> bool {
+        self.0.len() == others.0.len() && self.without(others).next().is_none()
+    }
+
     /// How many of them must have a record before it is acknowledged: more than half.
     pub fn majority(&self) -> usize {
         self.0.len() / 2 + 1

@@ -1,5 +1,6 @@
 //! The plan for single situations, and for random ones until nothing moves any more.
 
+mod control;
 mod disks;
 mod hosts;
 
@@ -69,9 +70,11 @@ fn situation<'a>(
 ) -> Situation<'a> {
     const NONE: &BTreeSet<GroupId> = &BTreeSet::new();
     static DISKS: std::sync::LazyLock<Disks> = std::sync::LazyLock::new(Disks::default);
+    static TRAFFIC: std::sync::LazyLock<Traffic> = std::sync::LazyLock::new(Traffic::default);
     Situation {
         metadata,
         disks: &DISKS,
+        traffic: &TRAFFIC,
         away,
         moving,
         stuck: const { &BTreeMap::new() },

@@ -1,4 +1,4 @@
-//! Pins partitions, and starts and ends their reassignments.
+//! Pins partitions, and starts and ends their reassignments and moves.
 
 use std::sync::Arc;
 
@@ -6,9 +6,11 @@ use raft_core::{GroupId, LogIndex};
 
 use crate::state::assignments::AssignmentChange;
 use crate::state::command::Response;
+use crate::state::level::FeatureLevel;
 use crate::state::metadata::Metadata;
 use crate::state::model::Topic;
-use crate::state::refused::SetReplicasRefused;
+use crate::state::names::TopicId;
+use crate::state::refused::{AlterSettingsRefused, SetReplicasRefused};
 use crate::state::replicas::Replicas;
 
 impl Metadata {
@@ -29,7 +31,52 @@ impl Metadata {
             AssignmentChange::Complete { group, epoch } => {
                 Response::SetReplicas(self.complete(at, group, epoch))
             }
+            AssignmentChange::Unpin { topic } => Response::AlterSettings(self.unpin(at, topic)),
         }
+    }
+
+    /// Sets the replicas, and remembers the previous ones until the move is complete or has returned to them.
+    pub(super) fn begin_move(
+        &mut self,
+        at: LogIndex,
+        group: GroupId,
+        epoch: u64,
+        target: Replicas,
+    ) -> Result<u64, SetReplicasRefused> {
+        let original = self.original_replicas(group)?;
+        let is_back = target.is_permutation_of(&original);
+        let epoch = self.set_replicas(at, group, epoch, target)?;
+
+        if is_back {
+            self.moves.remove_mut(&group);
+        } else if self.level >= FeatureLevel::MOVES && !self.assignments.original.contains_key(&group) {
+            self.moves.insert_mut(group, original);
+        }
+        Ok(epoch)
+    }
+
+    /// The replicas of a partition from before its transition, if it is in one.
+    fn original_replicas(&self, group: GroupId) -> Result<Replicas, SetReplicasRefused> {
+        let partition = self.partition(group).ok_or(SetReplicasRefused::Unknown { group })?;
+        Ok(self.transition(group).map_or(&partition.replicas, |transition| transition.original).clone())
+    }
+
+    fn unpin(&mut self, at: LogIndex, topic: TopicId) -> Result<(), AlterSettingsRefused> {
+        let topic = self.topic_by_id(topic).ok_or(AlterSettingsRefused::Unknown { topic })?.clone();
+
+        for group in topic.partitions.iter().map(|partition| partition.group) {
+            if !self.is_pinned(group) {
+                continue;
+            }
+
+            let assignments = Arc::make_mut(&mut self.assignments);
+            assignments.pinned.remove(&group);
+            if let Some(original) = assignments.original.remove(&group) {
+                self.moves.insert_mut(group, original);
+            }
+            self.changed_at = at;
+        }
+        Ok(())
     }
 
     /// Pins partitions, which ends their reassignments.
@@ -49,9 +96,11 @@ impl Metadata {
         target: Replicas,
     ) -> Result<u64, SetReplicasRefused> {
         let partition = self.partition(group).ok_or(SetReplicasRefused::Unknown { group })?;
-        let original = self.assignments.original.get(&group).unwrap_or(&partition.replicas).clone();
-        let is_complete = target.without(&original).chain(original.without(&target)).next().is_none();
+        let original = self.original_replicas(group)?;
+        let is_complete = target.is_permutation_of(&original);
         let epoch = self.set_replicas(at, group, partition.epoch, target)?;
+
+        self.moves.remove_mut(&group);
         if is_complete {
             self.pin(at, [group]);
         } else {
@@ -76,6 +125,10 @@ impl Metadata {
         if partition.epoch != epoch {
             return Err(SetReplicasRefused::OtherEpoch { epoch: partition.epoch });
         }
+        if self.moves.remove_mut(&group) {
+            self.changed_at = at;
+            return Ok(epoch);
+        }
         if !self.assignments.original.contains_key(&group) {
             return Err(SetReplicasRefused::NoReassignment);
         }
@@ -86,6 +139,7 @@ impl Metadata {
     /// Forgets the assignments of a deleted topic.
     pub(super) fn forget_assignments(&mut self, topic: &Topic) {
         for partition in &topic.partitions {
+            self.moves.remove_mut(&partition.group);
             if self.is_pinned(partition.group) {
                 let assignments = Arc::make_mut(&mut self.assignments);
                 assignments.pinned.remove(&partition.group);

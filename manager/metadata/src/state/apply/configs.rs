@@ -5,6 +5,7 @@ use std::sync::{Arc, LazyLock};
 use raft_core::LogIndex;
 
 use crate::state::configs::cluster::bucket::BUCKET_ID;
+use crate::state::configs::cluster::moves;
 use crate::state::configs::table::REMOTE_STORAGE_ENABLE;
 use crate::state::configs::{
     ClusterConfigs, ConfigChange, ConfigDef, ConfigOperation, ConfigResource, ConfigValues, DynamicConfigs,
@@ -59,15 +60,17 @@ impl Metadata {
     }
 
     /// The part of a broker's config file that the cluster's feature level can store. A config whose value has to wait
-    /// for feature level 12 keeps the value that the broker has reported before.
+    /// for a higher level keeps the value that the broker has reported before.
     pub fn storable_file(&self, broker: BrokerId, values: &ConfigValues) -> ConfigValues {
-        if self.level >= FeatureLevel::WIDER_CONFIGS {
+        if self.level >= FeatureLevel::MOVES {
             return values.clone();
         }
 
         let reported = self.cluster_configs.file_of(broker);
         let storable = values.iter().filter_map(|(name, value)| {
-            let value = if needs_wider_configs(name, value) { reported.get(name)? } else { value };
+            let must_wait = moves::is_config(name)
+                || self.level < FeatureLevel::WIDER_CONFIGS && needs_wider_configs(name, value);
+            let value = if must_wait { reported.get(name)? } else { value };
             Some((name.clone(), value.clone()))
         });
         // An earlier bound can contradict a new one. The whole file then waits.

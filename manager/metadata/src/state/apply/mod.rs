@@ -84,7 +84,7 @@ impl Metadata {
                 Response::AlterSettings(self.report_config_file(at, broker, &values))
             }
             Command::SetReplicas { group, epoch, replicas } => {
-                Response::SetReplicas(self.set_replicas(at, group, epoch, replicas))
+                Response::SetReplicas(self.begin_move(at, group, epoch, replicas))
             }
             Command::RaiseLevel { to, managers } => Response::RaiseLevel(self.raise_level(at, to, &managers)),
             Command::Assign(change) => self.assign(at, change),
@@ -100,6 +100,9 @@ impl Metadata {
             Command::BeginTimeline { parent, id } => {
                 self.begin_timeline(at, parent, id);
                 Response::BeginTimeline
+            }
+            Command::Demote { broker, before, after } => {
+                Response::SetBrokerState(self.demote(at, broker, before, after))
             }
         }
     }

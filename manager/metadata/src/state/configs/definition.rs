@@ -64,6 +64,8 @@ pub enum Syntax {
     OrdinaryTopic,
     /// A list of `HOST:NUMBER`: each host is a name or an IP address. The default is empty.
     HostCounts,
+    /// Bytes per second, or `auto`, which is the default.
+    Rate,
 }
 
 impl ConfigDef {
@@ -78,6 +80,7 @@ impl ConfigDef {
             Syntax::Replicas | Syntax::List | Syntax::OrdinaryTopic | Syntax::HostCounts => String::new(),
             Syntax::Enabled => "true".to_owned(),
             Syntax::OffsetReset => "latest".to_owned(),
+            Syntax::Rate => "auto".to_owned(),
         }
     }
 
@@ -127,6 +130,8 @@ impl ConfigDef {
                 items(text).all(|item| host_count(item).is_some()).then(|| join_distinct(items(text)))
             }
             Syntax::OffsetReset => AutoOffsetReset::parse(text).map(|_| text.to_owned()),
+            Syntax::Rate if text.eq_ignore_ascii_case("auto") => Some(self.default_value()),
+            Syntax::Rate => text.parse::<u64>().ok().map(|rate| rate.to_string()),
             Syntax::OrdinaryTopic => {
                 let is_valid = text.is_empty() || (TopicName::new(text).is_ok() && !text.starts_with("__"));
                 is_valid.then(|| text.to_owned())
@@ -161,6 +166,7 @@ impl Syntax {
             Self::Replicas => "a list of PARTITION:BROKER with commas, or * alone".to_owned(),
             Self::List => "a list with commas".to_owned(),
             Self::HostCounts => "a list of HOST:NUMBER with commas, as in 10.0.0.7:200".to_owned(),
+            Self::Rate => "auto, or bytes per second".to_owned(),
             Self::OffsetReset => {
                 "latest, earliest, or a duration of ISO 8601 as in by_duration:PT1H".to_owned()
             }

@@ -7,6 +7,7 @@ mod configs;
 mod encoding;
 mod groups;
 mod levels;
+mod moves;
 mod nodes;
 mod properties;
 mod recovery;

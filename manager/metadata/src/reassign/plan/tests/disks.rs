@@ -137,13 +137,18 @@ impl World {
         for next in &plan.moves {
             self.assign(next);
             self.tracker.ended(next, true);
-            self.copies.push(UnfinishedCopy { group: next.group, from: next.from, to: next.to });
+            self.copies.push(UnfinishedCopy {
+                group: next.group,
+                from: next.from,
+                to: next.to,
+                can_return: true,
+            });
         }
         plan
     }
 
     fn copy(&mut self) -> Result<(), Violation> {
-        for UnfinishedCopy { group, from, to } in self.copies.clone() {
+        for UnfinishedCopy { group, from, to, .. } in self.copies.clone() {
             if !self.has_room(to) {
                 continue;
             }
@@ -290,7 +295,7 @@ fn a_new_leading_manager_cancels_a_copy_that_has_filled_a_disk() {
     let mut world = World::new(&[1_000, 1_000, 1_000, 0], &[(700, &[3]), (500, &[1, 2, 3])]);
     let group = *world.sizes.keys().last().unwrap();
     world.stored.insert((node(3), group), 295 * MB);
-    world.copies.push(UnfinishedCopy { group, from: node(4), to: node(3) });
+    world.copies.push(UnfinishedCopy { group, from: node(4), to: node(3), can_return: true });
     world.settle().unwrap();
 
     assert_eq!(world.percent(3), 70);

@@ -8,6 +8,7 @@ pub mod bucket;
 pub mod defaults;
 pub mod groups;
 pub mod limits;
+pub mod moves;
 pub mod network;
 pub mod nodes;
 pub mod producers;
@@ -25,6 +26,7 @@ static BY_NAME: LazyLock<BTreeMap<&str, &ConfigDef>> = LazyLock::new(|| {
         defaults::configs(),
         groups::CONFIGS,
         limits::CONFIGS,
+        moves::CONFIGS,
         network::CONFIGS,
         nodes::CONFIGS,
         producers::CONFIGS,
