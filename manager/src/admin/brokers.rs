@@ -91,7 +91,7 @@ fn does_without(progress: &Progress, broker: BrokerId) -> bool {
     *role == RoleKind::Leader && !members.is_empty() && !members.contains(&broker)
 }
 
-fn answer(done: Result<(), RequestError<BrokerRefused>>, text: String) -> Response {
+pub(super) fn answer(done: Result<(), RequestError<BrokerRefused>>, text: String) -> Response {
     match done {
         Ok(()) => text.into_response(),
         Err(why) => {

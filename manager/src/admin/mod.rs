@@ -11,6 +11,7 @@ pub mod client;
 pub mod configs;
 pub(crate) mod confirm;
 mod current;
+pub(crate) mod demotion;
 pub mod dev;
 pub mod kafka_keys;
 mod lists;
@@ -93,6 +94,7 @@ pub(crate) fn routes(client: ManagerClient, shown: Shown) -> Router {
         .route("/v1/managers/{id}", put(managers::add).delete(managers::remove))
         .route("/v1/brokers/{id}", delete(brokers::decommission))
         .route("/v1/brokers/{id}/draining", draining)
+        .route("/v1/brokers/{id}/demotion", put(demotion::begin).delete(demotion::end))
         .with_state(client)
         .merge(pages)
         .merge(events)

@@ -186,6 +186,7 @@ paths:
                     type: [integer, 'null']
                     description: >-
                       The number of partitions that are being reassigned. Null if this manager is not the leader
+                  move_progress: {$ref: '#/components/schemas/MoveProgress'}
                   partitions:
                     type: array
                     items: {$ref: '#/components/schemas/Partition'}
@@ -464,6 +465,7 @@ paths:
                   replicas: {type: array, items: {$ref: '#/components/schemas/Move'}}
                   leaders: {type: array, items: {$ref: '#/components/schemas/Move'}}
                   copying: {type: integer, description: The number of partitions that are being reassigned}
+                  move_progress: {$ref: '#/components/schemas/MoveProgress'}
                   reasons:
                     type: array
                     items: {type: string}
@@ -471,6 +473,37 @@ paths:
         '401': {$ref: '#/components/responses/Unauthenticated'}
         '403': {$ref: '#/components/responses/Forbidden'}
         '503': {$ref: '#/components/responses/NotCurrent'}
+  /v1/brokers/{id}/demotion:
+    parameters: [{$ref: '#/components/parameters/id'}]
+    put:
+      operationId: demoteBroker
+      summary: Moves a broker's leaderships away, and delays its replacement (`flotilla cluster demote`)
+      x-access: operator
+      parameters:
+        - name: seconds
+          in: query
+          schema: {type: integer, minimum: 1, maximum: 604800, default: 3600}
+          description: How long the demotion lasts
+      responses:
+        '200': {$ref: '#/components/responses/Text'}
+        '400': {$ref: '#/components/responses/Invalid'}
+        '401': {$ref: '#/components/responses/Unauthenticated'}
+        '403': {$ref: '#/components/responses/Forbidden'}
+        '404': {$ref: '#/components/responses/NotFound'}
+        '409': {$ref: '#/components/responses/Conflict'}
+        '503': {$ref: '#/components/responses/Unavailable'}
+    delete:
+      operationId: endDemotion
+      summary: Ends an operator's demotion (`flotilla cluster demote --undo`)
+      x-access: operator
+      responses:
+        '200': {$ref: '#/components/responses/Text'}
+        '400': {$ref: '#/components/responses/Invalid'}
+        '401': {$ref: '#/components/responses/Unauthenticated'}
+        '403': {$ref: '#/components/responses/Forbidden'}
+        '404': {$ref: '#/components/responses/NotFound'}
+        '409': {$ref: '#/components/responses/Conflict'}
+        '503': {$ref: '#/components/responses/Unavailable'}
   /v1/brokers/{id}/draining:
     parameters: [{$ref: '#/components/parameters/id'}]
     put:
@@ -951,6 +984,9 @@ components:
       properties:
         id: {type: integer}
         state: {type: string, enum: [up, draining, away]}
+        demoted:
+          type: [string, 'null']
+          description: 'Why the broker is demoted: `maintenance`, `slow-disk` or `expired-certificate`'
         away_seconds: {type: [integer, 'null']}
         partitions: {type: integer, description: The number of partitions that are assigned to the broker}
         leads: {type: integer}
@@ -972,8 +1008,25 @@ components:
         partition: {type: integer}
         leader: {type: [integer, 'null']}
         replicas: {type: array, items: {type: integer}}
-        in_sync: {type: array, items: {type: integer}, description: Empty without a leader}
+        in_sync:
+          type: array
+          items: {type: integer}
+          description: Empty without a leader. During a move, it includes `removing` instead of `adding`
         is_stopped: {type: boolean, description: Whether too few replicas are running to elect a leader}
+        adding: {type: array, items: {type: integer}, description: The brokers that are getting a copy}
+        removing: {type: array, items: {type: integer}, description: The brokers that keep a replica until the move ends}
+        is_pinned: {type: boolean, description: Whether a user has chosen the brokers}
+    MoveProgress:
+      type: [object, 'null']
+      description: Null while no partition moves
+      required: [partitions, remaining_bytes, is_estimate, bytes_per_second, remaining_seconds, is_paused]
+      properties:
+        partitions: {type: integer, description: The partitions that are being copied}
+        remaining_bytes: {type: integer, description: Includes the partitions that wait on lost and draining brokers}
+        is_estimate: {type: boolean, description: Whether `remaining_bytes` is only an upper limit}
+        bytes_per_second: {type: integer}
+        remaining_seconds: {type: [integer, 'null'], description: Null while the copies do not advance}
+        is_paused: {type: boolean}
     Move:
       type: object
       required: [partition, from, to]

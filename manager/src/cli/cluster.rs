@@ -2,6 +2,7 @@
 
 use std::path::PathBuf;
 use std::process::ExitCode;
+use std::time::Duration;
 
 use anyhow::Context;
 use clap::builder::TypedValueParser;
@@ -9,6 +10,7 @@ use clap::{Args, Subcommand};
 use flotilla_ops::explain;
 use flotilla_ops::flags::login::Login;
 use flotilla_ops::input::address::{self, MANAGER_HTTP_PORT};
+use flotilla_ops::input::units::{self, UnitError};
 use manager_metadata::access::UserName;
 use percent_encoding::{NON_ALPHANUMERIC, utf8_percent_encode};
 use raft_core::NodeId;
@@ -16,7 +18,7 @@ use raft_net::HostPort;
 
 use super::config::{self, ConfigAction};
 use super::operator;
-use crate::admin::{client, token};
+use crate::admin::{client, demotion, token};
 
 /// The commands for a running cluster.
 #[derive(Subcommand)]
@@ -70,6 +72,8 @@ pub enum ClusterCommand {
     ///
     /// The command waits until the last partition has moved. If you interrupt the command, the drain continues.
     Drain(Drain),
+    /// Let other brokers lead the partitions of a broker, and delay its replacement, so that maintenance copies nothing.
+    Demote(Demote),
     /// Remove a drained broker from the cluster. Its data directory can never rejoin the cluster.
     Decommission(Node),
     /// Let a broker or manager that has lost its disk continue with a new disk.
@@ -120,6 +124,7 @@ impl ClusterCommand {
                 let request = format!("DELETE /v1/brokers/{}/draining", broker.id);
                 broker.to.tell(&request)
             }
+            Self::Demote(flags) => demote(flags),
             Self::Decommission(node) => {
                 let request = format!("DELETE /v1/brokers/{}", node.id);
                 node.to.tell(&request)
@@ -228,12 +233,41 @@ pub struct Node {
 pub struct Drain {
     #[command(flatten)]
     broker: Node,
-    /// Stop draining, so that the broker accepts partitions again.
+    /// Stop draining, and cancel the unfinished moves.
     #[arg(long)]
     undo: bool,
     /// Do not wait until the partitions have moved.
     #[arg(long)]
     no_wait: bool,
+}
+
+/// The flags of `demote`.
+#[derive(Args)]
+pub struct Demote {
+    #[command(flatten)]
+    broker: Node,
+    /// How long the demotion lasts, at most 7 days.
+    #[arg(long = "for", value_name = "DURATION", default_value = "1h", value_parser = demotion_time)]
+    time: Duration,
+    /// End the demotion now.
+    #[arg(long, conflicts_with = "time")]
+    undo: bool,
+}
+
+fn demotion_time(text: &str) -> Result<Duration, UnitError> {
+    let time = units::duration(text, None)?;
+    let is_valid = (Duration::from_secs(1)..=demotion::LONGEST).contains(&time);
+    is_valid.then_some(time).ok_or(UnitError::Range("1 second to 7 days"))
+}
+
+fn demote(Demote { broker: Node { id, to }, time, undo }: Demote) -> anyhow::Result<ExitCode> {
+    if undo {
+        return to.tell(&format!("DELETE /v1/brokers/{id}/demotion"));
+    }
+
+    let managers = to.open()?;
+    operator::tell(&managers, &format!("PUT /v1/brokers/{id}/demotion?seconds={}", time.as_secs()))?;
+    operator::wait_until_handed_over(&managers, id)
 }
 
 fn superuser(name: &str, undo: bool, literal: bool, to: Managers) -> anyhow::Result<ExitCode> {

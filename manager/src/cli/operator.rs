@@ -8,7 +8,7 @@ use std::thread::sleep;
 use std::time::Duration;
 
 use anyhow::Context;
-use flotilla_ops::{note, output, progress};
+use flotilla_ops::{note, output, progress, table};
 use raft_core::NodeId;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
@@ -18,10 +18,13 @@ use crate::admin::client::Managers;
 use crate::events::Event;
 use crate::status::lists::{BrokerDetails, Brokers, MAX_ITEMS, PartitionPage};
 use crate::status::preview::Preview;
-use crate::status::{PartitionStatus, Partitions, Problem, ProblemKind, Status};
+use crate::status::{PartitionStatus, Partitions, Problem, ProblemKind, Status, moves};
 
 /// How often `drain` looks, and the pause before `events` asks again.
 const INTERVAL: Duration = Duration::from_secs(1);
+
+/// After so many looks without a handover, `demote` gives up.
+const HANDOVER_ROUNDS: u32 = 10;
 
 /// The status after the elections that are in progress. A manager of an earlier version ignores the parameter.
 const STATUS: &str = "/v1/status?settled=true";
@@ -176,8 +179,8 @@ pub(crate) fn wait_until_drained(managers: &Managers, broker: NodeId) -> anyhow:
             .parse()
             .context("the manager runs a different version of Flotilla")?;
         all = left.max(all);
-        show(all - left, all);
         if left == 0 {
+            show(all, all, "");
             output::print(format_args!(
                 "broker {broker} holds no partitions. You can now stop it temporarily, or remove it with: flotilla cluster \
                  decommission {broker}\n"
@@ -185,12 +188,44 @@ pub(crate) fn wait_until_drained(managers: &Managers, broker: NodeId) -> anyhow:
             return Ok(ExitCode::SUCCESS);
         }
 
+        let (status, _) = read(managers)?;
+        let remaining =
+            status.move_progress.map(|it| format!(", {}", moves::remaining(&it))).unwrap_or_default();
+        show(all - left, all, &remaining);
+        if status.brokers.iter().any(|it| it.id == broker.as_u64() && it.state == "up") {
+            anyhow::bail!("the drain of broker {broker} was cancelled");
+        }
+
         // The texts contain changing numbers, so each kind is printed once while it lasts.
-        let reasons = reasons_to_wait(read(managers)?.0, broker);
+        let reasons = reasons_to_wait(status, broker);
         for reason in reasons.iter().filter(|it| !printed.contains(&(it.kind, it.broker))) {
             note!("{}{}", if stderr().is_terminal() { "\n" } else { "" }, reason.text);
         }
         printed = reasons.iter().map(|reason| (reason.kind, reason.broker)).collect();
+        sleep(INTERVAL);
+    }
+}
+
+/// Returns when a demoted broker leads nothing, or has stopped handing over.
+pub(crate) fn wait_until_handed_over(managers: &Managers, broker: NodeId) -> anyhow::Result<ExitCode> {
+    let mut fewest = u64::MAX;
+    let mut idle_rounds = 0;
+    loop {
+        let (status, _) = read_current(managers)?;
+        let leads = status.brokers.iter().find(|it| it.id == broker.as_u64()).map_or(0, |it| it.leads);
+        if leads == 0 {
+            output::print(format_args!("broker {broker} leads no partitions\n"))?;
+            return Ok(ExitCode::SUCCESS);
+        }
+
+        idle_rounds = if leads < fewest { 0 } else { idle_rounds + 1 };
+        fewest = fewest.min(leads);
+        anyhow::ensure!(
+            idle_rounds < HANDOVER_ROUNDS,
+            "broker {broker} is demoted, but still leads {}, because no other replica can lead. See: flotilla cluster \
+             partitions",
+            table::count(leads, "partition")
+        );
         sleep(INTERVAL);
     }
 }
@@ -204,8 +239,8 @@ fn reasons_to_wait(status: Status, broker: NodeId) -> Vec<Problem> {
     status.problem_details.into_iter().filter(|problem| problem.blocks_drain_of(broker)).collect()
 }
 
-fn show(moved: u64, all: u64) {
-    progress::show(moved.into(), all.into(), "-", format_args!("{moved} of {all} partitions"));
+fn show(moved: u64, all: u64, remaining: &str) {
+    progress::show(moved.into(), all.into(), "-", format_args!("{moved} of {all} partitions{remaining}"));
     if moved == all {
         progress::finish();
     }

@@ -123,8 +123,8 @@ function writeNumbers(row, partitions, incomplete) {
 const updateNumbers = (row, { partitions, whole }) => writeNumbers(row, partitions, partitions - whole);
 
 function updateRow(row, { name, partitions }, brokers) {
-  const isIncomplete = (partition) =>
-    partition.leader === null || partition.in_sync.length < partition.replicas.length;
+  const isIncomplete = ({ leader, in_sync, replicas, adding = [], removing = [] }) =>
+    leader === null || in_sync.length + adding.length < replicas.length + removing.length;
   writeNumbers(row, partitions.length, partitions.filter(isIncomplete).length);
   while (row.children.length > brokers.length + 1) row.lastElementChild.remove();
   while (row.children.length < brokers.length + 1) row.append(make("td"));
@@ -148,7 +148,7 @@ function updateSquare(square, partition, broker) {
 }
 
 function stateOf(partition, broker) {
-  if (!partition.replicas.includes(broker.id)) return "none";
+  if (!partition.replicas.includes(broker.id) && !partition.removing?.includes(broker.id)) return "none";
   if (broker.state === "away") return "away";
   if (partition.leader === null) return "idle";
   if (partition.leader === broker.id) return "leads";

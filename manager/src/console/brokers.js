@@ -23,6 +23,7 @@ import { badge, bar, card, figures, finder, heading, hint, input, link, meter, n
  * @typedef {object} Broker
  * @property {number} id
  * @property {"up" | "draining" | "away"} state
+ * @property {string | null} [demoted]
  * @property {number} partitions
  * @property {number} leads
  * @property {number} feature_level
@@ -54,6 +55,10 @@ async function load(signal, draw) {
 const used = ({ disk }) => (disk?.disk_bytes ? 1 - (disk.disk_free_bytes ?? 0) / disk.disk_bytes : null);
 
 /** @param {Broker} broker */
+const stateBadge = ({ state, demoted }) =>
+  state === "up" && demoted ? badge("demoted", "warn") : badge(state, STATES[state]);
+
+/** @param {Broker} broker */
 function diskUse(broker) {
   const share = used(broker);
   if (share === null) return "\u2013";
@@ -69,7 +74,7 @@ export function brokersPage(signal) {
   /** @type {Table<Broker>} */
   const table = new Table("Brokers", ({ id }) => id, [
     { title: "Broker", cell: name, order: ({ id }) => id },
-    { title: "State", cell: ({ state }) => badge(state, STATES[state]), order: ({ state }) => state },
+    { title: "State", cell: stateBadge, order: ({ state }) => state },
     { title: "Kafka address", cell: ({ kafka }) => kafka, className: "minor" },
     { title: "Rack", cell: ({ rack }) => printable(rack ?? "\u2013"), order: ({ rack }) => rack, className: "minor" },
     numeric("Replicas", ({ partitions }) => partitions, number, "minor"),
@@ -115,10 +120,10 @@ export function brokerPage(signal, id) {
   function update(brokers) {
     const broker = brokers.find((broker) => String(broker.id) === id);
     if (!broker) throw new Failure(`broker ${id} does not exist`, 404);
-    const { state, partitions, leads, disk, feature_level } = broker;
+    const { state, demoted, partitions, leads, disk, feature_level } = broker;
     page.reveal();
     facts.update({
-      State: state,
+      State: demoted ? `${state}, demoted` : state,
       Version: printable(settings.version() ?? "\u2013"),
       "Feature level": number(feature_level),
       Replicas: number(partitions),

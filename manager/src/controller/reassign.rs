@@ -1,4 +1,4 @@
-//! Gives partitions new replicas when a broker is lost, draining or new.
+//! Gives partitions new replicas when a broker is lost, draining or new, and demotes sick brokers.
 //!
 //! This runs on every manager. Once a second it looks which brokers are connected, and plans the next moves ([`Plan`]). Only
 //! the leading manager writes them into the metadata. The leaders of the partitions then copy the logs. Nothing periodic
@@ -7,21 +7,24 @@
 //! Every manager measures how long brokers are away, so that a new leading one continues. A manager that knows no leader may
 //! be cut off itself, and begins again from zero. So it moves nothing too early when it is back.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
 use flotilla_ops::rounds;
 use manager_metadata::alerts::Alerts;
 use manager_metadata::reassign::balance::Reorder;
+use manager_metadata::reassign::demotions;
 use manager_metadata::reassign::offsets::{self, Growth};
 use manager_metadata::reassign::plan::{Move, Plan};
+use manager_metadata::reassign::progress::{MoveProgress, ProgressMeter};
 use manager_metadata::reassign::tracker::{self, Answers, Leader, MoveTracker};
 use manager_metadata::{BrokerId, BrokerState, ManagerClient, Metadata, Replicas};
 use parking_lot::RwLock;
 use raft_core::{GroupId, ReplicaId};
 use tokio::time::Instant;
 
+use crate::events::now_ms;
 use crate::status::preview;
 use crate::status::reassignments::{NextMove, ReassignmentReport};
 
@@ -31,6 +34,9 @@ pub const DEFAULT_RESTORE_AFTER: Duration = Duration::from_secs(300);
 const INTERVAL: Duration = Duration::from_secs(1);
 /// How long replicas have to say how far they are.
 const ANSWER_TIME: Duration = Duration::from_secs(1);
+
+/// A broker counts as cut off from this manager if other brokers still reach it after this time.
+const CUT_OFF_AFTER: Duration = Duration::from_secs(3);
 
 /// The latest report. `None` while this manager knows no leader.
 pub(crate) type Latest = Arc<RwLock<Option<ReassignmentReport>>>;
@@ -56,6 +62,7 @@ pub(crate) async fn run(client: ManagerClient, restore_after: Duration, latest: 
 struct Reassigner {
     client: ManagerClient,
     tracker: MoveTracker,
+    progress: ProgressMeter,
     looked_at: Instant,
     /// The brokers whose drain [`Self::cancel`] has paused.
     paused_drains: BTreeSet<BrokerId>,
@@ -66,6 +73,7 @@ impl Reassigner {
         Self {
             client,
             tracker: MoveTracker::new(restore_after),
+            progress: ProgressMeter::default(),
             looked_at: Instant::now(),
             paused_drains: BTreeSet::new(),
         }
@@ -91,9 +99,13 @@ impl Reassigner {
             self.resume(&metadata).await;
         }
 
-        let alerts = Alerts::received(self.client.handle()).into_iter();
-        let disks = alerts.filter_map(|(broker, alerts)| Some((broker, alerts.disk?))).collect();
-        self.tracker.hear_disks(&metadata, disks, elapsed);
+        let mut alerts = Alerts::received(self.client.handle());
+        alerts.retain(|broker, _| live.contains(broker));
+        let disks = alerts.iter_mut().filter_map(|(broker, alerts)| Some((*broker, alerts.disk.take()?)));
+        self.tracker.hear_disks(&metadata, disks.collect(), elapsed);
+        self.tracker.hear_traffic(alerts.values().flat_map(|alerts| &alerts.traffic).copied(), elapsed);
+        let progress =
+            self.progress.measure(&metadata, self.tracker.disks(), self.tracker.leaving(), elapsed);
 
         let said = self.ask(self.tracker.moving().into_iter().collect()).await;
         let leader_of = |group| self.client.handle().leader(group);
@@ -103,8 +115,11 @@ impl Reassigner {
         }
         self.tracker.has_leaders(&metadata, is_led);
         let plan = self.tracker.plan(&metadata);
-        let report = self.report(&plan, leader);
+        let report = self.report(&plan, leader, progress, &alerts);
         self.cancel(&metadata, plan.cancellations).await;
+        if leader == Leader::Me {
+            self.demote(&metadata, &alerts).await;
+        }
 
         // The plan does not know the new replicas, so it waits for the next round.
         if leader == Leader::Me && !self.grow_offsets(&metadata, &live).await {
@@ -166,7 +181,7 @@ impl Reassigner {
             }
 
             match self.client.set_replicas(group, epoch, replicas).await {
-                Ok(_) => tracing::warn!(%group, broker = %from, "restore: cancelled a copy to a full disk"),
+                Ok(_) => tracing::info!(%group, broker = %from, "restore: cancelled a copy"),
                 Err(why) => tracing::debug!(%group, %why, "restore: cannot cancel the copy yet"),
             }
         }
@@ -175,6 +190,15 @@ impl Reassigner {
             let resumed = self.client.set_broker_state(broker, BrokerState::Draining).await;
             if resumed.is_err() && metadata.broker(broker).is_some() {
                 self.paused_drains.insert(broker);
+            }
+        }
+    }
+
+    /// Demotes the brokers that report a sickness, and ends the demotions that are over.
+    async fn demote(&self, metadata: &Metadata, alerts: &BTreeMap<BrokerId, Alerts>) {
+        for (broker, demotion) in demotions::due(metadata, alerts, now_ms()) {
+            if let Err(why) = self.client.demote(broker, metadata.demotion(broker), demotion).await {
+                tracing::debug!(%broker, %why, "restore: cannot change the broker's demotion yet");
             }
         }
     }
@@ -214,6 +238,7 @@ impl Reassigner {
             let leader = replicas.as_slice().first().copied();
             match self.client.set_replicas(group, epoch, replicas).await {
                 Ok(_) => {
+                    self.tracker.reordered(group);
                     tracing::info!(%group, ?leader, "restore: changed the preferred leader of the partition")
                 }
                 Err(why) => {
@@ -228,7 +253,21 @@ impl Reassigner {
         ask(&self.client, replicas).await
     }
 
-    fn report(&self, plan: &Plan, leader: Leader) -> ReassignmentReport {
+    fn report(
+        &self,
+        plan: &Plan,
+        leader: Leader,
+        progress: Option<MoveProgress>,
+        alerts: &BTreeMap<BrokerId, Alerts>,
+    ) -> ReassignmentReport {
+        // The reports about a broker that has just died are still on their way.
+        let missed = self.tracker.away().iter().filter(|(_, time)| **time >= CUT_OFF_AFTER);
+        let witnesses = |broker: &BrokerId| {
+            let reaching = alerts.iter().filter(|(_, alerts)| alerts.reached.contains(broker));
+            (*broker, reaching.map(|(witness, _)| *witness).collect::<BTreeSet<_>>())
+        };
+        let cut_off = missed.map(|(broker, _)| witnesses(broker)).filter(|(_, it)| !it.is_empty());
+
         let next = |next: &Move| NextMove {
             group: next.group.to_string(),
             from: next.from.as_u64(),
@@ -246,6 +285,10 @@ impl Reassigner {
             next: plan.moves.iter().map(next).collect(),
             advice: plan.advice(self.tracker.away()),
             disks: self.tracker.disks().clone(),
+            traffic: self.tracker.traffic().clone(),
+            progress,
+            pinned: plan.pinned.clone(),
+            cut_off: cut_off.collect(),
         }
     }
 }

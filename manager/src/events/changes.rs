@@ -182,6 +182,13 @@ impl Changes {
                 Some(_) => {}
             }
         }
+        for id in
+            after.brokers().map(|broker| broker.id()).filter(|id| before.demotion(*id) != after.demotion(*id))
+        {
+            let change =
+                after.demotion(id).map_or("no longer demoted".to_owned(), |why| format!("demoted {why}"));
+            self.say(Kind::Broker, format!("broker {id} is {change}"));
+        }
         if before.level() != after.level() && before.level() >= FeatureLevel::FIRST {
             self.say(Kind::Broker, format!("the cluster was upgraded to feature level {}", after.level()));
         }
@@ -247,6 +254,7 @@ impl Changes {
     fn replicas(&mut self, before: &Seen, after: &Seen) {
         let mut moves: Vec<(String, (NodeId, NodeId))> = Vec::new();
         let mut reassigned = Vec::new();
+        let mut cancelled = Vec::new();
         for topic in after.metadata.topics() {
             let Some(last) = before.metadata.topic_by_id(topic.id).filter(|last| !Arc::ptr_eq(last, topic))
             else {
@@ -263,6 +271,11 @@ impl Changes {
                     ));
                     continue;
                 }
+                let original = before.metadata.transition(now.group).map(|transition| transition.original);
+                if now.replicas != last.replicas && original == Some(&now.replicas) {
+                    cancelled.push(format!("the move of {}/{id} is cancelled", topic.name));
+                    continue;
+                }
                 let (now, last) = (&now.replicas, &last.replicas);
                 let gone = last.as_slice().iter().filter(|broker| !now.contains(**broker));
                 let new = now.as_slice().iter().filter(|broker| !last.contains(**broker));
@@ -271,6 +284,7 @@ impl Changes {
             }
         }
         self.one_by_one(Kind::Replicas, reassigned, |count| format!("{count} partitions are reassigned"));
+        self.one_by_one(Kind::Replicas, cancelled, |count| format!("{count} moves are cancelled"));
         let reason = |from: NodeId| match after.metadata.broker(from) {
             _ if after.away.contains(&from) || after.lost.contains(&from) => format!("broker {from} is lost"),
             Some(broker) if broker.state == BrokerState::Draining => format!("broker {from} is draining"),

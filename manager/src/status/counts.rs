@@ -35,7 +35,7 @@ impl ClusterCounts {
         let there = there(view);
         for partition in view.metadata.topics().flat_map(|topic| &topic.partitions) {
             let health = ReplicaHealth::of(view, &there, partition);
-            let replicas = partition.replicas.as_slice().len();
+            let replicas = health.voters.as_slice().len();
             let in_sync = health.in_sync().count();
 
             counts.partitions += 1;

@@ -152,7 +152,7 @@ impl fmt::Display for Brokers<'_> {
         for BrokerDetails { status, kafka, peer, rack, feature_level } in self.0 {
             table.row([
                 status.id.to_string(),
-                status.state.clone(),
+                status.shown_state(),
                 rack.clone().unwrap_or_else(|| "-".to_owned()),
                 kafka.clone(),
                 peer.clone(),

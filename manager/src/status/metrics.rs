@@ -9,7 +9,7 @@ use flotilla_ops::metrics::{MetricsText, add_node, load};
 use raft_net::NodeHandle;
 
 use super::view::{ClusterView, ViewSource};
-use super::{ClusterCounts, Status, notices, reports};
+use super::{ClusterCounts, Status, moves, notices, reports};
 
 fn add_cluster(page: &mut MetricsText, view: &ClusterView, handle: &NodeHandle) {
     if !view.root.is_some_and(|root| root.serving) {
@@ -37,6 +37,27 @@ fn add_cluster(page: &mut MetricsText, view: &ClusterView, handle: &NodeHandle) 
         "flotilla_cluster_partitions_moving",
         "Partitions with a replica that is moving to another broker.",
         moving as u64,
+    );
+    let progress = moves::progress(view).unwrap_or_default();
+    page.gauge(
+        "flotilla_cluster_move_remaining_bytes",
+        "Bytes that the moves have still to copy.",
+        progress.remaining_bytes,
+    );
+    page.gauge(
+        "flotilla_cluster_move_bytes_per_second",
+        "How fast those bytes shrink.",
+        progress.bytes_per_second,
+    );
+    page.gauge(
+        "flotilla_cluster_move_remaining_seconds",
+        "How long those bytes take at that rate. 0 if unknown.",
+        progress.remaining_seconds.unwrap_or(0),
+    );
+    page.gauge(
+        "flotilla_cluster_brokers_demoted",
+        "Demoted brokers.",
+        view.metadata.demotions().count() as u64,
     );
     page.gauge(
         "flotilla_cluster_replicas",

@@ -6,8 +6,10 @@
 
 mod backup;
 mod counts;
+mod health;
 pub mod lists;
 pub(crate) mod metrics;
+pub(crate) mod moves;
 mod notices;
 pub mod preview;
 mod problem;
@@ -23,8 +25,9 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use manager_metadata::alerts::Alerts;
 use manager_metadata::disks::DiskUse;
-use manager_metadata::{Broker, BrokerId, BrokerState, Metadata, Partition, Topic};
-use raft_core::{GroupId, NodeId};
+use manager_metadata::reassign::progress::MoveProgress;
+use manager_metadata::{Broker, BrokerId, BrokerState, Demotion, Metadata, Topic};
+use raft_core::NodeId;
 use serde::{Deserialize, Serialize};
 
 use self::problems::problems;
@@ -32,6 +35,7 @@ use self::view::ClusterView;
 
 pub use self::backup::BackupStatus;
 pub(crate) use self::counts::ClusterCounts;
+pub(crate) use self::health::ReplicaHealth;
 pub use self::problem::{Problem, ProblemKind};
 pub use self::text::Partitions;
 
@@ -63,6 +67,9 @@ pub struct Status {
     pub partition_count: usize,
     /// How many partitions are being copied to another broker. `None` if another manager leads.
     pub moving: Option<usize>,
+    /// The progress of all moves. `None` while no partition moves.
+    #[serde(default)]
+    pub move_progress: Option<MoveProgress>,
     /// Partitions with too few good copies or without a leader, by topic. At most 1,000.
     pub partitions: Vec<PartitionStatus>,
     /// `None` if the cluster has no bucket.
@@ -88,6 +95,16 @@ pub struct BrokerStatus {
     /// Its disk. `None` while the broker is away, and for a broker of an earlier version.
     #[serde(default)]
     pub disk: Option<DiskUse>,
+    /// Why it is demoted: `maintenance`, `slow-disk` or `expired-certificate`.
+    #[serde(default)]
+    pub demoted: Option<String>,
+}
+
+impl BrokerStatus {
+    /// Its state for a table, where `demoted` replaces `up`.
+    fn shown_state(&self) -> String {
+        if self.state == "up" && self.demoted.is_some() { "demoted".to_owned() } else { self.state.clone() }
+    }
 }
 
 /// One partition.
@@ -101,10 +118,19 @@ pub struct PartitionStatus {
     pub leader: Option<u64>,
     /// The brokers that should hold it.
     pub replicas: Vec<u64>,
-    /// Those of them whose copy lacks nothing. Only a leader can tell, so it is empty without one.
+    /// The voters whose copy lacks nothing, including those of `removing`. Only a leader can tell, so it is empty without one.
     pub in_sync: Vec<u64>,
     /// Whether too few copies are there to elect a leader.
     pub is_stopped: bool,
+    /// During a move, those of `replicas` that are getting a copy.
+    #[serde(default)]
+    pub adding: Vec<u64>,
+    /// During a move, the brokers that keep their replicas until the move ends.
+    #[serde(default)]
+    pub removing: Vec<u64>,
+    /// Whether a user has chosen its brokers, so that balancing leaves it alone.
+    #[serde(default)]
+    pub is_pinned: bool,
 }
 
 /// Whether a broker is connected with the disk that it is registered with.
@@ -131,94 +157,6 @@ fn reporting<'a>(
 /// The brokers of [`is_there`], looked up once for all partitions.
 pub(crate) fn there(view: &ClusterView) -> BTreeSet<BrokerId> {
     view.metadata.brokers().map(|broker| broker.id()).filter(|id| is_there(view, *id)).collect()
-}
-
-/// What a manager knows about the replicas of a partition.
-pub(crate) struct ReplicaHealth<'a> {
-    partition: &'a Partition,
-    leader: Option<NodeId>,
-    /// The brokers of the partition that are away or behind. In a large cluster, most partitions have none.
-    missing: Vec<BrokerId>,
-    /// How many brokers of the partition are connected.
-    live: usize,
-    /// How many of those have room on their disks.
-    with_room: usize,
-}
-
-impl<'a> ReplicaHealth<'a> {
-    pub(crate) fn of(view: &ClusterView, there: &BTreeSet<BrokerId>, partition: &'a Partition) -> Self {
-        let behind = view.behind.get(&partition.group).map_or(&[][..], Vec::as_slice);
-        let leader = view.leaders.get(&partition.group).map(|(_, node)| *node);
-        let leader = leader.filter(|node| view.live.contains(node));
-        // A leader whose metadata has stopped does not hear of a move, so it has copied nothing.
-        let has_stopped =
-            |node: NodeId| view.behind.get(&GroupId::ROOT).is_some_and(|all| all.contains(&node));
-        let is_stuck = leader.is_some_and(|node| !partition.replicas.contains(node) && has_stopped(node));
-        let (mut missing, mut live, mut with_room) = (Vec::new(), 0, 0);
-        for broker in partition.replicas.as_slice() {
-            let is_there = there.contains(broker);
-            live += usize::from(is_there);
-            with_room += usize::from(is_there && !view.full.contains(broker));
-            if !is_there || is_stuck || behind.contains(broker) {
-                missing.push(*broker);
-            }
-        }
-        Self { partition, leader, missing, live, with_room }
-    }
-
-    fn in_sync(&self) -> impl Iterator<Item = BrokerId> {
-        let replicas = self.partition.replicas.as_slice().iter().copied();
-        replicas.filter(|id| self.leader.is_some() && !self.missing.contains(id))
-    }
-
-    fn is_stopped(&self) -> bool {
-        // A recovered partition has a leader although most of its replicas are lost.
-        self.live < self.partition.replicas.majority() && self.leader.is_none()
-    }
-
-    /// Whether a connected broker lacks records, or may lack some.
-    fn is_copying(&self) -> bool {
-        self.in_sync().count() < self.live
-    }
-
-    /// Whether it has a leader and all its copies.
-    pub(crate) fn is_whole(&self) -> bool {
-        self.leader.is_some() && self.missing.is_empty()
-    }
-
-    /// The partition with this number, for a page.
-    pub(crate) fn status(&self, topic: &Topic, id: u32) -> PartitionStatus {
-        PartitionStatus {
-            topic: topic.name.to_string(),
-            partition: id,
-            leader: self.leader.map(NodeId::as_u64),
-            replicas: self.partition.replicas.as_slice().iter().map(|id| id.as_u64()).collect(),
-            in_sync: self.in_sync().map(NodeId::as_u64).collect(),
-            is_stopped: self.is_stopped(),
-        }
-    }
-
-    /// Whether it may depend on a broker that it moves away from. The metadata does not say which one that is.
-    fn may_need_others(&self) -> bool {
-        self.partition.epoch > 0 && self.in_sync().count() < self.partition.replicas.majority()
-    }
-
-    /// Whether the good copies are a majority without those on these brokers.
-    fn is_majority_without(&self, is_out: impl Fn(&BrokerId) -> bool) -> bool {
-        self.in_sync().filter(|id| !is_out(id)).count() >= self.partition.replicas.majority()
-    }
-
-    /// Whether it takes no records, because too many of the brokers that are there have full disks.
-    fn lacks_room(&self) -> bool {
-        let majority = self.partition.replicas.majority();
-        self.live >= majority && self.with_room < majority
-    }
-
-    /// Whether a majority of good copies remains without this one. If one with room is there now, it must remain, too.
-    fn can_spare(&self, broker: BrokerId, full: &BTreeSet<BrokerId>) -> bool {
-        let counts_room = !full.is_empty() && !self.lacks_room();
-        self.is_majority_without(|id| *id == broker || counts_room && full.contains(id))
-    }
 }
 
 impl Status {
@@ -273,6 +211,7 @@ impl Status {
             brokers,
             partition_count: partitions.len(),
             moving: view.reassignment.as_ref().and_then(|reassignment| reassignment.moving),
+            move_progress: moves::progress(view),
             partitions: partitions
                 .iter()
                 .filter(|(_, _, health)| !health.is_whole())
@@ -305,15 +244,16 @@ fn tallies(
     for (_, _, health) in partitions {
         let replicas = &health.partition.replicas;
         for broker in replicas.as_slice() {
-            let tally = tallies.entry(*broker).or_default();
-            tally.partitions += 1;
-            tally.is_needed |= !health.can_spare(*broker, full);
+            tallies.entry(*broker).or_default().partitions += 1;
+        }
+        for broker in health.needed(full) {
+            tallies.entry(broker).or_default().is_needed = true;
         }
         if let Some(leader) = health.leader {
             let tally = tallies.entry(leader).or_default();
             tally.leads += 1;
             // The partition moves to another broker, and this one may have the only copy.
-            tally.is_needed |= !replicas.contains(leader);
+            tally.is_needed |= !health.voters.contains(leader) && !replicas.contains(leader);
         }
     }
     tallies
@@ -340,6 +280,14 @@ fn broker_status(view: &ClusterView, broker: &Broker, tally: Tally) -> BrokerSta
             .reassignment
             .as_ref()
             .and_then(|reassignment| Some(reassignment.disks.reports().get(&id)?.usage)),
+        demoted: view.metadata.demotion(id).map(|demotion| {
+            match demotion {
+                Demotion::Maintenance { .. } => "maintenance",
+                Demotion::SlowDisk => "slow-disk",
+                Demotion::ExpiredCertificate => "expired-certificate",
+            }
+            .to_owned()
+        }),
     }
 }
 

@@ -20,6 +20,7 @@ pub(super) fn notices(view: &ClusterView, alerts: &BTreeMap<NodeId, Alerts>) -> 
     let metadata = &*view.metadata;
     let mut notices: Vec<String> = held_topics(metadata).into_iter().collect();
     notices.extend(super::storage::notices(view, alerts));
+    notices.extend(super::moves::notices(view));
     notices.extend(disputed_configs(metadata));
     notices.extend(too_few_replicas(metadata));
     notices.extend(shared_hosts(view));
@@ -97,13 +98,13 @@ fn shared_hosts(view: &ClusterView) -> Option<String> {
 
     Some(format!(
         "these topics have several replicas of a partition on one host, although another host is available: {}. The managers \
-         move such replicas while no broker is down or draining. If you have pinned the partition, reassign it",
+         move such replicas while no broker is down or draining. If the topic is pinned, run: flotilla topic alter NAME --unpin",
         names(topics.into_iter(), MAX_FRAGILE)?
     ))
 }
 
 /// Names the first topics, and counts the others. `None` if there is none.
-fn names<'a>(mut topics: impl Iterator<Item = &'a Topic>, most: usize) -> Option<String> {
+pub(super) fn names<'a>(mut topics: impl Iterator<Item = &'a Topic>, most: usize) -> Option<String> {
     let names: Vec<&str> = topics.by_ref().take(most).map(|topic| topic.name.as_str()).collect();
     let others = match topics.count() {
         0 => String::new(),

@@ -7,10 +7,12 @@ use std::time::Duration;
 use flotilla_ops::table::count;
 use manager_metadata::disks::BALANCE_LIMIT;
 use manager_metadata::reassign::plan::{COPIES_AT_ONCE, Plan, Situation};
+use manager_metadata::reassign::progress::MoveProgress;
 use manager_metadata::{BrokerId, BrokerState, Metadata};
 use raft_core::{GroupId, NodeId};
 use serde::{Deserialize, Serialize};
 
+use super::moves;
 use super::view::ClusterView;
 
 /// The next moves. The names of the fields are a contract.
@@ -22,6 +24,9 @@ pub struct Preview {
     pub leaders: Vec<PlannedMove>,
     /// How many partitions are being copied to another broker, as far as this manager can tell.
     pub copying: usize,
+    /// The progress of the moves that have begun.
+    #[serde(default)]
+    pub move_progress: Option<MoveProgress>,
     /// Why nothing moves, or not all that should.
     pub reasons: Vec<String>,
 }
@@ -61,6 +66,7 @@ impl Preview {
         let plan = Situation {
             metadata,
             disks: &reassignment.disks,
+            traffic: &reassignment.traffic,
             away: &away,
             moving,
             stuck,
@@ -73,8 +79,10 @@ impl Preview {
         .plan();
         let (replicas, leaders) = named(metadata, &plan);
         let reasons = plan.advice(&away).iter().map(ToString::to_string).collect();
-        let mut preview = Self { replicas, leaders, copying: moving.len(), reasons };
-        preview.reasons.extend(waits_for(&away, restore_after));
+        let move_progress = reassignment.progress;
+        let mut preview = Self { replicas, leaders, copying: moving.len(), move_progress, reasons };
+        preview.reasons.extend(moves::notices(view));
+        preview.reasons.extend(waits_for(metadata, &away, restore_after));
         let full = view.full.iter().filter(|id| metadata.broker(**id).is_some());
         preview.reasons.extend(
             full.map(|id| format!("the disk of broker {id} is nearly full, so no replicas move to it")),
@@ -159,8 +167,13 @@ pub(crate) fn copying(
 }
 
 /// The partitions of a broker that is away stay until it is lost.
-fn waits_for(away: &BTreeMap<BrokerId, Duration>, after: Duration) -> impl Iterator<Item = String> {
-    away.iter().filter(move |(_, time)| **time < after).map(move |(broker, time)| {
+fn waits_for(
+    metadata: &Metadata,
+    away: &BTreeMap<BrokerId, Duration>,
+    after: Duration,
+) -> impl Iterator<Item = String> {
+    let away = away.iter().filter(|(broker, _)| metadata.demotion(**broker).is_none());
+    away.filter(move |(_, time)| **time < after).map(move |(broker, time)| {
         format!(
             "broker {broker} has been unavailable for {} s: its replicas move to other brokers after {} s",
             time.as_secs(),

@@ -242,7 +242,7 @@ fn drains_that_wait_for_racks(
             |to| racks.count(racks.of(to), replicas.iter().copied().filter(|other| other != from));
         let best = targets.iter().filter(|to| !replicas.contains(to)).map(|to| neighbours(*to)).min();
         let awaited = returning.iter().find(|broker| best.is_some_and(|best| neighbours(broker.id()) < best));
-        if let Some(awaited) = awaited.filter(|_| health.live == replicas.len()) {
+        if let Some(awaited) = awaited.filter(|_| health.live == health.voters.as_slice().len()) {
             *waits.entry((*from, awaited.id(), awaited.rack.as_ref())).or_default() += 1;
         }
     }
@@ -267,7 +267,7 @@ fn without_leader(
     let mut problems = Vec::new();
     let mut stopped: BTreeMap<BTreeSet<NodeId>, usize> = BTreeMap::new();
     for (_, _, health) in partitions.iter().filter(|(_, _, health)| health.is_stopped()) {
-        let away = health.partition.replicas.as_slice().iter().filter(|id| !is_there(view, **id));
+        let away = health.voters.as_slice().iter().filter(|id| !is_there(view, **id));
         *stopped.entry(away.copied().collect()).or_default() += 1;
     }
     for (away, count) in stopped {
@@ -282,7 +282,7 @@ fn without_leader(
     }
 
     // No election helps a partition whose only replica has stopped.
-    let is_reported = |health: &ReplicaHealth<'_>| match health.partition.replicas.as_slice() {
+    let is_reported = |health: &ReplicaHealth<'_>| match health.voters.as_slice() {
         [only] => has_stopped(health, only),
         _ => false,
     };
@@ -322,6 +322,7 @@ fn disk_full(view: &ClusterView, node: NodeId) -> String {
 fn broker_away(view: &ClusterView, broker: &BrokerStatus, is_settled: bool, advice: Option<&str>) -> String {
     let since = broker.away_seconds.map_or(String::new(), |seconds| format!(" (for {seconds} s)"));
     let id = broker.id;
+    let is_cut_off = view.reassignment.as_ref().is_some_and(|it| it.cut_off.contains_key(&NodeId::new(id)));
     match broker.partitions {
         // The controller notices a new connection only in its next round.
         _ if view.live.contains(&NodeId::new(id))
@@ -334,6 +335,11 @@ fn broker_away(view: &ClusterView, broker: &BrokerStatus, is_settled: bool, advi
         _ if view.live.contains(&NodeId::new(id)) => format!(
             "broker {id} is unavailable{since}, although its process is running: see its log for the reason. If the broker \
              has a new disk, run: flotilla cluster replace {id}"
+        ),
+        _ if is_cut_off => format!(
+            "broker {id} is unavailable{since} to manager {}, although other brokers reach it: check the network between \
+             these two nodes. If that manager leads, the broker learns of no new topics",
+            view.manager
         ),
         0 if !is_settled => format!(
             "broker {id} is unavailable{since}: start it, and keep its disk. The disk may hold the only replica of \

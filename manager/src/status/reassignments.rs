@@ -1,10 +1,13 @@
 //! What the controller reports of lost brokers and of the replicas that it moves.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use manager_metadata::disks::Disks;
 use manager_metadata::reassign::advice::Advice;
+use manager_metadata::reassign::progress::MoveProgress;
+use manager_metadata::reassign::traffic::Traffic;
+use manager_metadata::{BrokerId, TopicName};
 use serde::Serialize;
 
 /// What a manager sees of lost and draining brokers, and what the leading one does about them.
@@ -23,6 +26,18 @@ pub struct ReassignmentReport {
     /// The disks of the live brokers.
     #[serde(skip)]
     pub disks: Arc<Disks>,
+    /// The traffic of the busiest partitions.
+    #[serde(skip)]
+    pub traffic: Arc<Traffic>,
+    /// `None` while no partition moves.
+    #[serde(skip)]
+    pub progress: Option<MoveProgress>,
+    /// The topics whose pins prevent a move.
+    #[serde(skip)]
+    pub pinned: BTreeSet<TopicName>,
+    /// The brokers that only this manager cannot reach, each with the brokers that reach it and lack no leader.
+    #[serde(skip)]
+    pub cut_off: BTreeMap<BrokerId, BTreeSet<BrokerId>>,
 }
 
 /// A move that is planned.

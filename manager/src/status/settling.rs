@@ -35,7 +35,7 @@ fn is_settling(view: &ClusterView) -> bool {
     let partitions = view.metadata.topics().flat_map(|topic| topic.partitions.iter());
 
     partitions.map(|partition| ReplicaHealth::of(view, &there, partition)).any(|health| {
-        let is_connected = health.live == health.partition.replicas.as_slice().len();
+        let is_connected = health.live == health.voters.as_slice().len();
         is_connected && !health.is_whole()
     })
 }

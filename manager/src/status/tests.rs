@@ -1,5 +1,7 @@
 //! What the status says about clusters with all kinds of faults.
 
+mod moves;
+
 use manager_metadata::alerts::{Coverage, Offender};
 use manager_metadata::configs::{ConfigChange, ConfigResource};
 use manager_metadata::testing::{apply_all, create, register, register_on, registration, replicas};

@@ -29,7 +29,7 @@ impl fmt::Display for Status {
         let mut table = Table::new(["BROKER", "STATE", "PARTITIONS", "LEADS", "DISK", "MAY STOP"]);
         for broker in &self.brokers {
             let state =
-                broker.away_seconds.map_or(broker.state.clone(), |seconds| format!("away for {seconds} s"));
+                broker.away_seconds.map_or(broker.shown_state(), |seconds| format!("away for {seconds} s"));
             let may_stop = match broker.state.as_str() {
                 "away" => "-",
                 _ if broker.may_stop => "yes",
@@ -56,17 +56,29 @@ impl fmt::Display for Partitions<'_> {
         let mut table = Table::new(["TOPIC", "PARTITION", "LEADER", "REPLICAS", "IN SYNC", "PROBLEM"]);
         let list = |ids: &[u64]| ids.iter().map(u64::to_string).collect::<Vec<_>>().join(",");
         for partition in self.0 {
+            let voters = partition.replicas.len() + partition.removing.len();
             let problem = match partition {
                 _ if partition.is_stopped => "no majority",
                 PartitionStatus { leader: None, .. } => "no leader",
-                _ if partition.in_sync.len() == partition.replicas.len() => "-",
+                _ if partition.in_sync.len() + partition.adding.len() == voters => "-",
                 _ => "under-replicated",
             };
+
+            let mut replicas = list(&partition.replicas);
+            for (name, brokers) in [("adding", &partition.adding), ("removing", &partition.removing)] {
+                if !brokers.is_empty() {
+                    replicas += &format!(" ({name} {})", list(brokers));
+                }
+            }
+            if partition.is_pinned {
+                replicas += " (pinned)";
+            }
+
             table.row([
                 partition.topic.clone(),
                 partition.partition.to_string(),
                 partition.leader.map_or("-".to_owned(), |leader| leader.to_string()),
-                list(&partition.replicas),
+                replicas,
                 partition.leader.map_or("?".to_owned(), |_| list(&partition.in_sync)),
                 problem.to_owned(),
             ]);
