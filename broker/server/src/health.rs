@@ -18,7 +18,7 @@ use flotilla_ops::metrics::{self, MetricsText};
 use flotilla_ops::ready::has_caught_up;
 use flotilla_ops::rounds;
 use manager_metadata::alerts::Alerts;
-use manager_metadata::{FeatureLevel, RegisterBrokerRefused};
+use manager_metadata::{FeatureLevel, Partition, RegisterBrokerRefused};
 use raft_core::{Fault, GroupId, NodeId};
 use raft_net::{DiskRoom, Load, Space};
 use tokio::sync::watch;
@@ -31,6 +31,7 @@ use crate::replicas::cleaner::Cleaner;
 use crate::replicas::damage::DamageSurvey;
 use crate::replicas::disk_use;
 use crate::replicas::linked::Linked;
+use crate::replicas::vitals::Vitals;
 use crate::transactions;
 
 /// What the pages are made from.
@@ -104,8 +105,10 @@ pub(super) async fn send_alerts(
 ) {
     let mut ticks = rounds::every(Duration::from_secs(1));
     let mut damage = DamageSurvey::default();
+    let mut vitals = Vitals::new(backend.handle());
     loop {
         ticks.tick().await;
+        vitals.observe(backend.handle(), backend.registry());
         let stopped = backend.handle().read_status(|node| {
             let partitions = node.groups.iter().filter(|(group, _)| **group != GroupId::ROOT);
             // No leader will ever repair the only voter of a group.
@@ -122,6 +125,7 @@ pub(super) async fn send_alerts(
         let Findings { problems, mut notices, .. } =
             Findings::gather(&backend, &port, &cleaner, &gateway, &groups);
         notices.extend(flotilla_ops::memory::resident().and_then(|bytes| capacity.notice(bytes)));
+        notices.extend(vitals.notice());
         let unconfirmed = unconfirmed.borrow().clone();
         // First, because a long report loses its last notices.
         notices.splice(..0, unconfirmed.as_ref().map(Unconfirmed::notice));
@@ -138,6 +142,7 @@ pub(super) async fn send_alerts(
 
         if backend.metadata().level() >= FeatureLevel::KAFKA_PARITY {
             let disk = disk_use::report(&backend.client, backend.registry()).await;
+            let alerts = vitals.add_to(alerts, backend.handle(), &backend.metadata());
             let alerts =
                 alerts.with_storage(disk, damage.findings(backend.handle(), backend.registry()).await);
             backend.handle().report_to_founders(alerts.encode()).await;
@@ -165,7 +170,8 @@ impl Monitor {
         (StatusCode::SERVICE_UNAVAILABLE, why).into_response()
     }
 
-    /// Counts the partitions that this broker should hold, and in which it has not caught up with a leader.
+    /// Counts the partitions in which this broker should vote, and has not caught up with a leader. A replica that is still
+    /// being copied here has no vote, so no partition depends on it.
     fn partitions_behind(&self) -> usize {
         let (handle, metadata) = (self.backend.handle(), self.backend.metadata());
         let me = handle.id();
@@ -174,10 +180,15 @@ impl Monitor {
                 has_caught_up(me, node.groups.get(group), node.leaders.get(group), node.behind.get(group))
             })
         };
-        let partitions = metadata.topics().flat_map(|topic| topic.numbered());
-        partitions
-            .filter(|(_, partition)| partition.replicas.contains(me) && is_behind(&partition.group))
-            .count()
+        let is_missed = |partition: &&Partition| match metadata.transition(partition.group) {
+            Some(it) if !it.original.contains(me) => false,
+            // The group may have removed this replica already.
+            Some(it) if !it.target.contains(me) => {
+                handle.read_status(|node| node.is_behind(partition.group, me))
+            }
+            _ => partition.replicas.contains(me) && is_behind(&partition.group),
+        };
+        metadata.topics().flat_map(|topic| &topic.partitions).filter(is_missed).count()
     }
 
     async fn metrics(&self, request: Request) -> MetricsText {

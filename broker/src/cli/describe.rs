@@ -8,7 +8,7 @@ use broker_client::offsets::OffsetSpec;
 use broker_client::retry::RetryPolicy;
 use broker_client::{Client, Error, text};
 use broker_core::protocol::ConfigSource;
-use broker_core::protocol::tags::COMPACTION_TAG;
+use broker_core::protocol::tags::{COMPACTION_TAG, PIN_TAG};
 use flotilla_ops::input::units::show_size;
 use flotilla_ops::note;
 use flotilla_ops::table::Table;
@@ -95,6 +95,14 @@ pub(super) fn run(name: &str, all: bool, at: &Bootstrap, out: &mut impl Write) -
         ]);
     }
     write!(out, "{table}")?;
+    let pinned: Vec<i32> = partitions.iter().filter(|it| it.pinned).map(|it| it.partition).collect();
+    if !pinned.is_empty() {
+        let which = if pinned.len() == partitions.len() { "all".to_owned() } else { list(&pinned) };
+        writeln!(
+            out,
+            "\nPinned partitions: {which}. To let the managers balance them: flotilla topic alter {name} --unpin"
+        )?;
+    }
     if let Some(broker) = alone {
         note!(
             "Warning: broker {broker} reaches no other broker, so it cannot tell whether the others are down or it is \
@@ -139,6 +147,8 @@ struct Described {
     last_stable: Option<i64>,
     /// The size of the leader's log. Only a user who may describe the cluster sees it.
     bytes: Option<u64>,
+    /// Whether a user has chosen its brokers.
+    pinned: bool,
     #[serde(skip_serializing_if = "Option::is_none")]
     compaction: Option<Compaction>,
 }
@@ -174,6 +184,7 @@ impl Described {
                 .zip(reports.ends.get(&index))
                 .map(|(it, end)| *it.min(end)),
             bytes: reports.bytes.get(&(index, partition.leader_id.0)).copied(),
+            pinned: reports.pinned.contains(&index),
             compaction: reports.compaction.get(&index).copied(),
         }
     }
@@ -185,6 +196,7 @@ struct Reports {
     /// The damaged replicas, as (partition, broker).
     damaged: BTreeSet<(i32, i32)>,
     compaction: BTreeMap<i32, Compaction>,
+    pinned: BTreeSet<i32>,
     /// The size of each (partition, broker).
     bytes: BTreeMap<(i32, i32), u64>,
     starts: BTreeMap<i32, i64>,
@@ -204,7 +216,8 @@ impl Reports {
             topic.partitions.iter().any(|partition| partition.replica_nodes.contains(&broker.node_id))
         };
         let request = Client::metadata_request(Some(&[name]))
-            .with_unknown_tagged_field(COMPACTION_TAG, Default::default());
+            .with_unknown_tagged_field(COMPACTION_TAG, Default::default())
+            .with_unknown_tagged_field(PIN_TAG, Default::default());
         let numbers = topic.partitions.iter().map(|partition| partition.partition_index).collect();
         let sizes = DescribableLogDirTopic::default().with_topic(text(name).into()).with_partitions(numbers);
         let sizes = DescribeLogDirsRequest::default().with_topics(Some(vec![sizes]));
@@ -221,6 +234,9 @@ impl Reports {
             for partition in answer.topics.into_iter().flat_map(|topic| topic.partitions) {
                 if partition.offline_replicas.contains(&broker.node_id) {
                     reports.damaged.insert((partition.partition_index, broker.node_id.0));
+                }
+                if partition.unknown_tagged_fields.contains_key(&PIN_TAG) {
+                    reports.pinned.insert(partition.partition_index);
                 }
                 reports
                     .compaction
@@ -270,7 +286,7 @@ mod tests {
         };
         let expected = json!({"partition": 4, "leader": 1, "epoch": 7, "replicas": [1, 2, 3, 4, 5],
                               "in-sync": [1], "behind": [4], "away": [2, 5], "damaged": [3],
-                              "start": null, "end": null, "last-stable": null, "bytes": null});
+                              "start": null, "end": null, "last-stable": null, "bytes": null, "pinned": false});
         assert_eq!(described(&[(4, 3), (5, 1)]), expected);
         assert_eq!(described(&[])["in-sync"], json!([1, 3]));
     }

@@ -40,7 +40,10 @@ pub(super) fn run(command: TopicCommand, out: &mut impl Write) -> Result<(), Fai
             for_each(&name, |name| grow(name, partitions, &at, out))
         }
         TopicCommand::Alter { name, replicas: Some(replicas), at, .. } => {
-            for_each(&name, |name| replication::set_factor(name, replicas.into(), &at, out))
+            for_each(&name, |name| replication::set_factor(name, replicas, &at, out))
+        }
+        TopicCommand::Alter { name, unpin: true, at, .. } => {
+            for_each(&name, |name| replication::unpin(name, &at, out))
         }
         TopicCommand::Alter { name, config, reset, dry_run, yes, at, .. } => for_each(&name, |name| {
             Alteration { name, config: &config, reset: &reset, dry_run, yes, at: &at }.run(out)

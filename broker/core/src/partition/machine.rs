@@ -17,6 +17,7 @@
 use std::collections::{BTreeMap, HashMap, VecDeque};
 use std::io;
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 
 use bytes::Bytes;
 use raft_core::{LogId, LogIndex, RoleKind, SoftState, Term};
@@ -194,6 +195,7 @@ impl PartitionMachine {
 
     fn commit(&mut self, batch: &Placed) {
         self.stable = self.state.note_batch(batch);
+        self.state.traffic.fetch_add(batch.summary.bytes, Ordering::Relaxed);
         self.pending_ids.applied(batch.index, &self.state);
         self.first_needed.get_or_insert(batch.index);
         if batch.index.as_u64().is_multiple_of(TRIM_EVERY) {

@@ -6,6 +6,7 @@
 
 use std::ops::{Range, RangeInclusive};
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 
 use async_trait::async_trait;
 use bytes::Bytes;
@@ -140,6 +141,11 @@ impl PartitionReader {
         ahead.begin(&self.state, wanted.first, is_on_disk, reading);
     }
 
+    fn count_traffic(&self, batches: &[Bytes]) {
+        let bytes: usize = batches.iter().map(Bytes::len).sum();
+        self.state.traffic.fetch_add(bytes as u64, Ordering::Relaxed);
+    }
+
     /// Reads from the bucket. `None` if the log has the offset.
     async fn read_remote(
         &self,
@@ -215,7 +221,8 @@ impl PartitionRead for PartitionReader {
             let collected = self.collect(log, &mut read).await;
             // The log may have dropped the records meanwhile. It then begins with later ones.
             if from >= self.state.local_start() {
-                return self.check_range(from).and(collected).map(|()| read.finish());
+                let batches = self.check_range(from).and(collected).map(|()| read.finish());
+                return batches.inspect(|batches| self.count_traffic(batches));
             }
         }
     }
@@ -234,6 +241,7 @@ impl PartitionRead for PartitionReader {
             if from >= self.state.local_start()
                 && let Some(read) = self.check_range(from).and(finished)?
             {
+                self.count_traffic(&read.batches);
                 return Ok(read);
             }
         }

@@ -5,6 +5,7 @@
 
 use std::ops::Range;
 use std::sync::Arc;
+use std::sync::atomic::AtomicU64;
 
 use parking_lot::{Mutex, MutexGuard};
 use raft_core::LogIndex;
@@ -35,6 +36,8 @@ pub struct PartitionState {
     pub(crate) producers: Arc<SharedProducers>,
     /// The open transactions after all appended entries, committed or not.
     pub(crate) appended: Mutex<Option<OpenTxns>>,
+    /// The bytes of the batches that this replica has committed or served since it was opened.
+    pub traffic: AtomicU64,
 }
 
 /// What a [`PartitionState`] holds. A clone shares most of it.

@@ -110,10 +110,37 @@ pub trait Admin: Send + Sync + 'static {
         Err(TopicError::Unsupported { feature: "cancelling a reassignment" })
     }
 
+    /// Gives each partition of a topic so many replicas, on brokers of the cluster's choice. Pins nothing. Returns the
+    /// replicas of all partitions once that is committed.
+    ///
+    /// # Errors
+    /// See [`TopicError`]. Some partitions may have changed, and it is safe to repeat the call.
+    async fn set_replication_factor(
+        &self,
+        _topic: &str,
+        _factor: usize,
+        _timeout: Duration,
+    ) -> Result<Vec<Vec<NodeId>>, TopicError> {
+        Err(TopicError::Unsupported { feature: "changing the replication factor" })
+    }
+
+    /// Lets the managers balance all partitions of a topic. Returns how many were pinned.
+    ///
+    /// # Errors
+    /// See [`TopicError`].
+    async fn unpin(&self, _topic: &str, _timeout: Duration) -> Result<usize, TopicError> {
+        Err(TopicError::Unsupported { feature: "unpinning a topic" })
+    }
+
+    /// The partitions of a topic whose brokers a user has chosen, in ascending order.
+    fn pinned(&self, _topic: &str) -> Vec<i32> {
+        Vec::new()
+    }
+
     /// The partitions that users are reassigning, sorted by topic and number. The managers' own moves are not among them.
     async fn moving(&self) -> Vec<MovingPartition>;
 
-    /// The brokers that lose their replicas in the reassignment of this partition. Empty if there is none.
+    /// The brokers that lose their replicas in the move or reassignment of this partition. Empty if there is none.
     fn removing(&self, _topic: &str, _partition: i32) -> Vec<NodeId> {
         Vec::new()
     }

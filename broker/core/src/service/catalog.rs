@@ -53,7 +53,7 @@ pub struct TopicInfo {
 pub struct PartitionInfo {
     /// The leader and its epoch. `None` until the winner of an election has announced itself: it is never a guess.
     pub leader: Option<(NodeId, LeaderEpoch)>,
-    /// The brokers that hold a replica, the preferred leader first. During a reassignment: the target replicas, followed by
+    /// The brokers that hold a replica, the preferred leader first. During a move: the target replicas, followed by
     /// those that are being removed.
     pub replicas: Vec<NodeId>,
     /// Those of `replicas` that are neither offline nor behind the leader.

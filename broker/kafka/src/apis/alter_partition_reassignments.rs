@@ -1,17 +1,19 @@
 //! AlterPartitionReassignments: moves partitions to brokers of the operator's choice (KIP-455). Any broker can do it.
 //!
-//! Null in place of the replicas cancels a reassignment.
+//! Null in place of the replicas cancels a reassignment. With a tag, a topic gets a replication factor or loses its pins.
 
+use broker_core::protocol::tags::{PIN_TAG, REPLICATION_FACTOR_TAG};
 use broker_core::service::{Backend, TopicError, TopicInfo};
 use kafka_protocol::ResponseError;
 use kafka_protocol::messages::ApiKey;
 use kafka_protocol::messages::alter_partition_reassignments_request::{
-    AlterPartitionReassignmentsRequest, ReassignablePartition,
+    AlterPartitionReassignmentsRequest, ReassignablePartition, ReassignableTopic,
 };
 use kafka_protocol::messages::alter_partition_reassignments_response::{
     AlterPartitionReassignmentsResponse, ReassignablePartitionResponse, ReassignableTopicResponse,
 };
 use manager_metadata::access::Operation;
+use serde_json::json;
 
 use super::call::{CHANGED_AT_ONCE, Call, CallError, RequestDeadline};
 use crate::broker_id::assigned_brokers;
@@ -61,6 +63,11 @@ pub(super) async fn answer(mut call: Call<'_>) -> Result<Response, CallError> {
         // The error of each partition repeats the name.
         let end = topic.name.char_indices().map(|(at, _)| at).find(|at| *at >= NAME_BYTES);
         let name = &topic.name[..end.unwrap_or(topic.name.len())];
+        if let Some(response) = change_whole_topic(backend, name, &topic, &deadline).await {
+            topics.push(response.with_name(topic.name));
+            continue;
+        }
+
         let fixed = if request.allow_replication_factor_change { None } else { backend.topic(name) };
         let fixed = fixed.as_deref();
         let results = gather::each(&topic.partitions, CHANGED_AT_ONCE, |partition| async move {
@@ -81,6 +88,33 @@ pub(super) async fn answer(mut call: Call<'_>) -> Result<Response, CallError> {
     let response = AlterPartitionReassignmentsResponse::default().with_error_message(None);
     let response = response.with_allow_replication_factor_change(request.allow_replication_factor_change);
     call.answer(&response.with_responses(topics))
+}
+
+/// Does what the tag of a topic asks for. `None` if the topic has no such tag.
+async fn change_whole_topic(
+    backend: &dyn Backend,
+    name: &str,
+    topic: &ReassignableTopic,
+    deadline: &RequestDeadline,
+) -> Option<ReassignableTopicResponse> {
+    let tags = &topic.unknown_tagged_fields;
+    let tag = [REPLICATION_FACTOR_TAG, PIN_TAG].into_iter().find(|tag| tags.contains_key(tag))?;
+
+    let changed = async {
+        let timeout = deadline.for_next()?;
+        if tag == PIN_TAG {
+            return Ok(json!(backend.unpin(name, timeout).await?));
+        }
+
+        let factor = if let [factor] = tags[&tag][..] { factor.into() } else { 0 };
+        Ok(json!(backend.set_replication_factor(name, factor, timeout).await?))
+    };
+
+    let response = ReassignableTopicResponse::default();
+    Some(match changed.await {
+        Ok(value) => response.with_unknown_tagged_field(tag, value.to_string().into()),
+        Err(error) => response.with_partitions(vec![result(&ReassignablePartition::default(), Err(error))]),
+    })
 }
 
 /// Checks that a partition keeps its replication factor with `to` replicas (KIP-860). That of a partition that is being
@@ -109,7 +143,6 @@ fn result(
 
 #[cfg(any(test, feature = "testing"))]
 pub(super) fn full_request(_version: i16) -> AlterPartitionReassignmentsRequest {
-    use kafka_protocol::messages::alter_partition_reassignments_request::ReassignableTopic;
     let moved = ReassignablePartition::default().with_replicas(Some(vec![1.into(), 2.into()]));
     let cancelled = ReassignablePartition::default().with_partition_index(1).with_replicas(None);
     let topic = ReassignableTopic::default().with_name(text("lines").into());

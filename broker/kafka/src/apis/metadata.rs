@@ -11,7 +11,7 @@
 use std::collections::HashSet;
 use std::sync::Arc;
 
-use broker_core::protocol::tags::COMPACTION_TAG;
+use broker_core::protocol::tags::{COMPACTION_TAG, PIN_TAG};
 use broker_core::record::LeaderEpoch;
 use broker_core::service::{Backend, TopicError, TopicInfo};
 use bytes::Buf;
@@ -91,6 +91,9 @@ pub(super) async fn answer(mut call: Call<'_>) -> Result<Response, CallError> {
     if request.unknown_tagged_fields.contains_key(&COMPACTION_TAG) {
         // Only for one topic, because the budget does not count these bytes.
         topics.iter_mut().take(1).for_each(|topic| add_compaction(backend, topic));
+    }
+    if request.unknown_tagged_fields.contains_key(&PIN_TAG) {
+        topics.iter_mut().take(1).for_each(|topic| add_pins(backend, topic));
     }
     let cluster = backend.cluster();
     let brokers = cluster.brokers.iter().filter(|broker| !backend.is_fenced(broker.id)).map(|broker| {
@@ -210,6 +213,17 @@ fn add_compaction(backend: &dyn Backend, topic: &mut MetadataResponseTopic) {
             .filter(|it| it.watch().borrow().serving().is_ok());
         let status = led.and_then(|led| serde_json::to_vec(&led.compaction()?).ok());
         partition.unknown_tagged_fields.extend(status.map(|status| (COMPACTION_TAG, status.into())));
+    }
+}
+
+/// Marks the pinned partitions, for `flotilla topic describe`.
+fn add_pins(backend: &dyn Backend, topic: &mut MetadataResponseTopic) {
+    let pinned = topic.name.as_ref().map(|name| backend.pinned(name)).unwrap_or_default();
+
+    for partition in
+        topic.partitions.iter_mut().filter(|it| pinned.binary_search(&it.partition_index).is_ok())
+    {
+        partition.unknown_tagged_fields.insert(PIN_TAG, Default::default());
     }
 }
 

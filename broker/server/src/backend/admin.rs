@@ -15,7 +15,7 @@ use raft_core::{GroupId, NodeId};
 use raft_wal::{Fs, RealFs};
 use tokio::time::Instant;
 
-use super::{ClusterBackend, placement, reassignments};
+use super::{ClusterBackend, placement, reassignments, replication_factor};
 use crate::leaders;
 
 /// How long a Metadata request waits for the first leaders of new partitions.
@@ -97,6 +97,23 @@ impl Admin for ClusterBackend {
 
     async fn cancel_move(&self, topic: &str, partition: i32, timeout: Duration) -> Result<(), TopicError> {
         reassignments::cancel(&self.client, topic, partition, timeout).await
+    }
+
+    async fn set_replication_factor(
+        &self,
+        topic: &str,
+        factor: usize,
+        timeout: Duration,
+    ) -> Result<Vec<Vec<NodeId>>, TopicError> {
+        replication_factor::set(&self.client, topic, factor, timeout).await
+    }
+
+    async fn unpin(&self, topic: &str, timeout: Duration) -> Result<usize, TopicError> {
+        replication_factor::unpin(&self.client, topic, timeout).await
+    }
+
+    fn pinned(&self, topic: &str) -> Vec<i32> {
+        replication_factor::pinned(&self.metadata(), topic)
     }
 
     async fn moving(&self) -> Vec<MovingPartition> {

@@ -51,7 +51,7 @@ pub(super) fn find<'a>(metadata: &'a Metadata, topic: TopicKey<'_>) -> Option<&'
 /// A topic with the leader and the replicas of each partition. `live` are the nodes from [`live()`].
 pub(super) fn topic(metadata: &Metadata, handle: &NodeHandle, topic: &Topic, live: &[NodeId]) -> TopicInfo {
     let partition = |partition: &Partition| {
-        let (replicas, adding) = match metadata.reassignment(partition.group) {
+        let (replicas, adding) = match metadata.as_reassignment(partition.group) {
             Some(reassignment) => (reassignment.replicas, reassignment.adding),
             None => (partition.replicas.as_slice().to_vec(), Vec::new()),
         };
@@ -60,14 +60,13 @@ pub(super) fn topic(metadata: &Metadata, handle: &NodeHandle, topic: &Topic, liv
         let leader = leader(handle, partition, live);
         // A leader whose metadata has stopped does not hear of a move, so it has copied nothing.
         let has_stopped = |node| handle.read_status(|status| status.is_behind(GroupId::ROOT, node));
-        let is_stuck =
-            leader.is_some_and(|(node, _)| !partition.replicas.contains(node) && has_stopped(node));
+        let is_stuck = leader.is_some_and(|(node, _)| !replicas.contains(&node) && has_stopped(node));
         let is_behind = |node: &NodeId| is_stuck || behind.iter().flatten().any(|behind| behind == node);
         let is_offline =
             |node: &NodeId| live.binary_search(node).is_err() || (is_damaged && *node == handle.id());
         let (offline, mut in_sync): (Vec<NodeId>, Vec<NodeId>) =
             replicas.iter().copied().partition(is_offline);
-        // A leader lists a new replica as behind only once it has heard of the reassignment.
+        // A leader lists a new replica as behind only once it has heard of the move.
         let is_added =
             |node: &NodeId| adding.contains(node) && leader.is_none_or(|(leader, _)| leader != *node);
         in_sync.retain(|node| !is_behind(node) && !is_added(node));

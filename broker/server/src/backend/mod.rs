@@ -18,6 +18,7 @@ mod producer_ids;
 mod quorum;
 pub(crate) mod reassignments;
 pub(crate) mod remote_leaders;
+mod replication_factor;
 mod topic_changes;
 pub(crate) mod topic_defaults;
 mod topic_errors;

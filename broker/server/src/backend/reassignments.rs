@@ -1,4 +1,4 @@
-//! Starts, lists, cancels and completes the reassignments of users (KIP-455).
+//! Starts, lists, cancels and completes the reassignments of users (KIP-455). Also completes the managers' moves.
 //!
 //! The metadata says which ones are in progress, so the answer does not depend on which brokers are up. `members` moves the
 //! replicas, and the partition's leader tells the managers when that is done.
@@ -63,7 +63,7 @@ pub(crate) async fn cancel(
     Ok(())
 }
 
-fn refusal(error: RequestError<SetReplicasRefused>, topic: &str, timeout: Duration) -> TopicError {
+pub(super) fn refusal(error: RequestError<SetReplicasRefused>, topic: &str, timeout: Duration) -> TopicError {
     match error {
         RequestError::Refused(SetReplicasRefused::Placement(why)) => TopicError::Placement(why),
         RequestError::Refused(SetReplicasRefused::NoReassignment) => TopicError::NoReassignment,
@@ -115,11 +115,12 @@ async fn without_votes(client: &ManagerClient, metadata: &Metadata) -> Vec<(Grou
 
 /// See [`Placement::removing`](broker_core::service::Placement::removing).
 pub(crate) fn removing(metadata: &Metadata, topic: &str, partition: i32) -> Vec<NodeId> {
-    let reassignment = find(metadata, topic, partition).ok().and_then(|it| metadata.reassignment(it.group));
+    let reassignment =
+        find(metadata, topic, partition).ok().and_then(|it| metadata.as_reassignment(it.group));
     reassignment.map_or_else(Vec::new, |reassignment| reassignment.removing)
 }
 
-/// Completes the reassignments of the partitions that this broker leads, until the node stops.
+/// Completes the moves and reassignments of the partitions that this broker leads, until the node stops.
 pub(crate) async fn complete(client: ManagerClient) {
     let (mut ticks, handle) = (rounds::every(INTERVAL), client.handle());
     loop {
@@ -148,7 +149,7 @@ async fn report(client: ManagerClient, group: GroupId, epoch: u64) {
     }
 }
 
-/// The reassigned partitions that this broker leads, and whose latest voters are the target replicas.
+/// The moving partitions that this broker leads, and whose latest voters are the target replicas.
 fn arrived(metadata: &Metadata, status: &NodeStatus) -> Vec<GroupId> {
     let has_arrived = |group: &GroupId| {
         let leads = status.groups.get(group).is_some_and(|status| status.serving);
@@ -158,7 +159,7 @@ fn arrived(metadata: &Metadata, status: &NodeStatus) -> Vec<GroupId> {
                 present.voters().voters() == metadata.voters(&it.replicas).voters()
             })
     };
-    metadata.reassigning().filter(has_arrived).collect()
+    metadata.in_transition().filter(has_arrived).collect()
 }
 
 /// Whether the leader says that exactly these replicas are the committed members.

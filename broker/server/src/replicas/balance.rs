@@ -1,8 +1,8 @@
 //! Hands partitions over to the brokers that should lead them.
 //!
 //! The first replica of a partition is its preferred leader, and placement spreads those evenly. After a broker was away,
-//! others lead its partitions. So each leader looks whether the preferred broker is there again. A draining broker leads
-//! nothing: it hands over to another one that does not drain. Nor does a broker lead whose copy of the metadata has stopped: it
+//! others lead its partitions. So each leader looks whether the preferred broker is there again. A draining or demoted broker
+//! leads nothing: it hands over to another one that is neither. Nor does a broker lead whose copy of the metadata has stopped: it
 //! may serve no client.
 //!
 //! During a transfer, producers get an error that names the next leader, and they send the batch again.
@@ -30,7 +30,7 @@ const AT_ONCE: usize = 256;
 /// How long a transfer may take.
 const TIMEOUT: Duration = Duration::from_secs(2);
 
-/// The brokers that may lead a partition next, the best one first, and whether this broker drains.
+/// The brokers that may lead a partition next, the best one first, and whether this broker should lead nothing.
 type Successors = (Vec<NodeId>, bool);
 
 /// Looks and hands over until the node stops.
@@ -75,15 +75,16 @@ async fn hand_over(handle: &NodeHandle, shares: &Arc<Shares>, due: &[(GroupId, S
     while transfers.join_next().await.is_some() {}
 }
 
-/// Whether a broker should lead nothing, because it is draining or has left the cluster.
-pub(crate) fn is_draining(metadata: &Metadata, broker: NodeId) -> bool {
+/// Whether a broker should lead nothing, because it is draining, demoted or has left the cluster.
+pub(crate) fn should_not_lead(metadata: &Metadata, broker: NodeId) -> bool {
     metadata.broker(broker).is_none_or(|known| known.state == BrokerState::Draining)
+        || metadata.demotion(broker).is_some()
 }
 
 /// The partitions that this broker leads although it should not, each with its next leaders.
 fn misled(metadata: &Metadata, me: NodeId, status: &NodeStatus) -> BTreeMap<GroupId, Successors> {
     let has_stopped = |broker: &NodeId| status.is_behind(GroupId::ROOT, *broker);
-    let drains = is_draining(metadata, me) || has_stopped(&me);
+    let drains = should_not_lead(metadata, me) || has_stopped(&me);
     let successors = |group: &GroupId| {
         let is_ready = |broker: &NodeId| {
             *broker != me
@@ -100,7 +101,7 @@ fn misled(metadata: &Metadata, me: NodeId, status: &NodeStatus) -> BTreeMap<Grou
             wanted
                 .iter()
                 .copied()
-                .filter(|broker| is_ready(broker) && !is_draining(metadata, *broker))
+                .filter(|broker| is_ready(broker) && !should_not_lead(metadata, *broker))
                 .collect()
         };
         (!ready.is_empty()).then_some((ready, drains))
@@ -155,7 +156,7 @@ fn first_ready(
 
 #[cfg(test)]
 mod tests {
-    use manager_metadata::Command;
+    use manager_metadata::{Command, Demotion};
     use raft_core::{Configuration, DiskId, LogIndex, ReplicaId, RoleKind, Term};
     use raft_net::GroupStatus;
 
@@ -200,6 +201,24 @@ mod tests {
         assert_eq!(misled(&metadata, PREFERRED, &status), [(group, (vec![third], true))].into());
         apply(&mut metadata, Command::SetBrokerState { broker: third, state: BrokerState::Draining });
         assert!(misled(&metadata, PREFERRED, &status).is_empty(), "no broker is better");
+    }
+
+    #[test]
+    fn a_demoted_broker_leads_only_what_no_other_broker_can_lead() {
+        let mut metadata = cluster();
+        let group = lines(&metadata).partitions[0].group;
+        let mut status = leading(group);
+        apply(
+            &mut metadata,
+            Command::Demote { broker: PREFERRED, before: None, after: Some(Demotion::SlowDisk) },
+        );
+
+        let others = vec![OTHER, NodeId::new(3)];
+        assert_eq!(misled(&metadata, PREFERRED, &status), [(group, (others.clone(), true))].into());
+        assert!(misled(&metadata, OTHER, &status).is_empty());
+
+        status.behind.insert(group, others);
+        assert!(misled(&metadata, PREFERRED, &status).is_empty());
     }
 
     /// It never finished joining, so its Kafka port hung. Yet it got its partitions back, and a third of the writes stalled.

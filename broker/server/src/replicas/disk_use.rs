@@ -1,10 +1,8 @@
 //! Measures the disk and the replicas of this broker, so that the managers begin only copies that fit.
 
+use manager_metadata::ManagerClient;
 use manager_metadata::alerts::Alerts;
 use manager_metadata::disks::{DiskReport, NEARLY_FULL, UnfinishedCopy};
-use manager_metadata::{ManagerClient, Metadata};
-use raft_core::GroupId;
-use raft_net::NodeStatus;
 use raft_wal::frame::FRAME_HEADER_LEN;
 
 use super::registry::Registry;
@@ -25,7 +23,8 @@ pub(crate) async fn report(client: &ManagerClient, registry: &Registry) -> Optio
         }
 
         let led = status.groups.iter().filter(|(_, group)| group.serving);
-        led.filter_map(|(group, _)| unfinished_copy(&metadata, status, *group)).collect()
+        led.filter_map(|(group, _)| UnfinishedCopy::of(&metadata, *group, status.memberships.get(group)?))
+            .collect()
     });
     let report = DiskReport::new(handle.space_left().await?, sizes, copies);
 
@@ -34,15 +33,5 @@ pub(crate) async fn report(client: &ManagerClient, registry: &Registry) -> Optio
         let brokers = metadata.brokers().map(|broker| broker.id()).collect();
         handle.report_to(brokers, Alerts { disk, ..Alerts::default() }.encode()).await;
     }
-    Some(report.with_incoming(handle.incoming_snapshots().await))
-}
-
-/// The move of a partition, if the managers began it. A user's reassignment is for the user to cancel.
-fn unfinished_copy(metadata: &Metadata, status: &NodeStatus, group: GroupId) -> Option<UnfinishedCopy> {
-    let learners = status.memberships.get(&group)?.learners();
-    learners.iter().find_map(|learner| {
-        let from = learner.replaces?.node;
-        let to = learner.replica.node;
-        (from != to && metadata.reassignment(group).is_none()).then_some(UnfinishedCopy { group, from, to })
-    })
+    Some(report.with_incoming(handle.incoming_snapshots().await).with_waiting(handle.waiting_copies().await))
 }

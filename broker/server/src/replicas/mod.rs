@@ -27,3 +27,4 @@ mod segments;
 mod sync_times;
 pub(crate) mod throttles;
 mod uncleanable;
+pub(crate) mod vitals;

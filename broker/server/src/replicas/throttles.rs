@@ -1,4 +1,4 @@
-//! Applies the replication throttles that `kafka-reassign-partitions --throttle` sets (KIP-73).
+//! Applies `replica.copy.rate`, and the replication throttles that `kafka-reassign-partitions --throttle` sets (KIP-73).
 //!
 //! They slow only the transfer of a log to a new replica, which has no vote until it has caught up. So, as in Kafka, a
 //! throttle never delays a commit.
@@ -17,6 +17,7 @@ pub(crate) async fn run(client: ManagerClient) {
     let (mut view, mut applied) = (client.view().clone(), Vec::new());
     let mut metadata = view.current();
     loop {
+        client.handle().set_copy_rate(metadata.cluster_configs().copy_rate()).await;
         let wanted = wanted(&metadata, client.handle().id());
         if wanted != applied {
             client.handle().throttle_learners(wanted.clone()).await;

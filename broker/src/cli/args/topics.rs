@@ -38,13 +38,16 @@ pub enum TopicCommand {
         name: Vec<String>,
         /// The new total number of partitions. Afterwards, records with the same key may go to a different partition.
         #[arg(long, short, value_name = "N", value_parser = clap::value_parser!(u32).range(1..=10_000),
-              required_unless_present_any = ["config", "reset", "replicas"], conflicts_with_all = ["config", "reset", "replicas"])]
+              required_unless_present_any = ["config", "reset", "replicas", "unpin"],
+              conflicts_with_all = ["config", "reset", "replicas"])]
         partitions: Option<u32>,
-        /// The new replication factor. New replicas are filled in the background. The changed partitions are pinned to
-        /// their brokers, so automatic balancing no longer moves them.
+        /// The new replication factor. New replicas are filled in the background.
         #[arg(long, short, visible_alias = "replication-factor", value_name = "N",
-              value_parser = clap::value_parser!(u16).range(1..=7), conflicts_with_all = ["config", "reset"])]
-        replicas: Option<u16>,
+              value_parser = clap::value_parser!(u8).range(1..=7), conflicts_with_all = ["config", "reset"])]
+        replicas: Option<u8>,
+        /// Let the managers balance the partitions whose brokers you have chosen.
+        #[arg(long, conflicts_with_all = ["partitions", "replicas", "config", "reset", "dry_run"])]
+        unpin: bool,
         /// A topic config to change, such as retention.ms=7d. May be repeated.
         #[arg(long, short, visible_alias = "topic-config", value_name = "NAME=VALUE", value_parser = setting)]
         config: Vec<(String, String)>,
