@@ -17,6 +17,7 @@ mod content;
 mod disk;
 mod host;
 mod journal;
+mod leaders;
 mod machine;
 mod marks;
 mod mutant;

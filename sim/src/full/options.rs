@@ -40,6 +40,7 @@ impl RunOptions {
             Workload::Applications | Workload::Compaction => plan,
             Workload::Lanes => plan.with_lanes(),
             Workload::SlowLinks => plan.with_slow_links(seed),
+            Workload::Copies => plan.with_copies(seed),
             Workload::Moves => plan.with_managers(seed),
             Workload::Transactions => plan.with_transactions(seed),
             Workload::ConsumerProtocol => plan.with_subscribers(),

@@ -35,6 +35,8 @@ pub enum Workload {
     SlowLinks,
     /// Senders repeat jobs that have ids
     JobIds,
+    /// Moves compete with clients for limited links or disks, at first without any other fault
+    Copies,
 }
 
 /// A part of a workload that only some seeds run, unless a mutant needs that part.
@@ -78,6 +80,7 @@ impl Workload {
             _ if CONSUMER_PROTOCOL_SEEDS.contains(&seed) => Self::ConsumerProtocol,
             _ if SHARE_SEEDS.contains(&seed) => Self::Shares,
             _ if seed >= TRANSACTIONS_FROM => Self::Transactions,
+            5 if is_below_ranges => Self::Copies,
             7 | 23 => Self::Moves,
             11 => Self::Transactions,
             13 if is_below_ranges => Self::Links,
@@ -104,7 +107,7 @@ impl Workload {
 
     /// The fewest hosts that can run this workload. Fewer hosts run [`Workload::Applications`] instead.
     pub fn min_nodes(self) -> usize {
-        if matches!(self, Self::Moves | Self::SlowLinks) { 3 } else { 1 }
+        if matches!(self, Self::Moves | Self::SlowLinks | Self::Copies) { 3 } else { 1 }
     }
 }
 

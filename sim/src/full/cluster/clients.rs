@@ -159,6 +159,9 @@ impl Cluster {
         self.oracle.answered(node, ticket, outcome)?;
         self.take_outcome(ticket, outcome);
         self.cleaners.ended(ticket, outcome);
+        if let Some(copies) = &mut self.copies {
+            copies.answered(self.now, ticket, outcome);
+        }
         self.wake_task(ticket, outcome);
         Ok(())
     }

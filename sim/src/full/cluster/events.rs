@@ -57,6 +57,8 @@ pub(super) enum Event {
     Look,
     /// The next step of the checks on slow links.
     SlowLinks,
+    /// The next step of the checks on copies.
+    Copies,
     /// The task of a coordinator runs.
     Coordinate {
         host: usize,

@@ -48,7 +48,8 @@ impl Cluster {
     pub(super) fn is_time_to_heal(&self) -> bool {
         let summary = &self.summary;
         let is_enough = summary.steps() >= MIN_STEPS && summary.crashes >= 2 && summary.partitions >= 1;
-        self.slow_links.is_none() && self.now >= self.plan.faults_until && (is_enough || self.now >= LATEST)
+        let have_faults_begun = self.slow_links.is_none() && self.copies.is_none();
+        have_faults_begun && self.now >= self.plan.faults_until && (is_enough || self.now >= LATEST)
     }
 
     /// Whether leaders send only a few entries at a time, so that followers catch up slowly.

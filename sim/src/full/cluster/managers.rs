@@ -134,6 +134,26 @@ fn host_of(broker: BrokerId) -> usize {
 }
 
 impl Cluster {
+    /// Lets the managers plan moves, and the leaders change their members.
+    pub(super) fn start_managers(&mut self) {
+        self.schedule(self.now, Event::Operate);
+        self.schedule(self.now, Event::Manage);
+    }
+
+    /// The last broker is lost for good, or else begins to drain.
+    pub(super) fn remove_last_broker(&mut self, is_lost: bool) -> Checked {
+        let host = self.hosts.len() - 1;
+        if is_lost {
+            return self.lose_host(host);
+        }
+
+        let drain = Command::SetBrokerState { broker: self.hosts[host].id(), state: BrokerState::Draining };
+        if let Some(managers) = &mut self.managers {
+            managers.apply(drain);
+        }
+        Ok(())
+    }
+
     /// Each manager looks once.
     pub(super) fn manage(&mut self) -> Checked {
         let Some(managers) = &mut self.managers else { return Ok(()) };

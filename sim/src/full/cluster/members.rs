@@ -171,7 +171,7 @@ impl Cluster {
             self.change_members(at)?;
             self.check_moving(at)?;
         }
-        if self.healing.is_some() {
+        if self.healing.is_some() || self.copies.is_some() {
             return Ok(());
         }
         let is_settled = (0..groups).all(|at| self.is_as_wanted(at));

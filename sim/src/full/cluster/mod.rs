@@ -10,6 +10,7 @@ mod clients;
 mod connections;
 mod consumers;
 mod coordinators;
+mod copies;
 mod disks;
 mod events;
 mod executor;
@@ -69,6 +70,7 @@ use crate::rng::{Rng, Stream, mix};
 use cleaners::Cleaners;
 use clients::What;
 use coordinators::Groups;
+use copies::Copies;
 use events::Event;
 use executor::Executor;
 use healing::Healing;
@@ -114,6 +116,8 @@ pub(crate) struct Cluster {
     idle_shares: IdleShares,
     /// `Some` until the checks on slow links have ended.
     slow_links: Option<SlowLinks>,
+    /// `Some` until the checks on copies have ended.
+    copies: Option<Copies>,
     summary: Summary,
 }
 
@@ -150,7 +154,7 @@ impl Cluster {
         }
 
         let operators = members::Operators::new(seed, &plan.groups, &hosts, &plan.membership_requests);
-        let managers = (workload == Workload::Moves)
+        let managers = matches!(workload, Workload::Moves | Workload::Copies)
             .then(|| Managers::new(seed, &plan.groups, &hosts, &plan.broker_events));
         let summary = Summary { seed, nodes: plan.nodes, groups: plan.groups.len(), ..Summary::default() };
         Self {
@@ -180,6 +184,7 @@ impl Cluster {
             subscribers: Subscribers::new(seed, options.has_parts()),
             idle_shares: IdleShares::new(seed, options.has_idle_shares()),
             slow_links: plan.slow_links.clone().map(SlowLinks::new),
+            copies: plan.copies.map(Copies::new),
             plan,
             summary,
         }
@@ -198,6 +203,9 @@ impl Cluster {
         }
         if self.slow_links.is_some() {
             return self.schedule(0, Event::SlowLinks);
+        }
+        if self.copies.is_some() {
+            return self.schedule(0, Event::Copies);
         }
 
         self.start_faults_and_clients();
@@ -330,6 +338,7 @@ impl Cluster {
             Event::Manage => self.manage(),
             Event::Look => self.look(),
             Event::SlowLinks => self.step_slow_links(),
+            Event::Copies => self.step_copies(),
             Event::Coordinate { host, life, group } => self.coordinate(host, life, group),
             Event::Clean { host, life, group } => self.clean(host, life, group),
             Event::Upload { host, life, group } => self.upload(host, life, group),

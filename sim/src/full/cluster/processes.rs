@@ -46,7 +46,10 @@ impl Cluster {
             raft: self.plan.raft.clone(),
             limits: Limits { snapshot_interval: self.plan.snapshot_interval, ..Limits::default() },
         };
-        let node = Node::new(options, wal, states);
+        let mut node = Node::new(options, wal, states);
+        if self.plan.copies.is_some() {
+            super::copies::set_copy_rate(&mut node, &self.plan.groups, self.mutant);
+        }
         let offset = self.process.below(1 << 40);
         self.hosts[at].start(node, Observations::default(), offset);
         for group in 0..self.plan.groups.len() {

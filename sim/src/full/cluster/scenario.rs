@@ -43,6 +43,7 @@ pub(super) fn calm_plan(nodes: usize) -> Plan {
         membership_requests: Vec::new(),
         broker_events: Vec::new(),
         slow_links: None,
+        copies: None,
     }
 }
 

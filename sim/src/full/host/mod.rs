@@ -40,6 +40,8 @@ pub(crate) struct Host {
     pub(crate) life: u64,
     /// The disk is stalled until this time.
     pub(crate) stalled_until: Micros,
+    /// The bytes per second that the disk writes, if that is limited.
+    pub(crate) disk_rate: Option<u64>,
     /// The process is paused until this time.
     pub(crate) paused_until: Micros,
     /// The time of the next scheduled tick.
@@ -83,6 +85,7 @@ impl Host {
             process: None,
             life: 0,
             stalled_until: 0,
+            disk_rate: None,
             paused_until: 0,
             tick_at: None,
             work: VecDeque::new(),

@@ -51,7 +51,14 @@ impl Host {
             work.is_reported = true;
             lie = Some(work.round);
         }
-        (Some(now.max(self.stalled_until) + self.latency()), lie)
+
+        let bytes = |request: &DiskRequest| match request {
+            DiskRequest::Write { data, .. } => data.iter().map(|part| part.len() as u64).sum(),
+            _ => 0,
+        };
+        let writing =
+            self.disk_rate.map_or(0, |rate| work.requests.iter().map(bytes).sum::<u64>() * 1_000_000 / rate);
+        (Some(now.max(self.stalled_until) + writing + self.latency()), lie)
     }
 
     fn latency(&mut self) -> Micros {

@@ -591,4 +591,16 @@ mutants! {
     /// A retry of the jobs in backoff also delivers next week's scheduled jobs.
     RetryIncludesScheduledJobs = 236, "retry includes scheduled jobs",
         workload: Shares + Delays, invariant: "X42", origin: "the design of job queues";
+
+    /// Copies take all of a link or a disk.
+    CopiesAtFullSpeed = 237, "copies at full speed",
+        workload: Copies, invariant: "X43", origin: "redpanda-data/redpanda#1695";
+
+    /// The rate of a copy includes what producers write meanwhile, and is lower than that.
+    CopySlowerThanProducers = 238, "copy slower than its producers",
+        workload: Copies, invariant: "X44", origin: "KIP-73";
+
+    /// A partition counts as idle until its new leader has measured its traffic.
+    TrafficZeroAfterTransfer = 239, "traffic zero after a transfer",
+        workload: Copies, invariant: "X45", origin: "the design of moves";
 }

@@ -4,6 +4,7 @@
 //! another. Rates and sizes differ from seed to seed. Each seed has two crashes and a partition at least.
 
 mod broker_events;
+mod copies;
 mod membership_requests;
 mod slow_links;
 mod subscribers;
@@ -19,6 +20,7 @@ use crate::full::disk::Survival;
 use crate::rng::{Rng, Stream};
 
 pub(crate) use broker_events::{BrokerEvent, MANAGERS};
+pub(crate) use copies::CopiesPlan;
 pub(crate) use membership_requests::MembershipRequest;
 pub(crate) use slow_links::SlowLinksPlan;
 pub(crate) use transactions::{COORDINATOR, OFFSETS, PARTITIONS};
@@ -179,6 +181,8 @@ pub(crate) struct Plan {
     pub(crate) broker_events: Vec<BrokerEvent>,
     /// If the links are slow, the times of the faults count from the end of the checks on those links.
     pub(crate) slow_links: Option<SlowLinksPlan>,
+    /// The same for the checks on copies.
+    pub(crate) copies: Option<CopiesPlan>,
 }
 
 impl Plan {
@@ -274,6 +278,7 @@ impl Plan {
             membership_requests,
             broker_events: Vec::new(),
             slow_links: None,
+            copies: None,
         }
     }
 }

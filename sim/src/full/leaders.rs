@@ -1,0 +1,168 @@
+//! The check that leaders stop changing under steady traffic (X45).
+//!
+//! Traffic is averaged over minutes, so this check runs an hour without a network. It drives the brokers' real meters and the
+//! managers' real planner, for 60 partitions with Zipf-distributed traffic on five brokers.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
+
+use manager_metadata::placement::place;
+use manager_metadata::reassign::balance::Reorder;
+use manager_metadata::reassign::tracker::{Leader, MoveTracker};
+use manager_metadata::reassign::traffic::{SAMPLE_INTERVAL, TrafficMeter};
+use manager_metadata::{
+    BrokerId, BrokerRegistration, Command, FeatureLevel, Metadata, Partition, TopicId, TopicKind, TopicName,
+    TopicSettings,
+};
+use raft_core::{DiskId, GroupId, NodeId, ReplicaId};
+use raft_net::HostPort;
+use uuid::Uuid;
+
+use crate::full::mutant::Mutant;
+use crate::invariant::{Checked, Invariant, Violation};
+use crate::rng::{Rng, Stream};
+
+const BROKERS: u64 = 5;
+const PARTITIONS: usize = 60;
+/// The bytes per second of the busiest partition.
+const HOTTEST: u64 = 10_000_000;
+/// A sample differs from its partition's rate by up to this percentage.
+const NOISE: u64 = 5;
+const ROUND: Duration = Duration::from_secs(2);
+const SETTLED_AFTER: Duration = Duration::from_secs(45 * 60);
+const END: Duration = Duration::from_secs(60 * 60);
+
+pub(super) fn check(seed: u64, mutant: Option<Mutant>) -> Checked {
+    World::new(seed).run(mutant)
+}
+
+struct World {
+    metadata: Metadata,
+    /// The bytes per second of each partition, and its bytes so far.
+    traffic: BTreeMap<GroupId, (u64, u64)>,
+    meters: BTreeMap<BrokerId, TrafficMeter>,
+    rng: Rng,
+}
+
+impl World {
+    fn new(seed: u64) -> Self {
+        let brokers: Vec<BrokerId> = (1..=BROKERS).map(NodeId::new).collect();
+        let mut world = Self {
+            metadata: Metadata::default(),
+            traffic: BTreeMap::new(),
+            meters: brokers.iter().map(|broker| (*broker, TrafficMeter::default())).collect(),
+            rng: Rng::new(seed, Stream::Moves),
+        };
+
+        for &broker in &brokers {
+            let address = HostPort::new("broker", 9092).expect("a valid address");
+            world.apply(Command::RegisterBroker(BrokerRegistration {
+                replica: ReplicaId::new(broker, DiskId::new(broker.as_u64().into())),
+                kafka: address.clone(),
+                peer: address,
+                rack: None,
+                knows: FeatureLevel::NEWEST,
+            }));
+        }
+        world.apply(Command::CreateTopic {
+            name: TopicName::new("skewed").expect("a valid name"),
+            id: TopicId::new(Uuid::from_u128(1)),
+            kind: TopicKind::Records(TopicSettings::default()),
+            partitions: place(PARTITIONS, 3, &world.metadata.candidates(&brokers), seed)
+                .expect("enough brokers"),
+        });
+
+        let mut groups: Vec<GroupId> = world.partitions().map(|partition| partition.group).collect();
+        groups.sort_by_cached_key(|_| world.rng.any());
+        world.traffic =
+            groups.into_iter().zip(1..).map(|(group, rank)| (group, (HOTTEST / rank, 0))).collect();
+        world
+    }
+
+    fn apply(&mut self, command: Command) {
+        self.metadata.apply(self.metadata.changed_at().next(), command);
+    }
+
+    fn partitions(&self) -> impl Iterator<Item = &Partition> {
+        self.metadata.topics().flat_map(|topic| &topic.partitions)
+    }
+
+    fn led_by(&self, broker: BrokerId) -> impl Iterator<Item = GroupId> {
+        self.partitions().filter(move |it| it.replicas.preferred_leader() == broker).map(|it| it.group)
+    }
+
+    fn run(&mut self, mutant: Option<Mutant>) -> Checked {
+        let live: BTreeSet<BrokerId> = self.meters.keys().copied().collect();
+        let mut tracker = MoveTracker::new(END);
+        let mut reported = Vec::new();
+        let mut sampled_at = Duration::ZERO;
+
+        for now in (1..).map(|round| ROUND * round).take_while(|now| *now <= END) {
+            if now - sampled_at >= SAMPLE_INTERVAL {
+                reported = self.sample(now - sampled_at);
+                sampled_at = now;
+            }
+
+            tracker.look(Leader::Me, &self.metadata, &live, ROUND);
+            if mutant == Some(Mutant::TrafficZeroAfterTransfer) {
+                tracker.hear_traffic(self.traffic.keys().map(|group| (*group, 0)), Duration::ZERO);
+            }
+            tracker.hear_traffic(reported.iter().copied(), ROUND);
+
+            for Reorder { group, epoch, replicas } in tracker.plan(&self.metadata).orders {
+                if now > SETTLED_AFTER {
+                    let seen = format!("gets another leader after {} s of steady traffic", now.as_secs());
+                    return Err(Violation::new(Invariant::X45, seen).within(group));
+                }
+                self.apply(Command::SetReplicas { group, epoch, replicas });
+                tracker.reordered(group);
+            }
+        }
+        Ok(())
+    }
+
+    /// What all brokers report after this time.
+    fn sample(&mut self, elapsed: Duration) -> Vec<(GroupId, u64)> {
+        for (rate, total) in self.traffic.values_mut() {
+            *total += *rate * elapsed.as_secs() * self.rng.between(100 - NOISE, 100 + NOISE) / 100;
+        }
+
+        let mut meters = std::mem::take(&mut self.meters);
+        let mut reported = Vec::new();
+        for (broker, meter) in &mut meters {
+            reported.extend(
+                meter.sample(self.led_by(*broker).map(|group| (group, self.traffic[&group].1)), elapsed),
+            );
+        }
+        self.meters = meters;
+        reported
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// No placement with 12 leaders on each broker does better than the busiest partition with the 11 quietest.
+    #[test]
+    fn the_busiest_broker_ends_within_15_percent_of_the_best_placement() {
+        let quietest = (1..=PARTITIONS as u64).rev().take(PARTITIONS / BROKERS as usize - 1);
+        let best = HOTTEST + quietest.map(|rank| HOTTEST / rank).sum::<u64>();
+
+        for seed in 0..10 {
+            let mut world = World::new(seed);
+            let busiest = |world: &World| {
+                let of = |broker: &BrokerId| {
+                    world.led_by(*broker).map(|group| world.traffic[&group].0).sum::<u64>()
+                };
+                world.meters.keys().map(of).max().unwrap() as f64 / best as f64
+            };
+            let before = busiest(&world);
+            assert_eq!(world.run(None), Ok(()));
+
+            println!("seed {seed}: from {before:.2} to {:.2} of the best placement", busiest(&world));
+            assert!(busiest(&world) <= 1.15, "seed {seed}");
+            assert!(world.meters.keys().all(|broker| world.led_by(*broker).count() == 12));
+        }
+    }
+}
