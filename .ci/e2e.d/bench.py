@@ -21,6 +21,7 @@ import bench_bucket  # noqa: E402
 import bench_compaction  # noqa: E402
 import bench_kafka_tools  # noqa: E402
 import bench_links  # noqa: E402
+import bench_moves  # noqa: E402
 import bench_network  # noqa: E402
 import bench_queue  # noqa: E402
 import bench_schemas  # noqa: E402
@@ -53,6 +54,7 @@ PARTS = {
     "bucket": bench_bucket.PARTS,
     "at-scale": bench_at_scale.PARTS,
     "against": against.PARTS,
+    "moves": bench_moves.PARTS,
 }
 
 
@@ -108,12 +110,13 @@ def main():
     words.add_argument("--parts", nargs="+", metavar="PART", help=f"what to measure (default: all); {choices}")
     words.add_argument("--no-mirror", action="store_true", help="with --links: do not run MirrorMaker 2")
     words.add_argument("--at-scale", type=int, metavar="N", help="only measure the loads of a large deployment, in N rounds; see below")
-    words.add_argument("--baseline", metavar="DIR", help="with --kafka, --floor, --start or --at-scale: also measure the program flotilla in DIR")
+    words.add_argument("--baseline", metavar="DIR", help="with --kafka, --floor, --start, --moves or --at-scale: also measure the program flotilla in DIR")
     words.add_argument("--slow-disk", type=int, metavar="N", help="only compare a disk with the latency of a network volume with the local one, in N rounds")
     words.add_argument(
         "--network", type=int, metavar="N", help="only produce over limited links, beside Apache Kafka and plain TCP, in N rounds; needs root, Java and Maven"
     )
-    words.add_argument("--mbit", type=float, nargs="+", default=[100, 1000], help="with --network: the rates of the links in Mbit/s (default: 100 1000)")
+    words.add_argument("--moves", type=int, metavar="N", help="only measure moves of replicas on limited links and disks, in N rounds; needs root")
+    words.add_argument("--mbit", type=float, nargs="+", help="the rates of the links in Mbit/s (default: with --network 100 1000; with --moves 10 100 400)")
     words.add_argument("--round-trip", type=float, nargs="+", default=[1, 30], metavar="MS", help="with --network: the round trips (default: 1 30)")
     words.add_argument("--encrypted", action="store_true", help="with --network: use TLS for clients and for replication")
     words.add_argument("--schemas", type=int, metavar="N", help="only compare a filter over Avro and Protobuf with one over JSON, in N rounds")
@@ -131,11 +134,11 @@ def main():
         words.error(f"--against needs at least {against.MIN_ROUNDS} rounds")
     if given.against and not all(shutil.which(name, path=given.against[0]) for name in ("broker", "manager")):
         words.error(f"{given.against[0]} lacks the program broker or manager")
-    if given.network and (os.geteuid() != 0 or not shutil.which("tc")):
-        words.error("--network needs root, and the program tc from iproute2")
-    accepts_baseline = given.kafka or given.floor or given.start or given.at_scale
+    if (given.network or given.moves) and (os.geteuid() != 0 or not shutil.which("tc")):
+        words.error("--network and --moves need root, and the program tc from iproute2")
+    accepts_baseline = given.kafka or given.floor or given.start or given.moves or given.at_scale
     if given.baseline and not (accepts_baseline and shutil.which("flotilla", path=given.baseline)):
-        words.error("--baseline needs --kafka, --floor, --start or --at-scale, and a directory with the program flotilla")
+        words.error("--baseline needs --kafka, --floor, --start, --moves or --at-scale, and a directory with the program flotilla")
     known_parts = next((parts for option, parts in PARTS.items() if getattr(given, option.replace("-", "_"))), ())
     if given.parts and not known_parts:
         words.error(f"--parts needs one of --{', --'.join(PARTS)}")
@@ -164,6 +167,9 @@ def main():
     if given.schemas:
         say(machine)
         return print(bench_schemas.measure(given.schemas))
+    if given.moves:
+        say(machine)
+        return bench_moves.measure(given.moves, given.mbit or [10, 100, 400], given.parts, given.baseline)
     if given.links:
         say(machine)
         return print(bench_links.measure(given.links, given.scale, given.parts, not given.no_mirror))
@@ -187,7 +193,7 @@ def main():
     if given.slow_disk:
         return print(slow_disk.measure(given.seconds, given.slow_disk))
     if given.network:
-        options = bench_network.Options(given.network, given.seconds, given.warm, given.mbit, given.round_trip, given.encrypted)
+        options = bench_network.Options(given.network, given.seconds, given.warm, given.mbit or [100, 1000], given.round_trip, given.encrypted)
         sys.exit(0 if bench_network.measure(options) else 1)
     if given.http:
         return print(over_http.measure(given.seconds, given.http))

@@ -1,7 +1,8 @@
 /* slow_disk SYNC_MS PROGRAM [ARGUMENT]...
  *
  * Runs a program as if its disk had the latency of a network volume. The waits of different threads overlap, and the
- * bandwidth has no limit: volume.c enforces the budget of such a volume.
+ * bandwidth has no limit: volume.c enforces the budget of such a volume. If the variable SLOW_WHILE names a file, the syncs
+ * are slow only while that file exists.
  *
  * A seccomp filter suspends each write and sync until a child process lets the call continue. Unlike LD_PRELOAD, that also
  * works for the static program that we ship. It needs Linux 5.8. */
@@ -81,9 +82,10 @@ static void suspend_next(int listener, long sync_us) {
         errx(1, "more than %d calls wait for the disk", MAX_CALLS);
     }
 
+    const char *marker = getenv("SLOW_WHILE");
     long due_us = now_us();
     if (call.data.nr != SYS_pwrite64) {
-        due_us += sync_us;
+        due_us += !marker || access(marker, F_OK) == 0 ? sync_us : 0;
     } else if (is_direct(call.pid, call.data.args[0])) {
         due_us += DIRECT_WRITE_US;
     }

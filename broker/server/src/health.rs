@@ -170,8 +170,8 @@ impl Monitor {
         (StatusCode::SERVICE_UNAVAILABLE, why).into_response()
     }
 
-    /// Counts the partitions in which this broker should vote, and has not caught up with a leader. A replica that is still
-    /// being copied here has no vote, so no partition depends on it.
+    /// Counts the partitions in which this broker should vote, and has not caught up with a leader. A replica that is
+    /// still being copied here has no vote, so no partition depends on it.
     fn partitions_behind(&self) -> usize {
         let (handle, metadata) = (self.backend.handle(), self.backend.metadata());
         let me = handle.id();

@@ -10,7 +10,6 @@ use raft_core::{GroupId, Membership};
 use raft_net::Space;
 use serde::{Deserialize, Serialize};
 
-use crate::reassign::plan::MOVES_AT_ONCE;
 use crate::state::{BrokerId, Metadata, Partition};
 
 /// Balancing fills a disk up to this percentage. It is below [`NEARLY_FULL`], so that a replica does not move back.
@@ -31,6 +30,8 @@ const LEAST_CAPACITY: u64 = 16 << 30;
 /// How many replicas and unfinished copies a report lists.
 const MAX_SIZES: usize = 200;
 const MAX_COPIES: usize = 64;
+/// How many waiting copies a report lists. The managers move as many partitions at once.
+const MAX_WAITING: usize = 256;
 
 /// The file system of one broker. The names of the fields are a contract.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -87,7 +88,8 @@ pub struct UnfinishedCopy {
 }
 
 impl UnfinishedCopy {
-    /// The move of a partition with these members, if the managers began it. A user's reassignment is for the user to cancel.
+    /// The move of a partition with these members, if the managers began it. A user's reassignment is for the user to
+    /// cancel.
     pub fn of(metadata: &Metadata, group: GroupId, members: &Membership) -> Option<Self> {
         members.learners().iter().find_map(|learner| {
             let voter = learner.replaces?;
@@ -137,13 +139,13 @@ impl DiskReport {
         Self { incoming: incoming.into_iter().take(MAX_COPIES).collect(), ..self }
     }
 
-    /// Adds the first 256 of these waiting copies, which is as many as the managers move at once.
+    /// Adds the first 256 of these waiting copies.
     #[must_use]
     pub fn with_waiting(self, waiting: impl IntoIterator<Item = GroupId>) -> Self {
-        Self { waiting: waiting.into_iter().take(MOVES_AT_ONCE).collect(), ..self }
+        Self { waiting: waiting.into_iter().take(MAX_WAITING).collect(), ..self }
     }
 
-    fn listed(&self, group: GroupId) -> Option<u64> {
+    pub(crate) fn listed(&self, group: GroupId) -> Option<u64> {
         let position = self.sizes.binary_search_by_key(&group, |(group, _)| *group).ok()?;
         Some(self.sizes[position].1)
     }

@@ -72,7 +72,8 @@ pub enum ClusterCommand {
     ///
     /// The command waits until the last partition has moved. If you interrupt the command, the drain continues.
     Drain(Drain),
-    /// Let other brokers lead the partitions of a broker, and delay its replacement, so that maintenance copies nothing.
+    /// Let other brokers lead the partitions of a broker, and delay its replacement, so that maintenance copies
+    /// nothing.
     Demote(Demote),
     /// Remove a drained broker from the cluster. Its data directory can never rejoin the cluster.
     Decommission(Node),

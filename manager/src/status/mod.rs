@@ -118,7 +118,8 @@ pub struct PartitionStatus {
     pub leader: Option<u64>,
     /// The brokers that should hold it.
     pub replicas: Vec<u64>,
-    /// The voters whose copy lacks nothing, including those of `removing`. Only a leader can tell, so it is empty without one.
+    /// The voters whose copy lacks nothing, including those of `removing`. Only a leader can tell, so it is empty
+    /// without one.
     pub in_sync: Vec<u64>,
     /// Whether too few copies are there to elect a leader.
     pub is_stopped: bool,

@@ -98,7 +98,8 @@ fn shared_hosts(view: &ClusterView) -> Option<String> {
 
     Some(format!(
         "these topics have several replicas of a partition on one host, although another host is available: {}. The managers \
-         move such replicas while no broker is down or draining. If the topic is pinned, run: flotilla topic alter NAME --unpin",
+         move such replicas while no broker is down or draining. If the topic is pinned, run: \
+         flotilla topic alter NAME --unpin",
         names(topics.into_iter(), MAX_FRAGILE)?
     ))
 }

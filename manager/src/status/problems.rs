@@ -337,8 +337,8 @@ fn broker_away(view: &ClusterView, broker: &BrokerStatus, is_settled: bool, advi
              has a new disk, run: flotilla cluster replace {id}"
         ),
         _ if is_cut_off => format!(
-            "broker {id} is unavailable{since} to manager {}, although other brokers reach it: check the network between \
-             these two nodes. If that manager leads, the broker learns of no new topics",
+            "broker {id} is unavailable{since} to manager {}, although other brokers reach it: check the network \
+             between these two nodes. If that manager leads, the broker learns of no new topics",
             view.manager
         ),
         0 if !is_settled => format!(

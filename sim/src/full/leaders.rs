@@ -1,7 +1,7 @@
 //! The check that leaders stop changing under steady traffic (X45).
 //!
-//! Traffic is averaged over minutes, so this check runs an hour without a network. It drives the brokers' real meters and the
-//! managers' real planner, for 60 partitions with Zipf-distributed traffic on five brokers.
+//! Traffic is averaged over minutes, so this check runs an hour without a network. It drives the brokers' real meters
+//! and the managers' real planner, for 60 partitions with Zipf-distributed traffic on five brokers.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;

@@ -56,11 +56,11 @@ pub const QUEUE_STATE_TAG: i32 = 10_012;
 /// partition, in JSON. The response has the number of records that have become due, in 8 big-endian bytes.
 pub const DUE_TAG: i32 = 10_013;
 
-/// In a topic of AlterPartitionReassignments: a replication factor in one byte. The response's topic has the replicas of
-/// all partitions in JSON, or one partition with the error.
+/// In a topic of AlterPartitionReassignments: a replication factor in one byte. The response's topic has the replicas
+/// of all partitions in JSON, or one partition with the error.
 pub const REPLICATION_FACTOR_TAG: i32 = 10_014;
 
-/// In a topic of AlterPartitionReassignments, empty: unpins the topic. The response's topic has the number of partitions
-/// that were pinned in JSON, or one partition with the error. In Metadata, empty: each pinned partition of the first topic has
-/// it in the response.
+/// In a topic of AlterPartitionReassignments, empty: unpins the topic. The response's topic has the number of
+/// partitions that were pinned in JSON, or one partition with the error. In Metadata, empty: each pinned partition of
+/// the first topic has it in the response.
 pub const PIN_TAG: i32 = 10_015;

@@ -1,6 +1,7 @@
 //! AlterPartitionReassignments: moves partitions to brokers of the operator's choice (KIP-455). Any broker can do it.
 //!
-//! Null in place of the replicas cancels a reassignment. With a tag, a topic gets a replication factor or loses its pins.
+//! Null in place of the replicas cancels a reassignment. With a tag, a topic gets a replication factor or loses its
+//! pins.
 
 use broker_core::protocol::tags::{PIN_TAG, REPLICATION_FACTOR_TAG};
 use broker_core::service::{Backend, TopicError, TopicInfo};

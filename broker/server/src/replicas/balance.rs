@@ -1,9 +1,9 @@
 //! Hands partitions over to the brokers that should lead them.
 //!
 //! The first replica of a partition is its preferred leader, and placement spreads those evenly. After a broker was away,
-//! others lead its partitions. So each leader looks whether the preferred broker is there again. A draining or demoted broker
-//! leads nothing: it hands over to another one that is neither. Nor does a broker lead whose copy of the metadata has stopped: it
-//! may serve no client.
+//! others lead its partitions. So each leader looks whether the preferred broker is there again. A draining or demoted
+//! broker leads nothing: it hands over to another one that is neither. Nor does a broker lead whose copy of the
+//! metadata has stopped: it may serve no client.
 //!
 //! During a transfer, producers get an error that names the next leader, and they send the batch again.
 

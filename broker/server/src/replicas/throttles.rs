@@ -1,4 +1,5 @@
-//! Applies `replica.copy.rate`, and the replication throttles that `kafka-reassign-partitions --throttle` sets (KIP-73).
+//! Applies `replica.copy.rate`, and the replication throttles that `kafka-reassign-partitions --throttle` sets
+//! (KIP-73).
 //!
 //! They slow only the transfer of a log to a new replica, which has no vote until it has caught up. So, as in Kafka, a
 //! throttle never delays a commit.

@@ -7,12 +7,17 @@ Status = dict[str, Any]
 
 def is_healthy(status: Status) -> bool:
     """Whether the cluster has no problem, all replicas have caught up, and no replica moves."""
-    return not (status["problems"] or status["partitions"] or status["moving"])
+    return not (status["problems"] or status["partitions"] or is_moving(status))
+
+
+def is_moving(status: Status) -> bool:
+    """Only the leading manager counts its moves, and only feature level 13 records their progress."""
+    return bool(status["moving"] or status.get("move_progress"))
 
 
 def is_emptied(status: Status, node: int) -> bool:
     """Whether all replicas of a broker have arrived on other brokers."""
-    return broker_of(status, node)["partitions"] == 0 and not status["moving"]
+    return broker_of(status, node)["partitions"] == 0 and not is_moving(status)
 
 
 def broker_of(status: Status, node: int) -> dict[str, Any]:

@@ -1,4 +1,4 @@
-"""Two fixed rounds of the drill of test_fault_drill.py, with every kind of fault. `E2E_SEED` chooses the victims."""
+"""Two fixed rounds of the drill of test_fault_drill.py, with the quick faults. `E2E_SEED` chooses the victims."""
 
 import random
 
@@ -26,7 +26,8 @@ def test_a_cluster(stage, start_nodes, report):
         first = [faults.kill_broker, faults.add_broker]
 
     nodes = start_nodes(4, on_volumes=on_volumes)
-    _play(report, nodes, [*first, faults.damage_replica, faults.drain_broker, faults.delete_directory])
+    later = [faults.damage_replica, faults.drain_broker, faults.demote_broker, faults.delete_directory]
+    _play(report, nodes, first + later)
 
 
 def _play(report: Report, nodes: Nodes, chosen: list[faults.Fault]) -> None:

@@ -97,8 +97,8 @@ impl Situation<'_> {
     /// Moves replicas away from racks and hosts with another replica of their partition, then from the brokers with the most of their
     /// topic, and then from the fullest brokers, at most `room` of them. Differences of less than a tenth stay as they are.
     ///
-    /// Each move makes one of these more even, and none that comes before it less so. So this ends. Large partitions move
-    /// first, as far as that also evens out the bytes.
+    /// Each move makes one of these more even, and none that comes before it less so. So this ends. Large partitions
+    /// move first, as far as that also evens out the bytes.
     pub(super) fn level_replicas(&self, class: Class, room: usize, mut targets: Targets) -> Vec<Move> {
         let mut moves: BTreeMap<GroupId, Move> = BTreeMap::new();
         for aim in [Aim::Racks, Aim::Hosts, Aim::Topic, Aim::Loads] {

@@ -1,6 +1,7 @@
 //! Decides when a sick broker is demoted, and when a demotion ends. No I/O, no clock.
 //!
-//! A broker decides by itself when it is sick and when it is well again, slowly enough that its leaderships do not flap.
+//! A broker decides by itself when it is sick and when it is well again, slowly enough that its leaderships do not
+//! flap.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -26,7 +27,8 @@ pub fn due(
         return Vec::new();
     }
 
-    // If half of the disks are slow, the cause is the load or shared storage, and the other brokers would only get slower.
+    // If half of the disks are slow, the cause is the load or shared storage, and the other brokers would only get
+    // slower.
     let slow = alerts.values().filter(|alerts| alerts.has_slow_disk).count();
     let are_few_slow = 2 * slow < metadata.brokers().len();
 
@@ -120,7 +122,8 @@ mod tests {
         assert_eq!(due_with(until(1_000), &[]), [(ONE, None)]);
     }
 
-    /// The seconds in which the disk counts as slow, if `syncs` gives the number and the total milliseconds for each second.
+    /// The seconds in which the disk counts as slow, if `syncs` gives the number and the total milliseconds for each
+    /// second.
     fn slow_seconds(syncs: impl Fn(u64) -> (u64, u64)) -> Vec<u64> {
         let mut health = DiskHealth::default();
         let is_slow = |second: &u64| {

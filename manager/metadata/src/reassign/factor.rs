@@ -1,15 +1,15 @@
 //! Chooses the replicas of a topic for a new replication factor. No I/O, no clock.
 //!
-//! The choice follows the rules of [`placement`](crate::placement). Each partition keeps its preferred leader if it can, and
-//! [balancing](super::balance) evens out the leaders once the copies have ended.
+//! The choice follows the rules of [`placement`](crate::placement). Each partition keeps its preferred leader if it
+//! can, and [balancing](super::balance) evens out the leaders once the copies have ended.
 
 use std::collections::BTreeMap;
 
 use crate::placement::{Candidate, Count, Load, PlacementError};
 use crate::state::{BrokerId, MAX_REPLICAS, Partition, Replicas, ReplicasError, Topic};
 
-/// The partitions that do not have `factor` replicas, each with its new replicas. `is_in_sync` tells which present replicas
-/// are worth keeping.
+/// The partitions that do not have `factor` replicas, each with its new replicas. `is_in_sync` tells which present
+/// replicas are worth keeping.
 ///
 /// # Errors
 /// See [`PlacementError`]. A partition gets new replicas only on live brokers.

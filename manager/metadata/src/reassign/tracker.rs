@@ -110,7 +110,7 @@ pub struct MoveTracker {
     disks: Arc<Disks>,
     /// The live brokers that have not reported their disks, and for how long.
     unreported: BTreeMap<BrokerId, Duration>,
-    /// The brokers whose disks have just passed a threshold, and how long their replicas stay.
+    /// The brokers whose full disks have just changed, and how long their replicas stay.
     just_filled: BTreeMap<BrokerId, Duration>,
     /// The lost and draining brokers.
     leaving: BTreeSet<BrokerId>,
@@ -261,6 +261,16 @@ impl MoveTracker {
             {
                 self.just_filled.entry(*broker).or_insert(RELIEF_WAIT);
             }
+
+            // A report can omit a replica that has moved away before the files are deleted.
+            let is_deleted = |(group, _): &(GroupId, u64)| {
+                report.listed(*group).is_none()
+                    && metadata.partition(*group).is_none_or(|it| !it.replicas.contains(*broker))
+            };
+            let earlier = self.disks.reports().get(broker).filter(|_| report.usage.exceeds(NEARLY_FULL));
+            if earlier.is_some_and(|earlier| earlier.sizes.iter().any(is_deleted)) {
+                self.just_filled.entry(*broker).or_insert(RELIEF_WAIT);
+            }
         }
 
         self.disks = Arc::new(Disks::new(reports));
@@ -313,7 +323,8 @@ impl MoveTracker {
     }
 
     /// What the new replicas of [`Self::moving`] say. Forgets the moves whose new replica has a vote now. Returns those that
-    /// are stuck since this round. A copy is not stuck while its partition has no leader, or while it waits for a rate limit.
+    /// are stuck since this round. A copy is not stuck while its partition has no leader, or while it waits for a rate
+    /// limit.
     pub fn hear(
         &mut self,
         said: &Answers,

@@ -1,7 +1,7 @@
 //! Evens out the traffic of the brokers by swapping the leaders of a busy and a quiet partition. No I/O, no clock.
 //!
-//! A swap copies nothing, and keeps the leaders as evenly spread as they were, so [balancing](super::balance) never undoes it.
-//! Each swap brings two brokers closer together by more than the usual noise, so the swaps end.
+//! A swap copies nothing, and keeps the leaders as evenly spread as they were, so [balancing](super::balance) never
+//! undoes it. Each swap brings two brokers closer together by more than the usual noise, so the swaps end.
 
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, VecDeque};

@@ -52,16 +52,16 @@ pub enum AssignmentChange {
         /// The group of the partition.
         group: GroupId,
     },
-    /// Ends a move, or ends a reassignment and pins the partition. The partition's leader sends this once the target replicas
-    /// are the committed voters.
+    /// Ends a move, or ends a reassignment and pins the partition. The partition's leader sends this once the target
+    /// replicas are the committed voters.
     Complete {
         /// The group of the partition.
         group: GroupId,
         /// The epoch of the replicas that the leader has compared with its voters.
         epoch: u64,
     },
-    /// Unpins all partitions of a topic. A reassignment in progress continues as a move of the managers. The response is a
-    /// [`super::Response::AlterSettings`].
+    /// Unpins all partitions of a topic. A reassignment in progress continues as a move of the managers. The response
+    /// is a [`super::Response::AlterSettings`].
     Unpin {
         /// The topic.
         topic: TopicId,
@@ -148,7 +148,7 @@ impl Metadata {
         self.assignments.original.get(&group).and_then(|_| self.as_reassignment(group))
     }
 
-    /// The transition of this partition in Kafka's terms, whoever has started it.
+    /// The transition of this partition in Kafka's terms, also if the managers have started it.
     pub fn as_reassignment(&self, group: GroupId) -> Option<Reassignment> {
         let transition = self.transition(group)?;
         let adding = transition.adding().collect();

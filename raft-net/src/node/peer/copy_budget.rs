@@ -1,7 +1,8 @@
 //! One budget for all entries that a node sends to learners.
 //!
-//! The copies take turns. A copy gets its *grant* before it reads the log, so that no read is wasted. What a group appends
-//! during its copy is added to the budget, because a copy that is slower than the group's clients would never end.
+//! The copies take turns. A copy gets its *grant* before it reads the log, so that no read is wasted. What a group
+//! appends during its copy is added to the budget, because a copy that is slower than the group's clients would never
+//! end.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Bound::{Excluded, Unbounded};
@@ -18,14 +19,16 @@ const MAX_GRANT_BYTES: u64 = 1 << 20;
 const GRANT_LIFE: Duration = Duration::from_secs(30);
 const MILLION: i128 = 1_000_000;
 
-/// How fast a leader sends entries to learners. The rate applies to all groups of a node together, except the root group.
+/// How fast a leader sends entries to learners. The rate applies to all groups of a node together, except the root
+/// group.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum CopyRate {
     /// As fast as the learners accept the entries.
     #[default]
     Unlimited,
-    /// As fast as possible without delaying commits. The rate is at least 32 KiB/s, or 128 KiB/s while a voter is missing.
+    /// As fast as possible without delaying commits. The rate is at least 32 KiB/s, or 128 KiB/s while a voter is
+    /// missing.
     Yielding,
     /// So many bytes per second, in addition to what the copied groups append meanwhile. Zero pauses the copies.
     Fixed(u64),
@@ -76,8 +79,8 @@ impl CopyBudget {
         0
     }
 
-    /// A copy has sent entries up to `last`, which is `None` if the learner may refuse them. Returns whether the copy has
-    /// used a grant.
+    /// A copy has sent entries up to `last`, which is `None` if the learner may refuse them. Returns whether the copy
+    /// has used a grant.
     pub(crate) fn sent(&mut self, now: Time, copy: CopyId, bytes: u64, last: Option<LogIndex>) -> bool {
         let Some((granted, _)) = self.grants.remove(&copy) else { return false };
         self.credit += (i128::from(granted) - i128::from(bytes)) * MILLION;

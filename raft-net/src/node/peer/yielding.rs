@@ -1,12 +1,12 @@
 //! Finds the rate at which copies delay no client.
 //!
-//! A copy that takes too much builds a queue, on a link or before a disk. Two kinds of delay show that queue: the time that
-//! this node's commits take, and the time that each learner takes to acknowledge an append. The second kind also covers the
-//! learner's link and disk, which other leaders may need. The rate falls if a delay is clearly longer than usual twice in a
-//! row, and otherwise rises faster and faster.
+//! A copy that takes too much builds a queue, on a link or before a disk. Two kinds of delay show that queue: the time
+//! that this node's commits take, and the time that each learner takes to acknowledge an append. The second kind also
+//! covers the learner's link and disk, which other leaders may need. The rate falls if a delay is clearly longer than
+//! usual twice in a row, and otherwise rises faster and faster.
 //!
-//! Delays can grow for other reasons. So a delay that lasts although the rate has fallen far becomes the usual delay, and the
-//! rate has a minimum.
+//! Delays can grow for other reasons. So a delay that lasts although the rate has fallen far becomes the usual delay,
+//! and the rate has a minimum.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::time::Duration;

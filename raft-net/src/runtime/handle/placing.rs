@@ -59,8 +59,8 @@ impl NodeHandle {
         self.look(move |node, now| node.throttle_learners(now, throttles)).await;
     }
 
-    /// Sets how fast this node, as a leader, sends entries to all learners together. Throttles apply in addition. Voters
-    /// and snapshots are never slowed. The rate is forgotten at a restart.
+    /// Sets how fast this node, as a leader, sends entries to all learners together. Throttles apply in addition.
+    /// Voters and snapshots are never slowed. The rate is forgotten at a restart.
     pub async fn set_copy_rate(&self, rate: crate::CopyRate) {
         self.look(move |node, now| node.set_copy_rate(now, rate)).await;
     }

@@ -1,7 +1,8 @@
 //! The checks on copies (X43 and X44), which run before all other faults.
 //!
-//! The partitions get a backlog. Then the links or the disks become slow, and clients use 40 % of them. One broker is dead or
-//! draining, but the managers begin to move its replicas only after a while. The commits before that moment are the baseline.
+//! The partitions get a backlog. Then the links or the disks become slow, and clients use 40 % of them. One broker is
+//! dead or draining, but the managers begin to move its replicas only after a while. The commits before that moment are
+//! the baseline.
 
 use std::collections::BTreeMap;
 
@@ -58,8 +59,8 @@ impl Copies {
         }
     }
 
-    /// The mean time between two records. Each of three brokers leads a third of them, and sends those twice. It writes all
-    /// of them to its journal and to a segment.
+    /// The mean time between two records. Each of three brokers leads a third of them, and sends those twice. It writes
+    /// all of them to its journal and to a segment.
     fn interval(&self) -> Micros {
         let bytes = if self.plan.limits_disks { 2 * RECORD_BYTES } else { 2 * RECORD_BYTES / 3 };
         bytes as u64 * SECOND / (self.plan.capacity * 2 / 5)

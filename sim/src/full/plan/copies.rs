@@ -18,7 +18,8 @@ pub(crate) struct CopiesPlan {
 }
 
 impl Plan {
-    /// Gives a cluster with managers eight partitions, the default timeouts, and a network and disks without long tails.
+    /// Gives a cluster with managers eight partitions, the default timeouts, and a network and disks without long
+    /// tails.
     pub(crate) fn with_copies(self, seed: u64) -> Self {
         let rng = &mut Rng::new(mix(seed), Stream::Plan);
         let mut plan = self.with_managers(seed);

@@ -12,7 +12,8 @@ INTRODUCTION = """\
 
 Each section lists the flags of one command, except for the common flags below. Every command has `--help`, and wrong
 usage ends with exit code 2. [json.txt](../../broker/tests/system/interface/recorded/json.txt) lists the keys that
-`--json` prints, for most commands under their [names in `broker` and `manager`](#broker-and-manager).
+`--json` prints, for most commands under their [names in `broker` and `manager`](#broker-and-manager). The simulator
+has [its own page](../../sim/commands.md).
 
 ## Common flags"""
 SEPARATE_PROGRAMS = """\
@@ -59,12 +60,17 @@ def page(programs: dict[str, list[Command]], settings: list[Option]) -> Iterator
         yield bullets(map(_item, options))
 
     for program, found in programs.items():
-        if program not in COUNTERPARTS:
+        if program not in (*COUNTERPARTS, "sim"):
             yield from sections(found, common, settings)
 
     yield SEPARATE_PROGRAMS
     yield bullets(f"`{old} ...` is `{new} ...`" for old, new in sorted(COUNTERPARTS.items()) if new)
     yield from sections([commands[name] for name, new in COUNTERPARTS.items() if not new], common, settings)
+
+
+def page_of_sim(commands: list[Command]) -> Iterator[str]:
+    yield "# Commands of the simulator"
+    yield from sections(commands, [], [])
 
 
 def sections(commands: list[Command], common: list[set[Option]], settings: list[Option]) -> Iterator[str]:

@@ -50,6 +50,7 @@ def _topics(broker: Broker) -> None:
     broker("topic alter", "orders", "--config", "cleanup.policy=compact", case="configs")
     broker("topic describe", "orders", case="compacted", filled=".partitions[].compaction.")
     broker("topic alter", "orders", "--replicas", 2, case="replicas")
+    broker("topic alter", "orders", "--unpin", case="unpin")
     broker("topic delete", "orders", "--yes")
 
 

@@ -96,6 +96,8 @@ class Scenario:
             ("DELETE /v1/superusers/{name}?literal", "", 200),
             (f"PUT {DRAINING}", "", 200),
             (f"DELETE {DRAINING}", "", 200),
+            ("PUT /v1/brokers/{id}/demotion?seconds=60", "", 200),
+            ("DELETE /v1/brokers/{id}/demotion", "", 200),
         ):
             self.request(route, case="no token", status=401)
             self.change(route, case=case, status=status)
@@ -127,7 +129,12 @@ class Scenario:
 
         lists = dict.fromkeys(("manager rebalance", "manager GET /v1/rebalance"), ".replicas[]")
         lists["manager GET /cluster"] = ".restore.next[]"
+        self.change("PATCH /v1/configs?set=replica.copy.rate%3D0")
         self._catch_plan(drain, lists)
+
+        self.request("GET /v1/rebalance", filled=".move_progress.")
+        self.request("GET /v1/status", filled=".move_progress.")
+        self.command("rebalance", "--dry-run", "--json", filled=".move_progress.")
 
     def broker_away(self) -> None:
         self.cluster.brokers[3].kill()
@@ -136,6 +143,7 @@ class Scenario:
         self.request("GET /v1/status?settled=true", filled=".partitions[]")
         self.command("status", "--json", case="unhealthy", status=1, filled=".partitions[]")
         self.command("partitions", "--problems", "--json", case="problems", status=1, filled=".[]")
+        self.change("PATCH /v1/configs?reset=replica.copy.rate")
 
     def _scrape(self) -> bool:
         scraped = self.request("GET /metrics")

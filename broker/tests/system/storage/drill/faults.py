@@ -2,14 +2,17 @@
 
 import shutil
 import tempfile
+import time
 from collections.abc import Callable
 from contextlib import suppress
 from functools import partial
+from itertools import combinations
 from pathlib import Path
 
 from stage import CommandFailed
 from system.harness.commands import WITHIN
 from system.harness.nodes import TLS_HOST
+from system.harness.slow_disk import restart_on_switchable_disk
 from system.harness.status import advises_recovery, broker_of, find_problem, is_emptied
 from system.harness.volumes import MIB
 from until import until
@@ -25,6 +28,8 @@ DISK_FAILED = 74
 # Even a node that never checks its directory exits at last, when it cannot create a file.
 MOST_NODES = 5
 EXIT_WITHIN = 20
+# Brokers report a median of several samples, so new traffic takes this long to count.
+SKEW_SECONDS = 130
 
 Fault = Callable[[Site], None]
 
@@ -39,6 +44,9 @@ def possible(site: Site) -> list[Fault]:
         kill_majority: count > 1,
         add_broker: count < MOST_NODES,
         drain_broker: count > site.replicas,
+        demote_broker: is_replicated,
+        slow_down_disk: is_replicated and shutil.which("cc"),
+        skew_traffic: is_replicated,
         grow_unevenly: nodes.on_volumes,
         damage_replica: is_replicated,
         damage_only_replica: count == 1,
@@ -102,6 +110,61 @@ def drain_broker(site: Site) -> None:
 
     site.wait_served()
     site.nodes.run("cluster", "drain", node, "--undo")
+
+
+def demote_broker(site: Site) -> None:
+    """The broker is down for longer than the managers would otherwise wait."""
+    nodes = site.nodes
+    node = site.any_node()
+    nodes.run("cluster", "demote", node)
+    held = broker_of(nodes.status(), node)["partitions"]
+    nodes.brokers[node].kill()
+
+    def is_overdue(status: dict) -> bool:
+        return (broker_of(status, node)["away_seconds"] or 0) > nodes.restore_after + 2
+
+    site.wait_status(f"broker {node} would be lost", is_overdue)
+    assert broker_of(nodes.status(), node)["partitions"] >= held
+
+    nodes[node].start()
+    nodes.run("cluster", "demote", node, "--undo")
+
+
+def slow_down_disk(site: Site) -> None:
+    node = site.luck.choice(site.holders(site.luck.choice(site.partitions)))
+    slow = restart_on_switchable_disk(site.nodes[node])
+    site.wait_healthy()
+
+    def is_demoted(status: dict) -> bool:
+        return broker_of(status, node)["demoted"] == "slow-disk" and broker_of(status, node)["leads"] == 0
+
+    slow.touch()
+    site.wait_status(f"broker {node} is demoted", is_demoted)
+    site.wait_served()
+
+    slow.unlink()
+    site.nodes[node].wrapper = ()
+    site.nodes[node].restart()
+
+
+def skew_traffic(site: Site) -> None:
+    """Consumers keep reading two partitions of one leader, until the managers separate their leaders."""
+
+    def preferred_leaders() -> dict[Partition, int]:
+        topics = {topic: site.nodes.json("topic", "describe", topic)["partitions"] for topic in ("large", "small")}
+        return {it: topics[it.topic][it.number]["replicas"][0] for it in site.partitions}
+
+    site.holders(site.partitions[0])
+    leaders = preferred_leaders()
+    busy = next(pair for pair in combinations(site.partitions, 2) if leaders[pair[0]] == leaders[pair[1]])
+    for partition in busy:
+        partition.grow_to(2 * MIB)
+
+    # Not every pair can be separated, and a partition keeps a new leader for five minutes.
+    end = time.monotonic() + SKEW_SECONDS
+    while time.monotonic() < end and preferred_leaders() == leaders:
+        site.check_probe()
+        assert [partition.missing() for partition in busy] == [[], []]
 
 
 def grow_unevenly(site: Site) -> None:

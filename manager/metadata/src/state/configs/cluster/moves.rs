@@ -12,7 +12,7 @@ pub const LEADER_TRAFFIC_BALANCE_ENABLE: ConfigDef = config(
     "leader.traffic.balance.enable",
     None,
     Syntax::Enabled,
-    "Not in Kafka. Whether the managers swap the leaders of busy and quiet partitions to even out the brokers' traffic.",
+    "Not in Kafka. Whether the managers swap the leaders of busy and quiet partitions to even out the traffic.",
 );
 
 /// `replica.copy.rate`
@@ -20,8 +20,8 @@ pub const REPLICA_COPY_RATE: ConfigDef = config(
     "replica.copy.rate",
     None,
     Syntax::Rate,
-    "Not in Kafka. How fast each broker sends old records to new replicas. `auto` takes the capacity that clients leave, \
-     and 0 pauses the copies.",
+    "Not in Kafka. How fast each broker sends old records to new replicas. `auto` takes the capacity that clients \
+     leave, and 0 pauses the copies.",
 );
 
 /// Whether the config with this name is one of them.

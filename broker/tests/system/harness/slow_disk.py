@@ -1,0 +1,18 @@
+"""A disk whose syncs a test can make slow while the node runs."""
+
+from pathlib import Path
+
+from paired import slow_disk
+
+from .node import Node
+
+SYNC_MS = 700
+
+
+def restart_on_switchable_disk(node: Node) -> Path:
+    """Returns a file. The node's syncs are slow while that file exists."""
+    marker = node.data.with_name("slow")
+    node.stop()
+    node.wrapper = ["env", f"SLOW_WHILE={marker}", *slow_disk.wrapper(marker.parent, SYNC_MS)]
+    node.start()
+    return marker
