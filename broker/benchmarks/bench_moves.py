@@ -161,7 +161,12 @@ def _move_under_load(limit: Limit, move: str) -> tuple[float, float, float, floa
             site.command("drain", 4, "--undo" if move == "balancing" else "--no-wait")
         site.wait("the moves have begun", lambda status: status["move_progress"])
 
-        with _producing(site.cluster.bootstrap, limit.record_bytes) as latencies:
+        # The leaderships of broker 4 need not spread evenly, and the clients' share applies to the busiest link.
+        site.wait("broker 4 leads nothing", lambda status: broker_of(status, 4)["leads"] == 0)
+        most_led = max(Counter(partition["leader"] for partition in site.partitions()).values())
+        excess = most_led * 3 / PARTITIONS if limit.mbit else 1
+
+        with _producing(site.cluster.bootstrap, round(limit.record_bytes / excess)) as latencies:
             time.sleep(2 + BASELINE_SECONDS)
             backlog = site.partitions()
             site.command("config", "reset", "replica.copy.rate")
@@ -176,8 +181,6 @@ def _move_under_load(limit: Limit, move: str) -> tuple[float, float, float, floa
             for receiver in set(after["replicas"]) - before:
                 copied.update({("from", paused["leader"]): paused["bytes"], ("to", receiver): paused["bytes"]})
 
-        if os.environ.get("X_SHOW"):
-            print([round(1e3 * max(l for d, l in latencies if begin + s <= d < begin + s + 1)) for s in range(int(end - begin))])
         without = _p99_ms(latencies, begin - BASELINE_SECONDS, begin - 1)
         return without, _p99_ms(latencies, begin, end), end - begin, max(copied.values()) / limit.spare
 

@@ -169,7 +169,7 @@ invariants! {
     X41 = "a job id is stored once within its window",
     /// The leader confirms a retry only once it is committed.
     X42 = "a retry makes only the chosen delayed jobs due, and outlasts its leader",
-    /// The 95th percentile is at most twice that without moves, plus 100 ms.
+    /// The 95th percentile is at most twice that without moves, plus 250 ms.
     X43 = "the copies of a move hardly delay commits",
     /// The clients use 40 % of each link or disk.
     X44 = "every move ends, although clients keep writing",

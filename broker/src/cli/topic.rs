@@ -246,8 +246,9 @@ fn name_of(topic: &MetadataResponseTopic) -> &str {
     topic.name.as_ref().map_or("", |name| name.as_str())
 }
 
+/// A partition that is moving lists both its old and its new replica, so the shortest list counts.
 fn replicas_of(topic: &MetadataResponseTopic) -> usize {
-    topic.partitions.iter().map(|partition| partition.replica_nodes.len()).max().unwrap_or(0)
+    topic.partitions.iter().map(|partition| partition.replica_nodes.len()).min().unwrap_or(0)
 }
 
 fn list(internal: bool, at: &Bootstrap, out: &mut impl Write) -> Result<(), Failure> {

@@ -173,6 +173,7 @@ pub(crate) fn wait_until_drained(managers: &Managers, broker: NodeId) -> anyhow:
     let page = format!("/v1/brokers/{broker}/draining");
     let mut all = 0;
     let mut printed = BTreeSet::new();
+    let mut was_in_service = false;
     loop {
         let left: u64 = managers
             .ask(&format!("GET {page}"))?
@@ -192,9 +193,11 @@ pub(crate) fn wait_until_drained(managers: &Managers, broker: NodeId) -> anyhow:
         let remaining =
             status.move_progress.map(|it| format!(", {}", moves::remaining(&it))).unwrap_or_default();
         show(all - left, all, &remaining);
-        if status.brokers.iter().any(|it| it.id == broker.as_u64() && it.state == "up") {
-            anyhow::bail!("the drain of broker {broker} was cancelled");
-        }
+
+        // The managers pause a drain for a moment when they cancel a copy to a full disk.
+        let is_in_service = status.brokers.iter().any(|it| it.id == broker.as_u64() && it.state == "up");
+        anyhow::ensure!(!(was_in_service && is_in_service), "the drain of broker {broker} was cancelled");
+        was_in_service = is_in_service;
 
         // The texts contain changing numbers, so each kind is printed once while it lasts.
         let reasons = reasons_to_wait(status, broker);

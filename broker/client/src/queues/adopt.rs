@@ -63,7 +63,12 @@ impl Client {
     ) -> Result<(), QueueError> {
         let name = &wanted.name;
         let partitions = self.metadata(Some(&[name])).await?.topics.pop().unwrap_or_default().partitions;
-        let replicas = partitions.first().map(|partition| partition.replica_nodes.len() as u64);
+        let replicas = partitions.first().map(|partition| {
+            // A partition that is moving also lists its new replica, which is not in sync.
+            let listed = partition.replica_nodes.len() as u64;
+            let may_move = partition.isr_nodes.len() < partition.replica_nodes.len();
+            wanted.replicas.map(u64::from).filter(|wanted| may_move && wanted + 1 == listed).unwrap_or(listed)
+        });
         let alter = format!("`flotilla topic alter {name}`");
         let alter_both = format!("{alter} and `flotilla topic alter {}`", dead_letter_topic(name));
         let settings = [

@@ -109,7 +109,8 @@ struct Created<'a> {
 
 impl Topic {
     fn of(info: &TopicInfo) -> Self {
-        let replicas = info.partitions.first().map_or(0, |partition| partition.replicas.len());
+        // A partition that is moving lists both its old and its new replica.
+        let replicas = info.partitions.iter().map(|partition| partition.replicas.len()).min().unwrap_or(0);
         Self { name: info.name.to_string(), partitions: info.partitions.len(), replicas }
     }
 }

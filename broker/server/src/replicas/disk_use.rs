@@ -16,7 +16,7 @@ pub(crate) async fn report(client: &ManagerClient, registry: &Registry) -> Optio
 
     // The sizes come before the free space. So a growing copy is counted twice rather than not at all.
     let mut sizes = registry.sizes();
-    let copies = handle.read_status(|status| {
+    let copies: Vec<UnfinishedCopy> = handle.read_status(|status| {
         for (group, bytes) in &mut sizes {
             let entries = status.groups.get(group).map_or(0, |log| log.last.since(log.start));
             *bytes += entries * FRAME_HEADER_LEN as u64;
@@ -26,12 +26,14 @@ pub(crate) async fn report(client: &ManagerClient, registry: &Registry) -> Optio
         led.filter_map(|(group, _)| UnfinishedCopy::of(&metadata, *group, status.memberships.get(group)?))
             .collect()
     });
-    let report = DiskReport::new(handle.space_left().await?, sizes, copies);
+    let mut waiting = handle.waiting_copies().await;
+    let waiting: Vec<_> = copies.iter().filter_map(|copy| waiting.take(&copy.group)).collect();
+    let report = DiskReport::new(handle.space_left().await?, sizes, copies).with_waiting(waiting);
 
     if report.usage.exceeds(NEARLY_FULL) {
         let disk = Some(DiskReport { usage: report.usage, ..DiskReport::default() });
         let brokers = metadata.brokers().map(|broker| broker.id()).collect();
         handle.report_to(brokers, Alerts { disk, ..Alerts::default() }.encode()).await;
     }
-    Some(report.with_incoming(handle.incoming_snapshots().await).with_waiting(handle.waiting_copies().await))
+    Some(report.with_incoming(handle.incoming_snapshots().await))
 }

@@ -119,3 +119,15 @@ def test_invalid_rates_and_demotions_are_refused(start_node):
         done = node.run("cluster", *words, "--token-file", node.data / "manager/admin-token", check=False)
         assert done.returncode != 0
         assert error in done.stderr
+
+
+def test_a_queue_keeps_its_replication_factor_during_a_move(start_nodes):
+    nodes = start_nodes(4)
+    create = ("queue", "create", "mail", "--replicas", 3)
+    nodes.run(*create)
+    nodes.run("cluster", "config", "set", "replica.copy.rate=0")
+
+    nodes.run("cluster", "drain", min(nodes.replicas("mail")[0]), "--no-wait")
+    until("the queue is moving", lambda: len(nodes.replicas("mail")[0]) == 4, WITHIN)
+
+    assert not nodes.json(*create)["created"]

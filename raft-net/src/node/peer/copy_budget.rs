@@ -1,11 +1,11 @@
 //! One budget for all entries that a node sends to learners.
 //!
-//! The copies take turns. A copy gets its *grant* before it reads the log, so that no read is wasted. What a group
-//! appends during its copy is added to the budget, because a copy that is slower than the group's clients would never
-//! end.
+//! One copy after the other gets the whole budget, repairs first. A copy gets its *grant* before it reads the log, so
+//! that no read is wasted. What the served group appends meanwhile is added to the budget, because a copy that is
+//! slower than the group's clients would never end. Serving all copies at once would need that addition for every
+//! group.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::ops::Bound::{Excluded, Unbounded};
 use std::time::Duration;
 
 use raft_core::{GroupId, LogIndex, NodeId, Time};
@@ -44,8 +44,10 @@ pub(crate) struct CopyBudget {
     credit: i128,
     filled_at: Time,
     waiting: BTreeSet<CopyId>,
-    /// The copy that got the last grant.
-    turn: Option<CopyId>,
+    /// Those of the waiting copies whose groups lack a voter.
+    waiting_repairs: BTreeSet<CopyId>,
+    /// The group that got the last grant.
+    served: Option<GroupId>,
     /// The bytes that each copy may send, and since when.
     grants: BTreeMap<CopyId, (u64, Time)>,
     yielding: Yielding,
@@ -75,6 +77,7 @@ impl CopyBudget {
             return *bytes;
         }
         self.waiting.insert(copy);
+        self.waiting_repairs.extend(is_repair.then_some(copy));
         self.yielding.waits(now, is_repair);
         0
     }
@@ -91,14 +94,11 @@ impl CopyBudget {
         true
     }
 
-    /// A group has appended an entry, which each of its waiting copies must send too.
+    /// A group has appended an entry, which its copy must send too.
     pub(crate) fn appended(&mut self, group: GroupId, bytes: usize) {
-        if self.waiting.is_empty() || self.rate() == 0 {
-            return;
+        if self.served == Some(group) && !self.waiting.is_empty() {
+            self.credit += bytes as i128 * MILLION;
         }
-
-        let copies = self.waiting.range((group, NodeId::new(0))..=(group, NodeId::new(u64::MAX))).count();
-        self.credit += (copies * bytes) as i128 * MILLION;
     }
 
     /// The part that measures delays, if the rate depends on them.
@@ -119,7 +119,7 @@ impl CopyBudget {
         self.filled_at = now;
 
         while self.credit >= 0
-            && let Some(copy) = self.next_in_turn()
+            && let Some(copy) = self.serve_next()
         {
             let bytes = ((self.credit + earned(SLICE)) / MILLION).clamp(1, MAX_GRANT_BYTES.into());
             self.credit -= bytes * MILLION;
@@ -148,12 +148,11 @@ impl CopyBudget {
         }
     }
 
-    fn next_in_turn(&mut self) -> Option<CopyId> {
-        let later = self.turn.and_then(|turn| self.waiting.range((Excluded(turn), Unbounded)).next());
-        let copy = *later.or(self.waiting.first())?;
+    fn serve_next(&mut self) -> Option<CopyId> {
+        let copy = self.waiting_repairs.pop_first().or(self.waiting.first().copied())?;
 
         self.waiting.remove(&copy);
-        self.turn = Some(copy);
+        self.served = Some(copy.0);
         Some(copy)
     }
 

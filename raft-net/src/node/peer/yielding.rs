@@ -28,7 +28,7 @@ const KEPT: u64 = 600;
 /// How much the rate rises in the next step after that, and how much more in each further step.
 const MIN_GROWTH: u64 = 20;
 const ACCELERATION: u64 = 3;
-const MAX_GROWTH: u64 = 250;
+const MAX_GROWTH: u64 = 150;
 /// The growth on a node without clients.
 const IDLE_GROWTH: u64 = 500;
 /// At this fraction of the recent peak rate, the copies are not the cause of a long delay.

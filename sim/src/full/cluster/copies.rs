@@ -29,8 +29,9 @@ const DEADLINE: Micros = MOVE + 40 * SECOND;
 const BACKLOG_INTERVAL: Micros = 25_000;
 const BACKLOG_BYTES: usize = 16_000;
 const RECORD_BYTES: usize = 8_000;
-/// How far the 95th percentile may exceed twice that of the baseline.
-const ALLOWED: Micros = 100_000;
+/// How far the 95th percentile may exceed twice that of the baseline. A short copy overshoots once, while it finds its
+/// rate.
+const ALLOWED: Micros = 250_000;
 
 pub(super) struct Copies {
     plan: CopiesPlan,
