@@ -44,7 +44,8 @@ def _round_trip(report, operator, queue, letters):
         queue.post(f"job {number}", f"partition={number}&key=k&header=trace={number}")
     _fail(report, queue, letters, reason="é" * 300)
     found = {(_headers(it)["trace"], _headers(it)["__dlq.errors.reason"]) for it in letters.messages()}
-    same(report, "a dead letter has its job's headers, and the reason", found, {(it, "é" * 256) for it in "012"})
+    shortened = "é" * 127 + "…" + "é" * 127
+    same(report, "a dead letter has its job's headers, and the reason", found, {(it, shortened) for it in "012"})
     same(report, "a redrive takes up to `max`", _redrive(queue, "&max=1"), {"redriven": 1, "remaining": 2})
     same(
         report,
