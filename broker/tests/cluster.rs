@@ -512,7 +512,8 @@ fn the_process_of_a_replaced_disk_gives_way_and_ends() {
     let cluster = Cluster::start();
     let (managers, id, any) = (cluster.manager(), NodeId::new(1), ([127, 0, 0, 1], 0).into());
     let data = cluster.dir().join("elsewhere");
-    let elsewhere = BrokerConfig { listen: any, kafka: any, data, ..cluster.broker_config(1) };
+    let listeners = vec![broker_server::ListenerConfig::kafka(any, None)];
+    let elsewhere = BrokerConfig { listen: any, listeners, data, ..cluster.broker_config(1) };
     cluster.on_broker(1, async |old| {
         let cut = async |cut| {
             for manager in 101..=103 {

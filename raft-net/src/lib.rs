@@ -184,6 +184,7 @@ pub use tls::certificates::{
     AUTHORITY_FILE, CertificateError, Certificates, Owner, Trust, client_config, node_files, node_name,
 };
 pub use tls::expiry::CertificateExpiry;
+pub use tls::limits::explaining_verifier;
 pub use versions::{Downgraded, Stored};
 pub use {bytes, raft_core, raft_wal};
 

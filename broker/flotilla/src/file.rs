@@ -4,7 +4,7 @@ use std::fmt;
 use std::path::{Path, PathBuf};
 
 use flotilla_ops::input;
-use manager::admin::kafka_keys;
+use manager_metadata::configs::kafka_keys;
 use toml::Spanned;
 use toml::de::{DeTable, DeValue};
 
@@ -50,6 +50,19 @@ impl Entry {
     /// The key in its usual form. Letter case does not matter, and `_` and `.` count as `-`.
     pub(crate) fn name(&self) -> String {
         self.key.to_ascii_lowercase().replace(['_', '.'], "-")
+    }
+
+    /// The entry itself or, if it is the table `name`, all values inside, each under its key with dots.
+    pub(crate) fn flatten_if_named(self, name: &str) -> Vec<Self> {
+        if self.name() == name { self.flatten() } else { vec![self] }
+    }
+
+    fn flatten(self) -> Vec<Self> {
+        let Value::Table(inner) = self.value else { return vec![self] };
+        let renamed =
+            inner.into_iter().map(|entry| Self { key: format!("{}.{}", self.key, entry.key), ..entry });
+
+        renamed.flat_map(Self::flatten).collect()
     }
 
     /// Which of the `known` keys this is.

@@ -2,30 +2,36 @@
 //!
 //! All values stay text until clap parses them together, as if they had been flags.
 
-use std::collections::BTreeMap;
 use std::collections::btree_map::Entry;
+use std::collections::{BTreeMap, BTreeSet};
 use std::error::Error;
 use std::fmt::{self, Write};
 use std::path::{Path, PathBuf};
 
+use broker::cli::ListenerSetting;
 use clap::builder::Resettable;
 use clap::error::{ContextKind, ErrorKind};
 use clap::parser::ValueSource;
 use clap::{Arg, ArgMatches, Args, Command, FromArgMatches};
 use flotilla_ops::confirm::say_in_words;
+use flotilla_ops::input::boolean;
 use flotilla_ops::memory::Memory;
 use flotilla_ops::{input, note};
 use manager::admin::configs::parse_value;
-use manager::admin::kafka_keys;
 use manager_metadata::configs::cluster::defaults::batch_limit_warning;
 use manager_metadata::configs::deleting::can_delete_records;
+use manager_metadata::configs::kafka_keys;
 use manager_metadata::configs::{ClusterConfigs, ConfigChange, ConfigDef, cluster};
 use serde_json::{Map, Value, json};
 
 use crate::file::{self, Dots, Place};
 use crate::kafka_variables::{self, KafkaVariables, OwnSettings, Variable};
-use crate::settings::{Settings, boolean};
+use crate::listeners::Described;
+use crate::settings::Settings;
 use crate::{profile, unknown};
+
+/// The flag that stands for all keys `listener.NAME.KEY`.
+const LISTENER: &str = "listener";
 
 /// The `FLOTILLA_*` variables that are not empty, under the names of their flags.
 pub(crate) type Environment = BTreeMap<String, String>;
@@ -120,6 +126,8 @@ impl fmt::Display for Source {
 pub(crate) struct Layers {
     definition: Command,
     values: BTreeMap<String, (String, Source)>,
+    /// By their keys in the config file.
+    listeners: BTreeMap<String, (ListenerSetting, Source)>,
     cluster_configs: BTreeMap<&'static str, (String, Source)>,
     /// Messages to print at the start, and not again for a reload.
     pub(crate) notes: Vec<String>,
@@ -133,17 +141,35 @@ impl Layers {
         environment: &Environment,
     ) -> Result<Self, String> {
         let (definition, mut values, mut cluster_configs) = (definition(), BTreeMap::new(), BTreeMap::new());
-        let keys: BTreeMap<&str, &Arg> = definition.get_arguments().map(|arg| (key_of(arg), arg)).collect();
+        let mut keys: BTreeMap<&str, &Arg> =
+            definition.get_arguments().map(|arg| (key_of(arg), arg)).collect();
+        keys.remove(LISTENER);
+        let mut listeners = BTreeMap::new();
+        let mut add_listener = |setting: ListenerSetting, source| {
+            listeners
+                .insert(setting.full_key(), (setting, source))
+                .map(|(earlier, source)| (earlier.value, source))
+        };
+
         let file = args.file.clone().or_else(|| environment.get("config").map(PathBuf::from));
-        for entry in file.map(|file| file::read(&file, Dots::Literal)).transpose()?.into_iter().flatten() {
+        let entries = file.map(|file| file::read(&file, Dots::Literal)).transpose()?.unwrap_or_default();
+        for entry in entries.into_iter().flat_map(|entry| entry.flatten_if_named(LISTENER)) {
             let (key, source) = (entry.name(), Source::File(entry.place.clone()));
             let earlier = if let Some(arg) = keys.get(key.as_str()) {
                 let text = entry.text()?;
                 let is_path =
                     arg.get_value_names().is_some_and(|names| ["DIR", "FILE"].contains(&names[0].as_str()));
-                let text =
-                    if is_path && !text.is_empty() { entry.place.resolve(text) } else { text.to_owned() };
+                let text = if is_path && !text.is_empty() && !is_url(text) {
+                    entry.place.resolve(text)
+                } else {
+                    text.to_owned()
+                };
                 values.insert(key.clone(), (text, source))
+            } else if let Some(mut setting) = listener_setting(&key, entry.text().unwrap_or_default()) {
+                if setting.is_file() && !entry.text()?.is_empty() {
+                    setting.value = entry.place.resolve(&setting.value);
+                }
+                add_listener(setting, source)
             } else if let Some(config) = cluster::find_typed(&key) {
                 cluster_configs.insert(config.name, parsed(config, entry.text()?, source)?)
             } else if let Some(explained) = kafka_keys::explain(&entry.key) {
@@ -159,6 +185,8 @@ impl Layers {
             let source = Source::Variable(key.clone());
             if keys.contains_key(key.as_str()) {
                 values.insert(key.clone(), (text.clone(), source));
+            } else if let Some(setting) = listener_setting(key, text) {
+                add_listener(setting, source);
             } else if let Some(config) = cluster::find_typed(key) {
                 cluster_configs.insert(config.name, parsed(config, text, source)?);
             } else if !profile::is_key(key) && key != "config" && !unknown::is_of_service(key) {
@@ -185,7 +213,11 @@ impl Layers {
                 None => {}
             }
         }
-        Ok(Self { definition, values, cluster_configs, notes: Vec::new() })
+        for setting in flags.get_many::<ListenerSetting>(LISTENER).into_iter().flatten() {
+            add_listener(setting.clone(), Source::Flag(LISTENER.to_owned()));
+        }
+
+        Ok(Self { definition, values, listeners, cluster_configs, notes: Vec::new() })
     }
 
     /// Adds Kafka's variables below all other layers, if the setting `kafka-variables` is on.
@@ -205,6 +237,9 @@ impl Layers {
 
         for (key, Variable { name, value }) in translation.settings {
             self.values.insert(key.to_owned(), (value, Source::Kafka(name)));
+        }
+        for (setting, name) in translation.listeners {
+            self.listeners.entry(setting.full_key()).or_insert((setting, Source::Kafka(name)));
         }
         for (config, Variable { name, value }) in translation.cluster_configs {
             if let Entry::Vacant(entry) = self.cluster_configs.entry(config.name) {
@@ -238,6 +273,8 @@ impl Layers {
                 flags.push(format!("--{key}={text}"));
             }
         }
+        flags.extend(self.listeners.values().map(|(setting, _)| format!("--{LISTENER}={setting}")));
+
         let matches = self.definition.clone().try_get_matches_from(flags);
         let settings = matches.and_then(|matches| Settings::from_arg_matches(&matches));
         let values = self.cluster_configs.iter().map(|(name, (value, _))| (name.to_string(), value.clone()));
@@ -247,8 +284,14 @@ impl Layers {
 
     /// The settings that have another value in `other`.
     pub(crate) fn differences(&self, other: &Self) -> Vec<String> {
-        let value = |layers: &Self, key: &str| layers.values.get(key).map(|(text, _)| text.clone());
-        let keys = self.definition.get_arguments().map(key_of);
+        let value = |layers: &Self, key: &str| {
+            let of_listener = || layers.listeners.get(key).map(|(setting, _)| setting.value.clone());
+            layers.values.get(key).map(|(text, _)| text.clone()).or_else(of_listener)
+        };
+
+        let of_listeners: BTreeSet<&str> =
+            self.listeners.keys().chain(other.listeners.keys()).map(String::as_str).collect();
+        let keys = self.definition.get_arguments().map(key_of).chain(of_listeners);
         keys.filter(|key| value(self, key) != value(other, key)).map(str::to_owned).collect()
     }
 
@@ -325,19 +368,24 @@ impl Layers {
     }
 
     /// A config file with the same effect, and the source of each value as a comment.
-    pub(crate) fn to_toml(&self) -> String {
-        self.shown().fold(String::new(), |mut toml, (key, value, source)| {
+    pub(crate) fn to_toml(&self, listeners: &[Described]) -> String {
+        let settings = self.shown().fold(String::new(), |mut toml, (key, value, source)| {
             let key = if key.contains('.') { format!("\"{key}\"") } else { key.to_owned() };
             let _ = writeln!(toml, "{:<47} # {source}", format!("{key} = {value}"));
             toml
-        })
+        });
+        listeners.iter().fold(settings, |toml, listener| toml + &listener.comment())
     }
 
-    pub(crate) fn to_json(&self) -> String {
+    pub(crate) fn to_json(&self, listeners: &[Described]) -> String {
         let entry = |(key, value, source): (&str, Value, &Source)| {
             (key.to_owned(), json!({"value": value, "source": source.to_string()}))
         };
-        format!("{}\n", Value::Object(self.shown().map(entry).collect::<Map<_, _>>()))
+        let mut all: Map<_, _> = self.shown().map(entry).collect();
+
+        let listeners: Value = listeners.iter().map(Described::to_json).collect();
+        all.insert("listeners".to_owned(), json!({"value": listeners, "source": "derived"}));
+        format!("{}\n", Value::Object(all))
     }
 
     /// The settings and then the cluster configs, each value with its type.
@@ -347,7 +395,15 @@ impl Layers {
                 serde_json::from_str(text).ok().filter(|value: &Value| value.is_i64() || value.is_boolean());
             (*name, plain.unwrap_or_else(|| json!(text)), source)
         });
-        self.iter().map(|(arg, text, source)| (key_of(arg), typed(arg, text), source)).chain(configs)
+        let listeners = self.listeners.iter().map(|(key, (setting, source))| {
+            let value = if setting.is_file() { absolute(&setting.value) } else { json!(setting.value) };
+            (key.as_str(), value, source)
+        });
+
+        self.iter()
+            .map(|(arg, text, source)| (key_of(arg), typed(arg, text), source))
+            .chain(listeners)
+            .chain(configs)
     }
 
     /// In the order of the definition.
@@ -360,6 +416,19 @@ impl Layers {
 fn parsed(config: &ConfigDef, text: &str, source: Source) -> Result<(String, Source), String> {
     let value = parse_value(config, text).map_err(|why| format!("{source}: {why}"))?;
     Ok((value, source))
+}
+
+/// The setting of a listener, if `key` names one. `key` has `-` between its words.
+fn listener_setting(key: &str, value: &str) -> Option<ListenerSetting> {
+    ListenerSetting::new(key.strip_prefix(LISTENER)?.strip_prefix('-')?, value).ok()
+}
+
+fn is_url(text: &str) -> bool {
+    text.contains("://")
+}
+
+fn absolute(path: &str) -> Value {
+    json!(std::path::absolute(path).map_or(path.to_owned(), |path| path.display().to_string()))
 }
 
 fn key_of(arg: &Arg) -> &str {
@@ -377,9 +446,7 @@ fn typed(arg: &Arg, text: &str) -> Value {
         name if name.ends_with(",...") => {
             text.split(',').map(input::trim).filter(|item| !item.is_empty()).collect()
         }
-        "DIR" | "FILE" => {
-            json!(std::path::absolute(text).map_or(text.to_owned(), |path| path.display().to_string()))
-        }
+        "DIR" | "FILE" if !is_url(text) => absolute(text),
         "ID" | "N" | "SECONDS" | "MIB" => text.parse::<u64>().map_or_else(|_| json!(text), Value::from),
         _ => json!(text),
     }

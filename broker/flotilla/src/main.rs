@@ -19,6 +19,7 @@ mod ephemeral;
 mod file;
 mod kafka_variables;
 mod layers;
+mod listeners;
 mod plan;
 mod profile;
 mod reload;
@@ -39,6 +40,7 @@ use manager::cli::{CertsCommand, ClusterCommand, LogCommand};
 
 use crate::kafka_variables::KafkaVariables;
 use crate::layers::{ConfigArgs, Environment, Layers};
+use crate::listeners::Described;
 use crate::plan::Plan;
 use crate::reload::Reloader;
 
@@ -182,8 +184,12 @@ fn run() -> Result<ExitCode, String> {
             layers.explain_cluster_configs();
             layers.add_defaults(plan.derived());
             layers.add_memory(flotilla_ops::memory::Memory::detect());
-            output::print(if json { layers.to_json() } else { layers.to_toml() })
-                .map_err(|why| why.to_string())?;
+
+            for warning in plan.listeners.iter().filter_map(Described::warning) {
+                note!("{warning}");
+            }
+            let shown = if json { layers.to_json(&plan.listeners) } else { layers.to_toml(&plan.listeners) };
+            output::print(shown).map_err(|why| why.to_string())?;
             ExitCode::SUCCESS
         }
         Command::Queue(command) => command.run(),

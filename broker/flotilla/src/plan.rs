@@ -17,6 +17,7 @@ use manager::serve::ManagerConfig;
 use raft_core::NodeId;
 use raft_net::{Founders, HostPort};
 
+use crate::listeners::Described;
 use crate::settings::{Listen, Role, Settings};
 
 /// In a process with both nodes, the manager's id is this much higher than the broker's.
@@ -28,6 +29,7 @@ const SINGLE_NODE_JOURNAL_BYTES: u64 = 8 << 20;
 pub(crate) struct Plan {
     pub(crate) broker: Option<(ServeArgs, raft_wal::Options)>,
     pub(crate) manager: Option<ManagerConfig>,
+    pub(crate) listeners: Vec<Described>,
     allowed_hosts: Vec<AllowedHost>,
     pub(crate) log: (LogFormat, Option<LogLevel>),
     pub(crate) machine: Machine,
@@ -84,7 +86,15 @@ impl Plan {
         let mut allowed_hosts = settings.broker.allow_host.clone();
         allowed_hosts.extend(machine.host.parse::<AllowedHost>());
         let log = (settings.broker.log_format, settings.broker.log_level);
-        let mut plan = Self { broker: None, manager: None, allowed_hosts, log, machine, managers };
+        let mut plan = Self {
+            broker: None,
+            manager: None,
+            listeners: Vec::new(),
+            allowed_hosts,
+            log,
+            machine,
+            managers,
+        };
         if role != Role::Manager {
             let local_manager = (role == Role::Both).then(|| (manager_id, from_here(manager_listen)));
             plan.broker = Some(plan.plan_broker(&settings, role, local_manager)?);
@@ -100,7 +110,7 @@ impl Plan {
     }
 
     fn plan_broker(
-        &self,
+        &mut self,
         settings: &Settings,
         role: Role,
         local_manager: Option<(NodeId, HostPort)>,
@@ -108,8 +118,7 @@ impl Plan {
         let is_alone = role == Role::Both && self.managers.len() == 1;
         let kafka = self.machine.listen(settings.kafka, KAFKA_PORT);
         let listen = self.machine.listen(settings.listen, BROKER_PEER_PORT);
-        check_trust(settings, NodeId::new(settings.id), &[listen])?;
-        settings.broker.tokens.load().map_err(|why| why.to_string())?;
+        let trust = check_trust(settings, NodeId::new(settings.id), &[listen])?;
         settings.broker.schemas.load()?;
         let mut options = settings.broker.clone();
         options.allow_host.clone_from(&self.allowed_hosts);
@@ -136,6 +145,10 @@ impl Plan {
             cluster_configs: settings.cluster_configs.clone(),
             options,
         };
+        args.options.tokens.load(&args.data)?;
+        let listeners = args.listeners(trust.certificates())?;
+        self.listeners = listeners.into_iter().map(|listener| Described::new(listener, &args)).collect();
+
         let usual = raft_wal::Options::default();
         let journal_bytes = if is_alone { SINGLE_NODE_JOURNAL_BYTES } else { usual.journal_bytes };
         Ok((args, raft_wal::Options { journal_bytes, ..usual }))
@@ -361,10 +374,12 @@ mod tests {
         let effective = |file: &str, flags| {
             let mut layers = layers(file, &[], flags).unwrap();
             layers.add_defaults(Plan::new(layers.settings().unwrap()).unwrap().derived());
-            let toml = layers.to_toml();
+            let toml = layers.to_toml(&[]);
             toml.lines().map(|line| line.split('#').next().unwrap().to_owned() + "\n").collect::<String>()
         };
-        let file = format!("{CLUSTER}\nlog.retention.ms = '1d'\nlog-cleanup-policy = ['compact', 'delete']");
+        let file = format!(
+            "{CLUSTER}\nlog.retention.ms = '1d'\nlistener.a.address = 9094\nlog-cleanup-policy = ['compact', 'delete']"
+        );
         let first =
             effective(&file, "--id 2 --auto-create-topics false --allow-host a.b,c.d --restore-after 1m");
         assert!(

@@ -14,7 +14,7 @@ use flotilla_ops::flags::trust::TrustArgs;
 use flotilla_ops::input::address::{
     self, AddressError, BROKER_HTTP_PORT, BROKER_PEER_PORT, KAFKA_PORT, MANAGER_HTTP_PORT, MANAGER_PEER_PORT,
 };
-use flotilla_ops::input::{trim, units};
+use flotilla_ops::input::{boolean, trim, units};
 use manager::controller::reassign::DEFAULT_RESTORE_AFTER;
 use manager_metadata::configs::ConfigValues;
 use raft_net::{Founders, HostPort};
@@ -141,14 +141,5 @@ fn host(text: &str) -> Result<String, String> {
     match (parse(address::advertised::<1>)?, parse(address::advertised::<2>)?) {
         (one, other) if one == other => Err("specify the host without a port: see --advertise".to_owned()),
         (address, _) => Ok(address.host().to_owned()),
-    }
-}
-
-/// Reads a flag's value as people write it in files and variables.
-pub(crate) fn boolean(text: &str) -> Result<bool, &'static str> {
-    match trim(text).to_ascii_lowercase().as_str() {
-        "true" | "yes" | "on" | "1" => Ok(true),
-        "false" | "no" | "off" | "0" => Ok(false),
-        _ => Err("use true or false"),
     }
 }

@@ -16,10 +16,10 @@ use broker_kafka::sasl::Authenticator;
 use broker_kafka::session::Session;
 use flotilla_ops::http::Peer;
 use flotilla_ops::http::relay::Caller;
+use flotilla_ops::identity::Identity;
 use manager_metadata::access::{Operation, Resource, UserName};
 use manager_metadata::auth::{Audit, Decoys, FAILED_LOGIN, LoginError, PlainLogin};
 use manager_metadata::configs::Author;
-use raft_net::Owner;
 use tokio::time::{Instant, sleep_until};
 
 use crate::error::HttpError;
@@ -135,10 +135,10 @@ impl Gateway {
         // Before that, this broker does not know whether clients must log in.
         self.ready().await?;
         let access = self.backend.access();
-        if peer.owner == Some(Owner::Node) {
+        if peer.owner == Some(Identity::Node) {
             return Ok(Principal::Node);
         }
-        let session = Session::new(from, from).with_certificate(peer.owner);
+        let session = Session::new(from, from).with_certificate(peer.owner, &access);
         if !access.is_on() {
             return Ok(Principal::Client(Arc::new(session)));
         }

@@ -40,7 +40,7 @@ impl IntoResponse for HttpError {
 impl From<TopicError> for HttpError {
     fn from(error: TopicError) -> Self {
         let status = match error {
-            TopicError::Denied(_) => StatusCode::FORBIDDEN,
+            TopicError::Denied(_) | TopicError::NotSuperuser => StatusCode::FORBIDDEN,
             TopicError::Exists { .. } | TopicError::DeletionDisabled => StatusCode::CONFLICT,
             TopicError::Absent { .. } | TopicError::AbsentId { .. } => StatusCode::NOT_FOUND,
             TopicError::BeingCreated { .. }

@@ -6,7 +6,7 @@
 use std::sync::Arc;
 
 use broker_core::service::Denied;
-use manager_metadata::access::{Access, Operation, Resource};
+use manager_metadata::access::{Access, AclBinding, Operation, Resource};
 use manager_metadata::auth::Audit;
 use manager_metadata::configs::Author;
 
@@ -99,7 +99,7 @@ impl<'a> Authorizer<'a> {
     fn acls_allow(&self, operation: Operation, resource: &Resource<&str>) -> bool {
         let Some(access) = &self.access else { return true };
         let from = self.session.peer.ip();
-        self.session.user().is_some_and(|user| access.allows(user, from, operation, resource))
+        self.session.user_for_acls().is_some_and(|user| access.allows(user, from, operation, resource))
     }
 
     /// Checks `operation` on the cluster, for which `substitute` is enough unless an ACL denies `operation` itself.
@@ -107,10 +107,17 @@ impl<'a> Authorizer<'a> {
     /// # Errors
     /// [`Denied::Cluster`]. The audit log has a line about it.
     pub(crate) fn cluster_or(&self, operation: Operation, substitute: Operation) -> Result<(), Denied> {
-        let is_denied = self.access.as_ref().zip(self.session.user()).is_some_and(|(access, user)| {
-            access.denies(user, self.session.peer.ip(), operation, &Resource::Cluster)
-        });
+        let is_denied =
+            self.access.as_ref().zip(self.session.user_for_acls()).is_some_and(|(access, user)| {
+                access.denies(user, self.session.peer.ip(), operation, &Resource::Cluster)
+            });
         if !is_denied && self.may(substitute, Resource::Cluster) { Ok(()) } else { self.cluster(operation) }
+    }
+
+    /// Whether the client may add this ACL, provided that it may change ACLs: see [`Access::may_add`].
+    pub(crate) fn may_add(&self, acl: &AclBinding) -> bool {
+        let Some(access) = &self.access else { return true };
+        self.session.user_for_acls().is_some_and(|user| access.may_add(user, self.session.peer.ip(), acl))
     }
 
     /// Checks a right for the cluster.
@@ -162,7 +169,7 @@ impl<'a> Authorizer<'a> {
     /// [`Denied::Cluster`]. The audit log has a line about it.
     pub(crate) fn idempotent_producer(&self) -> Result<(), Denied> {
         let writes =
-            self.access.as_ref().zip(self.session.user()).is_some_and(|(access, user)| {
+            self.access.as_ref().zip(self.session.user_for_acls()).is_some_and(|(access, user)| {
                 access.allows_any(user, self.session.peer.ip(), Operation::Write)
             });
         if writes { Ok(()) } else { self.cluster(Operation::IdempotentWrite) }
@@ -172,7 +179,7 @@ impl<'a> Authorizer<'a> {
         if self.may(operation, resource.clone()) {
             return Ok(());
         }
-        self.audit.denied(self.session.user(), self.session.peer, operation, &resource);
+        self.audit.denied(self.session.user_for_acls(), self.session.peer, operation, &resource);
         Err(denied)
     }
 }

@@ -31,8 +31,12 @@ pub(crate) enum ClientQuotaError {
     Client(#[from] ClientIdError),
     #[error("unknown quota '{0}': use producer_byte_rate or consumer_byte_rate")]
     Key(String),
-    #[error("invalid value {value} for {key}: use a whole number of bytes per second, at least 1", key = .kind.name())]
+    #[error("invalid value {value} for {}: use {}", .kind.name(), valid_values(*.kind))]
     Value { kind: QuotaKind, value: f64 },
+}
+
+fn valid_values(kind: QuotaKind) -> &'static str {
+    if kind.has_effect() { "a whole number of bytes per second, at least 1" } else { "a number above 0" }
 }
 
 /// Reads whom a quota is for.
@@ -88,8 +92,7 @@ fn exactly<N>(name: &EntityName<N>, as_str: fn(&N) -> &str) -> Option<&str> {
 /// # Errors
 /// [`ClientQuotaError::Key`]
 pub(crate) fn kind(key: &str) -> Result<QuotaKind, ClientQuotaError> {
-    let known = QuotaKind::ALL.into_iter().find(|kind| kind.name() == key);
-    known.ok_or_else(|| ClientQuotaError::Key(key.to_owned()))
+    QuotaKind::named(key).ok_or_else(|| ClientQuotaError::Key(key.to_owned()))
 }
 
 /// Reads a limit.
@@ -97,9 +100,7 @@ pub(crate) fn kind(key: &str) -> Result<QuotaKind, ClientQuotaError> {
 /// # Errors
 /// [`ClientQuotaError::Value`]
 pub(crate) fn rate(kind: QuotaKind, value: f64) -> Result<ByteRate, ClientQuotaError> {
-    // Kafka's own default is the highest number with 63 bits, which becomes 2^63 here.
-    let is_valid = (1.0..=2f64.powi(63)).contains(&value) && value.fract() == 0.0;
-    is_valid.then(|| ByteRate::new(value as u64)).flatten().ok_or(ClientQuotaError::Value { kind, value })
+    kind.stored(value).ok_or(ClientQuotaError::Value { kind, value })
 }
 
 /// Which entities a client wants to see.

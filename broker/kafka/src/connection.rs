@@ -32,10 +32,11 @@ use crate::busy_clients::{Meter, RequestMeter};
 use crate::clients::{ConnectionLimit, Slot};
 use crate::context::ServerContext;
 use crate::limits::Limits;
+use crate::listener::Login;
 use crate::pace::Pace;
 use crate::response_budget::{Reserved, Response};
 use crate::session::Session;
-use crate::wire::{ClosedAfter, FrameError, FrameReader, HeaderError, Reply, Request};
+use crate::wire::{ClosedAfter, FrameError, FrameReader, HeaderError, Reply, Request, Skipped};
 
 /// Why a connection was closed.
 #[derive(Debug, thiserror::Error)]
@@ -70,6 +71,9 @@ pub(crate) enum Closed {
     /// The client has logged in with a password, and its user has none any more.
     #[error("the client's user was deleted")]
     DeletedUser,
+    /// The mapping rules have changed.
+    #[error("ssl.principal.mapping.rules now give the client's certificate another user")]
+    Renamed,
     /// The client sent no request for this long.
     #[error("no request for {0:?}")]
     Idle(Duration),
@@ -165,8 +169,16 @@ where
 
 /// Whether this client must log in, perhaps again, before it can do anything else.
 fn must_log_in(context: &ServerContext, session: &Session) -> bool {
-    let has_ended = || session.login_ends().is_some_and(|end| end <= Instant::now());
-    (session.user().is_none() || has_ended()) && !session.is_node() && context.backend.access().is_on()
+    let has_ended = session.login_ends().is_some_and(|end| end <= Instant::now());
+    if session.is_node() || session.user().is_some() && !has_ended {
+        return false;
+    }
+
+    match session.login_rule() {
+        Login::Required | Login::Certificate => true,
+        Login::Optional if !has_ended => false,
+        Login::Optional | Login::Cluster => context.backend.access().is_on(),
+    }
 }
 
 /// Waits until a client that has been served needs a login, and has none: a login with a token ends, a user can be deleted, and
@@ -175,8 +187,12 @@ async fn lacks_login(context: &ServerContext, session: &Session) -> Closed {
     loop {
         sleep(context.limits.login).await;
         let was_served = || session.has_logged_in() || session.slot().is_some_and(Slot::is_established);
-        if must_log_in(context, session) && was_served() {
+        // Clients repeat a login only before a request. As in Kafka, one with a password may stay idle until then.
+        if must_log_in(context, session) && was_served() && session.user_of_password().is_none() {
             return Closed::LateLogin;
+        }
+        if session.is_renamed(&context.backend.access()) {
+            return Closed::Renamed;
         }
         if let Some(user) = session.user_of_password()
             && (is_deleted(&context.backend.access(), user) || session.slot().is_some_and(Slot::is_revoked))
@@ -333,19 +349,17 @@ impl<R: AsyncRead + Unpin> Reader<R> {
         if self.context.throttle.is_used() {
             self.await_quota().await;
         }
-        let limit = if must_log_in(&self.context, &self.session) {
-            self.context.limits.max_login_bytes
-        } else {
-            self.context.configs.max_request_bytes()
+        let length = match must_log_in(&self.context, &self.session) {
+            true => self.frames.length_within(self.context.limits.max_login_bytes).await?,
+            false => self.frames.length_to_skim(self.context.configs.max_request_bytes()).await?,
         };
-        let length = self.frames.length_within(limit).await?;
         if self.context.throttle.is_used() {
             self.await_debt().await?;
         }
         let waiting = Instant::now();
         let bytes = acquire(&self.bytes, length.min(byte_count(&self.context.limits))).await?;
         self.frames.excuse(waiting.elapsed());
-        let (frame, memory) = self.frames.body(length).await?;
+        let (frame, memory, skipped) = self.frames.request(length).await?;
         let begun = Instant::now();
         let request = Request::parse(frame, self.context.served)?;
         let request = Request { memory: Some((bytes, memory)), ..request };
@@ -363,7 +377,7 @@ impl<R: AsyncRead + Unpin> Reader<R> {
         tracing::trace!(peer = %self.session.peer, api = ?request.api.key, version = request.version, "request");
         let (work, done) = match api {
             ApiKey::Produce => {
-                let started = self.start_produce(request).await;
+                let started = self.start_produce(request, skipped).await;
                 (
                     started
                         .inspect_err(|_| self.context.request_metrics.answered(api, begun.elapsed(), true))?,
@@ -496,11 +510,11 @@ impl<R: AsyncRead + Unpin> Reader<R> {
     }
 
     /// Gives the batches their places in the log now. Waiting for their commit is the rest of the work.
-    async fn start_produce(&mut self, mut request: Request) -> Result<Work, Closed> {
+    async fn start_produce(&mut self, mut request: Request, skipped: Vec<Skipped>) -> Result<Work, Closed> {
         if let Some(earlier) = self.barrier.take() {
             let _ = earlier.await;
         }
-        let started = produce::start(Call::new(&self.context, &self.session, &mut request)).await?;
+        let started = produce::start(Call::new(&self.context, &self.session, &mut request), skipped).await?;
         let (context, session) = (self.context.clone(), self.session.clone());
         Ok(Box::pin(async move {
             let finished = produce::finish(started, &context.request_metrics.traffic).await;

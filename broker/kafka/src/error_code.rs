@@ -154,6 +154,7 @@ pub(crate) fn of_topic(error: &TopicError) -> ResponseError {
         }
         TopicError::Placement(_)
         | TopicError::InvalidReplicas { .. }
+        | TopicError::BelowMinimum { .. }
         | TopicError::RepeatedBroker { .. }
         | TopicError::TooFewBrokers { .. }
         | TopicError::TooFewLive { .. } => ResponseError::InvalidReplicationFactor,
@@ -161,7 +162,9 @@ pub(crate) fn of_topic(error: &TopicError) -> ResponseError {
         TopicError::DeletionDisabled => ResponseError::TopicDeletionDisabled,
         TopicError::NoReassignment => ResponseError::NoReassignmentInProgress,
         TopicError::ReplicationFactorChange { .. } => ResponseError::InvalidReplicationFactor,
-        TopicError::Unsupported { .. } => ResponseError::InvalidRequest,
+        TopicError::Unsupported { .. } | TopicError::BrokerConfig(_) => ResponseError::InvalidRequest,
+        TopicError::SameSource { .. } => ResponseError::PolicyViolation,
+        TopicError::NotSuperuser => ResponseError::ClusterAuthorizationFailed,
         TopicError::NoManagers | TopicError::Stopping => ResponseError::NotController,
         TopicError::OutdatedBroker | TopicError::OutdatedNodes => ResponseError::UnsupportedVersion,
         TopicError::Unknown { .. } => ResponseError::RequestTimedOut,

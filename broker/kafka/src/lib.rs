@@ -3,7 +3,8 @@
 //! This crate knows the protocol, and nothing of Raft or of the cluster. Whatever needs the broker goes through the
 //! traits of [`service`](broker_core::service). A request passes through these modules:
 //!
-//! - `server` accepts the client, `connection` reads its requests and writes the responses in the same order.
+//! - `server` accepts the client on a `listener`, `connection` reads its requests and writes the responses in the
+//!   same order.
 //! - `clients` and `pool` give each client its share of the connections and of the memory.
 //! - `wire` decodes requests and encodes responses.
 //! - `sasl` checks who a client is.
@@ -27,10 +28,10 @@ mod error_code;
 pub mod gather;
 mod late;
 mod limits;
+pub mod listener;
 mod need;
 mod network_configs;
 mod offsets_readers;
-mod outside;
 mod pace;
 mod pool;
 mod principal;
@@ -53,8 +54,7 @@ pub use apis::alter_user_scram_credentials::set_password;
 pub use apis::configs::of_new_topic;
 pub use broker_core::protocol::acl;
 pub use limits::Limits;
-pub use outside::{Listeners, OutsideAddresses, OutsideAddressesError};
 pub use principal::Principal;
-pub use sasl::token::{TokenRules, Tokens};
+pub use sasl::token::{FetchKeys, TokenRules, Tokens};
 pub use server::Port;
 pub use traffic::{MAX_TOPIC_SERIES, OTHER_TOPICS};

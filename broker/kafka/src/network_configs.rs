@@ -16,6 +16,8 @@ use crate::limits::Limits;
 
 /// With less, no client could send the request that raises the time again.
 const LEAST_IDLE: Duration = Duration::from_millis(100);
+/// The default of `socket.request.max.bytes`, and its highest effective value.
+const MAX_REQUEST_BYTES: usize = 100 << 20;
 const LOOKUP_WITHIN: Duration = Duration::from_secs(5);
 
 /// The values that requests read, without a lock.
@@ -48,7 +50,7 @@ impl RequestConfigs {
         let idle_ms = u64::try_from(metadata.cluster_number(&network::CONNECTIONS_MAX_IDLE_MS));
         self.set_idle(Duration::from_millis(idle_ms.unwrap_or(u64::MAX)));
         let request_bytes = count(metadata, &network::SOCKET_REQUEST_MAX_BYTES);
-        self.request_bytes.store(request_bytes.min(limits.max_request_bytes), Relaxed);
+        self.request_bytes.store(request_bytes.min(MAX_REQUEST_BYTES), Relaxed);
         self.fetch_bytes
             .store(count(metadata, &network::FETCH_MAX_BYTES).min(limits.max_fetch_bytes), Relaxed);
     }
@@ -62,6 +64,7 @@ impl RequestConfigs {
         Duration::from_millis(self.idle_ms.load(Relaxed))
     }
 
+    /// It may exceed [`Limits::max_request_bytes`], which is the most that the broker keeps of a request.
     pub(crate) fn max_request_bytes(&self) -> usize {
         self.request_bytes.load(Relaxed)
     }

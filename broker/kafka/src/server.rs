@@ -1,11 +1,14 @@
 //! The Kafka port: accepts clients and gives each its own task.
 
+use std::future::poll_fn;
 use std::io;
 use std::net::SocketAddr;
 use std::sync::Arc;
+use std::task::Poll;
 use std::time::Duration;
 
 use broker_core::service::Backend;
+use flotilla_ops::identity::Identity;
 use flotilla_ops::metrics::MetricsText;
 use flotilla_ops::task;
 use futures_util::future::BoxFuture;
@@ -15,21 +18,21 @@ use manager_metadata::alerts::Offender;
 use manager_metadata::client_load::ClientLoad;
 use manager_metadata::configs::cluster::network::MAX_SHARE_SESSIONS;
 use manager_metadata::usage::Usage;
-use raft_net::{Certificates, Owner, Queue};
+use raft_net::Queue;
 use tokio::io::DuplexStream;
-use tokio::net::{TcpListener, TcpStream};
+use tokio::net::TcpStream;
 use tokio::task::JoinSet;
 use tokio::time::timeout;
 use tokio_rustls::{TlsAcceptor, rustls};
 use tokio_util::sync::CancellationToken;
 
 use crate::apis::SERVED;
-use crate::clients::{Clients, Evicted, Slot};
+use crate::clients::{Clients, Evicted};
 use crate::connection;
 use crate::context::ServerContext;
 use crate::limits::Limits;
+use crate::listener::{Encryption, Listener, Login};
 use crate::network_configs::{self, ConnectionConfigs};
-use crate::outside::{Listeners, OutsideAddresses};
 use crate::refusals::Harm;
 use crate::sasl::Authenticator;
 use crate::sasl::token::Tokens;
@@ -70,21 +73,19 @@ impl Port {
     /// Batches that the backend has accepted are still committed, but not answered.
     ///
     /// The future is boxed, because an `async fn` is compiled in the crate that polls it, with all handlers below it.
-    pub fn serve(self, listeners: Listeners, stop: CancellationToken) -> BoxFuture<'static, ()> {
+    pub fn serve(self, listeners: Vec<Listener>, stop: CancellationToken) -> BoxFuture<'static, ()> {
         Box::pin(self.accept(listeners, stop))
     }
 
-    async fn accept(self, listeners: Listeners, stop: CancellationToken) {
-        let Listeners { inside, outside, certificates } = listeners;
-        let mut server = Server { port: self, certificates, stop: stop.clone(), connections: JoinSet::new() };
-        loop {
-            tokio::select! {
-                () = stop.cancelled() => break,
-                accepted = inside.accept() => server.take(accepted, None).await,
-                (accepted, addresses) = accept_outside(&outside) => server.take(accepted, Some(addresses)).await,
-            }
+    async fn accept(self, mut listeners: Vec<Listener>, stop: CancellationToken) {
+        let mut server = Server { port: self, stop: stop.clone(), connections: JoinSet::new() };
+        while let Some((accepted, listener)) = stop.run_until_cancelled(accept_any(&listeners)).await {
+            server.take(accepted, listener).await;
+            // A flood of connections on one listener must not starve the others.
+            listeners.rotate_left(1);
         }
-        drop((inside, outside));
+
+        drop(listeners);
         while server.connections.join_next().await.is_some() {}
     }
 
@@ -92,7 +93,9 @@ impl Port {
     /// connections. On an encrypted port it has the rights of a node, as it would with its certificate.
     pub fn connect_locally(&self, address: SocketAddr, is_encrypted: bool) -> DuplexStream {
         let session = Session::new(address, address).with_encryption(is_encrypted);
-        let session = Arc::new(session.with_certificate(is_encrypted.then_some(Owner::Node)));
+        let session = Arc::new(
+            session.with_certificate(is_encrypted.then_some(Identity::Node), &self.context.backend.access()),
+        );
         let (client, server) = tokio::io::duplex(LOCAL_BUFFER_BYTES);
         let (read, write) = tokio::io::split(server);
         let serving = connection::serve(self.context.clone(), session, read, write, CancellationToken::new());
@@ -228,29 +231,24 @@ impl Port {
     }
 }
 
-/// Waits for a client outside. Without a listener for them, it waits for good.
-async fn accept_outside(
-    outside: &Option<(TcpListener, Arc<OutsideAddresses>)>,
-) -> (io::Result<(TcpStream, SocketAddr)>, Arc<OutsideAddresses>) {
-    match outside {
-        Some((listener, addresses)) => (listener.accept().await, addresses.clone()),
-        None => std::future::pending().await,
-    }
+/// Waits for a client on any listener.
+async fn accept_any(listeners: &[Listener]) -> (io::Result<(TcpStream, SocketAddr)>, &Listener) {
+    poll_fn(|context| {
+        let mut polls =
+            listeners.iter().map(|it| it.socket.poll_accept(context).map(|accepted| (accepted, it)));
+        polls.find(Poll::is_ready).unwrap_or(Poll::Pending)
+    })
+    .await
 }
 
 struct Server {
     port: Port,
-    certificates: Option<Arc<Certificates>>,
     stop: CancellationToken,
     connections: JoinSet<()>,
 }
 
 impl Server {
-    async fn take(
-        &mut self,
-        accepted: io::Result<(TcpStream, SocketAddr)>,
-        outside: Option<Arc<OutsideAddresses>>,
-    ) {
+    async fn take(&mut self, accepted: io::Result<(TcpStream, SocketAddr)>, listener: &Listener) {
         let (stream, peer) = match accepted {
             Ok(accepted) => accepted,
             Err(error) => {
@@ -259,6 +257,11 @@ impl Server {
             }
         };
         while self.connections.try_join_next().is_some() {}
+        let session = match stream.local_addr() {
+            Ok(local) => Session::new(peer, local).through(listener.addresses.clone(), listener.login),
+            Err(reason) => return tracing::debug!(%peer, %reason, "close"), // The client is gone already.
+        };
+
         let Port { clients, context } = self.port.clone();
         let (slot, evicted) = match clients.admit(peer) {
             Ok(admitted) => admitted,
@@ -271,8 +274,9 @@ impl Server {
             self.close(evicted).await;
         }
         // Each poll locks the token, so connections do not share one.
-        let (id, stop, certificates) = (slot.id(), self.stop.child_token(), self.certificates.clone());
-        let serving = serve_one(context, stream, peer, slot, outside, certificates, stop);
+        let stop = self.stop.child_token();
+        let id = slot.id();
+        let serving = serve_one(context, stream, session.with_slot(slot), listener.encryption.clone(), stop);
         let task = self.connections.spawn(task::isolated(serving));
         clients.set_task(id, task);
     }
@@ -297,27 +301,21 @@ fn is_rejection(error: &io::Error) -> bool {
 async fn serve_one(
     context: Arc<ServerContext>,
     mut stream: TcpStream,
-    peer: SocketAddr,
-    slot: Slot,
-    outside: Option<Arc<OutsideAddresses>>,
-    certificates: Option<Arc<Certificates>>,
+    session: Session,
+    encryption: Encryption,
     stop: CancellationToken,
 ) {
+    let peer = session.peer;
     if let Err(error) = stream.set_nodelay(true) {
         tracing::debug!(%peer, %error, "cannot set TCP_NODELAY");
     }
-    let listener = match stream.local_addr() {
-        Ok(listener) => listener,
-        Err(reason) => return tracing::debug!(%peer, %reason, "close"), // The client is gone already.
-    };
-    let session = Session::new(peer, listener).with_outside(outside).with_slot(slot);
     tracing::debug!(%peer, listener = %session.listener, "open");
-    let (session, reason) = match certificates {
+    let (session, reason) = match encryption.config() {
         None => {
             let (session, (read, write)) = (Arc::new(session), stream.split());
             (session.clone(), connection::serve(context, session, read, write, stop).await)
         }
-        Some(certificates) => {
+        Some(config) => {
             // Some clients connect early, and begin the handshake only with their first request.
             let mut first = [0];
             let is_begun = tokio::select! {
@@ -327,19 +325,30 @@ async fn serve_one(
             if !is_begun {
                 return tracing::debug!(%peer, "close: no TLS handshake");
             }
-            let accepting = TlsAcceptor::from(certificates.for_clients()).accept(stream);
+            let accepting = TlsAcceptor::from(config).accept(stream);
             let stream = match timeout(context.limits.login, accepting).await {
                 Ok(Ok(stream)) => stream,
                 Ok(Err(why)) => {
-                    if is_rejection(&why) {
+                    if is_rejection(&why) && matches!(encryption, Encryption::Node(_)) {
                         context.rejected_handshakes.add();
                     }
                     return tracing::info!(%peer, %why, "close: the TLS handshake failed");
                 }
                 Err(_) => return tracing::info!(%peer, "close: the TLS handshake timed out"),
             };
-            let shown = stream.get_ref().1.peer_certificates().and_then(<[_]>::first).and_then(Owner::of);
-            let session = Arc::new(session.with_encryption(true).with_certificate(shown));
+            let shown = stream.get_ref().1.peer_certificates().and_then(<[_]>::first);
+            let identity = shown.and_then(|certificate| encryption.identify(certificate));
+            let session = session.with_encryption(true).with_certificate(identity, &context.backend.access());
+            if session.user().is_none() {
+                if let Some(subject) = session.subject() {
+                    tracing::warn!(%peer, subject, "ssl.principal.mapping.rules give this subject no user name");
+                }
+                if session.login_rule() == Login::Certificate {
+                    return tracing::info!(%peer, "close: the listener requires a certificate with a user name");
+                }
+            }
+
+            let session = Arc::new(session);
             let (read, write) = tokio::io::split(stream);
             (session.clone(), connection::serve(context, session, read, write, stop).await)
         }

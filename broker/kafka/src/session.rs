@@ -5,22 +5,22 @@
 
 use std::fmt;
 use std::net::SocketAddr;
-use std::sync::{Arc, OnceLock};
+use std::sync::OnceLock;
 use std::time::Duration;
 
 use broker_core::service::BrokerAddress;
-use manager_metadata::access::UserName;
+use flotilla_ops::identity::{Identity, Subject};
+use manager_metadata::access::{Access, UserName};
 use manager_metadata::configs::Author;
 use parking_lot::{Mutex, MutexGuard};
-use raft_net::Owner;
 use tokio::time::Instant;
 
 use crate::apis::{FetchSession, Routes};
 use crate::clients::Slot;
 use crate::late::Standing;
-use crate::outside::OutsideAddresses;
+use crate::listener::{Addresses, Login};
 use crate::principal::Principal;
-use crate::sasl::{LoginError, SaslState};
+use crate::sasl::{LoginError, Method, SaslState};
 use crate::share_session::OpenedSessions;
 
 /// Facts about the client of one connection, for its requests and for log lines.
@@ -30,13 +30,15 @@ pub struct Session {
     pub peer: SocketAddr,
     /// The address of this broker that the client connected to.
     pub(crate) listener: SocketAddr,
-    /// The addresses of brokers, if the client came through the outside listener.
-    outside: Option<Arc<OutsideAddresses>>,
+    addresses: Addresses,
+    login_rule: Login,
     is_encrypted: bool,
     certified: Certified,
     login: Mutex<SaslState>,
     user: OnceLock<UserName>,
-    /// When the login ends, if it does. Only one with a token ends.
+    /// The mechanism of the SASL login.
+    method: OnceLock<Method>,
+    /// When the login ends, if it does.
     login_ends: Mutex<Option<Instant>>,
     paused_until: Mutex<Option<Instant>>,
     /// When the last request ended, or else the connection began.
@@ -54,10 +56,11 @@ pub struct Session {
 /// Who a client is by its certificate.
 #[derive(Debug)]
 enum Certified {
-    /// It has shown none, or one without a name.
+    /// It has shown none.
     Unknown,
     Node,
-    User(UserName),
+    /// With the user that the mapping rules gave the subject when the client connected.
+    Client(Subject, Option<UserName>),
 }
 
 /// The name and the version of a client library, such as "librdkafka 2.3.0".
@@ -73,11 +76,13 @@ impl Session {
         Self {
             peer,
             listener,
-            outside: None,
+            addresses: Addresses::Registered,
+            login_rule: Login::Cluster,
             is_encrypted: false,
             certified: Certified::Unknown,
             login: Mutex::default(),
             user: OnceLock::new(),
+            method: OnceLock::new(),
             login_ends: Mutex::default(),
             paused_until: Mutex::default(),
             idle_since: Mutex::new(Instant::now()),
@@ -114,14 +119,31 @@ impl Session {
         Self { is_encrypted, ..self }
     }
 
-    /// The same client, which has shown the certificate of this owner.
-    pub fn with_certificate(self, owner: Option<Owner>) -> Self {
-        let certified = match owner {
+    /// The same client, which has shown the certificate of this holder.
+    pub fn with_certificate(self, holder: Option<Identity>, access: &Access) -> Self {
+        let certified = match holder {
             None => Certified::Unknown,
-            Some(Owner::Node) => Certified::Node,
-            Some(Owner::Client(name)) => UserName::new(&name).map_or(Certified::Unknown, Certified::User),
+            Some(Identity::Node) => Certified::Node,
+            Some(Identity::Client(subject)) => {
+                let user = user_of(&subject, access);
+                Certified::Client(subject, user)
+            }
         };
         Self { certified, ..self }
+    }
+
+    /// The subject of the client's certificate.
+    pub(crate) fn subject(&self) -> Option<&str> {
+        match &self.certified {
+            Certified::Client(subject, _) => Some(&subject.name),
+            _ => None,
+        }
+    }
+
+    /// Whether the client is known by its certificate, and the mapping rules now give that certificate another user.
+    pub(crate) fn is_renamed(&self, access: &Access) -> bool {
+        let Certified::Client(subject, user) = &self.certified else { return false };
+        !self.has_logged_in() && user_of(subject, access) != *user
     }
 
     /// Whether a node of the cluster asks, which may do everything.
@@ -134,14 +156,19 @@ impl Session {
         self.is_encrypted
     }
 
-    /// The same client, which came through the outside listener if there are `addresses`.
-    pub(crate) fn with_outside(self, addresses: Option<Arc<OutsideAddresses>>) -> Self {
-        Self { outside: addresses, ..self }
+    /// The same client, which came through a listener with these settings.
+    pub(crate) fn through(self, addresses: Addresses, login_rule: Login) -> Self {
+        Self { addresses, login_rule, ..self }
+    }
+
+    /// Whether the client's listener requires a login.
+    pub(crate) fn login_rule(&self) -> Login {
+        self.login_rule
     }
 
     /// The host and the port at which this client reaches a broker.
     pub(crate) fn address_of<'a>(&'a self, broker: &'a BrokerAddress) -> (&'a str, u16) {
-        self.outside.as_ref().map_or((&broker.host, broker.port), |addresses| addresses.of(broker))
+        self.addresses.of(broker)
     }
 
     /// The same brokers, with the addresses at which this client reaches them.
@@ -181,9 +208,14 @@ impl Session {
     /// The user that has logged in or, without a login, that of the certificate.
     pub fn user(&self) -> Option<&UserName> {
         match &self.certified {
-            Certified::User(user) => Some(self.user.get().unwrap_or(user)),
+            Certified::Client(_, user) => self.user.get().or(user.as_ref()),
             _ => self.user.get(),
         }
+    }
+
+    /// The user whose ACLs apply. That is `ANONYMOUS` if the client has no login, and its listener needs none.
+    pub(crate) fn user_for_acls(&self) -> Option<&UserName> {
+        self.user().or_else(|| (self.login_rule == Login::Optional).then(UserName::anonymous))
     }
 
     /// Who the client is, for the record of a change.
@@ -202,19 +234,31 @@ impl Session {
 
     /// The user that has logged in with a password, and not with a token or a certificate.
     pub(crate) fn user_of_password(&self) -> Option<&UserName> {
-        self.user.get().filter(|_| self.login_ends().is_none())
+        self.user.get().filter(|_| self.method() != Some(Method::Token))
     }
 
-    /// Remembers who has shown a token, and when that ends. The same user may show another one later (KIP-368).
+    /// Remembers who has logged in with SASL, and when that login ends. The same user may log in again (KIP-368).
     ///
     /// # Errors
     /// [`LoginError::Unexpected`] if it is another user.
-    pub(crate) fn log_in_until(&self, user: UserName, end: Instant) -> Result<(), LoginError> {
+    pub(crate) fn log_in_until(
+        &self,
+        user: UserName,
+        method: Method,
+        end: Option<Instant>,
+    ) -> Result<(), LoginError> {
         if *self.user.get_or_init(|| user.clone()) != user {
             return Err(LoginError::Unexpected);
         }
-        *self.login_ends.lock() = Some(end);
+
+        self.method.get_or_init(|| method);
+        *self.login_ends.lock() = end;
         Ok(())
+    }
+
+    /// The mechanism with which the client has logged in.
+    pub(crate) fn method(&self) -> Option<Method> {
+        self.method.get().copied()
     }
 
     /// When the login ends. `None` if it does not.
@@ -263,6 +307,10 @@ impl fmt::Display for Software {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "{} {}", self.name.escape_debug(), self.version.escape_debug())
     }
+}
+
+fn user_of(subject: &Subject, access: &Access) -> Option<UserName> {
+    access.principal_rules().user(&subject.name, subject.common_name.as_deref())
 }
 
 /// Clients choose these texts, so they could be very long.

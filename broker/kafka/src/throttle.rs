@@ -72,8 +72,8 @@ impl Throttle {
         if session.is_node() {
             return None;
         }
-        let user = session.user().cloned().unwrap_or_else(UserName::anonymous);
-        let (entity, rate) = access.quota(kind, &user, ClientId::new(client).ok().as_ref())?;
+        let user = session.user().unwrap_or(UserName::anonymous());
+        let (entity, rate) = access.quota(kind, user, ClientId::new(client).ok().as_ref())?;
         self.is_used.store(true, Ordering::Relaxed);
         let shared_by = match entity {
             QuotaEntity::UserAndClient(..) => (Some(user), Some(client)),

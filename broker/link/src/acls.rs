@@ -48,6 +48,28 @@ impl Link {
         self.with_source_acls(compare).await
     }
 
+    /// The principals of these ACLs that no client of the destination cluster can have.
+    pub(crate) async fn unmatched_principals(&self, acls: &[Acl]) -> Vec<Difference> {
+        let users =
+            acls.iter().filter(|acl| is_relevant(acl)).filter_map(|acl| acl.principal.strip_prefix("User:"));
+        let difference = |(user, why)| {
+            let text =
+                format!("the ACLs of User:{user} match no client in the destination cluster, because {why}");
+            Difference::new(Kind::Acl, &format!("User:{user}"), text)
+        };
+
+        match self.destination.unmatched_subjects(users).await {
+            Ok(unmatched) => unmatched.into_iter().map(difference).collect(),
+            Err(error) => {
+                let text = format!(
+                    "cannot check the ACLs for certificate subjects against the destination cluster's \
+                     ssl.principal.mapping.rules: {error}"
+                );
+                vec![Difference::new(Kind::Acl, ALL, text)]
+            }
+        }
+    }
+
     async fn with_source_acls(
         &self,
         work: impl AsyncFnOnce(BTreeSet<Acl>) -> Result<Vec<Difference>, Error>,
@@ -65,7 +87,9 @@ impl Link {
 
         match self.source.describe_acls(None).await {
             Ok(acls) => {
-                work(acls.into_iter().collect()).await.unwrap_or_else(|error| unknown("destination", error))
+                let unmatched = self.unmatched_principals(&acls).await;
+                let failures = work(acls.into_iter().collect()).await;
+                [failures.unwrap_or_else(|error| unknown("destination", error)), unmatched].concat()
             }
             Err(error) => unknown("source", error),
         }

@@ -11,7 +11,8 @@ use axum::Router;
 use broker_core::partition::MAX_STEP_BYTES;
 use broker_gateway::Gateway;
 use broker_gateway_admin::GroupMonitor;
-use broker_kafka::{Listeners, Port};
+use broker_kafka::Port;
+use broker_kafka::listener::Listener;
 use flotilla_ops::http::HttpServer;
 use flotilla_ops::http::guard::AllowedHost;
 use flotilla_ops::log_level;
@@ -25,18 +26,18 @@ use manager_metadata::{
 use raft_core::ReplicaId;
 use raft_net::{Certificates, DiskHooks, HostPort, NodeBuilder, NodeConfig, NodeHandle, open_files};
 use raft_wal::RealFs;
-use tokio::net::TcpListener;
 use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::AbortOnDropHandle;
 
-use crate::backend::{ClusterBackend, reassignments, remote_leaders};
+use crate::backend::{ClusterBackend, Reach, reassignments, remote_leaders};
 use crate::backup::backups::Backups;
 use crate::backup::checkpoint::CheckpointFile;
 use crate::backup::{states, uploads};
 use crate::capacity::Capacity;
-use crate::config::{BrokerConfig, OutsideListener, StartBrokerError};
+use crate::config::{BrokerConfig, StartBrokerError};
 use crate::health::{self, Monitor};
+use crate::listeners::{ListenerConfig, Listeners};
 use crate::replicas::cleaner::Cleaner;
 use crate::replicas::reconcile::Reconciler;
 use crate::replicas::registry::Registry;
@@ -47,6 +48,8 @@ use crate::{address_check, calls, config_file, join, transactions};
 const LAST_ANSWERS: Duration = Duration::from_secs(2);
 /// The time for the snapshots of a stop. With the other steps, it stays within the 30 seconds that service managers allow.
 const LAST_SNAPSHOTS: Duration = Duration::from_secs(12);
+/// How long a starting broker keeps its clients waiting until the metadata has the addresses of its listeners.
+const FIRST_ADVERTISEMENT: Duration = Duration::from_secs(5);
 /// How long a stopping broker may take to hand its partitions over.
 const HANDING_OVER: Duration = Duration::from_secs(5);
 
@@ -79,14 +82,17 @@ impl Broker {
         Box::pin(Self::assemble(config))
     }
 
-    async fn assemble(config: BrokerConfig) -> Result<Self, StartBrokerError> {
+    async fn assemble(mut config: BrokerConfig) -> Result<Self, StartBrokerError> {
         let capacity = Capacity::new(config.memory, open_files::limit());
-        let (listeners, kafka) = listen(&config)?;
+        let sockets = config.listeners.iter_mut().map(ListenerConfig::bind).collect::<Result<Vec<_>, _>>()?;
+        let kafka = config.listeners[0].address;
         let checkpoint = CheckpointFile::new(&config.data, config.wal.moved);
         let (client, registration) = start_node(&config, kafka, &capacity).await?;
         capacity.announce();
-        require_hosts(&listeners, &registration);
+        let listeners = Arc::new(Listeners::new(&config.listeners, config.id, &registration.kafka));
         let certificates = config.trust.certificates().cloned();
+        let kafka_certificates = certificates.clone().filter(|_| config.listeners[0].encryption.is_on());
+        let is_protected = certificates.is_some() || config.listeners.iter().any(|it| it.encryption.is_on());
         let registry = Arc::new(Registry::new(Backups::new(
             config.backup.clone(),
             capacity.object_bytes(),
@@ -96,20 +102,23 @@ impl Broker {
             client.clone(),
             registry.clone(),
             config.defaults,
-            config.described(&listeners, &registration),
+            config.described(&listeners),
             &config.managers,
-            certificates.is_some(),
-            listeners.certificates.clone(),
+            Reach {
+                listeners: listeners.clone(),
+                is_protected,
+                kafka_certificates: kafka_certificates.clone(),
+            },
         );
 
         let (refused_sender, refused) = watch::channel(None);
         let (serving_sender, is_serving) = watch::channel(false);
-        let port = Port::new(capacity.kafka(), backend.clone(), config.tokens);
+        let port = Port::new(capacity.kafka(), backend.clone(), config.tokens.clone());
         let gateway = Gateway::new(
             backend.clone(),
             config.id,
             kafka,
-            listeners.certificates.clone(),
+            kafka_certificates,
             port.clone(),
             is_serving.clone(),
             capacity.http(),
@@ -151,7 +160,7 @@ impl Broker {
         let serving = serve_once_known(
             client.clone(),
             (registration.clone(), config.cluster_configs.clone()),
-            listeners,
+            sockets,
             backend.clone(),
             port.clone(),
             serving_sender,
@@ -183,6 +192,11 @@ impl Broker {
                 unconfirmed,
             ),
         );
+        listeners.keep_current(&tasks);
+        tasks.spawn("listener addresses", listeners.keep_advertised(client.clone()));
+        if let Some(tokens) = config.tokens {
+            tasks.spawn("token keys", tokens.keep_current());
+        }
         tasks.spawn("address check", address_check::run(backend.clone(), port.clone(), kafka));
         tasks.spawn("network configs", port.clone().follow_configs(client.view().clone()));
         tasks.spawn(
@@ -320,37 +334,13 @@ impl Broker {
     }
 }
 
-/// Binds the ports for Kafka clients. Also returns the address of the one for its own network.
-fn listen(config: &BrokerConfig) -> Result<(Listeners, SocketAddr), StartBrokerError> {
-    let inside = bind(config.kafka)?;
-    let address =
-        inside.local_addr().map_err(|why| StartBrokerError::Kafka { address: config.kafka, why })?;
-    let outside = match config.outside.clone() {
-        Some(OutsideListener { listen, brokers }) => Some((bind(listen)?, Arc::new(brokers))),
-        None => None,
-    };
-    let certificates = config.trust.certificates().filter(|_| !config.plain_kafka).cloned();
-    Ok((Listeners { inside, outside, certificates }, address))
-}
-
-/// Keeps a renewed certificate from losing a host that Kafka clients verify.
-fn require_hosts(listeners: &Listeners, registration: &BrokerRegistration) {
-    let Some(certificates) = &listeners.certificates else { return };
-    let outside =
-        listeners.outside.as_ref().and_then(|(_, addresses)| addresses.get(registration.replica.node));
-
-    for address in outside.into_iter().chain([&registration.kafka]) {
-        certificates.require_host(address.host());
-    }
-}
-
 /// Starts the Raft node. Also returns what the broker tells the managers about itself.
 async fn start_node(
     config: &BrokerConfig,
     kafka: SocketAddr,
     capacity: &Capacity,
 ) -> Result<(ManagerClient, BrokerRegistration), StartBrokerError> {
-    let kafka = config.advertise.clone().map_or_else(|| reachable(kafka), Ok)?;
+    let kafka = config.listeners[0].advertise.clone().map_or_else(|| reachable(kafka), Ok)?;
     let peer = |address| config.advertise_peer.clone().map_or_else(|| reachable(address), Ok);
     peer(config.listen)?; // Fails while nothing runs yet.
     let (machine, view) = MetadataMachine::new();
@@ -367,10 +357,6 @@ async fn start_node(
     let knows = FeatureLevel::at_most(config.max_feature_level);
     let registration = BrokerRegistration { replica, kafka, peer, rack, knows };
     Ok((ManagerClient::new(handle, view), registration))
-}
-
-fn bind(address: SocketAddr) -> Result<TcpListener, StartBrokerError> {
-    flotilla_ops::listen::bind(address).map_err(|why| StartBrokerError::Kafka { address, why })
 }
 
 async fn serve_http(
@@ -409,10 +395,19 @@ async fn join(
     refused.closed().await;
 }
 
+/// Waits a moment, so that the first clients of a named listener are not sent to the listener `kafka`.
+async fn await_listeners(client: &ManagerClient, listeners: &Listeners) {
+    let me = client.handle().replica();
+    let mut view = client.view().clone();
+    let advertised = view.wait_for(|metadata| !listeners.is_report_due(metadata, me));
+
+    let _ = tokio::time::timeout(FIRST_ADVERTISEMENT, advertised).await;
+}
+
 async fn serve_once_known(
     client: ManagerClient,
     (registration, cluster_configs): (BrokerRegistration, ConfigValues),
-    listeners: Listeners,
+    listeners: Vec<Listener>,
     backend: Arc<ClusterBackend>,
     port: Port,
     is_serving: watch::Sender<bool>,
@@ -427,6 +422,7 @@ async fn serve_once_known(
         let is_known = known.await.is_ok();
         if is_known {
             backend.catch_up().await;
+            await_listeners(&client, &backend.listeners).await;
             config_file::await_report(&client, &cluster_configs).await;
         }
         is_known

@@ -6,18 +6,19 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use broker_coordinators::group::Settings;
-use broker_core::service::{BrokerSettings, Listener};
-use broker_kafka::{Listeners, OutsideAddresses, Tokens};
+use broker_core::service::BrokerSettings;
+use broker_kafka::Tokens;
 use broker_schemas::Registry;
 use flotilla_ops::http::guard::AllowedHost;
 use flotilla_ops::memory::Memory;
+use manager_metadata::Rack;
 use manager_metadata::configs::ConfigValues;
-use manager_metadata::{BrokerRegistration, Rack};
 use raft_core::NodeId;
 use raft_net::{ClusterRole, Founders, HostPort, NodeConfig, StartError, Trust};
 
 use crate::backend::topic_defaults::TopicDefaults;
 use crate::backup::backups::BackupConfig;
+use crate::listeners::{ListenerConfig, Listeners};
 
 /// The configuration of a broker.
 #[derive(Clone, Debug)]
@@ -26,12 +27,8 @@ pub struct BrokerConfig {
     pub id: NodeId,
     /// Where to listen for other nodes. Port 0 chooses a free port.
     pub listen: SocketAddr,
-    /// Where to listen for Kafka clients. Port 0 chooses a free port.
-    pub kafka: SocketAddr,
-    /// The address that Kafka clients should connect to; `None` for the one in `kafka`.
-    pub advertise: Option<HostPort>,
-    /// A second listener, for Kafka clients that cannot reach these addresses.
-    pub outside: Option<OutsideListener>,
+    /// Where to listen for Kafka clients. The first listener is `kafka`, which must exist.
+    pub listeners: Vec<ListenerConfig>,
     /// The address that other nodes should connect to; `None` for the one in `listen`.
     pub advertise_peer: Option<HostPort>,
     /// Where the broker runs, for Kafka clients.
@@ -58,10 +55,8 @@ pub struct BrokerConfig {
     pub groups: Settings,
     /// Limits of transactions.
     pub transactions: broker_coordinators::transaction::Settings,
-    /// Whom the broker takes for a node of the cluster. With certificates, its clients must use TLS, too.
+    /// Whom the broker takes for a node of the cluster. With certificates, its HTTP clients must use TLS, too.
     pub trust: Trust,
-    /// Whether Kafka clients use no TLS all the same.
-    pub plain_kafka: bool,
     /// Accepts tokens of an identity provider in place of passwords.
     pub tokens: Option<Arc<Tokens>>,
     /// The HTTP API also accepts requests for these host names.
@@ -85,25 +80,13 @@ pub struct BrokerConfig {
 }
 
 impl BrokerConfig {
-    /// What DescribeConfigs says about a broker that has these listeners, and introduces itself like this.
-    pub(super) fn described(
-        &self,
-        listeners: &Listeners,
-        registration: &BrokerRegistration,
-    ) -> BrokerSettings {
-        let outside =
-            listeners.outside.iter().map(|(listener, addresses)| (listener, addresses.get(self.id)));
-        let all =
-            [(&listeners.inside, None)].into_iter().chain(outside).filter_map(|(listener, advertised)| {
-                let advertised = advertised.unwrap_or(&registration.kafka).to_string();
-                Some(Listener { bound: listener.local_addr().ok()?, advertised })
-            });
+    /// What DescribeConfigs says about a broker that has these listeners.
+    pub(super) fn described(&self, listeners: &Listeners) -> BrokerSettings {
         BrokerSettings {
             id: self.id,
             data: self.data.display().to_string(),
             rack: self.rack.clone(),
-            listeners: all.collect(),
-            is_encrypted: listeners.certificates.is_some(),
+            listeners: listeners.described(),
             partitions: self.defaults.partitions,
             replicas: self.defaults.replicas,
             create_on_first_use: self.defaults.create_on_first_use,
@@ -129,15 +112,6 @@ impl BrokerConfig {
             wal: self.wal.clone(),
         }
     }
-}
-
-/// Where a broker listens for Kafka clients outside of its network.
-#[derive(Clone, Debug)]
-pub struct OutsideListener {
-    /// The address. Port 0 chooses a free port.
-    pub listen: SocketAddr,
-    /// The addresses of all brokers for these clients.
-    pub brokers: OutsideAddresses,
 }
 
 /// Why a broker did not start.

@@ -47,12 +47,17 @@ impl Findings {
         findings.problems.extend(cleaner.problems());
         findings.problems.extend(backend.shares.setbacks.problems());
         findings.notices.extend(certificates.notices);
+        backend.listeners.add_findings(&metadata, &mut findings.problems, &mut findings.notices);
+        if let Some(tokens) = port.authenticator().tokens {
+            tokens.add_findings(&mut findings.problems, &mut findings.notices);
+        }
         findings.notices.extend(backend.address_notice.borrow().clone());
         findings.notices.extend(registry.stalls.notice(&metadata));
         findings.notices.extend(groups.notice());
         findings.notices.extend(port.offsets_reader_notice());
         findings.notices.extend(backend.shares.setbacks.notices());
         findings.notices.extend(registry.job_ids.lock().notice());
+        findings.notices.extend(registry.future_records.lock().clone());
         let linked = Linked::of(&metadata, registry);
         findings.problems.extend(linked.problems());
         findings.notices.extend(linked.notice());

@@ -80,7 +80,14 @@ pub(super) fn describe(who: Option<&Who>, client: &Client) -> Result<Vec<AclBind
 }
 
 fn list(at: &Bootstrap, out: &mut impl Write) -> Result<(), Failure> {
-    let rules = describe(None, &client(at))?;
+    let client = client(at);
+    let rules = describe(None, &client)?;
+
+    let users = rules.iter().filter_map(|rule| match &rule.who {
+        Who::User(user) => Some(user.as_str()),
+        Who::Everyone => None,
+    });
+    principal::warn_of_unmatched("ACLs", users, &client);
     for flaw in rules.iter().filter_map(acl_names::flaw).collect::<BTreeSet<_>>() {
         note!("Warning: {flaw}");
     }

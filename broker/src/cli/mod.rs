@@ -25,6 +25,7 @@ mod held_back;
 mod json_lines;
 mod lines;
 mod link;
+mod listeners;
 mod principal;
 mod printer;
 mod produce;
@@ -57,10 +58,10 @@ use flotilla_ops::task::ServerRuntime;
 pub use args::{
     AclCommand, BackupCommand, BackupLocation, BenchArgs, Bootstrap, BrokerCli, BrokerOptions, BucketArgs,
     ClusterArgs, Command, ConsumeArgs, CreateQueueArgs, DevArgs, DevCommand, DevNodeArgs, GroupCommand,
-    JobFilter, JobQueueCommand, LinkArgs, LinkCommand, LogCommand, ProduceArgs, QueueCommand, QuotaCommand,
-    RedriveArgs, RedriveOptions, ResetArgs, RestoreArgs, RightArgs, SaslMechanism, SchemaArgs, SendArgs,
-    ServeArgs, SourceArgs, TokenArgs, TopicCommand, TopicPatterns, TransactionCommand, TrimArgs, UserCommand,
-    VerifyArgs, WhoseArgs, WorkArgs,
+    JobFilter, JobQueueCommand, LinkArgs, LinkCommand, ListenerSetting, LogCommand, ProduceArgs,
+    QueueCommand, QuotaCommand, RedriveArgs, RedriveOptions, ResetArgs, RestoreArgs, RightArgs,
+    SaslMechanism, SchemaArgs, SendArgs, ServeArgs, SourceArgs, TokenArgs, TopicCommand, TopicPatterns,
+    TransactionCommand, TrimArgs, UserCommand, VerifyArgs, WhoseArgs, WorkArgs,
 };
 pub use failure::Failure;
 pub use flotilla_ops::password::{Password, PasswordError};

@@ -4,8 +4,10 @@
 
 use broker_client::Client;
 use flotilla_ops::input::{check_user, user_of};
-use manager_metadata::access::{UserName, Who};
+use flotilla_ops::note;
+use manager_metadata::access::{UserName, Who, is_subject};
 
+use super::connect::{Wait, failed};
 use super::failure::Failure;
 use super::user::exists;
 
@@ -25,14 +27,38 @@ pub(super) fn resolve(typed: &UserName, client: &Client) -> Result<Who, Failure>
     normalized(typed)
 }
 
-/// Like [`resolve`], for a new ACL or quota. Refuses a name that looks like a list or a pattern, unless such a user exists.
+/// Like [`resolve`], for a new ACL or quota. Unless such a user exists, refuses a name that looks like a list or a
+/// pattern, and a subject that no certificate has as its user.
 pub(super) fn resolve_checked(typed: &UserName, client: &Client) -> Result<Who, Failure> {
     let who = resolve(typed, client)?;
-    if let Who::User(user) = &who
-        && let Err(ambiguous) = check_user(user.as_str())
+    let Who::User(user) = &who else { return Ok(who) };
+
+    if is_subject(user.as_str()) {
+        let unmatched = client.unmatched_subjects([user.as_str()]).wait();
+        let unmatched =
+            unmatched.map_err(|error| failed("cannot check the subject against the mapping rules", error))?;
+        if let Some(why) = unmatched.into_values().next() {
+            return Err(Failure::new(format!("no certificate has the user {user:?}: {why}"))
+                .hint("if this is really the name, add --literal"));
+        }
+    } else if let Err(ambiguous) = check_user(user.as_str())
         && !exists(user, client)?
     {
         return Err(ambiguous.into());
     }
     Ok(who)
+}
+
+/// Warns of the subjects among `users` that no certificate has as its user. `what` is stored for these users.
+pub(super) fn warn_of_unmatched<'a>(what: &str, users: impl IntoIterator<Item = &'a str>, client: &Client) {
+    match client.unmatched_subjects(users).wait() {
+        Ok(unmatched) => {
+            for (user, why) in unmatched {
+                note!("Warning: the {what} for {user:?} have no effect, because {why}");
+            }
+        }
+        Err(why) => {
+            note!("Warning: cannot check whether the {what} for certificate subjects have an effect: {why}")
+        }
+    }
 }

@@ -1,5 +1,6 @@
 //! `flotilla quota`: lists and changes quotas, through the same requests as any Kafka client.
 
+use std::collections::{BTreeMap, BTreeSet};
 use std::io::Write;
 
 use broker_client::Client;
@@ -20,7 +21,13 @@ use super::principal;
 pub(super) fn run(command: QuotaCommand, out: &mut impl Write) -> Result<(), Failure> {
     match command {
         QuotaCommand::List { at } => {
-            let quotas = list(&client(&at))?;
+            let client = client(&at);
+            let quotas = list(&client)?;
+            principal::warn_of_unmatched(
+                "quotas",
+                quotas.iter().filter_map(|quota| quota.user.as_deref()),
+                &client,
+            );
             print(&quotas, &at, out)
         }
         QuotaCommand::Set { whose, write, read, at } => {
@@ -140,6 +147,9 @@ fn list(client: &Client) -> Result<Vec<Quota>, Failure> {
         let rate = |kind: QuotaKind| entry.values.get(kind.name()).map(|rate| *rate as u64);
         quota.write = rate(QuotaKind::Produce);
         quota.read = rate(QuotaKind::Fetch);
+
+        let has_effect = |key: &str| QuotaKind::named(key).is_some_and(QuotaKind::has_effect);
+        quota.without_effect = entry.values.into_iter().filter(|(key, _)| !has_effect(key)).collect();
         quota
     });
     Ok(quotas.collect())
@@ -156,6 +166,9 @@ struct Quota {
     write: Option<u64>,
     /// The most bytes a second that they read from a broker. Null for no limit.
     read: Option<u64>,
+    /// Kafka's other quotas, which are only stored.
+    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
+    without_effect: BTreeMap<String, f64>,
 }
 
 impl Quota {
@@ -179,6 +192,13 @@ impl Quota {
 }
 
 fn print(quotas: &[Quota], at: &Bootstrap, out: &mut impl Write) -> Result<(), Failure> {
+    for key in quotas.iter().flat_map(|quota| quota.without_effect.keys()).collect::<BTreeSet<_>>() {
+        note!(
+            "Warning: the quota {} is stored, but has no effect. Only byte rates are enforced",
+            key.escape_debug()
+        );
+    }
+
     if at.json {
         writeln!(out, "{}", json!(quotas))?;
         return Ok(());
@@ -188,7 +208,7 @@ fn print(quotas: &[Quota], at: &Bootstrap, out: &mut impl Write) -> Result<(), F
         return Ok(());
     }
     let mut table = Table::new(["USER", "CLIENT ID", "WRITES/S", "READS/S"]);
-    for Quota { user, client_id, write, read } in quotas {
+    for Quota { user, client_id, write, read, .. } in quotas {
         let name = |name: &Option<String>| name.clone().unwrap_or_else(|| "-".to_owned());
         let rate = |rate: &Option<u64>| rate.map_or_else(|| "-".to_owned(), size);
         table.row([name(user), name(client_id), rate(write), rate(read)]);

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use broker_coordinators::group::Settings;
 use broker_kafka::Tokens;
 use broker_server::{
-    Broker, BrokerConfig, DEFAULT_COORDINATORS, OutsideListener, StartBrokerError, TopicDefaults,
+    Broker, BrokerConfig, DEFAULT_COORDINATORS, ListenerConfig, StartBrokerError, TopicDefaults,
 };
 use flotilla_ops::directory_watch::{DirectoryWatch, WatchError};
 use flotilla_ops::log_level::{self, LogLevel};
@@ -55,10 +55,11 @@ pub(super) async fn run(args: ServeArgs) -> Result<(), Failure> {
 pub async fn start(args: ServeArgs, wal: raft_wal::Options) -> Result<Broker, Failure> {
     let data = args.data.display().to_string();
     let trust = args.trust.load(NodeId::new(args.id)).map_err(Failure::new)?;
-    let tokens = args.options.tokens.load().map_err(|why| Failure::new(why.to_string()))?;
+    let tokens = args.options.tokens.load(&args.data).map_err(Failure::new)?;
+    let listeners = args.listeners(trust.certificates()).map_err(Failure::new)?;
     let backup = args.options.bucket.load().map_err(Failure::new)?;
     let schemas = args.options.schemas.load().map_err(Failure::new)?;
-    let config = BrokerConfig { backup, schemas, ..config(args, trust, tokens, wal) };
+    let config = BrokerConfig { backup, schemas, ..config(args, listeners, trust, tokens, wal) };
     flotilla_ops::task::spawn("allocator", crate::allocator::purge_under_pressure(config.memory));
 
     let broker = Broker::start(config).await?;
@@ -104,6 +105,7 @@ fn failure_of(broker: &Broker, refused: &RegisterBrokerRefused) -> Option<Failur
 
 fn config(
     args: ServeArgs,
+    listeners: Vec<ListenerConfig>,
     trust: Trust,
     tokens: Option<Arc<Tokens>>,
     wal: raft_wal::Options,
@@ -112,13 +114,8 @@ fn config(
     BrokerConfig {
         id: NodeId::new(args.id),
         listen: args.listen,
-        kafka: args.kafka,
+        listeners,
         http: args.http,
-        advertise: args.advertise,
-        outside: options
-            .outside
-            .zip(options.outside_brokers)
-            .map(|(listen, brokers)| OutsideListener { listen, brokers }),
         advertise_peer: args.advertise_peer,
         rack: options.rack,
         max_feature_level: options.max_feature_level,
@@ -138,7 +135,6 @@ fn config(
             timeout_max: options.transaction_max_timeout,
         },
         trust,
-        plain_kafka: options.plain_kafka,
         tokens,
         allowed_hosts: options.allow_host,
         memory: Memory::chosen(options.memory),
@@ -165,7 +161,8 @@ impl From<StartBrokerError> for Failure {
         let failure = Failure::new(error.to_string());
         match error {
             StartBrokerError::Kafka { .. } => {
-                failure.hint("choose another address with --kafka or --outside, or stop the process that uses this address")
+                failure.hint("choose another address with --kafka, --outside or --listener, \
+                     or stop the process that uses this address")
             }
             StartBrokerError::Http { .. } => {
                 failure.hint("choose another address with --http, or stop the process that uses this address")

@@ -2,8 +2,9 @@
 
 use std::sync::Arc;
 
+use broker_kafka::listener::Listener;
 use broker_kafka::testing::{Commits, FakeBroker};
-use broker_kafka::{Limits, Listeners, Port};
+use broker_kafka::{Limits, Port};
 use clap::Parser;
 use tokio::net::TcpListener;
 use tokio_util::sync::CancellationToken;
@@ -14,7 +15,7 @@ use super::{BrokerCli, Command, QueueCommand, quota, user};
 async fn complaint(broker: &Arc<FakeBroker>, line: &str) -> String {
     let inside = TcpListener::bind("127.0.0.1:0").await.expect("a free port");
     let line = format!("broker {line} --bootstrap {}", inside.local_addr().expect("bound"));
-    let listeners = Listeners { inside, outside: None, certificates: None };
+    let listeners = vec![Listener::new(inside, None)];
     tokio::spawn(
         Port::new(Limits::default(), broker.clone(), None).serve(listeners, CancellationToken::new()),
     );

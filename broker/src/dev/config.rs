@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use broker_coordinators::group::Settings;
 use broker_server::DEFAULT_CLEANER_RATE;
-use broker_server::{BrokerConfig, DEFAULT_REPLICAS, TopicDefaults};
+use broker_server::{BrokerConfig, DEFAULT_REPLICAS, ListenerConfig, TopicDefaults};
 use flotilla_ops::memory::Memory;
 use manager::admin::dev::Role;
 use manager::serve::ManagerConfig;
@@ -100,10 +100,8 @@ impl DevConfig {
         Ok(BrokerConfig {
             id: broker_id(position),
             listen: local(ports.peer),
-            kafka: local(ports.kafka),
+            listeners: vec![ListenerConfig::kafka(local(ports.kafka), None)],
             http: Some(local(ports.http)),
-            advertise: None,
-            outside: None,
             advertise_peer: None,
             max_feature_level: None,
             rack: None,
@@ -121,7 +119,6 @@ impl DevConfig {
             groups: Settings::dev(),
             transactions: broker_coordinators::transaction::Settings::default(),
             trust: Trust::default(),
-            plain_kafka: false,
             tokens: None,
             allowed_hosts: Vec::new(),
             memory: Memory::detect(),

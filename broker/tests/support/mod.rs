@@ -14,7 +14,7 @@ use broker::client::security::Security;
 use broker::client::{Connection, Error};
 use broker::dev::{DevCluster, DevConfig, DevError, DevPorts};
 use broker_coordinators::group::Settings;
-use broker_server::{Broker, BrokerConfig, TopicDefaults};
+use broker_server::{Broker, BrokerConfig, ListenerConfig, TopicDefaults};
 use bytes::{Bytes, BytesMut};
 use kafka_protocol::indexmap::IndexMap;
 use kafka_protocol::messages::create_topics_request::{
@@ -216,10 +216,8 @@ impl Cluster {
         BrokerConfig {
             id: NodeId::new(id as u64),
             listen: local(ports.brokers[position].peer),
-            kafka: local(ports.brokers[position].kafka),
+            listeners: vec![ListenerConfig::kafka(local(ports.brokers[position].kafka), None)],
             http: None,
-            advertise: None,
-            outside: None,
             advertise_peer: None,
             max_feature_level: None,
             rack: None,
@@ -237,7 +235,6 @@ impl Cluster {
             groups: Settings::dev(),
             transactions: Default::default(),
             trust: raft_net::Trust::default(),
-            plain_kafka: false,
             tokens: None,
             allowed_hosts: Vec::new(),
             memory: flotilla_ops::memory::Memory::detect(),

@@ -27,10 +27,10 @@ use crate::state::groups::{GroupChange, GroupRefused};
 use crate::state::{
     AccessRefused, AddPartitionsRefused, AllocateProducerIdsRefused, AlterSettingsRefused, AssignmentChange,
     BrokerId, BrokerRefused, BrokerRegistration, BrokerState, Command, CreateTopicRefused,
-    DeleteTopicRefused, Demotion, FeatureLevel, MAX_PARTITIONS_PER_TOPIC, Metadata, NewGroups, Partition,
-    PartitionId, ProducerIdBlock, RaiseLevelRefused, RegisterBrokerRefused, Registration, ReplaceDiskRefused,
-    Replicas, Response, SetReplicasRefused, SettingChange, TooOld, TopicCreated, TopicDeleted, TopicId,
-    TopicKind, TopicName, TopicRef,
+    DeleteTopicRefused, Demotion, FeatureLevel, ListenerAddresses, MAX_PARTITIONS_PER_TOPIC, Metadata,
+    NewGroups, Partition, PartitionId, ProducerIdBlock, RaiseLevelRefused, RegisterBrokerRefused,
+    Registration, ReplaceDiskRefused, Replicas, Response, SetReplicasRefused, SettingChange, TooOld,
+    TopicCreated, TopicDeleted, TopicId, TopicKind, TopicName, TopicRef,
 };
 
 /// The timeout of a request, unless [`ManagerClient::with_timeout`] sets another.
@@ -217,6 +217,18 @@ impl ManagerClient {
         after: Option<Demotion>,
     ) -> Result<(), RequestError<BrokerRefused>> {
         self.submit(Command::Demote { broker, before, after }, pick!(SetBrokerState)).await
+    }
+
+    /// Stores the addresses of this broker's named listeners.
+    ///
+    /// # Errors
+    /// [`RequestError`].
+    pub async fn advertise_listeners(
+        &self,
+        listeners: ListenerAddresses,
+    ) -> Result<(), RequestError<BrokerRefused>> {
+        let broker = self.handle.id();
+        self.submit(Command::AdvertiseListeners { broker, listeners }, pick!(SetBrokerState)).await
     }
 
     /// Removes a broker that holds no partition. Its disk can never return. First wait until each group that it held has

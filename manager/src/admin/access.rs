@@ -5,9 +5,9 @@ use std::sync::Arc;
 use axum::extract::{Path, State};
 use axum::http::{StatusCode, Uri};
 use axum::response::{IntoResponse, Response};
-use flotilla_ops::input::{self, AmbiguousName};
+use flotilla_ops::input;
 use manager_metadata::ManagerClient;
-use manager_metadata::access::{Access, AccessChange, UserName};
+use manager_metadata::access::{Access, AccessChange, UserName, is_subject};
 use manager_metadata::client::RequestError;
 
 pub(super) async fn require(State(client): State<ManagerClient>) -> Response {
@@ -53,12 +53,20 @@ fn has_password(access: &Access, name: &str) -> bool {
 }
 
 /// The user that the operator means. One that has exactly the typed name comes first.
-fn user_to_promote<'a>(access: &Access, typed: &'a str, is_literal: bool) -> Result<&'a str, AmbiguousName> {
+fn user_to_promote<'a>(access: &Access, typed: &'a str, is_literal: bool) -> Result<&'a str, String> {
     if is_literal || has_password(access, typed) {
         return Ok(typed);
     }
     let name = input::user_of(typed);
-    if has_password(access, name) { Ok(name) } else { input::check_user(name).map(|()| name) }
+    if has_password(access, name) {
+        return Ok(name);
+    }
+
+    match access.principal_rules().mismatch(name) {
+        Some(why) => Err(format!("no certificate has the user {name:?}: {why}")),
+        None if is_subject(name) => Ok(name),
+        None => input::check_user(name).map(|()| name).map_err(|why| why.to_string()),
+    }
 }
 
 /// A user with a certificate or a token needs no password, so an unknown name is no error.

@@ -8,7 +8,8 @@
 //! For cluster configs, `describe-configs` and `alter-configs` are enough too, and an ACL that denies them counts, as it does in
 //! Kafka's protocol.
 //!
-//! Who must log in, and who may do everything, is for superusers and the token only.
+//! Who must log in, and who may do everything, is for superusers and the token only. Neither
+//! `allow.everyone.if.no.acl.found` nor an ACL for `User:ANONYMOUS` admits a request here.
 //!
 //! A wrong login is answered late, and the audit log has a line about it, as it has about a user without the right. Nodes with
 //! certificates may see everything. `/healthz`, `/readyz` and `/metrics` are open to all.
@@ -22,11 +23,11 @@ use axum::http::{HeaderMap, HeaderValue, Method, StatusCode};
 use axum::middleware::Next;
 use axum::response::{IntoResponse, Response};
 use flotilla_ops::http::Peer;
+use flotilla_ops::identity::Identity;
 use manager_metadata::access::{Access, Operation, Resource, UserName};
 use manager_metadata::auth::{Audit, Decoys, FAILED_LOGIN, LoginError, Passwords, PlainLogin};
 use manager_metadata::configs::Author;
 use manager_metadata::machine::MetadataView;
-use raft_net::Owner;
 use tokio::sync::watch;
 use tokio::time::{Instant, sleep_until};
 
@@ -134,7 +135,7 @@ impl AdminAuth {
         let is_current = *self.is_current.borrow();
         let access = self.view.current().access().clone();
         let is_open = is_current && !access.is_on();
-        if self.token.is_in(headers) || need == Need::See && peer.owner == Some(Owner::Node) {
+        if self.token.is_in(headers) || need == Need::See && peer.owner == Some(Identity::Node) {
             return Ok(Principal::Admin);
         }
         if need == Need::See && is_open {
@@ -147,7 +148,7 @@ impl AdminAuth {
         if self.is_for_configs {
             let operation =
                 if need == Need::See { Operation::DescribeConfigs } else { Operation::AlterConfigs };
-            if access.allows(&user, from.ip(), operation, &Resource::Cluster) {
+            if access.allows_explicitly(&user, from.ip(), operation, &Resource::Cluster) {
                 return Ok(Principal::User(user));
             }
             if access.denies(&user, from.ip(), operation, &Resource::Cluster) {
@@ -159,7 +160,7 @@ impl AdminAuth {
         let operation = if need == Need::See { Operation::Describe } else { Operation::Alter };
         let is_allowed = match need {
             Need::AclBinding => access.is_superuser(user.as_str()),
-            _ => access.allows(&user, from.ip(), operation, &Resource::Cluster),
+            _ => access.allows_explicitly(&user, from.ip(), operation, &Resource::Cluster),
         };
         if !is_allowed {
             self.audit.denied(Some(&user), from, operation, &Resource::Cluster);
@@ -176,8 +177,8 @@ impl AdminAuth {
         peer: Peer,
         access: &Arc<Access>,
     ) -> Option<UserName> {
-        if let Some(Owner::Client(name)) = peer.owner {
-            return UserName::new(&name).ok();
+        if let Some(Identity::Client(subject)) = peer.owner {
+            return access.principal_rules().user(&subject.name, subject.common_name.as_deref());
         }
         let header =
             headers.get(AUTHORIZATION).filter(|header| peer.is_encrypted && *header != LOGGED_OUT)?;
@@ -355,9 +356,9 @@ mod tests {
             (&open, changes, &token, Peer::default(), true),
             (&closed, sees, &empty, encrypted(None), false),
             (&closed, sees, &token, Peer::default(), true),
-            (&closed, sees, &empty, encrypted(Some(Owner::Node)), true),
-            (&closed, changes, &empty, encrypted(Some(Owner::Node)), false),
-            (&closed, sees, &empty, encrypted(Some(Owner::Client("root".to_owned()))), true),
+            (&closed, sees, &empty, encrypted(Some(Identity::Node)), true),
+            (&closed, changes, &empty, encrypted(Some(Identity::Node)), false),
+            (&closed, sees, &empty, encrypted(Some(Identity::named("root"))), true),
             (&closed, changes, &login("root"), encrypted(None), true),
             (&closed, changes, &login("root"), Peer::default(), false),
             (&closed, changes, &login("bob"), encrypted(None), true),
@@ -375,7 +376,7 @@ mod tests {
     async fn the_acls_for_configs_count_as_in_the_protocol_of_kafka() {
         let [_, closed] = gates();
         let may = async |auth: &AdminAuth, need, user: &str| {
-            let peer = Peer { is_encrypted: true, owner: Some(Owner::Client(user.to_owned())) };
+            let peer = Peer { is_encrypted: true, owner: Some(Identity::named(user)) };
             auth.authorize(need, &HeaderMap::new(), HERE, peer).await.is_ok()
         };
         let configs = closed.for_configs();

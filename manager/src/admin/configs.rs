@@ -9,16 +9,16 @@ use axum::http::{StatusCode, Uri};
 use axum::response::{IntoResponse, Response};
 use flotilla_ops::http::query;
 use flotilla_ops::input::{self, units};
+use manager_metadata::access::ONLY_SUPERUSERS;
 use manager_metadata::client::RequestError;
 use manager_metadata::configs::table::TOPIC_CONFIGS;
 use manager_metadata::configs::{
-    Author, ClusterConfigs, ConfigChange, ConfigDef, ConfigResource, Origin, cluster,
+    Author, ClusterConfigs, ConfigChange, ConfigDef, ConfigResource, Origin, cluster, kafka_keys,
 };
 use manager_metadata::{AlterSettingsRefused, ManagerClient, Metadata};
 use serde::{Deserialize, Serialize};
 
 use super::auth::Principal;
-use super::kafka_keys;
 
 /// In Kafka's `server.properties`, every negative value of these configs means the same as -1.
 const UNLIMITED_IF_NEGATIVE: [&str; 4] =
@@ -91,6 +91,10 @@ async fn try_alter(client: &ManagerClient, author: Author, uri: &Uri) -> Result<
     let metadata = current(client).await?;
     let before = metadata.cluster_configs();
     let after = before.altered(None, &changes).map_err(|why| invalid(why.to_string()))?;
+    if !metadata.access().may_configure(&author, &after) {
+        return Err((StatusCode::FORBIDDEN, format!("{ONLY_SUPERUSERS}. The manager's token works too")));
+    }
+
     let named = changes.iter().filter_map(|change| cluster::find(&change.name));
     let result = Configs {
         configs: named.map(|config| shown(&after, config)).collect(),
@@ -152,9 +156,11 @@ pub fn parse_value(config: &ConfigDef, text: &str) -> Result<String, String> {
 
     let value = units::config_value(config.name, text)
         .map_err(|why| format!("invalid value '{}' for {}: {why}", text.escape_debug(), config.name))?;
-    config
-        .normalize(&value)
-        .or_else(|why| config.normalize(&value.to_ascii_lowercase()).or(Err(why.to_string())))
+    let in_other_case = match value.trim().eq_ignore_ascii_case("DEFAULT") {
+        true => value.to_ascii_uppercase(),
+        false => value.to_ascii_lowercase(),
+    };
+    config.normalize(&value).or_else(|why| config.normalize(&in_other_case).or(Err(why.to_string())))
 }
 
 /// The cluster config that a person means, or a message with the nearest name.

@@ -13,7 +13,6 @@ pub(crate) mod confirm;
 mod current;
 pub(crate) mod demotion;
 pub mod dev;
-pub mod kafka_keys;
 mod lists;
 pub(crate) mod managers;
 pub mod partition;

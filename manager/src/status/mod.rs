@@ -4,6 +4,7 @@
 //! copies are behind. [`Status::of`] computes the page from [`ClusterView`], without I/O. Nodes add what only they know
 //! as [`Alerts`].
 
+mod access;
 mod backup;
 mod counts;
 mod health;

@@ -48,6 +48,8 @@ pub enum ProblemKind {
     UnderReplicated,
     /// Partitions hold one election after another.
     RepeatedElections,
+    /// A deny ACL is for a certificate subject that is no client's user name.
+    IneffectiveAcl,
     /// A kind of a later version.
     #[serde(other)]
     Unknown,
@@ -83,6 +85,7 @@ impl Problem {
             | Kind::CompactionStopped
             | Kind::Reported
             | Kind::ForeignNode
+            | Kind::IneffectiveAcl
             | Kind::RepeatedElections
             | Kind::UnderReplicated => false,
         }

@@ -81,6 +81,7 @@ pub(super) fn problems(
     for text in view.metadata.usage().iter().filter_map(Usage::problem) {
         problems.push(Kind::LimitReached.of_cluster(format!("the cluster {text}")));
     }
+    problems.extend(super::access::problem(view.metadata.access()));
     problems.extend(view.foreign.iter().filter(|_| !brokers.is_empty()).map(foreign_node));
     problems
         .extend(under_replicated(partitions, |health, id| is_there(view, *id) && !has_stopped(health, id)));

@@ -8,7 +8,7 @@ use crate::explain;
 use crate::input::time;
 
 /// From this long before a certificate expires, the status has a notice.
-const WARNING: Duration = Duration::from_secs(30 * 86_400);
+pub const WARNING: Duration = Duration::from_secs(30 * 86_400);
 const RENEW: &str = "see \"Renew certificates\" in docs/operate/security.md";
 
 /// Each text continues "broker 1 " or "manager 101 ". All are empty for a node without certificates.
@@ -94,7 +94,8 @@ pub(crate) fn unix_seconds(time: SystemTime) -> u64 {
     time.duration_since(SystemTime::UNIX_EPOCH).unwrap_or_default().as_secs()
 }
 
-fn show(at: SystemTime) -> String {
+/// The time of an expiry, for a message.
+pub fn show(at: SystemTime) -> String {
     time::show(unix_seconds(at).saturating_mul(1000).try_into().unwrap_or(i64::MAX))
 }
 

@@ -10,6 +10,8 @@ pub mod explain;
 pub mod flags;
 #[cfg(feature = "http")]
 pub mod http;
+#[cfg(feature = "tls")]
+pub mod identity;
 pub mod input;
 pub mod listen;
 pub mod log_level;

@@ -23,7 +23,7 @@ use tokio_rustls::rustls::version::TLS13;
 use tokio_rustls::rustls::{self, ClientConfig, RootCertStore, ServerConfig};
 use x509_parser::prelude::{FromDer, GeneralName, X509Certificate};
 
-use limits::{ExplainingVerifier, unsupported, unsupported_key};
+use limits::{explaining_verifier, unsupported, unsupported_key};
 
 use crate::tls::expiry::CertificateExpiry;
 use crate::tls::limits;
@@ -496,7 +496,7 @@ impl Loaded {
         let mut for_clients = ServerConfig::builder_with_provider(provider)
             .with_safe_default_protocol_versions()
             .map_err(failed)?
-            .with_client_cert_verifier(Arc::new(ExplainingVerifier(anyone)))
+            .with_client_cert_verifier(explaining_verifier(anyone))
             .with_single_cert(chain.clone(), key()?)
             .map_err(failed)?;
         // A client could go on with a certificate that has expired.

@@ -29,9 +29,14 @@ pub(super) fn unsupported_key(certificate: &CertificateDer<'_>) -> Option<&'stat
         .then_some("has a P-521 key, which is not supported: use P-256, P-384, Ed25519 or RSA")
 }
 
-/// Verifies client certificates as the inner verifier does, and explains the unsupported ones.
+/// Verifies client certificates as `inner` does. If a certificate is of an unsupported kind, such as X.509 version 1,
+/// the error gives the cause and the remedy.
+pub fn explaining_verifier(inner: Arc<dyn ClientCertVerifier>) -> Arc<dyn ClientCertVerifier> {
+    Arc::new(ExplainingVerifier(inner))
+}
+
 #[derive(Debug)]
-pub(super) struct ExplainingVerifier(pub(super) Arc<dyn ClientCertVerifier>);
+struct ExplainingVerifier(Arc<dyn ClientCertVerifier>);
 
 impl ClientCertVerifier for ExplainingVerifier {
     fn verify_client_cert(

@@ -3,4 +3,4 @@
 pub(crate) mod authority;
 pub(crate) mod certificates;
 pub(crate) mod expiry;
-mod limits;
+pub(crate) mod limits;

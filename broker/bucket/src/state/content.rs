@@ -170,7 +170,7 @@ pub struct Quota {
     pub entity: BTreeMap<String, Option<String>>,
     /// Such as `producer_byte_rate`.
     pub key: String,
-    /// In bytes per second.
+    /// In bytes per second. For another kind of quota, the bits of its 64-bit float.
     pub value: u64,
 }
 

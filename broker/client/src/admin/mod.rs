@@ -4,6 +4,7 @@
 
 mod acls;
 mod configs;
+mod principals;
 mod quotas;
 mod topics;
 

@@ -23,8 +23,8 @@ use crate::offsets::{Bounds, Found};
 pub struct GroupLag {
     /// The records that it has not read, or that a share group has not settled.
     pub total: Option<i64>,
-    /// The same for each topic that it reads.
-    pub topics: BTreeMap<String, Option<TopicLag>>,
+    /// The same for each topic that it reads, as far as the leaders answer.
+    pub topics: BTreeMap<String, TopicLag>,
     /// The records of a share group in each topic. Empty for other groups.
     pub shared: BTreeMap<String, Option<ShareProgress>>,
     /// Their sum. `None` also for other groups.
@@ -110,25 +110,32 @@ impl Client {
 }
 
 impl GroupLag {
-    fn of(offsets: &GroupOffsets, bounds: &BTreeMap<&str, Option<TopicBounds>>) -> Self {
+    /// The lag in the partitions whose leaders answer. `None` if no topic of the group is known.
+    pub fn at_least(&self) -> Option<i64> {
+        self.total.or(self.topics.values().map(|topic| topic.records).reduce(i64::saturating_add))
+    }
+
+    fn of(offsets: &GroupOffsets, bounds: &BTreeMap<&str, TopicBounds>) -> Self {
         let mut lag = Self::default();
         match offsets {
             GroupOffsets::Committed(committed) => {
                 for (topic, offsets) in committed {
                     let Some(bounds) = bounds.get(topic.as_str()) else { continue };
-                    lag.topics.insert(topic.clone(), bounds.as_ref().map(|bounds| bounds.lag(offsets)));
+                    lag.topics.insert(topic.clone(), bounds.lag(offsets));
                 }
             }
             GroupOffsets::Shared(partitions) => {
                 lag.shared = share::by_topic(partitions);
                 lag.records = lag.shared.values().copied().collect::<Option<Vec<_>>>().map(share::total);
-                let unsettled =
-                    |records: ShareProgress| TopicLag { records: records.lag as i64, uncommitted: 0 };
-                lag.topics =
-                    lag.shared.iter().map(|(topic, it)| (topic.clone(), it.map(unsettled))).collect();
+                for ((topic, _), progress) in partitions {
+                    let sum = lag.topics.entry(topic.clone()).or_default();
+                    sum.records =
+                        sum.records.saturating_add(progress.map_or(0, |progress| progress.lag as i64));
+                    sum.unmeasured += u64::from(progress.is_none());
+                }
             }
         }
-        lag.total = lag.topics.values().map(|topic| topic.map(|lag| lag.records)).sum();
+        lag.total = lag.topics.values().map(TopicLag::complete).sum();
         lag
     }
 }
@@ -140,6 +147,15 @@ pub struct TopicLag {
     pub records: i64,
     /// The partitions that have records, and in which it has committed nothing.
     pub uncommitted: u64,
+    /// The partitions whose leaders do not answer. The other numbers leave these partitions out.
+    pub unmeasured: u64,
+}
+
+impl TopicLag {
+    /// The records that the group has not read, if all leaders answer.
+    pub fn complete(&self) -> Option<i64> {
+        (self.unmeasured == 0).then_some(self.records)
+    }
 }
 
 /// The bounds of all partitions of a topic. The work for each group follows the number of its offsets, not of partitions.
@@ -151,13 +167,14 @@ struct TopicBounds {
 }
 
 impl TopicBounds {
-    /// `None` if the bounds of a partition are unknown.
-    fn new(partitions: impl Iterator<Item = (i32, Option<Bounds>)>) -> Option<Self> {
-        let partitions: BTreeMap<_, _> =
-            partitions.map(|(number, it)| Some((number, it?))).collect::<Option<_>>()?;
+    fn new(all: impl ExactSizeIterator<Item = (i32, Option<Bounds>)>) -> Self {
+        let count = all.len();
+        let partitions: BTreeMap<_, _> = all.filter_map(|(number, bounds)| Some((number, bounds?))).collect();
+        let unmeasured = (count - partitions.len()) as u64;
+
         let filled = || partitions.values().map(Bounds::records).filter(|records| *records > 0);
-        let whole = TopicLag { records: filled().sum(), uncommitted: filled().count() as u64 };
-        Some(Self { partitions, whole })
+        let whole = TopicLag { records: filled().sum(), uncommitted: filled().count() as u64, unmeasured };
+        Self { partitions, whole }
     }
 
     /// The lag of a group with these offsets.
@@ -180,14 +197,17 @@ mod tests {
     #[test]
     fn a_partition_without_a_commit_lags_by_all_its_records() {
         let partitions = [(0, 10), (5, 25), (7, 7)].map(|(start, end)| Some(Bounds { start, end }));
-        let topic = TopicBounds::new((0..).zip(partitions)).expect("all are known");
+        let topic = TopicBounds::new((0..3).zip(partitions));
         let lag = |committed: &[(i32, i64)]| {
-            let TopicLag { records, uncommitted } = topic.lag(&committed.iter().copied().collect());
+            let TopicLag { records, uncommitted, .. } = topic.lag(&committed.iter().copied().collect());
             (records, uncommitted)
         };
         assert_eq!(lag(&[]), (30, 2));
         assert_eq!(lag(&[(0, 4), (1, -1)]), (26, 1));
         assert_eq!(lag(&[(0, 99), (1, 2), (2, 0), (9, 1)]), (20, 0));
-        assert!(TopicBounds::new([(0, partitions[0]), (1, None)].into_iter()).is_none());
+
+        let partly =
+            TopicBounds::new([(0, partitions[0]), (1, None)].into_iter()).lag(&[(0, 4), (1, 9)].into());
+        assert_eq!((partly.records, partly.unmeasured, partly.complete()), (6, 1, None));
     }
 }

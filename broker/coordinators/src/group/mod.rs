@@ -36,7 +36,7 @@ mod tests;
 mod timers;
 mod view;
 
-pub use consumer::{AssignmentJob, PATTERN_BYTES_MAX, Target};
+pub use consumer::{AssignmentJob, Target};
 pub use coordinator::GroupCoordinator;
 pub use output::{Reply, Request};
 pub use settings::{RETENTION, Settings};

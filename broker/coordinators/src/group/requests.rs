@@ -7,9 +7,10 @@ use broker_core::service::group::*;
 use tokio::task::spawn_blocking;
 use tokio::time::{Instant, sleep};
 
-use super::consumer::{AssignmentJob, Pattern, Target};
+use super::consumer::{AssignmentJob, Target};
 use super::{ClusterView, GroupRuntime, Reply, Request};
 use crate::coordinator::CoordinatorError;
+use broker_core::protocol::pattern::Pattern;
 
 /// How long a request waits for the assignor. If that takes longer, a later heartbeat brings the result.
 const ASSIGNOR_WAIT: Duration = Duration::from_millis(100);
@@ -42,7 +43,7 @@ impl GroupRuntime {
         request: ConsumerHeartbeat,
     ) -> Result<Option<ConsumerHeartbeatResponse>, GroupError> {
         if let Some(pattern) = request.pattern.as_ref().filter(|pattern| !pattern.is_empty()) {
-            Pattern::new(pattern)?;
+            Pattern::new(pattern).map_err(|why| GroupError::InvalidPattern(why.0))?;
         }
 
         let reply = self.handle(Request::ConsumerHeartbeat(request)).await?;

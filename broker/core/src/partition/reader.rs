@@ -255,6 +255,10 @@ impl PartitionRead for PartitionReader {
         self.state.local_start()
     }
 
+    fn uploaded_end(&self) -> Option<Offset> {
+        self.state.tiers(|tiers| tiers.objects().next_back().map(|_| tiers.uploaded_end()))
+    }
+
     fn epoch_at(&self, offset: Offset) -> Option<LeaderEpoch> {
         self.state.epoch_at(offset)
     }

@@ -69,6 +69,10 @@ pub enum AclError {
     Host,
     #[error("unknown operation")]
     Operation,
+    #[error(
+        "the operation {0} is not supported, because Flotilla has neither delegation tokens nor two-phase commit"
+    )]
+    UnsupportedOperation(&'static str),
     #[error("unknown permission type: use allow or deny")]
     PermissionType,
 }
@@ -101,7 +105,12 @@ impl TryFrom<&Acl> for AclBinding {
             host => Some(address(host).ok_or(AclError::Host)?),
         };
         let operation = Operation::ALL.into_iter().find(|operation| number(*operation) == acl.operation);
-        let operation = operation.ok_or(AclError::Operation)?;
+        let operation = operation.ok_or(match acl.operation {
+            13 => AclError::UnsupportedOperation("CreateTokens"),
+            14 => AclError::UnsupportedOperation("DescribeTokens"),
+            15 => AclError::UnsupportedOperation("TwoPhaseCommit"),
+            _ => AclError::Operation,
+        })?;
         let effect = match acl.permission_type {
             2 => Effect::Deny,
             3 => Effect::Allow,
@@ -287,6 +296,7 @@ mod tests {
             (Acl { principal: text("User:"), ..good.clone() }, AclError::User(UserNameError)),
             (Acl { host: text("example.com"), ..good.clone() }, AclError::Host),
             (Acl { operation: ANY, ..good.clone() }, AclError::Operation),
+            (Acl { operation: 15, ..good.clone() }, AclError::UnsupportedOperation("TwoPhaseCommit")),
             (Acl { permission_type: ANY, ..good.clone() }, AclError::PermissionType),
         ] {
             assert_eq!(AclBinding::try_from(&bad), Err(error), "{bad:?}");

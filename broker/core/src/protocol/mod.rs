@@ -2,6 +2,7 @@
 
 pub mod acl;
 mod configs;
+pub mod pattern;
 pub mod tags;
 
 pub use configs::{ConfigResource, ConfigSource, OpType};

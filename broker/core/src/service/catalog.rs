@@ -21,6 +21,8 @@ pub struct BrokerAddress {
     pub port: u16,
     /// Where the broker runs, if it says so.
     pub rack: Option<Rack>,
+    /// The addresses of its named listeners.
+    pub listeners: manager_metadata::ListenerAddresses,
 }
 
 /// The cluster, without its topics.

@@ -47,10 +47,8 @@ pub struct BrokerSettings {
     pub data: String,
     /// Where it runs, if it says so.
     pub rack: Option<Rack>,
-    /// Its listeners for Kafka clients: the ordinary one, and then the outside one if it has that.
+    /// Its listeners for Kafka clients. The first is the listener `kafka`.
     pub listeners: Vec<Listener>,
-    /// Whether the listeners use TLS.
-    pub is_encrypted: bool,
     /// Partitions of a new topic, unless its creator chooses their number.
     pub partitions: u32,
     /// Replicas of each partition of a new topic, unless its creator chooses their number.
@@ -62,6 +60,12 @@ pub struct BrokerSettings {
 /// A listener for Kafka clients.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Listener {
+    /// Its name, such as `kafka`.
+    pub name: String,
+    /// Whether it uses TLS.
+    pub is_encrypted: bool,
+    /// Whether its clients log in with SASL. `None` if they do so only while access control is on.
+    pub needs_sasl: Option<bool>,
     /// The address that it is bound to.
     pub bound: SocketAddr,
     /// The address that clients are given, as `HOST:PORT`.

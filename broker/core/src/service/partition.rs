@@ -136,6 +136,11 @@ pub trait PartitionRead: Send + Sync + 'static {
         self.watch().borrow().log_start
     }
 
+    /// The offset after the last record in the bucket. `None` if the bucket has no record.
+    fn uploaded_end(&self) -> Option<Offset> {
+        None
+    }
+
     /// The leader epoch of a committed offset, if it is known without a read.
     fn epoch_at(&self, offset: Offset) -> Option<LeaderEpoch> {
         let _ = offset;

@@ -123,6 +123,31 @@ pub enum TopicError {
         /// The largest number allowed.
         limit: usize,
     },
+    /// Fewer replicas than `min.replication.factor`.
+    #[error(
+        "a replication factor of {requested} is below the cluster's min.replication.factor: use at least {least}"
+    )]
+    BelowMinimum {
+        /// The number in the request.
+        requested: usize,
+        /// The value of the config.
+        least: usize,
+    },
+    /// A new topic would be a second copy of a link's source.
+    #[error(
+        "topic '{existing}' already copies the source in flotilla.link.source: create the topic without the configs \
+         that begin with 'flotilla.'"
+    )]
+    SameSource {
+        /// The first copy.
+        existing: String,
+    },
+    /// A broker config cannot be set. The text names the config and the reason.
+    #[error("{0}")]
+    BrokerConfig(String),
+    /// The change would let its author gain rights.
+    #[error("{}", manager_metadata::access::ONLY_SUPERUSERS)]
+    NotSuperuser,
     /// A partition has one replica on a broker.
     #[error("broker {broker} is listed twice: a broker can hold only one replica of a partition")]
     RepeatedBroker {

@@ -1,4 +1,6 @@
-//! Maps Kafka's named listeners to the two listeners of a broker, `kafka` and `outside`.
+//! Maps Kafka's named listeners to those of a broker. The first two become `kafka` and `outside`.
+
+use broker::cli::ListenerSetting;
 
 use super::{KafkaVariables, OwnSettings, Translation, Variable};
 
@@ -74,12 +76,7 @@ pub(super) fn translate(
     }
 
     let internal = variables.take("inter.broker.listener.name").map(|name| name.value.to_ascii_uppercase());
-    if listening.len() > 2 && internal.as_deref() == Some(BETWEEN_BROKERS) {
-        listening.retain(|endpoint| endpoint.name != BETWEEN_BROKERS);
-        translation.notes.push(format!(
-            "Warning: the listener {BETWEEN_BROKERS} stays closed, because a broker has at most two listeners."
-        ));
-    }
+    let has_spare = listening.len() > 2 && internal.as_deref() == Some(BETWEEN_BROKERS);
 
     // The listener for other containers comes first. The host's address may be unreachable inside the container.
     let public = |endpoint: &Endpoint| {
@@ -87,17 +84,12 @@ pub(super) fn translate(
     };
     listening.sort_by_key(|endpoint| {
         let is_for_host = matches!(&*public(endpoint).host, "localhost" | "127.0.0.1" | "[::1]");
-        (is_for_host, internal.as_ref() != Some(&endpoint.name))
+        (
+            has_spare && endpoint.name == BETWEEN_BROKERS,
+            is_for_host,
+            internal.as_ref() != Some(&endpoint.name),
+        )
     });
-
-    if let Some(third) = listening.get(2) {
-        return Err(format!(
-            "{} lists {} listeners for clients, but a broker has at most two. Keep one listener for the host and one \
-             for other containers",
-            third.source.name,
-            listening.len()
-        ));
-    }
 
     let settings = &mut translation.settings;
     if let Some(inside) = listening.first() {
@@ -110,6 +102,20 @@ pub(super) fn translate(
         let address = public(outside).address(&variables.hostname);
         settings.insert("outside", outside.socket(own));
         settings.insert("outside-brokers", address.with_value(format!("{id}={}", address.value)));
+    }
+
+    for endpoint in listening.iter().skip(2) {
+        // These two names are taken.
+        let prefix = if ["KAFKA", "OUTSIDE"].contains(&endpoint.name.as_str()) { "other-" } else { "" };
+        let advertised = public(endpoint).address(&variables.hostname);
+
+        for (key, Variable { name, value }) in [("address", endpoint.socket(own)), ("advertise", advertised)]
+        {
+            let setting = ListenerSetting::new(&format!("{prefix}{}.{key}", endpoint.name), &value);
+            translation
+                .listeners
+                .push((setting.map_err(|why| endpoint.error(&format!("is invalid: {why}")))?, name));
+        }
     }
     Ok(())
 }

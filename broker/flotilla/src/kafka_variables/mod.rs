@@ -9,6 +9,7 @@ mod tests;
 use std::collections::BTreeMap;
 use std::path::Path;
 
+use broker::cli::ListenerSetting;
 use manager_metadata::configs::{ConfigDef, cluster};
 
 /// Where Compose files mount a volume without setting `log.dirs`.
@@ -53,6 +54,8 @@ impl Variable {
 #[derive(Default)]
 pub(crate) struct Translation {
     pub(crate) settings: BTreeMap<&'static str, Variable>,
+    /// The settings of named listeners, each with its variable.
+    pub(crate) listeners: Vec<(ListenerSetting, String)>,
     pub(crate) cluster_configs: Vec<(&'static ConfigDef, Variable)>,
     pub(crate) notes: Vec<String>,
 }
@@ -97,7 +100,7 @@ impl KafkaVariables {
     /// `mounts` is the text of `/proc/mounts`.
     ///
     /// # Errors
-    /// If the variables ask for protection, for several nodes, or for more listeners than a broker has.
+    /// If the variables ask for protection, or for several nodes.
     pub(crate) fn translate(mut self, own: &OwnSettings<'_>, mounts: &str) -> Result<Translation, String> {
         let mut translation = Translation::default();
 

@@ -28,7 +28,7 @@ fn translated(text: &str, file: &str) -> Result<Layers, String> {
 
 /// The values of `keys` as `config check` shows them, with `null` for a missing value.
 fn shown(layers: &Layers, keys: &str) -> String {
-    let all: serde_json::Value = serde_json::from_str(&layers.to_json()).unwrap();
+    let all: serde_json::Value = serde_json::from_str(&layers.to_json(&[])).unwrap();
     let values: Vec<_> = keys.split(' ').map(|key| all[key]["value"].to_string()).collect();
     values.join(" ").replace(['"', '[', ']'], "")
 }
@@ -54,6 +54,13 @@ fn the_usual_listeners_become_kafka_and_outside() {
         let layers = translated(text, "").unwrap();
         assert_eq!(shown(&layers, "kafka advertise outside outside-brokers"), expected, "{text}");
     }
+}
+
+#[test]
+fn further_listeners_keep_their_names() {
+    let layers =
+        translated(&format!("{THREE_LISTENERS} KAFKA_INTER_BROKER_LISTENER_NAME=BROKER"), "").unwrap();
+    assert_eq!(shown(&layers, "listener.broker.address listener.broker.advertise"), "0.0.0.0:9093 abc:9093");
 }
 
 #[test]
@@ -83,7 +90,6 @@ fn what_cannot_be_reproduced_is_refused() {
         ("KAFKA_CONTROLLER_QUORUM_VOTERS=1@a:1,2@b:1", "several nodes"),
         ("KAFKA_PROCESS_ROLES=broker", "several nodes"),
         ("KAFKA_ZOOKEEPER_CONNECT=z KAFKA_BROKER_ID=2", "KAFKA_BROKER_ID=2 suggests"),
-        (THREE_LISTENERS, "lists 3 listeners"),
         ("KAFKA_LISTENERS=CONTROLLER://:1", "add a listener for clients"),
         ("KAFKA_LISTENERS=PLAINTEXT://:1,PLAINTEXT://:2", "listed twice"),
         ("KAFKA_LISTENERS=a:9092", "use NAME://HOST:PORT"),
@@ -121,10 +127,10 @@ fn the_data_goes_to_the_mounted_volume() {
 fn without_the_setting_only_listeners_cause_a_warning() {
     for (text, warnings) in [(APACHE, 1), ("KAFKA_BOOTSTRAP_SERVERS=a:1 KAFKA_NUM_PARTITIONS=0", 0)] {
         let mut layers = layers("", &[], "").unwrap();
-        let before = layers.to_json();
+        let before = layers.to_json(&[]);
 
         layers.add_kafka_variables(variables(text)).unwrap();
-        assert_eq!(layers.to_json(), before);
+        assert_eq!(layers.to_json(&[]), before);
         assert_eq!(layers.notes.len(), warnings);
     }
 }

@@ -15,12 +15,13 @@ use broker_gateway::query::Query;
 use broker_kafka::acl::operation_name;
 use broker_kafka::session::Session;
 use broker_kafka::set_password;
+use flotilla_ops::identity::Identity;
 use flotilla_ops::input::{check_user, user_of};
 use manager_metadata::TopicName;
 use manager_metadata::access::{
-    AccessChange, AclBinding, Effect, Operation, Pattern, Resource, UserName, Who,
+    Access, AccessChange, AclBinding, Effect, FIRST_CLUSTER_ACL, Operation, Pattern, Resource, UserName, Who,
+    is_subject,
 };
-use raft_net::Owner;
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 
@@ -109,9 +110,14 @@ impl Acl {
     }
 
     /// Like [`Acl::binding`], but refuses an ACL that would match nothing. One that denies would then seem to protect.
-    fn new_binding(mut self) -> Result<AclBinding, HttpError> {
+    fn new_binding(mut self, access: &Access) -> Result<AclBinding, HttpError> {
         self.user = user_of(&self.user).to_owned();
-        if self.user != "*" {
+        if is_subject(&self.user) {
+            let user = UserName::new(&self.user).map_err(HttpError::invalid)?;
+            if let Some(why) = access.mismatch(&user) {
+                return Err(HttpError::invalid(format!("no certificate has the user {user:?}: {why}")));
+            }
+        } else if self.user != "*" {
             single_user(&self.user)?;
         }
         match &self.name {
@@ -133,7 +139,9 @@ impl Acl {
 }
 
 fn single_user(name: &str) -> Result<UserName, HttpError> {
-    check_user(name).map_err(|_| HttpError::invalid("specify a single user, as NAME or User:NAME"))?;
+    if check_user(name).is_err() || is_subject(name) {
+        return Err(HttpError::invalid("specify a single user, as NAME or User:NAME"));
+    }
     UserName::new(name).map_err(HttpError::invalid)
 }
 
@@ -155,7 +163,10 @@ impl Admin {
             Principal::Client(session) => session.clone(),
             Principal::Node => {
                 let nowhere = (Ipv4Addr::UNSPECIFIED, 0).into();
-                Arc::new(Session::new(nowhere, nowhere).with_certificate(Some(Owner::Node)))
+                Arc::new(
+                    Session::new(nowhere, nowhere)
+                        .with_certificate(Some(Identity::Node), &self.backend.access()),
+                )
             }
         };
         let changed = set_password(&*self.backend, &session, user, password).await;
@@ -253,9 +264,16 @@ pub(crate) async fn alter_acls(
     let example = r#"{"add": [{"user": "ann", "effect": "allow", "operation": "read", "resource": "topic", "name": "lines"}]}"#;
     let wanted: AlterAclsBody = gateway.receive_json(&principal, request, example).await?;
     gateway.check_admin(&principal).await?;
-    let add = wanted.add.into_iter().map(Acl::new_binding).collect::<Result<Vec<_>, _>>()?;
-    let remove = wanted.remove.iter().map(Acl::binding).collect::<Result<Vec<_>, _>>()?;
     let access = gateway.backend.access();
+    let add = wanted.add.into_iter().map(|acl| acl.new_binding(&access)).collect::<Result<Vec<_>, _>>()?;
+    let remove = wanted.remove.iter().map(Acl::binding).collect::<Result<Vec<_>, _>>()?;
+    if let Principal::Client(session) = &principal
+        && let Some(user) = session.user().filter(|_| access.is_on())
+        && !add.iter().all(|acl| access.may_add(user, session.peer.ip(), acl))
+    {
+        return Err(HttpError::new(StatusCode::FORBIDDEN, FIRST_CLUSTER_ACL));
+    }
+
     let existing = |acls: &[AclBinding]| acls.iter().filter(|acl| access.has_rule(acl)).count();
     if add.len() + remove.len() > 100 {
         return Err(HttpError::invalid("change at most 100 ACLs in one request"));

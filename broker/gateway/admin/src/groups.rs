@@ -56,7 +56,7 @@ impl Group {
             state: group.state,
             members: group.members?,
             lag: lag.total,
-            topics: lag.topics.into_iter().map(|(topic, lag)| (topic, lag.map(|lag| lag.records))).collect(),
+            topics: lag.topics.into_iter().map(|(topic, lag)| (topic, lag.complete())).collect(),
             records: lag.records.map(|records| share::counts(&records, '_')),
         })
     }

@@ -206,6 +206,12 @@ impl Admin {
             "Non-empty partitions of a topic in which a consumer group that reads the topic has no committed offset.",
             lags().map(|it| (it.labels(), it.records.uncommitted)),
         );
+        page.labelled_gauges(
+            "flotilla_consumer_group_unmeasured_partitions",
+            "Partitions of a topic that flotilla_consumer_group_lag leaves out, because they have no leader that \
+             responds. Reported only while there are any.",
+            lags().filter(|it| it.records.unmeasured > 0).map(|it| (it.labels(), it.records.unmeasured)),
+        );
         page.gauge(
             "flotilla_groups_omitted",
             "Groups coordinated by this broker whose series are missing from this scrape, because a broker did not \
@@ -320,7 +326,7 @@ impl Scraped {
                 shares
                     .extend(lag.shared.iter().filter_map(|(topic, it)| Some(Lag::new(group, topic, (*it)?))));
             } else {
-                lags.extend(lag.topics.iter().filter_map(|(topic, it)| Some(Lag::new(group, topic, (*it)?))));
+                lags.extend(lag.topics.iter().map(|(topic, it)| Lag::new(group, topic, *it)));
             }
         }
         let unmeasured = groups.iter().filter(|(group, lag)| {
@@ -353,8 +359,9 @@ mod tests {
                 members: Some(0),
                 offsets: None,
             };
-            let topics =
-                [("lines".to_owned(), total.map(|records| TopicLag { records, uncommitted: 0 }))].into();
+            let lag =
+                TopicLag { records: total.unwrap_or(0), uncommitted: 0, unmeasured: total.is_none().into() };
+            let topics = [("lines".to_owned(), lag)].into();
             (group, GroupLag { total, topics, ..GroupLag::default() })
         });
         let scraped = Scraped::of(&groups, AwaitingCounts::default(), (1, 1));

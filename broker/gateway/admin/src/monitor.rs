@@ -75,7 +75,7 @@ impl GroupMonitor {
             groups = active;
         }
         let found = groups.into_iter().filter_map(|(group, lag)| {
-            let topics = lag.topics.into_values().flatten().filter(|topic| topic.uncommitted > 0);
+            let topics = lag.topics.into_values().filter(|topic| topic.uncommitted > 0);
             Some((group.name, topics.map(|topic| topic.records).reduce(i64::saturating_add)?))
         });
         self.uncommitted.observe(found);

@@ -15,8 +15,9 @@ use broker_core::record::Offset;
 use broker_core::service::{PartitionError, Partitions, Security};
 use broker_core::testing::sample::{self, Sample};
 use broker_gateway::{Gateway, HttpLimits, serve};
+use broker_kafka::listener::Listener;
 use broker_kafka::testing::{Commits, FakeBroker, broker};
-use broker_kafka::{Limits, Listeners, Port};
+use broker_kafka::{Limits, Port};
 use flotilla_ops::http::HttpServer;
 use manager_metadata::access::{
     AccessChange, AclBinding, Effect, Mechanism, Operation, Pattern, Resource, UserName, Who,
@@ -65,7 +66,7 @@ impl Server {
     ) -> Self {
         let listener = TcpListener::bind("127.0.0.1:0").await.expect("a free port");
         let kafka = listener.local_addr().expect("bound");
-        let listeners = Listeners { inside: listener, outside: None, certificates: certificates.clone() };
+        let listeners = vec![Listener::new(listener, certificates.clone())];
         let port = Port::new(Limits::default(), broker_in_memory.clone(), None);
         tokio::spawn(port.clone().serve(listeners, CancellationToken::new()));
         let (serving, is_serving) = watch::channel(true);

@@ -81,7 +81,15 @@ fn changes(entry: &EntryData) -> Result<Vec<QuotaChange>, ClientQuotaError> {
     entry.ops.iter().filter(has_effect).map(change).collect()
 }
 
-async fn change(backend: &dyn Backend, changes: Vec<QuotaChange>) -> Result<(), SecurityError> {
+async fn change(backend: &dyn Backend, mut changes: Vec<QuotaChange>) -> Result<(), SecurityError> {
+    // The removal of a quota that does not exist must not need the feature level of that quota.
+    let access = backend.access();
+    let is_stored = access.quotas().any(|(_, kind, _)| !kind.has_effect());
+    changes.retain(|change| change.kind.has_effect() || change.rate.is_some() || is_stored);
+
+    if let Some(change) = changes.iter().find(|change| !change.kind.has_effect() && change.rate.is_some()) {
+        tracing::warn!(key = change.kind.name(), "change quotas: this quota is stored, but has no effect");
+    }
     for part in changes.chunks(MAX_CHANGES) {
         backend.change_access(AccessChange::Quotas(part.to_vec()), ADMIN_TIMEOUT).await?;
     }

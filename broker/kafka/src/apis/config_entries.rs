@@ -168,16 +168,28 @@ pub(super) fn of_cluster(configs: &ClusterConfigs, settings: &BrokerSettings) ->
     cluster::all().map(entry).collect()
 }
 
-/// The settings that a broker was started with. `needs_sasl` says whether clients must authenticate.
-pub(super) fn of_broker(settings: &BrokerSettings, needs_sasl: bool) -> Vec<Entry> {
-    let protocol = match (needs_sasl, settings.is_encrypted) {
+/// Kafka's name for the protection of a listener.
+fn protocol(listener: &Listener, is_access_on: bool) -> &'static str {
+    match (listener.needs_sasl.unwrap_or(is_access_on), listener.is_encrypted) {
         (false, false) => "PLAINTEXT",
         (false, true) => "SSL",
         (true, false) => "SASL_PLAINTEXT",
         (true, true) => "SASL_SSL",
-    };
+    }
+}
+
+/// The settings that a broker was started with.
+pub(super) fn of_broker(settings: &BrokerSettings, is_access_on: bool) -> Vec<Entry> {
+    let mut names: Vec<String> =
+        settings.listeners.iter().map(|it| it.name.to_ascii_uppercase().replace('-', "_")).collect();
+    // Like Kafka's default listener, the first listener has the name of its protocol.
+    let usual = settings.listeners.first().map(|first| protocol(first, is_access_on).to_owned());
+    if let Some(usual) = usual.filter(|usual| !names.contains(usual)) {
+        names[0] = usual;
+    }
+
     let listeners = |show: &dyn Fn(&str, &Listener) -> String| {
-        let named = [protocol, "OUTSIDE"].into_iter().zip(&settings.listeners);
+        let named = names.iter().zip(&settings.listeners);
         named.map(|(name, listener)| show(name, listener)).collect::<Vec<_>>().join(",")
     };
     let own = [
@@ -201,7 +213,7 @@ pub(super) fn of_broker(settings: &BrokerSettings, needs_sasl: bool) -> Vec<Entr
             "listener.security.protocol.map",
             Kind::String,
             "The security protocol of each listener.",
-            listeners(&|name, _| format!("{name}:{protocol}")),
+            listeners(&|name, it| format!("{name}:{}", protocol(it, is_access_on))),
         ),
     ];
     let rack = settings.rack.as_ref().map(|rack| {

@@ -2,7 +2,7 @@
 
 use broker_core::service::{Backend, ConfigTarget, Intent, TopicError};
 use manager_metadata::access::Operation;
-use manager_metadata::configs::{ConfigChange, ConfigOperation, cluster, group_table, table};
+use manager_metadata::configs::{ConfigChange, ConfigOperation, cluster, group_table, kafka_keys, table};
 use manager_metadata::{TopicName, TopicSettings};
 use raft_core::NodeId;
 
@@ -113,10 +113,10 @@ impl Alteration<'_> {
                 || self.kind == BROKER && cluster::find(&change.name).is_some()
         };
         changes.retain(|change| is_known(change) || change.operation != ConfigOperation::Delete);
-        if self.kind == BROKER && !changes.iter().all(is_known) {
-            return Err(TopicError::Unsupported {
-                feature: "changing a broker config other than a cluster config or a throttle",
-            });
+        if let Some(unknown) = changes.iter().find(|change| self.kind == BROKER && !is_known(change)) {
+            let name: String = unknown.name.chars().take(100).collect();
+            let general = || format!("'{}' is neither a cluster config nor a throttle", name.escape_debug());
+            return Err(TopicError::BrokerConfig(kafka_keys::explain(&name).unwrap_or_else(general)));
         }
         for change in changes.iter().filter(|_| self.kind == GROUP) {
             if let ConfigOperation::Set(value) = &change.operation

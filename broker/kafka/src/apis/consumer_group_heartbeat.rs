@@ -85,7 +85,7 @@ fn heartbeat(
         });
         of_topics.collect()
     });
-    let viewer = || Viewer { user: call.session.user().cloned(), address: call.session.peer.ip() };
+    let viewer = || Viewer { user: call.session.user_for_acls().cloned(), address: call.session.peer.ip() };
     Ok(ConsumerHeartbeat {
         group: group(&request.group_id),
         member: member(&request.member_id).ok_or(GroupError::UnknownMember)?,

@@ -7,7 +7,7 @@ use kafka_protocol::ResponseError;
 use kafka_protocol::messages::ApiKey;
 use kafka_protocol::messages::create_acls_request::{AclCreation, CreateAclsRequest};
 use kafka_protocol::messages::create_acls_response::{AclCreationResult, CreateAclsResponse};
-use manager_metadata::access::{AccessChange, AclBinding, MAX_CHANGES, Operation};
+use manager_metadata::access::{AccessChange, AclBinding, FIRST_CLUSTER_ACL, MAX_CHANGES, Operation};
 
 use super::call::{ADMIN_TIMEOUT, Call, CallError};
 use crate::acl::{Acl, AclError};
@@ -35,7 +35,12 @@ const CREATION: &[Field] = &[
 pub(super) async fn answer(mut call: Call<'_>) -> Result<Response, CallError> {
     let request: CreateAclsRequest = call.decode().await?;
     let allowed = call.may_change_access().await;
-    let rules: Vec<Result<AclBinding, AclError>> = request.creations.iter().map(rule).collect();
+    let checked = |creation| match rule(creation) {
+        Ok(rule) if call.authorizer().may_add(&rule) => Ok(rule),
+        Ok(_) => Err((ResponseError::ClusterAuthorizationFailed, FIRST_CLUSTER_ACL.to_owned())),
+        Err(error) => Err((ResponseError::InvalidRequest, error.to_string())),
+    };
+    let rules: Vec<Result<AclBinding, _>> = request.creations.iter().map(checked).collect();
     let valid: Vec<AclBinding> = rules.iter().flatten().cloned().collect();
     let added = match &allowed {
         Err(why) => Err((error_code::of_security(why), why.to_string())),
@@ -44,9 +49,8 @@ pub(super) async fn answer(mut call: Call<'_>) -> Result<Response, CallError> {
         }
     };
     let results = rules.into_iter().map(|rule| {
-        let invalid = |error: AclError| (ResponseError::InvalidRequest, error.to_string());
         // A client without the right hears only that.
-        let outcome = if allowed.is_ok() { rule.map_err(invalid).map(drop) } else { Ok(()) };
+        let outcome = if allowed.is_ok() { rule.map(drop) } else { Ok(()) };
         match outcome.and_then(|()| added.clone()) {
             Ok(()) => AclCreationResult::default().with_error_message(None),
             Err((code, why)) => {

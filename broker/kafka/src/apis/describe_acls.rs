@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 
+use kafka_protocol::ResponseError;
 use kafka_protocol::messages::ApiKey;
 use kafka_protocol::messages::describe_acls_request::DescribeAclsRequest;
 use kafka_protocol::messages::describe_acls_response::{
@@ -50,6 +51,13 @@ pub(super) async fn answer(mut call: Call<'_>) -> Result<Response, CallError> {
         operation: request.operation,
         permission_type: request.permission_type,
     };
+    if let Err(why) = filter.check() {
+        let response = DescribeAclsResponse::default()
+            .with_error_code(ResponseError::InvalidRequest.code())
+            .with_error_message(Some(text(why)));
+        return call.answer(&response);
+    }
+
     let mut resources: BTreeMap<(i8, String, i8), Vec<AclDescription>> = BTreeMap::new();
     for acl in call.backend().access().rules().map(Acl::from).filter(|acl| filter.matches(acl)) {
         let acl = filter.shown(acl);

@@ -78,7 +78,7 @@ fn check_types(filter: &EntityFilter) -> Result<(), (ResponseError, String)> {
 fn entries(access: &Access, filter: &EntityFilter) -> Vec<EntryData> {
     let mut entries: Vec<(&QuotaEntity, Vec<ValueData>)> = Vec::new();
     for (entity, kind, rate) in access.quotas().filter(|(entity, ..)| filter.matches(entity)) {
-        let value = ValueData::default().with_key(text(kind.name())).with_value(rate.as_u64() as f64);
+        let value = ValueData::default().with_key(text(kind.name())).with_value(kind.number(rate));
         match entries.last_mut() {
             Some((last, values)) if *last == entity => values.push(value),
             _ => entries.push((entity, vec![value])),

@@ -35,12 +35,13 @@ use crate::wire::{Api, Field, Shape};
 
 pub(super) const API: Api = Api {
     key: ApiKey::ListOffsets,
-    versions: 1..=8,
+    versions: 1..=10,
     needs: &[Need::topic(Operation::Describe)],
     fields: &[
         Field::new("replica id", Shape::Fixed(4)),
         Field::new("isolation level", Shape::Fixed(1)).since(2),
         Field::new("topics", Shape::Structs(TOPIC)),
+        Field::new("timeout", Shape::Fixed(4)).since(10),
     ],
 };
 const TOPIC: &[Field] =
@@ -72,6 +73,8 @@ enum Wanted {
     Start { with_epoch: bool },
     /// The first offset on this broker's disk.
     LocalStart,
+    /// The last offset of a tiered topic in the bucket.
+    LastTiered,
     /// The record with the largest timestamp.
     Newest,
     /// The first record with this timestamp or a later one, in milliseconds.
@@ -94,6 +97,7 @@ impl Wanted {
             -2 => Some(Self::Start { with_epoch: version >= WITH_EPOCH }),
             -3 if version >= 7 => Some(Self::Newest),
             -4 if version >= 8 => Some(Self::LocalStart),
+            -5 if version >= 9 => Some(Self::LastTiered),
             time if time >= 0 => Some(Self::Time(time)),
             _ => None,
         }
@@ -198,11 +202,17 @@ async fn find(
     isolation: Isolation,
 ) -> Result<Option<Found>, PartitionError> {
     let partition = context.backend.partition(topic.into(), requested.partition_index)?;
+    // A backup also fills the bucket, but Kafka reports no tiered offset for such a topic.
+    let is_tiered = || context.backend.topic_configs(topic).is_some_and(|configs| configs.set.is_tiered());
     let mut attempts = 1..=ATTEMPTS;
     loop {
         let view = *partition.watch().borrow();
         let epoch = view.serving()?;
         check_leader_epoch(epoch, requested.current_leader_epoch)?;
+        if wanted == Wanted::LastTiered && !is_tiered() {
+            return Ok(None);
+        }
+
         let is_last = attempts.next() == Some(ATTEMPTS);
         let search = Search { partition: &*partition, start: view.log_start, turns: &context.decompressing };
         match look_up(search, &view, epoch, wanted, isolation).await {
@@ -238,6 +248,10 @@ async fn look_up(
             };
             Ok(Some(Found { offset, timestamp_ms: None, leader_epoch }))
         }
+        Wanted::LastTiered => Ok(search.partition.uploaded_end().map(|end| {
+            let offset = Offset::new(end.as_i64() - 1);
+            Found { offset, timestamp_ms: None, leader_epoch: search.partition.epoch_at(offset) }
+        })),
         Wanted::Keeping(bytes) => {
             let offset = start_keeping(search.partition, view, bytes);
             Ok(Some(Found { offset, timestamp_ms: None, leader_epoch: None }))

@@ -1,7 +1,10 @@
-//! ListTransactions: the transactional ids that this broker coordinates (KIP-664, KIP-994). Tools ask every broker.
+//! ListTransactions: the transactional ids that this broker coordinates (KIP-664, KIP-994, KIP-1152).
+//! Tools ask every broker.
 
+use broker_core::protocol::pattern::Pattern;
 use broker_core::record::now_ms;
 use broker_core::service::transaction::{TransactionFilter, TransactionState};
+use kafka_protocol::ResponseError;
 use kafka_protocol::messages::list_transactions_response::{
     ListTransactionsResponse, TransactionState as Row,
 };
@@ -16,12 +19,13 @@ use crate::wire::{Api, Field, Shape, text};
 
 pub(super) const API: Api = Api {
     key: ApiKey::ListTransactions,
-    versions: 0..=1,
+    versions: 0..=2,
     needs: &[Need::transactional_id(Operation::Describe)],
     fields: &[
         Field::new("state filters", Shape::Texts),
         Field::new("producer id filters", Shape::Numbers(8)),
         Field::new("duration filter", Shape::Fixed(8)).since(1),
+        Field::new("transactional id pattern", Shape::Text).since(2),
     ],
 };
 
@@ -46,11 +50,17 @@ pub(super) async fn answer(mut call: Call<'_>) -> Result<Response, CallError> {
     };
     let unknown = request.state_filters.iter().filter(|name| !is_known(name)).cloned();
     let response = ListTransactionsResponse::default().with_unknown_state_filters(unknown.collect());
+    let pattern = request.transactional_id_pattern.as_deref().filter(|pattern| !pattern.is_empty());
+    let Ok(pattern) = pattern.map(Pattern::new).transpose() else {
+        return call.answer(&response.with_error_code(ResponseError::InvalidRegularExpression.code()));
+    };
+
     let response = match call.backend().list_transactions(filter).await {
         Ok(listed) => {
             let authorizer = call.authorizer();
             let visible = listed
                 .iter()
+                .filter(|it| pattern.as_ref().is_none_or(|pattern| pattern.matches(it.id.as_str())))
                 .filter(|it| authorizer.may(Operation::Describe, Resource::TransactionalId(it.id.as_str())));
             let rows = visible.map(|it| {
                 Row::default()

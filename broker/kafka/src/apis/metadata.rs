@@ -35,7 +35,7 @@ use crate::wire::{Api, ClosedAfter, Field, Shape, encode, text};
 
 pub(super) const API: Api = Api {
     key: ApiKey::Metadata,
-    versions: 0..=12,
+    versions: 0..=13,
     needs: &[
         Need::topic(Operation::Describe),
         Need::topic(Operation::Create),

@@ -3,7 +3,7 @@
 //! After version 1, the messages of the mechanism come in SaslAuthenticate requests. After version 0, they come as raw tokens,
 //! each with only its length in front, which the connection reads itself.
 //!
-//! A client with a token chooses again when that ends soon, and shows a new one on the same connection (KIP-368).
+//! If a login ends soon, the client chooses the same mechanism again, and logs in on the same connection (KIP-368).
 
 use kafka_protocol::ResponseError;
 use kafka_protocol::messages::ApiKey;
@@ -31,7 +31,7 @@ pub(super) async fn answer(mut call: Call<'_>) -> Result<Response, CallError> {
         .find(|method| method.name() == request.mechanism.as_str())
         .ok_or(ResponseError::UnsupportedSaslMechanism);
     let chosen = match chosen {
-        Ok(Method::Token) if session.login_ends().is_some() => chosen,
+        Ok(method) if session.login_ends().is_some() && session.method() == Some(method) => chosen,
         _ if session.has_logged_in() => Err(ResponseError::IllegalSaslState),
         chosen => chosen,
     };

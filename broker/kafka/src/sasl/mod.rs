@@ -43,7 +43,7 @@ pub(crate) enum SaslState {
     /// It has chosen one, and sent no message.
     Chosen(Method),
     /// It has the server's first message of SCRAM.
-    Challenged(Exchange),
+    Challenged(Mechanism, Exchange),
 }
 
 /// How a client can log in.

@@ -196,11 +196,11 @@ fn plain_checks_the_password_with_the_credential_of_either_mechanism() {
 
 #[test]
 fn what_a_login_holds_is_never_printed() {
-    let login = SaslState::Challenged(challenged(FIRST).0);
+    let login = SaslState::Challenged(SHA256, challenged(FIRST).0);
     let plain = PlainLogin::parse(b"\0user\0pencil").unwrap();
     assert_eq!(
         format!("{login:?} {plain:?}"),
-        "Challenged(Exchange { user: \"user\", .. }) PlainLogin { user: \"user\", .. }"
+        "Challenged(ScramSha256, Exchange { user: \"user\", .. }) PlainLogin { user: \"user\", .. }"
     );
 }
 

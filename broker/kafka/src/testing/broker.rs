@@ -61,7 +61,7 @@ pub struct FakeBroker {
     /// The settings that were chosen for every topic.
     pub(super) settings: Mutex<TopicSettings>,
     /// Only for users, their rights, share groups, and the configs of brokers and groups.
-    pub(super) metadata: Mutex<Metadata>,
+    pub(crate) metadata: Mutex<Metadata>,
     /// A change that is committed, and that this broker knows only once it catches up.
     pub(crate) unseen: Mutex<Option<AccessChange>>,
     /// A change that another client makes just before the next one of this broker.
@@ -198,6 +198,7 @@ impl Catalog for FakeBroker {
             host: format!("b{id}"),
             port: 9091 + id as u16,
             rack,
+            listeners: [("public".to_owned(), format!("p{id}:443").parse().expect("an address"))].into(),
         };
         let brokers = vec![address(1, None), address(2, Some("r2".parse().expect("a rack")))];
         ClusterInfo { cluster_id: "fake".to_owned(), controller: broker(2), brokers }

@@ -63,6 +63,20 @@ pub(super) async fn broker() -> Arc<FakeBroker> {
     broker
 }
 
+/// Sets a cluster config.
+pub(super) fn configure(broker: &FakeBroker, name: &str, value: &str) {
+    use manager_metadata::configs::{ConfigChange, ConfigResource};
+
+    let mut metadata = broker.metadata.lock();
+    let at = metadata.changed_at().next();
+    let changes = vec![ConfigChange::set(name, value)];
+    metadata.apply(
+        at,
+        manager_metadata::Command::AlterConfigs { resource: ConfigResource::Broker(None), changes },
+    );
+    assert_eq!(metadata.cluster_configs().get(name), Some(value));
+}
+
 async fn change(broker: &FakeBroker, change: AccessChange) {
     broker.change_access(change, Duration::ZERO).await.unwrap();
 }
@@ -382,4 +396,22 @@ async fn a_deleted_user_loses_its_connections() {
     let deleted = Instant::now();
     assert!(matches!(connection.closed().await, Closed::DeletedUser));
     assert!(deleted.elapsed() <= Limits::default().login);
+}
+
+#[tokio::test(start_paused = true)]
+async fn with_a_limit_on_logins_a_client_must_show_its_password_again() {
+    let broker = broker().await;
+    configure(&broker, "connections.max.reauth.ms", "60000");
+    let mut connection = connect(&broker, Wire::Open);
+
+    for _ in 0..2 {
+        let response = connection.log_in(Mechanism::ScramSha512, "ann", "secret").await;
+        assert_eq!((response.error_code, response.session_lifetime_ms), (0, 60_000));
+        assert_eq!(connection.client.call(9, &metadata()).await.topics.len(), 1);
+        tokio::time::sleep(Duration::from_secs(100)).await;
+    }
+
+    assert_eq!(connection.choose("SCRAM-SHA-256").await.0, ILLEGAL_STATE, "the mechanism must stay the same");
+    connection.client.send(9, &metadata()).await;
+    assert!(matches!(connection.closed().await, Closed::NeedsLogin(_)));
 }

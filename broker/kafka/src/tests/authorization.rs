@@ -183,7 +183,7 @@ async fn response_to(
     let call = Call::new(&context, session, &mut request);
     let answer = match call.request.api.key {
         ApiKey::Produce => {
-            let started = produce::start(call).await.expect("well formed");
+            let started = produce::start(call, Vec::new()).await.expect("well formed");
             produce::finish(started, &Default::default()).await.answer(
                 &mut request,
                 &*context.backend,

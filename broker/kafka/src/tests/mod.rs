@@ -1,6 +1,7 @@
 //! Tests the Kafka port over TCP, with an independent codec and a broker in memory.
 
 mod acls;
+mod addresses;
 mod amplifying;
 mod authentication;
 mod authorization;
@@ -13,7 +14,8 @@ mod fetching;
 mod followers;
 mod groups;
 mod late;
-mod outside;
+mod listeners;
+mod oversized;
 mod own_client;
 mod producing;
 mod quorum;
@@ -41,8 +43,9 @@ use tokio::task::JoinHandle;
 use tokio::time::timeout;
 use tokio_util::sync::CancellationToken;
 
+use crate::listener::Listener;
 use crate::testing::broker::FakeBroker;
-use crate::{Limits, Listeners, Port};
+use crate::{Limits, Port};
 
 /// The longest time that a test waits for a response.
 const DEADLINE: Duration = Duration::from_secs(20);
@@ -70,12 +73,15 @@ impl Server {
         broker: Arc<FakeBroker>,
         certificates: Option<Arc<Certificates>>,
     ) -> Self {
-        let inside = TcpListener::bind("127.0.0.1:0").await.expect("a free port");
-        let address = inside.local_addr().expect("bound");
-        let listener = Listeners { inside, outside: None, certificates };
+        let socket = TcpListener::bind("127.0.0.1:0").await.expect("a free port");
+        Self::start_on(Listener::new(socket, certificates), limits, broker)
+    }
+
+    fn start_on(listener: Listener, limits: Limits, broker: Arc<FakeBroker>) -> Self {
+        let address = listener.socket.local_addr().expect("bound");
         let stop = CancellationToken::new();
         let port = Port::new(limits, broker.clone(), None);
-        let task = tokio::spawn(port.clone().serve(listener, stop.clone()));
+        let task = tokio::spawn(port.clone().serve(vec![listener], stop.clone()));
         Self { address, broker, port, stop, task }
     }
 

@@ -14,8 +14,9 @@ use tokio::net::TcpListener;
 use tokio_util::sync::CancellationToken;
 
 use super::authentication::broker;
+use crate::listener::Listener;
 use crate::sasl::token::tests::Provider;
-use crate::{Limits, Listeners, Port};
+use crate::{Limits, Port};
 
 const DAY: Duration = Duration::from_secs(86_400);
 
@@ -37,7 +38,7 @@ impl Secured {
         let address = inside.local_addr().unwrap().to_string();
         let tokens = provider.tokens(&dir.path().join("keys.json"));
         let port = Port::new(Limits::default(), broker().await, Some(tokens));
-        tokio::spawn(port.serve(Listeners { inside, outside: None, certificates }, CancellationToken::new()));
+        tokio::spawn(port.serve(vec![Listener::new(inside, certificates)], CancellationToken::new()));
         Self { address, dir, provider }
     }
 

@@ -341,7 +341,8 @@ async fn a_request_waits_for_room_no_longer_than_its_timeout_however_many_partit
     let begun = Instant::now();
     let address = SocketAddr::from(([127, 0, 0, 1], 1));
     let session = Session::new(address, address);
-    let started = api::start(Call::new(&context, &session, &mut request)).await.expect("well formed");
+    let started =
+        api::start(Call::new(&context, &session, &mut request), Vec::new()).await.expect("well formed");
     assert!(api::finish(started, &Default::default()).await.failure().is_some());
     assert_eq!(begun.elapsed(), Duration::from_secs(5));
 }

@@ -4,6 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use broker_core::testing::sample::{Sample, batch};
+use flotilla_ops::identity::Identity;
 use flotilla_ops::metrics::MetricsText;
 use kafka_protocol::messages::alter_client_quotas_request::{
     AlterClientQuotasRequest, EntityData, EntryData, OpData,
@@ -12,7 +13,6 @@ use kafka_protocol::messages::describe_client_quotas_request::{ComponentData, De
 use kafka_protocol::messages::fetch_request::{FetchPartition, FetchRequest, FetchTopic};
 use kafka_protocol::messages::produce_request::{PartitionProduceData, ProduceRequest, TopicProduceData};
 use kafka_protocol::messages::{ApiVersionsRequest, FetchResponse};
-use raft_net::Owner;
 use tokio::io::DuplexStream;
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
@@ -38,7 +38,10 @@ fn broker() -> Broker {
 
 fn connect(broker: &Broker, is_node: bool) -> Client<DuplexStream> {
     let address = ([127, 0, 0, 1], 9092).into();
-    let session = Arc::new(Session::new(address, address).with_certificate(is_node.then_some(Owner::Node)));
+    let session = Arc::new(
+        Session::new(address, address)
+            .with_certificate(is_node.then_some(Identity::Node), &Default::default()),
+    );
     let (client, server) = tokio::io::duplex(1 << 20);
     let (read, write) = tokio::io::split(server);
     tokio::spawn(serve(broker.clone(), session, read, write, CancellationToken::new()));
@@ -129,7 +132,7 @@ async fn an_unknown_quota_is_refused_by_name_and_the_others_are_changed() {
     let mut client = connect(&broker, false);
     let ann: Part = ("user", Some("ann"));
     let bad = [
-        (entry(&[ann], "request_percentage", Some(50.0)), "unknown quota 'request_percentage': use "),
+        (entry(&[ann], "request_rate", Some(50.0)), "unknown quota 'request_rate': use "),
         (entry(&[ann], FETCH, Some(0.5)), "invalid value 0.5 for consumer_byte_rate: use "),
         (
             entry(&[("ip", Some("10.0.0.1"))], "connection_creation_rate", Some(1.0)),

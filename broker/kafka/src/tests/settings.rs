@@ -263,7 +263,7 @@ async fn a_change_that_is_refused_says_what_is_allowed() {
             "1",
             set("retention.ms", "1"),
             42,
-            "changing a broker config other than a cluster config or a throttle is not supported",
+            "'retention.ms' is neither a cluster config nor a throttle",
         ),
     ];
     let resources = cases.iter().map(|(kind, name, configs, ..)| altered(*kind, name, configs.clone()));

@@ -5,6 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use broker_core::testing::sample::{self, Sample};
+use flotilla_ops::identity::Identity;
 use kafka_protocol::messages::fetch_request::{FetchPartition, FetchTopic};
 use kafka_protocol::messages::metadata_request::MetadataRequestTopic;
 use kafka_protocol::messages::{
@@ -12,7 +13,6 @@ use kafka_protocol::messages::{
 };
 use manager_metadata::access::{AccessChange, Mechanism, UserName};
 use manager_metadata::auth::scram::{DEFAULT_ITERATIONS, SaltedPassword};
-use raft_net::Owner;
 use tokio::io::{AsyncWriteExt, DuplexStream};
 use tokio::task::JoinHandle;
 use tokio::time::{Instant, sleep};
@@ -68,8 +68,11 @@ impl Port {
     fn connect(&self, host: u8, user: Option<&str>) -> Connection {
         let peer = SocketAddr::from(([10, 0, 0, host], 1));
         let (slot, _) = self.clients.admit(peer).expect("there is room");
-        let owner = user.map(|user| Owner::Client(user.into()));
-        let session = Session::new(peer, peer).with_encryption(true).with_certificate(owner).with_slot(slot);
+        let owner = user.map(Identity::named);
+        let session = Session::new(peer, peer)
+            .with_encryption(true)
+            .with_certificate(owner, &Default::default())
+            .with_slot(slot);
         let (stream, server) = tokio::io::duplex(4096);
         let (read, write) = tokio::io::split(server);
         let served = serve(self.context.clone(), Arc::new(session), read, write, CancellationToken::new());

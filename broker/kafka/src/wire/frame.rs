@@ -7,6 +7,8 @@
 //!
 //! Each connection also has a small reserve, so that logins and other small requests go on while its share is used up.
 
+mod skim;
+
 use std::io;
 use std::ops::RangeInclusive;
 use std::sync::Arc;
@@ -18,6 +20,7 @@ use tokio::io::{AsyncBufReadExt, AsyncRead, AsyncReadExt, BufReader};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use tokio::time::{Instant, timeout, timeout_at};
 
+pub(crate) use self::skim::Skipped;
 use crate::limits::time_earned;
 use crate::pace::Pace;
 use crate::pool::{Reserved, Share, Shortage};
@@ -50,6 +53,16 @@ pub(crate) enum FrameError {
         /// The declared length.
         declared: i32,
         /// The largest length allowed.
+        limit: usize,
+    },
+    /// The request is legal, but too large for this broker.
+    #[error(
+        "a request has {declared} bytes, but the broker's `memory` setting limits requests to {limit} bytes"
+    )]
+    ExceedsMemory {
+        /// The declared length.
+        declared: usize,
+        /// The largest request that the broker keeps.
         limit: usize,
     },
     /// The frame was not complete in time.
@@ -131,6 +144,29 @@ impl<R: AsyncRead + Unpin> FrameReader<R> {
     /// All except [`FrameError::Closed`].
     pub(crate) async fn length_within(&mut self, limit: usize) -> Result<usize, FrameError> {
         self.length(LEAST_BYTES..=limit.min(self.max_bytes)).await
+    }
+
+    /// Like [`FrameReader::length_within`], but `limit` may exceed the limit for all frames. Continue with
+    /// [`FrameReader::request`].
+    pub(crate) async fn length_to_skim(&mut self, limit: usize) -> Result<usize, FrameError> {
+        self.length(LEAST_BYTES..=limit).await
+    }
+
+    /// Like [`FrameReader::body`]. A Produce request above the limit for all frames loses the batches that do not fit.
+    ///
+    /// # Errors
+    /// All except [`FrameError::Closed`] and [`FrameError::Length`].
+    pub(crate) async fn request(
+        &mut self,
+        length: usize,
+    ) -> Result<(Bytes, FrameMemory, Vec<Skipped>), FrameError> {
+        if length > self.max_bytes {
+            // Boxed, so that it does not enlarge the future of every connection.
+            return Box::pin(skim::read(self, length)).await;
+        }
+
+        let (frame, memory) = self.body(length).await?;
+        Ok((frame, memory, Vec::new()))
     }
 
     /// Like [`FrameReader::length_within`] for a raw SASL token, which can be shorter than any request.

@@ -160,8 +160,8 @@ mod tests {
     fn the_error_for_an_unknown_api_or_version_names_it_and_the_client() {
         let refused = parse(52, 1, b"\x00\x02me").expect_err("Vote is not served");
         assert_eq!(refused.to_string(), "unsupported API 52 (version 1); client \"me\"");
-        let refused = parse(1, 17, b"\xff\xff").expect_err("Fetch 17 is not served");
-        assert_eq!(refused.to_string(), "unsupported version 17 of Fetch: use 4 to 16");
+        let refused = parse(1, 19, b"\xff\xff").expect_err("Fetch 19 is not served");
+        assert_eq!(refused.to_string(), "unsupported version 19 of Fetch: use 4 to 18");
     }
 
     #[test]

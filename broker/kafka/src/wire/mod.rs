@@ -28,7 +28,7 @@ pub(crate) use codec::{CheckedBody, EncodeError, encode, encode_as, text};
 pub(crate) use cursor::{Cursor, Layout, Malformed};
 pub(crate) use errors::ResponseBody;
 pub(crate) use extended::Extended;
-pub(crate) use frame::{FrameError, FrameMemory, FrameReader};
+pub(crate) use frame::{FrameError, FrameMemory, FrameReader, Skipped};
 pub(crate) use guard::ELEMENTS_MAX;
 pub(crate) use header::{HeaderError, Request, RequestMemory};
 pub(crate) use reply::{ClosedAfter, Reply, ReplyWriter};

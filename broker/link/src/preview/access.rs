@@ -3,7 +3,9 @@
 use broker_client::admin::ClientQuota;
 use broker_client::{Error, ErrorKind};
 use kafka_protocol::ResponseError;
-use kafka_protocol::messages::{DescribeUserScramCredentialsRequest, ListTransactionsRequest};
+use kafka_protocol::messages::ListTransactionsRequest;
+use manager_metadata::access::QuotaKind;
+use manager_metadata::configs::cluster::access::{ALLOW_EVERYONE, PRINCIPAL_MAPPING_RULES};
 
 use super::Preview;
 use crate::acls;
@@ -16,7 +18,7 @@ impl Link {
     pub(super) async fn preview_access(&self, preview: &mut Preview) {
         self.preview_acls(preview).await;
 
-        preview.users = listed("users", self.users().await, &mut preview.warnings);
+        preview.users = listed("users", self.source.users_with_password().await, &mut preview.warnings);
         let quotas = self.source.describe_client_quotas().await.map(|all| all.iter().map(in_words).collect());
         preview.quotas = listed("quotas", quotas, &mut preview.warnings);
         preview.transactional_ids =
@@ -55,9 +57,17 @@ impl Link {
         if self.copies_acls {
             let refused: Vec<_> = relevant.iter().filter_map(acls::refusal).collect();
             preview.acls = relevant.len() - refused.len();
+            self.preview_access_configs(preview).await;
+            if relevant.iter().any(|acl| acl.principal == "User:ANONYMOUS") {
+                let text =
+                    "the ACLs of User:ANONYMOUS apply only on a listener with listener.NAME.login=optional";
+                preview.warnings.push(text.to_owned());
+            }
+
             preview.warnings.extend(
                 refused
                     .into_iter()
+                    .chain(self.unmatched_principals(&relevant).await)
                     .map(|it| format!("{}. The promotion needs --accept {}", it.text, it.accept())),
             );
         } else if !relevant.is_empty() {
@@ -73,11 +83,35 @@ impl Link {
         }
     }
 
-    async fn users(&self) -> Result<Vec<String>, Error> {
-        let response =
-            self.source.call_any(&DescribeUserScramCredentialsRequest::default().with_users(None)).await?;
-        Error::check(response.error_code, response.error_message.as_deref())?;
-        Ok(response.results.iter().map(|result| result.user.to_string()).collect())
+    /// Warns of the source's broker configs that decide about access, unless the destination has the same values.
+    async fn preview_access_configs(&self, preview: &mut Preview) {
+        let (Ok(source), Ok(destination)) =
+            (self.source.broker_configs().await, self.destination.broker_configs().await)
+        else {
+            return;
+        };
+
+        for config in [&ALLOW_EVERYONE, &PRINCIPAL_MAPPING_RULES] {
+            let own = destination.iter().find(|entry| entry.name.as_str() == config.name);
+            let own = own.and_then(|entry| entry.value.as_deref()).unwrap_or_default();
+
+            // In Kafka, a listener can have rules of its own, under a longer name.
+            for entry in source.iter().filter(|entry| entry.name.ends_with(config.name)) {
+                let value = match entry.value.as_deref() {
+                    // The ACLs show whether the default rule matters.
+                    Some(value) if value == own || value == "DEFAULT" => continue,
+                    Some(value) => value,
+                    None if own == "true" => continue,
+                    None => "VALUE",
+                };
+                preview.warnings.push(format!(
+                    "the source sets {}, which decides whom its ACLs admit. To get the same decisions: flotilla \
+                     cluster config set '{}={value}'",
+                    entry.name.as_str(),
+                    config.name
+                ));
+            }
+        }
     }
 
     async fn transactional_ids(&self) -> Result<Vec<String>, Error> {
@@ -114,6 +148,9 @@ fn listed(what: &str, outcome: Result<Vec<String>, Error>, warnings: &mut Vec<St
 fn in_words(quota: &ClientQuota) -> String {
     let entity =
         quota.entity.iter().map(|(kind, name)| format!("{kind}={}", name.as_deref().unwrap_or("<default>")));
-    let values = quota.values.iter().map(|(key, value)| format!("{key}={value}"));
+    let values = quota.values.iter().map(|(key, value)| match QuotaKind::named(key) {
+        Some(kind) if kind.has_effect() => format!("{key}={value}"),
+        _ => format!("{key}={value} (no effect in Flotilla)"),
+    });
     format!("{}: {}", entity.collect::<Vec<_>>().join(" "), values.collect::<Vec<_>>().join(" "))
 }

@@ -72,6 +72,7 @@ impl Link {
                 .warnings
                 .extend(config_warnings(topic).into_iter().map(|what| format!("topic '{name}' has {what}")));
         }
+        preview.warnings.extend(self.replica_warning(&topics).await);
         self.scan(&diff, &topics, &bounds, scans_all, &mut preview).await;
 
         let groups = self.source_groups(&diff, false).await;
@@ -103,6 +104,26 @@ impl Link {
 
         self.preview_access(&mut preview).await;
         Ok(preview)
+    }
+
+    /// In Kafka, two replicas survive the loss of one. A team that relies on that must know before the move.
+    async fn replica_warning(&self, topics: &BTreeMap<&String, &Topic>) -> Option<String> {
+        let metadata = self.source.metadata(None).await.ok()?;
+        let with_two = metadata
+            .topics
+            .iter()
+            .filter(|topic| topic.partitions.iter().any(|it| it.replica_nodes.len() == 2));
+        let names = with_two.filter_map(|topic| Some(topic.name.as_ref()?.to_string()));
+        let names: Vec<String> = names.filter(|name| topics.contains_key(name)).collect();
+
+        let more =
+            if names.len() > 1 { format!(" and {} more have", names.len() - 1) } else { " has".to_owned() };
+        Some(format!(
+            "topic '{}'{more} two replicas at the source. In Flotilla, two replicas tolerate no failure, because a \
+             write needs a majority. Copies get the destination's default replication factor. If your tools create \
+             topics with two replicas, change them to three, and set min.replication.factor=3",
+            names.first()?
+        ))
     }
 
     /// The topics that a link would not copy, or that it may not see.

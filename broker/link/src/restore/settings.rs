@@ -3,6 +3,7 @@
 use broker_bucket::state::{Catalog, Configs, Quota};
 use broker_client::{Client, Error};
 use broker_core::protocol::ConfigResource;
+use manager_metadata::access::{ByteRate, QuotaKind};
 use manager_metadata::configs::cluster::bucket::RESTORED_FROM;
 use manager_metadata::configs::cluster::switches::DELETE_TOPIC_ENABLE;
 
@@ -57,5 +58,8 @@ pub(super) async fn restore_access(client: &Client, catalog: &Catalog) -> Vec<St
 }
 
 async fn set_quota(client: &Client, Quota { entity, key, value }: &Quota) -> Result<(), Error> {
-    client.alter_client_quotas(entity, &[(key, Some(*value as f64))], false).await
+    let stored = QuotaKind::named(key).zip(ByteRate::new(*value));
+    let number = stored.map_or(*value as f64, |(kind, stored)| kind.number(stored));
+
+    client.alter_client_quotas(entity, &[(key, Some(number))], false).await
 }

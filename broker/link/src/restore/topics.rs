@@ -177,7 +177,7 @@ impl<'a> Creator<'a> {
     }
 
     /// The configs that the copy must have, whether it sets or inherits them.
-    fn configs(&self, topic: &CatalogTopic) -> Configs {
+    fn configs(&self, name: &str, topic: &CatalogTopic) -> Configs {
         let mut configs = topic.configs.clone();
         configs.retain(|name, _| !LOCAL.contains(&name.as_str()));
         configs.extend(self.overrides.clone());
@@ -185,6 +185,7 @@ impl<'a> Creator<'a> {
         if self.has_origins {
             let mut origin = Origin::new(self.backup, topic);
             origin.has_gaps = self.allows_gaps;
+            origin.renamed_to = (name != topic.name).then(|| name.to_owned());
             configs.insert(ORIGIN.name.to_owned(), origin.to_string());
         }
         configs
@@ -196,7 +197,7 @@ impl<'a> Creator<'a> {
         topic: &CatalogTopic,
         warnings: &mut Vec<String>,
     ) -> Result<Uuid, Error> {
-        let mut configs = self.configs(topic);
+        let mut configs = self.configs(name, topic);
         configs
             .retain(|name, _| !topic.inherited_configs.contains(name) || self.overrides.contains_key(name));
         let replicas = topic.replicas.min(self.client.brokers().len() as u16);
@@ -239,7 +240,7 @@ impl<'a> Creator<'a> {
 
     /// An inherited config becomes the topic's own only where the target cluster has another default.
     async fn align(&self, name: &str, topic: &CatalogTopic, present: &Topic) -> Result<(), Error> {
-        let configs = self.configs(topic);
+        let configs = self.configs(name, topic);
         let differs = |(name, value): &(&String, &String)| {
             *name != REMOTE_STORAGE_ENABLE.name
                 && present.configs.get(*name).is_none_or(|config| config.value != **value)

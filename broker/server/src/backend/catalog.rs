@@ -16,6 +16,7 @@ pub(super) fn cluster(metadata: &Metadata, handle: &NodeHandle) -> ClusterInfo {
         host: broker.kafka.host().to_owned(),
         port: broker.kafka.port(),
         rack: broker.rack.clone(),
+        listeners: metadata.listeners(broker.id()).clone(),
     });
     let cluster_id = handle.cluster().map_or_else(String::new, |cluster| cluster.to_string());
     ClusterInfo { cluster_id, controller: handle.id(), brokers: brokers.collect() }

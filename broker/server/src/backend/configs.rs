@@ -89,6 +89,15 @@ impl Configs for ClusterBackend {
             }
             ConfigTarget::Broker(broker) => {
                 changes = metadata.broker_changes(broker, changes)?;
+                let of_cluster: Vec<_> =
+                    changes.iter().filter(|change| change.is_of_cluster()).cloned().collect();
+                if !metadata
+                    .access()
+                    .may_configure(&author, &metadata.cluster_configs().altered(broker, &of_cluster)?)
+                {
+                    return Err(TopicError::NotSuperuser);
+                }
+
                 let name = broker.map_or_else(|| "all brokers".to_owned(), |id| format!("broker {id}"));
                 (ConfigResource::Broker(broker), name, changes.is_empty(), None)
             }

@@ -22,6 +22,7 @@ mod replication_factor;
 mod topic_changes;
 pub(crate) mod topic_defaults;
 mod topic_errors;
+mod topic_rules;
 mod unknown_producer;
 
 use std::collections::BTreeMap;
@@ -53,6 +54,7 @@ use crate::calls::kafka_port::KafkaPorts;
 use crate::calls::peers::PeerCalls;
 use crate::calls::transfers::Transfers;
 use crate::leaders;
+use crate::listeners::Listeners;
 use crate::replicas::registry::Registry;
 use crate::share::state::Shares;
 
@@ -79,9 +81,19 @@ pub struct ClusterBackend {
     /// The advertised address that this broker cannot reach. The text continues "broker 1 ".
     pub(crate) address_notice: watch::Sender<Option<String>>,
     settings: BrokerSettings,
+    pub(crate) listeners: Arc<Listeners>,
     pub(crate) managers: Vec<(NodeId, HostPort)>,
     /// Whether untrusted clients may reach this broker, so that the cluster may require authentication.
     may_require_authentication: bool,
+}
+
+/// How clients and other brokers reach a broker.
+pub(crate) struct Reach {
+    pub(crate) listeners: Arc<Listeners>,
+    /// Whether any port uses TLS.
+    pub(crate) is_protected: bool,
+    /// The node's certificate, if the listener `kafka` uses it.
+    pub(crate) kafka_certificates: Option<Arc<Certificates>>,
 }
 
 impl ClusterBackend {
@@ -92,8 +104,7 @@ impl ClusterBackend {
         defaults: TopicDefaults,
         settings: BrokerSettings,
         managers: &Founders,
-        may_require_authentication: bool,
-        kafka_certificates: Option<Arc<Certificates>>,
+        Reach { listeners, is_protected, kafka_certificates }: Reach,
     ) -> Arc<Self> {
         Arc::new_cyclic(|this: &Weak<Self>| Self {
             this: this.clone(),
@@ -110,7 +121,8 @@ impl ClusterBackend {
             shares: Arc::new(Shares::new()),
             settings,
             managers: managers.iter().map(|(id, address)| (id, address.clone())).collect(),
-            may_require_authentication,
+            listeners,
+            may_require_authentication: is_protected,
             client,
         })
     }

@@ -18,6 +18,7 @@ use raft_net::{NodeStatus, Progress};
 use tokio::task::JoinSet;
 
 use super::topic_errors::{read_error, request_error};
+use super::topic_rules;
 
 /// How long replicas have to say how far they are.
 const ANSWER_TIME: Duration = Duration::from_secs(1);
@@ -43,6 +44,8 @@ pub(crate) async fn start(
     let metadata = client.read_current().await.map_err(|error| read_error(&error))?;
     let known = find(&metadata, topic, partition)?;
     let replicas = Replicas::new(brokers).map_err(AssignmentError::from)?;
+    topic_rules::check_factor(&metadata, replicas.as_slice().len(), Some(known.replicas.as_slice().len()))?;
+
     client.reassign(known, replicas).await.map_err(|error| refusal(error, topic, timeout))?;
     tracing::info!(topic, partition, "reassignment: started");
     Ok(())

@@ -11,6 +11,7 @@ use raft_core::NodeId;
 
 use super::reassignments::refusal;
 use super::topic_errors::{placement_error, read_error, settings_error};
+use super::topic_rules;
 use crate::leaders;
 
 /// How many partitions change at the same time.
@@ -26,6 +27,8 @@ pub(super) async fn set(
     let client = &client.with_timeout(timeout);
     let metadata = client.read_current().await.map_err(|error| read_error(&error))?;
     let topic = metadata.topic(name).ok_or_else(|| TopicError::Absent { name: name.to_owned() })?;
+    let before = topic.partitions.iter().map(|partition| partition.replicas.as_slice().len()).max();
+    topic_rules::check_factor(&metadata, factor, before)?;
 
     let live = leaders::live(client.handle());
     let is_in_sync = |partition: &Partition, broker| {

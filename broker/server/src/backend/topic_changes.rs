@@ -1,24 +1,26 @@
 //! Creates, changes and deletes topics by asking the managers.
 
 use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use broker_core::service::{CreatedTopic, Intent, NewTopic, TopicError, TopicInfo, parse_assignment};
 use manager_metadata::client::RequestError;
 use manager_metadata::configs::cluster::defaults::batch_limit_warning;
+use manager_metadata::configs::cluster::limits::MAX_REPLICAS_PER_BROKER;
 use manager_metadata::placement::{check_total_room, place, place_beside};
 use manager_metadata::{
     DeleteTopicRefused, FeatureLevel, InternalTopic, MAX_PARTITIONS_PER_TOPIC, ManagerClient, NewGroups,
     PartitionId, TopicKind, TopicName, TopicRef, TopicSettings,
 };
 use raft_core::{GroupId, NodeId};
-use tokio::sync::Semaphore;
+use tokio::sync::{Semaphore, SemaphorePermit};
 use tokio::time::Instant;
 
 use super::first_use::FirstUse;
 use super::topic_defaults::TopicDefaults;
 use super::topic_errors::{creation_error, growth_error, placement_error, read_error, request_error};
-use super::{assignment, catalog};
+use super::{assignment, catalog, topic_rules};
 use crate::leaders;
 
 /// How many topics this broker creates, changes or deletes at the same time; further requests wait. Without a limit, a
@@ -30,6 +32,19 @@ const CHANGES_AT_ONCE: usize = 64;
 fn turns_for(partitions: u32) -> u32 {
     let turns = (partitions as usize * CHANGES_AT_ONCE).div_ceil(MAX_PARTITIONS_PER_TOPIC);
     turns.clamp(1, CHANGES_AT_ONCE) as u32
+}
+
+/// The turn of a request that places new partitions.
+struct PlacingTurn<'a> {
+    placing: &'a AtomicU64,
+    partitions: u64,
+    permit: Option<SemaphorePermit<'a>>,
+}
+
+impl Drop for PlacingTurn<'_> {
+    fn drop(&mut self) {
+        self.placing.fetch_sub(self.partitions, Ordering::SeqCst);
+    }
 }
 
 /// Logs the creation of a topic, and its warning.
@@ -47,12 +62,20 @@ pub(crate) struct TopicChanges {
     defaults: TopicDefaults,
     first_use: FirstUse,
     turns: Semaphore,
+    /// The new partitions of the requests in flight.
+    placing: AtomicU64,
 }
 
 impl TopicChanges {
     pub(super) fn new(client: ManagerClient, defaults: TopicDefaults) -> Self {
         let first_use = FirstUse::new(&client, defaults);
-        Self { client, defaults, first_use, turns: Semaphore::new(CHANGES_AT_ONCE) }
+        Self {
+            client,
+            defaults,
+            first_use,
+            turns: Semaphore::new(CHANGES_AT_ONCE),
+            placing: AtomicU64::new(0),
+        }
     }
 
     /// See [`Admin::create_on_first_use`](broker_core::service::Admin::create_on_first_use).
@@ -96,6 +119,7 @@ impl TopicChanges {
             return Err(TopicError::Exists { name });
         }
         self.client.view().current().check_bucket(&topic.settings)?;
+        topic_rules::check_not_a_clone(&self.client.view().current(), &topic.settings)?;
         if intent == Intent::Do
             && let Some(warning) =
                 topic.settings.values().find_map(|(name, value)| batch_limit_warning(name, value))
@@ -106,11 +130,12 @@ impl TopicChanges {
             return self.create_assigned(topic, assignment, intent, timeout).await;
         }
         let (partitions, replicas) = self.defaults.in_force(&self.client).counts(&topic)?;
+        topic_rules::check_factor(&self.client.view().current(), replicas.into(), None)?;
         if intent == Intent::Validate {
             self.check_brokers(partitions, replicas, &topic.settings)?;
             return Ok(CreatedTopic { id: None, partitions, replicas });
         }
-        let turn = self.turns.acquire_many(turns_for(partitions)).await;
+        let turn = self.turn_to_place(partitions).await;
         let client = self.client.with_timeout(deadline.saturating_duration_since(Instant::now()));
         let live = leaders::live(client.handle());
         let kind = TopicKind::Records(topic.settings);
@@ -138,8 +163,9 @@ impl TopicChanges {
             return Err(TopicError::InvalidPartitions { requested: count as i64, limit });
         }
         let placed = parse_assignment(assignment, count, factor)?;
+        topic_rules::check_factor(&self.client.view().current(), factor, None)?;
         let (partitions, replicas) = (count as u32, factor as u16);
-        let turn = self.turns.acquire_many(turns_for(partitions)).await;
+        let turn = self.turn_to_place(partitions).await;
         let client = self.client.with_timeout(deadline.saturating_duration_since(Instant::now()));
         let metadata = client.read_current().await.map_err(|error| read_error(&error))?;
         client.check_followers(&metadata).map_err(placement_error)?;
@@ -197,7 +223,7 @@ impl TopicChanges {
         if partitions > limit {
             return Err(TopicError::InvalidPartitions { requested: partitions.into(), limit });
         }
-        let turn = self.turns.acquire_many(turns_for(partitions)).await;
+        let turn = self.turn_to_place(partitions).await;
         let client = self.client.with_timeout(deadline.saturating_duration_since(Instant::now()));
         let metadata = client.read_current().await.map_err(|error| read_error(&error))?;
         let absent = || TopicError::Absent { name: name.to_string() };
@@ -237,6 +263,26 @@ impl TopicChanges {
         self.wait_for_leaders(groups, deadline, timeout).await?;
         tracing::info!(topic = %name, partitions, added, "add partitions");
         Ok(())
+    }
+
+    /// Waits until new partitions may be placed. Placement does not see the other requests in flight, so a request runs
+    /// alone if all of them together could exceed `max.replicas.per.broker`.
+    async fn turn_to_place(&self, partitions: u32) -> PlacingTurn<'_> {
+        let permit = self.turns.acquire_many(turns_for(partitions)).await.ok();
+        let partitions = u64::from(partitions);
+        let in_flight = self.placing.fetch_add(partitions, Ordering::SeqCst);
+        let mut turn = PlacingTurn { placing: &self.placing, partitions, permit };
+
+        let metadata = self.client.view().current();
+        let limit = metadata.cluster_number(&MAX_REPLICAS_PER_BROKER).unsigned_abs();
+        let stored: usize = metadata.topics().map(|topic| topic.partitions.len()).sum();
+        let fits = |replicas: u64| replicas + in_flight + partitions <= limit;
+
+        if !fits(stored as u64) && !metadata.candidates(&[]).iter().all(|broker| fits(broker.load.replicas)) {
+            turn.permit = None;
+            turn.permit = self.turns.acquire_many(CHANGES_AT_ONCE as u32).await.ok();
+        }
+        turn
     }
 
     /// Waits until another change may begin, which counts as in flight until the result is dropped.

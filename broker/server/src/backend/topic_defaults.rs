@@ -1,7 +1,7 @@
 //! Partitions and replicas of a topic whose creator does not choose them.
 
 use broker_core::service::{NewTopic, TopicError};
-use manager_metadata::configs::cluster::nodes;
+use manager_metadata::configs::cluster::{limits, nodes};
 use manager_metadata::{MAX_PARTITIONS_PER_TOPIC, MAX_REPLICAS, ManagerClient};
 
 /// Replicas of a partition, unless the topic's creator asks for another number.
@@ -30,9 +30,11 @@ impl TopicDefaults {
     pub(crate) fn in_force(self, client: &ManagerClient) -> Self {
         let metadata = client.view().current();
         let cluster = metadata.cluster_configs();
+        let replicas = cluster.parsed(&nodes::DEFAULT_REPLICATION_FACTOR).unwrap_or(self.replicas);
+
         Self {
             partitions: cluster.parsed(&nodes::NUM_PARTITIONS).unwrap_or(self.partitions),
-            replicas: cluster.parsed(&nodes::DEFAULT_REPLICATION_FACTOR).unwrap_or(self.replicas),
+            replicas: replicas.max(cluster.parsed(&limits::MIN_REPLICATION_FACTOR).unwrap_or(1)),
             create_on_first_use: cluster
                 .parsed(&nodes::AUTO_CREATE_TOPICS_ENABLE)
                 .unwrap_or(self.create_on_first_use),

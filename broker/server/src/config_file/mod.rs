@@ -60,7 +60,7 @@ impl Reporter {
     fn warn_of_waiting(&self, values: &ConfigValues) {
         let storable = self.managers.view().current().storable_file(self.managers.handle().id(), values);
         for (name, value) in values.iter().filter(|(name, value)| storable.get(*name) != Some(value)) {
-            tracing::warn!("config file: {name}={value} takes effect once the cluster has feature level 12");
+            tracing::warn!("config file: {name}={value} takes effect once all nodes are upgraded");
         }
     }
 

@@ -11,6 +11,7 @@ pub(crate) mod balance;
 pub(crate) mod cleaner;
 pub(crate) mod damage;
 pub(crate) mod disk_use;
+mod future_records;
 pub(crate) mod job_ids;
 pub(crate) mod linked;
 #[cfg(test)]

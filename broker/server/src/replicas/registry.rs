@@ -26,6 +26,8 @@ pub struct Registry {
     pub(crate) producers: ProducerHistory,
     /// The job ids of these partitions, as of the last round of retention.
     pub(crate) job_ids: Mutex<JobIdReport>,
+    /// The notice about records from the future in these partitions, as of the last round of retention.
+    pub(crate) future_records: Mutex<Option<String>>,
     /// Those of these partitions in which an open transaction holds records back.
     pub(crate) stalls: Stalls,
     /// What their leaders cannot get done.

@@ -22,6 +22,7 @@ use raft_core::GroupId;
 use raft_net::{NodeHandle, Outcome};
 use tokio::task::JoinSet;
 
+use super::future_records;
 use super::job_ids::{self, JobIdReport};
 use super::registry::Registry;
 
@@ -90,6 +91,7 @@ pub(crate) async fn run(client: ManagerClient, registry: Arc<Registry>) {
             registry.producers.prune(now_ms(), ProducerPolicy::of(&client.view().current()).expiration_ms);
             submit(client.handle(), expire(&client, &registry, &mut replicas).await).await;
             *registry.job_ids.lock() = JobIdReport::of(&client.view().current(), &registry);
+            *registry.future_records.lock() = future_records::notice(&client.view().current(), &registry);
         }
     }
 }

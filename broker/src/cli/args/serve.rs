@@ -5,7 +5,7 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use broker_coordinators::transaction;
-use broker_kafka::OutsideAddresses;
+use broker_kafka::listener::OutsideAddresses;
 use broker_server::{DEFAULT_CLEANER_RATE, DEFAULT_REPLICAS};
 use clap::Args;
 use flotilla_ops::flags::data_dir;
@@ -20,7 +20,7 @@ use manager_metadata::configs::ConfigValues;
 use raft_core::NodeId;
 use raft_net::{Founders, HostPort};
 
-use super::{BucketArgs, SchemaArgs, TokenArgs};
+use super::{BucketArgs, ListenerSetting, SchemaArgs, TokenArgs};
 
 /// The default port of the listener for clients outside.
 const OUTSIDE_PORT: u16 = 19092;
@@ -93,6 +93,11 @@ pub struct BrokerOptions {
     /// list.
     #[arg(long, value_name = "ID=HOST:PORT,...", requires = "outside", value_parser = address::nodes::<OutsideAddresses, OUTSIDE_PORT>)]
     pub outside_brokers: Option<OutsideAddresses>,
+    /// A setting of a named listener for Kafka clients, such as public.address=9094. The keys are address, advertise,
+    /// tls, cert, key, client-ca and login. Repeat the flag for each setting. In the config file, write
+    /// listener.NAME.KEY.
+    #[arg(long, value_name = "NAME.KEY=VALUE")]
+    pub listener: Vec<ListenerSetting>,
     /// The rack or zone of this broker, such as eu-west-1a. The replicas of a partition are placed in different racks if
     /// possible. The rack is also reported to Kafka clients.
     #[arg(long, value_name = "NAME")]
@@ -122,7 +127,7 @@ pub struct BrokerOptions {
     #[arg(long, value_name = "SECONDS", value_parser = units::seconds,
           default_value = transaction::Settings::default().timeout_max.as_secs().to_string())]
     pub transaction_max_timeout: Duration,
-    /// Do not use TLS on the Kafka port, even though the broker has a certificate.
+    /// Do not use TLS on the listeners kafka and outside, even though the broker has a certificate.
     #[arg(long, requires = "certs")]
     pub plain_kafka: bool,
     /// Backups and tiered storage.

@@ -33,7 +33,8 @@ pub(super) fn run(at: &Bootstrap, out: &mut impl Write) -> Result<(), Failure> {
     if at.json {
         let rows = groups.iter().zip(lags).map(|(group, lag)| {
             json!({"group": group.name, "state": group.state, "type": group.protocol_type,
-                   "group-type": group.group_type.as_str(), "lag": lag.total, "redrive-position": group.is_redrive_position(),
+                   "group-type": group.group_type.as_str(), "lag": lag.total, "lag-at-least": lag.at_least(),
+                   "redrive-position": group.is_redrive_position(),
                    "records": lag.records.map(|it| share::counts(&it, '-'))})
         });
         return Ok(writeln!(out, "{}", json!(rows.collect::<Vec<_>>()))?);
@@ -49,7 +50,11 @@ pub(super) fn run(at: &Bootstrap, out: &mut impl Write) -> Result<(), Failure> {
             "" => "-",
             protocol => protocol,
         };
-        let lag = lag.total.map_or("-".to_owned(), |lag| lag.to_string());
+        let lag = match (lag.total, lag.at_least()) {
+            (Some(total), _) => total.to_string(),
+            (None, Some(known)) => format!("{known} or more"),
+            (None, None) => "-".to_owned(),
+        };
         let cells: [&str; 5] = [&group.name, &group.state, group.group_type.as_str(), protocol, &lag];
         table.row(cells.map(str::to_owned));
     }

@@ -10,13 +10,14 @@ use serde::{Deserialize, Serialize};
 
 use super::access::{AccessChange, Resource};
 use super::assignments::AssignmentChange;
-use super::configs::cluster::moves;
+use super::configs::cluster::came_with_level_13;
 use super::configs::{
     Author, ConfigChange, ConfigEdit, ConfigResource, ConfigValues, came_with_timelines, needs_wider_configs,
 };
 use super::demotion::Demotion;
 use super::groups::{GroupChange, GroupRefused};
 use super::level::FeatureLevel;
+use super::listeners::ListenerAddresses;
 use super::model::{BrokerState, ProducerIdBlock, TopicKind};
 use super::names::{BrokerId, PartitionId, Rack, TopicId, TopicName, TopicRef};
 use super::refused::{
@@ -169,6 +170,13 @@ pub enum Command {
         /// The new demotion.
         after: Option<Demotion>,
     },
+    /// Replaces the advertised addresses of a broker's named listeners. The response is a [`Response::SetBrokerState`].
+    AdvertiseListeners {
+        /// The broker.
+        broker: BrokerId,
+        /// Its addresses.
+        listeners: ListenerAddresses,
+    },
 }
 
 /// What a broker says about itself at each start.
@@ -320,14 +328,20 @@ impl Command {
             }
             Self::BeginTimeline { .. } => ("begin a timeline", FeatureLevel::TIMELINES),
             Self::Demote { .. } => ("demote a broker", FeatureLevel::MOVES),
+            Self::AdvertiseListeners { .. } => ("advertise named listeners", FeatureLevel::LISTENERS),
+            Self::ChangeAccess(AccessChange::Quotas(changes))
+                if changes.iter().any(|change| !change.kind.has_effect()) =>
+            {
+                ("store quotas other than byte rates", FeatureLevel::LISTENERS)
+            }
             Self::Assign(AssignmentChange::Unpin { .. }) => ("unpin a topic", FeatureLevel::MOVES),
             Self::AlterConfigs { resource: ConfigResource::Broker(_), changes }
-                if changes.iter().any(|change| moves::is_config(&change.name)) =>
+                if changes.iter().any(|change| came_with_level_13(&change.name)) =>
             {
-                ("configure moves", FeatureLevel::MOVES)
+                ("use this cluster config", FeatureLevel::MOVES)
             }
-            Self::ReportConfigFile { values, .. } if values.keys().any(|name| moves::is_config(name)) => {
-                ("configure moves", FeatureLevel::MOVES)
+            Self::ReportConfigFile { values, .. } if values.keys().any(|name| came_with_level_13(name)) => {
+                ("use this cluster config", FeatureLevel::MOVES)
             }
             Self::AlterConfigs { changes, .. }
             | Self::ChangeGroup { change: GroupChange::Configs(changes), .. }

@@ -10,7 +10,7 @@ use bytes::Bytes;
 use raft_core::{Configuration, GroupId, LogIndex, NodeId, ReplicaId};
 use serde::{Deserialize, Serialize};
 
-use super::access::Access;
+use super::access::{Access, Policy};
 use super::assignments::Assignments;
 use super::command::to_bytes;
 use super::configs::{ClusterConfigs, DynamicConfigs};
@@ -51,7 +51,7 @@ pub enum DecodeError {
 /// The state at level 1, after the level itself. From level 2 on, [`Access`] follows it, from level 3 on
 /// [`LastRecovery`], from level 5 on [`DynamicConfigs`] and [`Assignments`], from level 6 on the held topics, from
 /// level 9 on the groups, from level 10 on [`ClusterConfigs`], from level 11 on the timeline, and from level 13 on
-/// the moves and the demotions, if there are any.
+/// the moves with the demotions, and then the listeners. Empty parts of level 13 are left out at the end.
 #[derive(Serialize, Deserialize)]
 struct State {
     managers: Vec<(NodeId, FeatureLevel)>,
@@ -104,7 +104,8 @@ impl Metadata {
             changed_at: self.changed_at,
         };
         let moves: BTreeMap<_, _> = self.moves.iter().collect();
-        let has_moves = !moves.is_empty() || !self.demotions.is_empty();
+        let has_listeners = !self.listeners.is_empty();
+        let has_moves = !moves.is_empty() || !self.demotions.is_empty() || has_listeners;
         let parts = [
             (FeatureLevel::FIRST, to_bytes(&(self.level, state))),
             (FeatureLevel::ACCESS, to_bytes(&*self.access)),
@@ -117,6 +118,10 @@ impl Metadata {
             (
                 FeatureLevel::MOVES,
                 if has_moves { to_bytes(&(moves, &*self.demotions)) } else { Default::default() },
+            ),
+            (
+                FeatureLevel::LISTENERS,
+                if has_listeners { to_bytes(&*self.listeners) } else { Default::default() },
             ),
         ];
         let parts = parts.iter().filter(|(since, _)| *since <= self.level);
@@ -187,14 +192,17 @@ impl State {
     /// The state with its indexes. `None` if something is not in its place, or is listed twice.
     fn restore(self, mut added: AddedParts<'_>) -> Option<Metadata> {
         let level = added.level;
-        let access: Access = added.take(FeatureLevel::ACCESS)?;
+        let mut access: Access = added.take(FeatureLevel::ACCESS)?;
         let recovery: LastRecovery = added.take(FeatureLevel::RECOVERY)?;
         let (configs, assignments): (DynamicConfigs, Assignments) = added.take(FeatureLevel::KAFKA_PARITY)?;
         let held = added.take(FeatureLevel::COMPACTION)?;
         let groups = added.take(FeatureLevel::SHARE_GROUPS)?;
         let cluster: ClusterConfigs = added.take(FeatureLevel::CLUSTER_CONFIGS)?;
         let timeline = added.take(FeatureLevel::TIMELINES)?;
-        let (moves, demotions): (BTreeMap<GroupId, Replicas>, _) = added.take_last(FeatureLevel::MOVES)?;
+        let (moves, demotions): (BTreeMap<GroupId, Replicas>, _) =
+            added.take_optional(FeatureLevel::MOVES)?;
+        let listeners = added.take_optional(FeatureLevel::LISTENERS).filter(|_| added.rest.is_empty())?;
+        access.policy = Policy::of(&cluster);
         let founders = self.founders;
         let topics = self.topics.into_iter().map(|topic| topic.restore(&founders, &cluster).map(Arc::new));
         let topics = topics.collect::<Option<Vec<_>>>()?;
@@ -226,6 +234,7 @@ impl State {
             timeline,
             moves: moves.into_iter().collect(),
             demotions: Arc::new(demotions),
+            listeners: Arc::new(listeners),
             changed_at: self.changed_at,
         })
     }
@@ -249,15 +258,15 @@ impl<'a> AddedParts<'a> {
         Some(part)
     }
 
-    /// Decodes the last part, which is left out while it is empty.
-    fn take_last<T: Default + PartialEq + Serialize + Deserialize<'a>>(
+    /// Decodes a part that is left out while it and all later parts are empty.
+    fn take_optional<T: Default + PartialEq + Serialize + Deserialize<'a>>(
         &mut self,
         since: FeatureLevel,
     ) -> Option<T> {
         if self.rest.is_empty() {
             return Some(T::default());
         }
-        self.take(since).filter(|part| *part != T::default() && self.rest.is_empty())
+        self.take(since).filter(|part| *part != T::default() || !self.rest.is_empty())
     }
 }
 

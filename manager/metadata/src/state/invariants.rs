@@ -71,6 +71,10 @@ impl Metadata {
             self.demotions().all(|(id, _)| self.broker(id).is_some()),
             "only registered brokers are demoted",
         )?;
+        rule(
+            self.listeners.iter().all(|(id, listeners)| self.broker(*id).is_some() && !listeners.is_empty()),
+            "only registered brokers advertise listeners",
+        )?;
         let mut unconfirmed = self.recovery.unconfirmed.iter();
         rule(
             unconfirmed.all(|id| self.broker(*id).is_some()),

@@ -67,6 +67,9 @@ impl FeatureLevel {
     /// Adds the record of the managers' moves, demotions, the removal of pins, and the configs of moves.
     pub const MOVES: Self = Self::ORDERED_JOBS;
 
+    /// Adds named listeners, the configs of access control, the minimum replication factor, and quotas without effect.
+    pub const LISTENERS: Self = Self::ORDERED_JOBS;
+
     /// The highest level that this program knows.
     pub const NEWEST: Self = Self::ORDERED_JOBS;
 

@@ -15,6 +15,7 @@ use super::demotion::Demotion;
 use super::groups::Groups;
 use super::hosts::Hosts;
 use super::level::FeatureLevel;
+use super::listeners::ListenerAddresses;
 use super::model::{Broker, Partition, Topic};
 use super::names::{BrokerId, PartitionId, TopicId, TopicName};
 use super::racks::Racks;
@@ -55,6 +56,8 @@ pub struct Metadata {
     /// The partitions that the managers are moving, with their replicas from before the move.
     pub(super) moves: RedBlackTreeMapSync<GroupId, Replicas>,
     pub(super) demotions: Arc<BTreeMap<BrokerId, Demotion>>,
+    /// No entry is empty.
+    pub(super) listeners: Arc<BTreeMap<BrokerId, ListenerAddresses>>,
     pub(super) changed_at: LogIndex,
 }
 
@@ -82,6 +85,7 @@ impl Default for Metadata {
             timeline: Timeline::default(),
             moves: RedBlackTreeMapSync::new_sync(),
             demotions: Arc::default(),
+            listeners: Arc::default(),
             changed_at: LogIndex::ZERO,
         }
     }

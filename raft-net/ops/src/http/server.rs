@@ -18,7 +18,7 @@ use hyper::server::conn::http1;
 use hyper::service::{Service, service_fn};
 use hyper_util::rt::TokioIo;
 use hyper_util::service::TowerToHyperService;
-use raft_net::{Certificates, Owner, Places};
+use raft_net::{Certificates, Places};
 use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use tokio::task::{AbortHandle, JoinHandle, JoinSet};
@@ -27,6 +27,7 @@ use tokio_util::sync::{CancellationToken, DropGuard};
 
 use super::keep_alive::{self, KeepAlive};
 use super::linger::Linger;
+use crate::identity::Identity;
 use crate::transfer::Metered;
 use crate::{listen, task};
 
@@ -72,7 +73,7 @@ pub struct Peer {
     /// Whether others cannot read the connection.
     pub is_encrypted: bool,
     /// The owner of the certificate that the peer has shown.
-    pub owner: Option<Owner>,
+    pub owner: Option<Identity>,
 }
 
 /// A running HTTP server. It stops when dropped.
@@ -238,7 +239,12 @@ impl Site {
             None => server.serve_connection(TokioIo::new(&mut stream), service(Peer::default())).await?,
             Some(certificates) => {
                 let stream = TlsAcceptor::from(certificates.for_clients()).accept(&mut stream).await?;
-                let owner = stream.get_ref().1.peer_certificates().and_then(<[_]>::first).and_then(Owner::of);
+                let owner = stream
+                    .get_ref()
+                    .1
+                    .peer_certificates()
+                    .and_then(<[_]>::first)
+                    .and_then(Identity::in_cluster);
                 server
                     .serve_connection(TokioIo::new(stream), service(Peer { is_encrypted: true, owner }))
                     .await?;

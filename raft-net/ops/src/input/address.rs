@@ -72,7 +72,15 @@ pub fn remote<const PORT: u16>(text: &str) -> Result<HostPort, AddressError> {
 /// # Errors
 /// [`AddressError::Syntax`], [`AddressError::Unspecified`].
 pub fn advertised<const PORT: u16>(text: &str) -> Result<HostPort, AddressError> {
-    let address = remote::<PORT>(text)?;
+    advertised_with_port(text, PORT)
+}
+
+/// Like [`advertised`], with a default port that depends on other settings.
+///
+/// # Errors
+/// [`AddressError::Syntax`], [`AddressError::Unspecified`].
+pub fn advertised_with_port(text: &str, port: u16) -> Result<HostPort, AddressError> {
+    let address: HostPort = complete(text, port).parse()?;
     match address.host().parse::<IpAddr>() {
         Ok(ip) if ip.is_unspecified() => Err(AddressError::Unspecified(ip.to_string())),
         _ => Ok(address),

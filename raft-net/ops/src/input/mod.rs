@@ -47,6 +47,18 @@ pub fn trim(text: &str) -> &str {
     text.trim_matches(|c: char| c.is_whitespace() || c == BOM)
 }
 
+/// Reads a flag's value as people write it in files and variables.
+///
+/// # Errors
+/// The valid words.
+pub fn boolean(text: &str) -> Result<bool, &'static str> {
+    match trim(text).to_ascii_lowercase().as_str() {
+        "true" | "yes" | "on" | "1" => Ok(true),
+        "false" | "no" | "off" | "0" => Ok(false),
+        _ => Err("use true or false"),
+    }
+}
+
 /// The user that a principal names: `ann` for `User:ann` and for ` ann `.
 pub fn user_of(principal: &str) -> &str {
     let principal = trim(principal);
@@ -85,9 +97,8 @@ pub fn check_single(name: &str) -> Result<(), AmbiguousName> {
 /// See [`AmbiguousName`].
 pub fn check_user(name: &str) -> Result<(), AmbiguousName> {
     let lower = name.to_ascii_lowercase();
-    let problem = if lower.starts_with("cn=") {
-        "looks like a certificate subject, but the user name is only the common name: for CN=ann, use ann"
-    } else if ["user:", "group:", "role:", "redpandarole:"].iter().any(|kind| lower.starts_with(kind)) {
+    let problem = if ["user:", "group:", "role:", "redpandarole:"].iter().any(|kind| lower.starts_with(kind))
+    {
         "is not a supported principal: use NAME or User:NAME"
     } else {
         return check_single(name);
@@ -157,7 +168,7 @@ mod tests {
 
     #[test]
     fn lists_patterns_and_other_principals_are_not_users() {
-        for name in ["ann,bob", "ann*", "CN=ann", "Group:devs", "User:ann"] {
+        for name in ["ann,bob", "ann*", "Group:devs", "User:ann"] {
             assert!(check_user(name).is_err(), "{name}");
         }
         for name in ["ann", "Ann Smith", "ann@example.com", "system:serviceaccount:shop"] {

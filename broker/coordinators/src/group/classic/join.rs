@@ -4,6 +4,9 @@
 //! one. Rejoining starts a rebalance only if the member's protocols or metadata have changed, or if the member is the
 //! leader, which rejoins when it notices a change in the topics.
 
+use std::collections::BTreeSet;
+
+use crate::group::subscription;
 use broker_core::service::group::{
     GroupError, InstanceId, JoinGroup, JoinLevel, Joined, MemberId, NAME_BYTES_MAX, Subscription,
 };
@@ -161,7 +164,7 @@ impl Group {
 
     /// Handles a static member that joins without an id, most likely after a restart. The new client takes over the
     /// membership, and the old client is fenced. In a stable group the member keeps its assignment, without a rebalance
-    /// (KIP-345).
+    /// (KIP-345), unless it now subscribes to other topics.
     fn join_as_instance(
         &mut self,
         turn: &mut Turn<'_>,
@@ -186,17 +189,29 @@ impl Group {
             return self.rejoin(turn, ticket, &id, request, "a static member rejoins");
         };
 
+        let topics_before = self.topics_of(&id);
         if let Some(member) = self.members.get_mut(&id) {
             member.rejoin(request, ticket, turn.settings, turn.out);
         }
         if self.members.choose_protocol() != self.protocol {
             return self.prepare_rebalance(turn, "a static member changed the group's protocol");
         }
+        if self.topics_of(&id) != topics_before {
+            return self.prepare_rebalance(turn, "a static member changed its topics");
+        }
 
         let place = self.static_place(&id, level, old_leader);
         let command = Command::StoreGeneration { group: self.name.clone(), generation: self.stored() };
         let purpose = Purpose::StaticMember { group: self.name.clone(), place: Box::new(place) };
         turn.out.replicate(command, purpose);
+    }
+
+    /// The topics of a consumer. The rest of its metadata, such as its partitions, changes with each restart.
+    fn topics_of(&self, id: &MemberId) -> Option<BTreeSet<String>> {
+        let metadata = self.members.get(id)?.metadata(self.protocol.as_ref()?);
+        let topics = subscription::topics(self.protocol_type.as_ref(), [&metadata].into_iter())?;
+
+        Some(topics.into_iter().map(str::to_owned).collect())
     }
 
     /// The JoinGroup response for a static member that rejoins a stable group. A leader must not compute a new

@@ -7,9 +7,9 @@ use manager_metadata::{PartitionId, TopicId};
 
 use super::assignor::{self, Subscriber, Topics};
 use super::members::Member;
-use super::pattern::Pattern;
 use crate::group::store::MemberSubscription;
 use crate::group::view::{ClusterView, KnownTopic};
+use broker_core::protocol::pattern::Pattern;
 
 /// The members of a group that needs a new target.
 #[derive(Debug)]

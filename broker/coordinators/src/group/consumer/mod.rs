@@ -20,7 +20,6 @@ mod job;
 mod journal;
 mod members;
 mod offsets;
-mod pattern;
 mod reconcile;
 #[cfg(test)]
 mod tests;
@@ -40,8 +39,6 @@ use super::view::{ClusterView, FixedView};
 use crate::coordinator::Ticket;
 
 pub use job::{AssignmentJob, Target};
-pub use pattern::PATTERN_BYTES_MAX;
-pub(super) use pattern::Pattern;
 
 /// The groups of a coordinator that use the consumer protocol. After an error, no method answers its ticket.
 #[derive(Debug)]

@@ -3,7 +3,7 @@
 use raft_core::LogIndex;
 
 use super::expiry::Expired;
-use super::policy::{Block, Retention};
+use super::policy::{AgeRule, Block, Retention};
 use super::seals::Seals;
 use crate::partition::state::{Inner, PartitionState};
 use crate::record::Offset;
@@ -75,6 +75,19 @@ impl PartitionState {
     /// Where the partition should start at the time `now`, in milliseconds since 1970: see `Retention::start`.
     pub fn start_for(&self, retention: Retention, now: i64) -> Option<Offset> {
         retention.start(now, self.lock().blocks())
+    }
+
+    /// The end and the largest timestamp of the block at which a rule waits, if that timestamp is after `horizon_ms`.
+    pub fn future_block(&self, rule: AgeRule, horizon_ms: i64) -> Option<(Offset, i64)> {
+        let inner = self.lock();
+        let from = match rule {
+            AgeRule::Retention => inner.start,
+            AgeRule::LocalRetention => inner.local_start(),
+            AgeRule::CompactionLag => inner.dirty_from(),
+        };
+
+        let first = inner.blocks().find(|block| block.end > from && block.max_timestamp >= 0)?;
+        (first.max_timestamp > horizon_ms).then_some((first.end, first.max_timestamp))
     }
 
     /// Like [`start_for`](Self::start_for), for a partition that starts at `start`. By time, only records before `settled`

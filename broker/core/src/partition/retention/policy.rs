@@ -17,6 +17,17 @@ pub struct Retention {
     pub ms: Option<u64>,
 }
 
+/// A rule that waits until the newest record of a block is old enough. All later blocks wait too.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum AgeRule {
+    /// `retention.ms`
+    Retention,
+    /// `local.retention.ms`
+    LocalRetention,
+    /// `min.compaction.lag.ms`
+    CompactionLag,
+}
+
 /// Some neighbouring batches that go together.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Block {

@@ -45,7 +45,7 @@ use crate::wire::{Api, Field, Shape};
 
 pub(super) const API: Api = Api {
     key: ApiKey::Fetch,
-    versions: 4..=16,
+    versions: 4..=18,
     needs: &[Need::topic(Operation::Read)],
     fields: &[
         Field::new("replica id", Shape::Fixed(4)).until(14),

@@ -242,6 +242,7 @@ mod tests {
             host: format!("b{id}"),
             port: 9090 + id as u16,
             rack: Some("r".parse().expect("a rack")),
+            listeners: Default::default(),
         };
         let brokers = [broker(1), broker(2)];
         let throttled = Duration::from_millis(1500);

@@ -33,7 +33,7 @@ use crate::need::Need;
 use crate::response_budget::{Reserved, Response};
 use crate::session::Session;
 use crate::traffic::{Direction, Traffic, Volume};
-use crate::wire::{Api, Request};
+use crate::wire::{Api, Request, Skipped};
 
 /// Versions 0 to 2 are listed like the others, but answered with UNSUPPORTED_VERSION, as in Kafka 4. If the lowest
 /// listed version were above 0, librdkafka before 2.11 would not compress its batches (KAFKA-18659).
@@ -127,10 +127,11 @@ impl Finished {
 }
 
 /// Checks the batches and appends them in the order of the request. The client's timeout covers all of them together.
+/// The `skipped` batches are refused.
 ///
 /// # Errors
 /// [`CallError::Malformed`]. An error of a single batch becomes a part of the response.
-pub(crate) async fn start(call: Call<'_>) -> Result<Started, CallError> {
+pub(crate) async fn start(call: Call<'_>, skipped: Vec<Skipped>) -> Result<Started, CallError> {
     let (context, request) = (call.context, &*call.request);
     let ProduceRequest { transactional_id, acks, timeout_ms, mut topics } =
         ProduceRequest::parse(request).map_err(|why| CallError::malformed(request, why))?;
@@ -139,8 +140,9 @@ pub(crate) async fn start(call: Call<'_>) -> Result<Started, CallError> {
             topic.name = name;
         }
     }
+    let sent_bytes = request.frame.len() + skipped.iter().map(|batch| batch.bytes).sum::<usize>();
     let throttled =
-        call.quota(QuotaKind::Produce).map_or(Duration::ZERO, |quota| quota.take(request.frame.len() as u64));
+        call.quota(QuotaKind::Produce).map_or(Duration::ZERO, |quota| quota.take(sent_bytes as u64));
     let elements =
         context.responses.elements(topics.iter().map(|topic| 1 + topic.partitions.len()).sum()).await;
     let least = if acks == Acks::ALL { Duration::ZERO } else { UNREPLICATED_TIMEOUT };
@@ -151,6 +153,9 @@ pub(crate) async fn start(call: Call<'_>) -> Result<Started, CallError> {
         None => transaction::begin(&call, transactional_id.as_deref(), &topics, timeout).await,
     };
     let (refused, mut outside) = (begun.as_ref().err().cloned(), begun.unwrap_or_default());
+    outside.extend(
+        skipped.iter().map(|batch| (batch.position, not_read(batch, context.limits.max_request_bytes))),
+    );
     // Only the batches hold the frame from now on, so a partition can patch its batch in place instead of copying it.
     let frame_bytes = std::mem::take(&mut call.request.frame).len();
     let (authorizer, version) = (call.authorizer(), call.request.version);
@@ -241,6 +246,17 @@ fn refusal(version: i16, acks: Acks) -> Option<Refused> {
     } else {
         None
     }
+}
+
+/// The error for a batch that did not fit into a request of `limit` bytes. A small batch fits when it is sent again.
+fn not_read(batch: &Skipped, limit: usize) -> Refused {
+    let code =
+        if batch.bytes > limit / 2 { ResponseError::MessageTooLarge } else { ResponseError::RequestTimedOut };
+    let message = format!(
+        "the batch of {} bytes was not stored, because the broker's `memory` setting limits requests to {limit} bytes",
+        batch.bytes
+    );
+    Refused::new(code, &message)
 }
 
 /// The error for an invalid batch. As in Kafka, a partition that cannot take any batch says so first.

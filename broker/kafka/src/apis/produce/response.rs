@@ -139,7 +139,13 @@ mod tests {
 
     #[test]
     fn an_independent_decoder_reads_every_served_version() {
-        let brokers = [BrokerAddress { id: NodeId::new(2), host: "b2".into(), port: 9092, rack: None }];
+        let brokers = [BrokerAddress {
+            id: NodeId::new(2),
+            host: "b2".into(),
+            port: 9092,
+            rack: None,
+            listeners: Default::default(),
+        }];
         for version in 3..=10 {
             let mut reply =
                 write(&request(version), &response(version), &brokers, Duration::from_millis(1500));

@@ -15,6 +15,10 @@ const CLOCK_SKEW: Duration = Duration::from_secs(30);
 /// How long a login lasts at most.
 const MAX_LIFETIME: Duration = Duration::from_secs(24 * 3600);
 
+/// The error for a token whose signature no known key confirms.
+pub(super) const UNKNOWN_KEY: LoginError =
+    LoginError::Invalid("the token is not signed by any key of the identity provider");
+
 /// Whose tokens are accepted.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct TokenRules {
@@ -48,7 +52,7 @@ impl TokenRules {
         }
         let algorithm = text(&header, "alg").ok_or(malformed)?;
         if !keys.have_signed(algorithm, text(&header, "kid"), signed.as_bytes(), &signature) {
-            return Err(LoginError::Invalid("the token is not signed by any key of the identity provider"));
+            return Err(UNKNOWN_KEY);
         }
         if text(&claims, "iss") != Some(&self.issuer) {
             return Err(LoginError::Invalid("the token is from another issuer"));

@@ -73,6 +73,10 @@ impl KeySet {
         }
     }
 
+    pub(super) fn is_empty(&self) -> bool {
+        self.0.is_empty()
+    }
+
     /// Whether one of these keys has signed the message in this way. `id` names the key, if the signer has named it.
     pub(super) fn have_signed(
         &self,

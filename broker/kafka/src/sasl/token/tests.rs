@@ -168,13 +168,51 @@ async fn new_keys_are_used_and_a_damaged_file_is_not() {
     let file = dir.path().join("keys.json");
     let (old, new) = (Provider::new("old"), Provider::new("new"));
     let tokens = old.tokens(&file);
-    let logs_in =
-        async |provider: &Provider| tokens.check(provider.message("ann", 600).as_bytes()).await.is_ok();
+    tokio::spawn(tokens.clone().keep_current());
+
     for (content, accepts_old) in [(new.keys(), false), ("{".to_owned(), false), (old.keys(), true)] {
         std::fs::write(&file, content).unwrap();
-        tokio::time::sleep(INTERVAL).await;
-        assert_eq!((logs_in(&old).await, logs_in(&new).await), (accepts_old, !accepts_old));
+        tokio::time::sleep(Duration::from_secs(25)).await;
+        assert_eq!((accepts(&tokens, &old).await, accepts(&tokens, &new).await), (accepts_old, !accepts_old));
     }
+}
+
+async fn accepts(tokens: &Arc<Tokens>, provider: &Provider) -> bool {
+    tokens.check(provider.message("ann", 600).as_bytes()).await.is_ok()
+}
+
+#[tokio::test(start_paused = true)]
+async fn the_keys_of_a_url_follow_a_rotation_and_outlast_an_outage_and_a_restart() {
+    let dir = tempfile::tempdir().unwrap();
+    let (old, new) = (Provider::new("old"), Provider::new("new"));
+    let (publish, published) = tokio::sync::watch::channel(Ok(old.keys().into_bytes()));
+    let start = |url| {
+        let published = published.clone();
+        let fetch: FetchKeys = Box::new(move || Box::pin(std::future::ready(published.borrow().clone())));
+        Arc::new(Tokens::of_url(url, fetch, dir.path().join("cache"), rules()))
+    };
+    let findings = |tokens: &Tokens| {
+        let (mut problems, mut notices) = (Vec::new(), Vec::new());
+        tokens.add_findings(&mut problems, &mut notices);
+        (problems.len(), notices.len())
+    };
+
+    let tokens = start("https://a.example/keys");
+    assert!(accepts(&tokens, &old).await);
+
+    publish.send(Ok(new.keys().into_bytes())).unwrap();
+    assert!(!accepts(&tokens, &new).await, "unknown keys cause one request in ten seconds");
+    tokio::time::advance(Duration::from_secs(10)).await;
+    assert!(accepts(&tokens, &new).await && !accepts(&tokens, &old).await);
+
+    publish.send(Err("connection refused".to_owned())).unwrap();
+    let restarted = [start("https://a.example/keys"), start("https://b.example/keys")];
+    for tokens in &restarted {
+        tokio::spawn(tokens.clone().keep_current());
+    }
+    tokio::time::sleep(Duration::from_secs(25)).await;
+    assert!(accepts(&restarted[0], &new).await && !accepts(&restarted[1], &new).await);
+    assert_eq!([findings(&restarted[0]), findings(&restarted[1])], [(0, 1), (1, 0)]);
 }
 
 #[test]

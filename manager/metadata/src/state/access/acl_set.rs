@@ -5,15 +5,17 @@ use std::net::IpAddr;
 use rpds::{RedBlackTreeMapSync, RedBlackTreeSetSync};
 use serde::{Deserialize, Serialize};
 
-use super::acls::{AclBinding, Effect, Operation, Who};
+use super::acls::{AclBinding, Effect, Operation, Pattern, Resource, Who};
 
-/// The ACLs, sorted, and an index of what they allow on any resource.
+/// The ACLs, sorted, with indexes of their resources and of what they allow on any resource.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(from = "Vec<AclBinding>", into = "RedBlackTreeSetSync<AclBinding>")]
 pub(in crate::state) struct AclSet {
     pub(super) sorted: RedBlackTreeSetSync<AclBinding>,
     /// How many ACLs allow each of these. Never zero.
     grants: RedBlackTreeMapSync<Grant, usize>,
+    /// How many ACLs name each resource. Never zero.
+    pub(super) resources: RedBlackTreeMapSync<Resource<Pattern>, usize>,
 }
 
 type Grant = (Who, Operation, Option<IpAddr>);
@@ -46,14 +48,17 @@ impl AclSet {
     }
 
     fn count(&mut self, acl: &AclBinding, change: isize) {
-        if acl.effect == Effect::Deny {
-            return;
+        add(&mut self.resources, acl.resource.clone(), change);
+        if acl.effect == Effect::Allow {
+            add(&mut self.grants, (acl.who.clone(), acl.operation, acl.from), change);
         }
-        let grant = (acl.who.clone(), acl.operation, acl.from);
-        match self.grants.get(&grant).copied().unwrap_or(0).saturating_add_signed(change) {
-            0 => drop(self.grants.remove_mut(&grant)),
-            count => self.grants.insert_mut(grant, count),
-        }
+    }
+}
+
+fn add<K: Ord>(counts: &mut RedBlackTreeMapSync<K, usize>, key: K, change: isize) {
+    match counts.get(&key).copied().unwrap_or(0).saturating_add_signed(change) {
+        0 => drop(counts.remove_mut(&key)),
+        count => counts.insert_mut(key, count),
     }
 }
 

@@ -28,7 +28,7 @@ pub struct AclBinding {
 /// For whom a rule counts.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub enum Who {
-    /// All users that have logged in.
+    /// All users, also `ANONYMOUS`.
     Everyone,
     /// One user.
     User(UserName),

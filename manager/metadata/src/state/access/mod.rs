@@ -3,6 +3,8 @@
 
 mod acl_set;
 mod acls;
+mod policy;
+mod principals;
 mod quotas;
 mod search;
 mod users;
@@ -13,8 +15,11 @@ use rpds::{RedBlackTreeMapSync, RedBlackTreeSetSync};
 use serde::{Deserialize, Serialize};
 
 use self::acl_set::AclSet;
+pub(super) use self::policy::Policy;
 
 pub use acls::{AclBinding, Effect, MAX_RESOURCE_BYTES, Operation, Pattern, PatternError, Resource, Who};
+pub use policy::{FIRST_CLUSTER_ACL, ONLY_SUPERUSERS};
+pub use principals::{Mismatch, PrincipalRules, RuleError, is_subject};
 pub use quotas::{
     ByteRate, ClientId, ClientIdError, EntityName, MAX_CLIENT_ID_BYTES, QuotaChange, QuotaEntity, QuotaKind,
 };
@@ -33,6 +38,9 @@ pub struct Access {
     pub(super) superusers: RedBlackTreeSetSync<UserName>,
     pub(super) rules: AclSet,
     pub(super) quotas: RedBlackTreeMapSync<(QuotaEntity, QuotaKind), ByteRate>,
+    /// Derived from the cluster configs.
+    #[serde(skip)]
+    pub(super) policy: Policy,
 }
 
 /// A change of users or their rights. It has a bound, because a command has one.
@@ -112,14 +120,36 @@ impl Access {
         self.rules.sorted.iter()
     }
 
+    /// Whether any ACL names this user.
+    pub fn has_rule_for(&self, user: &UserName) -> bool {
+        let first = AclBinding::first_of(Who::User(user.clone()), Resource::Cluster);
+        self.rules.sorted.range::<AclBinding, _>(&first..).next().is_some_and(|rule| rule.who == first.who)
+    }
+
     /// Whether this ACL exists.
     pub fn has_rule(&self, rule: &AclBinding) -> bool {
         self.rules.sorted.contains(rule)
     }
 
     /// Whether a user that is connected from an address may do this. As in Kafka, one rule that denies it outweighs all that
-    /// allow it, and without any rule it is denied.
+    /// allow it. A resource without any rule is closed, unless `allow.everyone.if.no.acl.found` is set.
     pub fn allows(
+        &self,
+        user: &UserName,
+        from: IpAddr,
+        operation: Operation,
+        resource: &Resource<&str>,
+    ) -> bool {
+        self.allows_explicitly(user, from, operation, resource) || self.is_open(resource)
+    }
+
+    /// Whether `allow.everyone.if.no.acl.found` opens a resource to everyone, because no ACL matches the resource.
+    pub fn is_open(&self, resource: &Resource<&str>) -> bool {
+        self.policy.allows_without_acl && !search::covers(&self.rules.resources, resource)
+    }
+
+    /// Like [`Self::allows`], but only an ACL or being a superuser counts.
+    pub fn allows_explicitly(
         &self,
         user: &UserName,
         from: IpAddr,
@@ -167,7 +197,9 @@ impl Access {
     /// Whether a user may do this with any topic or group at all. Then it may also do what needs no particular one.
     pub fn allows_any(&self, user: &UserName, from: IpAddr, operation: Operation) -> bool {
         let grants = |who| self.rules.grants(&who, from, operation);
-        self.superusers.contains(user) || grants(Who::Everyone) || grants(Who::User(user.clone()))
+        let is_granted = grants(Who::Everyone) || grants(Who::User(user.clone()));
+        // Only an ACL for all topics matches the empty name.
+        is_granted || self.superusers.contains(user) || self.is_open(&Resource::Topic(""))
     }
 }
 
@@ -202,6 +234,30 @@ mod tests {
             assert!(!access.allows(&user("ann"), HERE, operation, &Resource::Topic("lines")));
             assert!(access.allows(&user("root"), HERE, operation, &Resource::Topic("lines")));
         }
+    }
+
+    #[test]
+    fn a_resource_is_open_to_everyone_only_while_no_acl_of_any_user_matches_it() {
+        let reads = |who, pattern| rule(who, Effect::Allow, Operation::Read, Resource::Topic(pattern));
+        let team = || Pattern::prefix("team-").unwrap();
+        let mut access = access([reads("ann", team()), reads("cy", team())]);
+        let may = |access: &Access, topic| {
+            access.allows(&user("bob"), HERE, Operation::Write, &Resource::Topic(topic))
+        };
+        assert!(!may(&access, "lines"));
+
+        access.policy.allows_without_acl = true;
+        assert!(may(&access, "lines") && access.allows_any(&user("bob"), HERE, Operation::Write));
+        assert!(!access.allows_explicitly(&user("bob"), HERE, Operation::Describe, &Resource::Cluster));
+
+        for who in ["ann", "cy"] {
+            assert!(!may(&access, "team-a"));
+            access.rules.remove(&reads(who, team()));
+        }
+        assert!(may(&access, "team-a"));
+
+        access.rules.insert(reads("ann", Pattern::Any));
+        assert!(!may(&access, "lines") && !access.allows_any(&user("bob"), HERE, Operation::Write));
     }
 
     #[test]

@@ -19,9 +19,14 @@ pub enum QuotaKind {
     Produce,
     /// The records that a client reads.
     Fetch,
+    /// A share of Kafka's threads. It is stored, and has no effect. From feature level 13 on.
+    RequestPercentage,
+    /// Created and deleted partitions per second. It is stored, and has no effect. From feature level 13 on.
+    ControllerMutations,
 }
 
-/// Bytes per second, at least 1.
+/// Bytes per second, at least 1. A quota without effect holds the bits of its number instead: see
+/// [`QuotaKind::number`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub struct ByteRate(NonZeroU64);
 
@@ -68,14 +73,43 @@ pub struct QuotaChange {
 
 impl QuotaKind {
     /// Every kind.
-    pub const ALL: [Self; 2] = [Self::Produce, Self::Fetch];
+    pub const ALL: [Self; 4] =
+        [Self::Produce, Self::Fetch, Self::RequestPercentage, Self::ControllerMutations];
 
     /// Its name in Kafka.
     pub const fn name(self) -> &'static str {
         match self {
             Self::Produce => "producer_byte_rate",
             Self::Fetch => "consumer_byte_rate",
+            Self::RequestPercentage => "request_percentage",
+            Self::ControllerMutations => "controller_mutation_rate",
         }
+    }
+
+    /// The kind with this name in Kafka.
+    pub fn named(name: &str) -> Option<Self> {
+        Self::ALL.into_iter().find(|kind| kind.name() == name)
+    }
+
+    /// Whether brokers enforce such a quota.
+    pub const fn has_effect(self) -> bool {
+        matches!(self, Self::Produce | Self::Fetch)
+    }
+
+    /// The stored form of a number in Kafka's protocol. `None` if the number is invalid for this kind.
+    pub fn stored(self, number: f64) -> Option<ByteRate> {
+        if !self.has_effect() {
+            return ByteRate::new(number.to_bits()).filter(|_| number.is_finite() && number > 0.0);
+        }
+
+        // Kafka's own default is the highest number with 63 bits, which becomes 2^63 here.
+        let is_valid = (1.0..=2f64.powi(63)).contains(&number) && number.fract() == 0.0;
+        ByteRate::new(number as u64).filter(|_| is_valid)
+    }
+
+    /// The opposite of [`Self::stored`].
+    pub fn number(self, stored: ByteRate) -> f64 {
+        if self.has_effect() { stored.as_u64() as f64 } else { f64::from_bits(stored.as_u64()) }
     }
 }
 

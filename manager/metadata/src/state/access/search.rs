@@ -2,7 +2,7 @@
 
 use std::net::IpAddr;
 
-use rpds::RedBlackTreeSetSync;
+use rpds::{RedBlackTreeMapSync, RedBlackTreeSetSync};
 
 use super::acls::{AclBinding, MAX_RESOURCE_BYTES, Operation, Pattern, Resource, Who};
 
@@ -25,6 +25,51 @@ pub(super) fn rules_about<'a>(
         Resource::TransactionalId(name) => search.take_matching(Resource::TransactionalId, name),
     }
     search.found
+}
+
+/// Whether any of these patterns matches the resource.
+pub(super) fn covers(
+    patterns: &RedBlackTreeMapSync<Resource<Pattern>, usize>,
+    resource: &Resource<&str>,
+) -> bool {
+    let (kind, name): (fn(Pattern) -> Resource<Pattern>, _) = match resource {
+        Resource::Cluster => return patterns.contains_key(&Resource::Cluster),
+        Resource::Topic(name) => (Resource::Topic, name),
+        Resource::Group(name) => (Resource::Group, name),
+        Resource::TransactionalId(name) => (Resource::TransactionalId, name),
+    };
+    let has = |pattern| patterns.contains_key(&kind(pattern));
+    if has(Pattern::Any) || Pattern::exactly(*name).is_ok_and(has) {
+        return true;
+    }
+
+    let mut start = longest_start(name);
+    while let Ok(wanted) = Pattern::prefix(start).map(kind) {
+        let before = patterns.range::<Resource<Pattern>, _>(..=&wanted).next_back();
+        let Some(before) = before.and_then(|(before, _)| prefix_like(before, &wanted)) else { break };
+        if start.starts_with(before) {
+            return true;
+        }
+        start = common_start(start, before);
+    }
+    false
+}
+
+/// The longest start of a name that a pattern can hold.
+fn longest_start(name: &str) -> &str {
+    (0..=MAX_RESOURCE_BYTES.min(name.len())).rev().find_map(|len| name.get(..len)).unwrap_or_default()
+}
+
+/// The prefix in `resource`, if that is the same kind of resource as `other`.
+fn prefix_like<'a>(resource: &'a Resource<Pattern>, other: &Resource<Pattern>) -> Option<&'a str> {
+    match (resource, other) {
+        (Resource::Topic(Pattern::Prefix(prefix)), Resource::Topic(_))
+        | (Resource::Group(Pattern::Prefix(prefix)), Resource::Group(_))
+        | (Resource::TransactionalId(Pattern::Prefix(prefix)), Resource::TransactionalId(_)) => {
+            Some(prefix.as_str())
+        }
+        _ => None,
+    }
 }
 
 struct Search<'a> {
@@ -61,7 +106,7 @@ impl<'a> Search<'a> {
         if let Ok(exactly) = Pattern::exactly(name) {
             self.take(kind(exactly));
         }
-        let mut longest = (0..=MAX_RESOURCE_BYTES.min(name.len())).rev().find_map(|len| name.get(..len));
+        let mut longest = Some(longest_start(name));
         while let Some((start, Ok(prefix))) = longest.map(|start| (start, Pattern::prefix(start))) {
             self.take(kind(prefix));
             // A shorter prefix in a rule sorts before `start`, so the prefix just before `start` begins with it, too.
@@ -76,14 +121,7 @@ impl<'a> Search<'a> {
             .range::<AclBinding, _>(..&self.first)
             .next_back()
             .filter(|rule| rule.who == self.first.who)?;
-        match (&before.resource, &self.first.resource) {
-            (Resource::Topic(Pattern::Prefix(prefix)), Resource::Topic(_))
-            | (Resource::Group(Pattern::Prefix(prefix)), Resource::Group(_))
-            | (Resource::TransactionalId(Pattern::Prefix(prefix)), Resource::TransactionalId(_)) => {
-                Some(prefix.as_str())
-            }
-            _ => None,
-        }
+        prefix_like(&before.resource, &self.first.resource)
     }
 }
 
@@ -167,6 +205,9 @@ mod tests {
                 let mut found = rules_about(&rules, who.clone(), HERE, &resource);
                 found.sort();
                 prop_assert_eq!(found, expected);
+
+                let patterns = rules.iter().map(|rule| (rule.resource.clone(), 1)).collect();
+                prop_assert_eq!(covers(&patterns, &resource), rules.iter().any(|rule| is_about(&rule)));
             }
         }
     }

@@ -3,7 +3,7 @@
 use std::borrow::Borrow;
 use std::fmt;
 use std::str::FromStr;
-use std::sync::Arc;
+use std::sync::{Arc, LazyLock};
 
 use serde::{Deserialize, Serialize};
 
@@ -37,9 +37,10 @@ impl UserName {
         if is_valid { Ok(Self(name.into())) } else { Err(UserNameError) }
     }
 
-    /// The name that clients without a login have in quotas, as in Kafka: `ANONYMOUS`.
-    pub fn anonymous() -> Self {
-        Self("ANONYMOUS".into())
+    /// The name that clients without a login have in quotas and ACLs, as in Kafka: `ANONYMOUS`.
+    pub fn anonymous() -> &'static Self {
+        static ANONYMOUS: LazyLock<UserName> = LazyLock::new(|| UserName("ANONYMOUS".into()));
+        &ANONYMOUS
     }
 
     /// The name.

@@ -4,8 +4,9 @@ use std::sync::{Arc, LazyLock};
 
 use raft_core::LogIndex;
 
+use crate::state::access::Policy;
 use crate::state::configs::cluster::bucket::BUCKET_ID;
-use crate::state::configs::cluster::moves;
+use crate::state::configs::cluster::came_with_level_13;
 use crate::state::configs::table::REMOTE_STORAGE_ENABLE;
 use crate::state::configs::{
     ClusterConfigs, ConfigChange, ConfigDef, ConfigOperation, ConfigResource, ConfigValues, DynamicConfigs,
@@ -68,7 +69,7 @@ impl Metadata {
 
         let reported = self.cluster_configs.file_of(broker);
         let storable = values.iter().filter_map(|(name, value)| {
-            let must_wait = moves::is_config(name)
+            let must_wait = came_with_level_13(name)
                 || self.level < FeatureLevel::WIDER_CONFIGS && needs_wider_configs(name, value);
             let value = if must_wait { reported.get(name)? } else { value };
             Some((name.clone(), value.clone()))
@@ -196,6 +197,11 @@ impl Metadata {
                     Topic { kind: topic.kind.clone().inheriting(&configs), ..Topic::clone(topic) },
                 );
             }
+        }
+
+        let policy = Policy::of(&configs);
+        if policy != self.access.policy {
+            Arc::make_mut(&mut self.access).policy = policy;
         }
         (self.cluster_configs, self.changed_at) = (Arc::new(configs), at);
     }

@@ -3,6 +3,7 @@
 use std::collections::BTreeSet;
 
 use super::AutoOffsetReset;
+use crate::state::access::PrincipalRules;
 use crate::state::{SettingError, TopicName};
 
 /// The longest value of a config, in bytes, as in Kafka.
@@ -66,6 +67,8 @@ pub enum Syntax {
     HostCounts,
     /// Bytes per second, or `auto`, which is the default.
     Rate,
+    /// See [`PrincipalRules`]. The default is empty.
+    PrincipalRules,
 }
 
 impl ConfigDef {
@@ -77,7 +80,11 @@ impl ConfigDef {
             Syntax::Long { default, .. } => default.to_string(),
             Syntax::Ratio => DEFAULT_RATIO.to_string(),
             Syntax::OneOf(words) | Syntax::ListOf(words) => words[0].to_owned(),
-            Syntax::Replicas | Syntax::List | Syntax::OrdinaryTopic | Syntax::HostCounts => String::new(),
+            Syntax::Replicas
+            | Syntax::List
+            | Syntax::OrdinaryTopic
+            | Syntax::HostCounts
+            | Syntax::PrincipalRules => String::new(),
             Syntax::Enabled => "true".to_owned(),
             Syntax::OffsetReset => "latest".to_owned(),
             Syntax::Rate => "auto".to_owned(),
@@ -132,6 +139,10 @@ impl ConfigDef {
             Syntax::OffsetReset => AutoOffsetReset::parse(text).map(|_| text.to_owned()),
             Syntax::Rate if text.eq_ignore_ascii_case("auto") => Some(self.default_value()),
             Syntax::Rate => text.parse::<u64>().ok().map(|rate| rate.to_string()),
+            Syntax::PrincipalRules => {
+                let invalid = |why| self.invalid(value, format!("{} ({why})", self.syntax.expected()));
+                Some(text.parse::<PrincipalRules>().map_err(invalid)?.as_str().to_owned())
+            }
             Syntax::OrdinaryTopic => {
                 let is_valid = text.is_empty() || (TopicName::new(text).is_ok() && !text.starts_with("__"));
                 is_valid.then(|| text.to_owned())
@@ -166,6 +177,7 @@ impl Syntax {
             Self::Replicas => "a list of PARTITION:BROKER with commas, or * alone".to_owned(),
             Self::List => "a list with commas".to_owned(),
             Self::HostCounts => "a list of HOST:NUMBER with commas, as in 10.0.0.7:200".to_owned(),
+            Self::PrincipalRules => "a list of DEFAULT and RULE:PATTERN/REPLACEMENT/, with commas".to_owned(),
             Self::Rate => "auto, or bytes per second".to_owned(),
             Self::OffsetReset => {
                 "latest, earliest, or a duration of ISO 8601 as in by_duration:PT1H".to_owned()

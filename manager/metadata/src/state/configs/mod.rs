@@ -12,6 +12,7 @@ mod definition;
 pub mod deleting;
 mod dynamic;
 pub mod group_table;
+pub mod kafka_keys;
 mod offset_reset;
 pub mod table;
 mod topic;

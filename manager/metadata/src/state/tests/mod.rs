@@ -7,6 +7,7 @@ mod configs;
 mod encoding;
 mod groups;
 mod levels;
+mod listeners;
 mod moves;
 mod nodes;
 mod properties;

@@ -206,3 +206,26 @@ fn if_the_new_id_cannot_be_stored_the_client_may_try_again() {
     let ticket = broker.start_join(modern("b"));
     assert_eq!(broker.joined(ticket).unwrap().generation, b.generation);
 }
+
+#[test]
+fn a_restart_causes_a_rebalance_only_if_the_topics_change() {
+    let other_user_data = &b"\0\0\0\0\0\x01\0\x05lines\0\0\0\x01x"[..];
+    let added = b"\0\0\0\0\0\x02\0\x05lines\0\x04more\xff\xff\xff\xff";
+    let none = b"\0\0\0\0\0\0\xff\xff\xff\xff";
+
+    for name in ["a", "b"] {
+        for (metadata, expected) in [
+            (other_user_data, GroupState::Stable),
+            (added, GroupState::PreparingRebalance),
+            (none, GroupState::PreparingRebalance),
+        ] {
+            let mut broker = Broker::new();
+            two(&mut broker);
+
+            let mut request = modern(name);
+            request.protocols[0].metadata = Bytes::from_static(metadata);
+            broker.start_join(request);
+            assert_eq!(broker.state(), expected, "{name} with {metadata:?}");
+        }
+    }
+}

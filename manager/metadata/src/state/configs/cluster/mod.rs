@@ -4,6 +4,7 @@
 //! [`FeatureLevel::CLUSTER_CONFIGS`](crate::FeatureLevel::CLUSTER_CONFIGS), each has its default. This module has their
 //! definitions, and [`ClusterConfigs`](super::ClusterConfigs) their values.
 
+pub mod access;
 pub mod bucket;
 pub mod defaults;
 pub mod groups;
@@ -22,6 +23,7 @@ use super::ConfigDef;
 
 static BY_NAME: LazyLock<BTreeMap<&str, &ConfigDef>> = LazyLock::new(|| {
     let tables = [
+        access::CONFIGS,
         bucket::CONFIGS,
         defaults::configs(),
         groups::CONFIGS,
@@ -44,6 +46,12 @@ pub fn all() -> impl Iterator<Item = &'static ConfigDef> + Clone {
 /// The cluster config with this name.
 pub fn find(name: &str) -> Option<&'static ConfigDef> {
     BY_NAME.get(name).copied()
+}
+
+/// Whether a cluster config needs feature level 13.
+pub(in crate::state) fn came_with_level_13(name: &str) -> bool {
+    let mut added = access::CONFIGS.iter().chain(moves::CONFIGS);
+    added.any(|config| config.name == name) || name == limits::MIN_REPLICATION_FACTOR.name
 }
 
 /// The cluster config that a person means. Letter case does not matter, and `-` and `_` count as dots.

@@ -24,11 +24,6 @@ pub const REPLICA_COPY_RATE: ConfigDef = config(
      leave, and 0 pauses the copies.",
 );
 
-/// Whether the config with this name is one of them.
-pub(in crate::state) fn is_config(name: &str) -> bool {
-    CONFIGS.iter().any(|config| config.name == name)
-}
-
 impl ClusterConfigs {
     /// The value of [`LEADER_TRAFFIC_BALANCE_ENABLE`].
     pub fn balances_traffic(&self) -> bool {

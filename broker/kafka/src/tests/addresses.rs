@@ -1,4 +1,4 @@
-//! Clients of the outside listener get other addresses than those inside.
+//! A client gets the addresses of the listener that it used.
 
 use broker_core::service::{Catalog, Leadership};
 use broker_core::testing::sample::{self, Sample};
@@ -8,7 +8,7 @@ use kafka_protocol::messages::{DescribeClusterRequest, FindCoordinatorRequest, M
 use tokio_util::sync::CancellationToken;
 
 use super::*;
-use crate::Listeners;
+use crate::listener::Addresses;
 use crate::testing::broker::{self, Commits};
 
 /// The addresses that a client gets: those of all brokers, and that of a group's coordinator in two versions.
@@ -45,11 +45,14 @@ async fn hosts_of_a_new_leader(at: SocketAddr, broker: &FakeBroker) -> [String; 
 
 #[tokio::test]
 async fn each_listener_answers_with_the_addresses_that_its_clients_can_reach() {
-    let inside = TcpListener::bind("127.0.0.1:0").await.expect("a free port");
-    let outside = TcpListener::bind("127.0.0.1:0").await.expect("a free port");
-    let at = [&inside, &outside].map(|listener| listener.local_addr().expect("bound"));
-    let listed = "1=one.example:19092,2=two.example:19093".parse().expect("a list");
-    let listeners = Listeners { inside, outside: Some((outside, Arc::new(listed))), certificates: None };
+    let listed = Arc::new("1=one.example:19092,2=two.example:19093".parse().expect("a list"));
+    let mut listeners = Vec::new();
+    for addresses in [Addresses::Registered, Addresses::Listed(listed), Addresses::Named("public".into())] {
+        let socket = TcpListener::bind("127.0.0.1:0").await.expect("a free port");
+        listeners.push(Listener { addresses, ..Listener::new(socket, None) });
+    }
+    let at: Vec<_> = listeners.iter().map(|listener| listener.socket.local_addr().expect("bound")).collect();
+
     let stop = CancellationToken::new();
     let broker = FakeBroker::with_lines(Commits::AtOnce);
     let serving =
@@ -61,6 +64,10 @@ async fn each_listener_answers_with_the_addresses_that_its_clients_can_reach() {
     let (one, two) = (address("one.example", 19092), address("two.example", 19093));
     assert_eq!(addresses(at[1]).await, [vec![one.clone(), two], vec![one.clone()], vec![one]]);
 
+    let (one, two) = (address("p1", 443), address("p2", 443));
+    assert_eq!(addresses(at[2]).await, [vec![one.clone(), two], vec![one.clone()], vec![one]]);
+
+    assert_eq!(hosts_of_a_new_leader(at[2], &broker).await, ["p2"; 3]);
     assert_eq!(hosts_of_a_new_leader(at[0], &broker).await, ["b2"; 3]);
     assert_eq!(hosts_of_a_new_leader(at[1], &broker).await, ["two.example"; 3]);
 

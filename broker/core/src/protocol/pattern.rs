@@ -1,6 +1,6 @@
-//! The regular expression of a subscription. Kafka's syntax is that of RE2, and a pattern must match the whole name.
+//! The regular expression of a subscription, or of a filter. Kafka's syntax is that of RE2, and a pattern must match
+//! the whole name.
 
-use broker_core::service::group::GroupError;
 use regex::bytes::{Regex, RegexBuilder};
 
 /// The longest pattern, in bytes.
@@ -10,16 +10,21 @@ const COMPILED_BYTES_MAX: usize = 256 << 10;
 
 /// A compiled pattern.
 #[derive(Debug)]
-pub(in crate::group) struct Pattern(Regex);
+pub struct Pattern(Regex);
+
+/// Why a pattern is refused.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+#[error("{0}")]
+pub struct InvalidPattern(pub String);
 
 impl Pattern {
+    /// Compiles a pattern.
+    ///
     /// # Errors
-    /// [`GroupError::InvalidPattern`]
-    pub(in crate::group) fn new(text: &str) -> Result<Self, GroupError> {
+    /// If the pattern is invalid or too large.
+    pub fn new(text: &str) -> Result<Self, InvalidPattern> {
         if text.len() > PATTERN_BYTES_MAX {
-            return Err(GroupError::InvalidPattern(format!(
-                "the pattern is longer than {PATTERN_BYTES_MAX} bytes"
-            )));
+            return Err(InvalidPattern(format!("the pattern is longer than {PATTERN_BYTES_MAX} bytes")));
         }
 
         // RE2 has neither flag. With `u`, case folding of Unicode classes can take seconds, and `x` would allow spaces
@@ -29,7 +34,7 @@ impl Pattern {
             .skip(1)
             .any(|flags| flags.chars().take_while(char::is_ascii_alphabetic).any(|it| "ux".contains(it)))
         {
-            return Err(GroupError::InvalidPattern("unrecognized flag".to_owned()));
+            return Err(InvalidPattern("unrecognized flag".to_owned()));
         }
 
         let text = from_re2(text);
@@ -38,12 +43,13 @@ impl Pattern {
         compile(&format!("^(?:{text})$")).map(Self)
     }
 
-    pub(super) fn matches(&self, topic: &str) -> bool {
-        self.0.is_match(topic.as_bytes())
+    /// Whether the pattern matches the whole name.
+    pub fn matches(&self, name: &str) -> bool {
+        self.0.is_match(name.as_bytes())
     }
 }
 
-fn compile(text: &str) -> Result<Regex, GroupError> {
+fn compile(text: &str) -> Result<Regex, InvalidPattern> {
     let mut builder = RegexBuilder::new(text);
     // The names of topics are ASCII.
     builder.unicode(false).size_limit(COMPILED_BYTES_MAX).dfa_size_limit(COMPILED_BYTES_MAX);
@@ -52,7 +58,7 @@ fn compile(text: &str) -> Result<Regex, GroupError> {
         // The lines before the last one repeat the pattern.
         let error = error.to_string();
         let cause = error.lines().last().unwrap_or_default();
-        GroupError::InvalidPattern(cause.trim_start_matches("error: ").to_owned())
+        InvalidPattern(cause.trim_start_matches("error: ").to_owned())
     })
 }
 

@@ -1,6 +1,6 @@
 //! What to tell a person who brings a key of Apache Kafka's `server.properties` that is no cluster config of Flotilla.
 
-use manager_metadata::configs::cluster;
+use super::cluster;
 
 /// Keys that are settings of a node in Flotilla, with the name of each setting.
 const RENAMED: [(&str, &str); 10] = [
@@ -41,7 +41,8 @@ const NOT_NEEDED: &[(&[&str], &str)] = &[
     ),
     (
         &["ssl.", "listener.", "security.inter.broker.", "inter.broker.listener.", "controller.listener."],
-        "the setting 'certs' turns on TLS for all ports. See docs/operate/security.md",
+        "the setting 'certs' turns on TLS for all ports, and the keys 'listener.NAME.*' configure each listener. \
+         See docs/operate/security.md",
     ),
     (
         &["sasl.", "authorizer.class.", "super.users", "principal.builder."],
@@ -108,12 +109,6 @@ pub fn explain(typed: &str) -> Option<String> {
     if let Some((_, ours)) = RENAMED.iter().find(|(kafkas, _)| *kafkas == key) {
         return Some(format!(
             "'{typed}' is an Apache Kafka config. The closest equivalent in Flotilla is the node setting '{ours}'"
-        ));
-    }
-    if key.starts_with("allow.everyone.") {
-        return Some(format!(
-            "'{typed}' is an Apache Kafka config that Flotilla does not support: with access control on, only \
-             superusers can use a resource that has no ACL. See docs/operate/security.md"
         ));
     }
 

@@ -1,8 +1,7 @@
-//! A second listener, for clients that cannot reach the addresses that the brokers have among themselves: those outside
-//! of a container network, or behind NAT.
+//! The addresses that the clients of a listener are told.
 //!
-//! Clients first connect to any broker and then to the addresses in its answers. A client of the outside listener
-//! therefore gets other addresses. Every broker is told those of all brokers, in the same list.
+//! Clients first connect to any broker, and then to the addresses in its responses. So a client must get the addresses
+//! of the listener that it used.
 
 use std::collections::BTreeMap;
 use std::str::FromStr;
@@ -10,8 +9,31 @@ use std::sync::Arc;
 
 use broker_core::service::BrokerAddress;
 use raft_core::NodeId;
-use raft_net::{AddressError, Certificates, HostPort};
-use tokio::net::TcpListener;
+use raft_net::{AddressError, HostPort};
+
+/// Where the address of each broker comes from.
+#[derive(Clone, Debug, Default)]
+pub enum Addresses {
+    /// From the broker's registration, which has the address of the listener `kafka`.
+    #[default]
+    Registered,
+    /// From the broker's listener with this name.
+    Named(Arc<str>),
+    /// From a list that every broker is given.
+    Listed(Arc<OutsideAddresses>),
+}
+
+impl Addresses {
+    /// The host and the port of a broker. A broker without such an address has only its registered address.
+    pub(crate) fn of<'a>(&'a self, broker: &'a BrokerAddress) -> (&'a str, u16) {
+        let found = match self {
+            Self::Registered => None,
+            Self::Named(name) => broker.listeners.get(&**name),
+            Self::Listed(list) => list.get(broker.id),
+        };
+        found.map_or((&broker.host, broker.port), |address| (address.host(), address.port()))
+    }
+}
 
 /// The addresses of brokers for clients outside, written as `ID=HOST:PORT,ID=HOST:PORT,...`.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -50,12 +72,6 @@ impl OutsideAddresses {
     pub fn get(&self, broker: NodeId) -> Option<&HostPort> {
         self.0.get(&broker)
     }
-
-    /// The address for a client outside. A broker that is not in the list has only its ordinary one.
-    pub(crate) fn of<'a>(&'a self, broker: &'a BrokerAddress) -> (&'a str, u16) {
-        let listed = self.0.get(&broker.id).map(|address| (address.host(), address.port()));
-        listed.unwrap_or((&broker.host, broker.port))
-    }
 }
 
 impl FromStr for OutsideAddresses {
@@ -81,23 +97,6 @@ impl FromStr for OutsideAddresses {
     }
 }
 
-/// Where a broker accepts Kafka clients.
-#[derive(Debug)]
-pub struct Listeners {
-    /// For clients that can reach the brokers' ordinary addresses.
-    pub inside: TcpListener,
-    /// For the others, with the addresses that they get.
-    pub outside: Option<(TcpListener, Arc<OutsideAddresses>)>,
-    /// How to encrypt both. `None`: they are not encrypted.
-    pub certificates: Option<Arc<Certificates>>,
-}
-
-impl From<TcpListener> for Listeners {
-    fn from(inside: TcpListener) -> Self {
-        Self { inside, outside: None, certificates: None }
-    }
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -105,9 +104,14 @@ mod tests {
     #[test]
     fn a_list_has_each_broker_once() {
         let parsed = |text: &str| text.parse::<OutsideAddresses>();
-        let listed = parsed("1=a.example:19092, 2=[::1]:19093").expect("a list");
-        let broker =
-            |id| BrokerAddress { id: NodeId::new(id), host: "inside".to_owned(), port: 9092, rack: None };
+        let listed = Addresses::Listed(parsed("1=a.example:19092, 2=[::1]:19093").expect("a list").into());
+        let broker = |id| BrokerAddress {
+            id: NodeId::new(id),
+            host: "inside".to_owned(),
+            port: 9092,
+            rack: None,
+            listeners: BTreeMap::new(),
+        };
         assert_eq!(listed.of(&broker(1)), ("a.example", 19092));
         assert_eq!(listed.of(&broker(2)), ("::1", 19093));
         assert_eq!(listed.of(&broker(3)), ("inside", 9092));

@@ -1,0 +1,38 @@
+//! What the cluster demands of a topic that a client creates or changes. No I/O.
+
+use broker_core::service::TopicError;
+use manager_metadata::configs::cluster::limits::MIN_REPLICATION_FACTOR;
+use manager_metadata::configs::table::ORIGIN;
+use manager_metadata::{Metadata, TopicSettings};
+use uuid::Uuid;
+
+/// Checks a replication factor against `min.replication.factor`. A partition that has `before` replicas may keep them.
+pub(super) fn check_factor(
+    metadata: &Metadata,
+    requested: usize,
+    before: Option<usize>,
+) -> Result<(), TopicError> {
+    let least = metadata.cluster_number(&MIN_REPLICATION_FACTOR) as usize;
+    if requested < least && before.is_none_or(|before| requested < before) {
+        return Err(TopicError::BelowMinimum { requested, least });
+    }
+    Ok(())
+}
+
+/// Refuses a clone of a linked topic. It would be read-only, and would block the promotion of the link.
+pub(super) fn check_not_a_clone(metadata: &Metadata, new: &TopicSettings) -> Result<(), TopicError> {
+    // Before Kafka 2.8, topics had no ids, so all copies from such a cluster have the same source.
+    let Some(source) = new.link_source().filter(|source| !source.ends_with(&Uuid::nil().to_string())) else {
+        return Ok(());
+    };
+
+    // Several restores can copy one topic, but their origins differ.
+    let is_same = |other: &TopicSettings| {
+        other.link_source() == Some(source)
+            && new.own(&ORIGIN).is_none_or(|origin| other.own(&ORIGIN) == Some(origin))
+    };
+    match metadata.topics().find(|topic| is_same(metadata.topic_configs(topic))) {
+        Some(existing) => Err(TopicError::SameSource { existing: existing.name.to_string() }),
+        None => Ok(()),
+    }
+}

@@ -1,0 +1,194 @@
+//! The Kafka listeners of a running broker: binds them, advertises them to the other brokers, and reports on them.
+
+use std::net::SocketAddr;
+use std::sync::Arc;
+
+use broker_core::service;
+use broker_kafka::listener::{Addresses, Encryption, Listener, Login, OutsideAddresses};
+use flotilla_ops::task::BackgroundTasks;
+use manager_metadata::access::UserName;
+use manager_metadata::join::until_decided;
+use manager_metadata::{FeatureLevel, ListenerAddresses, ManagerClient, Metadata};
+use raft_core::{NodeId, ReplicaId};
+use raft_net::{Certificates, HostPort};
+
+use crate::config::StartBrokerError;
+
+/// The listener that every broker has. Brokers also use it to call each other.
+pub const KAFKA_LISTENER: &str = "kafka";
+
+/// The settings of one listener.
+#[derive(Clone, Debug)]
+pub struct ListenerConfig {
+    /// Its name, which is the same on all brokers.
+    pub name: String,
+    /// Where it listens. Port 0 chooses a free port.
+    pub address: SocketAddr,
+    /// The address that its clients are told. `None` for its port on the host of the listener `kafka`.
+    pub advertise: Option<HostPort>,
+    /// The addresses of all brokers, instead of those that the brokers advertise. It works at every feature level.
+    pub brokers: Option<OutsideAddresses>,
+    /// How it encrypts.
+    pub encryption: Encryption,
+    /// Whether its clients must log in.
+    pub login: Login,
+}
+
+impl ListenerConfig {
+    /// The listener `kafka` with its defaults. It uses TLS if there are `certificates`.
+    pub fn kafka(address: SocketAddr, certificates: Option<Arc<Certificates>>) -> Self {
+        Self {
+            name: KAFKA_LISTENER.to_owned(),
+            address,
+            advertise: None,
+            brokers: None,
+            encryption: certificates.map_or(Encryption::Off, Encryption::Node),
+            login: Login::Cluster,
+        }
+    }
+
+    /// The address that clients are told for broker `id`, whose listener `kafka` advertises `kafka`.
+    pub fn advertised(&self, id: NodeId, kafka: &HostPort) -> HostPort {
+        let own = match &self.brokers {
+            Some(brokers) => brokers.get(id).cloned(),
+            None if self.name == KAFKA_LISTENER => None,
+            None => self.advertise.clone().or_else(|| HostPort::new(kafka.host(), self.address.port()).ok()),
+        };
+        own.unwrap_or_else(|| kafka.clone())
+    }
+
+    fn addresses(&self) -> Addresses {
+        match &self.brokers {
+            Some(brokers) => Addresses::Listed(Arc::new(brokers.clone())),
+            None if self.name == KAFKA_LISTENER => Addresses::Registered,
+            None => Addresses::Named(self.name.as_str().into()),
+        }
+    }
+
+    /// Binds the port, and replaces port 0 with the port that the system has chosen.
+    pub(crate) fn bind(&mut self) -> Result<Listener, StartBrokerError> {
+        let address = self.address;
+        let failed = |why| StartBrokerError::Kafka { address, why };
+        let socket = flotilla_ops::listen::bind(address).map_err(failed)?;
+        self.address = socket.local_addr().map_err(failed)?;
+
+        Ok(Listener {
+            socket,
+            addresses: self.addresses(),
+            encryption: self.encryption.clone(),
+            login: self.login,
+        })
+    }
+}
+
+/// The bound listeners of a broker, each with its advertised address.
+#[derive(Debug)]
+pub(crate) struct Listeners {
+    all: Vec<(ListenerConfig, HostPort)>,
+    /// What the other brokers must learn from the metadata.
+    named: ListenerAddresses,
+}
+
+impl Listeners {
+    pub(crate) fn new(configs: &[ListenerConfig], id: NodeId, kafka: &HostPort) -> Self {
+        let all: Vec<_> =
+            configs.iter().map(|config| (config.clone(), config.advertised(id, kafka))).collect();
+        for (config, advertised) in &all {
+            config.encryption.require_host(advertised.host());
+        }
+
+        let named = all.iter().filter(|(config, _)| matches!(config.addresses(), Addresses::Named(_)));
+        let named = named.map(|(config, advertised)| (config.name.clone(), advertised.clone())).collect();
+        Self { all, named }
+    }
+
+    pub(crate) fn described(&self) -> Vec<service::Listener> {
+        let describe = |(config, advertised): &(ListenerConfig, HostPort)| service::Listener {
+            name: config.name.clone(),
+            is_encrypted: config.encryption.is_on(),
+            needs_sasl: match config.login {
+                Login::Cluster => None,
+                Login::Required => Some(true),
+                Login::Optional | Login::Certificate => Some(false),
+            },
+            bound: config.address,
+            advertised: advertised.to_string(),
+        };
+        self.all.iter().map(describe).collect()
+    }
+
+    /// Starts the tasks that reload the listeners' own certificates.
+    pub(crate) fn keep_current(&self, tasks: &BackgroundTasks) {
+        for (config, _) in &self.all {
+            if let Encryption::Own(tls) = &config.encryption {
+                tasks.spawn("listener certificates", tls.clone().keep_current());
+            }
+        }
+    }
+
+    /// Whether the metadata could store the addresses of this broker, and has others.
+    pub(crate) fn is_report_due(&self, metadata: &Metadata, me: ReplicaId) -> bool {
+        metadata.level() >= FeatureLevel::LISTENERS
+            && metadata.broker(me.node).is_some_and(|known| known.replica == me)
+            && *metadata.listeners(me.node) != self.named
+    }
+
+    /// Reports the addresses whenever the metadata has others, until the node stops.
+    pub(crate) async fn keep_advertised(self: Arc<Self>, client: ManagerClient) {
+        let me = client.handle().replica();
+        let mut view = client.view().clone();
+
+        while view.wait_for(|metadata| self.is_report_due(metadata, me)).await.is_ok() {
+            let request = |client: ManagerClient| {
+                let named = self.named.clone();
+                async move { client.advertise_listeners(named).await }
+            };
+            if !matches!(until_decided(&client, request).await, Some(Ok(()))) {
+                return;
+            }
+        }
+    }
+
+    pub(crate) fn add_findings(
+        &self,
+        metadata: &Metadata,
+        problems: &mut Vec<String>,
+        notices: &mut Vec<String>,
+    ) {
+        for (config, _) in &self.all {
+            if let Encryption::Own(tls) = &config.encryption {
+                let found = tls.findings(&config.name);
+                problems.extend(found.problems);
+                notices.extend(found.notices);
+            }
+        }
+
+        for name in self.named.keys() {
+            let lacking =
+                metadata.brokers().find(|broker| !metadata.listeners(broker.id()).contains_key(name));
+            let Some(lacking) = lacking.map(|broker| broker.id()) else { continue };
+
+            notices.push(match metadata.level() < FeatureLevel::LISTENERS {
+                true => format!(
+                    "cannot advertise its listener {name} below feature level {}, so the listener's clients are sent \
+                     to the listener kafka: finish the upgrade",
+                    FeatureLevel::LISTENERS
+                ),
+                false => format!(
+                    "has the listener {name}, but broker {lacking} does not, so the listener's clients are sent to \
+                     that broker's listener kafka: set listener.{name}.address on every broker"
+                ),
+            });
+        }
+
+        let access = metadata.access();
+        let admits_anonymous = self.all.iter().any(|(config, _)| config.login == Login::Optional);
+        if access.is_on() && !admits_anonymous && access.has_rule_for(UserName::anonymous()) {
+            notices.push(
+                "requires a login on every listener, so the ACLs for User:ANONYMOUS have no effect: set \
+                 listener.NAME.login=optional, or remove those ACLs"
+                    .to_owned(),
+            );
+        }
+    }
+}

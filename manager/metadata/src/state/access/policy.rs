@@ -1,0 +1,86 @@
+//! What the cluster configs add to the users and ACLs.
+
+use std::net::IpAddr;
+use std::sync::Arc;
+use std::time::Duration;
+
+use super::principals::{Mismatch, PrincipalRules, is_subject};
+use super::{Access, AclBinding, Mechanism, Operation, Resource, UserName};
+use crate::state::configs::cluster::access::{ALLOW_EVERYONE, MAX_REAUTH_MS, PRINCIPAL_MAPPING_RULES};
+use crate::state::configs::{Author, ClusterConfigs};
+
+/// The values of the [cluster configs of access control](crate::configs::cluster::access).
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub(in crate::state) struct Policy {
+    principal_rules: Arc<PrincipalRules>,
+    pub(super) allows_without_acl: bool,
+    max_login: Option<Duration>,
+}
+
+impl Policy {
+    pub(in crate::state) fn of(configs: &ClusterConfigs) -> Self {
+        let max_login_ms = configs.parsed(&MAX_REAUTH_MS).filter(|ms| *ms > 0);
+
+        Self {
+            principal_rules: Arc::new(configs.parsed(&PRINCIPAL_MAPPING_RULES).unwrap_or_default()),
+            allows_without_acl: configs.parsed(&ALLOW_EVERYONE).unwrap_or(false),
+            max_login: max_login_ms.map(Duration::from_millis),
+        }
+    }
+}
+
+impl Access {
+    /// The value of `ssl.principal.mapping.rules`.
+    pub fn principal_rules(&self) -> &PrincipalRules {
+        &self.policy.principal_rules
+    }
+
+    /// The value of `allow.everyone.if.no.acl.found`.
+    pub fn allows_without_acl(&self) -> bool {
+        self.policy.allows_without_acl
+    }
+
+    /// The value of `connections.max.reauth.ms`. `None` if a login need not be repeated.
+    pub fn max_login(&self) -> Option<Duration> {
+        self.policy.max_login
+    }
+
+    /// Why no client can have this name, if the name has the form of a certificate's subject.
+    pub fn mismatch(&self, user: &UserName) -> Option<Mismatch> {
+        let has_password =
+            || Mechanism::ALL.iter().any(|mechanism| self.credential(user, *mechanism).is_some());
+        if !is_subject(user.as_str()) || has_password() {
+            return None;
+        }
+
+        self.principal_rules().mismatch(user.as_str())
+    }
+
+    /// Whether a user may add this ACL, provided that the user may change ACLs at all. An ACL on the cluster opens the
+    /// managers' admin API, so `allow.everyone.if.no.acl.found` does not suffice to add one.
+    pub fn may_add(&self, user: &UserName, from: IpAddr, acl: &AclBinding) -> bool {
+        acl.resource != Resource::Cluster
+            || self.allows_explicitly(user, from, Operation::Alter, &Resource::Cluster)
+    }
+
+    /// Whether `author` may change the cluster configs to `wanted`, provided that the author may alter configs at all.
+    /// With the mapping rules, a user could become any other user, so only a superuser may change who has access.
+    pub fn may_configure(&self, author: &Author, wanted: &ClusterConfigs) -> bool {
+        let is_trusted = match author {
+            Author::User(user) => self.is_superuser(user.as_str()),
+            Author::Anonymous(_) => false,
+            _ => true,
+        };
+        if is_trusted || !self.is_on {
+            return true;
+        }
+
+        Policy { max_login: self.max_login(), ..Policy::of(wanted) } == self.policy
+    }
+}
+
+/// Why [`Access::may_add`] has refused an ACL.
+pub const FIRST_CLUSTER_ACL: &str = "only a superuser may add the first ACL on the cluster";
+/// Why [`Access::may_configure`] has refused a change.
+pub const ONLY_SUPERUSERS: &str =
+    "only a superuser may change ssl.principal.mapping.rules or allow.everyone.if.no.acl.found";
