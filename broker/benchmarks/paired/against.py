@@ -14,9 +14,9 @@ from statistics import fmean, median, quantiles
 from queue_loads.crew import share_crew
 from stage import Stage
 
-from . import failover, loads, side
+from . import connecting, failover, loads, side
 
-PARTS = ("loads", "jobs", "failover")
+PARTS = ("loads", "jobs", "connections", "failover")
 # With fewer rounds, the bootstrap interval is too narrow.
 MIN_ROUNDS = 20
 # New clusters bound the use of the disk, and average out the luck of a process with its memory and its files.
@@ -31,6 +31,7 @@ def measure(programs: str, rounds: int, seconds: float, parts: Collection[str]) 
         count = min(ROUNDS_PER_START, rounds - first)
         figures = list(_rounds(Path(programs), count, seconds)) if "loads" in parts else []
         figures += _job_rounds(Path(programs), count, seconds) if "jobs" in parts else []
+        figures += connecting.rounds(Path(programs), count, seconds) if "connections" in parts else []
         figures += failover.rounds(Path(programs), count) if "failover" in parts else []
         for name, ours, theirs in figures:
             costs.setdefault(name, []).append((ours, theirs))

@@ -17,9 +17,9 @@ from .servers import Server
 # Four APIs have one more, with topic ids. Those have cases of their own, in cases/topic_ids.py.
 VERSIONS = {
     "Produce": (3, 12),
-    "Fetch": (4, 16),
-    "ListOffsets": (1, 8),
-    "Metadata": (0, 12),
+    "Fetch": (4, 18),
+    "ListOffsets": (1, 10),
+    "Metadata": (0, 13),
     "OffsetCommit": (2, 9),
     "OffsetFetch": (1, 9),
     "FindCoordinator": (0, 6),
@@ -68,7 +68,7 @@ VERSIONS = {
     "DescribeCluster": (0, 2),
     "DescribeProducers": (0, 0),
     "DescribeTransactions": (0, 0),
-    "ListTransactions": (0, 1),
+    "ListTransactions": (0, 2),
     "ConsumerGroupHeartbeat": (0, 1),
     "ConsumerGroupDescribe": (0, 1),
     "ListConfigResources": (0, 1),

@@ -177,6 +177,8 @@ def quotas(s: Script) -> None:
         "a repeated key": [quota(bob, rate, rate)],
         "a repeated entity": [quota(bob, rate)] * 2,
         "request_percentage": [quota(bob, ("request_percentage", 50))],
+        "a request_percentage of 0": [quota(bob, ("request_percentage", 0))],
+        "controller_mutation_rate": [quota(bob, ("controller_mutation_rate", 0.5))],
         "the removal of request_percentage": [quota(bob, ("request_percentage", None))],
         "an IP address": [quota([("ip", "10.0.0.1")], ("connection_creation_rate", 5))],
         "an empty entity": [quota([], rate)],

@@ -6,6 +6,7 @@ from .requests import (
     EARLIEST,
     EARLIEST_LOCAL,
     LATEST,
+    LATEST_TIERED,
     MAX_TIMESTAMP,
     delete_records,
     delete_topics,
@@ -128,6 +129,7 @@ def searching(s: Script) -> None:
     s.ask(
         "ListOffsets", "the local start", **list_offsets("read", EARLIEST_LOCAL, (0, 1))
     )
+    s.ask("ListOffsets", "the last tiered offset", **list_offsets("read", LATEST_TIERED, (0, 1)))
     s.ask("ListOffsets", "unknown partitions", **list_offsets("read", LATEST, (7, -1)))
     s.ask("ListOffsets", "a repeated partition", **list_offsets("read", LATEST, (0, 0)))
     s.ask("ListOffsets", "an unknown topic", **list_offsets("nope"))

@@ -9,6 +9,7 @@ from ..script import TIMEOUT_MS, UNKNOWN_ID, Script
 
 TOPIC, BROKER = 2, 4
 LATEST, EARLIEST, MAX_TIMESTAMP, EARLIEST_LOCAL = -1, -2, -3, -4
+LATEST_TIERED = -5
 
 
 def new_topic(

@@ -76,6 +76,8 @@ def listing(s: Script) -> None:
         "a state and a producer id": {"StateFilters": ["Ongoing"], "ProducerIdFilters": [empty.id]},
     }.items():
         s.ask("ListTransactions", title, **fields)
+    for pattern in (f"{ongoing.name}|{empty.name[:-1]}.", ongoing.name[:-1], "", "["):
+        s.ask("ListTransactions", f"the pattern '{pattern}'", since=2, TransactionalIdPattern=pattern)
     s.ask("ListTransactions", "longer than an hour", since=1, DurationFilter=HOUR)
     if s.highest:
         s.wait("ListTransactions", lambda found: found["TransactionStates"], StateFilters=["Ongoing"], DurationFilter=0)

@@ -1,0 +1,124 @@
+"""The users of client certificates, and the ACLs that name their subjects."""
+
+import json
+import ssl
+import urllib.error
+import urllib.request
+from pathlib import Path
+
+import pytest
+
+from jars import classpath, short_lived
+from stage import run
+from system.harness.status import find_notice, problem_kinds
+from until import until
+
+from .authority import Authority
+
+RULES_CONFIG = "ssl.principal.mapping.rules"
+SUBJECTS = [
+    "/CN=ann",
+    "/C=DE/ST=Berlin/L=Mitte/O=Example/OU=ServiceUsers/CN=Billing",
+    "/CN=Billing/OU=ServiceUsers/O=Example",
+    "/DC=com/DC=example/UID=7/street=Main St. 1/CN=kafka-1.example.com",
+    "/O=Müller & Söhne/OU=ServiceUsers/CN=Jörg Straße",
+    "/O=研究所/CN=ΟΔΟΣ 😀",
+    r'/O=Example, Inc./CN=a\+b "c" <d>;e\\f\/g=h #1',
+    "/O=Example/CN=#first",
+    "/O=Example/CN= spaces ",
+    "/O=Example/CN=ann+UID=42+OU=lab",
+    "/O=Example/CN=ann/emailAddress=ann@example.com/serialNumber=12/title=Dr",
+    "/O=Example/OU=no common name",
+    "/CN=one/CN=two",
+    r"/CN=mallory,OU=ServiceUsers",
+]
+RULES = [
+    "DEFAULT",
+    "RULE:^CN=(.*?),OU=ServiceUsers.*$/$1/",
+    "RULE:^CN=(.*?),OU=ServiceUsers.*$/$1/L, RULE:^CN=(.*?),O=(.*?)$/$1@$2/U,DEFAULT",
+    "RULE:^.*[Cc][Nn]=([a-zA-Z0-9.]*).*$/$1/L,DEFAULT",
+    r"RULE:^CN=([\w-.]+)(,.*)?$/$1$3$10/,RULE:(?i)^.*o=(?<company>\p{Alpha}+).*$/${company}\/\$/L",
+    r"RULE:^CN=((\\, *|\w| )+)(,.*|$)/$1/ , DEFAULT",
+    "RULE:CN=(.*?)/<$1>/,RULE:.*/anyone/",
+    "RULE:^(.*)$/$1/L",
+    r"RULE:^CN=\Qa\+b\E.*$/quoted/,RULE:^(CN=.{1,4}),.*$/$1/,,DEFAULT",
+]
+
+
+def get(nodes, certificate: Path | None, path: str, listener: str = "http"):
+    """The status and the body of a request to node 1."""
+    context = ssl.create_default_context(cafile=nodes.certs / "ca.pem")
+    if certificate:
+        context.load_cert_chain(certificate)
+
+    try:
+        with urllib.request.urlopen(f"https://{nodes[1].address(listener)}{path}", timeout=60, context=context) as page:
+            return page.status, json.load(page)
+    except urllib.error.HTTPError as refusal:
+        return refusal.code, refusal.read().decode()
+
+
+def set_rules(nodes, rules: str) -> None:
+    nodes.run("cluster", "config", "set", f"{RULES_CONFIG}={rules}")
+    # A broker catches up with the managers before it lists ACLs.
+    nodes.run("acl", "list")
+
+
+@pytest.mark.needs("java", "mvn")
+def test_each_subject_gets_the_name_that_kafkas_mapper_gives_it(start_nodes, stage):
+    nodes = start_nodes(1, with_tls=True)
+    authority = Authority(nodes.certs)
+    certificates = [authority.issue(f"subject-{number}", subject) for number, subject in enumerate(SUBJECTS)]
+
+    rules_file = stage.dir / "rules"
+    rules_file.write_text("\n".join(RULES))
+    files = [certificate.with_suffix(".crt") for certificate in certificates]
+    mapper = short_lived(classpath("java"), Path(__file__).with_name("Mapper.java"), rules_file, *files)
+    kafkas = iter(run(mapper, within=180, check=True).stdout.split("\n"))
+
+    for rules in RULES:
+        set_rules(nodes, rules)
+        ours = [get(nodes, certificate, "/users")[1]["me"] or "" for certificate in certificates]
+        assert ours == [next(kafkas) for _ in certificates], rules
+
+
+def test_no_acl_for_a_subject_is_ineffective_in_silence(start_nodes):
+    nodes = start_nodes(1, with_tls=True)
+    deny = ["acl", "deny", "CN=bob,O=lab", "write", "--topic", "orders"]
+    refused = nodes.run(*deny, check=False)
+    assert refused.returncode == 1 and f"{RULES_CONFIG}=DEFAULT" in refused.stderr
+
+    nodes.run(*deny, "--literal")
+    nodes.run("acl", "allow", "CN=ann, O=lab", "read", "--topic", "orders", "--literal")
+    nodes.run("quota", "set", "CN=cy", "--write", "1M", "--literal")
+    status = nodes.wait_problem("deny ACL", "CN=bob,O=lab", f"{RULES_CONFIG}=DEFAULT")
+    assert problem_kinds(status) == {"ineffective-acl"}
+    assert find_notice(status, "allow ACL", "CN=ann, O=lab") and find_notice(status, "quota", "CN=cy")
+    assert "CN=bob,O=lab" in nodes.run("acl", "list").stderr
+    assert "CN=cy" in nodes.run("quota", "list").stderr
+
+    set_rules(nodes, "DEFAULT")
+    status = nodes.wait_healthy()
+    assert find_notice(status, "CN=ann, O=lab", "without spaces") and not find_notice(status, "CN=cy")
+    assert "CN=bob" not in nodes.run("acl", "list").stderr
+    nodes.run("acl", "allow", "CN=dan,O=lab", "read", "--topic", "orders")
+
+
+def test_open_resources_and_anonymous_clients_do_not_open_the_admin_routes(start_nodes):
+    nodes = start_nodes(1, "--listener=kafka.login=optional", with_tls=True)
+    root, ann = (Authority(nodes.certs).issue(name, f"/O=lab/CN={name}") for name in ("root", "ann"))
+    nodes.run("cluster", "config", "set", f"{RULES_CONFIG}=DEFAULT", "allow.everyone.if.no.acl.found=true")
+    nodes.run("cluster", "superuser", "CN=root,O=lab")
+    nodes.run("cluster", "access", "on")
+    nodes.wait_notice("every client may change ACLs")
+
+    def admin_statuses():
+        return [get(nodes, holder, "/v1/status", "manager-http")[0] for holder in (None, ann, root)]
+
+    until("the broker requires logins over HTTP", lambda: get(nodes, None, "/topics")[0] == 401, 60)
+    nodes.run("topic", "create", "open")
+    assert "only a superuser" in nodes.run("acl", "allow", "*", "all", "--cluster", check=False).stderr
+    assert admin_statuses() == [401, 403, 200]
+
+    nodes.run("acl", "allow", "ANONYMOUS", "all", "--cluster", "--client-cert", root, "--client-key", root)
+    assert admin_statuses() == [401, 403, 200]
