@@ -35,6 +35,10 @@ ACCEPTED = {
     "tls.resources.limits.cpu=70m": "cpu: 70m",
     "tls.certManager.issuerRef.name=ca,brokers.replicas=4": "node-4-tls\n                  optional: true",
     "tls.certManager.issuerRef.name=ca,outside.addresses={a:1,b.example:1,c:1}": '.svc","b.example"]',
+    "listeners.plain.port=9095,listeners.plain.tls=false": 'FLOTILLA_LISTENER_PLAIN_TLS, value: "false"',
+    "listeners.my-apps.port=9093": "{ name: kafka-my-apps, port: 9093 }",
+    "listeners.a.port=9093,listeners.a.certSecret=tls,listeners.a.clientCaSecret=ca": "mountPath: /listener-a-ca",
+    "listeners.kafka.login=optional": "FLOTILLA_LISTENER_KAFKA_LOGIN",
 }
 
 # Values, and a text that the error must contain.
@@ -53,6 +57,10 @@ REFUSED = {
     "outside.addresses={a:1,b,c:1}": '"b" is not HOST:PORT',
     "outside.addresses={a:1,b:65536,c:1}": '"b:65536" is not HOST:PORT',
     "outside.addresses={a:1,b:1,c:2},outside.serviceType=NodePort": "its own node port",
+    "listeners.a.tls=false": "listeners.a needs a port",
+    "listeners.a.port=9093,listeners.b.port=9093": "listeners.b needs a port that is not in",
+    "listeners.kafka.port=9093": "remove port and advertise",
+    "listeners.a.port=9093,listeners.a.login=certificate": "needs clientCaSecret",
     "bucket.url=backups": "url",
     "bucket.keysSecret=keys": "needs bucket.url",
     "zones.racks=true": "needs Kubernetes 1.35",

@@ -85,6 +85,13 @@ outside:
   serviceType: LoadBalancer
   annotations: {}
 
+# Further listeners for Kafka clients, by name. Each has a port on the service broker-ID. For example:
+#   plain: { port: 9095, tls: false, login: required }
+#   apps: { port: 9093, certSecret: kafka-tls, clientCaSecret: clients-ca, login: certificate }
+# certSecret has the keys tls.crt and tls.key, and clientCaSecret has ca.crt. `advertise`, such as
+# "kafka-{id}.example.com:443", replaces the service's address. The listeners kafka and outside take no port.
+listeners: {}
+
 bucket:
   # For example: https://s3.eu-west-1.amazonaws.com/acme-backups/flotilla
   url: ""

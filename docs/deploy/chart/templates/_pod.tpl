@@ -3,6 +3,17 @@
 {{- define "flotilla.pod" -}}
 {{- $values := .root.Values -}}
 {{- $hasBucketKeys := and (eq .role "broker") $values.bucket.keysSecret -}}
+{{- $listenerSecrets := dict -}}
+{{- range $name, $listener := eq .role "broker" | ternary $values.listeners dict -}}
+  {{- with $listener.certSecret -}}
+    {{- $_ := set $listenerSecrets (printf "listener-%s-cert" $name) (dict "secretName" .) -}}
+  {{- end -}}
+  {{- /* The secret of an authority may also hold its private key, which no broker should see. */ -}}
+  {{- with $listener.clientCaSecret -}}
+    {{- $items := list (dict "key" "ca.crt" "path" "ca.crt") -}}
+    {{- $_ := set $listenerSecrets (printf "listener-%s-ca" $name) (dict "secretName" . "items" $items) -}}
+  {{- end -}}
+{{- end -}}
 {{ include "flotilla.podDefaults" .root }}
 {{- range $field, $value := pick .own "serviceAccountName" "nodeSelector" "tolerations" }}
 {{- if $value }}
@@ -52,6 +63,9 @@ containers:
       {{- if $hasBucketKeys }}
       - { name: bucket-keys, mountPath: /bucket-keys, readOnly: true }
       {{- end }}
+      {{- range $name, $_ := $listenerSecrets }}
+      - { name: {{ $name }}, mountPath: /{{ $name }}, readOnly: true }
+      {{- end }}
       {{- range .own.volumeMounts }}
       - {{ toJson . }}
       {{- end }}
@@ -72,6 +86,10 @@ volumes:
   {{- if $hasBucketKeys }}
   - name: bucket-keys
     secret: { secretName: {{ quote $values.bucket.keysSecret }} }
+  {{- end }}
+  {{- range $name, $secret := $listenerSecrets }}
+  - name: {{ $name }}
+    secret: {{ toJson $secret }}
   {{- end }}
   {{- range .own.volumes }}
   - {{ toJson . }}
@@ -130,6 +148,22 @@ volumes:
 - { name: FLOTILLA_OUTSIDE, value: "0.0.0.0:9094" }
 - name: FLOTILLA_OUTSIDE_BROKERS
   value: {{ range $index, $address := . }}{{ if $index }},{{ end }}{{ add1 $index }}={{ $address }}{{ end }}
+{{- end }}
+{{- range $name, $listener := $values.listeners }}
+{{- $prefix := printf "FLOTILLA_LISTENER_%s" ($name | upper | replace "-" "_") }}
+{{- range $key, $value := pick $listener "advertise" "tls" "login" }}
+- { name: {{ $prefix }}_{{ upper $key }}, value: {{ quote $value }} }
+{{- end }}
+{{- with $listener.port }}
+- { name: {{ $prefix }}_ADDRESS, value: {{ int . | quote }} }
+{{- end }}
+{{- if $listener.certSecret }}
+- { name: {{ $prefix }}_CERT, value: /listener-{{ $name }}-cert/tls.crt }
+- { name: {{ $prefix }}_KEY, value: /listener-{{ $name }}-cert/tls.key }
+{{- end }}
+{{- if $listener.clientCaSecret }}
+- { name: {{ $prefix }}_CLIENT_CA, value: /listener-{{ $name }}-ca/ca.crt }
+{{- end }}
 {{- end }}
 {{- with $values.bucket.url }}
 - { name: FLOTILLA_BUCKET, value: {{ quote . }} }

@@ -10,7 +10,15 @@ metadata:
 spec:
   publishNotReadyAddresses: true
   selector: { statefulset.kubernetes.io/pod-name: broker-{{ . }} }
-  ports: [{ name: peers, port: 7001 }, { name: kafka, port: 9092 }, { name: https, port: 8001 }]
+  ports:
+    - { name: peers, port: 7001 }
+    - { name: kafka, port: 9092 }
+    - { name: https, port: 8001 }
+    {{- range $name, $listener := $.Values.listeners }}
+    {{- with $listener.port }}
+    - { name: kafka-{{ $name }}, port: {{ int . }} }
+    {{- end }}
+    {{- end }}
 {{- end }}
 {{- range $index, $address := $outside.addresses }}
 {{- $port := splitList ":" $address | last }}

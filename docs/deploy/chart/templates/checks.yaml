@@ -40,6 +40,26 @@
   {{- end }}
 {{- end }}
 
+{{- $taken := list 7001 7101 8001 8101 9092 }}
+{{- if .Values.outside.addresses }}
+  {{- $taken = append $taken 9094 }}
+{{- end }}
+{{- range $name, $listener := .Values.listeners }}
+  {{- $port := int $listener.port }}
+  {{- if or (eq $name "kafka") (and (eq $name "outside") (not (empty $.Values.outside.addresses))) }}
+    {{- if or $port $listener.advertise }}
+      {{- fail (printf "listeners.%s has its addresses from the chart: remove port and advertise" $name) }}
+    {{- end }}
+  {{- else if or (not $port) (has $port $taken) }}
+    {{- fail (printf "listeners.%s needs a port that is not in %v" $name $taken) }}
+  {{- else }}
+    {{- $taken = append $taken $port }}
+  {{- end }}
+  {{- if and (eq ($listener.login | default "") "certificate") (not $listener.clientCaSecret) }}
+    {{- fail (printf "listeners.%s.login=certificate needs clientCaSecret" $name) }}
+  {{- end }}
+{{- end }}
+
 {{- if and .Values.bucket.keysSecret (not .Values.bucket.url) }}
   {{- fail "bucket.keysSecret needs bucket.url" }}
 {{- end }}
