@@ -15,6 +15,7 @@ pub mod identity;
 pub mod input;
 pub mod listen;
 pub mod log_level;
+pub mod log_queue;
 pub mod memory;
 pub mod metrics;
 pub mod optimisation;

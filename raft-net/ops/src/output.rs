@@ -6,6 +6,12 @@ use std::fmt::{Arguments, Display};
 use std::io::{self, ErrorKind, Write};
 use std::sync::atomic::{AtomicBool, Ordering};
 
+use rustix::event::{PollFd, PollFlags, poll};
+use rustix::io::{Errno, retry_on_intr};
+use tokio::sync::oneshot;
+
+use crate::log_queue;
+
 /// The target of notes in a log.
 pub(crate) const NOTES: &str = "flotilla::note";
 
@@ -23,6 +29,28 @@ pub fn print(text: impl Display) -> io::Result<()> {
     }
 }
 
+/// Waits until standard output is a pipe or a socket that its reader has closed. Never returns for a file.
+pub async fn closed() {
+    let (sender, closed) = oneshot::channel();
+    std::thread::spawn(move || {
+        if wait_for_hangup() == Ok(true) {
+            let _ = sender.send(());
+        }
+    });
+
+    if closed.await.is_err() {
+        std::future::pending().await
+    }
+}
+
+fn wait_for_hangup() -> Result<bool, Errno> {
+    let output = io::stdout();
+    let mut watched = [PollFd::new(&output, PollFlags::HUP)];
+
+    retry_on_intr(|| poll(&mut watched, None))?;
+    Ok(watched[0].revents().intersects(PollFlags::HUP | PollFlags::ERR))
+}
+
 /// Sends notes to the log from now on, so that every line on standard error has the log's format.
 pub(crate) fn log_notes() {
     ARE_NOTES_LOGGED.store(true, Ordering::Relaxed);
@@ -36,7 +64,8 @@ pub(crate) fn are_notes_logged() -> bool {
 pub fn note(line: Arguments<'_>) {
     let line = line.to_string();
     if !are_notes_logged() {
-        let _ = io::stderr().write_all((line + "\n").as_bytes());
+        log_queue::write((line + "\n").as_bytes());
+        log_queue::flush();
     } else if let Some(error) = ["Error: ", "error: "].iter().find_map(|label| line.strip_prefix(label)) {
         tracing::error!(target: NOTES, "{error}");
     } else {

@@ -5,8 +5,10 @@ use std::io::{self, IsTerminal};
 use clap::ValueEnum;
 use tokio::signal::unix::{Signal, SignalKind, signal};
 use tracing_subscriber::filter::LevelFilter;
+use tracing_subscriber::fmt::MakeWriter;
 use tracing_subscriber::prelude::*;
 
+use crate::log_queue::{self, LogLines};
 use crate::{log_level, output};
 
 /// SIGINT and SIGTERM, which stop the process.
@@ -70,11 +72,12 @@ pub enum LogFormat {
 }
 
 impl LogFormat {
-    /// Like [`log_to_stderr`], in this format.
+    /// Like [`log_to_stderr`], in this format and through the [`log_queue`].
     ///
     /// # Panics
     /// When called twice.
     pub fn start(self, level: LevelFilter) {
+        log_queue::start();
         if self == Self::Text {
             return log_to_stderr(level);
         }
@@ -82,7 +85,7 @@ impl LogFormat {
         let lines = tracing_subscriber::fmt::layer().json().flatten_event(true).with_current_span(false);
         tracing_subscriber::registry()
             .with(log_level::filter(level))
-            .with(lines.with_writer(io::stderr))
+            .with(lines.with_writer(LogLines::default()))
             .init();
     }
 }
@@ -93,7 +96,7 @@ impl LogFormat {
 /// # Panics
 /// When called twice.
 pub fn log_to_stderr(level: LevelFilter) {
-    log_through(io::stderr, level);
+    log_text(LogLines::default(), level);
 }
 
 /// Like [`log_to_stderr`], for a program that shares standard error with a prompt: the lines go through `writer`.
@@ -101,6 +104,10 @@ pub fn log_to_stderr(level: LevelFilter) {
 /// # Panics
 /// When called twice.
 pub fn log_through<W: io::Write + 'static>(writer: fn() -> W, level: LevelFilter) {
+    log_text(writer, level);
+}
+
+fn log_text(writer: impl for<'a> MakeWriter<'a> + Send + Sync + 'static, level: LevelFilter) {
     let no_color = std::env::var_os("NO_COLOR").is_some_and(|value| !value.is_empty());
     let is_dumb = std::env::var_os("TERM").is_some_and(|term| term == "dumb");
     let lines = tracing_subscriber::fmt::layer()

@@ -24,6 +24,11 @@ pub fn add_node(page: &mut MetricsText, handle: &NodeHandle, load: Option<&Load>
         "When the certificate of the `node` or of its `authority` expires, in seconds since 1970. Absent without TLS.",
         expiry.flat_map(|it| [("node", unix_seconds(it.node)), ("authority", unix_seconds(it.authority))]),
     );
+    page.counter(
+        "flotilla_log_lines_dropped_total",
+        "Log lines that this process dropped, because its standard error was not read in time.",
+        crate::log_queue::dropped_lines(),
+    );
     super::process::add(page);
 }
 

@@ -13,7 +13,7 @@ use std::time::Duration;
 
 use tokio::runtime::{Builder, Runtime};
 
-use crate::note;
+use crate::{log_queue, note};
 
 /// The exit code after a task has panicked: `EX_SOFTWARE` of `sysexits.h`.
 pub const PANIC_EXIT_CODE: i32 = 70;
@@ -96,7 +96,8 @@ impl ServerRuntime {
         panic::set_hook(Box::new({
             let has_ended = has_ended.clone();
             move |panic| {
-                if crate::output::are_notes_logged() {
+                // The default hook would block if the reader of standard error has stalled.
+                if crate::output::are_notes_logged() || !log_queue::flush() {
                     note!("error: {panic}");
                 } else {
                     print(panic);
@@ -111,6 +112,7 @@ impl ServerRuntime {
         has_ended.store(true, Ordering::SeqCst);
         // Unfinished reads from the disk need not delay the exit.
         self.0.shutdown_background();
+        log_queue::flush();
         result
     }
 }
@@ -126,8 +128,8 @@ fn exit_unless_isolated(panic: &PanicHookInfo<'_>) {
         Err(_) => "a background task".to_owned(),
     };
     let location = panic.location().map_or(String::new(), |location| format!(" at {location}"));
-    // The lock keeps this line the last one, which `flotilla dev` quotes.
-    let _stderr = io::stderr().lock();
+    // `flotilla dev` quotes the last line.
+    let _stderr = log_queue::reserve();
     note!("error: {task} panicked{location}, so the process exits. Start it again, and report this as a bug");
     std::process::exit(PANIC_EXIT_CODE);
 }
