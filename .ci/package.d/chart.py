@@ -3,10 +3,12 @@
 With UPDATE_DOCS=1, it rewrites the plain manifests first.
 """
 
+import json
 import os
 import re
 import subprocess
 import sys
+import tempfile
 import tomllib
 from pathlib import Path
 
@@ -18,7 +20,7 @@ UPDATE = "UPDATE_DOCS=1 .ci/package chart"
 HEADER = f"# Generated from docs/deploy/chart by `{UPDATE}`. See docs/operate/kubernetes.md.\n"
 
 MANIFESTS = {
-    "flotilla.yaml": [],
+    "flotilla.yaml": ["--set=updates.automatic=false"],
     "link.yaml": ["--set=link.enabled=true", "--show-only=templates/link.yaml"],
     "verify.yaml": ["--set=verify.enabled=true", "--show-only=templates/verify.yaml"],
 }
@@ -31,7 +33,7 @@ ACCEPTED = {
     "managers.replicas=5": '"105=manager-105.manager"]',
     "brokers.replicas=4": "minDomains: 4",
     "brokers.storageClass=fast": 'storageClassName: "fast"',
-    "brokers.serviceAccountName=backup": 'serviceAccountName: "backup"',
+    "brokers.serviceAccountName=backup": "serviceAccountName: backup",
     "tls.resources.limits.cpu=70m": "cpu: 70m",
     "tls.certManager.issuerRef.name=ca,brokers.replicas=4": "node-4-tls\n                  optional: true",
     "tls.certManager.issuerRef.name=ca,outside.addresses={a:1,b.example:1,c:1}": '.svc","b.example"]',
@@ -39,6 +41,14 @@ ACCEPTED = {
     "listeners.my-apps.port=9093": "{ name: kafka-my-apps, port: 9093 }",
     "listeners.a.port=9093,listeners.a.certSecret=tls,listeners.a.clientCaSecret=ca": "mountPath: /listener-a-ca",
     "listeners.kafka.login=optional": "FLOTILLA_LISTENER_KAFKA_LOGIN",
+    "global.imageRegistry=mirror.example:5000": "image: mirror.example:5000/flotilla:",
+    "global.imageRegistry=mirror.example,image.repository=acme/f": "image: mirror.example/acme/f:",
+    "global.imagePullSecrets={login}": "imagePullSecrets:\n      - name: login",
+    "image.pullPolicy=Always": "imagePullPolicy: Always",
+    "outside.addresses={a:1,b:1,c:1},outside.brokerAnnotations.2.dns=b": 'annotations: {"dns":"b"}',
+    "outside.addresses={a:1,b:1,c:1},outside.loadBalancerSourceRanges={10.0.0.0/8}": 'Ranges: ["10.0.0.0/8"]',
+    "tls.certManager.issuerRef.name=ca,tls.certManager.trustBundle.name=cas": "- configMap:",
+    "updates=null,podTemplate=null": "fsGroup: 900",
 }
 
 # Values, and a text that the error must contain.
@@ -65,12 +75,16 @@ REFUSED = {
     "bucket.keysSecret=keys": "needs bucket.url",
     "zones.racks=true": "needs Kubernetes 1.35",
     "recover.pods={broker-1}": "set both",
+    "tls.certManager.trustBundle.name=cas": "needs tls.certManager.issuerRef",
+    "podTemplate.spec.containers[0].name=a": "podTemplate.spec.containers is controlled",
+    "podTemplate.metadata.labels.app=a": "labels.app is controlled",
 }
 report = Report()
 
 
-def helm(action: str, *flags: str) -> subprocess.CompletedProcess[str]:
-    command = ["helm", action, str(CHART), "--kube-version=1.34.0", *flags]
+def helm(action: str, *flags: str, chart: Path = CHART) -> subprocess.CompletedProcess[str]:
+    release = ["flotilla"] if action == "template" else []
+    command = ["helm", action, *release, str(chart), "--kube-version=1.34.0", *flags]
     return subprocess.run(command, capture_output=True, text=True)
 
 
@@ -93,6 +107,48 @@ def values() -> None:
         report.check(f"{given} is refused", done.returncode and expected in done.stderr, " ".join(done.stderr.split()))
 
 
+def dependency() -> None:
+    """The parent's values reach every pod: those of the nodes, the link, `roll`, `verify` and `recover`."""
+    own = {
+        "enabled": True,
+        "podTemplate": {
+            "metadata": {"labels": {"team": "shop"}, "annotations": {"mesh": "none"}},
+            "spec": {
+                "priorityClassName": "high",
+                "affinity": {"nodeAffinity": {}},
+                "securityContext": {"fsGroup": None},
+            },
+        },
+        "brokers": {"env": [{"name": "FLOTILLA_HOST", "value": "own.example"}]},
+        "link": {"enabled": True},
+        "verify": {"enabled": True},
+        "recover": {"pods": ["broker-1"], "command": "log verify /broker-1"},
+    }
+
+    with tempfile.TemporaryDirectory() as folder:
+        parent = Path(folder)
+        (parent / "charts").mkdir()
+        (parent / "charts/flotilla").symlink_to(CHART)
+        needed = {"name": "flotilla", "version": "*", "condition": "flotilla.enabled"}
+        described = {"apiVersion": "v2", "name": "shop", "version": "1.0.0", "dependencies": [needed]}
+        (parent / "Chart.yaml").write_text(json.dumps(described))
+        (parent / "own.yaml").write_text(json.dumps({"flotilla": own}))
+
+        done = helm("template", f"--values={parent}/own.yaml", chart=parent)
+        report.require("the chart renders as a dependency", done.returncode == 0, done.stderr)
+        off = helm("template", "--set=flotilla.enabled=false", chart=parent)
+        report.check("the condition turns it off", (off.returncode, off.stdout.strip()) == (0, ""), off.stderr)
+
+        (parent / "own.yaml").write_text("settings: { log.retention.bytes: 9223372036854775807 }")
+        rounded = helm("template", f"--values={parent}/own.yaml")
+        report.check("a rounded number is refused", "in quotes" in rounded.stderr)
+
+    for text in "team: shop", "mesh: none", "priorityClassName: high", "nodeAffinity: {}", "runAsNonRoot: true":
+        report.check(f"all six pods have {text}", done.stdout.count(text) == 6, done.stdout.count(text))
+    report.check("null removes the fixed group", "fsGroup: " not in done.stdout.replace("fsGroup: null", ""))
+    report.check("a variable replaces the chart's", done.stdout.count("FLOTILLA_HOST") == 1)
+
+
 def manifests() -> None:
     for name, flags in MANIFESTS.items():
         done = helm("template", *flags)
@@ -109,7 +165,7 @@ def manifests() -> None:
 
 
 if __name__ == "__main__":
-    for story in lint, values, manifests:
+    for story in lint, values, dependency, manifests:
         report.point = story.__name__
         story()
 

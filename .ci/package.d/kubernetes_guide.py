@@ -67,7 +67,7 @@ def broker(command: str, service: str = "broker-2") -> str:
 
 
 def uninstall(namespace: str) -> None:
-    sh(f"helm -n {namespace} uninstall flotilla; kubectl -n {namespace} delete pods,pvc --all")
+    sh(f"helm -n {namespace} uninstall flotilla; kubectl -n {namespace} delete jobs,pods,pvc --all")
 
 
 def mounted_keys(pod: Json) -> set[bytes]:

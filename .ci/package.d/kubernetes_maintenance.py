@@ -31,10 +31,16 @@ def refused_upgrades() -> None:
     errors = {
         "brokers.replicas=4": "the secret certs lacks node-4.pem",
         "managers.replicas=5": "cannot change after the installation",
+        "brokers.storage=40Gi": "brokers.storage is 20Gi in the running StatefulSet",
         "mode=single": "cannot change after the installation",
     }
     for value, error in errors.items():
         report.check(f"{value} is refused", error in sh(f"! {UPGRADE} --set {value} 2>&1"))
+
+    # Argo CD renders the chart in this way, which skips the checks that read the cluster.
+    rendered = sh("helm template flotilla docs/deploy/chart --set managers.replicas=5 -s templates/config.yaml")
+    refusal = sh(f"! {KUBECTL} apply --dry-run=server -f - 2>&1", rendered)
+    report.check("Kubernetes refuses other managers", "immutable" in refusal, refusal)
 
 
 def scale() -> None:

@@ -5,9 +5,11 @@ KUBERNETES_CRDS is a folder with the definitions of Certificate and PodMonitor, 
 
 import base64
 import json
+import re
 import socket
 import ssl
 import sys
+from concurrent.futures import ThreadPoolExecutor
 from http.client import HTTPConnection
 from pathlib import Path
 
@@ -20,6 +22,7 @@ from kubernetes_guide import (
     play,
     renewal,
     report,
+    serves_certificate,
     uninstall,
     wait_until_ready,
 )
@@ -58,15 +61,32 @@ def issue(namespace: str, name: str, request: Json) -> None:
 
 
 def issue_all(namespace: str) -> None:
+    sh(f"""kubectl -n {namespace} create configmap cas --from-file=ca.crt={namespace}/ca.pem --dry-run=client -o yaml |
+        kubectl apply -f -""")
     for name, certificate in objects("certificates", namespace).items():
         issue(namespace, name, certificate["spec"])
 
 
+def renew_authority(namespace: str) -> None:
+    """Renews the CA with its key, as the guide requests. Then broker 2 restarts with a new certificate."""
+    shown = (DOCS / "operate/kubernetes.md").read_text()
+    (example,) = [block for block in re.findall(r"```yaml\n(.*?)```", shown, re.DOTALL) if "isCA" in block]
+    accepted = sh(f"kubectl -n {namespace} create --dry-run=server -o jsonpath={{.spec.privateKey}} -f -", example)
+    report.check("the guide's CA keeps its key", json.loads(accepted)["rotationPolicy"] == "Never")
+
+    sh(f"cd {namespace}; openssl x509 -in ca.pem -key ca.key -days 7300 -set_serial 2 -out new.pem; mv new.pem ca.pem")
+    issue(namespace, "node-2", objects("certificates", namespace)["node-2"]["spec"])
+    sh(f"kubectl -n {namespace} delete pod broker-2")
+    wait_for(f"kubectl -n {namespace} wait pod broker-2 --for=condition=Ready")
+    is_in_use = serves_certificate(objects("pods", namespace)["broker-2"], namespace)
+    report.check("a certificate from the renewed CA works with the earlier CA", is_in_use)
+
+
 def get(namespace: str, pod: Json, endpoint: Json, path: str) -> str:
     """Sends a request as the endpoint of a PodMonitor specifies."""
-    source = endpoint["tlsConfig"]["ca"]["secret"]
-    authority = objects("secrets", namespace)[source["name"]]["data"][source["key"]]
-    tls = ssl.create_default_context(cadata=base64.b64decode(authority).decode())
+    ((kind, source),) = endpoint["tlsConfig"]["ca"].items()
+    stored = objects(kind, namespace)[source["name"]]["data"][source["key"]]
+    tls = ssl.create_default_context(cadata=base64.b64decode(stored).decode() if kind == "secret" else stored)
 
     ports = {port["name"]: port["containerPort"] for port in pod["spec"]["containers"][0]["ports"]}
     address = pod["status"]["podIP"], ports[endpoint["port"]]
@@ -102,21 +122,30 @@ def with_options(mode: str, count: int) -> None:
     Path("keys").write_text(keys)
     sh(f"""flotilla certs init --dir {mode}
         kubectl create namespace {mode}
+        kubectl -n {mode} create quota all --hard=requests.cpu=8,requests.memory=16Gi,limits.memory=32Gi
         kubectl -n {mode} create secret generic bucket --from-file=keys
         kubectl -n {mode} create secret generic token --from-literal=admin-token=$(openssl rand -hex 32)""")
 
+    bundle = {"name": "cas"} if mode == "cluster" else {}
     values = {
         "mode": mode,
         "readinessDelaySeconds": 0,
         "settings": {"backup-interval": 1},
         "zones": {"racks": True, "featureGate": True},
-        "tls": {"certManager": {"issuerRef": {"name": "ca"}}},
+        "tls": {"certManager": {"issuerRef": {"name": "ca"}, "trustBundle": bundle}},
+        "managers": {"resources": {"limits": {"memory": "1Gi"}}},
+        # As OpenShift assigns them.
+        "podTemplate": {"spec": {"securityContext": {"runAsUser": 1000680000, "fsGroup": 1000680000}}},
         "outside": {"serviceType": "NodePort", "addresses": [f"{ADDRESS}:{30001 + index}" for index in range(count)]},
         "bucket": {"url": url, "keysSecret": "bucket"},
         "podMonitor": {"enabled": True},
     }
-    sh(f"helm -n {mode} install flotilla docs/deploy/chart -f values.yaml -f -", json.dumps(values))
-    issue_all(mode)
+    install = f"helm -n {mode} install flotilla docs/deploy/chart -f values.yaml -f - --wait --timeout 10m"
+    with ThreadPoolExecutor() as pool:
+        installed = pool.submit(sh, install, json.dumps(values))
+        wait_for(f"[ $(kubectl -n {mode} get certificates -o name | wc -l) -eq {2 * count} ]")
+        issue_all(mode)
+        installed.result()
     wait_until_ready("--all", count, mode)
 
     # This process cannot resolve the names of services, so only the outside addresses work.
@@ -137,6 +166,7 @@ def with_options(mode: str, count: int) -> None:
         issue_all(mode)
     if mode == "cluster":
         check_own_keys(mode, folder=mode)
+        renew_authority(mode)
     uninstall(mode)
 
 

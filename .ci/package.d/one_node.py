@@ -94,10 +94,11 @@ def start_control_plane(home):
     daemon(f"""kube-apiserver --etcd-servers=http://127.0.0.1:2379 --cert-dir=api --token-auth-file=tokens.csv --watch-cache=false
         --advertise-address={ADDRESS} --service-cluster-ip-range=10.98.0.0/24 --kubelet-preferred-address-types=InternalIP
         --service-account-key-file=accounts.key --service-account-signing-key-file=accounts.key --service-account-issuer=test
-        --feature-gates=PodTopologyLabelsAdmission=true""")
+        --authorization-mode=RBAC --feature-gates=PodTopologyLabelsAdmission=true""")
     wait_for("kubectl get --raw /readyz")
     # Simulated nodes send no heartbeats.
-    for program in "kube-controller-manager --node-monitor-grace-period=1h", "kube-scheduler":
+    controllers = "kube-controller-manager --node-monitor-grace-period=1h --root-ca-file=api/apiserver.crt"
+    for program in controllers, "kube-scheduler":
         daemon(f"{program} --kubeconfig=kubeconfig --leader-elect=false --secure-port=0")
     Path("Corefile").write_text(COREDNS)
     daemon("coredns")

@@ -32,10 +32,10 @@ from kubernetes_guide import (
 )
 from kubernetes_maintenance import grow, lost_claims, lost_majority, refused_upgrades, scale
 from kubernetes_options import development, options
+from kubernetes_upgrades import failed_installation, failed_upgrades, from_released_chart
 from one_node import CommandFailed, sh
 from until import until
 
-ROLL = "docs/deploy/kubernetes/roll flotilla broker"
 RELEASE = "0d83df4"
 
 
@@ -144,22 +144,13 @@ def cut_off():
     wait_until_ready("broker", 3)
 
 
-def bad_image():
-    before = addresses()
-    sh(f"{UPGRADE} --set image.tag=missing")
-    roll = subprocess.Popen(ROLL.split())
-    until("a pod lacks its image", lambda: "ImagePullBackOff" in sh(f"{KUBECTL} get pods"), within=300, every=2)
-    roll.terminate()
-    roll.wait()
-    play(f"helm -n flotilla rollback flotilla; {ROLL}")
-    replaced = [name for name, address in addresses().items() if address != before[name]]
-    report.check("the update and its undoing stop one pod", len(replaced) == 1, replaced)
-
-
 def all_at_once():
     # From here on, no client writes during a restart.
     set_values(readinessDelaySeconds=10)
-    sh(UPGRADE)
+    before = addresses()
+    sh(f"{UPGRADE} --wait --set updates.automatic=false")
+    report.check("with the manual procedure, an upgrade restarts no pod", addresses() == before)
+
     sh(f"{KUBECTL} delete pods -l app")
     wait_until_ready("manager broker", 0)
     wait_until_ready("manager broker", 3)
@@ -199,14 +190,14 @@ def switch():
 
 
 def main():
-    one_node.start(images=sys.argv[1:], volumes=25)
+    one_node.start(images=sys.argv[1:], volumes=45)
     sh(f"mkdir docs; cp -r '{DOCS}/deploy' docs")
     set_values(separateMachines=False)
     sh("ctr -n k8s.io images tag localhost/flotilla:0.1.0 localhost/flotilla:next")
-    updates = start, link, renew, update, cut_off, bad_image, all_at_once
+    updates = start, link, renew, update, cut_off, all_at_once, failed_upgrades
     maintenance = refused_upgrades, scale, grow, lost_claims, lost_majority
     try:
-        for story in drains, development, options, *updates, *maintenance, switch:
+        for story in drains, development, failed_installation, options, *updates, *maintenance, from_released_chart, switch:
             report.point = story.__name__
             story()
     except Exception:
@@ -214,7 +205,7 @@ def main():
         raise
     finally:
         # The cgroups of containers would outlive the namespaces.
-        sh("kubectl delete deployments,statefulsets,pods --all -A")
+        sh("kubectl delete deployments,jobs,statefulsets,pods --all -A")
     report.summary()
     return bool(report.failed)
 

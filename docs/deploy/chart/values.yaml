@@ -10,6 +10,31 @@ image:
   tag: ""
   # For example: [{ name: registry-login }]
   pullSecrets: []
+  pullPolicy: ""
+  # A parent chart's global.imageRegistry and global.imagePullSecrets apply too.
+
+# After each installation, upgrade and rollback of a cluster, the Job `roll` replaces the outdated pods one at a time, and
+# waits until the cluster is healthy.
+updates:
+  # With false, Helm neither restarts nor checks the pods. Run the script docs/deploy/kubernetes/roll instead.
+  automatic: true
+  # The Job gives up after this time. Each pod needs about a minute, plus the time to catch up.
+  deadlineSeconds: 3600
+  # Default: managers.resources.
+  resources: {}
+
+# Labels, annotations and fields for every pod, such as affinity, nodeSelector or priorityClassName. The same field in
+# the sections managers and brokers takes precedence. On OpenShift, set fsGroup to null.
+podTemplate:
+  metadata:
+    labels: {}
+    annotations: {}
+  spec:
+    securityContext:
+      runAsNonRoot: true
+      fsGroup: 900
+      fsGroupChangePolicy: OnRootMismatch
+      seccompProfile: { type: RuntimeDefault }
 
 # Keys of the config file of all nodes: see docs/reference/configuration.md.
 settings:
@@ -24,7 +49,7 @@ managers:
   storageClass: ""
   resources:
     requests: { cpu: 100m, memory: 256Mi }
-  # These values have the same form as in a pod.
+  # These values have the same form as in a pod. A variable replaces the chart's variable with the same name.
   serviceAccountName: ""
   nodeSelector: {}
   tolerations: []
@@ -77,6 +102,9 @@ tls:
     # Use the issuer only for this cluster, because a client with a certificate from the issuer could pose as a node.
     issuerRef: {}
     duration: 8760h
+    # The CAs that nodes trust, such as { kind: ConfigMap, name: flotilla-cas, key: ca.crt }. The kind may be Secret.
+    # Default: ca.crt of the secret node-1-tls for brokers, and of node-101-tls for managers.
+    trustBundle: {}
 
 outside:
   # HOST:PORT for each broker, in the order of the ids. Each address must lead to the service broker-ID-outside.
@@ -84,6 +112,9 @@ outside:
   # LoadBalancer, NodePort or ClusterIP. With NodePort, PORT is the node port.
   serviceType: LoadBalancer
   annotations: {}
+  # Further annotations by broker id, such as { "1": { external-dns.alpha.kubernetes.io/hostname: a.example } }.
+  brokerAnnotations: {}
+  loadBalancerSourceRanges: []
 
 # Further listeners for Kafka clients, by name. Each has a port on the service broker-ID. For example:
 #   plain: { port: 9095, tls: false, login: required }
@@ -109,13 +140,19 @@ podMonitor:
 link:
   # Copy another cluster into this cluster. templates/link.yaml describes the secret that the link needs.
   enabled: false
+  resources:
+    requests: { cpu: 250m, memory: 256Mi }
 
 # The last two sections describe pods that run once. Use them with `helm template --show-only`.
 verify:
   enabled: false
+  # Default: managers.resources.
+  resources: {}
 
 recover:
   # The stopped pods whose volumes to mount. For example, the volume of broker-1 appears at /broker-1.
   pods: []
   # The arguments of `flotilla`, separated by spaces.
   command: ""
+  # Default: brokers.resources.
+  resources: {}

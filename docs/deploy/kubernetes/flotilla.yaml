@@ -3,6 +3,7 @@ apiVersion: policy/v1
 kind: PodDisruptionBudget
 metadata:
   name: manager
+  labels: { app.kubernetes.io/name: flotilla, app.kubernetes.io/instance: "flotilla" }
 spec:
   maxUnavailable: 1
   selector:
@@ -12,6 +13,7 @@ apiVersion: policy/v1
 kind: PodDisruptionBudget
 metadata:
   name: broker
+  labels: { app.kubernetes.io/name: flotilla, app.kubernetes.io/instance: "flotilla" }
 spec:
   maxUnavailable: 1
   selector:
@@ -22,6 +24,7 @@ apiVersion: v1
 kind: ConfigMap
 metadata:
   name: flotilla
+  labels: { app.kubernetes.io/name: flotilla, app.kubernetes.io/instance: "flotilla" }
 data:
   flotilla.toml: |
     managers = ["101=manager-101.manager", "102=manager-102.manager", "103=manager-103.manager"]
@@ -30,40 +33,65 @@ data:
     token-file = "/token/admin-token"
     auto-create-topics = false
 ---
+# The managers cannot change after the installation. Kubernetes refuses such a change to this object, also where the
+# chart's own check is skipped. Argo CD applies the object first, and so stops before it changes a node.
+apiVersion: v1
+kind: ConfigMap
+metadata:
+  name: fixed-managers
+  labels: { app.kubernetes.io/name: flotilla, app.kubernetes.io/instance: "flotilla" }
+  annotations: { argocd.argoproj.io/sync-wave: "-1" }
+immutable: true
+data:
+  managers: "managers = [\"101=manager-101.manager\", \"102=manager-102.manager\", \"103=manager-103.manager\"]"
+---
 # This address outlives the pod, whose old address clients may still have cached.
 apiVersion: v1
 kind: Service
 metadata:
   name: broker-1
+  labels: { app.kubernetes.io/name: flotilla, app.kubernetes.io/instance: "flotilla" }
 spec:
   publishNotReadyAddresses: true
   selector: { statefulset.kubernetes.io/pod-name: broker-1 }
-  ports: [{ name: peers, port: 7001 }, { name: kafka, port: 9092 }, { name: https, port: 8001 }]
+  ports:
+    - { name: peers, port: 7001 }
+    - { name: kafka, port: 9092 }
+    - { name: https, port: 8001 }
 ---
 # This address outlives the pod, whose old address clients may still have cached.
 apiVersion: v1
 kind: Service
 metadata:
   name: broker-2
+  labels: { app.kubernetes.io/name: flotilla, app.kubernetes.io/instance: "flotilla" }
 spec:
   publishNotReadyAddresses: true
   selector: { statefulset.kubernetes.io/pod-name: broker-2 }
-  ports: [{ name: peers, port: 7001 }, { name: kafka, port: 9092 }, { name: https, port: 8001 }]
+  ports:
+    - { name: peers, port: 7001 }
+    - { name: kafka, port: 9092 }
+    - { name: https, port: 8001 }
 ---
 # This address outlives the pod, whose old address clients may still have cached.
 apiVersion: v1
 kind: Service
 metadata:
   name: broker-3
+  labels: { app.kubernetes.io/name: flotilla, app.kubernetes.io/instance: "flotilla" }
 spec:
   publishNotReadyAddresses: true
   selector: { statefulset.kubernetes.io/pod-name: broker-3 }
-  ports: [{ name: peers, port: 7001 }, { name: kafka, port: 9092 }, { name: https, port: 8001 }]
+  ports:
+    - { name: peers, port: 7001 }
+    - { name: kafka, port: 9092 }
+    - { name: https, port: 8001 }
 ---
 apiVersion: v1
 kind: Service
 metadata:
   name: manager
+  labels: { app.kubernetes.io/name: flotilla, app.kubernetes.io/instance: "flotilla" }
 spec:
   clusterIP: None
   # A pod gets ready only after the others have found it by its name.
@@ -77,6 +105,7 @@ apiVersion: v1
 kind: Service
 metadata:
   name: broker
+  labels: { app.kubernetes.io/name: flotilla, app.kubernetes.io/instance: "flotilla" }
 spec:
   clusterIP: None
   # A pod gets ready only after the others have found it by its name.
@@ -91,6 +120,7 @@ apiVersion: apps/v1
 kind: StatefulSet
 metadata:
   name: manager
+  labels: { app.kubernetes.io/name: flotilla, app.kubernetes.io/instance: "flotilla" }
 spec:
   serviceName: manager
   replicas: 3
@@ -98,23 +128,27 @@ spec:
   ordinals: { start: 101 }
   # No pod gets ready without a majority, so all must start together.
   podManagementPolicy: Parallel
-  # RollingUpdate would ignore the disruption budget. The script `roll` replaces the pods.
+  # RollingUpdate would ignore the disruption budget. The Job or the script `roll` replaces the pods.
   updateStrategy: { type: OnDelete }
   selector:
     matchLabels: { app: flotilla-manager }
   template:
     metadata:
-      labels: { app: flotilla-manager }
       annotations:
+        checksum/config: 9e849a6198bfa4a373a848140e3c1ccb9a14537bf7d0eda4e2d580e8d736f6a9
         kubectl.kubernetes.io/default-container: manager
-        checksum/config: "9e849a6198bfa4a373a848140e3c1ccb9a14537bf7d0eda4e2d580e8d736f6a9"
+      labels:
+        app: flotilla-manager
+        app.kubernetes.io/instance: flotilla
+        app.kubernetes.io/name: flotilla
     spec:
       automountServiceAccountToken: false
       securityContext:
-        runAsNonRoot: true
         fsGroup: 900
         fsGroupChangePolicy: OnRootMismatch
-        seccompProfile: { type: RuntimeDefault }
+        runAsNonRoot: true
+        seccompProfile:
+          type: RuntimeDefault
       topologySpreadConstraints:
         - topologyKey: kubernetes.io/hostname
           maxSkew: 1
@@ -228,6 +262,7 @@ apiVersion: apps/v1
 kind: StatefulSet
 metadata:
   name: broker
+  labels: { app.kubernetes.io/name: flotilla, app.kubernetes.io/instance: "flotilla" }
 spec:
   serviceName: broker
   replicas: 3
@@ -235,23 +270,27 @@ spec:
   ordinals: { start: 1 }
   # No pod gets ready without a majority, so all must start together.
   podManagementPolicy: Parallel
-  # RollingUpdate would ignore the disruption budget. The script `roll` replaces the pods.
+  # RollingUpdate would ignore the disruption budget. The Job or the script `roll` replaces the pods.
   updateStrategy: { type: OnDelete }
   selector:
     matchLabels: { app: flotilla-broker }
   template:
     metadata:
-      labels: { app: flotilla-broker }
       annotations:
+        checksum/config: 9e849a6198bfa4a373a848140e3c1ccb9a14537bf7d0eda4e2d580e8d736f6a9
         kubectl.kubernetes.io/default-container: broker
-        checksum/config: "9e849a6198bfa4a373a848140e3c1ccb9a14537bf7d0eda4e2d580e8d736f6a9"
+      labels:
+        app: flotilla-broker
+        app.kubernetes.io/instance: flotilla
+        app.kubernetes.io/name: flotilla
     spec:
       automountServiceAccountToken: false
       securityContext:
-        runAsNonRoot: true
         fsGroup: 900
         fsGroupChangePolicy: OnRootMismatch
-        seccompProfile: { type: RuntimeDefault }
+        runAsNonRoot: true
+        seccompProfile:
+          type: RuntimeDefault
       topologySpreadConstraints:
         - topologyKey: kubernetes.io/hostname
           maxSkew: 1

@@ -7,6 +7,7 @@ apiVersion: apps/v1
 kind: Deployment
 metadata:
   name: link
+  labels: { app.kubernetes.io/name: flotilla, app.kubernetes.io/instance: "flotilla" }
 spec:
   # A second link would do no harm, but would fetch every record again.
   replicas: 1
@@ -14,14 +15,19 @@ spec:
     matchLabels: { app: flotilla-link }
   template:
     metadata:
-      labels: { app: flotilla-link }
+      annotations: {}
+      labels:
+        app: flotilla-link
+        app.kubernetes.io/instance: flotilla
+        app.kubernetes.io/name: flotilla
     spec:
       automountServiceAccountToken: false
       securityContext:
-        runAsNonRoot: true
         fsGroup: 900
         fsGroupChangePolicy: OnRootMismatch
-        seccompProfile: { type: RuntimeDefault }
+        runAsNonRoot: true
+        seccompProfile:
+          type: RuntimeDefault
       containers:
         # The link has no port to probe. The brokers report its lag and its problems in their metrics.
         - name: link
@@ -45,8 +51,7 @@ spec:
             - name: SOURCE_USER
               valueFrom:
                 secretKeyRef: { name: link-source, key: user }
-          resources:
-            requests: { cpu: 250m, memory: 256Mi }
+          resources: {"requests":{"cpu":"250m","memory":"256Mi"}}
           volumeMounts:
             - { name: source, mountPath: /source, readOnly: true }
             - { name: authority, mountPath: /certs, readOnly: true }
@@ -54,6 +59,8 @@ spec:
         - name: source
           secret: { secretName: link-source }
         - name: authority
-          secret:
-            secretName: "certs"
-            items: [{ key: ca.pem, path: ca.pem }]
+          projected:
+            sources:
+              - secret:
+                  name: "certs"
+                  items: [{ key: "ca.pem", path: ca.pem }]

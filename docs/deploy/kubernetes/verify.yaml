@@ -4,15 +4,20 @@ apiVersion: v1
 kind: Pod
 metadata:
   name: verify
+  annotations: {}
+  labels:
+    app.kubernetes.io/instance: flotilla
+    app.kubernetes.io/name: flotilla
 spec:
-  restartPolicy: Never
-  terminationGracePeriodSeconds: 120
   automountServiceAccountToken: false
+  restartPolicy: Never
   securityContext:
-    runAsNonRoot: true
     fsGroup: 900
     fsGroupChangePolicy: OnRootMismatch
-    seccompProfile: { type: RuntimeDefault }
+    runAsNonRoot: true
+    seccompProfile:
+      type: RuntimeDefault
+  terminationGracePeriodSeconds: 120
   containers:
     - name: verify
       image: localhost/flotilla:0.1.0
@@ -21,11 +26,14 @@ spec:
         readOnlyRootFilesystem: true
         capabilities: { drop: [ALL] }
       command: [flotilla, verify, --seconds=900, "--bootstrap=broker:9092"]
+      resources: {"requests":{"cpu":"100m","memory":"256Mi"}}
       args: [--certs=/certs]
       volumeMounts:
         - { name: authority, mountPath: /certs, readOnly: true }
   volumes:
     - name: authority
-      secret:
-        secretName: "certs"
-        items: [{ key: ca.pem, path: ca.pem }]
+      projected:
+        sources:
+          - secret:
+              name: "certs"
+              items: [{ key: "ca.pem", path: ca.pem }]

@@ -190,7 +190,7 @@ pub struct Managers {
 }
 
 impl Managers {
-    fn open(self) -> anyhow::Result<client::Managers> {
+    pub(super) fn open(self) -> anyhow::Result<client::Managers> {
         anyhow::ensure!(
             self.certs.is_some() || !self.login.is_typed,
             "managers accept a password only over TLS: add --certs DIR, or use --token-file in place of --user"

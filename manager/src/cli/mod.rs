@@ -9,6 +9,7 @@ mod config;
 mod log;
 mod operator;
 mod retention;
+mod roll;
 mod serve;
 
 use std::process::ExitCode;
@@ -19,6 +20,7 @@ use flotilla_ops::note;
 pub use self::certs::CertsCommand;
 pub use self::cluster::ClusterCommand;
 pub use self::log::LogCommand;
+pub use self::roll::RollArgs;
 
 const EXAMPLES: &str = "\
 Examples:

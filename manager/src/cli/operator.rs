@@ -39,7 +39,7 @@ fn get<T: DeserializeOwned>(managers: &Managers, page: &str) -> anyhow::Result<T
 
 /// The status, as the first manager tells it that knows a leader, and that manager. Another one may be cut off, and take all
 /// brokers for dead. If none knows a leader, the first one that answers.
-fn read(managers: &Managers) -> anyhow::Result<(Status, Managers)> {
+pub(super) fn read(managers: &Managers) -> anyhow::Result<(Status, Managers)> {
     let mut answers = managers.each().map(|manager| Ok((get::<Status>(&manager, STATUS)?, manager)));
     let mut first = answers.next().context("specify a manager: --http HOST:PORT")?;
     while !matches!(&first, Ok((Status { leader: Some(_), .. }, _))) {

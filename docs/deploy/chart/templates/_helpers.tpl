@@ -8,7 +8,33 @@ broker: {{ seq 1 (ternary 1 .Values.brokers.replicas $single | int) | splitList 
 {{- end }}
 
 {{- define "flotilla.image" -}}
-{{ .Values.image.repository }}:{{ .Values.image.tag | default .Chart.AppVersion }}
+{{- $repository := .Values.image.repository -}}
+{{- with (.Values.global | default dict).imageRegistry -}}
+  {{- $repository = regexReplaceAll "^(localhost|[^/]*[.:][^/]*)/" $repository "" | printf "%s/%s" . -}}
+{{- end -}}
+{{ $repository }}:{{ .Values.image.tag | default .Chart.AppVersion }}
+{{- end }}
+
+{{/* The labels of every object. */}}
+{{- define "flotilla.labels" -}}
+{ app.kubernetes.io/name: flotilla, app.kubernetes.io/instance: {{ quote .Release.Name }} }
+{{- end }}
+
+{{/*
+Whether the Job `roll` runs. Like all templates for new values, this one also works without the value, because
+`helm upgrade --reuse-values` takes the defaults from the previous chart.
+*/}}
+{{- define "flotilla.rolls" -}}
+{{- if and (eq .Values.mode "cluster") (dig "automatic" true (.Values.updates | default dict)) }}true{{ end -}}
+{{- end }}
+
+{{/* The bytes of a size such as 1.5Gi. */}}
+{{- define "flotilla.bytes" -}}
+{{- $bytes := regexFind "^[0-9.]+" . | float64 -}}
+{{- range get (dict "k" 1 "K" 1 "M" 2 "G" 3 "T" 4 "P" 5) (regexFind "[kKMGTP]" .) | int | until -}}
+  {{- $bytes = mulf $bytes (hasSuffix "i" $ | ternary 1024 1000) -}}
+{{- end -}}
+{{ int64 $bytes }}
 {{- end }}
 
 {{/* The line of the config file that lists the managers. */}}
@@ -37,38 +63,74 @@ token-file = "/token/admin-token"
 {{- end }}
 {{- end }}
 
-{{/* The secret and the key that contain the certificate of the CA, as YAML. */}}
+{{/* The secret or the config map with the trusted certificates, and their key. As YAML. */}}
 {{- define "flotilla.authority" -}}
-{{- if .Values.tls.certManager.issuerRef -}}
-{ name: node-1-tls, key: ca.crt }
+{{- $bundle := .Values.tls.certManager.trustBundle | default dict -}}
+{{- if $bundle.name -}}
+{{ $bundle.kind | default "ConfigMap" | untitle }}: { name: {{ quote $bundle.name }}, key: {{ $bundle.key | default "ca.crt" | quote }} }
+{{- else if .Values.tls.certManager.issuerRef -}}
+secret: { name: node-1-tls, key: ca.crt }
 {{- else -}}
-{ name: {{ quote .Values.tls.secret }}, key: ca.pem }
+secret: { name: {{ quote .Values.tls.secret }}, key: ca.pem }
 {{- end -}}
+{{- end }}
+
+{{/* The same file as a source of a projected volume. */}}
+{{- define "flotilla.authoritySource" -}}
+{{- range $kind, $file := include "flotilla.authority" . | fromYaml -}}
+- {{ $kind }}:
+    name: {{ quote $file.name }}
+    items: [{ key: {{ quote $file.key }}, path: ca.pem }]
+{{- end }}
 {{- end }}
 
 {{/* The volume of a client, which needs no key. */}}
 {{- define "flotilla.authorityVolume" -}}
-{{- $authority := include "flotilla.authority" . | fromYaml -}}
 - name: authority
-  secret:
-    secretName: {{ quote $authority.name }}
-    items: [{ key: {{ $authority.key }}, path: ca.pem }]
+  projected:
+    sources:
+      {{- include "flotilla.authoritySource" . | nindent 6 }}
 {{- end }}
 
-{{- define "flotilla.podDefaults" -}}
-automountServiceAccountToken: false
-{{- with .Values.image.pullSecrets }}
-imagePullSecrets: {{ toJson . }}
+{{/* The labels and annotations of a pod. Takes `root`, and the pod's own `labels` and `annotations`. */}}
+{{- define "flotilla.podMetadata" -}}
+{{- $chosen := dig "metadata" dict (.root.Values.podTemplate | default dict) | default dict -}}
+{{- $own := omit . "root" -}}
+{{- $common := dict "labels" (include "flotilla.labels" .root | fromYaml) -}}
+{{ mergeOverwrite $common (deepCopy $chosen) $own | toYaml }}
 {{- end }}
-securityContext:
-  runAsNonRoot: true
-  fsGroup: 900
-  fsGroupChangePolicy: OnRootMismatch
-  seccompProfile: { type: RuntimeDefault }
+
+{{/* The value podTemplate.spec over the chart's defaults. Takes `root`, and the pod's own fields, which come last. */}}
+{{- define "flotilla.podSpec" -}}
+{{- $values := .root.Values -}}
+{{- $spec := dict "automountServiceAccountToken" false -}}
+
+{{- $secrets := $values.image.pullSecrets | default list -}}
+{{- range ($values.global | default dict).imagePullSecrets -}}
+  {{- $secrets = kindIs "string" . | ternary (dict "name" .) . | append $secrets -}}
+{{- end -}}
+{{- with $secrets }}{{ $_ := set $spec "imagePullSecrets" (uniq .) }}{{ end -}}
+
+{{- $template := $values.podTemplate | default dict -}}
+{{- $spec = mergeOverwrite $spec (deepCopy ($template.spec | default dict)) -}}
+
+{{- /* With --reuse-values from a chart without podTemplate, the default of values.yaml is missing. */ -}}
+{{- if not (hasKey $spec "securityContext") -}}
+  {{- $_ := set $spec "securityContext" (dict "runAsNonRoot" true "fsGroup" 900 "fsGroupChangePolicy" "OnRootMismatch"
+    "seccompProfile" (dict "type" "RuntimeDefault")) -}}
+{{- end -}}
+
+{{- range $field, $value := omit . "root" -}}
+  {{- if $value }}{{ $_ := set $spec $field $value }}{{ end -}}
+{{- end -}}
+{{ toYaml $spec }}
 {{- end }}
 
 {{- define "flotilla.containerDefaults" -}}
 image: {{ include "flotilla.image" . }}
+{{- with .Values.image.pullPolicy }}
+imagePullPolicy: {{ . }}
+{{- end }}
 securityContext:
   allowPrivilegeEscalation: false
   readOnlyRootFilesystem: true

@@ -14,13 +14,9 @@
     {{- $_ := set $listenerSecrets (printf "listener-%s-ca" $name) (dict "secretName" . "items" $items) -}}
   {{- end -}}
 {{- end -}}
-{{ include "flotilla.podDefaults" .root }}
-{{- range $field, $value := pick .own "serviceAccountName" "nodeSelector" "tolerations" }}
-{{- if $value }}
-{{ $field }}: {{ toJson $value }}
-{{- end }}
-{{- end }}
-{{- if not .single }}
+{{- $spec := set (pick .own "serviceAccountName" "nodeSelector" "tolerations") "root" .root | include "flotilla.podSpec" -}}
+{{ $spec }}
+{{- if not (or .single (hasKey (fromYaml $spec) "topologySpreadConstraints")) }}
 topologySpreadConstraints:
   {{- include "flotilla.spread" . | nindent 2 }}
 {{- end }}
@@ -33,7 +29,7 @@ containers:
     {{- include "flotilla.containerDefaults" .root | nindent 4 }}
     command: [flotilla, serve, --config=/config/flotilla.toml]
     env:
-      {{- include "flotilla.env" . | nindent 6 }}
+      {{- include "flotilla.mergedEnv" . | nindent 6 }}
     ports:
       {{- range $name, $port := .ports }}
       - { name: {{ $name }}, containerPort: {{ $port }} }
@@ -172,9 +168,21 @@ volumes:
 - { name: FLOTILLA_BUCKET_KEYS, value: /bucket-keys/keys }
 {{- end }}
 {{- end }}
-{{- range .own.env }}
-- {{ toJson . }}
 {{- end }}
+
+{{/* A variable of the value `env` replaces the chart's variable with the same name. */}}
+{{- define "flotilla.mergedEnv" -}}
+{{- if .own.env -}}
+  {{- $chosen := list -}}
+  {{- range .own.env }}{{ $chosen = append $chosen .name }}{{ end -}}
+  {{- $kept := list -}}
+  {{- range include "flotilla.env" . | fromYamlArray -}}
+    {{- if not (has .name $chosen) }}{{ $kept = append $kept . }}{{ end -}}
+  {{- end -}}
+  {{ concat $kept .own.env | toYaml }}
+{{- else -}}
+  {{ include "flotilla.env" . }}
+{{- end -}}
 {{- end }}
 
 {{/* All pods of a StatefulSet mount the same secrets, and Kubernetes never updates a mount with a subPath. */}}
@@ -204,6 +212,10 @@ volumes:
   {{- if .root.Values.tls.certManager.issuerRef }}
   projected:
     sources:
+      {{- $hasBundle := (.root.Values.tls.certManager.trustBundle | default dict).name }}
+      {{- if $hasBundle }}
+      {{- include "flotilla.authoritySource" .root | nindent 6 }}
+      {{- end }}
       {{- range $nodes }}
       - secret:
           name: node-{{ . }}-tls
@@ -211,7 +223,7 @@ volumes:
           optional: true
           {{- end }}
           items:
-            {{- if eq . (first $nodes) }}
+            {{- if and (eq . (first $nodes)) (not $hasBundle) }}
             - { key: ca.crt, path: ca.pem }
             {{- end }}
             - { key: tls.crt, path: node-{{ . }}.pem }

@@ -7,6 +7,7 @@ apiVersion: v1
 kind: Service
 metadata:
   name: broker-{{ . }}
+  labels: {{ include "flotilla.labels" $ }}
 spec:
   publishNotReadyAddresses: true
   selector: { statefulset.kubernetes.io/pod-name: broker-{{ . }} }
@@ -27,9 +28,14 @@ apiVersion: v1
 kind: Service
 metadata:
   name: broker-{{ add1 $index }}-outside
-  annotations: {{ toJson $outside.annotations }}
+  labels: {{ include "flotilla.labels" $ }}
+  {{- $own := get ($outside.brokerAnnotations | default dict) (add1 $index | toString) | default dict }}
+  annotations: {{ mergeOverwrite (deepCopy $outside.annotations) $own | toJson }}
 spec:
   type: {{ $outside.serviceType }}
+  {{- with $outside.loadBalancerSourceRanges }}
+  loadBalancerSourceRanges: {{ toJson . }}
+  {{- end }}
   publishNotReadyAddresses: true
   selector: { statefulset.kubernetes.io/pod-name: broker-{{ add1 $index }} }
   ports:

@@ -27,6 +27,7 @@ apiVersion: cert-manager.io/v1
 kind: Certificate
 metadata:
   name: node-{{ $id }}
+  labels: {{ include "flotilla.labels" $ }}
 spec:
   secretName: node-{{ $id }}-tls
   issuerRef: {{ toJson $.Values.tls.certManager.issuerRef }}

@@ -9,7 +9,11 @@
 {{- $reserved := list "id" "role" "managers" "data" "host" "certs" "insecure-listen" "token-file" "kafka" "listen"
   "http" "manager-listen" "manager-http" "broker-http" "advertise" "advertise-peer" "outside" "outside-brokers" "rack"
   "bucket" "bucket-keys" }}
-{{- range $key, $_ := .Values.settings }}
+{{- range $key, $value := .Values.settings }}
+  {{- /* Helm reads numbers as floats, which round integers from 2^53 on. */}}
+  {{- if and (kindIs "float64" $value) (ge (maxf $value (mulf $value -1)) 9007199254740992.0) }}
+    {{- fail (printf "settings.%s is too large for a number in Helm's values: put the number in quotes" $key) }}
+  {{- end }}
   {{- if has $key $reserved }}
     {{- fail (printf "settings.%s is controlled by the chart: remove the key, and see `helm show values`" $key) }}
   {{- end }}
@@ -20,6 +24,18 @@
   {{- if not $tls.enabled }}
     {{- fail "tls.certManager.issuerRef needs tls.enabled=true" }}
   {{- end }}
+{{- end }}
+
+{{- if and ($tls.certManager.trustBundle | default dict).name (not $tls.certManager.issuerRef) }}
+  {{- fail "tls.certManager.trustBundle needs tls.certManager.issuerRef. Otherwise, put all CAs into ca.pem" }}
+{{- end }}
+
+{{- $template := .Values.podTemplate | default dict }}
+{{- range $field, $_ := pick ($template.spec | default dict) "containers" "initContainers" "volumes" }}
+  {{- fail (printf "podTemplate.spec.%s is controlled by the chart: see the sections brokers and managers" $field) }}
+{{- end }}
+{{- if hasKey (dig "metadata" "labels" dict $template | default dict) "app" }}
+  {{- fail "podTemplate.metadata.labels.app is controlled by the chart, whose services select pods by that label" }}
 {{- end }}
 
 {{- with .Values.outside.addresses }}
@@ -77,6 +93,15 @@
 {{- with lookup "v1" "ConfigMap" .Release.Namespace "flotilla" }}
   {{- if not (get .data "flotilla.toml" | contains (include "flotilla.managers" $)) }}
     {{- fail "mode and managers.replicas cannot change after the installation: set their previous values" }}
+  {{- end }}
+{{- end }}
+
+{{- range $role := list "manager" "broker" }}
+  {{- with lookup "apps/v1" "StatefulSet" $.Release.Namespace $role }}
+    {{- $present := (first .spec.volumeClaimTemplates).spec.resources.requests.storage }}
+    {{- if ne (include "flotilla.bytes" $present) (include "flotilla.bytes" (get $.Values (printf "%ss" $role)).storage) }}
+      {{- fail (printf "%ss.storage is %s in the running StatefulSet: see \"Grow a volume\" in the guide" $role $present) }}
+    {{- end }}
   {{- end }}
 {{- end }}
 

@@ -7,6 +7,7 @@ apiVersion: apps/v1
 kind: Deployment
 metadata:
   name: link
+  labels: {{ include "flotilla.labels" $ }}
 spec:
   # A second link would do no harm, but would fetch every record again.
   replicas: 1
@@ -14,9 +15,9 @@ spec:
     matchLabels: { app: flotilla-link }
   template:
     metadata:
-      labels: { app: flotilla-link }
+      {{- include "flotilla.podMetadata" (dict "root" . "labels" (dict "app" "flotilla-link")) | nindent 6 }}
     spec:
-      {{- include "flotilla.podDefaults" . | nindent 6 }}
+      {{- include "flotilla.podSpec" (dict "root" .) | nindent 6 }}
       containers:
         # The link has no port to probe. The brokers report its lag and its problems in their metrics.
         - name: link
@@ -38,8 +39,7 @@ spec:
             - name: SOURCE_USER
               valueFrom:
                 secretKeyRef: { name: link-source, key: user }
-          resources:
-            requests: { cpu: 250m, memory: 256Mi }
+          resources: {{ .Values.link.resources | default .Values.managers.resources | toJson }}
           volumeMounts:
             - { name: source, mountPath: /source, readOnly: true }
             {{- if .Values.tls.enabled }}

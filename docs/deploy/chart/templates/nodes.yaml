@@ -15,6 +15,7 @@ apiVersion: v1
 kind: Service
 metadata:
   name: {{ $role }}
+  labels: {{ include "flotilla.labels" $ }}
 spec:
   clusterIP: None
   # A pod gets ready only after the others have found it by its name.
@@ -29,6 +30,7 @@ apiVersion: policy/v1
 kind: PodDisruptionBudget
 metadata:
   name: {{ $role }}
+  labels: {{ include "flotilla.labels" $ }}
 spec:
   maxUnavailable: 1
   selector:
@@ -38,6 +40,7 @@ apiVersion: apps/v1
 kind: StatefulSet
 metadata:
   name: {{ $role }}
+  labels: {{ include "flotilla.labels" $ }}
 spec:
   serviceName: {{ $role }}
   replicas: {{ get $ids $role | len }}
@@ -46,17 +49,17 @@ spec:
   # No pod gets ready without a majority, so all must start together.
   podManagementPolicy: Parallel
   {{- if not $single }}
-  # RollingUpdate would ignore the disruption budget. The script `roll` replaces the pods.
+  # RollingUpdate would ignore the disruption budget. The Job or the script `roll` replaces the pods.
   updateStrategy: { type: OnDelete }
   {{- end }}
   selector:
     matchLabels: { app: flotilla-{{ $role }} }
   template:
     metadata:
-      labels: { app: flotilla-{{ $role }} }
-      annotations:
-        kubectl.kubernetes.io/default-container: {{ $role }}
-        checksum/config: {{ include "flotilla.config" $ | sha256sum | quote }}
+      {{- $labels := dict "app" (printf "flotilla-%s" $role) }}
+      {{- $checksum := include "flotilla.config" $ | sha256sum }}
+      {{- $annotations := dict "kubectl.kubernetes.io/default-container" $role "checksum/config" $checksum }}
+      {{- include "flotilla.podMetadata" (dict "root" $ "labels" $labels "annotations" $annotations) | nindent 6 }}
     spec:
       {{- $pod := dict "root" $ "role" $role "own" $own "ids" $ids "ports" $ports "single" $single }}
       {{- include "flotilla.pod" $pod | nindent 6 }}

@@ -7,7 +7,7 @@ apiVersion: monitoring.coreos.com/v1
 kind: PodMonitor
 metadata:
   name: {{ $role }}
-  labels: {{ toJson $.Values.podMonitor.labels }}
+  labels: {{ mergeOverwrite (include "flotilla.labels" $ | fromYaml) $.Values.podMonitor.labels | toJson }}
 spec:
   selector:
     matchLabels: { app: flotilla-{{ $besideBroker | ternary "broker" $role }} }
@@ -18,7 +18,7 @@ spec:
       tlsConfig:
         serverName: {{ $role }}
         ca:
-          secret: {{ include "flotilla.authority" $ }}
+          {{ include "flotilla.authority" $ }}
       {{- end }}
       {{- with $.Values.podMonitor.loginSecret }}
       basicAuth:

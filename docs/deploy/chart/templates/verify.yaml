@@ -4,14 +4,14 @@ apiVersion: v1
 kind: Pod
 metadata:
   name: verify
+  {{- include "flotilla.podMetadata" (dict "root" .) | nindent 2 }}
 spec:
-  restartPolicy: Never
-  terminationGracePeriodSeconds: 120
-  {{- include "flotilla.podDefaults" . | nindent 2 }}
+  {{- include "flotilla.podSpec" (dict "root" . "restartPolicy" "Never" "terminationGracePeriodSeconds" 120) | nindent 2 }}
   containers:
     - name: verify
       {{- include "flotilla.containerDefaults" . | nindent 6 }}
       command: [flotilla, verify, --seconds=900, "--bootstrap=broker:9092"]
+      resources: {{ .Values.verify.resources | default .Values.managers.resources | toJson }}
   {{- if .Values.tls.enabled }}
       args: [--certs=/certs]
       volumeMounts:
