@@ -33,10 +33,11 @@ use std::path::PathBuf;
 use std::process::ExitCode;
 
 use broker::cli::QueueCommand;
+use broker::dev::InitialTopic;
 use clap::{ArgMatches, Args, CommandFactory, FromArgMatches, Parser, Subcommand};
 use flotilla_ops::flags::manual::ManualCommand;
 use flotilla_ops::{note, output};
-use manager::cli::{CertsCommand, ClusterCommand, LogCommand};
+use manager::cli::{CertsCommand, ClusterCommand, LogCommand, RollArgs};
 
 use crate::kafka_variables::KafkaVariables;
 use crate::layers::{ConfigArgs, Environment, Layers};
@@ -103,10 +104,13 @@ enum Command {
 #[derive(Args)]
 struct Serve {
     /// Run a single node for a test, on free ports and in a temporary directory that is removed when the node stops.
-    /// Once the node is ready, print one line of JSON with the fields kafka, gateway, admin and data. This flag has no
-    /// variable and no key in the config file.
+    /// Once the node is ready, print one line of JSON with the fields kafka, gateway, admin and data. The node stops
+    /// when the reader of that line closes the pipe. This flag has no variable and no key in the config file.
     #[arg(long, conflicts_with = "data")]
     ephemeral: bool,
+    /// With --ephemeral: create this topic at the start, such as users:3:cleanup.policy=compact. May be repeated.
+    #[arg(long, value_name = "NAME[:PARTITIONS][:CONFIG=VALUE]", requires = "ephemeral")]
+    topic: Vec<InitialTopic>,
     #[command(flatten)]
     config: ConfigArgs,
 }
@@ -134,6 +138,10 @@ enum Cluster {
     Running(ClusterCommand),
     #[command(subcommand)]
     Log(LogCommand),
+    /// Replace the outdated pods of a cluster in Kubernetes, and wait until the cluster is healthy. The Helm chart runs
+    /// this command.
+    #[command(hide = true)]
+    Roll(RollArgs),
 }
 
 fn main() -> ExitCode {
@@ -161,7 +169,7 @@ fn run() -> Result<ExitCode, String> {
         program.try_get_matches_from(args).unwrap_or_else(|error| broker::cli::exit_for_usage(error));
     doubts.check(leaf(&matches))?;
     Ok(match Cli::from_arg_matches(&matches).unwrap_or_else(|error| error.exit()).command {
-        Command::Serve(Serve { ephemeral, config }) => {
+        Command::Serve(Serve { ephemeral, topic, config }) => {
             let read = || read_layers(&config, leaf(&matches), &environment);
             let started = read()?;
             started.print_notes();
@@ -170,7 +178,7 @@ fn run() -> Result<ExitCode, String> {
             let reloader = Reloader { started, read: Box::new(read) };
 
             if ephemeral {
-                ephemeral::run(settings, &reloader)?
+                ephemeral::run(settings, topic, &reloader)?
             } else {
                 let ready = settings.kafka_variables.then(|| kafka_variables::ready_line(settings.id));
                 serve::run(Plan::new(settings)?, &reloader, ready)
@@ -195,6 +203,7 @@ fn run() -> Result<ExitCode, String> {
         Command::Queue(command) => command.run(),
         Command::Cluster(Cluster::Running(command)) => command.run(),
         Command::Cluster(Cluster::Log(command)) => command.run(),
+        Command::Cluster(Cluster::Roll(args)) => args.run(),
         Command::Certs(command) => command.run(),
         Command::Manual(command) => command.run(Cli::command()),
     })

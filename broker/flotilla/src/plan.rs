@@ -4,6 +4,7 @@ use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
 use std::path::{Path, PathBuf};
 
 use broker::cli::ServeArgs;
+use broker::dev::InitialTopic;
 use broker_server::DEFAULT_REPLICAS;
 use flotilla_ops::flags::data_dir::{self, BROKER, MANAGER};
 use flotilla_ops::http::guard::AllowedHost;
@@ -34,6 +35,9 @@ pub(crate) struct Plan {
     pub(crate) log: (LogFormat, Option<LogLevel>),
     pub(crate) machine: Machine,
     managers: Founders,
+    /// Whether the process ends with the test that has started it.
+    pub(crate) is_ephemeral: bool,
+    pub(crate) topics: Vec<InitialTopic>,
 }
 
 /// The names and addresses of this machine.
@@ -94,6 +98,8 @@ impl Plan {
             log,
             machine,
             managers,
+            is_ephemeral: false,
+            topics: Vec::new(),
         };
         if role != Role::Manager {
             let local_manager = (role == Role::Both).then(|| (manager_id, from_here(manager_listen)));
@@ -116,6 +122,14 @@ impl Plan {
         local_manager: Option<(NodeId, HostPort)>,
     ) -> Result<(ServeArgs, raft_wal::Options), String> {
         let is_alone = role == Role::Both && self.managers.len() == 1;
+        if settings.accept_any_replicas && !is_alone {
+            return Err(
+                "accept-any-replicas is only for a single node, because it creates topics that survive no \
+                failure: remove the setting"
+                    .to_owned(),
+            );
+        }
+
         let kafka = self.machine.listen(settings.kafka, KAFKA_PORT);
         let listen = self.machine.listen(settings.listen, BROKER_PEER_PORT);
         let trust = check_trust(settings, NodeId::new(settings.id), &[listen])?;
@@ -140,6 +154,7 @@ impl Plan {
             } else {
                 DEFAULT_REPLICAS
             }),
+            accepts_any_replicas: settings.accept_any_replicas,
             trust: settings.trust.clone(),
             local_manager,
             cluster_configs: settings.cluster_configs.clone(),

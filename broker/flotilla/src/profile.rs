@@ -58,7 +58,11 @@ pub(crate) fn apply(
     let Some(subject) = words.first().filter(is_client) else {
         let doubts =
             if let Choice::Flag(name) = &choice { Doubts::of_unread(name) } else { Doubts::default() };
-        return Ok((program, doubts));
+
+        // No profile describes a cluster of `dev`, but a test can put its address into the variable.
+        let admin: Values =
+            environment.get("admin").map(|admin| ("admin", admin.clone())).into_iter().collect();
+        return Ok((program.mut_subcommand("dev", |dev| with_defaults(dev, &admin)), doubts));
     };
 
     let profile = read(choice.name(), environment)?;

@@ -6,8 +6,8 @@
 use std::future::pending;
 use std::process::ExitCode;
 
-use broker::cli::Failure;
 use broker::cli::serve::{self as broker_node, as_server};
+use broker::cli::{Failure, fixture};
 use broker_server::Broker;
 use flotilla_ops::directory_watch::DirectoryWatch;
 use flotilla_ops::process::{ReloadSignal, StopSignals};
@@ -24,10 +24,12 @@ pub(crate) fn run(plan: Plan, reloader: &Reloader<'_>, ready_output: Option<Stri
 
         let mut stop = StopSignals::listen()?;
         let reload = (reloader, ReloadSignal::listen()?);
+        let is_ephemeral = plan.is_ephemeral;
         let (mut manager, mut broker) = (None, None);
         let ended = tokio::select! {
             ended = serve(plan, ready_output, reload, &mut manager, &mut broker) => ended,
             () = stop.next() => Ok(()),
+            () = fixture::test_ended(), if is_ephemeral => Ok(()),
         };
         let stopping = async {
             // The broker goes first, so that it reaches the managers while it answers its last requests.
@@ -99,13 +101,16 @@ async fn serve(
         };
         let ready = async {
             if running.serving().await.is_ok() {
+                for topic in &plan.topics {
+                    topic.create(running).await.map_err(Failure::new)?;
+                }
                 announce();
             }
-            pending().await
+            pending::<Result<(), Failure>>().await
         };
         tokio::select! {
             ended = broker_node::ended(running) => ended?,
-            () = ready => {}
+            failed = ready => failed?,
             never = reloader.run(&mut hangup, Some(running)) => never,
         }
         // The broker was decommissioned. A manager beside it still votes.

@@ -82,6 +82,10 @@ pub(crate) struct Settings {
     /// The default replication factor for new topics. Default: 3, or 1 if --managers lists only this node's manager.
     #[arg(long, value_name = "N", value_parser = clap::value_parser!(u16).range(1..=7))]
     pub(crate) default_replicas: Option<u16>,
+    /// On a single node, accept a new topic with any replication factor, and give it one replica. For tests of
+    /// applications that create their topics with three replicas.
+    #[arg(long)]
+    pub(crate) accept_any_replicas: bool,
     #[command(flatten)]
     pub(crate) broker: BrokerOptions,
     /// How long a broker may be down before its replicas are reassigned to other brokers, in seconds or with a unit, such

@@ -1,5 +1,6 @@
 //! The Kafka client of the commands, and what they say when it fails.
 
+use std::io::Write;
 use std::pin::{Pin, pin};
 use std::sync::LazyLock;
 use std::time::Duration;
@@ -69,6 +70,11 @@ pub(super) fn connect(at: &Bootstrap) -> Result<Client, Failure> {
     let client = client(at);
     client.metadata(None).wait()?;
     Ok(client)
+}
+
+pub(super) fn print_cluster_id(at: &Bootstrap, out: &mut impl Write) -> Result<(), Failure> {
+    let id = client(at).metadata(None).wait()?.cluster_id.unwrap_or_default();
+    Ok(writeln!(out, "{}", printable(&id))?)
 }
 
 /// The same client, for looking up offsets.

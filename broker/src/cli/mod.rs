@@ -19,6 +19,7 @@ mod encoding;
 mod expiring;
 mod failure;
 mod files;
+pub mod fixture;
 mod format;
 mod group;
 mod held_back;
@@ -87,6 +88,9 @@ impl QueueCommand {
     /// Runs the command as that of this process, and prints its result or its error.
     pub fn run(self) -> ExitCode {
         flotilla_ops::process::log_to_stderr(tracing::Level::WARN.into());
+        if matches!(self, Self::Dev(_) | Self::Link(_)) {
+            flotilla_ops::log_queue::start();
+        }
         raft_net::open_files::raise_limit();
         let out = || std::io::stdout().lock();
         let ended = match self {
@@ -106,6 +110,7 @@ impl QueueCommand {
             Self::User(command) => user::run(command, &mut out()),
             Self::Acl(command) => acl::run(command, &mut out()),
             Self::Quota(command) => quota::run(command, &mut out()),
+            Self::ClusterId(at) => connect::print_cluster_id(&at, &mut out()),
             Self::Log(LogCommand::Dump { data_dir, topic, partition }) => {
                 dump::run(&data_dir::of(&data_dir, BROKER), &topic, partition, &mut out())
             }

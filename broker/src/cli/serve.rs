@@ -129,6 +129,7 @@ fn config(
             replicas: args.default_replicas,
             coordinators: DEFAULT_COORDINATORS,
             create_on_first_use: args.auto_create_topics,
+            accepts_any_replicas: args.accepts_any_replicas,
         },
         groups: Settings::default(),
         transactions: broker_coordinators::transaction::Settings {

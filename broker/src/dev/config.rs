@@ -115,6 +115,7 @@ impl DevConfig {
                 replicas: self.default_replicas(),
                 coordinators: COORDINATORS,
                 create_on_first_use: true,
+                accepts_any_replicas: false,
             },
             groups: Settings::dev(),
             transactions: broker_coordinators::transaction::Settings::default(),

@@ -19,6 +19,7 @@
 
 mod config;
 mod in_process;
+mod initial_topic;
 mod node;
 mod pipes;
 mod ports;
@@ -34,17 +35,18 @@ use manager::serve::ServeError;
 
 pub use config::DevConfig;
 pub use in_process::DevCluster;
+pub use initial_topic::InitialTopic;
 pub(crate) use node::{NodeOptions, run as run_node};
 pub(crate) use ports::local;
 pub use ports::{BrokerPorts, DevPorts, ManagerPorts, PortTaken};
-pub(crate) use supervisor::{Supervisor, say};
+pub(crate) use supervisor::{Starts, Supervisor, say};
 
 /// Number of managers.
 const MANAGERS: usize = 3;
 /// The largest number of brokers.
 pub const MAX_BROKERS: u16 = 20;
-/// How long the brokers have to become ready.
-const READY_WITHIN: Duration = Duration::from_secs(30);
+/// How long the brokers have to become ready. Many clusters may start at once on a busy test machine.
+const READY_WITHIN: Duration = Duration::from_secs(120);
 /// Node id of the first broker; the others follow.
 pub(crate) const FIRST_BROKER: u64 = 1;
 /// Node id of the first manager; the others follow.

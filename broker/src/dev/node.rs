@@ -16,7 +16,7 @@ use raft_net::{Cut, NodeHandle};
 use tokio::sync::{mpsc, oneshot};
 
 use super::pipes::{self, Order, Report};
-use super::{DevConfig, DevError};
+use super::{DevConfig, DevError, InitialTopic};
 
 /// What the flags of `flotilla dev` add to the configuration of its nodes.
 #[derive(Default)]
@@ -24,6 +24,8 @@ pub(crate) struct NodeOptions {
     pub(crate) allowed_hosts: Vec<AllowedHost>,
     pub(crate) backup: Option<BackupConfig>,
     pub(crate) schemas: Option<Arc<Registry>>,
+    pub(crate) topics: Vec<InitialTopic>,
+    pub(crate) journal_bytes: Option<u64>,
 }
 
 /// Runs a node until the supervisor or a signal stops it.
@@ -41,6 +43,7 @@ pub(crate) async fn run(config: &DevConfig, id: NodeId, options: NodeOptions) ->
     let (_, role, position) = found.ok_or_else(|| no_pipe(io::ErrorKind::NotFound.into()))?;
     // A broker has no use for the control, but as long as it exists, `asked` stays open.
     let (control, asked) = DevControl::new();
+    let topics = options.topics.clone();
     let node = match role {
         Role::Broker => Node::Broker(start_broker(config, position, options).await?),
         Role::Manager => {
@@ -49,7 +52,9 @@ pub(crate) async fn run(config: &DevConfig, id: NodeId, options: NodeOptions) ->
             Node::Manager(started.map_err(|why| DevError::Manager { id: id.as_u64(), why })?)
         }
     };
-    let ended = Supervised { config, node: &node, reports }.serve(orders, asked, stop).await;
+    let _ = reports.try_send(Report::Listening);
+
+    let ended = Supervised { config, node: &node, reports, topics }.serve(orders, asked, stop).await;
     node.stop().await;
     ended
 }
@@ -58,9 +63,11 @@ pub(crate) async fn run(config: &DevConfig, id: NodeId, options: NodeOptions) ->
 pub(super) async fn start_broker(
     config: &DevConfig,
     position: usize,
-    NodeOptions { allowed_hosts, backup, schemas }: NodeOptions,
+    NodeOptions { allowed_hosts, backup, schemas, journal_bytes, .. }: NodeOptions,
 ) -> Result<Broker, DevError> {
-    let config = BrokerConfig { allowed_hosts, backup, schemas, ..config.broker(position)? };
+    let mut config = BrokerConfig { allowed_hosts, backup, schemas, ..config.broker(position)? };
+    config.wal.journal_bytes = journal_bytes.unwrap_or(config.wal.journal_bytes);
+
     let id = config.id.as_u64();
     Broker::start(config).await.map_err(|why| DevError::Broker { id, why })
 }
@@ -105,6 +112,7 @@ struct Supervised<'a> {
     config: &'a DevConfig,
     node: &'a Node,
     reports: mpsc::Sender<Report>,
+    topics: Vec<InitialTopic>,
 }
 
 impl Supervised<'_> {
@@ -116,6 +124,7 @@ impl Supervised<'_> {
         mut stop: StopSignals,
     ) -> Result<(), DevError> {
         let mut waiting = BTreeMap::<u64, oneshot::Sender<DevAnswer>>::new();
+        let mut number = 0;
         let mut ready = std::pin::pin!(self.ready());
         let mut is_ready = false;
         loop {
@@ -130,7 +139,7 @@ impl Supervised<'_> {
                 },
                 Some((request, client)) = asked.recv() => {
                     waiting.retain(|_, client| !client.is_closed());
-                    let number = waiting.last_key_value().map_or(0, |(last, _)| last + 1);
+                    number += 1;
                     waiting.insert(number, client);
                     let _ = self.reports.try_send(Report::Asks(number, request));
                 }
@@ -151,10 +160,18 @@ impl Supervised<'_> {
     }
 
     async fn ready(&self) -> Result<(), DevError> {
-        if let Node::Broker(broker) = self.node {
-            broker.serving().await?;
-            let brokers = self.config.nodes().filter(|(_, role, _)| *role == Role::Broker);
-            connected_to(broker.handle(), &brokers.map(|(id, ..)| id).collect::<Vec<_>>()).await;
+        let Node::Broker(broker) = self.node else {
+            let _ = self.reports.try_send(Report::Serving);
+            return Ok(());
+        };
+        broker.serving().await?;
+        let _ = self.reports.try_send(Report::Serving);
+
+        let brokers = self.config.nodes().filter(|(_, role, _)| *role == Role::Broker);
+        connected_to(broker.handle(), &brokers.map(|(id, ..)| id).collect::<Vec<_>>()).await;
+
+        for topic in &self.topics {
+            topic.create(broker).await.map_err(DevError::Ended)?;
         }
         Ok(())
     }
@@ -165,6 +182,7 @@ impl Supervised<'_> {
         for (other, ..) in self.config.nodes().filter(|(id, ..)| *id != handle.id()) {
             handle.cut(other, cut).await;
         }
+        let _ = self.reports.try_send(Report::Rewired);
     }
 }
 

@@ -35,8 +35,14 @@ pub(super) enum Order {
 pub(super) enum Report {
     /// The process runs, and will end with its parent.
     Begun,
-    /// The node serves its clients, and a broker is connected to all other brokers.
+    /// The node listens on its ports.
+    Listening,
+    /// The node serves its clients.
+    Serving,
+    /// Also, a broker is connected to all other brokers, and has created the initial topics.
     Ready,
+    /// The node has carried out an [`Order::Cut`] or an [`Order::Heal`].
+    Rewired,
     /// An HTTP client of a manager asks for this. The manager numbers its requests.
     Asks(u64, DevRequest),
 }

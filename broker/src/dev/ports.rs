@@ -84,6 +84,29 @@ impl DevPorts {
         Self { brokers: (0..brokers).map(broker).collect(), managers: [0, 1, 2].map(manager) }
     }
 
+    /// The ports of [`DevPorts::to_list`]. `None` if the list is too short.
+    pub(crate) fn from_list(ports: &[u16]) -> Option<Self> {
+        let (managers, brokers) = ports.split_at_checked(2 * MANAGERS)?;
+        let managers =
+            std::array::from_fn(|at| ManagerPorts { peer: managers[2 * at], http: managers[2 * at + 1] });
+        let brokers =
+            brokers.as_chunks().0.iter().map(|&[kafka, peer, http]| BrokerPorts { kafka, peer, http });
+
+        Some(Self { brokers: brokers.collect(), managers })
+    }
+
+    /// The Kafka addresses of all brokers.
+    pub(crate) fn bootstrap(&self) -> String {
+        let addresses = self.brokers.iter().map(|ports| local(ports.kafka).to_string());
+        addresses.collect::<Vec<_>>().join(",")
+    }
+
+    /// All ports, first those of the managers.
+    pub(crate) fn to_list(&self) -> Vec<u16> {
+        let managers = self.managers.iter().flat_map(|ports| [ports.peer, ports.http]);
+        managers.chain(self.brokers.iter().flat_map(|ports| [ports.kafka, ports.peer, ports.http])).collect()
+    }
+
     /// Ports that are free now. They lie below the range from which systems number outgoing connections, so no
     /// connection takes one of them before the nodes do.
     ///
@@ -160,6 +183,7 @@ mod tests {
             let queue = ports.brokers.iter().map(|ports| ports.http);
             let all: Vec<u16> = kafka.chain(peers).chain(managers).chain(http).chain(queue).collect();
             assert_eq!(all, (20_000..20_006 + 3 * brokers).collect::<Vec<_>>());
+            assert_eq!(DevPorts::from_list(&ports.to_list()), Some(ports));
         }
     }
 

@@ -7,13 +7,14 @@
 //! Each node has a process group of its own, so that Ctrl-C in a terminal reaches only the supervisor. When that ends, the
 //! group is orphaned, and POSIX systems end a paused process in an orphaned group with SIGHUP.
 
-use std::io::{self, Write};
+use std::io;
 use std::os::unix::process::CommandExt;
 use std::process::{Child, Command, ExitStatus, Stdio};
 use std::task::{Context, Poll};
 
-use flotilla_ops::task;
-use rustix::process::{Pid, Signal, kill_process};
+use flotilla_ops::{log_queue, task};
+use rustix::io::retry_on_intr;
+use rustix::process::{Pid, Signal, WaitId, WaitIdOptions, kill_process, waitid};
 use tokio::sync::mpsc;
 use tokio::task::JoinHandle;
 
@@ -25,8 +26,8 @@ pub(super) struct NodeProcess {
     /// Dropped when the node should stop.
     orders: Option<mpsc::Sender<Order>>,
     reports: mpsc::Receiver<Report>,
-    has_begun: bool,
-    is_ready: bool,
+    /// The reports so far that tell how far the node's start has come.
+    reached: Vec<Report>,
     /// Passes the node's log on, and returns its last line.
     log: JoinHandle<Option<String>>,
 }
@@ -51,28 +52,31 @@ impl NodeProcess {
         let log = task::spawn("node log", async move {
             let mut last = None;
             while let Some(line) = pipes::next_line(&mut lines).await {
-                // If this process has no standard error any more, the node should still not wait.
-                let _ = io::stderr().write_all(format!("{name}: {line}\n").as_bytes());
+                log_queue::write(format!("{name}: {line}\n").as_bytes());
                 last = Some(line);
             }
             last
         });
         let orders = Some(pipes::write_to(stdin.into())?);
         let reports = pipes::read_from(stdout.into())?;
-        Ok(Self { child, orders, reports, has_begun: false, is_ready: false, log })
+        Ok(Self { child, orders, reports, reached: Vec::new(), log })
     }
 
     /// The next report. `None` after the process has ended.
     pub(super) fn poll_report(&mut self, context: &mut Context<'_>) -> Poll<Option<Report>> {
         let report = self.reports.poll_recv(context);
-        self.has_begun |= report == Poll::Ready(Some(Report::Begun));
-        self.is_ready |= report == Poll::Ready(Some(Report::Ready));
+        if let Poll::Ready(Some(
+            step @ (Report::Begun | Report::Listening | Report::Serving | Report::Ready),
+        )) = report
+        {
+            self.reached.push(step);
+        }
         report
     }
 
-    /// Whether the node has reported that it is ready.
-    pub(super) fn is_ready(&self) -> bool {
-        self.is_ready
+    /// Whether the node has reported this step of its start.
+    pub(super) fn has_reached(&self, step: Report) -> bool {
+        self.reached.contains(&step)
     }
 
     pub(super) fn tell(&self, order: Order) {
@@ -81,12 +85,18 @@ impl NodeProcess {
         }
     }
 
+    /// Returns when the process is frozen.
     pub(super) fn pause(&self) -> io::Result<()> {
-        if !self.has_begun {
+        if !self.has_reached(Report::Begun) {
             // A paused process cannot ask the system to be killed with this one.
             return Err(io::Error::other("the node has only just started: try again"));
         }
-        self.signal(Signal::STOP)
+        self.signal(Signal::STOP)?;
+
+        // The threads stop a moment after the signal. NOWAIT leaves an exit status for `ended` to collect.
+        let stopped = WaitIdOptions::STOPPED | WaitIdOptions::EXITED | WaitIdOptions::NOWAIT;
+        retry_on_intr(|| waitid(WaitId::Pid(Pid::from_child(&self.child)), stopped))?;
+        Ok(())
     }
 
     pub(super) fn resume(&self) -> io::Result<()> {

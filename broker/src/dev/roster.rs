@@ -37,6 +37,13 @@ impl Roster {
         self.0.iter().any(|node| node.role == Role::Manager && node.state == NodeState::Running)
     }
 
+    /// Whether a majority of the managers is reachable. Without one, a broker that starts cannot serve clients.
+    pub(super) fn has_quorum(&self) -> bool {
+        let managers = || self.0.iter().filter(|node| node.role == Role::Manager);
+        let reachable = managers().filter(|node| node.state == NodeState::Running && !node.cut);
+        2 * reachable.count() > managers().count()
+    }
+
     /// Notes an action, and says what happens. If the action makes no sense now, says why, and notes nothing.
     pub(super) fn act(&mut self, id: NodeId, action: Action) -> DevAnswer {
         let Some(node) = self.node(id) else {

@@ -1,18 +1,20 @@
 //! Starts the nodes of `flotilla dev` as processes, and does with them what a person asks for.
 //!
-//! HTTP clients ask a manager, and the manager passes it on: see [`manager::admin::dev`].
+//! HTTP clients ask the supervisor's own server, or a manager that passes the request on: see [`manager::admin::dev`].
 
 use std::collections::BTreeMap;
 use std::future::poll_fn;
-use std::io::{self, Write};
+use std::io;
 use std::process::Command;
 use std::task::Poll;
 use std::time::Duration;
 
-use flotilla_ops::task;
-use manager::admin::dev::{Action, DevAnswer, DevNode, DevRequest, DevStatus, DevVerify, NodeState, Role};
+use flotilla_ops::{note, task};
+use manager::admin::dev::{
+    Action, Asked, DevAnswer, DevNode, DevRequest, DevStatus, DevVerify, NodeState, Role,
+};
 use raft_core::NodeId;
-use tokio::sync::mpsc;
+use tokio::sync::{mpsc, oneshot};
 use tokio::time::{Instant, sleep, timeout, timeout_at};
 
 use super::pipes::{Order, Report};
@@ -39,6 +41,35 @@ pub(crate) struct Supervisor<F> {
     /// What managers want done to themselves, once they have answered their clients.
     due: mpsc::Receiver<(NodeId, Action)>,
     postponed: mpsc::Sender<(NodeId, Action)>,
+    starts: Starts,
+    /// The requests that reach the supervisor's own HTTP server.
+    asked: mpsc::Receiver<Asked>,
+    /// The clients whose actions have not taken effect yet, the oldest first.
+    waiting: Vec<Waiting>,
+}
+
+/// When the client of the action `start` gets its response.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Starts {
+    /// When the process exists. A person watches the rest.
+    AtOnce,
+    /// When the node serves its clients, which a test needs.
+    WhenServing,
+}
+
+/// Where an answer goes.
+enum Client {
+    /// To this manager, for its request with this number.
+    OfManager(NodeId, u64),
+    Own(oneshot::Sender<DevAnswer>),
+}
+
+struct Waiting {
+    client: Client,
+    node: DevNode,
+    /// The node's report that ends the wait.
+    until: Report,
+    text: String,
 }
 
 /// What can happen next.
@@ -46,14 +77,32 @@ enum Event {
     Reported(NodeId, Report),
     Ended(NodeId),
     Due(NodeId, Action),
+    Asked(Asked),
 }
 
 impl<F: Fn(NodeId) -> Command> Supervisor<F> {
-    pub(crate) fn new(config: DevConfig, command: F, verify: Box<dyn Fn() -> Option<DevVerify>>) -> Self {
+    pub(crate) fn new(
+        config: DevConfig,
+        command: F,
+        verify: Box<dyn Fn() -> Option<DevVerify>>,
+        starts: Starts,
+        asked: mpsc::Receiver<Asked>,
+    ) -> Self {
         let roster =
             Roster::new(config.nodes().map(|(id, role, position)| (id, role, config.http(role, position))));
         let (postponed, due) = mpsc::channel(1);
-        Self { config, command, verify, roster, processes: BTreeMap::new(), due, postponed }
+        Self {
+            config,
+            command,
+            verify,
+            roster,
+            processes: BTreeMap::new(),
+            due,
+            postponed,
+            starts,
+            asked,
+            waiting: Vec::new(),
+        }
     }
 
     /// Starts all nodes, and waits until the brokers serve their clients.
@@ -69,7 +118,7 @@ impl<F: Fn(NodeId) -> Command> Supervisor<F> {
     }
 
     async fn ready(&mut self) -> Result<(), DevError> {
-        while !self.processes.values().all(NodeProcess::is_ready) {
+        while !self.processes.values().all(|process| process.has_reached(Report::Ready)) {
             if let Some(ended) = self.step().await {
                 return Err(DevError::Ended(ended));
             }
@@ -92,34 +141,97 @@ impl<F: Fn(NodeId) -> Command> Supervisor<F> {
     async fn step(&mut self) -> Option<String> {
         match self.next().await {
             Event::Reported(id, Report::Asks(number, request)) => {
-                let answer = match request {
-                    DevRequest::Status => {
-                        let nodes = self.roster.nodes().to_vec();
-                        DevAnswer::Status(DevStatus { nodes, verify: (self.verify)() })
-                    }
-                    DevRequest::Act(node, action) if node == id => self.act_later(node, action),
-                    DevRequest::Act(node, action) => self.act(node, action),
-                };
-                if let Some(process) = self.processes.get(&id) {
-                    process.tell(Order::Answer(number, answer));
-                }
+                self.serve(request, Client::OfManager(id, number))
             }
-            Event::Reported(_, Report::Begun | Report::Ready) => {}
+            Event::Asked((request, client)) => self.serve(request, Client::Own(client)),
+            Event::Reported(id, Report::Rewired) => {
+                let is_done = |waiting: &Waiting| waiting.node.id == id && waiting.until == Report::Rewired;
+                let done = self.waiting.remove(self.waiting.iter().position(is_done)?);
+                self.answer(done.client, DevAnswer::Done(done.text));
+            }
+            Event::Reported(..) => {}
             Event::Due(id, action) => drop(self.act(id, action)),
             Event::Ended(id) => {
                 let (node, ended) = (self.roster.node(id)?, self.processes.get_mut(&id)?.ended().await);
                 self.processes.remove(&id);
                 self.roster.set(id, NodeState::Stopped);
-                return Some(obituary(node, ended));
+
+                let obituary = obituary(node, ended);
+                self.refuse_waiting(id, &obituary);
+                return Some(obituary);
             }
         }
+
+        self.answer_started();
         None
+    }
+
+    fn serve(&mut self, request: DevRequest, client: Client) {
+        let DevRequest::Act(id, action) = request else {
+            let nodes = self.roster.nodes().to_vec();
+            return self.answer(client, DevAnswer::Status(DevStatus { nodes, verify: (self.verify)() }));
+        };
+
+        // A client repeats `start` if its first request has timed out.
+        let awaits_start = action == Action::Start && self.starts == Starts::WhenServing;
+        let is_starting =
+            self.waiting.iter().any(|waiting| waiting.node.id == id && waiting.until == Report::Serving);
+        let answer = match client {
+            _ if awaits_start && is_starting => DevAnswer::Done(String::new()),
+            Client::OfManager(manager, _) if manager == id => self.act_later(id, action),
+            _ => self.act(id, action),
+        };
+
+        match (answer, self.roster.node(id)) {
+            (DevAnswer::Done(_), Some(node)) if awaits_start => {
+                let text = format!("{node} is running");
+                self.waiting.push(Waiting { client, node, until: Report::Serving, text });
+            }
+            (DevAnswer::Done(text), Some(node)) if matches!(action, Action::Cut | Action::Heal) => {
+                self.waiting.push(Waiting { client, node, until: Report::Rewired, text });
+            }
+            (answer, _) => self.answer(client, answer),
+        }
+    }
+
+    fn answer(&self, client: Client, answer: DevAnswer) {
+        match client {
+            Client::Own(client) => drop(client.send(answer)),
+            Client::OfManager(manager, number) => {
+                if let Some(process) = self.processes.get(&manager) {
+                    process.tell(Order::Answer(number, answer));
+                }
+            }
+        }
+    }
+
+    /// Answers the clients whose nodes have started as far as they can.
+    fn answer_started(&mut self) {
+        let step = if self.roster.has_quorum() { Report::Serving } else { Report::Listening };
+        let has_started = |waiting: &mut Waiting| {
+            let process = self.processes.get(&waiting.node.id);
+            waiting.until == Report::Serving && process.is_some_and(|process| process.has_reached(step))
+        };
+
+        for done in self.waiting.extract_if(.., has_started).collect::<Vec<_>>() {
+            self.answer(done.client, DevAnswer::Done(done.text));
+        }
+    }
+
+    /// Answers the clients that wait for a node whose process has ended.
+    fn refuse_waiting(&mut self, id: NodeId, why: &str) {
+        for refused in self.waiting.extract_if(.., |waiting| waiting.node.id == id).collect::<Vec<_>>() {
+            self.answer(refused.client, DevAnswer::Refused(why.to_owned()));
+        }
     }
 
     async fn next(&mut self) -> Event {
         poll_fn(|context| {
             if let Poll::Ready(Some((id, action))) = self.due.poll_recv(context) {
                 return Poll::Ready(Event::Due(id, action));
+            }
+            if let Poll::Ready(Some(asked)) = self.asked.poll_recv(context) {
+                return Poll::Ready(Event::Asked(asked));
             }
             for (id, process) in &mut self.processes {
                 if let Poll::Ready(report) = process.poll_report(context) {
@@ -133,7 +245,7 @@ impl<F: Fn(NodeId) -> Command> Supervisor<F> {
         .await
     }
 
-    /// Does what a manager asks for on behalf of its client.
+    /// Does what a client asks for, if that makes sense now.
     fn act(&mut self, id: NodeId, action: Action) -> DevAnswer {
         let before = self.roster.clone();
         let answer = self.roster.act(id, action);
@@ -143,6 +255,9 @@ impl<F: Fn(NodeId) -> Command> Supervisor<F> {
             return DevAnswer::Refused(format!("{node}: {why}"));
         }
         say(text);
+        if action == Action::Kill {
+            self.refuse_waiting(id, text);
+        }
         answer
     }
 
@@ -217,5 +332,5 @@ fn obituary(node: DevNode, ended: Ended) -> String {
 
 /// Tells the person at the terminal. They may have closed it, and the nodes must still be stopped.
 pub(crate) fn say(text: &str) {
-    let _ = io::stderr().write_all(format!("{text}\n").as_bytes());
+    note!("{text}");
 }

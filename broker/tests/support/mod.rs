@@ -227,6 +227,7 @@ impl Cluster {
             managers: self.manager_list().parse().expect("a list of managers"),
             data: self.data(id),
             defaults: TopicDefaults {
+                accepts_any_replicas: false,
                 partitions: 1,
                 replicas: 3,
                 coordinators: 3,

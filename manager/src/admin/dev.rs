@@ -1,7 +1,8 @@
 //! How a person breaks and repairs the nodes of `flotilla dev`, to see what that does.
 //!
 //! `flotilla dev` runs each node as a process. Its managers pass these requests on to the process that started them, their
-//! supervisor. The managers of any other cluster do not have these pages.
+//! supervisor. The managers of any other cluster do not have these pages. With `--ephemeral`, the supervisor also
+//! serves the pages itself, at an address that no fault can break.
 //!
 //! | request | answer |
 //! |---|---|
@@ -10,9 +11,11 @@
 
 use std::fmt;
 use std::net::SocketAddr;
+use std::time::Duration;
 
 use axum::extract::{Path, State};
 use axum::http::StatusCode;
+use axum::middleware::from_fn;
 use axum::response::{IntoResponse, Response};
 use axum::routing::{get, post};
 use axum::{Json, Router};
@@ -20,7 +23,11 @@ use raft_core::NodeId;
 use serde::{Deserialize, Serialize};
 use tokio::sync::{mpsc, oneshot};
 
-use super::TIMEOUT;
+/// How long a request waits for the supervisor. A manager closes each connection a second later.
+const TIMEOUT: Duration = Duration::from_secs(9);
+
+/// The text of a response with the status 503, after which a client should repeat its request.
+pub const STILL_WAITING: &str = "the action has not taken effect yet: send the request again";
 
 /// The most requests that wait for the supervisor.
 const MAX_WAITING: usize = 64;
@@ -128,25 +135,34 @@ pub type Asked = (DevRequest, oneshot::Sender<DevAnswer>);
 
 /// Passes requests on to the supervisor.
 #[derive(Clone, Debug)]
-pub struct DevControl(mpsc::Sender<Asked>);
+pub struct DevControl {
+    supervisor: mpsc::Sender<Asked>,
+    timeout: Duration,
+}
 
 impl DevControl {
     /// The control of one manager, and the requests that its HTTP clients send.
     pub fn new() -> (Self, mpsc::Receiver<Asked>) {
         let (sender, requests) = mpsc::channel(MAX_WAITING);
-        (Self(sender), requests)
+        (Self { supervisor: sender, timeout: TIMEOUT }, requests)
+    }
+
+    /// The pages for a server of the supervisor itself, whose clients wait up to `timeout`.
+    pub fn into_routes(self, timeout: Duration) -> Router {
+        routes(Some(Self { timeout, ..self })).layer(from_fn(super::refuse_foreign))
     }
 
     async fn ask(&self, request: DevRequest) -> Response {
         let (sender, answer) = oneshot::channel();
-        let answer = match self.0.try_send((request, sender)) {
-            Ok(()) => tokio::time::timeout(TIMEOUT, answer).await.ok().and_then(Result::ok),
-            Err(_) => None,
+        // If the request is not sent, `sender` is dropped, which ends the wait.
+        let _ = self.supervisor.try_send((request, sender));
+
+        let why = match (tokio::time::timeout(self.timeout, answer).await, request) {
+            (Ok(Ok(answer)), _) => return answer.into_response(),
+            (Err(_), DevRequest::Act(_, Action::Start)) => STILL_WAITING,
+            _ => "`flotilla dev` does not respond",
         };
-        answer.map_or_else(
-            || (StatusCode::SERVICE_UNAVAILABLE, "`flotilla dev` does not respond\n").into_response(),
-            DevAnswer::into_response,
-        )
+        (StatusCode::SERVICE_UNAVAILABLE, format!("{why}\n")).into_response()
     }
 }
 

@@ -10,9 +10,6 @@ pub(super) const NO_PROTECTION: &str = "Flotilla cannot take certificates, users
 const PROTOCOLS: [&str; 4] = ["PLAINTEXT", "SSL", "SASL_PLAINTEXT", "SASL_SSL"];
 const ALL_INTERFACES: &str = "0.0.0.0";
 
-/// Testcontainers always adds a listener with this name, for traffic between brokers.
-const BETWEEN_BROKERS: &str = "BROKER";
-
 /// An item of `listeners` or `advertised.listeners`.
 #[derive(Clone)]
 struct Endpoint {
@@ -76,7 +73,6 @@ pub(super) fn translate(
     }
 
     let internal = variables.take("inter.broker.listener.name").map(|name| name.value.to_ascii_uppercase());
-    let has_spare = listening.len() > 2 && internal.as_deref() == Some(BETWEEN_BROKERS);
 
     // The listener for other containers comes first. The host's address may be unreachable inside the container.
     let public = |endpoint: &Endpoint| {
@@ -84,11 +80,7 @@ pub(super) fn translate(
     };
     listening.sort_by_key(|endpoint| {
         let is_for_host = matches!(&*public(endpoint).host, "localhost" | "127.0.0.1" | "[::1]");
-        (
-            has_spare && endpoint.name == BETWEEN_BROKERS,
-            is_for_host,
-            internal.as_ref() != Some(&endpoint.name),
-        )
+        (is_for_host, internal.as_ref() != Some(&endpoint.name))
     });
 
     let settings = &mut translation.settings;

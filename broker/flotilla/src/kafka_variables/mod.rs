@@ -110,9 +110,7 @@ impl KafkaVariables {
         self.check_single_node(&id)?;
 
         listeners::translate(&mut self, own, own.get("id").copied().unwrap_or(&id.value), &mut translation)?;
-        if let Some(Variable { name, .. }) = self.take("authorizer.class.name") {
-            return Err(format!("{name} asks for ACLs. {}", listeners::NO_PROTECTION));
-        }
+        translation.notes.extend(self.check_authorizer()?);
 
         translation.settings.insert("id", id);
         translation.settings.insert("data", self.data_directory(mounts));
@@ -138,6 +136,25 @@ impl KafkaVariables {
 
     fn take(&mut self, key: &str) -> Option<Variable> {
         self.unused.remove(key)
+    }
+
+    /// Accepts an authorizer only if it admits every client, and then returns a warning.
+    fn check_authorizer(&mut self) -> Result<Option<String>, String> {
+        let Some(Variable { name, .. }) = self.take("authorizer.class.name") else { return Ok(None) };
+        let everyone = self.take("allow.everyone.if.no.acl.found");
+        let admits_everyone =
+            everyone.is_some_and(|everyone| everyone.value.trim().eq_ignore_ascii_case("true"));
+
+        // All listeners are plain, so every client is this user.
+        let superusers = self.take("super.users").map(|users| users.value).unwrap_or_default();
+        let is_superuser = superusers.split(';').any(|user| user.trim() == "User:ANONYMOUS");
+
+        if !admits_everyone && !is_superuser {
+            return Err(format!("{name} asks for ACLs. {}", listeners::NO_PROTECTION));
+        }
+        Ok(Some(format!(
+            "Warning: despite {name}, this node admits every client. ACLs are stored, but not enforced"
+        )))
     }
 
     /// Without this check, each container of a Kafka cluster would become a separate cluster.

@@ -49,7 +49,7 @@ fn the_usual_listeners_become_kafka_and_outside() {
         (APACHE, "0.0.0.0:19092 broker:19092 0.0.0.0:9092 4=localhost:29092"),
         (confluent, "0.0.0.0:29092 kafka:29092 0.0.0.0:9092 1=localhost:9092"),
         (bitnami, "0.0.0.0:9092 abc:9092 null null"),
-        (&testcontainers, "0.0.0.0:19092 kafka:19092 0.0.0.0:9092 1=localhost:32768"),
+        (&testcontainers, "0.0.0.0:9093 abc:9093 0.0.0.0:19092 1=kafka:19092"),
     ] {
         let layers = translated(text, "").unwrap();
         assert_eq!(shown(&layers, "kafka advertise outside outside-brokers"), expected, "{text}");
@@ -60,7 +60,18 @@ fn the_usual_listeners_become_kafka_and_outside() {
 fn further_listeners_keep_their_names() {
     let layers =
         translated(&format!("{THREE_LISTENERS} KAFKA_INTER_BROKER_LISTENER_NAME=BROKER"), "").unwrap();
-    assert_eq!(shown(&layers, "listener.broker.address listener.broker.advertise"), "0.0.0.0:9093 abc:9093");
+    let keys = "listener.plaintext.address listener.plaintext.advertise";
+    assert_eq!(shown(&layers, keys), "0.0.0.0:9092 localhost:32768");
+}
+
+#[test]
+fn an_authorizer_that_admits_everyone_causes_a_warning() {
+    for admitting in ["KAFKA_ALLOW_EVERYONE_IF_NO_ACL_FOUND=True", "KAFKA_SUPER_USERS=User:a;User:ANONYMOUS"]
+    {
+        let layers =
+            translated(&format!("KAFKA_AUTHORIZER_CLASS_NAME=StandardAuthorizer {admitting}"), "").unwrap();
+        assert!(matches!(&layers.notes[..], [note] if note.ends_with("not enforced")), "{:?}", layers.notes);
+    }
 }
 
 #[test]
@@ -87,6 +98,8 @@ fn what_cannot_be_reproduced_is_refused() {
         ("KAFKA_LISTENERS=SECURE://:1", "SECURE has no known protocol"),
         ("KAFKA_LISTENERS=PLAINTEXT://:1 KAFKA_ADVERTISED_LISTENERS=SSL://a:1", "SSL is advertised, but"),
         ("KAFKA_AUTHORIZER_CLASS_NAME=StandardAuthorizer", "asks for ACLs"),
+        ("KAFKA_AUTHORIZER_CLASS_NAME=A KAFKA_ALLOW_EVERYONE_IF_NO_ACL_FOUND=false", "asks for ACLs"),
+        ("KAFKA_AUTHORIZER_CLASS_NAME=A KAFKA_SUPER_USERS=User:admin", "asks for ACLs"),
         ("KAFKA_CONTROLLER_QUORUM_VOTERS=1@a:1,2@b:1", "several nodes"),
         ("KAFKA_PROCESS_ROLES=broker", "several nodes"),
         ("KAFKA_ZOOKEEPER_CONNECT=z KAFKA_BROKER_ID=2", "KAFKA_BROKER_ID=2 suggests"),

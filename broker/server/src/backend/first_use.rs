@@ -68,7 +68,8 @@ impl FirstUse {
             (self.defaults.coordinators, self.offsets_replicas().await, internal.kind())
         } else {
             let defaults = self.defaults.in_force(&self.client);
-            (defaults.partitions, defaults.replicas, TopicKind::Records(TopicSettings::default()))
+            let replicas = defaults.granted(&self.client, defaults.replicas);
+            (defaults.partitions, replicas, TopicKind::Records(TopicSettings::default()))
         };
         let live = leaders::live(self.client.handle());
         let created =

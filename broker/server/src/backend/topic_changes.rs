@@ -131,6 +131,7 @@ impl TopicChanges {
         }
         let (partitions, replicas) = self.defaults.in_force(&self.client).counts(&topic)?;
         topic_rules::check_factor(&self.client.view().current(), replicas.into(), None)?;
+        let replicas = self.defaults.granted(&self.client, replicas);
         if intent == Intent::Validate {
             self.check_brokers(partitions, replicas, &topic.settings)?;
             return Ok(CreatedTopic { id: None, partitions, replicas });

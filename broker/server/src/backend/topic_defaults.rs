@@ -23,6 +23,8 @@ pub struct TopicDefaults {
     pub coordinators: u32,
     /// Whether this broker creates a topic when a client first asks for it.
     pub create_on_first_use: bool,
+    /// Whether a new topic gets one replica, however many were requested, while this broker is the only one.
+    pub accepts_any_replicas: bool,
 }
 
 impl TopicDefaults {
@@ -40,6 +42,12 @@ impl TopicDefaults {
                 .unwrap_or(self.create_on_first_use),
             ..self
         }
+    }
+
+    /// How many replicas a new topic gets if it should have `requested`.
+    pub(crate) fn granted(self, client: &ManagerClient, requested: u16) -> u16 {
+        let is_alone = || client.view().current().brokers().len() == 1;
+        if self.accepts_any_replicas && is_alone() { 1 } else { requested }
     }
 
     /// The number of partitions of a new topic, and of replicas of each.

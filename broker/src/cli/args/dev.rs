@@ -12,7 +12,7 @@ use raft_net::HostPort;
 
 use super::bucket::BucketArgs;
 use super::schemas::SchemaArgs;
-use crate::dev::MAX_BROKERS;
+use crate::dev::{InitialTopic, MAX_BROKERS};
 
 /// The HTTP addresses of the managers, unless flags choose others.
 pub(crate) const DEFAULT_HTTP: &str = "127.0.0.1:8101,127.0.0.1:8102,127.0.0.1:8103";
@@ -53,6 +53,12 @@ pub enum DevCommand {
     Node {
         /// The node's id.
         id: u64,
+        /// The ports of all nodes.
+        #[arg(long, value_delimiter = ',')]
+        ports: Vec<u16>,
+        /// The data directory of the cluster.
+        #[arg(long)]
+        directory: PathBuf,
         /// The cluster to which it belongs.
         #[command(flatten)]
         cluster: Box<ClusterArgs>,
@@ -64,7 +70,8 @@ pub enum DevCommand {
 pub struct DevNodeArgs {
     /// The node's id: 1, 2 and so on for brokers, and 101 to 103 for managers.
     pub id: u64,
-    /// The HTTP addresses of the managers, if `flotilla dev` does not use its default ports.
+    /// The HTTP addresses of the managers, or the address `control` of an ephemeral cluster. The variable
+    /// FLOTILLA_ADMIN overrides the default.
     #[arg(long, value_name = "HOST:PORT,...", value_delimiter = ',', value_parser = address::remote::<MANAGER_HTTP_PORT>, default_value = DEFAULT_HTTP)]
     pub http: Vec<HostPort>,
 }
@@ -76,6 +83,14 @@ pub struct ClusterArgs {
     /// exit. A later run on the same directory may have more brokers, but not fewer.
     #[arg(long, value_name = "DIR", value_parser = data_dir::parse)]
     pub data: Option<PathBuf>,
+    /// Run a cluster for a test, on free ports and in a temporary directory. Once the cluster is ready, print one line
+    /// of JSON with its addresses. The cluster stops when the reader of that line closes the pipe.
+    #[arg(long, conflicts_with_all = ["data", "base_port", "kafka_port", "peer_port", "manager_port",
+                                      "http_port", "queue_port"])]
+    pub ephemeral: bool,
+    /// Create this topic at the start, such as users:3:cleanup.policy=compact. May be repeated.
+    #[arg(long, value_name = "NAME[:PARTITIONS][:CONFIG=VALUE]")]
+    pub topic: Vec<InitialTopic>,
     /// The number of brokers. The default replication factor is 1 with a single broker, and 3 otherwise.
     #[arg(long, value_name = "N", default_value_t = 3,
           value_parser = clap::value_parser!(u16).range(1..=i64::from(MAX_BROKERS)))]
@@ -116,27 +131,13 @@ pub struct ClusterArgs {
 }
 
 impl ClusterArgs {
-    /// The flags that mean the same.
+    /// The flags that every node needs. A node gets its directory, its ports and the topics separately.
     pub(crate) fn to_flags(&self) -> Vec<OsString> {
-        let ports = match self.base_port {
-            Some(base) => vec![("--base-port", base)],
-            None => vec![
-                ("--kafka-port", self.kafka_port),
-                ("--peer-port", self.peer_port),
-                ("--manager-port", self.manager_port),
-                ("--http-port", self.http_port),
-                ("--queue-port", self.queue_port),
-            ],
-        };
-        let numbers = ports
-            .into_iter()
-            .map(|(flag, port)| (flag, port.into()))
-            .chain([("--brokers", self.brokers.into()), ("--default-partitions", self.default_partitions)]);
-        let data = self.data.iter().flat_map(|data| ["--data".into(), data.into()]);
+        let partitions = format!("--default-partitions={}", self.default_partitions);
         let hosts = self.allow_host.iter().map(|host| format!("--allow-host={}", host.as_str()).into());
-        numbers
-            .flat_map(|(flag, number): (_, u32)| [flag.into(), number.to_string().into()])
-            .chain(data)
+
+        std::iter::once(partitions.into())
+            .chain(self.ephemeral.then(|| "--ephemeral".into()))
             .chain(hosts)
             .chain(self.bucket.to_flags())
             .chain(self.schemas.to_flags())
@@ -163,20 +164,21 @@ mod tests {
         }
     }
 
-    /// Each node is started with the flags of the whole cluster, and must compute the same ports from them.
     #[test]
     fn a_node_gets_the_flags_of_its_cluster() {
         for line in [
             "flotilla dev",
-            "flotilla dev --data DIR --brokers 5 --default-partitions 1 --kafka-port 1000 --http-port 2000",
-            "flotilla dev --base-port 20000 --allow-host a.example,*.b.example",
+            "flotilla dev --ephemeral --default-partitions 1",
+            "flotilla dev --allow-host a.example,*.b.example",
             "flotilla dev --bucket https://store/backups --bucket-keys keys --backup-interval 90s",
             "flotilla dev --schema-registry https://a,b:8081 --schema-registry-login-file login",
         ] {
             let cluster = parse(line.split(' ').map(OsString::from)).cluster;
-            let words =
-                ["broker", "dev", "node", "2"].map(OsString::from).into_iter().chain(cluster.to_flags());
-            let Some(DevCommand::Node { id: 2, cluster: of_node }) = parse(words).command else {
+            let words = ["broker", "dev", "node", "2", "--directory=DIR"]
+                .map(OsString::from)
+                .into_iter()
+                .chain(cluster.to_flags());
+            let Some(DevCommand::Node { id: 2, cluster: of_node, .. }) = parse(words).command else {
                 panic!("{line}: another command")
             };
             assert_eq!(format!("{of_node:?}"), format!("{cluster:?}"), "{line}");

@@ -118,6 +118,9 @@ pub enum QueueCommand {
     /// Dump, verify, recover or migrate the logs in a broker's data directory.
     #[command(subcommand)]
     Log(LogCommand),
+    /// Print the cluster's id. The development image's `kafka-cluster` calls this command.
+    #[command(hide = true)]
+    ClusterId(Bootstrap),
 }
 
 /// The commands of `flotilla log`.

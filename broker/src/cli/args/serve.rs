@@ -64,6 +64,9 @@ pub struct ServeArgs {
     /// The default replication factor for new topics.
     #[arg(long, value_name = "N", default_value_t = DEFAULT_REPLICAS, value_parser = clap::value_parser!(u16).range(1..=7))]
     pub default_replicas: u16,
+    /// See [`TopicDefaults::accepts_any_replicas`](broker_server::TopicDefaults::accepts_any_replicas).
+    #[arg(skip)]
+    pub accepts_any_replicas: bool,
     /// The certificate of this broker.
     #[command(flatten)]
     pub trust: TrustArgs,

@@ -1,37 +1,44 @@
 //! `flotilla dev`: runs a whole cluster on this machine, to try things out. `flotilla dev kill 2` and others break it.
 
 mod control;
+mod ephemeral;
 mod welcome;
 
+use std::cell::Cell;
 use std::io::Write;
 use std::path::PathBuf;
 use std::process::Command;
 
 use flotilla_ops::process::StopSignals;
+use manager::admin::dev::DevControl;
 use raft_core::NodeId;
 use tempfile::TempDir;
 
+use self::ephemeral::Ephemeral;
 use super::args::{ClusterArgs, DevArgs, DevCommand};
 use super::failure::Failure;
-use super::on_runtime;
 use super::verify::Beside;
-use crate::dev::{DevConfig, DevError, DevPorts, NodeOptions, Supervisor, local, run_node, say};
+use super::{fixture, on_runtime};
+use crate::dev::{
+    DevConfig, DevError, DevPorts, FIRST_BROKER, InitialTopic, NodeOptions, Starts, Supervisor, run_node, say,
+};
 
 /// Runs a cluster or one of its nodes, or asks a running cluster for something.
 pub(super) fn run(args: DevArgs) -> Result<(), Failure> {
     let (action, node) = match args.command {
         None => return on_runtime(run_cluster(args.cluster, args.verify)),
-        Some(DevCommand::Node { id, cluster }) => {
-            let data = cluster.data.clone().unwrap_or_default();
+        Some(DevCommand::Node { id, ports, directory, cluster }) => {
+            let ports =
+                DevPorts::from_list(&ports).ok_or_else(|| Failure::new("--ports lists too few ports"))?;
             return on_runtime(async {
-                run_node(&config(&cluster, data), NodeId::new(id), options(&cluster)?).await.map_err(
-                    |error| match error {
+                run_node(&config(&cluster, ports, directory), NodeId::new(id), options(&cluster)?)
+                    .await
+                    .map_err(|error| match error {
                         // The supervisor writes the node's name before each line.
                         DevError::Broker { why, .. } => Failure::new(why.to_string()),
                         DevError::Manager { why, .. } => Failure::new(why.to_string()),
                         error => error.into(),
-                    },
-                )
+                    })
             });
         }
         Some(DevCommand::Kill(node)) => ("kill", node),
@@ -50,27 +57,39 @@ fn options(args: &ClusterArgs) -> Result<NodeOptions, Failure> {
         allowed_hosts: args.allow_host.clone(),
         backup: args.bucket.load().map_err(Failure::new)?,
         schemas: args.schemas.load().map_err(Failure::new)?,
+        topics: args.topic.clone(),
+        journal_bytes: args.ephemeral.then_some(fixture::JOURNAL_BYTES),
     })
 }
 
-/// Runs a cluster until SIGINT or SIGTERM, then stops it cleanly.
+/// Runs a cluster until SIGINT or SIGTERM, or until its test ends. Then stops the cluster cleanly.
 async fn run_cluster(args: ClusterArgs, verifies: bool) -> Result<(), Failure> {
     let mut stop = StopSignals::listen()?;
     options(&args)?;
-    let program =
-        std::env::current_exe().map_err(|why| Failure::new(format!("cannot find this program: {why}")))?;
-    let (data, temporary) = data_dir(args.data.clone())?;
-    let config = config(&args, data.clone());
-    let welcome = welcome::text(&config, temporary.is_none());
-    let (test, bootstrap) = (Beside::default(), bootstrap(&config));
-    let flags = ClusterArgs { data: Some(data), ..args }.to_flags();
-    let command = |id: NodeId| {
-        let mut command = Command::new(&program);
-        command.args(["dev", "node", &id.to_string()]).args(&flags);
-        command
+
+    let (control, asked) = DevControl::new();
+    let mut temporary = None;
+    let mut ephemeral = None;
+    let (config, welcome, starts) = if args.ephemeral {
+        let acquired = ephemeral.insert(Ephemeral::acquire(args.brokers, control).await?);
+        let config = config(&args, acquired.ports.clone(), acquired.directory.path().to_owned());
+        (config, acquired.addresses(), Starts::WhenServing)
+    } else {
+        let data = match args.data.clone() {
+            Some(data) => data,
+            None => temporary.insert(temporary_directory()?).path().to_owned(),
+        };
+        let config = config(&args, ports(&args), data);
+        let welcome = welcome::text(&config, temporary.is_none());
+        (config, welcome, Starts::AtOnce)
     };
+
+    let test = Beside::default();
     let found = test.clone();
-    let mut supervisor = Supervisor::new(config, command, Box::new(move || found.found()));
+    let bootstrap = config.ports.bootstrap();
+    let command = node_command(&args, &config)?;
+    let mut supervisor = Supervisor::new(config, command, Box::new(move || found.found()), starts, asked);
+
     let running = async {
         supervisor.start().await?;
         let mut out = std::io::stdout().lock();
@@ -88,17 +107,47 @@ async fn run_cluster(args: ClusterArgs, verifies: bool) -> Result<(), Failure> {
             say("Stopping.");
             Ok(())
         }
+        () = fixture::test_ended(), if args.ephemeral => Ok(()),
     };
+
     test.end();
     supervisor.stop().await;
+    if let Some(ephemeral) = ephemeral {
+        ephemeral.directory.remove();
+    }
     if let Some(temporary) = temporary {
         temporary.close().map_err(|why| Failure::new(format!("cannot remove the temporary data: {why}")))?;
     }
     ended
 }
 
-fn config(args: &ClusterArgs, data: PathBuf) -> DevConfig {
-    DevConfig { ports: ports(args), data, default_partitions: args.default_partitions }
+/// Makes the command line of each node.
+fn node_command(
+    args: &ClusterArgs,
+    config: &DevConfig,
+) -> Result<impl Fn(NodeId) -> Command + use<>, Failure> {
+    let program =
+        std::env::current_exe().map_err(|why| Failure::new(format!("cannot find this program: {why}")))?;
+
+    let mut flags = args.to_flags();
+    flags.extend(config.ports.to_list().iter().map(|port| format!("--ports={port}").into()));
+    flags.extend(["--directory".into(), config.data.clone().into()]);
+
+    // Only the first process of one broker creates the topics, so that a restart does not bring back a deleted topic.
+    let topics = Cell::new(args.topic.clone());
+
+    Ok(move |id: NodeId| {
+        let mut command = Command::new(&program);
+        command.args(["dev", "node", &id.to_string()]).args(&flags);
+        if id.as_u64() == FIRST_BROKER {
+            command.args(topics.take().iter().map(InitialTopic::to_flag));
+        }
+        command
+    })
+}
+
+fn config(args: &ClusterArgs, ports: DevPorts, data: PathBuf) -> DevConfig {
+    DevConfig { ports, data, default_partitions: args.default_partitions }
 }
 
 fn ports(args: &ClusterArgs) -> DevPorts {
@@ -115,21 +164,10 @@ fn ports(args: &ClusterArgs) -> DevPorts {
     }
 }
 
-/// The Kafka addresses of all brokers.
-fn bootstrap(config: &DevConfig) -> String {
-    let addresses = config.ports.brokers.iter().map(|ports| local(ports.kafka).to_string());
-    addresses.collect::<Vec<_>>().join(",")
-}
-
-/// The data directory. If the user named none, it is a temporary one, which is removed at the end.
-fn data_dir(requested: Option<PathBuf>) -> Result<(PathBuf, Option<TempDir>), Failure> {
-    if let Some(data) = requested {
-        return Ok((data, None));
-    }
-    let temporary = tempfile::Builder::new().prefix("broker-dev-").tempdir().map_err(|why| {
+fn temporary_directory() -> Result<TempDir, Failure> {
+    tempfile::Builder::new().prefix("broker-dev-").tempdir().map_err(|why| {
         Failure::new(format!("cannot create a temporary directory: {why}")).hint("choose one with --data DIR")
-    })?;
-    Ok((temporary.path().to_path_buf(), Some(temporary)))
+    })
 }
 
 impl From<DevError> for Failure {
