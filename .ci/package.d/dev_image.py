@@ -58,7 +58,7 @@ def remove() -> None:
 
 def page(stage: Stage) -> None:
     shown = [code for _, code in pages.blocks(pages.read(PAGE))]
-    for name in "test_with_fixture.py", "compose.yaml", "workflow.yml":
+    for name in "test_with_fixture.py", "test_with_cluster.py", "compose.yaml", "workflow.yml":
         report.check(f"the page shows {name}", (EXAMPLES / name).read_text() in shown)
 
 
@@ -82,9 +82,14 @@ def docker_run(stage: Stage) -> None:
     report.check("the node stops cleanly", code == "0", code)
     remove()
 
-    for check in "/etc/kafka/docker/healthcheck", "kafka-topics --list", "kafka-broker-api-versions":
+    before_start = "sh -c '/etc/kafka/docker/healthcheck && /etc/kafka/docker/run --help'"
+    for check in before_start, "cub kafka-ready -b localhost:9092 1 1":
         code = run(bash(f"docker run --rm {DEV_IMAGE} {check}", "/"), 120).returncode
         report.check(f"{check} fails without a node", 0 < code < 125, code)
+
+    sh(f"docker run --detach --name kafka {DEV_IMAGE} sleep infinity")
+    wait_until_healthy()
+    remove()
 
 
 def compose(stage: Stage) -> None:
@@ -123,6 +128,34 @@ def other_images(stage: Stage) -> None:
         remove()
 
 
+def start_scripts(stage: Stage) -> None:
+    """Each container also finds every tool, and starts from a copy of the previous container's volume."""
+    script = """kafka-storage format; cub kafka-ready -b :9092 1 5; ./opt/kafka/bin/kafka-broker-api-versions.sh
+        kafka-cluster.sh cluster-id; kafka-configs --alter --broker-defaults --add-config num.partitions=1
+        echo key:paid | kafka-console-producer --topic orders --property parse.key=true --property key.separator=:
+        kafka-consumer-groups --list; kafka-topics --describe
+        /opt/bitnami/kafka/bin/kafka-console-consumer.sh --topic orders --from-beginning --timeout-ms 3000"""
+    bitnami = "/opt/bitnami/scripts/kafka"
+    starts = f"{bitnami}/entrypoint.sh {bitnami}/run.sh", "/entrypoint.sh /run.sh"
+
+    sh("mkdir -m 777 /run/seeded")
+    for count, start in enumerate(starts, 1):
+        sh("cp -a /run/seeded /run/copy; rm -r /run/seeded; mv /run/copy /run/seeded")
+        sh(f"docker run --detach --name kafka -v /run/seeded:/bitnami/kafka/data {DEV_IMAGE} {start}")
+        wait_until_healthy()
+        printed = sh(f"docker exec kafka sh -ec {shlex.quote(script)}")
+        report.check(f"{start} starts a node, and the tools work", printed.endswith("\n" + "paid\n" * count), printed)
+        remove()
+
+
+def console(stage: Stage) -> None:
+    variables = re.findall(r"`(FLOTILLA_(?:MANAGER_HTTP|INSECURE_LISTEN)=.*?)`", pages.read(PAGE))
+    sh(f"docker run --detach --name kafka -p 127.0.0.1:8101:8101 -e {' -e '.join(variables)} {DEV_IMAGE}")
+    wait_until_healthy()
+    report.check("the page's variables open the console", "healthy" in sh("flotilla cluster status --http 8101"))
+    remove()
+
+
 def users(stage: Stage) -> None:
     for user in "root:root", "1001":
         sh(f"docker run --detach --name kafka --user {user} --read-only {DEV_IMAGE}")
@@ -158,4 +191,4 @@ def production_image(stage: Stage) -> None:
 
 
 if __name__ == "__main__":
-    play_with_engine(page, docker_run, compose, other_images, users, refusals, production_image)
+    play_with_engine(page, docker_run, compose, other_images, start_scripts, console, users, refusals, production_image)

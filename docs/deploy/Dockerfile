@@ -21,8 +21,10 @@ FROM program AS dev
 # The images from Apache and Confluent run as user 1000 too.
 COPY --from=build --chown=1000:1000 /shell/ /
 ENV PATH=/usr/local/bin:/opt/kafka/bin:/bin FLOTILLA_KAFKA_VARIABLES=true
+# Tests start from copies of a volume. A single node has no peer that could remember a later state.
+ENV FLOTILLA_MOVED=true
 USER 1000:1000
-WORKDIR /tmp
+WORKDIR /
 VOLUME /var/lib/kafka/data
 EXPOSE 9092
 HEALTHCHECK --interval=2s --timeout=10s --start-period=60s CMD ["/etc/kafka/docker/healthcheck"]
