@@ -172,12 +172,11 @@ impl<F: Fn(NodeId) -> Command> Supervisor<F> {
             return self.answer(client, DevAnswer::Status(DevStatus { nodes, verify: (self.verify)() }));
         };
 
-        // A client repeats `start` if its first request has timed out.
+        // A client repeats `start` if its first request has timed out. For a running node, the request only waits.
         let awaits_start = action == Action::Start && self.starts == Starts::WhenServing;
-        let is_starting =
-            self.waiting.iter().any(|waiting| waiting.node.id == id && waiting.until == Report::Serving);
+        let is_running = self.roster.node(id).is_some_and(|node| node.state == NodeState::Running);
         let answer = match client {
-            _ if awaits_start && is_starting => DevAnswer::Done(String::new()),
+            _ if awaits_start && is_running => DevAnswer::Done(String::new()),
             Client::OfManager(manager, _) if manager == id => self.act_later(id, action),
             _ => self.act(id, action),
         };

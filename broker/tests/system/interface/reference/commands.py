@@ -43,6 +43,8 @@ COMMON = (
 )
 # If an earlier command has explained flags in this many words, a later command lists those flags with a link.
 MIN_REPEATED_WORDS = 18
+# These flags of `broker serve` and `manager serve` work like the settings of that name, although their help differs.
+REWORDED = {"--moved", "--token-file", "--restore-after", "--allow-host", "--log-format", "--log-level"}
 SYNONYM = "The same as the command"
 # Such a description of an argument adds nothing to the heading.
 OBVIOUS = re.compile(r"The (topic|node id|(name|id) of the \w+|[\w ]+'s? names?)")
@@ -102,7 +104,12 @@ def _explained_elsewhere(
 ) -> tuple[list[Option], str]:
     """The options that the page of settings or an earlier command explains, and the item that lists them."""
     word = command.name.rpartition(" ")[2]
-    if word in ("serve", "check") and (same := [option for option in own if option in settings]):
+
+    def is_setting(option: Option) -> bool:
+        is_reworded = command.name.startswith(("broker ", "manager ")) and not REWORDED.isdisjoint(option.flags)
+        return option in settings or is_reworded
+
+    if word in ("serve", "check") and (same := list(filter(is_setting, own))):
         names = "A flag for each setting" if same == settings else _names(same)
         return same, f"{names}: see [Configuration](configuration.md#settings)"
 

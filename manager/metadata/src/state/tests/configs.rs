@@ -254,6 +254,16 @@ fn the_reference_lists_every_config() {
     let table = |configs: &[ConfigDef]| {
         let mut rows = "| config | default | values | effect |\n|---|---|---|---|\n".to_owned();
         for config in configs {
+            // Configs that have no effect for the same reason share a row.
+            let alike = configs.iter().filter(|other| other.documentation == config.documentation);
+            let names: Vec<_> = alike.map(|other| other.name).collect();
+            if names.len() > 1 && config.documentation.starts_with("No effect") {
+                if names[0] == config.name {
+                    writeln!(rows, "| `{}` | | | {} |", names.join("`, `"), config.documentation).unwrap();
+                }
+                continue;
+            }
+
             let default = match config.default_value() {
                 value if value.is_empty() => "empty".to_owned(),
                 value if value == i64::MAX.to_string() => "no limit".to_owned(),
