@@ -143,7 +143,7 @@ def with_options(mode: str, count: int) -> None:
     install = f"helm -n {mode} install flotilla docs/deploy/chart -f values.yaml -f - --wait --timeout 10m"
     with ThreadPoolExecutor() as pool:
         installed = pool.submit(sh, install, json.dumps(values))
-        wait_for(f"[ $(kubectl -n {mode} get certificates -o name | wc -l) -eq {2 * count} ]")
+        wait_for(f"kubectl -n {mode} get certificates -o name | wc -l | grep -x {2 * count}")
         issue_all(mode)
         installed.result()
     wait_until_ready("--all", count, mode)

@@ -23,7 +23,7 @@ def failed_installation() -> None:
     report.check("an installation without its secret fails", fails(f"{helm} --timeout 15s --set settings.typo=1"))
 
     sh("kubectl -n broken create secret generic token --from-literal=admin-token=$(openssl rand -hex 32)")
-    wait_for("[ $(kubectl -n broken get pods -l app -o json | grep -c '\"lastState\": {$') -ge 6 ]")
+    wait_for("kubectl -n broken get pods | grep -c CrashLoopBackOff | grep -x 6")
     sh(f"{helm} --timeout 10m")
     status = sh("kubectl -n broken exec manager-101 -- flotilla cluster status")
     report.check("an upgrade replaces six crashing servers", "The cluster is healthy" in status)

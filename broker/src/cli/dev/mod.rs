@@ -37,6 +37,7 @@ pub(super) fn run(args: DevArgs) -> Result<(), Failure> {
                         // The supervisor writes the node's name before each line.
                         DevError::Broker { why, .. } => Failure::new(why.to_string()),
                         DevError::Manager { why, .. } => Failure::new(why.to_string()),
+                        DevError::Ended(why) => Failure::new(why),
                         error => error.into(),
                     })
             });

@@ -154,7 +154,7 @@ def test_a_socket_counts_like_a_pipe(start):
 
 @both_kinds
 def test_an_unread_log_stops_nothing(kind, start, variables):
-    variables["RUST_LOG"] = "trace"
+    variables["RUST_LOG"] = "info"
     process = start(kind, stderr=subprocess.PIPE)
     addresses = addresses_of(process)
 
@@ -163,10 +163,12 @@ def test_an_unread_log_stops_nothing(kind, start, variables):
     if kind == "serve":
 
         def has_dropped_lines():
+            flotilla("topic", "create", "wide", "-p", 500, "-b", addresses["kafka"])
+            flotilla("topic", "delete", "wide", "--yes", "-b", addresses["kafka"])
             metrics = get(f"{addresses['gateway']}/metrics")
             return "\nflotilla_log_lines_dropped_total 0\n" not in metrics and "log_lines_dropped" in metrics
 
-        until("the node drops lines", lambda: topics(addresses) and has_dropped_lines(), WITHIN)
+        until("the node drops lines", has_dropped_lines, WITHIN)
 
     process.terminate()
     assert process.wait(WITHIN) == 0
@@ -187,11 +189,12 @@ def test_a_single_node_accepts_three_replicas_only_on_request(start):
     assert "compact" in flotilla("topic", "describe", "users", "-b", node["kafka"])
 
 
-def test_a_topic_that_cannot_be_created_fails_the_start(variables):
-    failed = run([binary("flotilla"), "dev", "--ephemeral", "--brokers", 2, "--topic", "orders"], WITHIN, variables)
+def test_a_topic_that_cannot_be_created_fails_the_start(start, variables):
+    failed = start("dev", "--brokers", "2", "--topic", "orders", stderr=subprocess.PIPE)
+    printed, log = failed.communicate(timeout=WITHIN)
 
-    assert (failed.returncode, failed.stdout) == (1, "")
-    assert "cannot create topic 'orders'" in failed.stderr
+    assert (failed.returncode, printed) == (1, b"")
+    assert b"cannot create topic 'orders'" in log
     assert not os.listdir(variables["TMPDIR"])
 
 

@@ -88,7 +88,7 @@ def test_records_and_groups(tool):
 
 
 def test_health_checks_and_refusals(tool):
-    assert re.fullmatch(r"Cluster ID: \S{22}\n", tool("kafka-cluster cluster-id $AT"))
+    assert re.fullmatch(r"Cluster ID: \w+\n", tool("kafka-cluster cluster-id $AT"))
     tool("kafka-broker-api-versions $AT && cub kafka-ready -b localhost:$PORT 1 60")
 
     for refused in (

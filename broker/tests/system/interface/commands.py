@@ -7,7 +7,13 @@ from dataclasses import dataclass
 from . import programs
 from .recording import Name
 
-HIDDEN_COMMANDS = {"flotilla dev": ["node"], "broker dev": ["node"]}
+HIDDEN_COMMANDS = {
+    "broker": ["cluster-id"],
+    "broker dev": ["node"],
+    "flotilla": ["cluster-id"],
+    "flotilla cluster": ["roll"],
+    "flotilla dev": ["node"],
+}
 HIDDEN_FLAGS = {
     "atm": ["--id"],
     "atm bench": ["--member", "--founders", "--dir"],

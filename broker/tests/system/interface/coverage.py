@@ -5,6 +5,7 @@ from .recording import Name
 
 # They inherit the global flag --json and ignore it, except for `atm` itself, which prints the replies of `atm exec`.
 WITHOUT_JSON = {
+    "flotilla cluster-id",
     "atm",
     *(f"atm {name}" for name in ("audit", "bench", "completions", "demo", "log", "log recover", "man")),
 }
