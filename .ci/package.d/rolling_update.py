@@ -156,6 +156,9 @@ def all_at_once():
     wait_until_ready("manager broker", 3)
     report.check("the cluster returns with its records", broker("consume idle --from-beginning") == "kept\n")
 
+    # A rollback runs the hook of the revision to which it returns.
+    sh(UPGRADE)
+
 
 def programs():
     return sorted(pod["spec"]["containers"][0]["command"][0] for pod in pods().values())
