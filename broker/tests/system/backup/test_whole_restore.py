@@ -73,8 +73,10 @@ def test_a_restore_brings_back_records_configs_acls_and_offsets(stage, report):
     is_skipped = again.returncode == 0 and "Skipped 7 topics" in again.stdout
     report.check("a repetition changes nothing", is_skipped and is_kept)
     report.check("a restore only reads", _digests(folder) == before)
-    report.check("a check asks which cluster is meant", "--cluster" in bucket.restore("--check").stderr)
     stores.wait_backed_up(new)
+    checked = bucket.restore("--check")
+    is_of_new = checked.returncode == 0 and folder.name not in checked.stderr
+    report.check("a check chooses the backup of the new cluster", is_of_new, checked.stderr)
     new.wait_no_problems("after the restore")
 
 
