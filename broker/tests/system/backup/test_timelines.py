@@ -145,10 +145,8 @@ def test_replaced_cluster(case: Case) -> None:
 
     second.command("acl", "remove", *acl)
     second.delete("orders")
-    unsure = case.bucket.restore(second.bootstrap, "--at", at_ms)
-    case.refuses("a restore asks which cluster is meant", unsure, "--cluster", old_id, new_id)
-    case.same("and creates no topic", second.topics(), set())
-    case.restore(second, "--at", at_ms, "--cluster", new_id)
+    chosen = case.restore(second, "--at", at_ms)["cluster"]
+    case.same("the lost cluster yields to its replacement", chosen, new_id)
     case.same("the cluster's own backup has both months", second.values("orders"), ["january", "february"])
     case.check("its old ACLs are not applied", "leaver" not in second.command("acl", "list"))
 
