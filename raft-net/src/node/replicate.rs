@@ -54,7 +54,7 @@ impl Group {
                     }
                     None
                 };
-                let bytes = if frames == 0 { None } else { self.send_append(host, now, to, find) };
+                let bytes = if frames == 0 { None } else { self.send_append(host, to, find) };
 
                 // With a hole, the read could fail at once, again and again, until this leader has stepped down.
                 if let Some((range, max_bytes)) = missing.filter(|_| self.hole_repair.is_none()) {
@@ -78,9 +78,9 @@ impl Group {
     }
 
     /// Sends a follower the entries that were read for it, if it still needs them and has room.
-    pub(crate) fn feed(&mut self, host: &mut Host, now: Time, to: NodeId, mut entries: Vec<Entry>) {
+    pub(crate) fn feed(&mut self, host: &mut Host, to: NodeId, mut entries: Vec<Entry>) {
         let Some((1.., room)) = host.peers.get(&to).map(Peer::room) else { return };
-        self.send_append(host, now, to, |range, _| {
+        self.send_append(host, to, |range, _| {
             // Since the read began, the follower may have received the first of them, or lost entries before them.
             let first = range.before().index.next();
             let skipped = entries.iter().position(|entry| entry.id.index == first)?;
@@ -102,7 +102,6 @@ impl Group {
     fn send_append(
         &mut self,
         host: &mut Host,
-        now: Time,
         to: NodeId,
         find: impl FnOnce(&TermRuns, u64) -> Option<Vec<Entry>>,
     ) -> Option<u64> {
@@ -124,7 +123,7 @@ impl Group {
                 return None;
             }
 
-            let allowance = if votes { u64::MAX } else { host.allowance(now, (self.id, to), is_repair) };
+            let allowance = if votes { u64::MAX } else { host.allowance((self.id, to), is_repair) };
             if allowance == 0 {
                 return None;
             }
@@ -147,7 +146,7 @@ impl Group {
             let last = found.last()?.id.index;
             if !votes {
                 let expected = Some(last).filter(|_| !is_probing);
-                let had_grant = host.copies.sent(now, (self.id, to), entries_cost(&found) as u64, expected);
+                let had_grant = host.copies.sent((self.id, to), entries_cost(&found) as u64, expected);
                 has_backlog = Some(had_grant && last < commit);
             }
 
@@ -177,10 +176,10 @@ impl Group {
 
 impl Host {
     /// How many bytes both the throttles and the budget let a copy send now.
-    fn allowance(&mut self, now: Time, copy @ (group, to): CopyId, is_repair: bool) -> u64 {
+    fn allowance(&mut self, copy @ (group, to): CopyId, is_repair: bool) -> u64 {
         match self.throttles.allowance(group, to) {
             0 => 0,
-            bytes => bytes.min(self.copies.allowance(now, copy, is_repair)),
+            bytes => bytes.min(self.copies.allowance(copy, is_repair)),
         }
     }
 }

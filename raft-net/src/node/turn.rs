@@ -34,7 +34,10 @@ impl Node {
             self.ping(now);
             self.compare_members(now);
             self.host.throttles.refill(now, &mut self.ready);
-            self.host.copies.on_ping(now);
+            self.host.copies.on_ping(now, |(group, learner)| {
+                let core = self.groups.get(&group).map(|group| &group.core);
+                core.is_some_and(|core| core.matched(learner).is_some() && !core.is_probing(learner))
+            });
         }
 
         self.end_overdue(now);

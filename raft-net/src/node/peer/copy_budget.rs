@@ -4,19 +4,28 @@
 //! that no read is wasted. What the served group appends meanwhile is added to the budget, because a copy that is
 //! slower than the group's clients would never end. Serving all copies at once would need that addition for every
 //! group.
+//!
+//! With [`CopyRate::Yielding`], that rate is only the minimum. Further grants come from the [windows](Yielding).
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use raft_core::{GroupId, LogIndex, NodeId, Time};
 
-use crate::node::peer::yielding::Yielding;
+use crate::node::peer::yielding::{Sent, Yielding};
 
 /// A grant has the bytes of this time. A client's entry waits behind about one grant.
 const SLICE: Duration = Duration::from_millis(10);
 const MAX_GRANT_BYTES: u64 = 1 << 20;
 /// A grant that is still unused after this time belongs to a copy that has ended.
 const GRANT_LIFE: Duration = Duration::from_secs(30);
+/// The windows give no second grant for a learner while a grant is unused, for at most this time. So a window is not
+/// promised twice, and a copy that cannot use its grant does not stop the others.
+const READ_TIME: Duration = Duration::from_millis(200);
+/// The lowest rate of yielding copies, in bytes per second.
+const MIN_RATE: u64 = 32 << 10;
+/// The same while a copy replaces a missing voter.
+const MIN_REPAIR_RATE: u64 = 128 << 10;
 const MILLION: i128 = 1_000_000;
 
 /// How fast a leader sends entries to learners. The rate applies to all groups of a node together, except the root
@@ -37,6 +46,15 @@ pub enum CopyRate {
 /// A group, and the node of one of its learners.
 pub(crate) type CopyId = (GroupId, NodeId);
 
+/// The bytes that a copy may send.
+#[derive(Clone, Copy)]
+struct Grant {
+    bytes: u64,
+    given_at: Time,
+    /// Whether the bytes come from the credit, or else from a window.
+    is_charged: bool,
+}
+
 #[derive(Default)]
 pub(crate) struct CopyBudget {
     setting: CopyRate,
@@ -46,10 +64,9 @@ pub(crate) struct CopyBudget {
     waiting: BTreeSet<CopyId>,
     /// Those of the waiting copies whose groups lack a voter.
     waiting_repairs: BTreeSet<CopyId>,
-    /// The group that got the last grant.
+    /// The group that got the last grant from the credit.
     served: Option<GroupId>,
-    /// The bytes that each copy may send, and since when.
-    grants: BTreeMap<CopyId, (u64, Time)>,
+    grants: BTreeMap<CopyId, Grant>,
     yielding: Yielding,
 }
 
@@ -68,28 +85,33 @@ impl CopyBudget {
     }
 
     /// How many bytes a copy may send now. If none, its group is woken with a grant.
-    pub(crate) fn allowance(&mut self, now: Time, copy: CopyId, is_repair: bool) -> u64 {
+    pub(crate) fn allowance(&mut self, copy: CopyId, is_repair: bool) -> u64 {
         if self.setting == CopyRate::Unlimited || copy.0 == GroupId::ROOT {
             return u64::MAX;
         }
 
-        if let Some((bytes, _)) = self.grants.get(&copy) {
-            return *bytes;
+        if let Some(grant) = self.grants.get(&copy) {
+            return grant.bytes;
         }
         self.waiting.insert(copy);
         self.waiting_repairs.extend(is_repair.then_some(copy));
-        self.yielding.waits(now, is_repair);
         0
     }
 
     /// A copy has sent entries up to `last`, which is `None` if the learner may refuse them. Returns whether the copy
     /// has used a grant.
-    pub(crate) fn sent(&mut self, now: Time, copy: CopyId, bytes: u64, last: Option<LogIndex>) -> bool {
-        let Some((granted, _)) = self.grants.remove(&copy) else { return false };
-        self.credit += (i128::from(granted) - i128::from(bytes)) * MILLION;
+    pub(crate) fn sent(&mut self, copy: CopyId, bytes: u64, last: Option<LogIndex>) -> bool {
+        let Some(grant) = self.grants.remove(&copy) else { return false };
+        if grant.is_charged {
+            self.credit += (i128::from(grant.bytes) - i128::from(bytes)) * MILLION;
+        } else {
+            // What a window allows also counts towards the minimum rate, but for at most a second in advance.
+            let lowest = self.credit.min(-i128::from(self.rate()) * MILLION);
+            self.credit = lowest.max(self.credit - i128::from(bytes) * MILLION);
+        }
 
         if let Some((yielding, last)) = self.yielding().zip(last) {
-            yielding.sent(now, copy, last);
+            yielding.sent(copy, Sent { last, bytes, began: grant.given_at });
         }
         true
     }
@@ -106,12 +128,20 @@ impl CopyBudget {
         (self.setting == CopyRate::Yielding).then_some(&mut self.yielding)
     }
 
-    /// Adds the credit for the time that has passed, and gives that credit to the next copies.
+    /// Gives grants to the next copies, and wakes their groups.
     pub(crate) fn grant(&mut self, now: Time, ready: &mut BTreeSet<GroupId>) {
         if self.waiting.is_empty() || self.rate() == 0 {
             return;
         }
 
+        self.grant_credit(now, ready);
+        if self.setting == CopyRate::Yielding {
+            self.grant_windows(now, ready);
+        }
+    }
+
+    /// Adds the credit for the time that has passed, and gives that credit to the next copies.
+    fn grant_credit(&mut self, now: Time, ready: &mut BTreeSet<GroupId>) {
         let rate = i128::from(self.rate());
         let earned = |time: Duration| rate.saturating_mul(time.as_micros() as i128);
         let filled = self.credit.saturating_add(earned(now.since(self.filled_at)));
@@ -123,9 +153,38 @@ impl CopyBudget {
         {
             let bytes = ((self.credit + earned(SLICE)) / MILLION).clamp(1, MAX_GRANT_BYTES.into());
             self.credit -= bytes * MILLION;
-            self.grants.insert(copy, (bytes as u64, now));
+            self.grants.insert(copy, Grant { bytes: bytes as u64, given_at: now, is_charged: true });
             ready.insert(copy.0);
         }
+    }
+
+    /// Gives the room in each learner's window to the first copy that waits for it.
+    fn grant_windows(&mut self, now: Time, ready: &mut BTreeSet<GroupId>) {
+        for learner in self.waiting_learners() {
+            let Some(room) = self.yielding.room(now, learner) else { continue };
+            if self.read_ends_at(learner) > now {
+                continue;
+            }
+
+            let mut in_order = self.waiting_repairs.iter().chain(&self.waiting);
+            let Some(&copy) = in_order.find(|(_, to)| *to == learner) else { continue };
+            self.waiting.remove(&copy);
+            self.waiting_repairs.remove(&copy);
+
+            let bytes = room.min(MAX_GRANT_BYTES);
+            self.grants.insert(copy, Grant { bytes, given_at: now, is_charged: false });
+            ready.insert(copy.0);
+        }
+    }
+
+    fn waiting_learners(&self) -> BTreeSet<NodeId> {
+        self.waiting.iter().map(|(_, learner)| *learner).collect()
+    }
+
+    /// Until when an unused grant holds back the other copies to this learner.
+    fn read_ends_at(&self, learner: NodeId) -> Time {
+        let grants = self.grants.iter().filter(|((_, to), _)| *to == learner);
+        grants.map(|(_, grant)| grant.given_at.after(READ_TIME)).max().unwrap_or(Time::ZERO)
     }
 
     /// When the next grant is due.
@@ -135,17 +194,21 @@ impl CopyBudget {
         }
 
         let micros = self.credit.min(0).unsigned_abs().div_ceil(self.rate().into());
-        Some(self.filled_at.after(Duration::from_micros(u64::try_from(micros).unwrap_or(u64::MAX))))
+        let credit_at =
+            self.filled_at.after(Duration::from_micros(u64::try_from(micros).unwrap_or(u64::MAX)));
+        if self.setting != CopyRate::Yielding {
+            return Some(credit_at);
+        }
+
+        let room_at = |learner| Some(self.yielding.room_at(learner)?.max(self.read_ends_at(learner)));
+        self.waiting_learners().into_iter().filter_map(room_at).chain([credit_at]).min()
     }
 
-    /// Adapts the rate, and forgets the copies that have ended.
-    pub(crate) fn on_ping(&mut self, now: Time) {
-        self.grants.retain(|_, (_, granted_at)| now.since(*granted_at) < GRANT_LIFE);
-
-        let is_limiting = !self.waiting.is_empty();
-        if let Some(yielding) = self.yielding() {
-            yielding.adapt(now, is_limiting);
-        }
+    /// Forgets the copies that have ended. A copy `expects_answer` if this node leads the group, and knows where the
+    /// learner's log ends.
+    pub(crate) fn on_ping(&mut self, now: Time, expects_answer: impl Fn(CopyId) -> bool) {
+        self.grants.retain(|_, grant| now.since(grant.given_at) < GRANT_LIFE);
+        self.yielding.forget(now, expects_answer);
     }
 
     fn serve_next(&mut self) -> Option<CopyId> {
@@ -160,7 +223,8 @@ impl CopyBudget {
     fn rate(&self) -> u64 {
         match self.setting {
             CopyRate::Unlimited => u64::MAX,
-            CopyRate::Yielding => self.yielding.rate(),
+            CopyRate::Yielding if self.waiting_repairs.is_empty() => MIN_RATE,
+            CopyRate::Yielding => MIN_REPAIR_RATE,
             CopyRate::Fixed(rate) => rate,
         }
     }

@@ -1,125 +1,103 @@
-//! Finds the rate at which copies delay no client.
+//! Finds how many bytes the copies may have in flight without delaying clients.
 //!
-//! A copy that takes too much builds a queue, on a link or before a disk. Two kinds of delay show that queue: the time
-//! that this node's commits take, and the time that each learner takes to acknowledge an append. The second kind also
-//! covers the learner's link and disk, which other leaders may need. The rate falls if a delay is clearly longer than
-//! usual twice in a row, and otherwise rises faster and faster.
+//! A copy that takes too much builds a queue, on a link or before a disk. The copy's own appends pass all these queues:
+//! the read from this node's disk, both links, and the write to the learner's disk. So each learner has a *window* of
+//! unacknowledged bytes. The window grows with each append that is acknowledged in time, and shrinks with each late one.
 //!
-//! Delays can grow for other reasons. So a delay that lasts although the rate has fallen far becomes the usual delay,
-//! and the rate has a minimum.
+//! A window suits this job better than a rate. If a disk stalls, the copy stops at once, and builds no queue. And the
+//! copy continues with the next acknowledgement, so a stall costs little more than its own time.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::time::Duration;
 
-use raft_core::{LogIndex, NodeId, Time};
+use raft_core::{GroupId, LogIndex, NodeId, Time};
 
 use crate::node::peer::copy_budget::CopyId;
 
-/// The lowest rate, in bytes per second.
-const MIN_RATE: u64 = 32 << 10;
-/// The lowest rate while a copy replaces a missing voter. Copies also begin with this rate.
-const MIN_REPAIR_RATE: u64 = 128 << 10;
-/// How much longer than usual a delay may always be.
-const TOLERANCE: Duration = Duration::from_millis(10);
+const MIN_WINDOW: u64 = 8 << 10;
+/// How much longer than the shortest append an append may always take.
+const TOLERANCE: Duration = Duration::from_millis(15);
 /// The same on a node without clients. A short queue keeps the link full.
 const IDLE_TOLERANCE: Duration = Duration::from_millis(200);
-/// The part of the rate that remains when a queue grows. This and the next four are in thousandths.
-const KEPT: u64 = 600;
-/// How much the rate rises in the next step after that, and how much more in each further step.
-const MIN_GROWTH: u64 = 20;
-const ACCELERATION: u64 = 3;
-const MAX_GROWTH: u64 = 150;
-/// The growth on a node without clients.
-const IDLE_GROWTH: u64 = 500;
-/// At this fraction of the recent peak rate, the copies are not the cause of a long delay.
-const HARMLESS_FRACTION: u64 = 8;
-/// A client's entry, or the wait of a repair, counts for this long.
+/// An append adds this fraction of its bytes to the window if it is in time, and takes the next fraction if it is late.
+/// So the window is steady if a fifth of the bytes are late.
+const GROWTH_DIVISOR: u64 = 8;
+const SHRINK_DIVISOR: u64 = 2;
+/// If all appends are late for this long, the copies are not the cause, and the learner's path is measured again.
+const RELEARN_AFTER: Duration = Duration::from_secs(10);
+/// A client's entry counts for this long.
 const RECENT: Duration = Duration::from_secs(2);
-/// An append without an acknowledgement after this time is lost. After this time without copies, the rate starts over.
+/// An append without an acknowledgement after this time is lost. After this time without appends, a window starts over.
 const FORGET_AFTER: Duration = Duration::from_secs(30);
-/// The usual delay is a mean over about so many steps.
-const MEMORY_STEPS: u32 = 32;
-/// The same while it adapts to long delays that the copies do not cause.
-const SHORT_MEMORY_STEPS: u32 = 8;
+/// The usual time of a commit is a mean over about so many commits.
+const MEMORY: u32 = 256;
 
+#[derive(Default)]
 pub(crate) struct Yielding {
-    /// In bytes per second.
-    rate: u64,
-    /// The highest recent rate. It loses a hundredth in each step.
-    peak: u64,
-    /// How much the rate rises in the next step, in thousandths.
-    growth: u64,
-    /// What began before this time says nothing about the present rate.
-    lowered_at: Time,
-    /// The last entry of each append without an acknowledgement, and when the append was sent.
-    in_flight: BTreeMap<CopyId, VecDeque<(LogIndex, Time)>>,
-    commits: Delay,
-    learners: BTreeMap<NodeId, Delay>,
+    windows: BTreeMap<NodeId, Window>,
+    /// Measured while there are no copies.
+    commits: CommitTimes,
     has_clients_until: Time,
-    repairs_until: Time,
-    copies_until: Time,
 }
 
-impl Default for Yielding {
-    fn default() -> Self {
-        Self {
-            rate: MIN_REPAIR_RATE,
-            peak: 0,
-            growth: MAX_GROWTH,
-            lowered_at: Time::ZERO,
-            in_flight: BTreeMap::new(),
-            commits: Delay::default(),
-            learners: BTreeMap::new(),
-            has_clients_until: Time::ZERO,
-            repairs_until: Time::ZERO,
-            copies_until: Time::ZERO,
-        }
-    }
+/// An append of a copy.
+#[derive(Clone, Copy)]
+pub(super) struct Sent {
+    pub(super) last: LogIndex,
+    pub(super) bytes: u64,
+    /// When the copy began to read the entries.
+    pub(super) began: Time,
 }
 
 impl Yielding {
-    pub(super) fn rate(&self) -> u64 {
-        self.rate
+    /// How many bytes the next append to this learner may have. Two such appends fill the window.
+    pub(super) fn room(&self, now: Time, learner: NodeId) -> Option<u64> {
+        self.room_at(learner).filter(|at| *at <= now)?;
+
+        Some(self.windows.get(&learner).map_or(MIN_WINDOW, |window| window.bytes) / 2)
     }
 
-    /// A copy waits for the budget. A repair is a copy in a group that lacks a voter.
-    pub(super) fn waits(&mut self, now: Time, is_repair: bool) {
-        self.copies_until = now.after(FORGET_AFTER);
-        if is_repair {
-            self.repairs_until = now.after(RECENT);
-        }
+    /// From when this learner's window has room. `None` if its copies wait for an acknowledgement.
+    pub(super) fn room_at(&self, learner: NodeId) -> Option<Time> {
+        let Some(window) = self.windows.get(&learner) else { return Some(Time::ZERO) };
+
+        (window.in_flight() < window.bytes).then_some(window.resume_at)
     }
 
-    pub(super) fn sent(&mut self, now: Time, copy: CopyId, last: LogIndex) {
-        let appends = self.in_flight.entry(copy).or_default();
+    pub(super) fn sent(&mut self, (group, learner): CopyId, sent: Sent) {
+        let window = self.windows.entry(learner).or_insert_with(|| Window::new(sent.began));
+        window.used_at = sent.began;
 
         // If entries are sent again, their first append was lost.
-        appends.truncate(appends.partition_point(|(earlier, _)| *earlier < last));
-        appends.push_back((last, now));
+        let appends = window.appends.entry(group).or_default();
+        appends.truncate(appends.partition_point(|earlier| earlier.last < sent.last));
+        appends.push_back(sent);
     }
 
     /// A member has all entries up to the index that `matched` returns.
     pub(crate) fn acknowledged(
         &mut self,
         now: Time,
-        copy: CopyId,
+        (group, learner): CopyId,
         matched: impl FnOnce() -> Option<LogIndex>,
     ) {
-        let Some(appends) = self.in_flight.get_mut(&copy) else { return };
-        let matched = matched();
+        let Some(window) = self.windows.get_mut(&learner) else { return };
+        if !window.appends.contains_key(&group) {
+            return;
+        }
 
-        let count = appends.partition_point(|(last, _)| Some(*last) <= matched);
-        for (_, sent_at) in appends.drain(..count) {
-            if sent_at >= self.lowered_at {
-                self.learners.entry(copy.1).or_default().add(now.since(sent_at));
-            }
+        let matched = matched();
+        let is_used = window.in_flight() >= window.bytes / 2;
+        let commits = (now < self.has_clients_until).then_some(self.commits);
+        while let Some(sent) = window.take_acknowledged(group, matched) {
+            window.adapt(now, sent, is_used, commits);
         }
     }
 
     /// This node has committed a client's entry.
     pub(crate) fn committed(&mut self, now: Time, began: Time) {
         self.serves_client(now);
-        if began >= self.lowered_at {
+        if self.windows.is_empty() {
             self.commits.add(now.since(began));
         }
     }
@@ -129,129 +107,113 @@ impl Yielding {
         self.has_clients_until = now.after(RECENT);
     }
 
-    /// One step, with each ping. The rate rises only while it `is_limiting` a copy.
-    pub(super) fn adapt(&mut self, now: Time, is_limiting: bool) {
-        let has_clients = now < self.has_clients_until;
-        let tolerance = if has_clients { TOLERANCE } else { IDLE_TOLERANCE };
-        let least = if now < self.repairs_until { MIN_REPAIR_RATE } else { MIN_RATE };
-        let is_idle = now >= self.copies_until;
-        let is_harmless = is_idle || self.rate <= least.max(self.peak / HARMLESS_FRACTION);
+    /// Forgets the appends that will not be acknowledged, and the windows that are no longer used.
+    pub(super) fn forget(&mut self, now: Time, expects_answer: impl Fn(CopyId) -> bool) {
+        self.windows.retain(|learner, window| {
+            window.appends.retain(|group, appends| {
+                appends.retain(|sent| now.since(sent.began) < FORGET_AFTER);
+                !appends.is_empty() && expects_answer((*group, *learner))
+            });
 
-        self.check_in_flight(now);
-        let delays = self.learners.values_mut().chain([&mut self.commits]);
-        let verdict = delays.filter_map(|delay| delay.end_step(tolerance, is_harmless)).max();
-
-        match verdict {
-            _ if is_idle => {
-                *self = Self {
-                    commits: self.commits,
-                    has_clients_until: self.has_clients_until,
-                    ..Self::default()
-                };
-            }
-            Some(Verdict::Queue) => self.lower(now),
-            Some(Verdict::Usual) | None if is_limiting => {
-                let acceleration = if verdict.is_some() { ACCELERATION } else { 0 };
-                self.growth = MAX_GROWTH.min(self.growth + acceleration);
-                let growth = if has_clients { self.growth } else { IDLE_GROWTH };
-                self.rate = self.rate.saturating_add(self.rate / 1_000 * growth);
-            }
-            _ => {}
-        }
-
-        self.rate = self.rate.max(least);
-        self.peak = self.rate.max(self.peak - self.peak / 100);
-    }
-
-    fn lower(&mut self, now: Time) {
-        self.rate = self.rate / 1_000 * KEPT;
-        self.growth = MIN_GROWTH;
-        self.lowered_at = now;
-
-        for delay in self.learners.values_mut().chain([&mut self.commits]) {
-            delay.last_long = None;
-        }
-    }
-
-    /// Notes how long the acknowledgements have been missing, and forgets the appends that are lost.
-    fn check_in_flight(&mut self, now: Time) {
-        self.in_flight.retain(|(_, learner), appends| {
-            appends.retain(|(_, sent_at)| now.since(*sent_at) < FORGET_AFTER);
-
-            let oldest = appends.iter().find(|(_, sent_at)| *sent_at >= self.lowered_at);
-            if let Some(((_, sent_at), delay)) = oldest.zip(self.learners.get_mut(learner)) {
-                delay.unfinished = delay.unfinished.max(now.since(*sent_at));
-            }
-            !appends.is_empty()
+            now.since(window.used_at) < FORGET_AFTER
         });
     }
 }
 
-/// What the delay of a step shows, from the best case to the worst.
-#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-enum Verdict {
-    Usual,
-    /// The delay is long for the first time, or is shrinking.
-    Unclear,
-    Queue,
+/// The appends of all copies to one learner.
+struct Window {
+    bytes: u64,
+    appends: BTreeMap<GroupId, VecDeque<Sent>>,
+    /// The time of the fastest append, which has presumably met no queue.
+    shortest: Duration,
+    /// When an append was last in time, and the time of the fastest append since then.
+    in_time_at: Time,
+    shortest_late: Duration,
+    /// If even the smallest window is too large, the copies pause until this time.
+    resume_at: Time,
+    used_at: Time,
 }
 
-/// One kind of delay: its usual length, and its measurements in the present step.
+impl Window {
+    fn new(now: Time) -> Self {
+        Self {
+            bytes: MIN_WINDOW,
+            appends: BTreeMap::new(),
+            shortest: Duration::MAX,
+            in_time_at: now,
+            shortest_late: Duration::MAX,
+            resume_at: Time::ZERO,
+            used_at: now,
+        }
+    }
+
+    fn in_flight(&self) -> u64 {
+        self.appends.values().flatten().map(|sent| sent.bytes).sum()
+    }
+
+    fn take_acknowledged(&mut self, group: GroupId, matched: Option<LogIndex>) -> Option<Sent> {
+        let appends = self.appends.get_mut(&group)?;
+        appends.front().filter(|sent| Some(sent.last) <= matched)?;
+        appends.pop_front()
+    }
+
+    /// An append was acknowledged. The window grows only if it `is_used`. `commits` is `None` on a node without clients.
+    fn adapt(&mut self, now: Time, sent: Sent, is_used: bool, commits: Option<CommitTimes>) {
+        let took = now.since(sent.began);
+        self.shortest = self.shortest.min(took);
+
+        // An append may wait for the flush before its own, and may take as long as commits take without copies.
+        let limit = match commits {
+            Some(commits) => (self.shortest + self.shortest.max(TOLERANCE)).max(commits.limit()),
+            None => self.shortest + self.shortest.max(IDLE_TOLERANCE),
+        };
+        if took > limit {
+            return self.shrink(now, sent, took - limit);
+        }
+
+        self.in_time_at = now;
+        self.shortest_late = Duration::MAX;
+        if is_used {
+            self.bytes += if commits.is_some() { sent.bytes / GROWTH_DIVISOR } else { sent.bytes };
+        }
+    }
+
+    fn shrink(&mut self, now: Time, sent: Sent, excess: Duration) {
+        if self.bytes == MIN_WINDOW {
+            self.resume_at = now.after(excess);
+        }
+        self.bytes = self.bytes.saturating_sub(sent.bytes / SHRINK_DIVISOR).max(MIN_WINDOW);
+
+        self.shortest_late = self.shortest_late.min(now.since(sent.began));
+        if now.since(self.in_time_at) >= RELEARN_AFTER {
+            self.shortest = std::mem::replace(&mut self.shortest_late, Duration::MAX);
+            self.in_time_at = now;
+        }
+    }
+}
+
+/// Moving averages of the time that commits take.
 #[derive(Clone, Copy, Default)]
-struct Delay {
-    usual: Duration,
-    /// The mean difference between a step's delay and the usual delay.
+struct CommitTimes {
+    mean: Duration,
+    /// The mean difference from the mean.
     deviation: Duration,
-    /// How many steps the usual delay includes.
-    steps: u32,
-    /// The delay of the last step, if that was clearly longer than usual.
-    last_long: Option<Duration>,
-    sum: Duration,
     count: u32,
-    /// The longest wait that has not ended.
-    unfinished: Duration,
 }
 
-impl Delay {
-    fn add(&mut self, delay: Duration) {
-        self.sum = self.sum.saturating_add(delay);
-        self.count = self.count.saturating_add(1);
+impl CommitTimes {
+    /// The first values count more.
+    fn add(&mut self, took: Duration) {
+        self.count = MEMORY.min(self.count + 1);
+        let approach = |average: Duration, value: Duration| (average * (self.count - 1) + value) / self.count;
+
+        self.mean = approach(self.mean, took);
+        self.deviation = approach(self.deviation, took.abs_diff(self.mean));
     }
 
-    /// `None` if the step shows nothing. While the copies are harmless, every delay counts towards the usual delay.
-    fn end_step(&mut self, tolerance: Duration, is_harmless: bool) -> Option<Verdict> {
-        let mean = std::mem::take(&mut self.sum).checked_div(std::mem::take(&mut self.count));
-        let unfinished = std::mem::take(&mut self.unfinished);
-        let limit = if self.steps == 0 { mean? } else { self.usual + tolerance.max(2 * self.deviation) };
-
-        let delay = mean.or(Some(unfinished).filter(|it| *it > limit))?;
-        let long = Some(delay).filter(|it| *it > limit);
-        let both_long = std::mem::replace(&mut self.last_long, long).zip(long);
-
-        match mean {
-            Some(mean) if is_harmless && long.is_some() => self.learn(mean, SHORT_MEMORY_STEPS),
-            // Neither a stall nor the copies' own queue may become usual.
-            Some(mean) if both_long.is_none() => self.learn(mean.min(limit), MEMORY_STEPS),
-            _ => {}
-        }
-
-        Some(match both_long {
-            Some((before, now)) if now >= before - before / 10 => Verdict::Queue,
-            _ if long.is_some() => Verdict::Unclear,
-            _ => Verdict::Usual,
-        })
-    }
-
-    /// Updates the moving averages. Their first values count more.
-    fn learn(&mut self, delay: Duration, memory: u32) {
-        self.steps = self.steps.saturating_add(1);
-        let weight = self.steps.min(memory);
-        let approach = |average: Duration, value: Duration| (average * (weight - 1) + value) / weight;
-
-        if self.steps > 1 {
-            self.deviation = approach(self.deviation, delay.abs_diff(self.usual));
-        }
-        self.usual = approach(self.usual, delay);
+    /// A time that is still usual for a commit.
+    fn limit(self) -> Duration {
+        self.mean + self.deviation.max(TOLERANCE)
     }
 }
 
@@ -259,44 +221,91 @@ impl Delay {
 mod tests {
     use super::*;
 
-    const STEP: Duration = Duration::from_millis(100);
+    const COPY: CopyId = (GroupId::new(1, 1), NodeId::new(2));
 
-    /// The rate in each step of a minute, if commits take as long as `delay` returns for the step and the rate.
-    fn rates(mut delay: impl FnMut(u32, u64) -> Duration) -> Vec<u64> {
+    /// One millisecond of a copy.
+    struct Step {
+        delivered: f64,
+        queued: f64,
+    }
+
+    /// A minute of a copy through one queue. For each millisecond, `path` returns the bytes that the queue passes, and
+    /// the milliseconds until their acknowledgement.
+    fn copy(path: impl Fn(u64) -> (f64, u64)) -> Vec<Step> {
         let mut yielding = Yielding::default();
-        let step = |step: u32| {
-            let began = Time::ZERO.after(STEP * step);
-            yielding.committed(began.after(delay(step, yielding.rate())), began);
-            yielding.waits(began, false);
-            yielding.adapt(began.after(STEP), true);
-            yielding.rate()
+        let mut queue: VecDeque<(LogIndex, f64)> = VecDeque::new();
+        let mut answers: VecDeque<(LogIndex, u64)> = VecDeque::new();
+        let mut last = LogIndex::ZERO;
+
+        let step = |millis: u64| {
+            let now = Time::ZERO.after(Duration::from_millis(millis));
+            yielding.serves_client(now);
+            while let Some((matched, _)) = answers.front().copied().filter(|(_, at)| *at <= millis) {
+                answers.pop_front();
+                yielding.acknowledged(now, COPY, || Some(matched));
+            }
+
+            while let Some(bytes) = yielding.room(now, COPY.1) {
+                last = last.next();
+                yielding.sent(COPY, Sent { last, bytes, began: now });
+                queue.push_back((last, bytes as f64));
+            }
+
+            let (capacity, latency) = path(millis);
+            let mut delivered = 0.0;
+            while let Some((index, left)) = queue.front_mut().filter(|_| delivered < capacity) {
+                let part = left.min(capacity - delivered);
+                delivered += part;
+                *left -= part;
+                if *left <= 0.0 {
+                    answers.push_back((*index, millis + latency));
+                    queue.pop_front();
+                }
+            }
+            Step { delivered, queued: queue.iter().map(|(_, left)| left).sum() }
         };
-        (0..600).map(step).collect()
+        (0..60_000).map(step).collect()
+    }
+
+    fn mean_delivered(steps: &[Step]) -> f64 {
+        steps.iter().map(|step| step.delivered).sum::<f64>() / steps.len() as f64
     }
 
     #[test]
     fn copies_take_most_of_the_spare_capacity_and_keep_the_queue_short() {
-        for spare in [500_000.0, 50_000_000.0] {
-            let mut queues = vec![0.0_f64];
-            let rates = rates(|step, rate| {
-                let queue =
-                    (queues[step as usize] + (rate as f64 / spare - 1.0) * STEP.as_secs_f64()).max(0.0);
-                queues.push(queue);
-                Duration::from_secs_f64(0.002 + queue)
-            });
+        for (spare, latency) in [(500.0, 2), (50_000.0, 2), (50_000.0, 30)] {
+            let steps = copy(|_| (spare, latency));
 
-            let mean = rates[100..].iter().sum::<u64>() as f64 / 500.0;
-            assert!(mean > 0.6 * spare, "{mean} of {spare}");
-            assert!(queues[100..].iter().all(|queue| *queue < 0.06), "{queues:?}");
+            assert!(mean_delivered(&steps) > 0.7 * spare, "{} of {spare}", mean_delivered(&steps));
+            assert!(steps.iter().all(|step| step.queued / spare < 25.0 + 2.0 * latency as f64));
         }
     }
 
     #[test]
-    fn a_lasting_delay_with_another_cause_slows_the_copies_only_for_a_while() {
-        let rates = rates(|step, _| Duration::from_millis(if step < 20 { 2 } else { 300 }));
+    fn a_disk_that_stalls_half_of_the_time_is_used_in_the_other_half() {
+        let steps = copy(|millis| (if millis % 400 < 200 { 4_000.0 } else { 0.0 }, 2));
 
-        assert!(rates[30] < rates[19] / 4);
-        assert!(rates[200] > rates[19]);
-        assert!(rates.iter().all(|rate| *rate >= MIN_RATE));
+        assert!(mean_delivered(&steps) > 0.8 * 2_000.0, "{}", mean_delivered(&steps));
+        assert!(steps.iter().all(|step| step.queued / 4_000.0 < 30.0));
+    }
+
+    #[test]
+    fn a_lasting_delay_with_another_cause_slows_the_copies_only_for_a_while() {
+        let steps = copy(|millis| (1_000.0, if millis < 2_000 { 2 } else { 200 }));
+
+        assert!(mean_delivered(&steps[5_000..10_000]) < 100.0);
+        assert!(mean_delivered(&steps[40_000..]) > 700.0);
+    }
+
+    #[test]
+    fn the_appends_of_a_group_that_this_node_no_longer_leads_leave_the_window() {
+        let mut yielding = Yielding::default();
+        yielding.sent(COPY, Sent { last: LogIndex::ZERO.next(), bytes: MIN_WINDOW, began: Time::ZERO });
+
+        yielding.forget(Time::ZERO, |_| true);
+        assert_eq!(yielding.room(Time::ZERO, COPY.1), None);
+
+        yielding.forget(Time::ZERO, |_| false);
+        assert_eq!(yielding.room(Time::ZERO, COPY.1), Some(MIN_WINDOW / 2));
     }
 }

@@ -173,7 +173,7 @@ impl Node {
             }
             (Err(_), Some(_)) if purpose.is_repair => {} // Another member may have them.
             (Ok(entries), None) => drop(group.apply_entries(&mut self.host, now, entries)),
-            (Ok(entries), Some(to)) if !is_stalled => group.feed(&mut self.host, now, to, entries),
+            (Ok(entries), Some(to)) if !is_stalled => group.feed(&mut self.host, to, entries),
             (Ok(_), Some(_)) => {}
             // Uncommitted entries were replaced meanwhile. The group requests the new ones.
             (Err(ReadError::TermMismatch { .. } | ReadError::OutOfRange { .. }), Some(_)) => {}
