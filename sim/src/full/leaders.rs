@@ -1,7 +1,8 @@
 //! The check that leaders stop changing under steady traffic (X45).
 //!
 //! Traffic is averaged over minutes, so this check runs an hour without a network. It drives the brokers' real meters
-//! and the managers' real planner, for 60 partitions with Zipf-distributed traffic on five brokers.
+//! and the managers' real planner, for 60 partitions with Zipf-distributed traffic on five brokers. Each swap must
+//! bring the brokers' real traffic closer together, so that no later swap undoes it, and the swaps must end.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -109,16 +110,33 @@ impl World {
             }
             tracker.hear_traffic(reported.iter().copied(), ROUND);
 
-            for Reorder { group, epoch, replicas } in tracker.plan(&self.metadata).orders {
-                if now > SETTLED_AFTER {
-                    let seen = format!("gets another leader after {} s of steady traffic", now.as_secs());
-                    return Err(Violation::new(Invariant::X45, seen).within(group));
-                }
+            let orders = tracker.plan(&self.metadata).orders;
+            let Some(first) = orders.first().map(|order| order.group) else { continue };
+            let before = self.unevenness();
+            for Reorder { group, epoch, replicas } in orders {
                 self.apply(Command::SetReplicas { group, epoch, replicas });
                 tracker.reordered(group);
             }
+
+            let seen = match now > SETTLED_AFTER {
+                true => format!("gets another leader after {} s of steady traffic", now.as_secs()),
+                false if self.unevenness() >= before => {
+                    "gets a leader that makes the traffic less even".into()
+                }
+                false => continue,
+            };
+            return Err(Violation::new(Invariant::X45, seen).within(first));
         }
         Ok(())
+    }
+
+    /// The real bytes per second of the partitions that each broker leads.
+    fn led_traffic(&self) -> impl Iterator<Item = u64> {
+        self.meters.keys().map(|broker| self.led_by(*broker).map(|group| self.traffic[&group].0).sum())
+    }
+
+    fn unevenness(&self) -> u64 {
+        self.led_traffic().map(|traffic| traffic * traffic).sum()
     }
 
     /// What all brokers report after this time.
@@ -151,12 +169,7 @@ mod tests {
 
         for seed in 0..10 {
             let mut world = World::new(seed);
-            let busiest = |world: &World| {
-                let of = |broker: &BrokerId| {
-                    world.led_by(*broker).map(|group| world.traffic[&group].0).sum::<u64>()
-                };
-                world.meters.keys().map(of).max().unwrap() as f64 / best as f64
-            };
+            let busiest = |world: &World| world.led_traffic().max().unwrap() as f64 / best as f64;
             let before = busiest(&world);
             assert_eq!(world.run(None), Ok(()));
 

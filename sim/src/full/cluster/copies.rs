@@ -26,12 +26,11 @@ const MOVE: Micros = 12 * SECOND;
 /// Several times what the copies take with the capacity that the clients leave.
 const DEADLINE: Micros = MOVE + 40 * SECOND;
 /// The time between two records of the backlog.
-const BACKLOG_INTERVAL: Micros = 25_000;
+const BACKLOG_INTERVAL: Micros = 5_000;
 const BACKLOG_BYTES: usize = 16_000;
 const RECORD_BYTES: usize = 8_000;
-/// How far the 95th percentile may exceed twice that of the baseline. A short copy overshoots once, while it finds its
-/// rate.
-const ALLOWED: Micros = 250_000;
+/// How far the 95th percentile may exceed twice that of the baseline.
+const ALLOWED: Micros = 50_000;
 
 pub(super) struct Copies {
     plan: CopiesPlan,

@@ -48,7 +48,7 @@ impl Plan {
         plan.disk.spread = plan.disk.spread.min(2 * MS);
         plan.snapshot_interval = u64::MAX;
         plan.copies = Some(CopiesPlan {
-            capacity: rng.between(400_000, 600_000),
+            capacity: rng.between(1_000_000, 1_500_000),
             limits_disks: rng.chance(400),
             is_repair: rng.chance(500),
         });
