@@ -38,6 +38,9 @@ impl fmt::Debug for NodeId {
 ///
 /// A wiped or replaced disk has another one, so the node counts as another voter: it may have forgotten its votes and
 /// its entries (thesis §3.8).
+///
+/// By itself, the id is serialized as a number of 128 bits, which a `serde_json::Value` cannot hold. A [`ReplicaId`]
+/// has no such limit.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 #[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
 #[cfg_attr(feature = "serde", serde(from = "u128", into = "u128"))]

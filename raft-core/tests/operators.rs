@@ -1,6 +1,6 @@
 //! What operators do to durable replicas: they format disks, found groups again, reuse nodes and restore backups.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use proptest::prelude::*;
 use raft_core::conformance::History;
@@ -24,6 +24,13 @@ impl Nodes {
 
     pub(crate) fn restart(&mut self, node: u64) {
         self.open(node, History::default(), &[]);
+    }
+
+    /// Formats a node, and starts it with the present members as its founders. Then a leader adds the node.
+    pub(crate) fn replace_among(&mut self, node: u64, members: &[u64], leader: u64) {
+        self.format(node);
+        self.open(node, History::default(), members);
+        self.add_member(leader, node);
     }
 
     pub(crate) fn commands(&self, node: u64) -> &[u64] {
@@ -79,6 +86,42 @@ fn a_node_of_another_group_joins_only_after_it_is_formatted() {
     nodes.running.remove(&1);
     nodes.restart(4);
     assert_eq!(nodes.running[&4].group().unwrap(), nodes.running[&2].group().unwrap());
+}
+
+#[test]
+fn a_new_disk_that_gets_the_present_members_as_its_founders_joins() {
+    let mut nodes = Nodes::default();
+    nodes.found(&[1, 2, 3], &[1, 2, 3], &[7]);
+    let group = nodes.running[&1].group();
+
+    for (node, command) in [(3, 1), (2, 2), (3, 3)] {
+        nodes.replace_among(node, &[1, 2, 3], 1);
+        nodes.open(node, History::default(), &[1, 2, 3]);
+        nodes.append(1, command);
+        assert!(nodes.running[&1].raft().membership().is_voter(nodes.disks[&node][0].replica()));
+    }
+
+    for node in 1..=3 {
+        assert_eq!(nodes.read(node), Some(history(&[7, 1, 2, 3])));
+        assert_eq!(nodes.running[&node].group(), group);
+    }
+}
+
+#[test]
+fn a_founder_keeps_its_first_state_and_its_group_through_a_restart_before_the_first_entry() {
+    let mut nodes = Nodes::default();
+    nodes.format(2);
+    nodes.format(1);
+    nodes.open(1, history(&[7]), &[1, 2]);
+    let group = nodes.running[&1].group();
+
+    nodes.restart(1);
+    nodes.open(2, history(&[7]), &[1, 2]);
+    nodes.run(3_000);
+    nodes.restart(1);
+
+    assert_eq!(nodes.commands(1), [7]);
+    assert!(group.is_some() && nodes.running.values().all(|replica| replica.group() == group));
 }
 
 #[test]
@@ -149,6 +192,8 @@ enum Action {
     Found(BTreeMap<u64, bool>, u64),
     /// Each leader adds this node, whatever its storage contains.
     Add(u64),
+    /// Formats this node, and starts it with the voters of the first leader as its founders. That leader adds the node.
+    Replace(u64),
 }
 
 fn action() -> impl Strategy<Value = Action> {
@@ -164,6 +209,7 @@ fn action() -> impl Strategy<Value = Action> {
         1 => node().prop_map(Action::Format),
         2 => (founders, node()).prop_map(|(founders, source)| Action::Found(founders, source)),
         3 => node().prop_map(Action::Add),
+        2 => node().prop_map(Action::Replace),
     ]
 }
 
@@ -174,6 +220,20 @@ fn take(nodes: &mut Nodes, action: Action, step: u64) {
     match action {
         Action::Append => leaders.iter().for_each(|leader| nodes.append(*leader, 10 * step + leader)),
         Action::Add(node) => leaders.iter().for_each(|leader| nodes.add_member(*leader, node)),
+        Action::Replace(node) => {
+            let Some(&leader) = leaders.iter().find(|leader| **leader != node) else { return };
+            let voters = nodes.running[&leader].raft().membership().voters().voters().to_vec();
+            let members = BTreeSet::from_iter(voters.iter().map(|voter| voter.node.as_u64()).chain([node]));
+            nodes.replace_among(node, &Vec::from_iter(members), leader);
+
+            // The leader of another group may claim the same node.
+            let is_only_leader =
+                nodes.running.iter().all(|(id, it)| it.raft().is_serving() == (*id == leader));
+            let raft = nodes.running[&leader].raft();
+            if is_only_leader && raft.membership().is_member(nodes.disks[&node][0].replica()) {
+                assert_eq!(nodes.running[&node].group(), nodes.running[&leader].group());
+            }
+        }
         Action::Run(millis) => nodes.run(millis),
         Action::Stop(node) => drop(nodes.running.remove(&node)),
         Action::Restart(node) => nodes.restart(node),

@@ -4,10 +4,14 @@
 //! a group of its own with the commands 91 and 92.
 
 use std::collections::BTreeMap;
+use std::fmt::Debug;
 
+use raft_core::conformance::History;
 use raft_core::durable::{Packet, Record};
-use raft_core::{Entry, LogId, Message, NodeId, Term};
+use raft_core::{DiskId, Entry, LogId, MembershipChange, Message, NodeId, ReplicaId, Term};
+use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
+use serde_json::Value;
 
 use crate::nodes::Nodes;
 
@@ -90,6 +94,60 @@ fn an_upgraded_group_continues_and_grows_with_records_that_the_earlier_version_r
     assert!([1, 2, 3, 5].iter().all(|node| nodes.commands(*node) == [1, 2, 3, 4]));
     assert!(nodes.foreign.is_empty());
     assert!(!serde_json::to_string(&nodes.disks).unwrap().contains("V2"));
+}
+
+#[test]
+fn an_upgraded_group_keeps_its_format_when_new_disks_get_the_present_members_as_their_founders() {
+    let mut nodes = upgraded();
+    let leader = nodes.leader(&[1, 2, 3]);
+    for node in (1..=3).filter(|node| *node != leader) {
+        nodes.replace_among(node, &[1, 2, 3], leader);
+        nodes.open(node, History::default(), &[1, 2, 3]);
+    }
+    nodes.append(leader, 4);
+
+    assert!((1..=3).all(|node| nodes.read(node).unwrap().commands() == [1, 2, 3, 4]));
+    assert!(!serde_json::to_string(&nodes.disks).unwrap().contains("V2"));
+}
+
+#[test]
+fn records_and_packets_survive_a_json_value_whose_keys_are_sorted() {
+    fn check<T: Serialize + DeserializeOwned + PartialEq + Debug>(original: &T) {
+        let parsed: Value = serde_json::from_str(&serde_json::to_string(original).unwrap()).unwrap();
+
+        for value in [parsed, serde_json::to_value(original).unwrap()] {
+            assert_eq!(&serde_json::from_str::<T>(&value.to_string()).unwrap(), original);
+            assert_eq!(&serde_json::from_value::<T>(value).unwrap(), original);
+        }
+    }
+
+    let (disks, packets): Fixture = postcard::from_bytes(POSTCARD).unwrap();
+    check(&disks);
+    packets.into_iter().for_each(|packet| check(&Envelope::Peer { packet }));
+
+    let mut nodes = Nodes::default();
+    nodes.found(&[1, 2, 3], &[1, 2, 3], &[7]);
+    check(&nodes.disks);
+    check(nodes.running[&1].raft().membership());
+    check(&nodes.running[&1].raft().hard_state());
+    check(&MembershipChange::RemoveVoter(nodes.disks[&1][0].replica()));
+}
+
+#[test]
+fn the_replica_ids_of_earlier_versions_are_read_in_any_order_of_their_keys_and_never_rounded() {
+    let replica = ReplicaId::new(NodeId::new(1), DiskId::new(u128::MAX - 1));
+    let number = replica.disk.as_u128();
+
+    let sorted = format!(r#"{{"disk":{number},"node":1}}"#);
+    assert_eq!(serde_json::from_str::<ReplicaId>(&sorted).unwrap(), replica);
+
+    let rounded: Value = serde_json::from_str(&sorted).unwrap();
+    let error = serde_json::from_value::<ReplicaId>(rounded).unwrap_err();
+    assert!(error.to_string().contains("was rounded"), "{error}");
+
+    let with_text = format!(r#"{{"node":1,"disk_hex":"{number:x}","disk":{number}}}"#);
+    let rounded: Value = serde_json::from_str(&with_text).unwrap();
+    assert_eq!(serde_json::from_value::<ReplicaId>(rounded).unwrap(), replica);
 }
 
 #[test]

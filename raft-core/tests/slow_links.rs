@@ -281,3 +281,23 @@ fn a_leader_that_dies_during_an_announced_packet_is_replaced() {
         assert!(group.run_until(Group::has_new_leader) < Duration::from_secs(limit));
     }
 }
+
+#[test]
+fn a_leader_that_is_cut_off_steps_down_although_it_sends_large_commands() {
+    for (bytes, earlier_commands) in [(100_000, 0), (100_000, 10), (MB, 0), (MB, 10), (8 * MB, 0)] {
+        let mut group = Group::new(bytes);
+        for _ in 0..earlier_commands {
+            group.propose();
+            group.run_for(200);
+        }
+
+        // Otherwise the reply to a heartbeat may be under way.
+        group.run_until(|group| group.in_flight.is_empty());
+        group.isolated = Some(0);
+        for _ in 0..10 {
+            group.propose();
+            group.run_for(200);
+        }
+        assert!(!group.replicas[0].raft().is_serving(), "{bytes} bytes after {earlier_commands} commands");
+    }
+}

@@ -1,7 +1,7 @@
 //! Keeps the logs of two groups apart.
 //!
 //! Two young groups usually have equal terms, so Raft alone would take their logs for the same. Therefore the founders derive an
-//! identity, every record and message carries that identity, and an empty replica adopts the identity of its first leader.
+//! identity, the records and messages carry that identity, and an empty replica adopts the identity of its leader.
 //!
 //! A group that an earlier version has founded has no identity, and a replica of an earlier version sends none. In those cases,
 //! the receiver decides by whether its log lists the sender as a member.

@@ -33,7 +33,7 @@ pub struct Record<C> {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
 pub(super) enum Version {
-    /// The replica belongs to no group yet, or to a group without an identity.
+    /// The replica has no entry yet, or belongs to a group without an identity.
     V1,
     V2 {
         group: GroupIdentity,

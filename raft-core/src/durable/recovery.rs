@@ -132,7 +132,8 @@ impl<C> Recovered<C> {
     /// Gives the machine the stored state, if the records contain one.
     pub(super) fn restore(&self, machine: &mut impl StateMachine) -> Result<(), OpenError> {
         let has_first_state = matches!(self.version, Version::V2 { has_first_state: true, .. });
-        if has_first_state || self.image.snapshot.last.index > LogIndex::ZERO {
+        if has_first_state || !self.image.state.is_empty() || self.image.snapshot.last.index > LogIndex::ZERO
+        {
             machine.restore(&self.image.state).map_err(OpenError::Restore)?;
         }
         Ok(())

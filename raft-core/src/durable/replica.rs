@@ -28,6 +28,7 @@ use crate::raft::reads::ReadError;
 use crate::raft::transfer::TransferError;
 use crate::rng::Rng;
 
+mod joining;
 mod receiving;
 mod sending;
 
@@ -71,7 +72,9 @@ impl<M: StateMachine, R> DurableReplica<M, R> {
     ///   first start, and every later member receives the state from its leader. So a group can begin with existing data.
     /// - `founders` are the first voters of the group, and must be equal on all founders. A founder stores the list at its
     ///   first start. A replica that is not in the list waits until a leader adds it, so you can pass the same list on
-    ///   every node and at every start. A storage that already belongs to a [group](Self::group) ignores the list.
+    ///   every node and at every start. A storage that already belongs to a [group](Self::group) ignores the list. So
+    ///   does a replica without entries as soon as a leader adds it, so a new member may also get the list of the
+    ///   present members.
     /// - `seed` varies the election timeouts. Use a random number.
     ///
     /// The first output is a write. The replica ignores packets and timeouts until that write is stored.
@@ -96,7 +99,18 @@ impl<M: StateMachine, R> DurableReplica<M, R> {
         let mut writer = Writer::new(version, seed, sequence, restored.log.last_index());
 
         let applied = image.snapshot.last.index;
-        if applied == LogIndex::ZERO && !has_voters(&image.snapshot) && founders.is_voter(replica) {
+        if restored.log.last_index() == LogIndex::ZERO && has_voters(&image.snapshot) {
+            // The records name the group only from its first entry on. A founder of an earlier version has stored no
+            // state.
+            writer.version = Version::V2 {
+                group: GroupIdentity::of(image.snapshot.membership.voters()),
+                has_first_state: true,
+            };
+            if image.state.is_empty() {
+                image.state = machine.snapshot();
+                writer.request_checkpoint();
+            }
+        } else if applied == LogIndex::ZERO && !has_voters(&image.snapshot) && founders.is_voter(replica) {
             let group = GroupIdentity::of(founders);
 
             // A replica that has followed a leader stays in the group of that leader.
@@ -288,7 +302,7 @@ impl<M: StateMachine, R> DurableReplica<M, R> {
     }
 
     /// The identity of this replica's group. `None` until a new member has heard from a leader, and in a group that was founded by a
-    /// version of this crate without identities.
+    /// version of this crate without identities. The identity is final once the replica has an entry.
     pub fn group(&self) -> Option<GroupIdentity> {
         self.writer.version.group()
     }
@@ -358,7 +372,9 @@ impl<M: StateMachine, R> DurableReplica<M, R> {
         }
     }
 
-    fn send(&mut self, to: NodeId, body: Body<M::Command>) {
+    fn send(&mut self, to: NodeId, mut body: Body<M::Command>) {
+        self.invite(to, &mut body);
+
         let membership = self.raft.membership();
         let is_recruit = || {
             membership.voters().voter_on(to).is_none()

@@ -5,6 +5,10 @@
 //! the packets and another one after them, and all replicas extend their timeouts in between. Every peer gets the announcements,
 //! because a host may have one send queue for all peers.
 //!
+//! The leader extends its own timeouts only after a reply has shown that the packets can arrive. Otherwise a leader
+//! that is cut off would keep leading for as long as its packets might take. A heartbeat before the packets asks for
+//! that reply.
+//!
 //! The estimate comes from the acknowledgements of recent packets, so a busy leader on a fast network announces nothing.
 
 use alloc::collections::{BTreeMap, VecDeque};
@@ -50,6 +54,8 @@ struct Sent {
     /// The bytes that were in flight before this packet.
     bytes_ahead: u64,
     estimate: Duration,
+    /// Whether the leader has heard from the receiver, or from a majority, since it sent the packet.
+    is_confirmed: bool,
 }
 
 #[derive(Clone, Copy, Debug)]
@@ -73,7 +79,14 @@ impl Transfers {
         let estimate = link.estimate(now, bytes, options);
         let bytes_ahead = link.bytes_in_flight();
 
-        link.in_flight.push_back(Sent { awaited, at: now, bytes, bytes_ahead, estimate });
+        link.in_flight.push_back(Sent {
+            awaited,
+            at: now,
+            bytes,
+            bytes_ahead,
+            estimate,
+            is_confirmed: false,
+        });
         estimate
     }
 
@@ -109,6 +122,26 @@ impl Transfers {
             }
             true
         });
+    }
+
+    /// Marks the packets that a reply has confirmed since the last call. Returns how long those may take together.
+    pub(super) fn confirm(&mut self, raft: &Raft) -> Duration {
+        let mut time = Duration::ZERO;
+
+        for (peer, link) in &mut self.0 {
+            for sent in link.in_flight.iter_mut().filter(|sent| !sent.is_confirmed) {
+                let has_replied = |node| node == raft.me().node || raft.heard(node) > Some(sent.at);
+
+                // A chunk answers a request of its receiver.
+                sent.is_confirmed = matches!(sent.awaited, Awaited::Chunk { .. })
+                    || has_replied(*peer)
+                    || raft.membership().is_quorum(|voter| has_replied(voter.node));
+                if sent.is_confirmed {
+                    time += sent.estimate;
+                }
+            }
+        }
+        time
     }
 
     /// How long the packets in flight may take together.

@@ -58,7 +58,7 @@ impl<C> Write<C> {
 /// Tracks what the storage lacks.
 #[derive(Debug)]
 pub(super) struct Writer {
-    /// What each further record says about the group.
+    /// What each further record says about the group, once the log has an entry.
     pub(super) version: Version,
     run: u64,
     /// The number of the latest record.
@@ -98,6 +98,16 @@ impl Writer {
         self.has_synced
     }
 
+    /// Whether all changes are durable.
+    pub(super) fn is_idle(&self) -> bool {
+        self.next.is_none() && self.in_flight.is_none()
+    }
+
+    /// The seed of this run.
+    pub(super) fn run(&self) -> u64 {
+        self.run
+    }
+
     pub(super) fn persist(&mut self, persist: &Persist) {
         self.next.get_or_insert_default().token = Some(persist.token);
         match persist.log {
@@ -131,7 +141,7 @@ impl Writer {
         self.written = raft.log().last_index();
 
         let record = Record {
-            version: self.version,
+            version: if self.written == LogIndex::ZERO { Version::V1 } else { self.version },
             replica: raft.me(),
             sequence: self.sequence,
             hard_state: raft.hard_state(),

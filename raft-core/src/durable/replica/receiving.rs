@@ -8,7 +8,7 @@ use crate::durable::identity::{Label, is_foreign};
 use crate::durable::machine::StateMachine;
 use crate::durable::output::Output;
 use crate::durable::packet::{Body, Chunk};
-use crate::durable::record::{Image, Version};
+use crate::durable::record::Image;
 use crate::durable::requests::Proposal;
 use crate::effect::Fault;
 use crate::entry::{Entry, with_memberships};
@@ -23,6 +23,9 @@ impl<M: StateMachine, R> DurableReplica<M, R> {
         message: Message,
         entries: Vec<Entry<M::Command>>,
     ) {
+        if self.is_invited_elsewhere(label, &message) {
+            return self.forget_group();
+        }
         if is_foreign(&self.raft, self.group(), from, label, &message) {
             return self.outputs.push_back(Output::ForeignPacket { sender: from, group: label.group() });
         }
@@ -33,13 +36,8 @@ impl<M: StateMachine, R> DurableReplica<M, R> {
 
         let is_from_leader = matches!(message, Message::Append(_) | Message::Snapshot(_))
             && message.term() >= self.raft.hard_state().term;
-        if let Some(group) = label.group().filter(|_| self.group().is_none())
-            && (is_from_leader || self.raft.membership().is_voter(from))
-        {
-            // The next record stores the group, at the latest together with the group's first entries.
-            self.writer.version = Version::V2 { group, has_first_state: false };
-        }
         if is_from_leader {
+            self.adopt_identity(label);
             self.follow(from);
         }
 

@@ -11,7 +11,7 @@ use crate::durable::transfers::{Awaited, SMALL_BYTES};
 use crate::effect::RoleKind;
 use crate::entry::{Entries, Entry};
 use crate::id::{LogIndex, NodeId};
-use crate::message::Message;
+use crate::message::{AppendRequest, Message};
 use crate::runs::TermRuns;
 
 /// A packet of more than [`SMALL_BYTES`].
@@ -119,8 +119,9 @@ impl<M: StateMachine, R> DurableReplica<M, R> {
         let time: Duration = estimates.sum();
         let is_slow = self.transfers.remaining() > options.election_timeout / 2;
 
-        self.prolong_congestion(time);
+        self.update_transfers();
         if is_slow {
+            packets.iter().for_each(|packet| self.send_heartbeat_before(packet));
             self.announce(time);
         }
         for Large { to, body, .. } in packets {
@@ -128,6 +129,15 @@ impl<M: StateMachine, R> DurableReplica<M, R> {
         }
         if is_slow {
             self.announce(Duration::ZERO);
+        }
+    }
+
+    /// Sends an append without its entries, to get a reply before the entries occupy the link.
+    fn send_heartbeat_before(&mut self, packet: &Large<M::Command>) {
+        if let Body::Raft { message: Message::Append(append), .. } = &packet.body {
+            let entries = TermRuns::empty(append.entries.before());
+            let message = Message::Append(AppendRequest { entries, memberships: Vec::new(), ..*append });
+            self.send(packet.to, Body::Raft { message, entries: Vec::new() });
         }
     }
 
@@ -140,9 +150,15 @@ impl<M: StateMachine, R> DurableReplica<M, R> {
         }
     }
 
-    /// Shortens a leader's congestion by the packets that were acknowledged.
+    /// Prolongs a leader's congestion by the packets that were confirmed, and shortens it by those that were
+    /// acknowledged.
     pub(super) fn update_transfers(&mut self) {
         self.transfers.update(self.now, &self.raft);
+
+        let confirmed = self.transfers.confirm(&self.raft);
+        if !confirmed.is_zero() {
+            self.prolong_congestion(confirmed);
+        }
 
         if let Some(congestion) = &mut self.congestion
             && self.raft.soft_state().role == RoleKind::Leader
