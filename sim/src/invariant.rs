@@ -175,6 +175,8 @@ invariants! {
     X44 = "every move ends, although clients keep writing",
     /// The traffic of the partitions differs a lot, and varies a little.
     X45 = "under steady traffic, the leaders stop changing",
+    /// The other group sends large entries over links of 1 Mbit/s.
+    X46 = "an election ends although another group fills the links",
 }
 
 impl fmt::Display for Invariant {

@@ -53,6 +53,8 @@ pub(crate) struct Contest {
     pub(crate) has_yielded: bool,
     /// A voter has refused this candidate.
     pub(crate) is_refused: bool,
+    /// How much longer than usual this attempt waits, because its messages are queued behind other frames.
+    pub(crate) extension_millis: u16,
 }
 
 /// What a replica has learned about the versions that the others read.
@@ -199,13 +201,19 @@ impl Group {
         self.core.soft_state().role == RoleKind::Leader
     }
 
+    /// When the core needs its next tick, with the extension of an election.
+    pub(crate) fn core_deadline(&self) -> Option<Time> {
+        let extension = Duration::from_millis(self.contest.extension_millis.into());
+        self.core.next_deadline().map(|at| at.after(extension))
+    }
+
     /// When this group needs its next tick. A stretched timeout is checked again at `recheck_at`, because the stretch
     /// may decrease.
     pub(crate) fn next_deadline(&self, recheck_at: Time) -> Option<Time> {
         let retry_at = self.hole_repair.as_ref().and_then(|hole_repair| hole_repair.retry_at);
         let is_idle = self.waits_for_turn || self.is_told_of_removal;
         let is_waiting = is_idle && self.core.soft_state().leader.is_none();
-        let of_core = self.core.next_deadline().filter(|_| !is_waiting);
+        let of_core = self.core_deadline().filter(|_| !is_waiting);
         let of_core =
             of_core.map(|at| if self.stretch > 1 || self.is_extended { at.min(recheck_at) } else { at });
 

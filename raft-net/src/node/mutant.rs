@@ -1,9 +1,10 @@
-//! Faults that the tests of the kit put back, to show that it finds them. Without the feature `testing`, no code for them is left.
+//! Faults that the kit's tests and the simulator put back, to show that they find them. Without the feature
+//! `simulation`, no code for them is left.
 
 /// A fault of the node.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]
-#[cfg_attr(not(feature = "testing"), expect(unreachable_pub, reason = "only the kit exports it"))]
+#[cfg_attr(not(feature = "simulation"), expect(unreachable_pub, reason = "only the simulation exports it"))]
 pub enum Mutant {
     /// A replica that joins replays the log on its own first state.
     JoinsWithoutState,
@@ -27,4 +28,8 @@ pub enum Mutant {
     KeepsPriorities,
     /// The log keeps the states of a clean stop although their files are not synced.
     KeepsUnsyncedStates,
+    /// A candidate gives up although its votes wait behind the frames of other groups.
+    ElectionIgnoresCongestion,
+    /// A command that only its leader may append is forwarded to the next leader.
+    ForwardsLeaderCommands,
 }

@@ -58,12 +58,14 @@ impl Group {
     fn tick(&mut self, host: &mut Host, now: Time) {
         self.contest.has_yielded &= !self.is_due(now);
         self.update_standing(host, now, false);
-        self.core.tick(now);
+        if self.contest.extension_millis == 0 || self.is_due(now) {
+            self.core.tick(now);
+        }
         self.drain(host, now, Vec::new());
     }
 
     fn is_due(&self, now: Time) -> bool {
-        self.core.next_deadline().is_some_and(|at| at <= now)
+        self.core_deadline().is_some_and(|at| at <= now)
     }
 
     /// Whether this replica campaigns, or has just won and does not serve yet.

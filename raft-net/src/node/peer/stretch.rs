@@ -7,6 +7,7 @@ use raft_core::{GroupId, NodeId, RoleKind, Time};
 use crate::node::Node;
 use crate::node::group::Group;
 use crate::node::host::Host;
+use crate::node::mutant::Mutant;
 use crate::node::peer::delays::{MANY_GROUPS, UNOPPOSED_STRETCH};
 
 impl Group {
@@ -31,9 +32,26 @@ impl Group {
                 Some(leader) if host.leaders.contains_key(&self.id) => Some(host.extension(leader)),
                 _ => None,
             };
-            self.is_extended = extension > Some(Duration::ZERO);
             self.core.extend_timeouts(extension.unwrap_or_default());
+
+            self.contest.extension_millis =
+                self.election_extension(host).as_millis().try_into().unwrap_or(u16::MAX);
+            self.is_extended = extension > Some(Duration::ZERO) || self.contest.extension_millis > 0;
         }
+    }
+
+    /// How long the requests and the votes of an election may wait behind the frames of other groups. The core extends
+    /// only the timers between a leader and its followers.
+    fn election_extension(&self, host: &Host) -> Duration {
+        let is_campaigning =
+            matches!(self.core.soft_state().role, RoleKind::PreCandidate | RoleKind::Candidate);
+        if !is_campaigning || host.has(Mutant::ElectionIgnoresCongestion) {
+            return Duration::ZERO;
+        }
+
+        let voters =
+            self.core.membership().replicas().filter(|member| self.core.membership().is_voter(*member));
+        voters.map(|voter| host.extension(voter.node)).max().unwrap_or_default()
     }
 }
 

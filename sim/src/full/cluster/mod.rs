@@ -16,6 +16,7 @@ mod events;
 mod executor;
 mod faults;
 mod fetchers;
+mod flooded_election;
 mod healing;
 mod instances;
 mod links;

@@ -8,6 +8,7 @@ use raft_wal::Round;
 
 use super::{Cluster, Event};
 use crate::full::machine::{Observations, Shown};
+use crate::full::mutant::Mutant;
 use crate::full::plan::{Death, Micros};
 use crate::invariant::{Checked, Invariant, Violation};
 
@@ -49,6 +50,9 @@ impl Cluster {
         let mut node = Node::new(options, wal, states);
         if self.plan.copies.is_some() {
             super::copies::set_copy_rate(&mut node, &self.plan.groups, self.mutant);
+        }
+        if self.mutant == Some(Mutant::ElectionIgnoresCongestion) {
+            node.put_back(Some(raft_net::simulation::Mutant::ElectionIgnoresCongestion));
         }
         let offset = self.process.below(1 << 40);
         self.hosts[at].start(node, Observations::default(), offset);

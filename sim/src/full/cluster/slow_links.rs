@@ -1,12 +1,14 @@
-//! The checks on slow links (X35 to X37), which run before all other faults.
+//! The checks on slow links (X35 to X37, and X46), which run before all other faults.
 //!
 //! The last host is stopped, and misses large commands and snapshots. Then the links become slow, that host returns, and clients
-//! submit more commands. Once all replicas agree, the usual faults and clients begin, and the links stay slow until the healing.
+//! submit more commands. Once all replicas agree, [a leader dies](super::flooded_election). Then the usual faults and
+//! clients begin, and the links stay slow until the healing.
 
 use raft_core::{GroupId, LogIndex, Term};
 use raft_net::sans_io::{Frame, FrameBody};
 use raft_net::simulation::network::{self, Uplink};
 
+use super::flooded_election::FloodedElection;
 use super::traffic::Traffic;
 use super::{Cluster, Event, What};
 use crate::full::mutant::Mutant;
@@ -35,11 +37,20 @@ pub(super) struct SlowLinks {
     wanted: Vec<(GroupId, u64)>,
     /// The last entry of the first group, and when all replicas must have that entry.
     small: Option<(LogIndex, Micros)>,
+    /// The last phase.
+    election: Option<FloodedElection>,
 }
 
 impl SlowLinks {
     pub(super) fn new(plan: SlowLinksPlan) -> Self {
-        Self { plan, traffic: Traffic::default(), terms: Vec::new(), wanted: Vec::new(), small: None }
+        Self {
+            plan,
+            traffic: Traffic::default(),
+            terms: Vec::new(),
+            wanted: Vec::new(),
+            small: None,
+            election: None,
+        }
     }
 }
 
@@ -49,6 +60,10 @@ impl Cluster {
     }
 
     pub(super) fn step_slow_links(&mut self) -> Checked {
+        if let Some(election) = self.links().election.take() {
+            return self.continue_election(election);
+        }
+
         let step = self.now / STEP;
         self.check_terms()?;
         self.repeat_requests()?;
@@ -60,14 +75,24 @@ impl Cluster {
             SUBMIT..FINISH => self.submit_over_slow_links()?,
             FINISH.. if self.is_transfer_complete()? => {
                 self.links().traffic.check()?;
-                self.slow_links = None;
-                self.start_faults_and_clients();
-                return Ok(());
+                let plan = self.links().plan.clone();
+                self.links().election = Some(FloodedElection::new(&plan, self.now));
             }
             _ => {}
         }
 
         self.schedule(self.now + STEP, Event::SlowLinks);
+        Ok(())
+    }
+
+    fn continue_election(&mut self, mut election: FloodedElection) -> Checked {
+        if election.step(self)? {
+            self.slow_links = None;
+            self.start_faults_and_clients();
+        } else {
+            self.links().election = Some(election);
+            self.schedule(self.now + STEP, Event::SlowLinks);
+        }
         Ok(())
     }
 

@@ -603,4 +603,8 @@ mutants! {
     /// A partition counts as idle until its new leader has measured its traffic.
     TrafficZeroAfterTransfer = 239, "traffic zero after a transfer",
         workload: Copies, invariant: "X45", origin: "the design of moves";
+
+    /// A candidate gives up after a fixed time, although its votes wait behind the large frames of another group.
+    ElectionIgnoresCongestion = 240, "election ignores congestion",
+        workload: SlowLinks, invariant: "X46", origin: "the design of slow links";
 }
