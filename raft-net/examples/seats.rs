@@ -82,7 +82,7 @@ fn free_addresses() -> io::Result<String> {
 #[cfg(test)]
 mod tests {
     use proptest::prelude::*;
-    use raft_net::testing::{Cluster, Step, steps};
+    use raft_net::testing::{Cluster, Step, stories};
 
     use super::*;
 
@@ -91,18 +91,14 @@ mod tests {
     }
 
     proptest! {
-        #![proptest_config(ProptestConfig::with_cases(100))]
+        #![proptest_config(ProptestConfig { max_shrink_iters: 1_000, ..ProptestConfig::with_cases(100) })]
 
         #[test]
-        fn a_guest_keeps_a_seat_through_any_faults(seed: u64, steps in steps(3, commands(), 0..40)) {
+        fn a_guest_keeps_a_seat(seed in any::<u64>().no_shrink(), steps in stories(3, commands())) {
             let mut cluster = Cluster::new(seed, 3, Seats::default);
-            let call = cluster.submit(1, Command::Book { seat: 0, guest: "ann".into() });
+            cluster.run([Step::Submit(1, Command::Book { seat: 0, guest: "dee".into() }), Step::Run(1_000)]);
             cluster.run(steps);
-            cluster.step(Step::PowerCut(1));
-            let seats = cluster.check()?;
-            if cluster.outcome(call) == Some(Ok(true)) {
-                prop_assert_eq!(&seats.0[&0], "ann");
-            }
+            prop_assert_eq!(&cluster.check()?.0[&0], "dee");
         }
     }
 }

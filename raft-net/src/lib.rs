@@ -84,7 +84,7 @@
 //!
 //! - **The first start needs all founders.** From then on a majority is enough.
 //! - **Once means once for each call.** The node retries by itself. If you submit again after an unknown outcome, that is a
-//!   second command. To make that safe, put an id into the command, and let the state remember it.
+//!   second command. To make that safe, put an id into the command, and let [`Sessions`] remember it.
 //! - **Types are formats.** Read about [versions](StateMachine#versions) before you change a command or the state.
 //! - **A failed disk ends the process**, and [`NodeBuilder::disk`] can change that. Install a [`tracing`] subscriber to see
 //!   the node's log.
@@ -101,7 +101,8 @@
 //! | follow what is applied, or check a replica | [`Group::applied`], [`Group::wait_applied`], [`Group::health`] |
 //! | upgrade so that you can go back | [`NodeBuilder::write_version`] |
 //! | test your state machine under faults | the module `testing`, behind the feature of that name |
-//! | run a task only on the leader | [`Leadership`] |
+//! | run a task only on the leader | [`Leadership`], [`Group::submit_as_leader`], the example `locks` |
+//! | serve clients that retry at another node | [`Sessions`] |
 //! | know what an answer promises | [`Group`]: done, refused or unknown |
 //! | host many groups on each node | [`NodeHandle::host_group`], [`NodeHandle::remote`], the example `shards` |
 //! | use the log itself as data, as a queue does | [`LogMachine`], [`NodeHandle::propose`], [`NodeHandle::open_log`] |
@@ -139,6 +140,7 @@ mod runtime;
 pub mod sans_io;
 mod schema;
 mod send_queue;
+mod sessions;
 mod side_file;
 #[cfg(feature = "simulation")]
 #[doc(hidden)]
@@ -178,6 +180,7 @@ pub use runtime::{
     start_log_machine, start_on_disk, start_with,
 };
 pub use schema::SchemaError;
+pub use sessions::{ClientRequest, RequestTooOld, SessionId, Sessions};
 pub use state_machine::StateMachine;
 pub use tls::authority::{AUTHORITY_KEY_FILE, Authority, AuthorityError};
 pub use tls::certificates::{

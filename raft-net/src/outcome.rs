@@ -170,6 +170,9 @@ pub enum Refusal {
     /// A node cannot stop following the root group.
     #[error("node {0} follows the root group as long as it runs: stop the node")]
     FollowsRoot(NodeId),
+    /// The command was submitted with a [`Leadership`](crate::Leadership) that this node does not hold in this group.
+    #[error("this node no longer leads the group in that term: nothing was done")]
+    LeadershipLost,
 }
 
 /// Why the outcome of a request is unknown.

@@ -4,11 +4,12 @@ use std::collections::BTreeMap;
 use std::fmt::Debug;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex};
+use std::time::Duration;
 
 use proptest::prelude::*;
 use proptest::test_runner::{TestError, TestRunner};
 use raft_core::LogId;
-use raft_net::testing::{Cluster, Step, Violation, steps};
+use raft_net::testing::{Called, Cluster, Mutant, Step, Violation, steps};
 use raft_net::{Refusal, StateMachine};
 use serde::{Deserialize, Serialize};
 
@@ -191,4 +192,56 @@ fn a_panic_is_reported_with_its_entry() {
     cluster.submit(2, 0);
     let Err(Violation::ApplyFailed { index: 2, why }) = cluster.check() else { panic!("not reported") };
     assert!(why.contains("divide by zero"), "{why}");
+}
+
+#[test]
+fn a_cache_that_both_the_snapshot_and_the_view_leave_out_is_found_without_a_restart() {
+    #[derive(Clone, Default, Serialize, Deserialize)]
+    struct Rising(#[serde(skip)] u64, Vec<u64>);
+    machine!(Rising, |state, number| {
+        state.1.extend((number > state.0).then_some(number));
+        state.0 = state.0.max(number);
+        0
+    });
+
+    let mut cluster = Cluster::with_view(1, 3, Rising::default, |state| state.1.clone());
+    cluster.run([Step::Submit(1, 5), Step::Run(100), Step::Submit(1, 3)]);
+
+    let violation = cluster.check().unwrap_err();
+    assert!(matches!(violation, Violation::SnapshotLosesState { index: 2, .. }), "{violation}");
+    assert!(violation.to_string().ends_with("the next entry leads to [5, 3] in place of [5]"), "{violation}");
+}
+
+/// A cluster whose first leader is cut off for two seconds. Each leader's task submits the milliseconds since its
+/// start.
+fn with_deposed_task(mutant: Option<Mutant>) -> Cluster<u64, u64, Tape> {
+    let mut cluster = Cluster::new(1, 3, Tape::default);
+    let leader = cluster.leader().unwrap();
+    mutant.into_iter().for_each(|mutant| cluster.put_back(mutant));
+
+    cluster.leaders_run(|| |now: Duration, _: &Tape| vec![now.as_millis() as u64]);
+    cluster.run([Step::Run(350), Step::Isolate(leader), Step::Run(2_000)]);
+    cluster
+}
+
+#[test]
+fn the_commands_of_a_deposed_leader_are_refused_and_the_next_leader_has_a_new_task() {
+    let mut cluster = with_deposed_task(None);
+    let tape = cluster.check().unwrap();
+    let refused = Some(Err(Refusal::LeadershipLost.into()));
+    let outcomes = cluster.history().into_iter().map(|operation| match operation.called {
+        Called::Submit(_, outcome) => outcome,
+        _ => None,
+    });
+
+    let (done, failed): (Vec<_>, Vec<_>) = outcomes.partition(|outcome| matches!(outcome, Some(Ok(_))));
+    assert!(!failed.is_empty() && failed.iter().all(|outcome| *outcome == refused), "{failed:?}");
+    assert_eq!(done.len(), tape.0.len());
+    assert_eq!(tape.0.iter().filter(|millis| **millis == 0).count(), 2, "{tape:?}");
+}
+
+#[test]
+fn a_node_that_forwards_the_commands_of_its_leadership_is_found() {
+    let violation = with_deposed_task(Some(Mutant::ForwardsLeaderCommands)).check().unwrap_err();
+    assert!(violation.to_string().ends_with("but a later leader appended it"), "{violation}");
 }

@@ -128,7 +128,7 @@ impl Host {
     }
 
     pub(crate) fn has(&self, mutant: Mutant) -> bool {
-        cfg!(feature = "testing") && self.mutant == Some(mutant)
+        cfg!(feature = "simulation") && self.mutant == Some(mutant)
     }
 
     /// Sends a frame, if there is a connection. Raft and the table of requests repeat what is lost.

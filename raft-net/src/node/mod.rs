@@ -47,9 +47,9 @@ mod turn;
 pub(crate) use founding::{ADOPTED, GivenState};
 pub use limits::Limits;
 pub(crate) use limits::{DISK_STALL, SILENCE};
-#[cfg(feature = "testing")]
+#[cfg(feature = "simulation")]
 pub use mutant::Mutant;
-#[cfg(not(feature = "testing"))]
+#[cfg(not(feature = "simulation"))]
 pub(crate) use mutant::Mutant;
 pub(crate) use open::former_members;
 pub use open::{GroupSpec, OpenGroupError};
@@ -58,6 +58,7 @@ pub use peer::copy_budget::CopyRate;
 pub(crate) use peer::inquiry::{Inquiry, Part, Report};
 pub use peer::progress::Question;
 pub use peer::throttles::Throttle;
+pub(crate) use request::commands::Route;
 pub(crate) use request::leader_types::Caller;
 pub use status::{GroupStatus, Health, NodeStatus};
 pub(crate) use storage::load::read_state;
@@ -280,13 +281,21 @@ impl Node {
         group.applier.is_idle().then(|| group.applier.applied())
     }
 
-    #[cfg(feature = "testing")]
-    pub(crate) fn put_back(&mut self, mutant: Option<Mutant>) {
+    #[cfg(feature = "simulation")]
+    #[doc(hidden)]
+    pub fn put_back(&mut self, mutant: Option<Mutant>) {
         self.host.mutant = mutant;
     }
 
     pub(crate) fn has(&self, mutant: Mutant) -> bool {
         self.host.has(mutant)
+    }
+
+    /// The term in which this node leads a group, and has applied the entries of all earlier leaders.
+    #[cfg(feature = "testing")]
+    pub(crate) fn serving_term(&self, group: GroupId) -> Option<raft_core::Term> {
+        let status = self.groups.get(&group)?.status();
+        (status.serving && status.fenced.is_none()).then_some(status.term)
     }
 
     /// Lets a node without a root group behave as one that has just joined its cluster.

@@ -158,6 +158,7 @@ impl Node {
                     self.host.end(ticket, Outcome::Done(Bytes::copy_from_slice(response)));
                 }
             }
+            (Note::AnswerAgain { request }, _) => self.on_answer_again(from, id, request),
             (Note::TooLarge { request, limit }, _) => self.on_too_large(from, id, request, limit),
         }
     }

@@ -64,7 +64,19 @@ impl<M: DiskMachine> DiskGroup<M> {
         &self,
         command: M::Command,
     ) -> impl Future<Output = Result<M::Answer, RequestError>> + Send + use<M> {
-        self.member.submit(self.node().remote_on_disk::<M>(self.id()), &command)
+        self.member.submit(self.node().remote_on_disk::<M>(self.id()), None, &command)
+    }
+
+    /// See [`Group::submit_as_leader`](crate::Group::submit_as_leader).
+    ///
+    /// # Errors
+    /// See [`RequestError`].
+    pub fn submit_as_leader(
+        &self,
+        leadership: &Leadership,
+        command: M::Command,
+    ) -> impl Future<Output = Result<M::Answer, RequestError>> + Send + use<M> {
+        self.member.submit(self.node().remote_on_disk::<M>(self.id()), Some(leadership), &command)
     }
 
     /// Reads the state, with the effect of every command that was done before this call, on any member.

@@ -81,7 +81,21 @@ impl<M: StateMachine> Group<M> {
         &self,
         command: M::Command,
     ) -> impl Future<Output = Result<M::Answer, RequestError>> + Send + use<M> {
-        self.member.submit(self.node().remote::<M>(self.id()), &command)
+        self.member.submit(self.node().remote::<M>(self.id()), None, &command)
+    }
+
+    /// Like [`submit`](Self::submit), for a task of a [`Leadership`]. Only this node appends the command, and only in
+    /// the term of `leadership`. So the command is applied before all entries of later leaders, or never.
+    ///
+    /// # Errors
+    /// [`Refusal::LeadershipLost`] if the term has ended without the command. The outcome is unknown only if this
+    /// member stops, or does not reach the next leader within the timeout.
+    pub fn submit_as_leader(
+        &self,
+        leadership: &Leadership,
+        command: M::Command,
+    ) -> impl Future<Output = Result<M::Answer, RequestError>> + Send + use<M> {
+        self.member.submit(self.node().remote::<M>(self.id()), Some(leadership), &command)
     }
 
     /// Reads the state, with the effect of every command that was done before this call, on any member (ReadIndex,

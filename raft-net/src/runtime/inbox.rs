@@ -14,7 +14,7 @@ use tokio_util::task::AbortOnDropHandle;
 
 use crate::address::HostPort;
 use crate::metrics::load::{Load, Queue};
-use crate::node::{Caller, GroupSpec, Node, OpenGroupError};
+use crate::node::{GroupSpec, Node, OpenGroupError, Route};
 use crate::outcome::{Consistency, Outcome, Refusal};
 use crate::runtime::cuts::Cut;
 
@@ -60,8 +60,8 @@ pub(crate) struct Write {
     pub(crate) timeout: Duration,
     pub(crate) answer: Answer,
     pub(crate) guard: Option<Guard>,
-    /// For a command: its types, if it needs no replica on this node.
-    pub(crate) caller: Option<Caller>,
+    /// A batch ignores the route.
+    pub(crate) route: Route,
     /// Its shares, which become free when this is dropped.
     pub(crate) _shares: OwnedSemaphorePermit,
 }

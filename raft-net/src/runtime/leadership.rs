@@ -22,8 +22,13 @@ use crate::node::NodeStatus;
 /// ```
 ///
 /// **It is no lock.** A leader that is cut off or paused learns of its successor late, so two nodes can hold a `Leadership` at
-/// the same time. Their terms differ: pass the [`term`](Self::term) as a fencing token, and let the receiver refuse any that is
-/// lower than the highest it has seen.
+/// the same time.
+///
+/// - To change the group's own state, for example to end a lease, call
+///   [`Group::submit_as_leader`](crate::Group::submit_as_leader). An ordinary `submit` would forward the command to the
+///   next leader, even after the task has ended.
+/// - To another system, pass the [`term`](Self::term) as a fencing token, and let that system refuse any token below
+///   the highest that it has seen. Such a check stops the old leader only after the new leader has used its own token.
 #[derive(Clone, Debug)]
 pub struct Leadership {
     pub(super) group: GroupId,

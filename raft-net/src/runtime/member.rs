@@ -9,10 +9,11 @@ use serde::Serialize;
 use serde::de::DeserializeOwned;
 
 use crate::machine::feed::Feed;
-use crate::node::Health;
+use crate::node::{Health, Route};
 use crate::opening::Checked;
 use crate::outcome::{Consistency, Refusal, RequestError};
 use crate::runtime::handle::NodeHandle;
+use crate::runtime::leadership::Leadership;
 use crate::runtime::remote::{Remote, TIMEOUT};
 
 /// The member of a group on this node.
@@ -55,18 +56,24 @@ impl Member {
         check_open(self.id, self.log.as_ref(), &self.feed)
     }
 
-    /// Submits a command through this member.
+    /// Submits a command through this member. With a leadership, only that leader may append the command.
     pub(super) fn submit<C: Serialize + DeserializeOwned, A: DeserializeOwned>(
         &self,
         mut group: Remote<C, A>,
+        leadership: Option<&Leadership>,
         command: &C,
     ) -> impl Future<Output = Result<A, RequestError>> + Send + use<C, A> {
         group.timeout = self.timeout;
-        group.caller = None;
+        group.route = leadership.map_or(Route::Replica, |leadership| Route::Leader(leadership.term));
+        let is_of_other_group = leadership.is_some_and(|leadership| leadership.group != self.id);
+
         let (id, log, feed) = (self.id, self.log.clone(), self.feed.clone());
         let submitted = group.submit_once(command);
         async move {
             check_open(id, log.as_ref(), &feed)?;
+            if is_of_other_group {
+                return Err(Refusal::LeadershipLost.into());
+            }
             submitted.await
         }
     }

@@ -7,7 +7,7 @@ use raft_core::GroupId;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 
-use crate::node::Caller;
+use crate::node::{Caller, Route};
 use crate::outcome::{Outcome, Refusal, RequestError};
 use crate::runtime::handle::NodeHandle;
 use crate::versions::{Codec, Downgraded, decode_answer};
@@ -20,8 +20,7 @@ pub struct Remote<C, A> {
     pub(super) node: NodeHandle,
     pub(super) id: GroupId,
     pub(super) timeout: Duration,
-    /// `None` if the command goes through the replica on this node, which also gives the answer.
-    pub(super) caller: Option<Caller>,
+    pub(super) route: Route,
     commands: Codec<C>,
     downgrade: fn(C) -> Option<Downgraded>,
     answers: PhantomData<fn() -> A>,
@@ -47,7 +46,8 @@ impl<C: Serialize + DeserializeOwned, A: DeserializeOwned> Remote<C, A> {
         commands: Codec<C>,
         downgrade: fn(C) -> Option<Downgraded>,
     ) -> Self {
-        Self { node, id, timeout: TIMEOUT, caller: Some(caller), commands, downgrade, answers: PhantomData }
+        let route = Route::Remote(Some(caller));
+        Self { node, id, timeout: TIMEOUT, route, commands, downgrade, answers: PhantomData }
     }
 
     /// The same group with another timeout for each command. At first it is 10 seconds.
@@ -73,16 +73,16 @@ impl<C: Serialize + DeserializeOwned, A: DeserializeOwned> Remote<C, A> {
         self,
         command: &C,
     ) -> impl Future<Output = Result<A, RequestError>> + Send + use<C, A> {
-        let Self { node, id, timeout, caller, commands, downgrade, .. } = self;
+        let Self { node, id, timeout, route, commands, downgrade, .. } = self;
         let encoded = commands.encode_checked(command);
         async move {
             let (encoded, began) = (encoded.map_err(Refusal::NotEncodable)?, Instant::now());
             let again = (commands.version > 0).then(|| encoded.clone());
-            let mut outcome = node.submit_to(id, encoded, timeout, caller).await;
+            let mut outcome = node.submit_to(id, encoded, timeout, route).await;
             let again = again.filter(|_| matches!(outcome, Outcome::Refused(Refusal::UnknownCommand)));
             if let Some(Downgraded(older)) = again.and_then(|bytes| downgrade(commands.decode(&bytes).ok()?))
             {
-                outcome = node.submit_to(id, older, timeout.saturating_sub(began.elapsed()), caller).await;
+                outcome = node.submit_to(id, older, timeout.saturating_sub(began.elapsed()), route).await;
             }
             Ok(decode_answer(commands.version, &outcome.into_result()?)?)
         }

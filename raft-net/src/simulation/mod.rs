@@ -10,6 +10,8 @@ use raft_wal::{DiskRequest, Fs};
 pub use agenda::Agenda;
 pub use rng::{Rng, mix};
 
+pub use crate::node::Mutant;
+
 /// Simulated time, in microseconds.
 pub type Micros = u64;
 

@@ -5,10 +5,12 @@
 use std::collections::BTreeMap;
 use std::fmt::Debug;
 
+use super::difference::differ;
 use super::history::{Era, Recorded, Request};
-use super::replay::{Replay, differ};
+use super::replay::Replay;
 use super::violation::Violation;
 use crate::machine::dedup::body_of;
+use crate::node::Route;
 use crate::outcome::Outcome;
 use crate::versions::Stored;
 
@@ -43,6 +45,15 @@ impl<V: PartialEq + Debug> Era<V> {
             let wrong = |seen: String| Violation::NotLinearizable { node: call.host as u64 + 1, seen };
             let place =
                 if let Request::Command(Some(id)) = call.request { places.get(&id).copied() } else { None };
+            if let Some((Route::Leader(term), index)) = Some(call.route).zip(place)
+                && self.log[index - 1].id.term != term
+            {
+                let what = format!(
+                    "has submitted entry {index} as the leader of term {term}, but a later leader appended it"
+                );
+                return Err(Violation::BrokenPromise { node: call.host as u64 + 1, what });
+            }
+
             let index = match (&call.outcome, &call.view, place) {
                 (Some(Outcome::Refused(_)), _, Some(index)) => {
                     return Err(wrong(format!("was refused, and its command is entry {index}")));
@@ -51,7 +62,8 @@ impl<V: PartialEq + Debug> Era<V> {
                     let found = (floor..=committed).find(|index| replay.states[*index] == *view);
                     let known = &replay.states[floor];
                     found.ok_or_else(|| {
-                        wrong(format!("has read {view:?}, after a client had seen {known:?}"))
+                        let difference = differ(view, known).unwrap_or_default();
+                        wrong(format!("has read {difference}, which a client had seen before"))
                     })?
                 }
                 (Some(Outcome::Done(answer)), _, Some(index))

@@ -10,14 +10,16 @@ use serde::Serialize;
 use serde::de::DeserializeOwned;
 
 use super::conversions::{check_commands, check_states};
+use super::difference::differ;
 use super::history::{Called, Era, Operation, Recorded, Request};
+use super::leader_tasks::LeaderTasks;
 use super::program::Program;
-use super::replay::{Machine, Replay, Start, differ};
+use super::replay::{Machine, Replay, Start};
 use super::step::Step;
 use super::violation::Violation;
 use super::world::World;
 use crate::disk_machine::{self, DiskMachine};
-use crate::node::{Caller, Health, Mutant};
+use crate::node::{Caller, Health, Mutant, Route};
 use crate::outcome::{Consistency, Refusal, RequestError};
 use crate::simulation::Micros;
 use crate::simulation::network::Uplink;
@@ -36,6 +38,7 @@ pub struct Cluster<C, A, V> {
     invariants: Vec<Invariant<V>>,
     commands: Codec<C>,
     foreign: Option<Foreign<C>>,
+    tasks: LeaderTasks<C, V>,
     answers: PhantomData<fn() -> A>,
 }
 
@@ -86,8 +89,9 @@ impl<C: Serialize + DeserializeOwned, A: Serialize + DeserializeOwned, V: Partia
 
     fn of(seed: u64, nodes: u64, program: Program<V>, commands: Codec<C>) -> Self {
         let world = World::new(seed, nodes, program);
+        let tasks = LeaderTasks::default();
         let mut cluster =
-            Self { world, invariants: Vec::new(), commands, foreign: None, answers: PhantomData };
+            Self { world, invariants: Vec::new(), commands, foreign: None, tasks, answers: PhantomData };
         cluster.settle();
         cluster
     }
@@ -114,6 +118,19 @@ impl<C: Serialize + DeserializeOwned, A: Serialize + DeserializeOwned, V: Partia
         self.foreign = Some((Caller::of::<M>(state_machine::types::<M>), Box::new(encode)));
     }
 
+    /// Runs a task on each leader, as a loop over [`Group::leadership`](crate::Group::leadership) does.
+    ///
+    /// `start` makes a task whenever a node begins to serve. During [`Step::Run`], the task is called every 100 ms of
+    /// simulated time, with the time since its start and with the state on its node. The commands that it returns are
+    /// [submitted as that leader](crate::Group::submit_as_leader). A leader that is cut off keeps its task until it
+    /// steps down.
+    pub fn leaders_run<T>(&mut self, start: impl Fn() -> T + 'static)
+    where
+        T: FnMut(Duration, &V) -> Vec<C> + 'static,
+    {
+        self.tasks = LeaderTasks::new(Box::new(move || Box::new(start())));
+    }
+
     /// Adds a rule that [`check`](Self::check) tests on the first state, and on the one after each entry of the log.
     pub fn invariant(&mut self, holds: impl Fn(&V) -> bool + 'static) {
         self.invariants.push(Box::new(holds));
@@ -137,7 +154,7 @@ impl<C: Serialize + DeserializeOwned, A: Serialize + DeserializeOwned, V: Partia
         let (now, hosts) = (self.world.now, 0..self.world.hosts.len());
         let group = self.world.group();
         match step {
-            Step::Run(millis) => self.world.run(millis.saturating_mul(1_000)),
+            Step::Run(millis) => self.tasks.run(&mut self.world, self.commands, millis.saturating_mul(1_000)),
             Step::Submit(node, command) => drop(self.submit(node, command)),
             Step::Read(node) => {
                 self.world.check_staleness(self.host(node));
@@ -183,7 +200,9 @@ impl<C: Serialize + DeserializeOwned, A: Serialize + DeserializeOwned, V: Partia
                 self.world.hosts[host].slow_apply = Some(millis.saturating_mul(1_000));
             }
             Step::SubmitRemote(node, command) => {
-                self.world.submit(self.host(node), self.commands.encode_checked(&command), true);
+                let host = self.host(node);
+                let route = Route::Remote(Some(self.world.program(host).caller));
+                self.world.submit(host, self.commands.encode_checked(&command), route);
             }
             Step::SubmitForeign(node, command) => self.submit_foreign(self.host(node), command),
             Step::Priority(node, priority) => self.world.set_priority(self.host(node), priority),
@@ -237,7 +256,7 @@ impl<C: Serialize + DeserializeOwned, A: Serialize + DeserializeOwned, V: Partia
     /// Submits a command at a node. It ends within five simulated seconds, which only [`Step::Run`] and
     /// [`check`](Self::check) let pass.
     pub fn submit(&mut self, node: u64, command: C) -> Call {
-        Call(self.world.submit(self.host(node), self.commands.encode_checked(&command), false))
+        Call(self.world.submit(self.host(node), self.commands.encode_checked(&command), Route::Replica))
     }
 
     /// What [`Group::submit`](crate::Group::submit) would have returned. `None` while the command is pending.
@@ -353,7 +372,9 @@ impl<C: Serialize + DeserializeOwned, A: Serialize + DeserializeOwned, V: Partia
 
         let has_old_states = newest.version > world.first.version && !newest.is_on_disk;
         let old = self.start_of(era, &world.first).filter(|_| has_old_states);
-        old.map_or(Ok(()), |old| check_states(&era.log, &old, &start))
+        old.map_or(Ok(()), |old| check_states(&era.log, &old, &start))?;
+
+        replay.discontinuity.map_or(Ok(()), Err)
     }
 
     /// How a program begins the log of an era. `None` if it cannot read the backup that the group has adopted.

@@ -7,7 +7,8 @@ use std::fmt::Debug;
 use bytes::Bytes;
 use raft_wal::Entry;
 
-use super::replay::{Machine, Start, differ};
+use super::difference::differ;
+use super::replay::{Machine, Start};
 use super::violation::Violation;
 use crate::machine::dedup::{body_of, version_of};
 use crate::machine::{Body, CannotApply};

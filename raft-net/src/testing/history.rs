@@ -9,7 +9,7 @@ use raft_wal::Entry;
 
 use super::conversions::Meant;
 use super::program::Backup;
-use crate::node::Caller;
+use crate::node::Route;
 use crate::outcome::{Outcome, RequestError};
 use crate::request::Origin;
 use crate::simulation::Micros;
@@ -53,9 +53,8 @@ pub(super) struct Recorded<V> {
     /// The command as the test has given it, and what the node submits if the group does not take its own version yet.
     pub(super) command: Option<Bytes>,
     pub(super) downgraded: Option<Bytes>,
-    /// The types of the client, if it submits with `remote`.
-    pub(super) caller: Option<Caller>,
-    /// Whether those are no types of the cluster's programs.
+    pub(super) route: Route,
+    /// Whether the client's types are no types of the cluster's programs.
     pub(super) is_foreign: bool,
     pub(super) outcome: Option<Outcome>,
     /// The state that a read has returned.
@@ -126,7 +125,7 @@ impl<V> History<V> {
             request,
             command: None,
             downgraded: None,
-            caller: None,
+            route: Route::Replica,
             is_foreign: false,
             outcome: None,
             view: None,

@@ -28,9 +28,13 @@
 //! });
 //! ```
 //!
-//! [`deployment_steps`] also changes the members, loses disks, slows loads down and upgrades nodes. [`all_steps`] adds backups,
-//! other groups, remote commands, priorities and observers. [`slow_links`] limits the network.
-//! [`Cluster::invariant`] checks your own rule after each entry, and [`Cluster::history`] returns what the clients have seen.
+//! **For a real service, draw the steps with [`stories`].** Its histories are long enough for bugs that need several
+//! commands, a timer or a restore. [`Cluster::leaders_run`] runs your leader's timers on the simulated clock.
+//!
+//! [`steps`] draws single steps. [`deployment_steps`] also changes the members, loses disks, slows loads down and
+//! upgrades nodes. [`all_steps`] adds backups, other groups, remote commands, priorities and observers. [`slow_links`]
+//! limits the network. [`Cluster::invariant`] checks your own rule after each entry, and [`Cluster::history`] returns
+//! what the clients have seen.
 //!
 //! The cluster runs one group at a time: at first the root group, and another one after [`Step::NewGroup`] or [`Step::Restore`].
 //! It does not simulate damaged disks, or the files of a [`DiskMachine`](crate::DiskMachine).
@@ -38,14 +42,18 @@
 mod check;
 mod cluster;
 mod conversions;
+mod difference;
 mod groups;
 mod history;
 mod host;
+mod leader_tasks;
 mod operator;
 mod program;
 mod promises;
 mod replay;
+mod shrinking;
 mod step;
+mod stories;
 mod violation;
 mod world;
 
@@ -54,6 +62,7 @@ pub use history::{Called, Operation};
 pub use program::Program;
 pub use proptest;
 pub use step::{Step, all_steps, changes, deployment_steps, faults, operations, slow_links, steps};
+pub use stories::stories;
 pub use violation::Violation;
 
 #[doc(hidden)]

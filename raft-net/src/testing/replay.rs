@@ -9,6 +9,7 @@ use bytes::Bytes;
 use raft_core::{GroupId, LogId, LogIndex, Term};
 use raft_wal::Entry;
 
+use super::difference::differ;
 use super::host::replica_id;
 use super::program::{Program, Replica};
 use super::violation::Violation;
@@ -23,10 +24,6 @@ use crate::versions::Stored;
 static WITHOUT_CLOCK: Mutex<BTreeSet<(&str, u8)>> = Mutex::new(BTreeSet::new());
 /// Where the snapshots of a replay end. No log of a test gets there.
 const RESTORED: LogId = LogId::new(Term::new(1 << 40), LogIndex::new(1 << 40));
-
-pub(super) fn differ<T: PartialEq + Debug>(found: &T, expected: &T) -> Option<String> {
-    (found != expected).then(|| format!("{found:?} in place of {expected:?}"))
-}
 
 /// A program, and the state before the first entry of a log.
 pub(super) struct Start<'a, V> {
@@ -45,17 +42,20 @@ pub(super) struct Replay<V> {
     /// The first state, and the one after each entry.
     pub(super) states: Vec<V>,
     pub(super) answers: Vec<Bytes>,
+    /// The first entry that had another effect after a restore. Any other violation explains the cause more exactly.
+    pub(super) discontinuity: Option<Violation>,
 }
 
 impl<V: PartialEq + Debug> Replay<V> {
     /// Applies the log twice, and takes two snapshots before each entry. One is written at once, the other after the entry.
+    /// The machine that has restored the first snapshot applies the entry too.
     pub(super) fn of(log: &[Entry], start: &Start<'_, V>) -> Result<Self, Violation> {
         let program = start.program;
         let [mut main, mut twin, mut early, mut late] = [(); 4].map(|()| start.machine());
-        let mut replay = Self { states: Vec::new(), answers: Vec::new() };
+        let mut replay = Self { states: Vec::new(), answers: Vec::new(), discontinuity: None };
         for index in 0.. {
             let failed = |why: CannotApply| Violation::ApplyFailed { index: index + 1, why: why.0 };
-            let lost = |difference: String| Violation::SnapshotLosesState { index, difference };
+            let lost = move |difference: String| Violation::SnapshotLosesState { index, difference };
             let state = main.view().map_err(failed)?;
             let other = twin.view().map_err(failed)?;
             differ(&other, &state)
@@ -81,6 +81,8 @@ impl<V: PartialEq + Debug> Replay<V> {
             differ(&written_late, &restored)
                 .map_or(Ok(()), |difference| Err(Violation::SnapshotChanges { index, difference }))?;
             if is_new {
+                let continued = early.check_continues(entry, &answer, &main.view().map_err(failed)?);
+                replay.discontinuity = replay.discontinuity.or(continued.err().map(lost));
                 (program.check_answer)(program.version, &answer)
                     .map_err(|why| Violation::AnswerLost { index, why: why.to_string() })?;
             }
@@ -169,6 +171,24 @@ impl<V> Machine<V> {
         catch_panic(|| write(&mut bytes).map_err(|error| CannotApply(error.to_string())))?;
         self.runner.restore(RESTORED, Dedup::default(), &mut bytes.as_slice())?;
         self.view()
+    }
+
+    /// Applies the entry after a restored snapshot, and compares the results. That finds what both the snapshot and the
+    /// view leave out.
+    fn check_continues(&mut self, entry: &Entry, answer: &Bytes, state: &V) -> Result<(), String>
+    where
+        V: PartialEq + Debug,
+    {
+        let results = self.apply(entry).and_then(|answer| Ok((answer, self.view()?)));
+        let difference = match results {
+            Ok((own_answer, own_state)) => differ(&own_state, state)
+                .or_else(|| Some(format!("the answer {}", differ(&own_answer, answer)?))),
+            Err(why) => Some(format!("a failure: {why}")),
+        };
+
+        difference.map_or(Ok(()), |difference| {
+            Err(format!("after a restore, the next entry leads to {difference}"))
+        })
     }
 
     /// Makes sure that a machine on disk has the checkpoint of its last [`restore`](Self::restore).

@@ -4,14 +4,14 @@ use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::time::Duration;
 
 use bytes::Bytes;
-use raft_core::{Configuration, GroupId, LogIndex, NodeId, Raft, Time};
+use raft_core::{Configuration, GroupId, LogIndex, NodeId, Raft, Term, Time};
 
 use super::history::{History, Request};
 use super::host::{Host, Process, replica_id};
 use super::program::{Backup, Program};
 use super::violation::Violation;
 use crate::machine::panic_message;
-use crate::node::{Caller, Health, Mutant, Node, Output, Ticket};
+use crate::node::{Caller, Health, Mutant, Node, Output, Route, Ticket};
 use crate::outcome::{Consistency, Outcome, Refusal, UnknownReason};
 use crate::simulation::network::{self, Network, NetworkPlan};
 use crate::simulation::{Agenda, Micros, Rng};
@@ -101,6 +101,11 @@ impl<V> World<V> {
         (0..self.hosts.len()).filter(|host| term(host).is_some()).max_by_key(term)
     }
 
+    /// The term in which a host has a [`Leadership`](crate::Leadership).
+    pub(super) fn serving_term(&self, host: usize) -> Option<Term> {
+        self.node(host)?.serving_term(self.group())
+    }
+
     /// Whether there is a leader, every request has ended, and every replica has applied the whole log.
     pub(super) fn is_settled(&self) -> bool {
         let last = self
@@ -147,9 +152,9 @@ impl<V> World<V> {
         upgraded.or(self.newcomer.as_ref().filter(|_| is_newcomer)).unwrap_or(&self.first)
     }
 
-    pub(super) fn submit(&mut self, host: usize, command: Result<Bytes, String>, is_remote: bool) -> usize {
+    pub(super) fn submit(&mut self, host: usize, command: Result<Bytes, String>, route: Route) -> usize {
         let call = self.history.begin(self.now, host, Request::Command(None));
-        self.history.calls[call].caller = is_remote.then_some(self.program(host).caller);
+        self.history.calls[call].route = route;
         self.history.calls[call].command = command.clone().ok();
         let unknown = || "the node's program cannot read it".to_owned();
         let refusal =
@@ -172,7 +177,7 @@ impl<V> World<V> {
             let number = self.history.begin(self.now, host, Request::Command(None));
             let call = &mut self.history.calls[number];
             call.command = Some(meant);
-            call.caller = Some(caller);
+            call.route = Route::Remote(Some(caller));
             call.is_foreign = true;
 
             self.send_command(number, sent);
@@ -184,10 +189,7 @@ impl<V> World<V> {
         let group = self.group();
         let Some(Process { node, origin, .. }) = &mut self.hosts[host].process else { return };
         let before = node.last_sequence();
-        match self.history.calls[call].caller {
-            None => node.submit(now, Ticket(call as u64), group, command, TIMEOUT),
-            caller => node.submit_as(now, Ticket(call as u64), group, (command, caller), TIMEOUT),
-        }
+        node.submit_as(now, Ticket(call as u64), group, (command, self.history.calls[call].route), TIMEOUT);
         let sequence = Some(node.last_sequence()).filter(|sequence| *sequence > before);
         self.history.calls[call].request = Request::Command(sequence.map(|sequence| (*origin, sequence)));
         self.input(host, |_, _| {});

@@ -1,6 +1,7 @@
 //! Who leads and who is promoted: loading replicas, priorities and observers.
 
-use raft_net::{Outcome, Refusal};
+use futures_util::future::join_all;
+use raft_net::{Cut, Outcome, Refusal};
 
 use super::*;
 
@@ -179,4 +180,50 @@ async fn a_preferred_node_leads_only_after_its_backlog_and_not_after_it_has_hand
     back.set_priority(ROOT, 9).await;
     returned.leadership().await.unwrap();
     stop([groups[0].node(), groups[1].node(), &back]).await;
+}
+
+#[tokio::test]
+async fn a_command_of_a_leadership_is_applied_in_that_term_or_refused() {
+    let cluster = Cluster::new(3);
+    let (_, groups) = three_dbs(&cluster, 1 << 20).await;
+    let leadership = groups[0].leadership().await.unwrap();
+    let lost = Err(Refusal::LeadershipLost.into());
+    assert_eq!(groups[0].submit_as_leader(&leadership, 1).await, Ok(1));
+    assert_eq!(groups[1].submit_as_leader(&leadership, 10).await, lost);
+
+    // The old leader appends the command, but no other node receives it.
+    for other in [2, 3] {
+        groups[0].node().cut(id(other), Some(Cut::Both)).await;
+    }
+    let late = tokio::spawn(groups[0].submit_as_leader(&leadership, 100));
+    assert_eq!(groups[1].submit(1).await, Ok(2));
+    for other in [2, 3] {
+        groups[0].node().cut(id(other), None).await;
+    }
+    assert_eq!(late.await.unwrap(), lost);
+
+    // The same node leads again, in a later term.
+    leadership.lost().await;
+    let again = groups[0].leadership().await.unwrap();
+    assert_eq!(groups[0].submit_as_leader(&leadership, 1_000).await, lost);
+    assert_eq!(groups[0].submit_as_leader(&again, 1).await, Ok(3));
+    stop(groups.iter().map(DiskGroup::node)).await;
+}
+
+#[tokio::test]
+async fn changes_of_the_voters_at_the_same_time_wait_for_each_other() {
+    let cluster = Cluster::new(1);
+    let mut groups = Vec::new();
+    for node in 1..=5 {
+        groups.push(in_memory(&cluster, node, Sum(0)).await);
+    }
+    let first = groups[0].node();
+
+    let added = join_all((2..=5).map(|node| first.add_voter(ROOT, id(node), None, DEADLINE))).await;
+    assert_eq!(added, [Ok(()), Ok(()), Ok(()), Ok(())]);
+    let removed = join_all((3..=5).map(|node| first.remove_voter(ROOT, id(node), DEADLINE))).await;
+    assert_eq!(removed, [Ok(()), Ok(()), Ok(())]);
+
+    assert_eq!(first.membership(ROOT).unwrap().voters().voters().len(), 2);
+    stop(groups.iter().map(Group::node)).await;
 }

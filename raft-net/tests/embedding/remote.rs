@@ -1,6 +1,8 @@
 //! A remote command reaches only a leader that reads it as it was meant, and whose answer the caller reads.
 
-use raft_net::{Downgraded, Refusal, RequestError, Stored};
+use std::sync::LazyLock;
+
+use raft_net::{Applied, Cut, Downgraded, Refusal, RequestError, Stored};
 
 use super::first_state::{Extended, ExtendedCommand, Misreading, MisreadingCommand, Old, OldCommand};
 use super::upgrades::Signed;
@@ -91,5 +93,48 @@ async fn between_two_versions_a_command_has_a_readable_answer_or_is_refused() {
     let signed = new.remote::<Signed<true>>(SHARD).submit(1).await;
     assert!(difference(signed).contains("answer type: it was u64, and is i64"));
     assert_eq!(new.remote::<Sum>(SHARD).submit(0).await, Ok(5));
+    stop(roots.iter().map(Group::node)).await;
+}
+
+static APPLYING: LazyLock<Gate> = LazyLock::new(Gate::default);
+
+/// Answers with the length of a command, once [`APPLYING`] is open.
+#[derive(Clone, Serialize, Deserialize)]
+struct Measuring;
+
+impl StateMachine for Measuring {
+    type Command = String;
+    type Answer = usize;
+
+    fn apply(&mut self, _: LogId, text: String) -> usize {
+        APPLYING.pass();
+        text.len()
+    }
+}
+
+#[tokio::test]
+async fn a_large_command_gets_its_answer_although_the_first_answer_was_lost() {
+    // The caller would send a command of this size again only after four minutes.
+    const BYTES: usize = 8 << 20;
+
+    let cluster = Cluster::new(3);
+    let roots = three_sums(&cluster).await;
+    let (leader, caller) = (roots[0].node(), roots[1].node());
+    let shard = leader.open_group_from(SHARD, Measuring).await.unwrap();
+    let mut applied = shard.applied();
+
+    APPLYING.set_closed(true);
+    let answer =
+        tokio::spawn(caller.remote::<Measuring>(SHARD).with_timeout(DEADLINE).submit("x".repeat(BYTES)));
+    until("applies", leader, |_| APPLYING.arrivals() > 0).await;
+    leader.cut(id(2), Some(Cut::Outgoing)).await;
+    leader.peer(id(2)).await;
+
+    APPLYING.set_closed(false);
+    let Some(Applied::Command { at, .. }) = applied.recv().await else { panic!("no command was applied") };
+    shard.wait_applied(at.index).await.unwrap();
+    leader.cut(id(2), None).await;
+
+    assert_eq!(answer.await.unwrap(), Ok(BYTES));
     stop(roots.iter().map(Group::node)).await;
 }

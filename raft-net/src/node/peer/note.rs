@@ -37,6 +37,8 @@ pub(in crate::node) enum Note<'a> {
     StopObserving,
     /// The leader refuses a change of the members, because none of the new voters may lead.
     NoVoterMayLead { request: u64 },
+    /// To the leader that has appended a large [`Note::Command`]: the answer is lost, so send it again.
+    AnswerAgain { request: RequestId },
 }
 
 impl Host {

@@ -2,7 +2,8 @@
 //!
 //! A copy that takes too much builds a queue, on a link or before a disk. The copy's own appends pass all these queues:
 //! the read from this node's disk, both links, and the write to the learner's disk. So each learner has a *window* of
-//! unacknowledged bytes. The window grows with each append that is acknowledged in time, and shrinks with each late one.
+//! unacknowledged bytes. The window grows with each append that is acknowledged in time, and shrinks with each late
+//! one.
 //!
 //! A window suits this job better than a rate. If a disk stalls, the copy stops at once, and builds no queue. And the
 //! copy continues with the next acknowledgement, so a stall costs little more than its own time.
@@ -157,7 +158,8 @@ impl Window {
         appends.pop_front()
     }
 
-    /// An append was acknowledged. The window grows only if it `is_used`. `commits` is `None` on a node without clients.
+    /// An append was acknowledged. The window grows only if it `is_used`. `commits` is `None` on a node without
+    /// clients.
     fn adapt(&mut self, now: Time, sent: Sent, is_used: bool, commits: Option<CommitTimes>) {
         let took = now.since(sent.began);
         self.shortest = self.shortest.min(took);

@@ -2,17 +2,18 @@
 //!
 //! A command keeps its request id when it is forwarded or resent, so it is applied only once. The node that accepted
 //! the command answers after applying it locally. A *remote* command needs no replica on that node, because the leader
-//! sends the response.
+//! sends the response. A command of a [`Leadership`](crate::Leadership) is never forwarded.
 
 use std::time::Duration;
 
 use bytes::Bytes;
-use raft_core::{GroupId, LogId, LogIndex, NodeId, ProposeError, SoftState, Time};
+use raft_core::{GroupId, LogId, LogIndex, NodeId, ProposeError, SoftState, Term, Time};
 use raft_wal::{Entry, EntryKind};
 
 use crate::frame::{FrameBody, Taken};
 use crate::node::group::Group;
 use crate::node::host::Host;
+use crate::node::mutant::Mutant;
 use crate::node::output::Ticket;
 use crate::node::peer::note::Note;
 use crate::node::request::leader_types::Caller;
@@ -30,13 +31,21 @@ const UNCHECKED_BYTES_MAX: usize = 4 << 20;
 /// The largest response that a leader sends to another node.
 const RESPONSE_BYTES_MAX: usize = 15 << 20;
 
+/// How a command reaches the log.
+#[derive(Clone, Copy, Debug)]
+pub(crate) enum Route {
+    /// The replica on this node forwards the command to each leader, and gives the answer.
+    Replica,
+    /// This node needs no replica. With a caller, the command is sent only to a leader whose types fit the caller's.
+    Remote(Option<Caller>),
+    /// This node appends the command while it leads in this term, or no node does.
+    Leader(Term),
+}
+
 impl Node {
     /// Replicates a command. See [`NodeHandle::submit`](crate::NodeHandle::submit).
     pub fn submit(&mut self, now: Time, ticket: Ticket, group: GroupId, command: Bytes, timeout: Duration) {
-        match self.admit_write(group, command.len()).and_then(|()| self.check_follows(group)) {
-            Ok(()) => self.begin_command(now, ticket, group, (command, false, None), timeout),
-            Err(refusal) => self.host.answer(ticket, Outcome::Refused(refusal)),
-        }
+        self.submit_as(now, ticket, group, (command, Route::Replica), timeout);
     }
 
     /// Like [`Node::submit`], also for a group that has no replica here. See [`NodeHandle::remote`](crate::NodeHandle::remote).
@@ -48,21 +57,26 @@ impl Node {
         command: Bytes,
         timeout: Duration,
     ) {
-        self.submit_as(now, ticket, group, (command, None), timeout);
+        self.submit_as(now, ticket, group, (command, Route::Remote(None)), timeout);
     }
 
-    /// Like [`Node::submit_remote`]. With a caller, the command is sent only to a leader whose types fit the caller's.
+    /// Replicates a command on any route.
     pub(crate) fn submit_as(
         &mut self,
         now: Time,
         ticket: Ticket,
         group: GroupId,
-        (command, caller): (Bytes, Option<Caller>),
+        (command, route): (Bytes, Route),
         timeout: Duration,
     ) {
-        // The command must still fit into a frame after it is wrapped in a note.
-        match self.admit_remote(group, command.len() + 2 * request::ENVELOPE_BYTES) {
-            Ok(()) => self.begin_command(now, ticket, group, (command, true, caller), timeout),
+        let admitted = match route {
+            // The command must still fit into a frame after it is wrapped in a note.
+            Route::Remote(_) => self.admit_remote(group, command.len() + 2 * request::ENVELOPE_BYTES),
+            _ => self.admit_write(group, command.len()).and_then(|()| self.check_follows(group)),
+        };
+
+        match admitted {
+            Ok(()) => self.begin_command(now, ticket, group, (command, route), timeout),
             Err(refusal) => self.host.answer(ticket, Outcome::Refused(refusal)),
         }
     }
@@ -72,7 +86,7 @@ impl Node {
         now: Time,
         ticket: Ticket,
         group: GroupId,
-        (command, is_remote, caller): (Bytes, bool, Option<Caller>),
+        (command, route): (Bytes, Route),
         timeout: Duration,
     ) {
         let limit = self.options.limits.pending_requests;
@@ -88,8 +102,13 @@ impl Node {
         let answered_below = self.host.requests.answered_below(group, sequence);
         let request = RequestId { origin, sequence, answered_below };
 
-        let mut command = Command::new(request, command, is_remote);
-        command.caller = caller;
+        let mut command = Command::new(request, command, matches!(route, Route::Remote(_)));
+        match route {
+            Route::Remote(caller) => command.caller = caller,
+            Route::Leader(term) if !self.has(Mutant::ForwardsLeaderCommands) => command.own_term = Some(term),
+            Route::Leader(_) | Route::Replica => {}
+        }
+
         let kind = Kind::Command(command);
         self.host.requests.add(ticket, Pending { group, deadline: now.after(timeout), timeout, kind });
         self.forward_command(now, ticket, group);
@@ -104,6 +123,13 @@ impl Node {
         let command = pending.command.clone();
         let is_remote = pending.is_remote;
         let caller = pending.caller;
+        let own_term = pending.own_term;
+
+        if let Some(term) = own_term
+            && !self.leads_in(id, term)
+        {
+            return self.refuse_if_superseded(ticket, id, term);
+        }
 
         let leader = if is_remote {
             self.host.leaders.get(&id).copied()
@@ -125,7 +151,9 @@ impl Node {
         self.host.requests.command_mut(ticket).into_iter().for_each(|pending| pending.relabel = relabel);
 
         if leader == self.me.node {
-            match self.append_command(now, id, Offered::new(request, command, is_remote.then_some(term))) {
+            // The term also binds a command that waits for a worker's check.
+            let offered = Offered::new(request, command, own_term.or(is_remote.then_some(term)));
+            match self.append_command(now, id, offered) {
                 Taken::Appended => {}
                 Taken::UnknownCommand => return self.refuse_command(ticket, Refusal::UnknownCommand),
                 Taken::NotLeader | Taken::Overloaded => return,
@@ -139,6 +167,23 @@ impl Node {
         // The command has ended already if the group was fenced while it was appended.
         if let Some(pending) = self.host.requests.command_mut(ticket) {
             pending.holder = Some(Holder { leader, term, confirmed: now, is_appended: false });
+        }
+    }
+
+    fn leads_in(&self, id: GroupId, term: Term) -> bool {
+        self.groups.get(&id).is_some_and(|group| group.is_leader() && group.core.hard_state().term == term)
+    }
+
+    /// Refuses a command of a term that this node no longer leads, once it is certain that no log will commit the
+    /// command.
+    fn refuse_if_superseded(&mut self, ticket: Ticket, id: GroupId, term: Term) {
+        let group = self.groups.get(&id).expect(ENDS_WITH_GROUP);
+        let pending = self.host.requests.command_mut(ticket).expect("the command is pending");
+
+        // All committed entries of a term precede those of later terms, and an applied command has its answer.
+        let applied_term = group.core.log().term_at(group.applier.applied());
+        if !pending.may_happen() || group.applier.is_ready() && applied_term > Some(term) {
+            self.host.end(ticket, Outcome::Refused(Refusal::LeadershipLost));
         }
     }
 
@@ -157,7 +202,8 @@ impl Node {
 
     /// Forwards every request that no leader holds to the current leader, and schedules the next attempt.
     pub(in crate::node) fn forward_unheld(&mut self, now: Time) {
-        let is_lost = |holder: Holder, bytes: usize| {
+        let mut unanswered = Vec::new();
+        let is_lost = |group: GroupId, command: &mut Command, holder: Holder| {
             let due = holder.confirmed.after(limits::RESEND_AFTER);
             let Some(peer) = self.host.peers.get_mut(&holder.leader) else {
                 return holder.leader != self.me.node && now > due;
@@ -165,7 +211,17 @@ impl Node {
 
             // The leader replicates the command over links that this node cannot see.
             let is_replicating = holder.is_appended && holder.confirmed >= peer.connected_at;
-            peer.is_reply_lost(now, if is_replicating { due.after(longest_time(bytes)) } else { due })
+            let replication =
+                if is_replicating { longest_time(command.command.len()) } else { Duration::ZERO };
+
+            // If the command is applied sooner and its answer is lost, a short question gets the answer again.
+            let ask_at = holder.confirmed.max(command.asked_at).after(limits::RESEND_AFTER);
+            if command.is_remote && replication > limits::RESEND_AFTER && peer.is_reply_lost(now, ask_at) {
+                command.asked_at = now;
+                unanswered.push((group, holder.leader, command.request));
+            }
+
+            peer.is_reply_lost(now, due.after(replication))
         };
 
         for (ticket, group) in self.host.requests.unheld(now, is_lost) {
@@ -176,6 +232,10 @@ impl Node {
             } else if self.host.requests.change_mut(ticket).is_some() {
                 self.forward_change(now, ticket, group);
             }
+        }
+
+        for (group, leader, request) in unanswered {
+            self.host.send_note(group, leader, &Note::AnswerAgain { request });
         }
 
         if self.host.requests.has_forwardable() {
@@ -266,6 +326,16 @@ impl Node {
 
         self.wake(now, id);
         self.host.send(id, from, FrameBody::SubmitReply { request, taken });
+    }
+
+    /// The origin of a remote command has not received the response.
+    pub(in crate::node) fn on_answer_again(&mut self, from: NodeId, id: GroupId, request: RequestId) {
+        if let Some(group) = self.groups.get_mut(&id).filter(|group| group.is_leader())
+            && request.origin.node == from
+            && group.applier.has_command(request)
+        {
+            group.await_response(&mut self.host, request);
+        }
     }
 
     /// A worker has checked these commands.

@@ -10,7 +10,7 @@
 mod admission;
 mod batches;
 mod changes;
-mod commands;
+pub(super) mod commands;
 pub(super) mod leader_types;
 pub(super) mod offered;
 mod queries;

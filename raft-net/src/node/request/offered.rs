@@ -11,6 +11,7 @@ pub(crate) struct Offered {
     pub(crate) request: RequestId,
     pub(crate) command: Bytes,
     /// For a node that may have no replica: the term in which it takes this one for the leader. It needs the response sent.
+    /// A command of this node's own leadership is bound to its term in the same way.
     pub(crate) remote: Option<Term>,
     /// Whether the machine reads it. `None` until a worker has checked that.
     pub(crate) is_known: Option<bool>,

@@ -71,6 +71,10 @@ pub(crate) struct Command {
     pub(crate) holder: Option<Holder>,
     /// Whether it goes to the leader without the help of a replica here.
     pub(crate) is_remote: bool,
+    /// The only term in which the command may be appended, and then only by this node.
+    pub(crate) own_term: Option<Term>,
+    /// When this node last asked the holder to repeat its answer.
+    pub(crate) asked_at: Time,
     /// The types of a remote caller, if it has any.
     pub(crate) caller: Option<Caller>,
     /// What the answer of the leader needs, if that runs another version.
@@ -101,6 +105,8 @@ impl Command {
             request,
             command,
             is_remote,
+            own_term: None,
+            asked_at: Time::ZERO,
             caller: None,
             relabel: None,
             holder: None,
@@ -129,7 +135,7 @@ impl Command {
     }
 
     /// Whether the command may be in some replica's log. If so, it may still be applied.
-    fn may_happen(&self) -> bool {
+    pub(crate) fn may_happen(&self) -> bool {
         self.is_open || self.holder.is_some()
     }
 }
@@ -373,19 +379,19 @@ impl Requests {
         !self.forwardable.is_empty()
     }
 
-    /// The requests to forward now, because no leader has them. `is_lost` gets the holder and the size of a command, and
+    /// The requests to forward now, because no leader has them. `is_lost` gets a command with its group and holder, and
     /// says whether a frame may be lost. Sending a command twice is safe, because it keeps its request id.
     pub(crate) fn unheld(
         &mut self,
         now: Time,
-        mut is_lost: impl FnMut(Holder, usize) -> bool,
+        mut is_lost: impl FnMut(GroupId, &mut Command, Holder) -> bool,
     ) -> Vec<(Ticket, GroupId)> {
         let mut unheld = Vec::new();
         for ticket in &self.forwardable {
             let pending = self.pending.get_mut(ticket).expect(INDEXED);
             let is_unheld = match &mut pending.kind {
                 Kind::Command(command) => {
-                    if command.holder.is_some_and(|holder| is_lost(holder, command.command.len())) {
+                    if command.holder.is_some_and(|holder| is_lost(pending.group, command, holder)) {
                         command.take_back();
                     }
                     command.holder.is_none() && command.not_before <= now
@@ -495,7 +501,7 @@ mod tests {
         let mut sent_at = Vec::new();
         for millis in (0..5_000).step_by(50) {
             let now = Time::ZERO.after(Duration::from_millis(millis));
-            for _ in requests.unheld(now, |_, _| false) {
+            for _ in requests.unheld(now, |_, _, _| false) {
                 sent_at.push(millis);
                 requests.command_mut(ticket).unwrap().back_off(now, interval);
             }

@@ -57,12 +57,9 @@ impl Driver {
                     self.node.remove_group(now, group, ticket);
                 }
             }
-            Request::Submit(Write { group, payload, caller, timeout, answer, _shares, .. }) => {
+            Request::Submit(Write { group, payload, route, timeout, answer, _shares, .. }) => {
                 if let Some(ticket) = self.admit(group, answer, None) {
-                    match caller {
-                        Some(_) => self.node.submit_as(now, ticket, group, (payload, caller), timeout),
-                        None => self.node.submit(now, ticket, group, payload, timeout),
-                    }
+                    self.node.submit_as(now, ticket, group, (payload, route), timeout);
                 }
             }
             Request::Propose(write) => {

@@ -9,7 +9,7 @@ use raft_core::{GroupId, LogIndex};
 use raft_wal::LogReader;
 use tokio::sync::oneshot;
 
-use crate::node::{Caller, GroupSpec, Node, OpenGroupError};
+use crate::node::{GroupSpec, Node, OpenGroupError, Route};
 use crate::outcome::{Consistency, Outcome, Refusal, UnknownReason};
 use crate::runtime::handle::NodeHandle;
 use crate::runtime::inbox::{Request, Write};
@@ -74,7 +74,7 @@ impl NodeHandle {
     /// While the cluster forms, a command for the root group waits. If the cluster does not form within `timeout`,
     /// [`Refusal::Forming`] names the founders that are missing.
     pub async fn submit(&self, group: GroupId, command: Bytes, timeout: Duration) -> Outcome {
-        self.submit_to(group, command, timeout, None).await
+        self.submit_to(group, command, timeout, Route::Replica).await
     }
 
     pub(in crate::runtime) async fn submit_to(
@@ -82,7 +82,7 @@ impl NodeHandle {
         group: GroupId,
         command: Bytes,
         timeout: Duration,
-        caller: Option<Caller>,
+        route: Route,
     ) -> Outcome {
         let timeout = match self.wait_until_formed(group, timeout).await {
             Ok(rest) => rest,
@@ -96,7 +96,7 @@ impl NodeHandle {
                 timeout,
                 answer,
                 guard: None,
-                caller,
+                route,
                 _shares: shares,
             })
         };
@@ -147,7 +147,7 @@ impl NodeHandle {
             timeout,
             answer,
             guard: options.guard,
-            caller: None,
+            route: Route::Replica,
             _shares: shares,
         };
         let queued = if is_inline { self.inline.propose(write) } else { Some(write) };

@@ -4,12 +4,16 @@ use std::time::{Duration, Instant};
 
 use bytes::Bytes;
 use raft_core::{
-    Configuration, ConfigurationError, GroupId, Learner, Membership, MembershipChange, NodeId, ReplicaId,
+    ChangeError, Configuration, ConfigurationError, GroupId, Learner, Membership, MembershipChange, NodeId,
+    ReplicaId,
 };
 
 use crate::outcome::{Consistency, Outcome, Refusal, RequestError, UnknownReason};
 use crate::runtime::handle::NodeHandle;
 use crate::runtime::inbox::Request;
+
+/// How long a change waits before it asks again whether another change has ended.
+const CHANGE_RETRY: Duration = Duration::from_millis(25);
 
 /// # Members
 ///
@@ -47,7 +51,7 @@ impl NodeHandle {
     ///
     /// First the new node gets the state and the log and applies them, which may take long, and needs no vote for that. One that
     /// fails to, or whose types would misread the log, is never promoted: its [`health`](Self::health) says why. It is safe to
-    /// repeat the call.
+    /// repeat the call. If another change of the members is in progress, the call waits for it.
     ///
     /// # Errors
     /// *Refused*: nothing changes, for example because `replaces` is no voter, or a majority of the new voters is not there.
@@ -56,6 +60,16 @@ impl NodeHandle {
     /// *Unknown*: the node has not caught up in time, or the leader was replaced before it answered. The node may still
     /// become a voter.
     pub async fn add_voter(
+        &self,
+        group: GroupId,
+        node: NodeId,
+        replaces: Option<NodeId>,
+        timeout: Duration,
+    ) -> Result<(), RequestError> {
+        after_other_changes(timeout, |left| self.try_add_voter(group, node, replaces, left)).await
+    }
+
+    async fn try_add_voter(
         &self,
         group: GroupId,
         node: NodeId,
@@ -100,6 +114,15 @@ impl NodeHandle {
     /// # Errors
     /// As in [`add_voter`](Self::add_voter). [`Refusal::NoVoterMayLead`] if all other voters have priority 0.
     pub async fn remove_voter(
+        &self,
+        group: GroupId,
+        node: NodeId,
+        timeout: Duration,
+    ) -> Result<(), RequestError> {
+        after_other_changes(timeout, |left| self.try_remove_voter(group, node, left)).await
+    }
+
+    async fn try_remove_voter(
         &self,
         group: GroupId,
         node: NodeId,
@@ -204,6 +227,27 @@ impl NodeHandle {
                 return Some(replica);
             }
             changes.changed().await.ok()?;
+        }
+    }
+}
+
+/// Repeats a change while another one is in progress. Each attempt gets the time that is left, and reads the members
+/// again.
+async fn after_other_changes<F: Future<Output = Result<(), RequestError>>>(
+    timeout: Duration,
+    attempt: impl Fn(Duration) -> F,
+) -> Result<(), RequestError> {
+    let began = Instant::now();
+    let left = || timeout.saturating_sub(began.elapsed());
+
+    loop {
+        match attempt(left()).await {
+            Err(RequestError::Refused(Refusal::Change(ChangeError::InProgress { .. })))
+                if left() > 2 * CHANGE_RETRY =>
+            {
+                tokio::time::sleep(CHANGE_RETRY).await;
+            }
+            result => return result,
         }
     }
 }

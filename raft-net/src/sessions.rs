@@ -1,0 +1,267 @@
+//! Request ids for clients outside the cluster (thesis §6.3).
+//!
+//! The [table of the nodes](crate::machine::dedup) cannot serve such clients: it forgets an origin silently, which is
+//! safe only because a node's retries end with its process.
+
+use std::collections::BTreeMap;
+
+use serde::{Deserialize, Serialize};
+
+const DEFAULT_SESSIONS: u32 = 4_096;
+const DEFAULT_ANSWERS: u32 = 8;
+
+/// Applies each request of a client once, also if the client repeats the request at another node. Keep this table in
+/// your state.
+///
+/// A client first opens a session with a command, and then numbers its requests.
+///
+/// ```
+/// # use raft_core::LogId;
+/// use raft_net::{ClientRequest, RequestTooOld, SessionId, Sessions, StateMachine};
+/// # use serde::{Deserialize, Serialize};
+///
+/// #[derive(Clone, Default, Serialize, Deserialize)]
+/// struct Account {
+///     sessions: Sessions<u64>,
+///     balance: u64,
+/// }
+///
+/// #[derive(Serialize, Deserialize)]
+/// enum Command {
+///     Open { random: u64 },
+///     Deposit(ClientRequest, u64),
+/// }
+///
+/// #[derive(Debug, PartialEq, Serialize, Deserialize)]
+/// enum Answer {
+///     Opened(SessionId),
+///     Balance(Result<u64, RequestTooOld>),
+/// }
+///
+/// impl StateMachine for Account {
+///     type Command = Command;
+///     type Answer = Answer;
+///
+///     fn apply(&mut self, _: LogId, command: Command) -> Answer {
+///         match command {
+///             Command::Open { random } => Answer::Opened(self.sessions.open(random)),
+///             Command::Deposit(request, amount) => Answer::Balance(self.sessions.apply(request, || {
+///                 self.balance = self.balance.saturating_add(amount);
+///                 self.balance
+///             })),
+///         }
+///     }
+/// }
+///
+/// # let mut account = Account::default();
+/// # let mut submit = |command| account.apply(LogId::ZERO, command);
+/// let Answer::Opened(session) = submit(Command::Open { random: 4711 }) else { unreachable!() };
+/// let request = ClientRequest { session, sequence: 1 };
+/// assert_eq!(submit(Command::Deposit(request, 20)), Answer::Balance(Ok(20)));
+/// assert_eq!(submit(Command::Deposit(request, 20)), Answer::Balance(Ok(20)));
+/// ```
+///
+/// The table has a limit on its sessions, and on the answers of each. A new session evicts the session that was idle
+/// for longest, and a new answer evicts the session's answer with the lowest sequence. The table needs no clock, so all
+/// replicas evict alike.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Sessions<A> {
+    max_sessions: u32,
+    max_answers: u32,
+    /// Counts the uses of all sessions. A session's number is the value at its opening.
+    uses: u64,
+    sessions: BTreeMap<u64, Session<A>>,
+    /// The number of each session, by its last use.
+    by_use: BTreeMap<u64, u64>,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+struct Session<A> {
+    random: u64,
+    last_use: u64,
+    /// The highest sequence whose answer was evicted.
+    evicted: Option<u64>,
+    answers: BTreeMap<u64, A>,
+}
+
+/// What [`Sessions::open`] gives to a client. The id is no secret, and does not authenticate the client.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
+pub struct SessionId {
+    number: u64,
+    random: u64,
+}
+
+/// The id of a request. The client keeps the id over all retries.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
+pub struct ClientRequest {
+    /// The client's session.
+    pub session: SessionId,
+    /// Higher for each new request of the session.
+    pub sequence: u64,
+}
+
+/// The table no longer knows whether a request was applied. It is not applied now, but an earlier attempt may have
+/// been.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, thiserror::Error)]
+#[non_exhaustive]
+pub enum RequestTooOld {
+    /// The session was closed or evicted.
+    #[error("the session has ended: open another one, and check whether the request was applied")]
+    SessionEnded,
+    /// Later requests of the session have evicted the answer.
+    #[error("the answer to this request is no longer stored: check whether the request was applied")]
+    AnswerEvicted,
+}
+
+impl<A> Default for Sessions<A> {
+    /// A table for 4,096 sessions with 8 answers each.
+    fn default() -> Self {
+        Self::with_limits(DEFAULT_SESSIONS, DEFAULT_ANSWERS)
+    }
+}
+
+impl<A> Sessions<A> {
+    /// A table for so many sessions. A client may send a request only after those whose sequence is lower by `answers`
+    /// or more have ended. Both limits are at least 1.
+    pub fn with_limits(sessions: u32, answers: u32) -> Self {
+        Self {
+            max_sessions: sessions.max(1),
+            max_answers: answers.max(1),
+            uses: 0,
+            sessions: BTreeMap::new(),
+            by_use: BTreeMap::new(),
+        }
+    }
+
+    /// Opens a session. The client chooses `random`, which tells its session from one that gets the same number after a
+    /// backup is restored. Repeating this command only leaves an unused session behind.
+    pub fn open(&mut self, random: u64) -> SessionId {
+        if self.sessions.len() >= self.max_sessions as usize
+            && let Some((_, idlest)) = self.by_use.pop_first()
+        {
+            self.sessions.remove(&idlest);
+        }
+
+        self.uses += 1;
+        let number = self.uses;
+        self.by_use.insert(number, number);
+        self.sessions
+            .insert(number, Session { random, last_use: number, evicted: None, answers: BTreeMap::new() });
+        SessionId { number, random }
+    }
+
+    /// Calls `apply` for a new request, and stores its answer. Returns the stored answer for a repeated request.
+    ///
+    /// # Errors
+    /// See [`RequestTooOld`]. `apply` is not called then.
+    pub fn apply(&mut self, request: ClientRequest, apply: impl FnOnce() -> A) -> Result<A, RequestTooOld>
+    where
+        A: Clone,
+    {
+        let max_answers = self.max_answers as usize;
+        let session = self.touch(request.session).ok_or(RequestTooOld::SessionEnded)?;
+        if Some(request.sequence) <= session.evicted {
+            return Err(RequestTooOld::AnswerEvicted);
+        }
+
+        let answer = session.answers.entry(request.sequence).or_insert_with(apply).clone();
+        if session.answers.len() > max_answers {
+            session.evicted = session.answers.pop_first().map(|(sequence, _)| sequence);
+        }
+        Ok(answer)
+    }
+
+    /// Ends a session, and frees its answers.
+    pub fn close(&mut self, id: SessionId) {
+        if let Some(last_use) = self.touch(id).map(|session| session.last_use) {
+            self.by_use.remove(&last_use);
+            self.sessions.remove(&id.number);
+        }
+    }
+
+    /// The number of open sessions. If it stays at the limit, clients may lose their sessions.
+    pub fn len(&self) -> usize {
+        self.sessions.len()
+    }
+
+    /// Whether no session is open.
+    pub fn is_empty(&self) -> bool {
+        self.sessions.is_empty()
+    }
+
+    /// Finds a session, and makes it the last one to be evicted.
+    fn touch(&mut self, id: SessionId) -> Option<&mut Session<A>> {
+        let session = self.sessions.get_mut(&id.number).filter(|session| session.random == id.random)?;
+
+        self.uses += 1;
+        self.by_use.remove(&std::mem::replace(&mut session.last_use, self.uses));
+        self.by_use.insert(self.uses, id.number);
+        Some(session)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use proptest::prelude::*;
+
+    use super::*;
+
+    fn request(session: SessionId, sequence: u64) -> ClientRequest {
+        ClientRequest { session, sequence }
+    }
+
+    #[test]
+    fn the_idlest_session_and_the_lowest_answer_are_evicted() {
+        let mut sessions = Sessions::with_limits(2, 2);
+        let busy = sessions.open(1);
+        let idle = sessions.open(2);
+        for sequence in [1, 0, 2] {
+            assert_eq!(sessions.apply(request(busy, sequence), || sequence), Ok(sequence));
+        }
+        sessions.open(3);
+
+        assert_eq!(sessions.apply(request(idle, 0), || 9), Err(RequestTooOld::SessionEnded));
+        assert_eq!(sessions.apply(request(busy, 0), || 9), Err(RequestTooOld::AnswerEvicted));
+        assert_eq!(sessions.apply(request(busy, 1), || 9), Ok(1));
+    }
+
+    #[test]
+    fn a_session_of_the_time_after_a_backup_is_not_taken_for_a_new_one() {
+        let mut sessions = Sessions::default();
+        let mut restored = sessions.clone();
+        let lost = sessions.open(1);
+        let new = restored.open(2);
+
+        assert_eq!(restored.apply(request(new, 1), || "new"), Ok("new"));
+        assert_eq!(restored.apply(request(lost, 1), || "lost"), Err(RequestTooOld::SessionEnded));
+    }
+
+    proptest! {
+        #[test]
+        fn no_request_is_applied_twice_and_the_table_keeps_its_limits(
+            actions in prop::collection::vec((0..10_u8, any::<prop::sample::Index>(), 0..8_u64), 0..200),
+        ) {
+            let mut sessions = Sessions::with_limits(3, 2);
+            let mut ids = vec![sessions.open(0)];
+            let mut first_answers = BTreeMap::new();
+
+            for (step, (action, pick, sequence)) in actions.into_iter().enumerate() {
+                let request = request(*pick.get(&ids), sequence);
+                match action {
+                    0 => ids.push(sessions.open(0)),
+                    1 => sessions.close(request.session),
+                    _ => {
+                        let answer = sessions.apply(request, || {
+                            assert_eq!(first_answers.insert(request, step), None);
+                            step
+                        });
+                        prop_assert!(answer.is_err() || answer == Ok(first_answers[&request]));
+                    }
+                }
+
+                prop_assert!(sessions.len() <= 3 && sessions.by_use.len() == sessions.len());
+                prop_assert!(sessions.sessions.values().all(|session| session.answers.len() <= 2));
+            }
+        }
+    }
+}
