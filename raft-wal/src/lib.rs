@@ -119,6 +119,7 @@ pub use segment::membership::MAX_MEMBERSHIP_BYTES;
 pub use segment::packed::{PackedEntries, PackedEntry, PayloadRun};
 pub use segment::reader::LogReader;
 pub use segment::salvage::Salvaged;
+pub use segment::span::FileSpan;
 pub use state::{StateReader, StateWriter, StoredState, UnsyncedState};
 pub use state_id::{StateFile, StateId};
 pub use wal::Wal;

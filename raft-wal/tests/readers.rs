@@ -111,9 +111,62 @@ fn a_packed_read_returns_no_entry_with_a_flipped_bit() {
         let (fs, wal) = log(&[10; 3], 0);
         fs.disk.tamper(&fs.disk.files(&group_dir(1))[0], |bytes| bytes[byte] ^= 1);
         let reader = wal.reader(group(1)).unwrap();
-        assert_eq!(reader.read_packed(index(1), index(3), 1000).unwrap().iter().count(), 1);
+
+        // Between two checked headers, a reader does not need the field `synced_through`.
+        let is_unused = (40..48).contains(&(byte - 96 - 66));
+        let packed = reader.read_packed(index(1), index(3), 1000).unwrap();
+        let payloads: Vec<_> = packed.iter().map(|entry| entry.payload.as_slice()).collect();
+        assert_eq!(payloads, [[1; 10], [2; 10], [3; 10]][..if is_unused { 3 } else { 1 }], "byte {byte}");
         assert!(matches!(reader.read_packed(index(2), index(3), 1000), Err(ReadError::Damaged { .. })));
     }
+}
+
+/// Entries of these lengths in real files, and the path of their segment.
+#[cfg(target_os = "linux")]
+fn batches_on_disk(dir: &Path, lens: &[usize]) -> (Wal, std::path::PathBuf) {
+    let fs = Arc::new(raft_wal::RealFs::new());
+    let options =
+        Options { tail_cache_bytes: 0, journal_bytes: 64 << 10, journaled_bytes: 0, ..Options::default() };
+    let mut wal = Wal::open(fs.clone(), dir, options).unwrap().0;
+    run(&mut wal, &*fs, |batch| {
+        batch.create(group(1), &Configuration::none(), Bytes::new());
+        for (index, len) in (1..).zip(lens) {
+            let entry = command(1, index, vec![index as u8; *len]);
+            batch.append(group(1), raft_wal::Entry { kind: raft_wal::EntryKind::Batch, ..entry });
+        }
+    });
+
+    let first_in = |dir: &Path| std::fs::read_dir(dir).unwrap().next().unwrap().unwrap().path();
+    (wal, first_in(&first_in(&dir.join("groups"))))
+}
+
+#[cfg(target_os = "linux")]
+#[test]
+fn a_span_is_checked_when_it_is_read_and_when_it_is_loaded_and_outlasts_its_file() {
+    use std::os::unix::fs::FileExt;
+
+    let dir = tempfile::tempdir().unwrap();
+    let (mut wal, path) = batches_on_disk(dir.path(), &[20_000, 20_000, 16_383, 20_000]);
+    let reader = wal.reader(group(1)).unwrap();
+    let read = |first| reader.read_spans(index(first), index(4), u64::MAX, |payload| payload[0] != 4);
+
+    let packed = read(1).unwrap();
+    let spans: Vec<_> = packed.iter().filter_map(|entry| entry.span).collect();
+    let in_memory: Vec<_> = packed.iter().map(|entry| entry.payload.as_slice().len()).collect();
+    assert_eq!(in_memory, [0, 0, 16_383, 20_000]);
+    assert_eq!(spans[1].head(), [2; 64]);
+
+    std::fs::File::options().write(true).open(&path).unwrap().write_at(&[9], 30_000).unwrap();
+    assert_eq!(spans[1].load().unwrap_err().kind(), io::ErrorKind::InvalidData);
+    assert_eq!(wal.take_damage_reports().into_iter().collect::<Vec<_>>(), [group(1)]);
+    assert_eq!(read(1).unwrap().iter().count(), 1);
+    assert!(matches!(read(2), Err(ReadError::Damaged { .. })));
+
+    drop(wal);
+    std::fs::remove_file(path).unwrap();
+    let mut rest = spans[0].clone();
+    rest.advance(5);
+    assert_eq!(rest.load().unwrap(), [1; 19_995][..]);
 }
 
 /// Only one of these entries fits into a read of 1 MiB.

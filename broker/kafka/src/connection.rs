@@ -20,7 +20,7 @@ use bytes::Buf;
 use flotilla_ops::transfer;
 use kafka_protocol::messages::ApiKey;
 use manager_metadata::access::{Access, Mechanism, QuotaKind, UserName};
-use tokio::io::{AsyncRead, AsyncWrite, AsyncWriteExt};
+use tokio::io::{AsyncRead, AsyncWriteExt};
 use tokio::sync::mpsc::error::TryRecvError;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, mpsc, oneshot};
 use tokio::time::{Instant, Sleep, sleep, sleep_until, timeout, timeout_at};
@@ -35,6 +35,7 @@ use crate::limits::Limits;
 use crate::listener::Login;
 use crate::pace::Pace;
 use crate::response_budget::{Reserved, Response};
+use crate::sending::{Output, write_some};
 use crate::session::Session;
 use crate::wire::{ClosedAfter, FrameError, FrameReader, HeaderError, Reply, Request, Skipped};
 
@@ -140,7 +141,7 @@ pub(crate) async fn serve<R, W>(
 ) -> Closed
 where
     R: AsyncRead + Unpin + Send,
-    W: AsyncWrite + Unpin + Send,
+    W: Output,
 {
     let Limits { in_flight_requests, unfinished, .. } = context.limits;
     let (queue, work) = mpsc::channel(in_flight_requests.max(1));
@@ -210,7 +211,7 @@ pub(super) fn is_deleted(access: &Access, user: &UserName) -> bool {
 /// Writes the answers in the order of the queue, until the queue is closed or an error occurs.
 async fn write_answers(
     mut queue: mpsc::Receiver<Queued>,
-    mut write: impl AsyncWrite + Unpin,
+    mut write: impl Output,
     context: &ServerContext,
     session: &Session,
     meter: &Meter,
@@ -236,7 +237,7 @@ async fn write_answers(
                 };
                 let written = tokio::select! {
                     biased;
-                    written = timeout_at(latest, write.write_buf(&mut answer.reply)) => written,
+                    written = timeout_at(latest, write_some(&mut write, &mut answer.reply)) => written,
                     () = pace.stalled(on_stall) => return Err(Closed::SlowReader),
                 };
                 let written = written.map_err(|_| Closed::WriteStall(stall))?.map_err(Closed::Write)?;

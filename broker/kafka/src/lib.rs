@@ -39,6 +39,7 @@ mod refusals;
 mod request_metrics;
 mod response_budget;
 pub mod sasl;
+mod sending;
 mod server;
 pub mod session;
 mod share_session;

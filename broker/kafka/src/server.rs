@@ -44,6 +44,8 @@ const ACCEPT_RETRY: Duration = Duration::from_millis(100);
 
 /// How much of a request or response a connection within this process buffers.
 const LOCAL_BUFFER_BYTES: usize = 64 * 1024;
+/// How many encrypted bytes one system call can write.
+const TLS_BUFFER_BYTES: usize = 256 << 10;
 
 /// The Kafka port of a broker, and what its clients have requested.
 pub struct Port {
@@ -312,7 +314,8 @@ async fn serve_one(
     tracing::debug!(%peer, listener = %session.listener, "open");
     let (session, reason) = match encryption.config() {
         None => {
-            let (session, (read, write)) = (Arc::new(session), stream.split());
+            let session = Arc::new(session.on_plain_socket());
+            let (read, write) = stream.split();
             (session.clone(), connection::serve(context, session, read, write, stop).await)
         }
         Some(config) => {
@@ -325,7 +328,8 @@ async fn serve_one(
             if !is_begun {
                 return tracing::debug!(%peer, "close: no TLS handshake");
             }
-            let accepting = TlsAcceptor::from(config).accept(stream);
+            let accepting = TlsAcceptor::from(config)
+                .accept_with(stream, |tls| tls.set_buffer_limit(Some(TLS_BUFFER_BYTES)));
             let stream = match timeout(context.limits.login, accepting).await {
                 Ok(Ok(stream)) => stream,
                 Ok(Err(why)) => {

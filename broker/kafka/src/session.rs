@@ -19,6 +19,8 @@ use crate::apis::{FetchSession, Routes};
 use crate::clients::Slot;
 use crate::late::Standing;
 use crate::listener::{Addresses, Login};
+use broker_core::service::Sending;
+
 use crate::principal::Principal;
 use crate::sasl::{LoginError, Method, SaslState};
 use crate::share_session::OpenedSessions;
@@ -33,6 +35,7 @@ pub struct Session {
     addresses: Addresses,
     login_rule: Login,
     is_encrypted: bool,
+    pub(crate) sending: Sending,
     certified: Certified,
     login: Mutex<SaslState>,
     user: OnceLock<UserName>,
@@ -79,6 +82,7 @@ impl Session {
             addresses: Addresses::Registered,
             login_rule: Login::Cluster,
             is_encrypted: false,
+            sending: Sending::FromMemory,
             certified: Certified::Unknown,
             login: Mutex::default(),
             user: OnceLock::new(),
@@ -117,6 +121,11 @@ impl Session {
     /// The same client, whose connection is encrypted if `is_encrypted` is true.
     pub(crate) fn with_encryption(self, is_encrypted: bool) -> Self {
         Self { is_encrypted, ..self }
+    }
+
+    /// The same client, whose responses go unchanged into a socket.
+    pub(crate) fn on_plain_socket(self) -> Self {
+        Self { sending: Sending::FromFiles, ..self }
     }
 
     /// The same client, which has shown the certificate of this holder.

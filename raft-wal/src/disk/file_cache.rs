@@ -5,6 +5,7 @@
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::fs::File;
 use std::ops::Bound::{Included, Unbounded};
+use std::os::fd::{AsFd, BorrowedFd};
 use std::path::Path;
 use std::sync::{Arc, Mutex};
 
@@ -18,6 +19,12 @@ pub(crate) struct Descriptors {
     pub(super) direct: DirectFile,
     /// Held during a write. A flush and a maintenance may write the same bytes, one of them directly.
     pub(super) writing: Mutex<()>,
+}
+
+impl AsFd for Descriptors {
+    fn as_fd(&self) -> BorrowedFd<'_> {
+        self.cached.as_fd()
+    }
 }
 
 impl From<File> for Descriptors {

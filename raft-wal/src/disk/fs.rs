@@ -5,6 +5,8 @@
 //! [`crate::Wal::open`], except while that directory and its ancestors are being created.
 
 use std::io;
+use std::ops::Range;
+use std::os::fd::AsFd;
 use std::path::Path;
 use std::sync::Arc;
 
@@ -186,6 +188,18 @@ pub trait Fs: Send + Sync {
         let bytes = self.try_read_at(path, offset, into.len())?;
         into.get_mut(..bytes.len())?.copy_from_slice(&bytes);
         Some(bytes.len())
+    }
+
+    /// The open file that the last read of this path has used, so that a [`FileSpan`](crate::FileSpan) can send its
+    /// bytes without a copy. Must not wait. With `None`, the default, readers get the bytes themselves.
+    fn lend(&self, _path: &Path) -> Option<Arc<dyn AsFd + Send + Sync>> {
+        None
+    }
+
+    /// Like [`DiskRequest::Uncache`], for at least this range of a file. Returns `false`, the default, if only that
+    /// request can do it.
+    fn uncache_range(&self, _path: &Path, _range: Range<u64>) -> bool {
+        false
     }
 
     /// The names in a directory, sorted, without `.` and `..`.

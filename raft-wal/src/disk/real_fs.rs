@@ -385,6 +385,24 @@ impl Fs for RealFs {
         (read == into.len() || offset + read as u64 >= file.cached.metadata().ok()?.len()).then_some(read)
     }
 
+    #[cfg(target_os = "linux")]
+    fn lend(&self, path: &Path) -> Option<Arc<dyn std::os::fd::AsFd + Send + Sync>> {
+        Some(self.cache.try_of(path)?.get(path)?)
+    }
+
+    #[cfg(target_os = "linux")]
+    fn uncache_range(&self, path: &Path, range: std::ops::Range<u64>) -> bool {
+        // The kernel keeps a folio that lies only in part within the range.
+        const LARGEST_FOLIO: u64 = 2 << 20;
+
+        let start = range.start - range.start % LARGEST_FOLIO;
+        let len = (range.end.next_multiple_of(LARGEST_FOLIO) - start).try_into().ok();
+        let advise = |file: Arc<Descriptors>| {
+            rustix::fs::fadvise(&file.cached, start, len, rustix::fs::Advice::DontNeed)
+        };
+        self.file(path).map(advise).is_ok()
+    }
+
     fn list(&self, dir: &Path) -> io::Result<Vec<String>> {
         let mut names = Vec::new();
         for entry in self.with_descriptor(|| fs::read_dir(dir))? {

@@ -1,18 +1,21 @@
 //! Memory for large reads that must not wait. Their system call takes only initialised memory, and to zero a new buffer
 //! for each would cost a consumer a tenth of its rate.
 
+use std::collections::VecDeque;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use bytes::Bytes;
 
-/// The size of each buffer: the most that a reader takes from a file at once, unless one entry is larger.
+/// The size of the largest buffer: the most that a reader takes from a file at once, unless one entry is larger.
 pub(crate) const BUFFER_BYTES: usize = 1 << 20;
-/// The most buffers that are kept for later reads.
-const SPARE: usize = 16;
+/// The size of the smallest buffer. The sizes between are powers of two, so a read holds at most twice its bytes.
+const SMALLEST_BYTES: usize = 64 << 10;
+/// The most bytes of buffers that are kept for later reads.
+const SPARE_BYTES: usize = 16 << 20;
 
-/// The buffers that no read uses. Cheap to clone.
+/// The buffers that no read uses, with the most recently used one last. Cheap to clone.
 #[derive(Clone, Default)]
-pub(crate) struct Buffers(Arc<Mutex<Vec<Vec<u8>>>>);
+pub(crate) struct Buffers(Arc<Mutex<VecDeque<Vec<u8>>>>);
 
 /// Returns its buffer when the last slice of it is dropped.
 struct Lent {
@@ -24,19 +27,28 @@ impl Buffers {
     /// Lets `read` fill `len` bytes, and returns as many as it reports.
     pub(crate) fn fill(&self, len: usize, read: impl FnOnce(&mut [u8]) -> Option<usize>) -> Option<Bytes> {
         // A small read would hold far more memory than its reader counts.
-        if !(BUFFER_BYTES / 2..=BUFFER_BYTES).contains(&len) {
+        if !(SMALLEST_BYTES / 2 + 1..=BUFFER_BYTES).contains(&len) {
             let mut buffer = vec![0; len];
             let filled = read(&mut buffer)?;
             buffer.truncate(filled);
             return Some(buffer.into());
         }
-        let spare = self.spare().pop();
-        let mut lent = Lent { buffer: spare.unwrap_or_else(|| vec![0; BUFFER_BYTES]), home: self.clone() };
+
+        let size = len.next_power_of_two();
+        let buffer = self.take_spare(size).unwrap_or_else(|| vec![0; size]);
+        let mut lent = Lent { buffer, home: self.clone() };
         let filled = read(&mut lent.buffer[..len])?;
         Some(Bytes::from_owner(lent).slice(..filled.min(len)))
     }
 
-    fn spare(&self) -> MutexGuard<'_, Vec<Vec<u8>>> {
+    /// The buffer that was used last is probably still in the CPU's cache.
+    fn take_spare(&self, size: usize) -> Option<Vec<u8>> {
+        let mut spare = self.spare();
+        let at = spare.iter().rposition(|buffer| buffer.len() == size)?;
+        spare.remove(at)
+    }
+
+    fn spare(&self) -> MutexGuard<'_, VecDeque<Vec<u8>>> {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
@@ -50,8 +62,10 @@ impl AsRef<[u8]> for Lent {
 impl Drop for Lent {
     fn drop(&mut self) {
         let mut spare = self.home.spare();
-        if spare.len() < SPARE {
-            spare.push(std::mem::take(&mut self.buffer));
+        spare.push_back(std::mem::take(&mut self.buffer));
+
+        while spare.iter().map(Vec::len).sum::<usize>() > SPARE_BYTES {
+            spare.pop_front();
         }
     }
 }
@@ -82,9 +96,13 @@ mod tests {
     }
 
     #[test]
-    fn few_buffers_are_kept() {
+    fn few_buffers_are_kept_and_those_of_another_size_make_way() {
         let buffers = Buffers::default();
-        drop((0..2 * SPARE).map(|_| read(&buffers, 0, 1)).collect::<Vec<_>>());
-        assert_eq!(buffers.spare().len(), SPARE);
+        drop((0..40).map(|_| read(&buffers, 0, 1)).collect::<Vec<_>>());
+        assert_eq!(buffers.spare().len(), 16);
+
+        drop(buffers.fill(100_000, |_| Some(1)));
+        assert_eq!(buffers.spare().len(), 16);
+        assert_eq!(buffers.spare().back().unwrap().len(), 128 << 10);
     }
 }

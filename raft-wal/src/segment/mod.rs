@@ -2,6 +2,7 @@
 //! `docs/internals/formats/segment.md` describes the bytes.
 
 pub(crate) mod buffers;
+mod collected;
 pub mod frame;
 pub(crate) mod index;
 pub(crate) mod locate;
@@ -12,6 +13,8 @@ pub(crate) mod places;
 pub(crate) mod reader;
 pub(crate) mod salvage;
 pub(crate) mod scan;
+mod small_frames;
+pub(crate) mod span;
 pub(crate) mod tail;
 pub(crate) mod window;
 pub(crate) mod writer;

@@ -9,14 +9,16 @@ use bytes::Bytes;
 use raft_core::LogIndex;
 
 use crate::entry::{Entry, EntryKind};
+use crate::segment::span::{FileSpan, SpanMaker};
 
 /// A payload of at least this many bytes is shared, not copied.
-const SHARED_BYTES: usize = 4096;
+pub(super) const SHARED_BYTES: usize = 4096;
 /// A payload below this size is copied in blocks of `BLOCK_BYTES`.
 const TINY_BYTES: usize = 2048;
 const BLOCK_BYTES: usize = 64;
 /// The most bytes that are reserved for payloads that were not seen yet.
 const RESERVED_MAX: u64 = 4 << 20;
+const SPAN_MEMORY_BYTES: usize = 160;
 
 /// Consecutive entries of a log, from [`LogReader::read_packed`](crate::LogReader::read_packed). Payloads below 4 KiB are
 /// copied into one buffer, without gaps.
@@ -26,7 +28,13 @@ pub struct PackedEntries {
     /// The kind of each entry, and the length of its payload.
     entries: Vec<(EntryKind, u32)>,
     small: Bytes,
-    large: Vec<Bytes>,
+    large: Vec<Large>,
+}
+
+#[derive(Clone, Debug)]
+enum Large {
+    Bytes(Bytes),
+    Span(FileSpan),
 }
 
 /// One of several [`PackedEntries`], or a view of an [`Entry`].
@@ -37,8 +45,10 @@ pub struct PackedEntry<'a> {
     pub index: LogIndex,
     /// How to read the payload.
     pub kind: EntryKind,
-    /// The content.
+    /// The content. Empty if the entry has a span.
     pub payload: PayloadRun<'a>,
+    /// The place of the content in its file. Only [`LogReader::read_spans`](crate::LogReader::read_spans) gives spans.
+    pub span: Option<&'a FileSpan>,
 }
 
 /// One payload, or several that follow each other in a buffer.
@@ -55,26 +65,47 @@ impl PackedEntries {
         let mut large = self.large.iter();
         self.entries.iter().zip(0..).map(move |(&(kind, len), nth)| {
             let len = len as usize;
-            let payload = if len < SHARED_BYTES {
+            let (payload, span) = if len < SHARED_BYTES {
                 small_end += len;
-                PayloadRun { buffer: &self.small, range: small_end - len..small_end }
+                (PayloadRun { buffer: &self.small, range: small_end - len..small_end }, None)
             } else {
-                PayloadRun { buffer: large.next().expect("each large entry has a buffer"), range: 0..len }
+                match large.next().expect("each large entry has a payload") {
+                    Large::Bytes(buffer) => (PayloadRun { buffer, range: 0..len }, None),
+                    Large::Span(span) => (PayloadRun { buffer: &self.small, range: 0..0 }, Some(span)),
+                }
             };
-            PackedEntry { index: self.first.plus(nth), kind, payload }
+            PackedEntry { index: self.first.plus(nth), kind, payload, span }
         })
+    }
+
+    /// The indexes of the entries.
+    pub fn indexes(&self) -> Range<LogIndex> {
+        self.first..self.first.plus(self.entries.len() as u64)
     }
 
     /// The length of all payloads, in bytes.
     pub fn payload_bytes(&self) -> usize {
-        self.small.len() + self.large.iter().map(Bytes::len).sum::<usize>()
+        let len = |large: &Large| match large {
+            Large::Bytes(bytes) => bytes.len(),
+            Large::Span(span) => span.remaining(),
+        };
+        self.small.len() + self.large.iter().map(len).sum::<usize>()
+    }
+
+    /// About how much memory the entries take, in bytes.
+    pub fn memory_bytes(&self) -> usize {
+        let len = |large: &Large| match large {
+            Large::Bytes(bytes) => bytes.len(),
+            Large::Span(_) => SPAN_MEMORY_BYTES,
+        };
+        size_of_val(&self.entries[..]) + self.small.len() + self.large.iter().map(len).sum::<usize>()
     }
 }
 
 impl<'a> From<&'a Entry> for PackedEntry<'a> {
     fn from(entry: &'a Entry) -> Self {
         let payload = PayloadRun { buffer: &entry.payload, range: 0..entry.payload.len() };
-        Self { index: entry.id.index, kind: entry.kind, payload }
+        Self { index: entry.id.index, kind: entry.kind, payload, span: None }
     }
 }
 
@@ -109,13 +140,23 @@ pub(super) struct Packer {
     max_bytes: u64,
     entries: Vec<(EntryKind, u32)>,
     small: Vec<u8>,
-    large: Vec<Bytes>,
+    large: Vec<Large>,
+    /// Set if large payloads may stay in their files.
+    pub(super) spans: Option<SpanMaker>,
 }
 
 impl Packer {
-    pub(super) fn new(first: LogIndex, last: LogIndex, max_bytes: u64) -> Self {
+    pub(super) fn new(first: LogIndex, last: LogIndex, max_bytes: u64, spans: Option<SpanMaker>) -> Self {
         let max_entries = last.as_u64().saturating_sub(first.as_u64()).saturating_add(1);
-        Self { first, max_entries, max_bytes, entries: Vec::new(), small: Vec::new(), large: Vec::new() }
+        Self {
+            first,
+            max_entries,
+            max_bytes,
+            entries: Vec::new(),
+            small: Vec::new(),
+            large: Vec::new(),
+            spans,
+        }
     }
 
     /// Adds the next entry, whose payload is this range of a buffer.
@@ -124,7 +165,7 @@ impl Packer {
         let len = range.len();
         self.entries.push((kind, len as u32));
         if len >= SHARED_BYTES {
-            return self.large.push(buffer.slice(range));
+            return self.large.push(Large::Bytes(buffer.slice(range)));
         }
 
         // If the later payloads are like this one, the buffer never moves.
@@ -133,6 +174,11 @@ impl Packer {
             self.small.reserve(expected.min(self.max_bytes).min(RESERVED_MAX) as usize);
         }
         append(&mut self.small, &buffer[range.start..], len);
+    }
+
+    pub(super) fn push_span(&mut self, kind: EntryKind, span: FileSpan) {
+        self.entries.push((kind, span.remaining() as u32));
+        self.large.push(Large::Span(span));
     }
 
     pub(super) fn finish(mut self) -> PackedEntries {

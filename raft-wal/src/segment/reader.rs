@@ -6,30 +6,27 @@
 //! A read returns consecutive entries that the log held at one moment during the call.
 
 use std::io;
-use std::ops::{Range, RangeInclusive};
+use std::ops::RangeInclusive;
 use std::sync::Arc;
 
-use bytes::Bytes;
 use raft_core::{GroupId, LogId, LogIndex, Term, TermRuns};
 
 use crate::entry::{Entry, EntryKind};
 use crate::error::{Damage, ReadError};
-use crate::payload::Payload;
-use crate::segment::buffers::BUFFER_BYTES;
+use crate::segment::collected::{Collected, Sink};
 use crate::segment::frame::{FRAME_HEADER_LEN, FrameHeader, SEGMENT_HEADER_LEN, SegmentHasher};
 use crate::segment::index::{Index, SegmentFile, Shared};
 use crate::segment::locate;
 use crate::segment::membership;
-use crate::segment::packed::{PackedEntries, Packer};
+use crate::segment::packed::{PackedEntries, Packer, SHARED_BYTES};
 use crate::segment::part::Segment;
 use crate::segment::places::{Place, ReadEnd};
 use crate::segment::salvage::{Salvage, Salvaged};
 use crate::segment::scan;
+use crate::segment::small_frames::{Run, Wanted};
+use crate::segment::span::SpanMaker;
 use crate::segment::window::Window;
 
-/// The smallest and the largest read from a file, in bytes.
-const AHEAD_MIN: u64 = 16 * 1024;
-const AHEAD_MAX: u64 = BUFFER_BYTES as u64;
 /// A reader of files that is at most this many bytes behind the end of its log will soon want what is being written.
 const NEAR_END: u64 = 128 << 20;
 /// The largest payload that [`crate::Options::max_entry_bytes`] allows, in bytes.
@@ -103,8 +100,9 @@ impl LogReader {
         read_from(&self.shared, first..=last, Collected::new(Vec::new(), max_bytes), self.quick_window()).ok()
     }
 
-    /// Like [`LogReader::read_from`], with the same checks, but copies small payloads side by side into one buffer. That is
-    /// cheaper for a caller that passes many of them on.
+    /// Like [`LogReader::read_from`], but copies small payloads side by side into one buffer. That is
+    /// cheaper for a caller that passes many of them on. It checks all that it returns, but not each unused field of a
+    /// header.
     ///
     /// # Errors
     /// Like [`LogReader::read_from`].
@@ -114,14 +112,39 @@ impl LogReader {
         last: LogIndex,
         max_bytes: u64,
     ) -> Result<PackedEntries, ReadError> {
-        let collected = Collected::new(Packer::new(first, last, max_bytes), max_bytes);
-        read_from(&self.shared, first..=last, collected, Window::default()).map(Packer::finish)
+        self.pack(first..=last, max_bytes, None, Window::default())
     }
 
     /// Like [`LogReader::read_packed`], but it never waits for the disk: see [`LogReader::try_read_from`].
     pub fn try_read_packed(&self, first: LogIndex, last: LogIndex, max_bytes: u64) -> Option<PackedEntries> {
-        let collected = Collected::new(Packer::new(first, last, max_bytes), max_bytes);
-        read_from(&self.shared, first..=last, collected, self.quick_window()).map(Packer::finish).ok()
+        self.pack(first..=last, max_bytes, None, self.quick_window()).ok()
+    }
+
+    /// Like [`LogReader::read_packed`], but a checked record batch of 16 KiB or more may stay in its file, as a
+    /// [`FileSpan`](crate::FileSpan). `accepts` gets such a payload, and says whether its first 64 bytes are enough for
+    /// the caller.
+    ///
+    /// # Errors
+    /// Like [`LogReader::read_from`].
+    pub fn read_spans(
+        &self,
+        first: LogIndex,
+        last: LogIndex,
+        max_bytes: u64,
+        accepts: fn(&[u8]) -> bool,
+    ) -> Result<PackedEntries, ReadError> {
+        self.pack(first..=last, max_bytes, Some(accepts), Window::default())
+    }
+
+    /// Like [`LogReader::read_spans`], but it never waits for the disk: see [`LogReader::try_read_from`].
+    pub fn try_read_spans(
+        &self,
+        first: LogIndex,
+        last: LogIndex,
+        max_bytes: u64,
+        accepts: fn(&[u8]) -> bool,
+    ) -> Option<PackedEntries> {
+        self.pack(first..=last, max_bytes, Some(accepts), self.quick_window()).ok()
     }
 
     /// Returns each entry from `first` to the end of the log, or the fact that the entry is lost. Blocks on the disk, and is much
@@ -129,6 +152,19 @@ impl LogReader {
     pub fn salvage(&self, first: LogIndex) -> impl Iterator<Item = io::Result<Salvaged>> + use<> {
         let mut salvage = Salvage::new(self.shared.clone(), first);
         std::iter::from_fn(move || salvage.step().transpose())
+    }
+
+    fn pack(
+        &self,
+        wanted: RangeInclusive<LogIndex>,
+        max_bytes: u64,
+        accepts_span: Option<fn(&[u8]) -> bool>,
+        window: Window,
+    ) -> Result<PackedEntries, ReadError> {
+        let spans = accepts_span.map(|accepts| SpanMaker::new(self.shared.clone(), accepts));
+        let packer = Packer::new(*wanted.start(), *wanted.end(), max_bytes, spans);
+
+        read_from(&self.shared, wanted, Collected::new(packer, max_bytes), window).map(Packer::finish)
     }
 
     fn quick_window(&self) -> Window {
@@ -200,85 +236,6 @@ fn read_from<S: Sink>(
         return Err(ReadError::OutOfRange { group, first, last, start, end });
     }
     collect(shared, index, wanted, collected, window)
-}
-
-/// Where a read puts its entries.
-trait Sink {
-    fn put_cached(&mut self, entry: &Entry);
-
-    /// Takes an entry from a file. Its payload is this range of `buffer`, and has the CRC that the header names.
-    fn put_checked(&mut self, header: &FrameHeader, buffer: &Bytes, range: Range<usize>);
-}
-
-impl Sink for Vec<Entry> {
-    fn put_cached(&mut self, entry: &Entry) {
-        self.push(entry.clone());
-    }
-
-    fn put_checked(&mut self, header: &FrameHeader, buffer: &Bytes, range: Range<usize>) {
-        let payload = Payload::with_crc(buffer.slice(range), header.payload_crc);
-        self.push(Entry { id: header.id(), kind: header.kind, payload });
-    }
-}
-
-impl Sink for Packer {
-    fn put_cached(&mut self, entry: &Entry) {
-        self.push(entry.kind, &entry.payload, 0..entry.payload.len());
-    }
-
-    fn put_checked(&mut self, header: &FrameHeader, buffer: &Bytes, range: Range<usize>) {
-        self.push(header.kind, buffer, range);
-    }
-}
-
-/// Entries with at most `max_bytes` of payload, or a single larger one.
-struct Collected<S> {
-    entries: S,
-    count: u64,
-    bytes: u64,
-    max_bytes: u64,
-    /// The length of the last payload that was seen in a file, taken or not; 0 if unknown.
-    payload_len: u32,
-}
-
-impl<S: Sink> Collected<S> {
-    fn new(entries: S, max_bytes: u64) -> Self {
-        Self { entries, count: 0, bytes: 0, max_bytes, payload_len: 0 }
-    }
-
-    fn fits(&self, len: u64) -> bool {
-        self.count == 0 || self.bytes.saturating_add(len) <= self.max_bytes
-    }
-
-    fn count(&mut self, len: u64) {
-        self.count += 1;
-        self.bytes += len;
-    }
-
-    /// How much to read from a file at once: the frames that will fit if they are like the last one, and the header after
-    /// them.
-    fn ahead(&self) -> u64 {
-        let room = self.max_bytes.saturating_sub(self.bytes);
-        let Some(fitting) = room.checked_div(self.payload_len.into()) else {
-            return room.clamp(AHEAD_MIN, AHEAD_MAX);
-        };
-
-        let header = FRAME_HEADER_LEN as u64;
-        let frame = header + u64::from(self.payload_len);
-        let frames = fitting.min((AHEAD_MAX - header) / frame).max(u64::from(self.count == 0 || fitting > 0));
-        (frames * frame + header).max(AHEAD_MIN)
-    }
-
-    /// Takes the entries from `first` to `last` that are in memory; none if `first` is not.
-    fn take_cached(&mut self, index: &Index, first: LogIndex, last: LogIndex) {
-        for entry in index.tail_from(first).take_while(|entry| entry.id.index <= last) {
-            if !self.fits(entry.payload.len() as u64) {
-                break;
-            }
-            self.count(entry.payload.len() as u64);
-            self.entries.put_cached(entry);
-        }
-    }
 }
 
 /// Collects the entries from `first` to `last`, one segment at a time. It holds the lock only to look up a segment. So
@@ -382,8 +339,8 @@ impl Part {
         Ok(reached.index.prev())
     }
 
-    /// Reads entries with at most `max_bytes` of payload, or a single larger one, and drops them. `from` is a place before
-    /// the first one, or its own. Returns the place after the last one.
+    /// Reads entries from the disk, with at most `max_bytes` of payload or a single larger one, and drops them. `from`
+    /// is a place before the first one, or its own. Returns the place after the last one.
     pub(crate) fn check(
         &self,
         shared: &Shared,
@@ -392,7 +349,7 @@ impl Part {
         max_bytes: u64,
     ) -> Result<Place, ReadError> {
         let mut collected = Collected::new(Vec::new(), max_bytes);
-        self.read_after(shared, from, terms, &mut Window::default(), &mut collected)
+        self.read_after(shared, from, terms, &mut Window::from_disk(), &mut collected)
     }
 
     /// Like [`Part::read`], but returns the place after the last entry.
@@ -414,20 +371,61 @@ impl Part {
         let hasher = file.seed.hasher();
         let mut index = self.first;
         while index <= self.last {
-            match read_entry(shared, file, &hasher, window, (index, at), terms.term_at(index), collected) {
-                Ok(Some(len)) => at += len,
-                Ok(None) => break,
-                // The next read finds the damage again.
-                Err(_) if collected.count > 0 => break,
-                Err(error) => return Err(error),
-            }
-            index = index.next();
+            let header =
+                match read_entry(shared, file, &hasher, window, (index, at), terms.term_at(index), collected)
+                {
+                    Ok(Some(header)) => header,
+                    Ok(None) => break,
+                    // The next read finds the damage again.
+                    Err(_) if collected.count > 0 => break,
+                    Err(error) => return Err(error),
+                };
+            at += header.frame_len();
+
+            let (frames, bytes) =
+                self.take_small_frames((&header, at), &hasher, terms, window, collected).unwrap_or_default();
+            index = index.plus(1 + frames);
+            at += bytes;
         }
         Ok(Place { index, offset: at, ..from })
     }
+
+    /// Packs the small frames in the window that follow a checked header, from the offset `at` on. Returns their number
+    /// and their length.
+    fn take_small_frames(
+        &self,
+        (previous, at): (&FrameHeader, u64),
+        hasher: &SegmentHasher,
+        terms: &TermRuns,
+        window: &Window,
+        collected: &mut Collected<impl Sink>,
+    ) -> Option<(u64, u64)> {
+        let wanted = Wanted {
+            frames: self.last.since(previous.index),
+            bytes: collected.room(),
+            payload_len: SHARED_BYTES,
+        };
+        let has_plain_payload = matches!(previous.kind, EntryKind::Batch | EntryKind::Command);
+        let has_room = collected.fits(0);
+        let packer = collected.entries.as_packer().filter(|_| has_plain_payload && has_room)?;
+
+        let mut run = Run::after(previous, window.bytes(), (window.position(at), at), hasher, wanted)
+            .filter(|run| terms.term_at(run.last.index) == Some(previous.term))?;
+        let mut frames = 0;
+        let mut payload_bytes = 0;
+        while let Some(payload) = run.next_checked(hasher) {
+            frames += 1;
+            payload_bytes += payload.len() as u64;
+            packer.push(previous.kind, window.bytes(), payload);
+        }
+
+        collected.count += frames;
+        collected.bytes += payload_bytes;
+        Some((frames, frames * FRAME_HEADER_LEN as u64 + payload_bytes))
+    }
 }
 
-/// Reads the entry `index`, whose frame begins at `at`, and adds it to `collected`. Returns the length of the frame;
+/// Reads the entry `index`, whose frame begins at `at`, and adds it to `collected`. Returns the header of the frame;
 /// `None` if the entry does not fit.
 fn read_entry(
     shared: &Shared,
@@ -437,7 +435,7 @@ fn read_entry(
     (index, at): (LogIndex, u64),
     term: Option<Term>,
     collected: &mut Collected<impl Sink>,
-) -> Result<Option<u64>, ReadError> {
+) -> Result<Option<FrameHeader>, ReadError> {
     let fs = &*shared.common.fs;
     let unreadable = |error| io_failure(shared, file, error);
     let fail = |damage| failure(shared, file, index, at, damage);
@@ -474,8 +472,8 @@ fn read_entry(
     }
 
     collected.count(len);
-    collected.entries.put_checked(&header, window.bytes(), range);
-    Ok(Some(header.frame_len()))
+    collected.entries.put_checked(&header, (file, start), window.bytes(), range);
+    Ok(Some(header))
 }
 
 fn failure(shared: &Shared, file: &SegmentFile, index: LogIndex, offset: u64, damage: Damage) -> ReadError {

@@ -18,12 +18,19 @@ pub(crate) struct Window {
     bytes: Bytes,
     /// Set if it takes only what the system has in memory.
     never_waits: Option<Buffers>,
+    /// Whether it drops the system's copy of each piece before it reads the piece.
+    is_from_disk: bool,
 }
 
 impl Window {
     /// A window that takes only what the system has in memory. For other bytes, it fails with `WouldBlock`.
     pub(crate) fn without_waiting(buffers: Buffers) -> Self {
         Self { never_waits: Some(buffers), ..Self::default() }
+    }
+
+    /// A window that reads from the disk, and not from the system's memory.
+    pub(crate) fn from_disk() -> Self {
+        Self { is_from_disk: true, ..Self::default() }
     }
 
     /// Checks that the reader may wait for the disk.
@@ -50,6 +57,11 @@ impl Window {
         &self.bytes
     }
 
+    /// The place of a file's offset in [`Window::bytes`]. The offset must be in the last piece, or at its end.
+    pub(crate) fn position(&self, offset: u64) -> usize {
+        (offset - self.start) as usize
+    }
+
     /// Like [`Window::get`], but returns the place of the bytes in [`Window::bytes`], which costs no reference count.
     pub(crate) fn load(
         &mut self,
@@ -63,6 +75,12 @@ impl Window {
         let end = self.start + self.bytes.len() as u64;
         if !same || offset < self.start || offset + len > end {
             let len = len.max(ahead()) as usize;
+            if self.is_from_disk {
+                fs.uncache_range(&file.path, offset..offset + len as u64);
+            }
+
+            // If no payload refers to the last piece, the read reuses its buffer, which is still in the CPU's cache.
+            self.bytes = Bytes::new();
             self.bytes = match &self.never_waits {
                 Some(buffers) => buffers
                     .fill(len, |into| fs.try_read_into(&file.path, offset, into))

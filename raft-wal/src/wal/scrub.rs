@@ -46,8 +46,14 @@ impl Piece {
     /// Reads the piece from the disk. Damage is reported like that which other readers find.
     pub(crate) fn read(&self) {
         let fs = &*self.shared.common.fs;
-        // From the disk, not from memory. If that fails, the entries are read all the same.
-        let _ = fs.execute(&DiskRequest::Uncache { path: self.part.file.path.clone() });
+
+        // From the disk, not from memory. If that fails, the entries are read all the same. Consumers may need the rest
+        // of the segment, so the check drops only the ranges that it reads, if the disk can do that.
+        let start = if self.from == self.part.start() { 0 } else { self.from.offset };
+        if !fs.uncache_range(&self.part.file.path, start..self.from.offset + 1) {
+            let _ = fs.execute(&DiskRequest::Uncache { path: self.part.file.path.clone() });
+        }
+
         if self.from == self.part.start() {
             // No reader needs the header, but a start does if the end of the log is damaged.
             let (disk, group) = (self.shared.common.disk, self.shared.group);

@@ -3,6 +3,8 @@
 //! A read returns either chunks of the base or dirty batches. At an offset that compaction has removed, it begins with the
 //! next batch.
 
+use std::ops::Range;
+
 use bytes::Bytes;
 use raft_core::LogIndex;
 use raft_wal::{Entry, EntryKind, PackedEntry, PayloadRun};
@@ -12,10 +14,11 @@ use super::compaction::rows::Row;
 use super::index::BatchPosition;
 use super::state::{LogRange, PartitionState, Source};
 use super::step::is_step;
-use super::summary::{BatchKind, BatchSummary};
+use super::summary::{BatchKind, BatchSummary, data_offsets};
 use crate::link::CopyStep;
-use crate::record::{BatchHeader, Batches, Offset};
-use crate::service::{CommittedRead, ReadLimit};
+use crate::record::{BatchHeader, Batches, Isolation, Offset};
+use crate::service::transaction::AbortedTxn;
+use crate::service::{CommittedRead, Fetched, Part, ReadLimit};
 
 /// The smallest and the largest number of bytes that are read from the log at once.
 pub(super) const PIECE_MIN: usize = 64 * 1024;
@@ -51,7 +54,7 @@ pub struct BatchRead<'a> {
     limit: ReadLimit,
     /// Where to go on. `None` once the read is complete.
     place: Option<Source>,
-    batches: Vec<Bytes>,
+    batches: Vec<Part>,
     bytes: usize,
     /// The place of the first batch, if that is dirty.
     first: Option<BatchPosition>,
@@ -79,6 +82,16 @@ impl<'a> BatchRead<'a> {
     /// Whether the read has found a batch.
     pub(super) fn has_batches(&self) -> bool {
         self.bytes > 0
+    }
+
+    /// Whether a batch of the read has stayed in its file.
+    pub(super) fn has_spans(&self) -> bool {
+        self.batches.iter().any(|part| matches!(part, Part::File(_)))
+    }
+
+    /// Whether the next entries hold batches as they were produced, and not a chunk of compacted ones.
+    pub(super) fn is_dirty(&self) -> bool {
+        matches!(self.place, Some(Source::Dirty(_)))
     }
 
     /// The offset of the next record to return.
@@ -143,27 +156,43 @@ impl<'a> BatchRead<'a> {
 
     /// The batches, in the order of their offsets.
     pub fn finish(self) -> Vec<Bytes> {
-        if let Some(first) = self.first.filter(|_| !self.batches.is_empty()) {
-            self.state.read_ends.note(first, self.end);
-        }
-        self.batches
+        self.finish_with(Vec::new()).in_memory().batches
     }
 
     /// The batches, and the aborted transactions among them. Chunks have none. `None` if a pass has overtaken the read, and has
     /// forgotten some of those: read again.
     pub fn finish_committed(self) -> Option<CommittedRead> {
-        let aborted = match (self.end, self.batches.first().and_then(|first| BatchHeader::parse(first).ok()))
-        {
-            (Some(end), Some(first)) => self.state.with(|inner| {
-                let Some(transactions) = &inner.sections.transactions else { return Some(Vec::new()) };
-                let from = Offset::new(first.base_offset).max(self.asked_from);
-                // Retention moves the end of the base too, but the caller checks the log start.
-                (inner.base_end() <= from.max(inner.start))
-                    .then(|| transactions.aborted.listed(from, end.base_offset))
-            })?,
-            _ => Vec::new(),
+        self.finish_fetch(Isolation::ReadCommitted).map(Fetched::in_memory)
+    }
+
+    /// Like [`finish`](Self::finish) or [`finish_committed`](Self::finish_committed), and keeps the spans.
+    pub(super) fn finish_fetch(self, isolation: Isolation) -> Option<Fetched> {
+        let aborted = match isolation {
+            Isolation::ReadCommitted => self.aborted()?,
+            Isolation::ReadUncommitted => Vec::new(),
         };
-        Some(CommittedRead { batches: self.finish(), aborted })
+        Some(self.finish_with(aborted))
+    }
+
+    fn finish_with(self, aborted: Vec<AbortedTxn>) -> Fetched {
+        if let Some(first) = self.first.filter(|_| !self.batches.is_empty()) {
+            self.state.read_ends.note(first, self.end);
+        }
+        Fetched { parts: self.batches, aborted, spans_expire_at: None }
+    }
+
+    fn aborted(&self) -> Option<Vec<AbortedTxn>> {
+        let first = self.batches.first().and_then(|first| BatchHeader::parse(first.head()).ok());
+        let Some((first, end)) = first.zip(self.end) else { return Some(Vec::new()) };
+        let from = Offset::new(first.base_offset).max(self.asked_from);
+
+        self.state.with(|inner| {
+            let Some(transactions) = &inner.sections.transactions else { return Some(Vec::new()) };
+
+            // Retention moves the end of the base too, but the caller checks the log start.
+            (inner.base_end() <= from.max(inner.start))
+                .then(|| transactions.aborted.listed(from, end.base_offset))
+        })
     }
 
     fn take_chunk(&mut self, row: Row, payload: &Bytes) -> Result<Option<Source>, MissingRecords> {
@@ -187,7 +216,7 @@ impl<'a> BatchRead<'a> {
                 if batch.base_offset() >= self.until || !self.fits(batch.bytes().len()) {
                     return Ok(false);
                 }
-                self.push(batch.bytes().clone(), batch.end_offset());
+                self.push(Part::Bytes(batch.bytes().clone()), batch.end_offset());
             }
         }
         Ok(true)
@@ -205,34 +234,42 @@ impl<'a> BatchRead<'a> {
 
         for entry in entries {
             let payload = entry.payload.as_slice();
-            read += payload.len();
+            let (head, len) =
+                entry.span.map_or((payload, payload.len()), |span| (span.head(), span.remaining()));
+            read += len;
             range.from.index = entry.index.next();
 
             // An entry with another offset is one that the state machine has skipped.
-            let summary = (entry.kind == EntryKind::Batch).then(|| with_records(payload)).flatten();
-            let Some(summary) = summary.filter(|it| it.base_offset == range.from.base_offset) else {
+            let found = (entry.kind == EntryKind::Batch).then(|| offsets_of(head, len)).flatten();
+            let Some((offsets, copied_bytes)) =
+                found.filter(|(offsets, _)| offsets.start == range.from.base_offset)
+            else {
                 has_passed |= entry.kind == EntryKind::Command || is_step(payload);
                 continue;
             };
-            (range.from.base_offset, has_passed) = (summary.end, false);
-            if summary.end <= self.from {
+            (range.from.base_offset, has_passed) = (offsets.end, false);
+            if offsets.end <= self.from {
                 continue;
             }
 
-            self.first.get_or_insert(BatchPosition { base_offset: summary.base_offset, index: entry.index });
-            if summary.kind == BatchKind::Copied {
+            self.first.get_or_insert(BatchPosition { base_offset: offsets.start, index: entry.index });
+            if let Some(copied_bytes) = copied_bytes {
                 self.end_run(run);
                 let step = entry.payload.to_bytes();
-                let is_whole = self.take_batches(step.slice(step.len() - summary.bytes as usize..))?;
+                let is_whole = self.take_batches(step.slice(step.len() - copied_bytes..))?;
                 // No place lies within a step. And no aborted transaction lies before one.
                 self.end = is_whole.then_some(range.from);
                 if !is_whole {
                     return Ok(None);
                 }
-            } else if summary.end > self.until || !self.fits(payload.len()) {
+            } else if offsets.end > self.until || !self.fits(len) {
                 return Ok(None);
+            } else if let Some(span) = entry.span {
+                self.end_run(run);
+                self.push(Part::File(span.clone()), offsets.end);
+                self.end = Some(range.from);
             } else {
-                self.extend_run(run, entry.payload, summary.end);
+                self.extend_run(run, entry.payload, offsets.end);
                 self.end = Some(range.from);
             }
         }
@@ -251,8 +288,8 @@ impl<'a> BatchRead<'a> {
         Ok((is_skipping || self.fits(piece.saturating_sub(read) + 1)).then_some(Source::Dirty(range)))
     }
 
-    fn push(&mut self, batch: Bytes, end: Offset) {
-        self.bytes += batch.len();
+    fn push(&mut self, batch: Part, end: Offset) {
+        self.bytes += batch.remaining();
         self.batches.push(batch);
         self.from = end;
     }
@@ -270,7 +307,7 @@ impl<'a> BatchRead<'a> {
 
     fn end_run(&mut self, run: &mut Option<PayloadRun<'_>>) {
         if let Some(run) = run.take() {
-            self.batches.push(run.to_bytes());
+            self.batches.push(Part::Bytes(run.to_bytes()));
         }
     }
 
@@ -287,6 +324,22 @@ impl<'a> BatchRead<'a> {
         let must_fit = matches!(self.limit, ReadLimit::AtLeastOneBatch(_)) && self.bytes == 0;
         must_fit || bytes <= self.room()
     }
+}
+
+/// Whether a read needs only the header of this entry, so that the entry can stay in its file.
+pub(super) fn needs_only_header(entry: &[u8]) -> bool {
+    data_offsets(entry, entry.len()).is_some()
+}
+
+/// The offsets of the records in an entry of `len` bytes. For a link's step, also the size of the batches at its end.
+/// `head` is the whole entry, unless the read [needs only the header](needs_only_header).
+#[inline]
+fn offsets_of(head: &[u8], len: usize) -> Option<(Range<Offset>, Option<usize>)> {
+    data_offsets(head, len).map(|offsets| (offsets, None)).or_else(|| {
+        let summary = with_records(head)?;
+        let copied_bytes = (summary.kind == BatchKind::Copied).then_some(summary.bytes as usize);
+        Some((summary.base_offset..summary.end, copied_bytes))
+    })
 }
 
 /// Summarises a batch, or a link's step with a chunk.

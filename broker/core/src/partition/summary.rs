@@ -1,5 +1,7 @@
 //! What a partition needs to know of a record batch. It is all in the header, except for the type of a marker.
 
+use std::ops::Range;
+
 use raft_core::LogIndex;
 
 use super::producers::table::{NO_EPOCH, ProducerId, ProducerSequence, sequence_plus};
@@ -76,6 +78,21 @@ impl BatchSummary {
     }
 }
 
+/// The offsets of a batch of `len` bytes that begins with `head`. `None` for a control batch, and whenever
+/// [`BatchSummary::of`] gives `None`. A reader calls this for each batch, so it computes nothing else.
+#[inline]
+pub(crate) fn data_offsets(head: &[u8], len: usize) -> Option<Range<Offset>> {
+    let header = BatchHeader::parse(head).ok()?;
+    let is_numbered_well =
+        header.producer_id < 0 || header.base_sequence >= 0 && header.producer_epoch >= NO_EPOCH;
+    if header.size() != len as u64 || header.base_offset < 0 || header.is_control() || !is_numbered_well {
+        return None;
+    }
+
+    let base_offset = Offset::new(header.base_offset);
+    Some(base_offset..base_offset.plus(u32::try_from(header.last_offset_delta).ok()? + 1))
+}
+
 /// A batch, and its place in the log.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Placed {
@@ -83,4 +100,30 @@ pub(crate) struct Placed {
     pub(crate) index: LogIndex,
     /// The summary of the batch.
     pub(crate) summary: BatchSummary,
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::record::HEADER_BYTES;
+    use crate::testing::sample::{self, Sample};
+
+    #[test]
+    fn a_reader_and_the_state_machine_agree_on_every_header() {
+        let mut valid = sample::batch(&Sample::default()).to_vec();
+        // The batch has the producer 0 with epoch 0, and begins with sequence 0.
+        valid[43..57].fill(0);
+
+        for (at, byte) in
+            (0..HEADER_BYTES).flat_map(|at| [0, 1, 0x20, 0x7f, 0x80, 0xff].map(|byte| (at, byte)))
+        {
+            let mut batch = valid.clone();
+            batch[at] = byte;
+
+            let summary =
+                BatchSummary::of(&batch).filter(|summary| !matches!(summary.kind, BatchKind::Control { .. }));
+            let offsets = summary.map(|summary| summary.base_offset..summary.end);
+            assert_eq!(data_offsets(&batch[..HEADER_BYTES], batch.len()), offsets, "{byte} at {at}");
+        }
+    }
 }

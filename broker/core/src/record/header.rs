@@ -78,6 +78,7 @@ impl BatchHeader {
     ///
     /// # Errors
     /// [`BatchError::CutOff`], [`BatchError::Magic`], [`BatchError::Length`].
+    #[inline]
     pub fn parse(bytes: &[u8]) -> Result<Self, BatchError> {
         // The format version is at the same place in all formats. It is checked first, to tell an old format from
         // damage.

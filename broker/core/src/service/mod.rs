@@ -22,6 +22,7 @@ mod catalog;
 mod compaction;
 mod configs;
 mod disk;
+mod fetched;
 pub mod group;
 mod kept;
 mod partition;
@@ -40,6 +41,7 @@ pub use catalog::{BrokerAddress, Catalog, ClusterInfo, PartitionInfo, TopicInfo}
 pub use compaction::CompactionStatus;
 pub use configs::{BrokerSettings, ConfigTarget, Configs, Listener, TopicConfigs};
 pub use disk::DataDir;
+pub use fetched::{Fetched, Part, SPAN_LIFE, Sending};
 pub use kept::start_keeping;
 pub use partition::{
     CommittedRead, Leadership, Loading, PartitionError, PartitionRead, PartitionView, ReadLimit,

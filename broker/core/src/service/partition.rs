@@ -9,6 +9,7 @@ use raft_core::{NodeId, RoleKind, SoftState, Term};
 use tokio::sync::watch;
 
 use super::compaction::CompactionStatus;
+use super::fetched::{Fetched, Sending};
 use super::security::Denied;
 use super::transaction::{AbortedTxn, TransactionError};
 use crate::link::LinkState;
@@ -124,6 +125,23 @@ pub trait PartitionRead: Send + Sync + 'static {
     /// # Errors
     /// Those of [`read`](Self::read).
     async fn read_committed(&self, from: Offset, limit: ReadLimit) -> Result<CommittedRead, PartitionError>;
+
+    /// Like [`read`](Self::read) or [`read_committed`](Self::read_committed), for the response to a Fetch.
+    ///
+    /// # Errors
+    /// Those of [`read`](Self::read).
+    async fn fetch(
+        &self,
+        from: Offset,
+        limit: ReadLimit,
+        isolation: Isolation,
+        _sending: Sending,
+    ) -> Result<Fetched, PartitionError> {
+        match isolation {
+            Isolation::ReadCommitted => self.read_committed(from, limit).await.map(Fetched::from),
+            Isolation::ReadUncommitted => self.read(from, limit).await.map(Fetched::from),
+        }
+    }
 
     /// Whether a read from this offset would wait for the bucket. The load has begun then.
     fn loading(&self, from: Offset) -> Option<Loading> {

@@ -1,10 +1,13 @@
 //! An encoded response, as a list of segments, so that records are sent without a copy.
 
 use std::collections::VecDeque;
-use std::io::IoSlice;
+use std::io::{self, IoSlice};
 use std::time::Duration;
 
+use broker_core::service::Part;
 use bytes::{Buf, BufMut, Bytes, BytesMut};
+use raft_wal::FileSpan;
+use tokio::time::Instant;
 use uuid::Uuid;
 
 use super::cursor::Layout;
@@ -12,11 +15,14 @@ use super::cursor::Layout;
 /// Size of the length before each response.
 const LENGTH_BYTES: usize = 4;
 
-/// An encoded response with its length in front. It is a [`Buf`], and its chunks are the segments.
+/// An encoded response with its length in front. It is a [`Buf`], and its chunks are the segments. The chunks end
+/// before a segment that is still in a file: see [`crate::sending`].
 #[derive(Clone, Debug, PartialEq, Eq, Default)]
 pub(crate) struct Reply {
-    segments: VecDeque<Bytes>,
+    segments: VecDeque<Part>,
     remaining: usize,
+    /// `None` if all segments are in memory.
+    spans_expire_at: Option<Instant>,
     closes: Option<ClosedAfter>,
     has_error: bool,
 }
@@ -34,7 +40,7 @@ impl Reply {
     /// A raw SASL token, which has a length and no header.
     pub(crate) fn raw_token(token: &[u8]) -> Self {
         let framed = Bytes::from([&(token.len() as u32).to_be_bytes(), token].concat());
-        Self { remaining: framed.len(), segments: [framed].into(), ..Self::default() }
+        Self { remaining: framed.len(), segments: [Part::Bytes(framed)].into(), ..Self::default() }
     }
 
     /// The same response, after which the connection is closed.
@@ -45,6 +51,33 @@ impl Reply {
     /// The same response, which reports an error if `has_error` is true.
     pub(crate) fn with_error(self, has_error: bool) -> Self {
         Self { has_error, ..self }
+    }
+
+    /// The same response, whose spans may be sent until this time.
+    pub(crate) fn with_spans_until(self, spans_expire_at: Option<Instant>) -> Self {
+        Self { spans_expire_at, ..self }
+    }
+
+    pub(crate) fn spans_expire_at(&self) -> Option<Instant> {
+        self.spans_expire_at
+    }
+
+    /// The next segment, if that is in a file.
+    pub(crate) fn next_span(&self) -> Option<&FileSpan> {
+        match self.segments.front()? {
+            Part::File(span) => Some(span),
+            Part::Bytes(_) => None,
+        }
+    }
+
+    /// Reads and checks all segments that are still in files, and releases those files. Blocks on the disk.
+    pub(crate) fn loaded(mut self) -> io::Result<Self> {
+        for segment in &mut self.segments {
+            if let Part::File(span) = segment {
+                *segment = Part::Bytes(span.load()?);
+            }
+        }
+        Ok(self.with_spans_until(None))
     }
 
     /// Whether a part of it reports an error.
@@ -64,12 +97,12 @@ impl Buf for Reply {
     }
 
     fn chunk(&self) -> &[u8] {
-        self.segments.front().map_or(&[], |segment| segment)
+        self.segments.front().and_then(Part::as_bytes).map_or(&[], |segment| segment)
     }
 
     fn chunks_vectored<'a>(&'a self, slices: &mut [IoSlice<'a>]) -> usize {
         let mut filled = 0;
-        for (slice, segment) in slices.iter_mut().zip(&self.segments) {
+        for (slice, segment) in slices.iter_mut().zip(self.segments.iter().map_while(Part::as_bytes)) {
             *slice = IoSlice::new(segment);
             filled += 1;
         }
@@ -80,11 +113,11 @@ impl Buf for Reply {
         assert!(count <= self.remaining, "advanced past the end of a reply");
         self.remaining -= count;
         while let Some(first) = self.segments.front_mut() {
-            if count < first.len() {
+            if count < first.remaining() {
                 first.advance(count);
                 return;
             }
-            count -= first.len();
+            count -= first.remaining();
             self.segments.pop_front();
         }
     }
@@ -95,7 +128,7 @@ impl Buf for Reply {
 pub(crate) struct ReplyWriter {
     /// The first segment. It stays open, because the length is written into it at the end.
     first: Option<BytesMut>,
-    segments: VecDeque<Bytes>,
+    segments: VecDeque<Part>,
     shared: usize,
     open: BytesMut,
     layout: Layout,
@@ -154,8 +187,8 @@ impl ReplyWriter {
     }
 
     /// Writes `parts` as one byte string without copying them. An empty one is written as empty, not as null.
-    pub(crate) fn shared(&mut self, parts: Vec<Bytes>) {
-        let length: usize = parts.iter().map(Bytes::len).sum();
+    pub(crate) fn shared(&mut self, parts: Vec<Part>) {
+        let length: usize = parts.iter().map(Part::remaining).sum();
         match self.layout {
             Layout::Classic => self.open.put_i32(length as i32),
             Layout::Flexible => self.uvarint(length as u32 + 1),
@@ -168,10 +201,10 @@ impl ReplyWriter {
             self.first = Some(gathered);
         } else {
             self.shared += gathered.len();
-            self.segments.push_back(gathered.freeze());
+            self.segments.push_back(Part::Bytes(gathered.freeze()));
         }
         self.shared += length;
-        self.segments.extend(parts.into_iter().filter(|part| !part.is_empty()));
+        self.segments.extend(parts.into_iter().filter(|part| part.remaining() > 0));
     }
 
     /// Writes the 16 bytes of an id.
@@ -214,11 +247,11 @@ impl ReplyWriter {
         let remaining = first.len() + self.shared + last.len();
         let length = (remaining - LENGTH_BYTES) as u32;
         first[..LENGTH_BYTES].copy_from_slice(&length.to_be_bytes());
-        self.segments.push_front(first.freeze());
+        self.segments.push_front(Part::Bytes(first.freeze()));
         if !last.is_empty() {
-            self.segments.push_back(last.freeze());
+            self.segments.push_back(Part::Bytes(last.freeze()));
         }
-        Reply { segments: self.segments, remaining, closes: None, has_error: false }
+        Reply { segments: self.segments, remaining, ..Reply::default() }
     }
 }
 
@@ -228,15 +261,16 @@ mod tests {
 
     #[test]
     fn the_length_covers_all_segments_and_shared_bytes_are_not_copied() {
-        let records = Bytes::from(vec![7u8; 100]);
+        let records = Part::Bytes(vec![7u8; 100].into());
         let mut writer = ReplyWriter::new(5, Layout::Flexible, Layout::Flexible);
         writer.i16(1);
-        writer.shared(vec![records.clone(), Bytes::new(), records.clone()]);
+        writer.shared(vec![records.clone(), Part::Bytes(Bytes::new()), records.clone()]);
         writer.shared(Vec::new());
         writer.shared(vec![records.clone()]);
         writer.text(Some("end"));
         let mut reply = writer.finish();
-        let shared = reply.segments.iter().filter(|segment| segment.as_ptr() == records.as_ptr()).count();
+        let shared =
+            reply.segments.iter().filter(|segment| std::ptr::eq(segment.head(), records.head())).count();
         assert_eq!(shared, 3);
         let total = reply.remaining();
         assert_eq!(reply.get_u32() as usize, total - 4);
@@ -249,7 +283,7 @@ mod tests {
     #[test]
     fn a_reply_can_be_read_in_pieces_of_any_size() {
         let mut writer = ReplyWriter::new(1, Layout::Classic, Layout::Classic);
-        writer.shared(vec![Bytes::from_static(b"abc"), Bytes::from_static(b"def")]);
+        writer.shared(vec![Part::Bytes("abc".into()), Part::Bytes("def".into())]);
         writer.i64(9);
         let reply = writer.finish();
         let whole = reply.clone().copy_to_bytes(reply.remaining());

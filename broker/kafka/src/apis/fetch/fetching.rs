@@ -1,7 +1,7 @@
 //! The partitions that one Fetch request looks at: waits until they have enough records, and reads those.
 
 use broker_core::record::{DEFAULT_MAX_BATCH_BYTES, Isolation};
-use broker_core::service::{Backend, PartitionError, ReadLimit, TopicKey};
+use broker_core::service::{Backend, PartitionError, ReadLimit, Sending, TopicKey};
 use manager_metadata::CONSUMER_OFFSETS;
 use manager_metadata::access::Operation;
 use tokio::time::{Instant, sleep_until};
@@ -118,7 +118,7 @@ impl Fetching<'_> {
 
     /// Reads up to `most` bytes from the partitions that have any, and returns how many it has read. Ends at the first
     /// batch that does not fit: to find that out takes a read of the log, and there may be thousands of partitions.
-    pub(super) async fn read(&mut self, most: usize) -> usize {
+    pub(super) async fn read(&mut self, most: usize, sending: Sending) -> usize {
         let mut bytes = 0;
         for (position, slot) in self.slots.iter_mut().filter(|slot| slot.available > 0).enumerate() {
             let room = most.saturating_sub(bytes);
@@ -128,7 +128,7 @@ impl Fetching<'_> {
                 _ if room == 0 => break,
                 _ => ReadLimit::AtMost(limit),
             };
-            bytes += slot.read(limit, self.isolation, self.router.as_mut()).await;
+            bytes += slot.read(limit, self.isolation, sending, self.router.as_mut()).await;
             if position > 0 {
                 slot.detach_few_records();
             }

@@ -117,7 +117,7 @@ pub(super) async fn answer(mut call: Call<'_>) -> Result<Response, CallError> {
     let mut memory = Reserved::default();
     if let Some(least) = fetching.least_bytes(backend) {
         memory = context.responses.batches(least, fetching.bytes().min(max_bytes).max(least)).await;
-        let read = fetching.read(memory.bytes().min(max_bytes)).await;
+        let read = fetching.read(memory.bytes().min(max_bytes), call.session.sending).await;
         memory.shrink_to(read);
     }
     let (mut topics, session, routes) = fetching.finish();

@@ -5,8 +5,8 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use broker_core::record::{Batches, Isolation, Offset};
-use broker_core::service::{BrokerAddress, CommittedRead, TopicKey};
+use broker_core::record::{BatchHeader, Batches, Isolation, Offset};
+use broker_core::service::{BrokerAddress, Fetched, Part, TopicKey};
 use kafka_protocol::ResponseError;
 use manager_metadata::TopicId;
 use raft_core::NodeId;
@@ -47,20 +47,27 @@ pub(crate) struct FetchedPartition {
     /// `None` if this broker does not know them.
     pub(crate) bounds: Option<Bounds>,
     /// Whole batches. Empty if there is an error. Only `read_committed` lists aborted transactions.
-    pub(crate) records: CommittedRead,
+    pub(crate) records: Fetched,
 }
 
 impl FetchedPartition {
     /// The amount of records. The offsets of a log have no gaps, so the first and the last batch tell it.
     pub(crate) fn volume(&self) -> Volume {
-        let first = self.records.batches.first().and_then(|run| Batches::new(run.clone()).next()?.ok());
-        let last = self.records.batches.last().and_then(|run| Batches::new(run.clone()).last()?.ok());
-        let records = first.zip(last).map_or(0, |(first, last)| {
-            last.end_offset().as_i64().saturating_sub(first.base_offset().as_i64())
-        });
-        Volume {
-            bytes: self.records.batches.iter().map(|run| run.len() as u64).sum(),
-            records: u64::try_from(records).unwrap_or(0),
+        let first = self.records.parts.first().and_then(|part| BatchHeader::parse(part.head()).ok());
+        let end = self.records.parts.last().and_then(end_offset);
+        let records = first.zip(end).map_or(0, |(first, end)| end.saturating_sub(first.base_offset));
+
+        Volume { bytes: self.records.bytes() as u64, records: u64::try_from(records).unwrap_or(0) }
+    }
+}
+
+/// The offset after the last record of a part.
+fn end_offset(part: &Part) -> Option<i64> {
+    match part {
+        Part::Bytes(run) => Some(Batches::new(run.clone()).last()?.ok()?.end_offset().as_i64()),
+        Part::File(span) => {
+            let header = BatchHeader::parse(span.head()).ok()?;
+            header.base_offset.checked_add(i64::from(header.last_offset_delta) + 1)
         }
     }
 }
@@ -119,6 +126,8 @@ pub(crate) fn write(
     }
     out.count(Some(topics.len()));
     let mut hints = Vec::new();
+    let partitions = topics.iter().flat_map(|topic| &topic.partitions);
+    let spans_expire_at = partitions.filter_map(|partition| partition.records.spans_expire_at).min();
     for topic in topics {
         match topic.topic {
             RequestedTopic::Name(name) => out.text(Some(&name)),
@@ -132,7 +141,7 @@ pub(crate) fn write(
         out.no_tags();
     }
     LeaderHint::write_addresses(hints.into_iter(), brokers, &mut out);
-    out.finish()
+    out.finish().with_spans_until(spans_expire_at)
 }
 
 fn write_partition(out: &mut ReplyWriter, version: i16, isolation: Isolation, partition: FetchedPartition) {
@@ -153,7 +162,7 @@ fn write_partition(out: &mut ReplyWriter, version: i16, isolation: Isolation, pa
     if version >= 11 {
         out.i32(partition.preferred.map_or(-1, |replica| broker_id(replica).0));
     }
-    out.shared(partition.records.batches);
+    out.shared(partition.records.parts);
     LeaderHint::write(partition.leader, out, 1);
 }
 
@@ -164,6 +173,7 @@ fn code(error: Option<ResponseError>) -> i16 {
 #[cfg(test)]
 mod tests {
     use broker_core::record::LeaderEpoch;
+    use broker_core::service::CommittedRead;
     use broker_core::service::transaction::AbortedTxn;
     use bytes::{Buf, BufMut, Bytes, BytesMut};
     use kafka_protocol::messages::fetch_response::FetchResponse as WireResponse;
@@ -198,7 +208,8 @@ mod tests {
         });
         let aborted = vec![AbortedTxn { producer: 7, first_offset: Offset::new(3) }];
         let records =
-            CommittedRead { batches: vec![Bytes::from_static(b"one"), Bytes::from_static(b"two")], aborted };
+            CommittedRead { batches: vec![Bytes::from_static(b"one"), Bytes::from_static(b"two")], aborted }
+                .into();
         let full = FetchedPartition {
             index: 0,
             error: None,
@@ -211,25 +222,16 @@ mod tests {
         let empty = FetchedPartition {
             index: 1,
             preferred: Some(NodeId::new(4)),
-            records: CommittedRead::default(),
+            records: Fetched::default(),
             ..full.clone()
         };
         let error = Some(ResponseError::NotLeaderOrFollower);
         let epoch = LeaderEpoch::from_wire(5).expect("not negative");
         let leader = (version >= 16).then_some(LeaderHint { leader: NodeId::new(2), epoch });
-        let failed = FetchedPartition {
-            index: 2,
-            error,
-            leader,
-            bounds: None,
-            records: CommittedRead::default(),
-            ..full
-        };
-        let last = FetchedPartition {
-            index: 3,
-            records: CommittedRead { batches: vec![Bytes::from_static(b"x")], aborted: Vec::new() },
-            ..full.clone()
-        };
+        let failed =
+            FetchedPartition { index: 2, error, leader, bounds: None, records: Fetched::default(), ..full };
+        let last =
+            FetchedPartition { index: 3, records: vec![Bytes::from_static(b"x")].into(), ..full.clone() };
         vec![
             FetchedTopic { topic: topic(version, "t"), partitions: vec![full, empty, failed] },
             FetchedTopic { topic: topic(version, "uu"), partitions: vec![last] },

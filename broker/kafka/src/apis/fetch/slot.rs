@@ -1,10 +1,9 @@
 //! One partition of a Fetch request: what the client asks for, and what the partition has.
 
-use broker_core::record::{Isolation, Offset, join_small};
+use broker_core::record::{Isolation, Offset};
 use broker_core::service::{
-    CommittedRead, Leadership, PartitionError, PartitionRead, PartitionView, ReadLimit,
+    Fetched, Leadership, Part, PartitionError, PartitionRead, PartitionView, ReadLimit, Sending,
 };
-use bytes::Bytes;
 use kafka_protocol::messages::fetch_request::FetchPartition;
 use raft_core::NodeId;
 use tokio::sync::watch;
@@ -28,7 +27,7 @@ pub(super) struct Slot {
     bounds: Option<Bounds>,
     /// Bytes of batches that may be read, as of the last look at the partition.
     pub(super) available: usize,
-    records: CommittedRead,
+    records: Fetched,
     /// In a fetch session, partitions with a lower rank are read first.
     pub(super) rank: u64,
     /// The bounds in the session's last response for this partition. `None` before the first one, and after an error.
@@ -119,7 +118,7 @@ impl Slot {
             open: Err(PartitionError::Absent),
             bounds: None,
             available: 0,
-            records: CommittedRead::default(),
+            records: Fetched::default(),
             rank,
             reported: None,
             source: Source::Leader,
@@ -243,6 +242,7 @@ impl Slot {
         &mut self,
         limit: ReadLimit,
         isolation: Isolation,
+        sending: Sending,
         router: Option<&mut Router<'_>>,
     ) -> usize {
         // This broker may have lost its leadership while the request waited for memory.
@@ -252,37 +252,29 @@ impl Slot {
             && self.available > 0
             && open.partition.loading(from).is_none()
         {
-            let read = match isolation {
-                Isolation::ReadCommitted => open.partition.read_committed(from, limit).await,
-                Isolation::ReadUncommitted => open
-                    .partition
-                    .read(from, limit)
-                    .await
-                    .map(|batches| CommittedRead { batches, aborted: Vec::new() }),
-            };
-            match read {
-                Ok(CommittedRead { batches, aborted }) => {
-                    self.records = CommittedRead { batches: join_small(batches), aborted };
-                }
+            match open.partition.fetch(from, limit, isolation, sending).await {
+                Ok(fetched) => self.records = fetched.joined(),
                 Err(error) => self.fail(error),
             }
         }
-        self.records.batches.iter().map(Bytes::len).sum()
+        self.records.bytes()
     }
 
     /// Copies the records if they are few. As slices they would keep a far larger buffer for each partition of a response, which
     /// no pool counts.
     pub(super) fn detach_few_records(&mut self) {
-        let batches = &mut self.records.batches;
-        if (1..FEW_BYTES).contains(&batches.iter().map(Bytes::len).sum()) {
-            let copy = batches.concat();
-            batches.clear();
-            batches.push(copy.into());
+        let bytes = self.records.bytes();
+        if !(1..FEW_BYTES).contains(&bytes) || self.records.spans_expire_at.is_some() {
+            return;
         }
+
+        let mut copy = Vec::with_capacity(bytes);
+        self.records.parts.drain(..).for_each(|part| copy.extend_from_slice(part.head()));
+        self.records.parts.push(Part::Bytes(copy.into()));
     }
 
     pub(super) fn has_records(&self) -> bool {
-        !self.records.batches.is_empty()
+        !self.records.parts.is_empty()
     }
 
     /// Ends the request for this partition. `None` if it has no records and no error, and the session's client knows its bounds.
@@ -304,7 +296,7 @@ impl Slot {
         }
         let is_served = error.is_none() && preferred.is_none();
         let reported = std::mem::replace(&mut self.reported, is_served.then_some(bounds));
-        let is_news = !is_served || !records.batches.is_empty() || reported != Some(bounds);
+        let is_news = !is_served || !records.parts.is_empty() || reported != Some(bounds);
         let (index, is_from_follower) = (self.index, self.is_followed());
         is_news.then_some(FetchedPartition {
             index,

@@ -11,7 +11,7 @@ pub(crate) mod tests;
 use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
-use std::time::{Duration, SystemTime, UNIX_EPOCH};
+use std::time::{SystemTime, UNIX_EPOCH};
 
 use manager_metadata::access::UserName;
 use manager_metadata::auth::LoginError;
@@ -106,7 +106,7 @@ pub(super) fn logs_in(message: &[u8]) -> bool {
     let key = br#"{"keys":[{"kty":"EC","crv":"P-256","x":"AAAA","y":"AAAA"}]}"#;
     let keys = KeySet::parse(key).expect("the key is well-formed");
     let rules = TokenRules { issuer: String::new(), audience: String::new(), user_claim: "sub".to_owned() };
-    parse(message).is_ok_and(|(_, token)| rules.check(&keys, token, Duration::ZERO).is_ok())
+    parse(message).is_ok_and(|(_, token)| rules.check(&keys, token, std::time::Duration::ZERO).is_ok())
 }
 
 /// The user that the client wants to act as, if it names one, and the token (RFC 7628, section 3.1).

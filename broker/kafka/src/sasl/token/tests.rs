@@ -1,5 +1,7 @@
 //! The example of RFC 7515, and what attackers try.
 
+use std::time::Duration;
+
 use base64::Engine;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 use ring::rand::SystemRandom;
