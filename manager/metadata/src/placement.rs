@@ -394,7 +394,6 @@ impl Metadata {
     /// The brokers that take new partitions, with their loads, for placement. `live` lists the nodes that are up.
     pub fn candidates(&self, live: &[NodeId]) -> Vec<Candidate> {
         let in_service = self.brokers().filter(|broker| broker.state == BrokerState::InService);
-        let loads = Load::of(self.topics().flat_map(|topic| &topic.partitions).map(|it| &it.replicas));
         let live: BTreeSet<&NodeId> = live.iter().collect();
         let racks = self.racks();
         let hosts = self.hosts();
@@ -403,7 +402,7 @@ impl Metadata {
             let (rack, is_live) = (racks.of(broker), live.contains(&broker));
             Candidate {
                 broker,
-                load: loads.get(&broker).copied().unwrap_or_default(),
+                load: self.load_of(broker),
                 replicas_max,
                 rack,
                 host: hosts.of(broker),

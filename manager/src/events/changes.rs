@@ -64,11 +64,13 @@ impl Seen {
     pub fn next(&self, view: &ClusterView) -> Self {
         let mut seen = Self::look(view, self.leader);
         // Between two leaders, a partition has none for a moment. The next one is news only if it differs from the last.
-        for (group, last) in
-            self.leaders.iter().filter(|(group, _)| view.metadata.partition_of(**group).is_some())
-        {
-            seen.leaders.entry(*group).or_insert(*last);
+        if seen.leaders != self.leaders {
+            let is_between = |group: &GroupId| {
+                !view.leaders.contains_key(group) && view.metadata.partition_of(*group).is_some()
+            };
+            seen.leaders.extend(self.leaders.iter().filter(|(group, _)| is_between(group)));
         }
+
         let was_there = |node: &NodeId| self.live.contains(node) || self.away.contains(node);
         let away = seen.nodes().filter(|node| !seen.live.contains(node) && was_there(node)).collect();
         Self { away, ..seen }
@@ -231,15 +233,15 @@ impl Changes {
     }
 
     fn topics(&mut self, before: &Metadata, after: &Metadata) {
-        let mut created: Vec<&Arc<Topic>> =
-            after.topics().filter(|topic| before.topic_by_id(topic.id).is_none()).collect();
+        let [old, new] = changed_topics(before, after);
+        let mut created: Vec<_> = new.iter().filter(|topic| before.topic_by_id(topic.id).is_none()).collect();
         created.sort_by_key(|topic| topic.created_at);
         let created: Vec<String> = created.into_iter().map(|topic| created_text(topic)).collect();
         self.one_by_one(Kind::Topic, created, |count| format!("{count} topics were created"));
-        let deleted = before.topics().filter(|topic| after.topic_by_id(topic.id).is_none());
+        let deleted = old.iter().filter(|topic| after.topic_by_id(topic.id).is_none());
         let deleted: Vec<String> = deleted.map(|topic| format!("topic {} was deleted", topic.name)).collect();
         self.one_by_one(Kind::Topic, deleted, |count| format!("{count} topics were deleted"));
-        let grown = after.topics().filter_map(|topic| {
+        let grown = new.iter().filter_map(|topic| {
             let last = before.topic_by_id(topic.id)?.partitions.len();
             let now = topic.partitions.len();
             (last != now)
@@ -255,7 +257,8 @@ impl Changes {
         let mut moves: Vec<(String, (NodeId, NodeId))> = Vec::new();
         let mut reassigned = Vec::new();
         let mut cancelled = Vec::new();
-        for topic in after.metadata.topics() {
+        let [_, changed] = changed_topics(&before.metadata, &after.metadata);
+        for topic in changed {
             let Some(last) = before.metadata.topic_by_id(topic.id).filter(|last| !Arc::ptr_eq(last, topic))
             else {
                 continue;
@@ -303,13 +306,18 @@ impl Changes {
 
     /// The first leader of a partition is no news: its topic is.
     fn leaders(&mut self, before: &Seen, after: &Seen) {
+        if before.leaders == after.leaders {
+            return;
+        }
+
         let mut moved = Vec::new();
         for (group, (term, leader)) in &after.leaders {
             let last = before.leaders.get(group);
-            let Some((topic, id)) = after.metadata.partition_of(*group) else { continue };
             if last == Some(&(*term, *leader)) {
                 continue;
             }
+
+            let Some((topic, id)) = after.metadata.partition_of(*group) else { continue };
             self.elections.push(Election { group: *group, term: *term, leader: *leader });
             if let Some((_, last)) = last {
                 moved.push((format!("{}/{id}", topic.name), (*last, *leader)));
@@ -332,6 +340,20 @@ impl Changes {
             count => self.say(kind, counted(count)),
         }
     }
+}
+
+/// The topics that may differ between two versions, as each of the versions has them, sorted by name.
+fn changed_topics<'a>(before: &'a Metadata, after: &'a Metadata) -> [Vec<&'a Arc<Topic>>; 2] {
+    let changed = after.topics_changed_since(before);
+
+    [before, after].map(|metadata| match &changed {
+        Some(ids) => {
+            let mut topics: Vec<_> = ids.iter().filter_map(|id| metadata.topic_by_id(*id)).collect();
+            topics.sort_by_key(|topic| &topic.name);
+            topics
+        }
+        None => metadata.topics().collect(),
+    })
 }
 
 /// One event for each pair of brokers, because a broker that dies leaves many partitions. Topics of the cluster itself are

@@ -302,7 +302,7 @@ impl Catalog for ClusterBackend {
         let metadata = self.metadata();
         match topic {
             Some(name) => metadata.topic(name).map_or(0, |topic| topic.partitions.len()),
-            None => metadata.topics().map(|topic| topic.partitions.len()).sum(),
+            None => metadata.partition_count() as usize,
         }
     }
 }

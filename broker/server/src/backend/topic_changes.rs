@@ -276,10 +276,11 @@ impl TopicChanges {
 
         let metadata = self.client.view().current();
         let limit = metadata.cluster_number(&MAX_REPLICAS_PER_BROKER).unsigned_abs();
-        let stored: usize = metadata.topics().map(|topic| topic.partitions.len()).sum();
         let fits = |replicas: u64| replicas + in_flight + partitions <= limit;
 
-        if !fits(stored as u64) && !metadata.candidates(&[]).iter().all(|broker| fits(broker.load.replicas)) {
+        if !fits(metadata.partition_count())
+            && !metadata.candidates(&[]).iter().all(|broker| fits(broker.load.replicas))
+        {
             turn.permit = None;
             turn.permit = self.turns.acquire_many(CHANGES_AT_ONCE as u32).await.ok();
         }

@@ -27,11 +27,9 @@ pub(super) fn check_not_a_clone(metadata: &Metadata, new: &TopicSettings) -> Res
     };
 
     // Several restores can copy one topic, but their origins differ.
-    let is_same = |other: &TopicSettings| {
-        other.link_source() == Some(source)
-            && new.own(&ORIGIN).is_none_or(|origin| other.own(&ORIGIN) == Some(origin))
-    };
-    match metadata.topics().find(|topic| is_same(metadata.topic_configs(topic))) {
+    let is_same =
+        |other: &TopicSettings| new.own(&ORIGIN).is_none_or(|origin| other.own(&ORIGIN) == Some(origin));
+    match metadata.topics_linked_to(source).find(|topic| is_same(metadata.topic_configs(topic))) {
         Some(existing) => Err(TopicError::SameSource { existing: existing.name.to_string() }),
         None => Ok(()),
     }

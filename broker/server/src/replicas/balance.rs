@@ -18,6 +18,7 @@ use raft_core::{GroupId, NodeId};
 use raft_net::{NodeHandle, NodeStatus, Outcome, Progress};
 use tokio::task::JoinSet;
 
+use super::memo::Memo;
 use crate::share::state::Shares;
 
 /// How often to look.
@@ -37,10 +38,11 @@ type Successors = (Vec<NodeId>, bool);
 pub(crate) async fn run(client: ManagerClient, shares: Arc<Shares>) {
     let mut ticks = rounds::every(INTERVAL);
     let mut found = BTreeMap::new();
+    let mut memo = Memo::default();
+    let handle = client.handle();
     loop {
         ticks.tick().await;
-        let (metadata, handle) = (client.view().current(), client.handle());
-        let misled = handle.read_status(|status| misled(&metadata, handle.id(), status));
+        let misled = memo.get(&client, |metadata, status| misled(metadata, handle.id(), status));
         hand_over(handle, &shares, &due(&mut found, misled)).await;
     }
 }

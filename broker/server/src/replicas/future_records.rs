@@ -4,11 +4,10 @@
 
 use broker_core::partition::AgeRule;
 use broker_core::record::now_ms;
-use broker_core::service::PartitionRead;
 use flotilla_ops::input::time;
 use manager_metadata::{Metadata, Topic};
 
-use super::registry::Registry;
+use super::record_partitions::{RecordPartition, RecordPartitions};
 
 /// A smaller lead comes from a wrong clock or time zone, and soon passes.
 const LEAD_MS: i64 = 86_400_000;
@@ -16,17 +15,12 @@ const LEAD_MS: i64 = 86_400_000;
 const LAST_DATE_MS: i64 = 253_402_300_799_999;
 
 /// Describes the first such partition that this broker leads. The text continues "broker 1 ".
-pub(super) fn notice(metadata: &Metadata, registry: &Registry) -> Option<String> {
+pub(super) fn notice(partitions: &RecordPartitions) -> Option<String> {
     let horizon_ms = now_ms() + LEAD_MS;
-    let mut found = metadata.topics().flat_map(|topic| {
-        let rules = rules_of(metadata, topic);
-        topic.partitions.iter().enumerate().filter_map(move |(number, partition)| {
-            let reader = registry.get(partition.group)?;
-            reader.watch().borrow().serving().ok()?;
-
-            let stopped = |rule: AgeRule| Some((rule, reader.state().future_block(rule, horizon_ms)?));
-            Some((topic, number, rules.into_iter().flatten().find_map(stopped)?))
-        })
+    let mut found = partitions.led().filter_map(|RecordPartition { topic, number, reader, .. }| {
+        let stopped = |rule: AgeRule| Some((rule, reader.state().future_block(rule, horizon_ms)?));
+        let rules = rules_of(&partitions.metadata, topic);
+        Some((topic, number, rules.into_iter().flatten().find_map(stopped)?))
     });
 
     let (topic, partition, (rule, (end, timestamp))) = found.next()?;
@@ -39,7 +33,7 @@ pub(super) fn notice(metadata: &Metadata, registry: &Registry) -> Option<String>
         count => format!(", and in {count} more"),
     };
 
-    let remedy = match metadata.topic_configs(topic).deletes() && rule == AgeRule::Retention {
+    let remedy = match partitions.metadata.topic_configs(topic).deletes() && rule == AgeRule::Retention {
         true => format!(
             "To delete the records before that offset: flotilla topic trim {name} -p {partition} --to {end}"
         ),

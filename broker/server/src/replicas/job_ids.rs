@@ -1,38 +1,23 @@
 //! Expires the job ids of the partitions that this broker leads, and tells the operator how long the ids are
 //! remembered.
 
-use broker_core::partition::{JobIdPolicy, JobIdUsage, PartitionReader};
+use broker_core::partition::{JobIdPolicy, JobIdUsage};
 use broker_core::record::now_ms;
-use broker_core::service::PartitionRead;
 use bytes::Bytes;
 use flotilla_ops::metrics::MetricsText;
 use flotilla_ops::table::count;
-use manager_metadata::{Metadata, Topic};
 use raft_core::GroupId;
 
-use super::registry::Registry;
-
-/// The partitions that this broker leads, each with its topic.
-fn led<'a>(
-    metadata: &'a Metadata,
-    registry: &'a Registry,
-) -> impl Iterator<Item = (&'a Topic, GroupId, PartitionReader)> {
-    metadata.topics().flat_map(move |topic| {
-        topic.partitions.iter().filter_map(move |partition| {
-            let reader = registry.get(partition.group)?;
-            reader.watch().borrow().serving().ok()?;
-            Some((&**topic, partition.group, reader))
-        })
-    })
-}
+use super::record_partitions::{RecordPartition, RecordPartitions};
 
 /// The commands that forget the ids whose window has passed.
-pub(super) fn expiry(metadata: &Metadata, registry: &Registry) -> Vec<(GroupId, Bytes)> {
+pub(super) fn expiry(partitions: &RecordPartitions) -> Vec<(GroupId, Bytes)> {
     let now_ms = now_ms();
-    let due = led(metadata, registry).filter_map(|(topic, group, reader)| {
+    let due = partitions.led().filter_map(|RecordPartition { topic, group, reader, .. }| {
         reader.state().job_id_usage(now_ms)?;
-        let command = reader.state().job_id_expiry(JobIdPolicy::of(metadata.topic_configs(topic)), now_ms)?;
-        Some((group, command.to_bytes()))
+        let policy = JobIdPolicy::of(partitions.metadata.topic_configs(topic));
+        let command = reader.state().job_id_expiry(policy, now_ms)?;
+        Some((*group, command.to_bytes()))
     });
     due.collect()
 }
@@ -47,11 +32,11 @@ pub(crate) struct JobIdReport {
 }
 
 impl JobIdReport {
-    pub(super) fn of(metadata: &Metadata, registry: &Registry) -> Self {
+    pub(super) fn of(partitions: &RecordPartitions) -> Self {
         let now_ms = now_ms();
         let mut report = Self::default();
 
-        for (topic, _, reader) in led(metadata, registry) {
+        for RecordPartition { topic, reader, .. } in partitions.led() {
             let Some(usage) = reader.state().job_id_usage(now_ms) else { continue };
             report.ids += usage.count;
             report.shortest_window_ms =

@@ -12,8 +12,10 @@ use flotilla_ops::rounds;
 use flotilla_ops::task;
 use manager_metadata::{ManagerClient, Metadata};
 use raft_core::{GroupId, Membership, MembershipChange, NodeId};
-use raft_net::{NodeHandle, NodeStatus, Outcome};
+use raft_net::{NodeStatus, Outcome};
 use tokio::task::JoinSet;
+
+use super::memo::Memo;
 
 /// How often to compare the members with the metadata.
 const INTERVAL: Duration = Duration::from_secs(1);
@@ -30,25 +32,26 @@ pub(crate) async fn run(client: ManagerClient) {
 /// Tells the node which members its partitions lack. It may lead any of them next.
 async fn expect(client: &ManagerClient) {
     let mut ticks = rounds::every(INTERVAL);
+    let mut memo = Memo::default();
     loop {
         ticks.tick().await;
-        let metadata = client.view().current();
-        let expected = client.handle().read_status(|status| expected(&metadata, status));
-        client.handle().expect_members(expected).await;
+        client.handle().expect_members(memo.get(client, expected)).await;
     }
 }
 
 async fn change(client: &ManagerClient) {
     let mut ticks = rounds::every(INTERVAL);
+    let mut memo = Memo::default();
+    let me = client.handle().id();
     loop {
         ticks.tick().await;
-        if due(&client.view().current(), client.handle()).is_empty() {
+        if memo.get(client, |metadata, status| due(metadata, me, status)).is_empty() {
             continue;
         }
         // A broker that was away sees old metadata first. It could put back a disk that was replaced.
         let Ok(metadata) = client.read_current().await else { continue };
         let mut changes = JoinSet::new();
-        for (group, change) in due(&metadata, client.handle()) {
+        for (group, change) in client.handle().read_status(|status| due(&metadata, me, status)) {
             if changes.len() >= AT_ONCE {
                 changes.join_next().await;
             }
@@ -78,19 +81,16 @@ fn expected(metadata: &Metadata, status: &NodeStatus) -> BTreeMap<GroupId, Vec<N
 }
 
 /// The partitions that this broker leads and whose members differ from the metadata, each with its next change.
-fn due(metadata: &Metadata, handle: &NodeHandle) -> Vec<(GroupId, MembershipChange)> {
-    let me = handle.id();
-    let (led, live): (Vec<(GroupId, Membership)>, Vec<NodeId>) = handle.read_status(|status| {
-        let serving = status.groups.iter().filter(|(_, group)| group.serving);
-        let led = serving.filter_map(|(id, _)| Some((*id, status.memberships.get(id)?.clone())));
-        (led.collect(), status.live.clone())
-    });
-    let is_live = |node| node == me || live.contains(&node);
-    let next = |(group, present): (GroupId, Membership)| {
+fn due(metadata: &Metadata, me: NodeId, status: &NodeStatus) -> Vec<(GroupId, MembershipChange)> {
+    let is_live = |node| node == me || status.live.contains(&node);
+    let next = |group: GroupId| {
+        let present = status.memberships.get(&group)?;
         let replicas = &metadata.partition(group)?.replicas;
         let wanted = metadata.voters(replicas);
         let is_whole = wanted.voters().len() == replicas.as_slice().len();
-        Some((group, next_change(&present, &wanted, is_live).filter(|_| is_whole)?))
+        Some((group, next_change(present, &wanted, is_live).filter(|_| is_whole)?))
     };
-    led.into_iter().filter_map(next).collect()
+
+    let led = status.groups.iter().filter(|(_, group)| group.serving);
+    led.filter_map(|(group, _)| next(*group)).collect()
 }

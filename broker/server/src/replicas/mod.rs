@@ -17,10 +17,12 @@ pub(crate) mod linked;
 #[cfg(test)]
 mod loading_tests;
 pub(crate) mod members;
+pub(crate) mod memo;
 mod moved;
 mod offset_cleanup;
 pub(crate) mod plan;
 pub(crate) mod reconcile;
+mod record_partitions;
 mod recovered;
 pub(crate) mod registry;
 pub(crate) mod retention;

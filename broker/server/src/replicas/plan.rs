@@ -1,8 +1,9 @@
 //! What a broker has to change on its disk to match the metadata. No I/O.
 
 use std::collections::BTreeSet;
+use std::sync::Arc;
 
-use manager_metadata::{CONSUMER_OFFSETS, InternalTopic, Metadata, Partition, TopicKind};
+use manager_metadata::{CONSUMER_OFFSETS, InternalTopic, Metadata, Partition, Topic, TopicKind};
 use raft_core::{Configuration, GroupId, ReplicaId};
 
 /// Ends the label of a transaction coordinator's log. The topic's name does not tell, because an ordinary topic may have it.
@@ -60,31 +61,78 @@ pub fn internal_topic_of(label: &str) -> Option<InternalTopic> {
     }
 }
 
+/// The partitions that may need a change, sorted: those of the topics that have changed since the disk matched
+/// `settled`, or else all partitions in the metadata, on the disk and among the `open` ones.
+pub(super) fn scope(
+    metadata: &Metadata,
+    settled: Option<&Metadata>,
+    disk: &Disk,
+    open: impl FnOnce() -> Vec<GroupId>,
+) -> Vec<GroupId> {
+    let groups_of =
+        |topic: &Arc<Topic>| Vec::from_iter(topic.partitions.iter().map(|partition| partition.group));
+
+    let mut groups: Vec<GroupId> = match settled
+        .and_then(|settled| Some((settled, metadata.topics_changed_since(settled)?)))
+    {
+        Some((settled, changed)) => {
+            let versions =
+                changed.into_iter().flat_map(|id| [settled.topic_by_id(id), metadata.topic_by_id(id)]);
+            versions.flatten().flat_map(groups_of).collect()
+        }
+        None => {
+            metadata.topics().flat_map(groups_of).chain(disk.found.iter().copied()).chain(open()).collect()
+        }
+    };
+
+    groups.sort_unstable();
+    groups.dedup();
+    groups
+}
+
 impl Plan {
-    /// Compares the metadata with the logs on this disk, and with those that are `open`, sorted.
-    pub(super) fn new(metadata: &Metadata, me: ReplicaId, disk: &Disk, open: &[GroupId]) -> Self {
-        let is_open = |group: &GroupId| open.binary_search(group).is_ok();
-        let on_disk = open.iter().chain(disk.found.iter().filter(|group| !is_open(group)));
-        let remove = on_disk.copied().filter(|group| metadata.is_deleted(*group)).collect();
-        // A first voter begins its log even if the partition has moved away, because the move may need its vote.
-        let is_wanted =
-            |partition: &Partition| partition.replicas.contains(me.node) || disk.is_new_to(partition);
-        let missing = metadata
-            .partitions_for(me)
-            .filter(|(.., partition)| !is_open(&partition.group) && is_wanted(partition));
-        let new_voters = |partition: &Partition| match disk.is_new_to(partition) {
-            true => metadata.voters_of_new_log(partition, me),
-            false => Configuration::none(),
-        };
-        let open = missing.map(|(topic, number, partition)| PartitionLog {
-            group: partition.group,
-            label: match topic.kind {
+    /// Compares the metadata with the logs on this disk and with the open ones, for the partitions in [`scope`].
+    pub(super) fn new(
+        metadata: &Metadata,
+        me: ReplicaId,
+        disk: &Disk,
+        scope: &[GroupId],
+        is_open: impl Fn(GroupId) -> bool,
+    ) -> Self {
+        let is_registered = metadata.broker(me.node).is_some_and(|broker| broker.replica == me);
+        let mut plan = Self::default();
+
+        for &group in scope {
+            let Some((topic, number)) = metadata.partition_of(group) else {
+                let is_here = is_open(group) || disk.found.contains(&group);
+                plan.remove.extend((is_here && metadata.is_deleted(group)).then_some(group));
+                continue;
+            };
+
+            // A first voter begins its log even if the partition has moved away, because the move may need its vote.
+            let is_wanted = |partition: &&Partition| {
+                partition.replicas.contains(me.node)
+                    || partition.genesis.is_voter(me) && disk.is_new_to(partition)
+            };
+            let missing =
+                topic.partition(number).filter(is_wanted).filter(|_| is_registered && !is_open(group));
+            let Some(partition) = missing else { continue };
+
+            let new_voters = || match disk.is_new_to(partition) {
+                true => metadata.voters_of_new_log(partition, me),
+                false => Configuration::none(),
+            };
+            let label = match topic.kind {
                 TopicKind::TransactionState => format!("{} {number}{OF_TRANSACTIONS}", topic.name),
                 _ => format!("{} {number}", topic.name),
-            },
-            voters: (!disk.found.contains(&partition.group)).then(|| new_voters(partition)),
-        });
-        Self { remove, open: open.collect() }
+            };
+            plan.open.push(PartitionLog {
+                group,
+                label,
+                voters: (!disk.found.contains(&group)).then(new_voters),
+            });
+        }
+        plan
     }
 
     pub(super) fn is_empty(&self) -> bool {
@@ -100,8 +148,30 @@ mod tests {
     use super::*;
     use crate::testing::{apply, broker, cluster, lines};
 
+    fn plan_all(metadata: &Metadata, me: ReplicaId, disk: &Disk, open: &[GroupId]) -> Plan {
+        let scope = scope(metadata, None, disk, || open.to_vec());
+        Plan::new(metadata, me, disk, &scope, |group| open.contains(&group))
+    }
+
+    #[test]
+    fn after_a_settled_round_only_the_changed_topics_are_compared() {
+        let settled = cluster();
+        let group = lines(&settled).partitions[0].group;
+        let disk = Disk::default();
+        let scope_of = |metadata: &Metadata| scope(metadata, Some(&settled), &disk, || vec![GroupId::ROOT]);
+        assert_eq!(scope_of(&settled), []);
+
+        let mut deleted = settled.clone();
+        apply(&mut deleted, Command::DeleteTopic { topic: TopicRef::Name("lines".parse().unwrap()) });
+        assert_eq!(scope_of(&deleted), [group]);
+        assert_eq!(Plan::new(&deleted, broker(1), &disk, &[group], |_| true).remove, [group]);
+
+        let restored = Metadata::decode(&settled.encode()).unwrap();
+        assert_eq!(scope_of(&restored), [GroupId::ROOT, group]);
+    }
+
     fn voters(metadata: &Metadata, on: u64, disk: &Disk) -> Vec<Option<Vec<u64>>> {
-        let plan = Plan::new(metadata, broker(on), disk, &[]);
+        let plan = plan_all(metadata, broker(on), disk, &[]);
         let ids = |voters: Configuration| voters.voters().iter().map(|voter| voter.node.as_u64()).collect();
         plan.open.into_iter().map(|log| log.voters.map(ids)).collect()
     }
@@ -140,14 +210,14 @@ mod tests {
         let group = lines(&metadata).partitions[0].group;
         let unknown = GroupId::new(9, 9);
         let (found, open) = (Disk { found: [group, unknown].into(), ..Disk::default() }, [group, unknown]);
-        assert!(Plan::new(&metadata, broker(1), &found, &open).is_empty());
+        assert!(plan_all(&metadata, broker(1), &found, &open).is_empty());
         // Its partition moves away, but the metadata does not tell whether the new broker has it yet.
         apply(&mut metadata, Command::SetReplicas { group, epoch: 0, replicas: replicas(&[4]) });
-        assert!(Plan::new(&metadata, broker(1), &found, &open).is_empty());
+        assert!(plan_all(&metadata, broker(1), &found, &open).is_empty());
         let topic = TopicRef::Id(lines(&metadata).id);
         apply(&mut metadata, Command::DeleteTopic { topic });
         for (found, open) in [(&found, &open[..]), (&found, &[]), (&Disk::default(), &open)] {
-            assert_eq!(Plan::new(&metadata, broker(1), found, open).remove, [group]);
+            assert_eq!(plan_all(&metadata, broker(1), found, open).remove, [group]);
         }
     }
 }

@@ -7,8 +7,8 @@
 //! A log that an operator has recovered from the last copy ([`raft_net::recover_log`]) also waits for such a read, and then
 //! for the other replicas: see [`super::recovered`].
 //!
-//! Each round compares everything that should exist with everything that does. So the next round makes up for one that
-//! failed or was skipped.
+//! A round compares the topics that have changed since the last round that left nothing to do. After any other round,
+//! it compares everything that should exist with everything that does. So the next round makes up for one that failed.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -30,7 +30,7 @@ use tokio::task::JoinSet;
 use tokio::time::Instant;
 use tokio_util::task::AbortOnDropHandle;
 
-use super::plan::{Disk, PartitionLog, Plan};
+use super::plan::{Disk, PartitionLog, Plan, scope};
 use super::registry::Hosted;
 use super::segments::SegmentSizes;
 use super::{moved, offset_cleanup, recovered, sync_times};
@@ -61,7 +61,9 @@ pub(crate) struct Reconciler {
     settings: (Settings, transaction::Settings),
     peers: BTreeMap<NodeId, HostPort>,
     disk: Disk,
-    /// The groups on it that have gone on alone.
+    /// The metadata that this node matches completely, if there is such a version.
+    settled: Option<Arc<Metadata>>,
+    /// Groups whose log an operator has recovered from this disk's replica alone.
     recovered: BTreeSet<GroupId>,
     segments: SegmentSizes,
     /// The earliest time for the next question about partitions that move away.
@@ -99,6 +101,7 @@ impl Reconciler {
             settings: (groups, transactions),
             peers: BTreeMap::new(),
             disk: Disk { found, removed, is_recovered: false },
+            settled: None,
             recovered,
             segments: SegmentSizes::default(),
             ask_at: Instant::now(),
@@ -116,15 +119,19 @@ impl Reconciler {
         self.open(found.map(found_log).collect()).await;
         self.disk.is_recovered = !self.client.handle().lost_disks().await.is_empty();
         loop {
-            let metadata = self.view.current();
-            let retry = match self.round(&metadata).await {
+            let mut metadata = self.view.current();
+            let retry = match self.round(&mut metadata).await {
                 Round::Stopping => return,
                 Round::Done => None,
                 Round::Incomplete => Some(RETRY),
             };
-            let moving = self.remove_moved(&metadata).await;
+
+            let scope = self.scope(&metadata);
+            let moving = self.remove_moved(&metadata, &scope).await;
+            self.segments.adapt(&metadata, &scope, self.backend.registry(), self.client.handle()).await;
+
             let retry = retry.or(moving);
-            self.segments.adapt(&metadata, self.backend.registry(), self.client.handle()).await;
+            self.settled = retry.is_none().then_some(metadata);
             let changed = self.view.changed();
             let closed = match retry {
                 None => changed.await.is_err(),
@@ -136,20 +143,23 @@ impl Reconciler {
         }
     }
 
-    async fn round(&mut self, metadata: &Metadata) -> Round {
+    /// Replaces `metadata` by the later version on which the round acts.
+    async fn round(&mut self, metadata: &mut Arc<Metadata>) -> Round {
         self.connect(metadata).await;
         if self.plan(metadata).is_empty() {
             return Round::Done;
         }
-        let Some(metadata) = self.read_current().await else { return Round::Stopping };
-        let Plan { remove, open } = self.plan(&metadata);
+
+        let Some(current) = self.read_current().await else { return Round::Stopping };
+        *metadata = current;
+        let Plan { remove, open } = self.plan(metadata);
         self.remove(remove).await;
         let (recovered, others): (Vec<_>, Vec<_>) =
             open.into_iter().partition(|log| self.recovered.contains(&log.group));
         let mut ended = self.open(others).await;
         if !recovered.is_empty() {
             let all = recovered.len();
-            let ready = recovered::ready(self.client.handle(), &metadata, recovered).await;
+            let ready = recovered::ready(self.client.handle(), metadata, recovered).await;
             let rest = if ready.len() < all { Round::Incomplete } else { Round::Done };
             ended = ended.and(rest).and(self.open(ready).await);
         }
@@ -157,7 +167,13 @@ impl Reconciler {
     }
 
     fn plan(&self, metadata: &Metadata) -> Plan {
-        Plan::new(metadata, self.me, &self.disk, &self.backend.registry().groups())
+        Plan::new(metadata, self.me, &self.disk, &self.scope(metadata), |group| {
+            self.backend.registry().contains(group)
+        })
+    }
+
+    fn scope(&self, metadata: &Metadata) -> Vec<GroupId> {
+        scope(metadata, self.settled.as_deref(), &self.disk, || self.backend.registry().groups())
     }
 
     async fn connect(&mut self, metadata: &Metadata) {
@@ -195,8 +211,10 @@ impl Reconciler {
     }
 
     /// Removes the logs that [`moved::released`] allows. Returns when to look again, if a partition is moving away.
-    async fn remove_moved(&mut self, metadata: &Metadata) -> Option<Duration> {
-        let mut groups = self.backend.registry().groups();
+    async fn remove_moved(&mut self, metadata: &Metadata, scope: &[GroupId]) -> Option<Duration> {
+        let mut groups = scope.to_vec();
+        groups.retain(|group| self.backend.registry().contains(*group));
+
         let questions = moved::questions(metadata, self.me, &groups);
         if questions.is_empty() {
             return None;
@@ -242,6 +260,7 @@ impl Reconciler {
     /// If the partition returns, it begins with a new log.
     fn forget(&mut self, group: GroupId) {
         self.backend.registry().remove(group);
+        self.segments.forget(group);
         self.disk.found.remove(&group);
         self.recovered.remove(&group);
         self.disk.removed.insert(group);

@@ -4,6 +4,7 @@
 
 use std::collections::HashMap;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
 
 use broker_coordinators::group::GroupPartition;
 use broker_coordinators::transaction::TransactionPartition;
@@ -22,6 +23,8 @@ use crate::transactions::stalls::Stalls;
 #[derive(Default)]
 pub struct Registry {
     partitions: RwLock<HashMap<GroupId, Hosted>>,
+    /// Rises after each change of `partitions`.
+    version: AtomicU64,
     /// The producers of these partitions, and of recently removed ones.
     pub(crate) producers: ProducerHistory,
     /// The job ids of these partitions, as of the last round of retention.
@@ -77,6 +80,23 @@ impl Registry {
         let mut groups: Vec<GroupId> = self.partitions.read().keys().copied().collect();
         groups.sort_unstable();
         groups
+    }
+
+    /// The groups of the partitions with records for which `matches` holds, sorted. `matches` must not use the
+    /// registry.
+    pub(crate) fn groups_where(&self, matches: impl Fn(&PartitionReader) -> bool) -> Vec<GroupId> {
+        let is_match = |hosted: &Hosted| matches!(hosted, Hosted::Records(reader) if matches(reader));
+        let partitions = self.partitions.read();
+
+        let mut groups: Vec<GroupId> =
+            partitions.iter().filter(|(_, hosted)| is_match(hosted)).map(|(group, _)| *group).collect();
+        groups.sort_unstable();
+        groups
+    }
+
+    /// A number that changes when a partition is added or removed.
+    pub(crate) fn version(&self) -> u64 {
+        self.version.load(Ordering::Acquire)
     }
 
     /// What consumers see of a partition of an internal topic. `None` if this broker hosts no such partition.
@@ -141,10 +161,12 @@ impl Registry {
 
     pub(crate) fn insert(&self, group: GroupId, partition: Hosted) {
         self.partitions.write().insert(group, partition);
+        self.version.fetch_add(1, Ordering::Release);
     }
 
     pub(crate) fn remove(&self, group: GroupId) {
         self.partitions.write().remove(&group);
+        self.version.fetch_add(1, Ordering::Release);
     }
 }
 

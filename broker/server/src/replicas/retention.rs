@@ -8,22 +8,21 @@ use std::collections::HashMap;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use broker_core::partition::{
-    Command, Expired, Expiry, LogBounds, PartitionReader, Periods, ProducerPolicy, Retention, Seal, Upkeep,
-};
+use broker_core::partition::{Command, Expired, Expiry, LogBounds, ProducerPolicy, Seal, Upkeep};
 use broker_core::record::now_ms;
 use broker_core::service::PartitionRead;
 use bytes::Bytes;
 use flotilla_ops::rounds;
 use flotilla_ops::task;
 use manager_metadata::usage::Usage;
-use manager_metadata::{FeatureLevel, ManagerClient, Metadata, Topic, TopicKind};
+use manager_metadata::{FeatureLevel, ManagerClient, Metadata};
 use raft_core::GroupId;
 use raft_net::{NodeHandle, Outcome};
 use tokio::task::JoinSet;
 
 use super::future_records;
 use super::job_ids::{self, JobIdReport};
+use super::record_partitions::{RecordPartition, RecordPartitions};
 use super::registry::Registry;
 
 /// How often to look at each replica.
@@ -44,14 +43,6 @@ const AT_ONCE: usize = 64;
 
 /// What this broker knows about its replicas beyond their replicated state.
 type Replicas = HashMap<GroupId, (Upkeep, Expiry)>;
-
-/// A partition with records on this broker.
-struct Hosted {
-    group: GroupId,
-    reader: PartitionReader,
-    retention: Retention,
-    periods: Periods,
-}
 
 /// The free disk space, in bytes.
 #[derive(Default)]
@@ -75,10 +66,12 @@ impl FreeSpace {
 pub(crate) async fn run(client: ManagerClient, registry: Arc<Registry>) {
     let (mut ticks, mut replicas, mut next_round) = (rounds::every(TICK), Replicas::new(), Instant::now());
     let mut space = FreeSpace::default();
+    let mut partitions = RecordPartitions::new(client.view().current(), &registry);
     loop {
         tokio::select! {
             _ = ticks.tick() => {
-                let commands = observe(&client, &registry, &mut replicas).await;
+                partitions.update(client.view().current(), &registry);
+                let commands = observe(client.handle(), &partitions, &mut replicas).await;
                 submit(client.handle(), commands).await;
             }
             () = tokio::time::sleep(SHORT_TICK), if space.now < SHORT_BYTES => {}
@@ -89,43 +82,25 @@ pub(crate) async fn run(client: ManagerClient, registry: Arc<Registry>) {
             next_round = Instant::now() + INTERVAL - TICK / 2;
             replicas.retain(|group, _| registry.contains(*group));
             registry.producers.prune(now_ms(), ProducerPolicy::of(&client.view().current()).expiration_ms);
-            submit(client.handle(), expire(&client, &registry, &mut replicas).await).await;
-            *registry.job_ids.lock() = JobIdReport::of(&client.view().current(), &registry);
-            *registry.future_records.lock() = future_records::notice(&client.view().current(), &registry);
-        }
-    }
-}
 
-fn hosted(metadata: &Metadata, registry: &Registry) -> Vec<Hosted> {
-    let mut hosted = Vec::new();
-    for topic in metadata.topics() {
-        let TopicKind::Records(configs) = &topic.kind else { continue };
-        let retention = retention_of(topic);
-        let max_lag = if metadata.is_compacted(topic) { configs.max_compaction_lag_ms() } else { u64::MAX };
-        let periods = Periods {
-            segment: Duration::from_millis(configs.segment_ms().min(max_lag)),
-            retention: retention
-                .ms
-                .into_iter()
-                .chain(configs.local_retention_ms())
-                .min()
-                .map(Duration::from_millis),
-        };
-        for group in topic.partitions.iter().map(|partition| partition.group) {
-            hosted.extend(registry.get(group).map(|reader| Hosted { group, reader, retention, periods }));
+            partitions.update(client.view().current(), &registry);
+            let commands = expire(&client, &registry, &mut partitions, &mut replicas).await;
+            submit(client.handle(), commands).await;
+
+            *registry.job_ids.lock() = JobIdReport::of(&partitions);
+            *registry.future_records.lock() = future_records::notice(&partitions);
         }
     }
-    hosted
 }
 
 /// Takes the local steps that replicas need. Returns the commands that their leaders should propose.
 async fn observe(
-    client: &ManagerClient,
-    registry: &Registry,
+    handle: &NodeHandle,
+    partitions: &RecordPartitions,
     replicas: &mut Replicas,
 ) -> Vec<(GroupId, Bytes)> {
-    let (metadata, handle, mut commands) = (client.view().current(), client.handle(), Vec::new());
-    for Hosted { group, reader, periods, .. } in hosted(&metadata, registry) {
+    let mut commands = Vec::new();
+    for &RecordPartition { group, ref reader, periods, .. } in &partitions.all {
         let view = *reader.watch().borrow();
         let Some(status) = handle.status(group) else { continue };
         let log = LogBounds { start: status.start, snapshot: status.snapshot, applied: status.applied };
@@ -140,7 +115,7 @@ async fn observe(
         if steps.discard {
             handle.discard_log(group).await;
         }
-        if steps.seal && metadata.level() >= FeatureLevel::KAFKA_PARITY {
+        if steps.seal && partitions.metadata.level() >= FeatureLevel::KAFKA_PARITY {
             commands.push((group, Seal { time_ms: now_ms() }.to_bytes()));
         }
         if steps.renew {
@@ -154,13 +129,13 @@ async fn observe(
 async fn expire(
     client: &ManagerClient,
     registry: &Registry,
+    partitions: &mut RecordPartitions,
     replicas: &mut Replicas,
 ) -> Vec<(GroupId, Bytes)> {
-    let known = client.view().current();
-    if due(&known, registry, replicas).is_empty()
-        && aging(&known, registry).next().is_none()
-        && job_ids::expiry(&known, registry).is_empty()
-        && tiering(&known, registry, client.handle()).is_empty()
+    if due(partitions, replicas).is_empty()
+        && aging(partitions).next().is_none()
+        && job_ids::expiry(partitions).is_empty()
+        && tiering(partitions, registry, client.handle()).is_empty()
     {
         return Vec::new();
     }
@@ -170,43 +145,46 @@ async fn expire(
     if client.check_followers(&metadata).is_err() {
         return Vec::new();
     }
+    partitions.update(metadata, registry);
+
     let (deadline, mut commands) = (Instant::now() + CHECK_TIME, Vec::new());
-    for (Hosted { group, reader, .. }, expired) in due(&metadata, registry, replicas) {
-        let (_, expiry) = replicas.entry(group).or_default();
-        let start = expiry.check(&reader, expired, deadline).await;
+    for (RecordPartition { group, reader, .. }, expired) in due(partitions, replicas) {
+        let (_, expiry) = replicas.entry(*group).or_default();
+        let start = expiry.check(reader, expired, deadline).await;
         if start > reader.watch().borrow().log_start {
-            commands.push((group, Command::StartAt(start).to_bytes()));
+            commands.push((*group, Command::StartAt(start).to_bytes()));
         }
     }
-    commands.extend(aging(&metadata, registry).chain(tiering(&metadata, registry, client.handle())));
-    commands.extend(job_ids::expiry(&metadata, registry));
+    commands.extend(aging(partitions).chain(tiering(partitions, registry, client.handle())));
+    commands.extend(job_ids::expiry(partitions));
     commands
 }
 
 /// The commands that drop old records from one tier, for the partitions that this broker leads.
-fn tiering(metadata: &Metadata, registry: &Registry, handle: &NodeHandle) -> Vec<(GroupId, Bytes)> {
+fn tiering(partitions: &RecordPartitions, registry: &Registry, handle: &NodeHandle) -> Vec<(GroupId, Bytes)> {
+    let metadata = &partitions.metadata;
     let mut commands = registry.backups.drops_due(metadata, handle);
-    for topic in metadata.topics().filter(|topic| metadata.topic_configs(topic).drops_remote_records()) {
-        for group in topic.partitions.iter().map(|partition| partition.group) {
-            let Some(reader) = registry.get(group) else { continue };
-            let (view, local_start) = (*reader.watch().borrow(), reader.local_start());
-            if view.serving().is_ok() && local_start > view.log_start {
-                commands.push((group, Command::StartAt(local_start).to_bytes()));
-            }
+
+    for RecordPartition { topic, group, reader, .. } in partitions.led() {
+        let local_start = reader.local_start();
+        if local_start > reader.watch().borrow().log_start
+            && metadata.topic_configs(topic).drops_remote_records()
+        {
+            commands.push((*group, Command::StartAt(local_start).to_bytes()));
         }
     }
     commands
 }
 
 /// The commands that keep track of the age of producers, for the partitions that this broker leads.
-fn aging(metadata: &Metadata, registry: &Registry) -> impl Iterator<Item = (GroupId, Bytes)> + use<> {
-    let is_known = metadata.level() >= FeatureLevel::CLUSTER_CONFIGS;
-    let partitions = if is_known { hosted(metadata, registry) } else { Vec::new() };
-    let policy = ProducerPolicy::of(metadata);
-    partitions.into_iter().filter_map(move |Hosted { group, reader, .. }| {
-        let view = *reader.watch().borrow();
-        view.serving().ok()?;
-        Some((group, reader.state().aging_due(policy, view.high_watermark, now_ms())?.to_bytes()))
+fn aging(partitions: &RecordPartitions) -> impl Iterator<Item = (GroupId, Bytes)> {
+    let is_known = partitions.metadata.level() >= FeatureLevel::CLUSTER_CONFIGS;
+    let policy = ProducerPolicy::of(&partitions.metadata);
+    let now_ms = now_ms();
+
+    partitions.led().filter(move |_| is_known).filter_map(move |RecordPartition { group, reader, .. }| {
+        let high_watermark = reader.watch().borrow().high_watermark;
+        Some((*group, reader.state().aging_due(policy, high_watermark, now_ms)?.to_bytes()))
     })
 }
 
@@ -223,14 +201,14 @@ pub(crate) fn producer_usage(metadata: &Metadata, registry: &Registry) -> Usage 
 }
 
 /// The partitions that this broker leads and that have old records.
-fn due(metadata: &Metadata, registry: &Registry, replicas: &Replicas) -> Vec<(Hosted, Expired)> {
+fn due<'a>(partitions: &'a RecordPartitions, replicas: &Replicas) -> Vec<(&'a RecordPartition, Expired)> {
     let (now, now_ms) = (Instant::now(), now_ms());
-    let due = hosted(metadata, registry).into_iter().filter_map(|hosted| {
-        hosted.reader.watch().borrow().serving().ok()?;
-        let (upkeep, expiry) = replicas.get(&hosted.group)?;
-        let settled = upkeep.settled(hosted.retention.ms.map_or(Duration::MAX, Duration::from_millis), now);
-        let expired = expiry.due(&hosted.reader, hosted.retention, settled, now_ms)?;
-        Some((hosted, expired))
+    let due = partitions.led().filter_map(|partition| {
+        let (upkeep, expiry) = replicas.get(&partition.group)?;
+        let settled =
+            upkeep.settled(partition.retention.ms.map_or(Duration::MAX, Duration::from_millis), now);
+        let expired = expiry.due(&partition.reader, partition.retention, settled, now_ms)?;
+        Some((partition, expired))
     });
     due.collect()
 }
@@ -250,14 +228,4 @@ async fn submit(handle: &NodeHandle, commands: Vec<(GroupId, Bytes)>) {
         }));
     }
     while running.join_next().await.is_some() {}
-}
-
-/// What the partitions of a topic keep.
-fn retention_of(topic: &Topic) -> Retention {
-    match &topic.kind {
-        TopicKind::Records(configs) if configs.expires() => {
-            Retention { bytes: configs.retention_bytes(), ms: configs.retention_ms() }
-        }
-        _ => Retention { bytes: None, ms: None },
-    }
 }

@@ -19,25 +19,33 @@ pub(super) struct SegmentSizes {
 }
 
 impl SegmentSizes {
-    /// Tells the node what has changed.
-    pub(super) async fn adapt(&mut self, metadata: &Metadata, registry: &Registry, handle: &NodeHandle) {
-        let wanted = wanted(metadata, |group| registry.contains(group));
-        for (group, bytes) in wanted.iter().filter(|(group, bytes)| self.known.get(group) != Some(bytes)) {
-            handle.trim_log(*group, *bytes).await;
+    /// Tells the node what has changed for the root group, and for the open partitions in `scope`.
+    pub(super) async fn adapt(
+        &mut self,
+        metadata: &Metadata,
+        scope: &[GroupId],
+        registry: &Registry,
+        handle: &NodeHandle,
+    ) {
+        let open = scope.iter().filter(|group| registry.contains(**group));
+        let wanted = open.filter_map(|group| Some((*group, wanted(metadata, *group)?)));
+
+        for (group, bytes) in Vec::from_iter(wanted.chain([(GroupId::ROOT, SEGMENT_BYTES_MIN)])) {
+            if self.known.insert(group, bytes) != Some(bytes) {
+                handle.trim_log(group, bytes).await;
+            }
         }
-        self.known = wanted;
+    }
+
+    /// The node has removed this log.
+    pub(super) fn forget(&mut self, group: GroupId) {
+        self.known.remove(&group);
     }
 }
 
-fn wanted(metadata: &Metadata, is_open: impl Fn(GroupId) -> bool) -> BTreeMap<GroupId, u64> {
-    let mut wanted = BTreeMap::from([(GroupId::ROOT, SEGMENT_BYTES_MIN)]);
-    for topic in metadata.topics() {
-        let bytes = match topic.kind {
-            TopicKind::Records(_) => SEGMENT_BYTES_MIN.max(metadata.topic_configs(topic).segment_bytes()),
-            _ => SEGMENT_BYTES_MIN,
-        };
-        let open = topic.partitions.iter().map(|partition| partition.group).filter(|group| is_open(*group));
-        wanted.extend(open.map(|group| (group, bytes)));
+fn wanted(metadata: &Metadata, group: GroupId) -> Option<u64> {
+    match &metadata.partition_of(group)?.0.kind {
+        TopicKind::Records(configs) => Some(SEGMENT_BYTES_MIN.max(configs.segment_bytes())),
+        _ => Some(SEGMENT_BYTES_MIN),
     }
-    wanted
 }

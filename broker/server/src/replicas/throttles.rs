@@ -24,9 +24,28 @@ pub(crate) async fn run(client: ManagerClient) {
             client.handle().throttle_learners(wanted.clone()).await;
             applied = wanted;
         }
-        let Ok(next) = view.changed().await else { return };
-        metadata = next;
+
+        loop {
+            let Ok(next) = view.changed().await else { return };
+            let before = std::mem::replace(&mut metadata, next);
+            if may_change_throttles(&before, &metadata) {
+                break;
+            }
+        }
     }
+}
+
+fn may_change_throttles(before: &Metadata, after: &Metadata) -> bool {
+    let is_throttled = |metadata: &Metadata, id| {
+        let configs = metadata.topic_by_id(id).map(|topic| metadata.topic_configs(topic));
+        let lists = [&LEADER_THROTTLED_REPLICAS, &FOLLOWER_THROTTLED_REPLICAS];
+        configs.is_some_and(|configs| lists.into_iter().any(|list| configs.throttled(list).is_some()))
+    };
+
+    let changed = after.topics_changed_since(before);
+    changed.is_none_or(|changed| {
+        changed.into_iter().any(|id| is_throttled(before, id) || is_throttled(after, id))
+    })
 }
 
 /// The throttles of the partitions that broker `me` may lead: its own as a leader, and one for each throttled follower.

@@ -7,6 +7,7 @@ use std::collections::HashMap;
 use std::sync::Arc;
 use std::time::Duration;
 
+use broker_core::partition::PartitionReader;
 use broker_core::record::LeaderEpoch;
 use broker_core::share::{ShareRuntime, Subscription};
 use flotilla_ops::rounds;
@@ -85,12 +86,10 @@ impl ClusterBackend {
     fn refresh_share_partitions(&self, checked: &mut Checked) -> Vec<Found> {
         drop(self.shares.running());
         let (metadata, before, mut unknown) = (self.metadata(), core::mem::take(checked), Vec::new());
-        for group in self.registry().groups() {
+        let is_shared = |reader: &PartitionReader| reader.state().ledger(|ledger| ledger.groups().len()) > 0;
+        for group in self.registry().groups_where(is_shared) {
             let Some(reader) = self.registry().get(group) else { continue };
             let count = reader.state().ledger(|ledger| ledger.groups().len());
-            if count == 0 {
-                continue;
-            }
             let Ok(runtime) = self.share_runtime(group, &reader) else { continue };
             let (version, unknown_before) = ((metadata.changed_at(), runtime.epoch(), count), unknown.len());
             if before.get(&group) != Some(&version) {

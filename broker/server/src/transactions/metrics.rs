@@ -18,8 +18,12 @@ pub(crate) async fn watch(registry: Arc<Registry>) {
     let mut ticks = rounds::every(INTERVAL);
     loop {
         ticks.tick().await;
+        let stalled = registry.groups_where(|reader| {
+            let view = *reader.watch().borrow();
+            view.last_stable < view.high_watermark
+        });
         let view = |group| Some((group, *registry.get(group)?.watch().borrow()));
-        registry.stalls.observe(registry.groups().into_iter().filter_map(view), Instant::now());
+        registry.stalls.observe(stalled.into_iter().filter_map(view), Instant::now());
     }
 }
 

@@ -124,7 +124,7 @@ impl Situation<'_> {
         }
         self.relieve(NEARLY_FULL, room, &mut targets, &mut plan.moves);
 
-        if plan.moves.is_empty() && self.may_balance(&leaving) {
+        if plan.moves.is_empty() && brokers.len() > 1 && self.may_balance(&leaving) {
             let mut brokers = brokers.clone();
             brokers.retain(|it| self.metadata.demotion(it.broker).is_none());
 

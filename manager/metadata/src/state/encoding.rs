@@ -20,6 +20,7 @@ use super::model::{Broker, Partition, Topic, TopicKind};
 use super::names::{TopicId, TopicName};
 use super::recovery::LastRecovery;
 use super::replicas::Replicas;
+use super::topic_index::TopicIndex;
 
 /// Why bytes are not valid metadata.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
@@ -214,6 +215,7 @@ impl State {
             retired: Arc::new(
                 sorted(self.retired.into_iter().map(|disk| (disk, ())))?.keys().copied().collect(),
             ),
+            topic_index: TopicIndex::of(&topics),
             by_id: topics.iter().map(|topic| (topic.id, topic.clone())).collect(),
             by_group: topics.iter().flat_map(|topic| topic.runs()).collect(),
             topics: Arc::unwrap_or_clone(sorted(

@@ -22,6 +22,7 @@ use super::racks::Racks;
 use super::recovery::LastRecovery;
 use super::replicas::Replicas;
 use super::timeline::Timeline;
+use super::topic_index::TopicIndex;
 
 /// The metadata of a cluster after one entry of the log. A clone copies only a few pointers.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -38,6 +39,7 @@ pub struct Metadata {
     pub(super) by_id: RedBlackTreeMapSync<TopicId, Arc<Topic>>,
     /// The topics by the numbers of their groups: see [`Topic::runs`].
     pub(super) by_group: RedBlackTreeMapSync<u32, (TopicId, PartitionId)>,
+    pub(super) topic_index: TopicIndex,
     /// The number of the next group, from 1. `u32::MAX` is never used.
     pub(super) next_group: u32,
     /// The incarnation of the groups of the next topic, from 1. `u32::MAX` is never used.
@@ -72,6 +74,7 @@ impl Default for Metadata {
             topics: RedBlackTreeMapSync::new_sync(),
             by_id: RedBlackTreeMapSync::new_sync(),
             by_group: RedBlackTreeMapSync::new_sync(),
+            topic_index: TopicIndex::default(),
             next_group: 1,
             next_incarnation: 1,
             next_producer_id: 0,

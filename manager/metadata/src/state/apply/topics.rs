@@ -86,6 +86,11 @@ impl Metadata {
     }
 
     pub(super) fn put_topic(&mut self, at: LogIndex, topic: Topic) {
+        if let Some(old) = self.by_id.get(&topic.id) {
+            self.topic_index.remove(old);
+        }
+        self.topic_index.add(&topic);
+
         let topic = Arc::new(topic);
         self.topics.insert_mut(topic.name.clone(), topic.clone());
         self.by_id.insert_mut(topic.id, topic);
@@ -139,6 +144,7 @@ impl Metadata {
         let Some(found) = found.cloned() else { return Err(DeleteTopicRefused::Unknown { topic }) };
         self.topics.remove_mut(&found.name);
         self.by_id.remove_mut(&found.id);
+        self.topic_index.remove(&found);
         self.forget_assignments(&found);
         self.end_hold(at, found.id);
         self.groups.forget_topic(found.id);
