@@ -26,6 +26,7 @@ import bench_network  # noqa: E402
 import bench_queue  # noqa: E402
 import bench_schemas  # noqa: E402
 import bench_start  # noqa: E402
+import bench_topics  # noqa: E402
 import bench_transactions  # noqa: E402
 import beside_etcd  # noqa: E402
 import beside_kafka  # noqa: E402
@@ -110,7 +111,7 @@ def main():
     words.add_argument("--parts", nargs="+", metavar="PART", help=f"what to measure (default: all); {choices}")
     words.add_argument("--no-mirror", action="store_true", help="with --links: do not run MirrorMaker 2")
     words.add_argument("--at-scale", type=int, metavar="N", help="only measure the loads of a large deployment, in N rounds; see below")
-    words.add_argument("--baseline", metavar="DIR", help="with --kafka, --floor, --start, --moves or --at-scale: also measure the program flotilla in DIR")
+    words.add_argument("--baseline", metavar="DIR", help="with --kafka, --floor, --start, --topics, --moves or --at-scale: also measure the program flotilla in DIR")
     words.add_argument("--slow-disk", type=int, metavar="N", help="only compare a disk with the latency of a network volume with the local one, in N rounds")
     words.add_argument(
         "--network", type=int, metavar="N", help="only produce over limited links, beside Apache Kafka and plain TCP, in N rounds; needs root, Java and Maven"
@@ -121,6 +122,7 @@ def main():
     words.add_argument("--encrypted", action="store_true", help="with --network: use TLS for clients and for replication")
     words.add_argument("--schemas", type=int, metavar="N", help="only compare a filter over Avro and Protobuf with one over JSON, in N rounds")
     words.add_argument("--start", type=int, metavar="N", help="only compare the start and the idle memory of one node with Apache Kafka's, in N rounds")
+    words.add_argument("--topics", type=int, metavar="N", help="only measure what 10,000 topics cost one node, in N rounds")
     words.add_argument("--http", type=int, metavar="N", help="only compare producing over HTTP with the Kafka port, in N rounds")
     words.add_argument("--tls", type=int, metavar="N", help="only measure what encryption costs, in N rounds")
     words.add_argument(
@@ -136,9 +138,9 @@ def main():
         words.error(f"{given.against[0]} lacks the program broker or manager")
     if (given.network or given.moves) and (os.geteuid() != 0 or not shutil.which("tc")):
         words.error("--network and --moves need root, and the program tc from iproute2")
-    accepts_baseline = given.kafka or given.floor or given.start or given.moves or given.at_scale
+    accepts_baseline = given.kafka or given.floor or given.start or given.topics or given.moves or given.at_scale
     if given.baseline and not (accepts_baseline and shutil.which("flotilla", path=given.baseline)):
-        words.error("--baseline needs --kafka, --floor, --start, --moves or --at-scale, and a directory with the program flotilla")
+        words.error("--baseline needs --kafka, --floor, --start, --topics, --moves or --at-scale, and a directory with the program flotilla")
     known_parts = next((parts for option, parts in PARTS.items() if getattr(given, option.replace("-", "_"))), ())
     if given.parts and not known_parts:
         words.error(f"--parts needs one of --{', --'.join(PARTS)}")
@@ -160,6 +162,9 @@ def main():
     if given.start:
         say(machine)
         return print(bench_start.measure(given.start, given.seconds, given.baseline))
+    if given.topics:
+        say(machine)
+        return print(bench_topics.measure(given.topics, given.seconds, given.baseline))
     if given.kafka_tools:
         say(machine)
         options = bench_at_scale.Options(given.kafka_tools, given.seconds, given.warm, given.scale, baseline=None)

@@ -45,7 +45,7 @@ HEAD = """\
 
 @dataclass(frozen=True)
 class Limit:
-    """`mbit` limits each broker's link. Without it, each broker has the slow disk."""
+    """`mbit` limits each broker's link, and the data is in memory. Without `mbit`, each broker has the slow disk."""
 
     mbit: float | None
 
@@ -79,10 +79,14 @@ class Site:
         for manager in self.cluster.managers.values():
             manager.argv += ["--restore-after", "5"]
 
-        for broker in () if limit.mbit else BROKERS:
+        for broker in BROKERS:
             home = stage.dir / f"data-{broker}"
             home.rmdir()
-            stack.enter_context(volume.mounted(home, 4 << 30, DISK))
+            if limit.mbit:
+                # On one shared disk, a broker that deletes a moved replica would stall the syncs of all brokers.
+                home.symlink_to(stage.memory_directory())
+            else:
+                stack.enter_context(volume.mounted(home, 4 << 30, DISK))
         stack.callback(stage.kill_all)
         self.cluster.start().wait_ready()
 
@@ -145,7 +149,7 @@ def _idle_drain(limit: Limit, programs: str | None) -> float:
     with ExitStack() as stack:
         site = Site(stack, limit, programs, leaves_one_empty=False)
         begin = time.monotonic()
-        site.command("drain", 4, "--no-wait")
+        site.command("drain", 4)
         site.wait_moved(0)
         return time.monotonic() - begin
 

@@ -18,6 +18,8 @@ PARTITIONS = 16
 CPU = "ms of CPU per MB"
 # Twice what a broker keeps in memory by default.
 EVICTING_BYTES = 128 << 20
+# After this time, a broker has forgotten that it checked a record.
+FORGETTING_SECONDS = 1.2
 
 
 class CatchingUp(Sweeping):
@@ -34,16 +36,20 @@ class CatchingUp(Sweeping):
 
     def figures(self, seconds: float) -> Figures:
         read_before = self.side.read_bytes()
-        cpu_before = self.side.cpu_seconds()
+        cpu_before = self._cpu_seconds()
 
         done = self._run(seconds)
 
         consumed = done.records / self.batch.records * len(self.batch.bytes)
         return {
-            CPU: (self.side.cpu_seconds() - cpu_before) * 1e3 / (consumed / 1e6),
+            CPU: (self._cpu_seconds() - cpu_before) * 1e3 / (consumed / 1e6),
             "MB/s": consumed / 1e6 / done.seconds,
             "MB read from files per GB": (self.side.read_bytes() - read_before) / consumed * 1e3,
         }
+
+    def _cpu_seconds(self) -> float:
+        """Without the time of Java's just-in-time compilers."""
+        return self.side.cpu_seconds() - self.side.compiler_seconds()
 
     def _run(self, seconds: float) -> flow.Load:
         begin = time.monotonic()
@@ -52,8 +58,33 @@ class CatchingUp(Sweeping):
         return flow.Load(sum(group.result().records for group in groups), time.monotonic() - begin, [])
 
 
+def first_reads(clusters: Clusters, comparison: Comparison) -> None:
+    """one pass over records in the page cache, none of which the broker has checked recently"""
+    large = loads.batch(64)
+    plain = {
+        "64 KiB": (large, 400, 1),
+        "64 KiB, five groups": (large, 200, 5),
+        "one record of 1 KiB": (loads.batch(1), 128, 1),
+        "one record of 100 bytes": (flow.Batch(os.urandom(100), 1), 48, 1),
+    }
+
+    def run(load: CatchingUp) -> Figures:
+        time.sleep(FORGETTING_SECONDS)
+        return load.figures(0)
+
+    for is_encrypted, rows in [(False, plain), (True, {"64 KiB, five groups with TLS": (large, 200, 5)})]:
+        with clusters.both(is_encrypted=is_encrypted) as ours:
+            sides = [*ours, clusters.kafka(is_encrypted=is_encrypted)]
+            for title, (batch, megabytes, groups) in rows.items():
+                each = [CatchingUp(one, batch, clusters.options.scaled(megabytes * 10**6), groups) for one in sides]
+                with _stored(each):
+                    _evict(ours)
+                    clusters.warm_up(each, comparison.notes)
+                    comparison.take_turns(title, each, run)
+
+
 def small_batches(clusters: Clusters, comparison: Comparison) -> None:
-    """reading batches of one record from the page cache, against batches of 64 KiB"""
+    """reading the same batches repeatedly from the page cache, with one record or 64 KiB in each"""
     stored_bytes = clusters.options.scaled(64_000_000)
     large = "64 KiB"
     batches = {
