@@ -15,6 +15,11 @@ use crate::reload::Reloader;
 use crate::serve;
 use crate::settings::{Listen, Role, Settings};
 
+/// The node logs only warnings, unless the user asks for more.
+pub(crate) fn default_log_level() -> Option<LogLevel> {
+    std::env::var_os("RUST_LOG").is_none().then_some(LogLevel::Warn)
+}
+
 /// Runs the node until a signal stops it or its test ends, and then removes its directory.
 ///
 /// # Errors
@@ -37,9 +42,7 @@ pub(crate) fn run(
         Err(failure) => return Ok(failure.report()),
     };
 
-    if std::env::var_os("RUST_LOG").is_none() {
-        settings.broker.log_level.get_or_insert(LogLevel::Warn);
-    }
+    settings.broker.log_level = settings.broker.log_level.or(default_log_level());
 
     let mut plan = Plan::new(settings)?;
     plan.is_ephemeral = true;

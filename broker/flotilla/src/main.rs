@@ -175,7 +175,8 @@ fn run() -> Result<ExitCode, String> {
             started.print_notes();
 
             let settings = started.settings()?;
-            let reloader = Reloader { started, read: Box::new(read) };
+            let default_log_level = ephemeral::default_log_level().filter(|_| ephemeral);
+            let reloader = Reloader { started, read: Box::new(read), default_log_level };
 
             if ephemeral {
                 ephemeral::run(settings, topic, &reloader)?

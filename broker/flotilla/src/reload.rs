@@ -1,7 +1,7 @@
 //! SIGHUP: reads the config file again, and applies what can change while the process runs.
 
 use broker_server::Broker;
-use flotilla_ops::log_level;
+use flotilla_ops::log_level::{self, LogLevel};
 use flotilla_ops::note;
 use flotilla_ops::process::ReloadSignal;
 
@@ -15,6 +15,8 @@ pub(crate) struct Reloader<'a> {
     /// Those that the process was started with.
     pub(crate) started: Layers,
     pub(crate) read: Box<dyn Fn() -> Result<Layers, String> + 'a>,
+    /// Applies if no layer sets `log-level`.
+    pub(crate) default_log_level: Option<LogLevel>,
 }
 
 impl Reloader<'_> {
@@ -38,7 +40,7 @@ impl Reloader<'_> {
     fn reload(&self, broker: Option<&Broker>) -> Result<Vec<String>, String> {
         let layers = (self.read)()?;
         let settings = layers.settings()?;
-        log_level::set_for_node(settings.broker.log_level);
+        log_level::set_for_node(settings.broker.log_level.or(self.default_log_level));
         if let Some(broker) = broker {
             broker.set_cleaner_rate(settings.broker.cleaner_rate);
             broker.set_config_file(settings.cluster_configs);

@@ -3,6 +3,7 @@
 import json
 import os
 import shutil
+import signal
 import socket
 import subprocess
 import sys
@@ -172,6 +173,18 @@ def test_an_unread_log_stops_nothing(kind, start, variables):
 
     process.terminate()
     assert process.wait(WITHIN) == 0
+
+
+def test_a_reload_keeps_the_log_quiet(start):
+    process = start("serve", stderr=subprocess.PIPE)
+    addresses = addresses_of(process)
+
+    process.send_signal(signal.SIGHUP)
+    next(line for line in process.stderr if "Reloaded the settings" in str(line))
+    flotilla("topic", "create", "orders", "-b", addresses["kafka"])
+
+    process.terminate()
+    assert "INFO" not in str(process.stderr.read())
 
 
 def test_a_single_node_accepts_three_replicas_only_on_request(start):
