@@ -2,7 +2,8 @@
 //!
 //! `PLANTED_SEEDS=10` repeats each search with so many seeds of proptest. Nine in ten must succeed.
 
-use std::collections::HashSet;
+use std::cell::Cell;
+use std::hash::{BuildHasher, BuildHasherDefault, DefaultHasher};
 use std::time::Instant;
 
 use proptest::prelude::*;
@@ -23,6 +24,11 @@ const CACHES_SHORTEST_TTL: u8 = 1;
 const EXPIRED_LEASE_KEEPS_WAITING: u8 = 2;
 const TOKENS_FROM_THE_INDEX: u8 = 3;
 
+thread_local! {
+    /// Each `HashSet` has another key. Unlike their keys, these repeat in each run of the test.
+    static HASH_KEY: Cell<u64> = const { Cell::new(0) };
+}
+
 #[derive(Clone, Serialize, Deserialize)]
 struct Planted<const BUG: u8> {
     locks: Locks,
@@ -40,7 +46,8 @@ impl<const BUG: u8> StateMachine for Planted<BUG> {
 
         match (BUG, &mut command) {
             (EXPIRES_IN_HASH_ORDER, Command::Expire(leases)) => {
-                *leases = Vec::from_iter(HashSet::<_>::from_iter(leases.drain(..)));
+                let key = HASH_KEY.replace(HASH_KEY.get() + 1);
+                leases.sort_by_key(|lease| BuildHasherDefault::<DefaultHasher>::new().hash_one((key, lease)));
             }
             (CACHES_SHORTEST_TTL, Command::Request(_, Operation::Grant { ttl_millis, .. })) => {
                 self.shortest_ttl = self.shortest_ttl.into_iter().chain([*ttl_millis]).min();

@@ -1,6 +1,6 @@
 //! Tests the service and its timer in the test kit.
 
-use std::sync::atomic::{AtomicU64, Ordering};
+use std::cell::Cell;
 use std::time::Duration;
 
 use proptest::prelude::*;
@@ -21,9 +21,9 @@ pub(crate) fn first() -> (Locks, SessionId) {
 }
 
 fn request(operation: Operation) -> Command {
-    static LAST: AtomicU64 = AtomicU64::new(0);
+    thread_local!(static LAST: Cell<u64> = const { Cell::new(0) });
 
-    let sequence = LAST.fetch_add(1, Ordering::Relaxed);
+    let sequence = LAST.replace(LAST.get() + 1);
     Command::Request(ClientRequest { session: first().1, sequence }, operation)
 }
 

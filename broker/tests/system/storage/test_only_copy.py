@@ -3,6 +3,7 @@
 import hashlib
 import re
 from contextlib import closing
+from functools import partial
 
 import pytest
 
@@ -30,8 +31,14 @@ def nodes(start_nodes):
     return start_nodes(1)
 
 
-def test_old_damage_fails_only_the_reads_of_its_batch(nodes):
-    orders = _filled(nodes, "orders", "--config", f"segment.bytes={MIB}")
+@pytest.fixture(params=[500, pytest.param(5_000, marks=pytest.mark.long)], ids=["copied", "sendfile"])
+def filled(request, nodes):
+    """A fetch sends a batch of 16 KiB or more from its file, and copies a smaller batch."""
+    return partial(_filled, nodes, request.param)
+
+
+def test_old_damage_fails_only_the_reads_of_its_batch(nodes, filled):
+    orders = filled("orders", "--config", f"segment.bytes={MIB}")
     # A partition takes a snapshot at the end of a segment.
     orders.grow_to(4 * MIB)
     stop_with_empty_journal(nodes[1])
@@ -56,8 +63,8 @@ def test_old_damage_fails_only_the_reads_of_its_batch(nodes):
     assert _lost(nodes, orders, _recover(nodes)) == list(range(50, 60))
 
 
-def test_one_recovery_repairs_a_bit_a_block_and_the_last_batch(nodes):
-    bit, block, end, intact = (_filled(nodes, topic) for topic in ("bit", "block", "end", "intact"))
+def test_one_recovery_repairs_a_bit_a_block_and_the_last_batch(nodes, filled):
+    bit, block, end, intact = (filled(topic) for topic in ("bit", "block", "end", "intact"))
     stop_with_empty_journal(nodes[1])
     flip_bit(*_locate(nodes, bit, 55))
     destroy_block(*_locate(nodes, block, 55))
@@ -77,8 +84,8 @@ def test_one_recovery_repairs_a_bit_a_block_and_the_last_batch(nodes):
     assert set(range(50, 60)) <= set(_lost(nodes, block, output)) < set(range(40, 70))
 
 
-def test_recovery_previews_keeps_the_damaged_file_and_runs_once(nodes):
-    orders = _filled(nodes, "orders")
+def test_recovery_previews_keeps_the_damaged_file_and_runs_once(nodes, filled):
+    orders = filled("orders")
     recover = ("log", "recover", nodes[1].data)
     assert nodes.run(*recover, "--yes", check=False).returncode == 2, "the node still runs"
 
@@ -104,8 +111,8 @@ def test_recovery_previews_keeps_the_damaged_file_and_runs_once(nodes):
     assert any(path.is_file() and path.read_bytes().startswith(damaged) for path in kept)
 
 
-def test_damage_in_the_last_entry_stops_the_partition_until_the_recovery(nodes):
-    orders = _filled(nodes, "orders")
+def test_damage_in_the_last_entry_stops_the_partition_until_the_recovery(nodes, filled):
+    orders = filled("orders")
     # A large batch bypasses the journal, so no restart is needed, which would append another entry.
     orders.write(_label("orders", 100).ljust(300_000))
     nodes[1].stop()
@@ -121,8 +128,8 @@ def test_damage_in_the_last_entry_stops_the_partition_until_the_recovery(nodes):
 
 
 @pytest.mark.parametrize("starts_first", [False, True], ids=["at once", "after a start"])
-def test_damage_in_the_journal_spares_the_later_batches(nodes, starts_first):
-    orders = _filled(nodes, "orders")
+def test_damage_in_the_journal_spares_the_later_batches(nodes, filled, starts_first):
+    orders = filled("orders")
     nodes.brokers[1].kill()
     flip_bit(*locate(journal(nodes[1].data), _label("orders", 55)))
 
@@ -134,8 +141,8 @@ def test_damage_in_the_journal_spares_the_later_batches(nodes, starts_first):
     assert _lost(nodes, orders, _recover(nodes)) == list(range(50, 60))
 
 
-def test_a_destroyed_journal_round_is_refused_without_harm(nodes):
-    orders = _filled(nodes, "orders")
+def test_a_destroyed_journal_round_is_refused_without_harm(nodes, filled):
+    orders = filled("orders")
     # The round of a small batch has two blocks, each with a copy of the header.
     orders.write(b"a small batch")
     orders.write(b"a later batch")
@@ -170,19 +177,19 @@ def test_a_damaged_offset_commit_spares_the_other_commits(nodes):
         assert [client.committed("billing", topic) for topic in topics] == [7, 8, 7]
 
 
-def test_the_managers_log_is_repaired_from_the_brokers_copy(nodes):
-    partitions = [_filled(nodes, topic) for topic in ("orders", "payments")]
+def test_the_managers_log_is_repaired_from_the_brokers_copy(nodes, filled):
+    partitions = [filled(topic) for topic in ("orders", "payments")]
     stop_with_empty_journal(nodes[1])
     flip_bit(*locate(segments(nodes[1].data, "manager"), b"orders"))
 
     output = _recover(nodes)
-    partitions.append(_filled(nodes, "refunds"))
+    partitions.append(filled("refunds"))
     for partition in partitions:
         assert _lost(nodes, partition, output) == []
 
 
-def test_a_damaged_identity_loses_nothing(nodes):
-    orders = _filled(nodes, "orders")
+def test_a_damaged_identity_loses_nothing(nodes, filled):
+    orders = filled("orders")
     nodes[1].stop()
     flip_bit(nodes[1].data / "broker/identity", 20)
 
@@ -246,12 +253,12 @@ def _label(topic: str, offset: int) -> bytes:
     return f"{topic}-{offset:03}".encode()
 
 
-def _filled(nodes: Nodes, topic: str, *flags: str) -> Partition:
-    """A new topic with the offsets 0 to 99, in batches of 5 KB."""
+def _filled(nodes: Nodes, value_bytes: int, topic: str, *flags: str) -> Partition:
+    """A new topic with the offsets 0 to 99, in batches of ten records."""
     (partition,) = create_topic(nodes, topic, 1, 1, *flags)
     # Each value contains its label twice, because a block boundary of the journal can split one label.
     for first in range(0, 100, BATCH):
-        partition.write(*((_label(topic, offset) * 2).ljust(500) for offset in range(first, first + BATCH)))
+        partition.write(*((_label(topic, offset) * 2).ljust(value_bytes) for offset in range(first, first + BATCH)))
     return partition
 
 
