@@ -35,7 +35,8 @@ def _one_node(program: str, idle_seconds: float) -> dict[str, float]:
         port = stage.port()
         node = start_with_data(program, stage, port)
         until("the node listens", lambda: is_listening(port), WITHIN)
-        admin = AdminClient({"bootstrap.servers": f"127.0.0.1:{port}", "socket.timeout.ms": WITHIN * 1_000})
+        settings = {"bootstrap.servers": f"127.0.0.1:{port}", "socket.timeout.ms": WITHIN * 1_000, "log_level": 0}
+        admin = AdminClient(settings)
         servers = Servers(node.name, stage)
 
         def cpu_of(work: Callable[[], None]) -> float:

@@ -22,6 +22,8 @@ from .damage import BLOCK, destroy_block, flip_bit, journal, locate, reported_of
 from .records import ErrorResponse, Partition, Unavailable, create_topic
 
 BATCH = 10
+# Batches of such values pass through the journal.
+SMALL = 500
 # The key of a control record with its length, and then the length of the value.
 ABORT_MARKER = b"\x08\0\0\0\0\x0c"
 
@@ -31,7 +33,7 @@ def nodes(start_nodes):
     return start_nodes(1)
 
 
-@pytest.fixture(params=[500, pytest.param(5_000, marks=pytest.mark.long)], ids=["copied", "sendfile"])
+@pytest.fixture(params=[SMALL, pytest.param(10 * SMALL, marks=pytest.mark.long)], ids=["copied", "sendfile"])
 def filled(request, nodes):
     """A fetch sends a batch of 16 KiB or more from its file, and copies a smaller batch."""
     return partial(_filled, nodes, request.param)
@@ -128,8 +130,8 @@ def test_damage_in_the_last_entry_stops_the_partition_until_the_recovery(nodes, 
 
 
 @pytest.mark.parametrize("starts_first", [False, True], ids=["at once", "after a start"])
-def test_damage_in_the_journal_spares_the_later_batches(nodes, filled, starts_first):
-    orders = filled("orders")
+def test_damage_in_the_journal_spares_the_later_batches(nodes, starts_first):
+    orders = _filled(nodes, SMALL, "orders")
     nodes.brokers[1].kill()
     flip_bit(*locate(journal(nodes[1].data), _label("orders", 55)))
 
@@ -141,8 +143,8 @@ def test_damage_in_the_journal_spares_the_later_batches(nodes, filled, starts_fi
     assert _lost(nodes, orders, _recover(nodes)) == list(range(50, 60))
 
 
-def test_a_destroyed_journal_round_is_refused_without_harm(nodes, filled):
-    orders = filled("orders")
+def test_a_destroyed_journal_round_is_refused_without_harm(nodes):
+    orders = _filled(nodes, SMALL, "orders")
     # The round of a small batch has two blocks, each with a copy of the header.
     orders.write(b"a small batch")
     orders.write(b"a later batch")
