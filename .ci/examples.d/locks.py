@@ -97,7 +97,7 @@ class Client:
         while time.monotonic() < end:
             with suppress(OSError, ValueError), closing(connect(self._addresses, self._luck)) as connection:
                 connection.sendall(f"{json.dumps(request)}\n".encode())
-                answer = json.loads(connection.makefile().readline())
+                answer: dict[str, Any] = json.loads(connection.makefile().readline())
                 if "Error" not in answer:
                     return answer
             time.sleep(0.02)

@@ -22,32 +22,11 @@ use raft_core::NodeId;
 use crate::state::configs::cluster::limits;
 use crate::state::hosts::HostNumber;
 use crate::state::racks::RackNumber;
+pub use crate::state::topic_index::Load;
 use crate::state::{BrokerId, BrokerState, MAX_REPLICAS, Metadata, Partition, Replicas, ReplicasError};
 
 /// The default of `max.replicas.per.broker`. Lost copies are restored beyond it.
 pub const MAX_REPLICAS_PER_BROKER: u64 = 12_000;
-
-/// The partitions that a broker already holds.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Default)]
-pub struct Load {
-    /// Its replicas, including those of partitions that it should lead.
-    pub replicas: u64,
-    /// The partitions that it should lead.
-    pub leaders: u64,
-}
-
-impl Load {
-    /// What these partitions put on each broker that has any of them.
-    pub(crate) fn of<'a>(partitions: impl Iterator<Item = &'a Replicas>) -> BTreeMap<BrokerId, Self> {
-        let mut loads: BTreeMap<BrokerId, Self> = BTreeMap::new();
-        for (place, broker) in partitions.flat_map(|replicas| replicas.as_slice().iter().enumerate()) {
-            let load = loads.entry(*broker).or_default();
-            load.replicas += 1;
-            load.leaders += u64::from(place == 0);
-        }
-        loads
-    }
-}
 
 /// How many replicas or leaders a broker has. The order is that in which brokers get another one.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]

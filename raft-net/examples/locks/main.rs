@@ -10,8 +10,8 @@
 //!
 //! ```text
 //! {"Open":{"random":7}}
-//! {"Do":{"id":{"session":{"number":1,"random":7},"sequence":1},"operation":{"Grant":{"lease":"ann","ttl_millis":60000}}}}
-//! {"Do":{"id":{"session":{"number":1,"random":7},"sequence":2},"operation":{"Acquire":{"lease":"ann","lock":"printer"}}}}
+//! {"Do":{"id":{"session":{"number":1,"random":7},"sequence":1},"operation":{"Grant":{"lease":"a","ttl_millis":9999}}}}
+//! {"Do":{"id":{"session":{"number":1,"random":7},"sequence":2},"operation":{"Acquire":{"lease":"a","lock":"door"}}}}
 //! {"Watch":{"after":0}}
 //! ```
 //!

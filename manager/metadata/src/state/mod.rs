@@ -37,7 +37,7 @@ mod refused;
 mod replicas;
 mod settings;
 mod timeline;
-mod topic_index;
+pub(crate) mod topic_index;
 
 pub use apply::Unreadable;
 pub use assignments::{AssignmentChange, Reassignment, Transition};

@@ -11,10 +11,32 @@ use uuid::Uuid;
 use super::metadata::Metadata;
 use super::model::{Topic, TopicKind};
 use super::names::{BrokerId, TopicId};
-use crate::placement::Load;
+use super::replicas::Replicas;
 
 /// After so many changes, the list of changes starts over. Each reader then looks at all topics once.
 const MAX_CHANGES: usize = 4_096;
+
+/// The partitions that a broker already holds.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Default)]
+pub struct Load {
+    /// Its replicas, including those of partitions that it should lead.
+    pub replicas: u64,
+    /// The partitions that it should lead.
+    pub leaders: u64,
+}
+
+impl Load {
+    /// What these partitions put on each broker that has any of them.
+    pub(crate) fn of<'a>(partitions: impl Iterator<Item = &'a Replicas>) -> BTreeMap<BrokerId, Self> {
+        let mut loads: BTreeMap<BrokerId, Self> = BTreeMap::new();
+        for (place, broker) in partitions.flat_map(|replicas| replicas.as_slice().iter().enumerate()) {
+            let load = loads.entry(*broker).or_default();
+            load.replicas += 1;
+            load.leaders += u64::from(place == 0);
+        }
+        loads
+    }
+}
 
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(super) struct TopicIndex {
