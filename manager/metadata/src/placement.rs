@@ -15,7 +15,7 @@
 //! A broker with a nearly full disk gets a replica only if the racks or the number of brokers leave no other choice.
 //! [`crate::reassign`] moves existing replicas.
 
-use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::collections::{BTreeSet, VecDeque};
 
 use raft_core::NodeId;
 
