@@ -20,13 +20,14 @@ use flotilla_ops::rounds;
 use manager_metadata::alerts::Alerts;
 use manager_metadata::{FeatureLevel, Partition, RegisterBrokerRefused};
 use raft_core::{Fault, GroupId, NodeId};
-use raft_net::{DiskRoom, Load, Space};
+use raft_net::{DiskRoom, Load, NodeHandle, Space};
 use tokio::sync::watch;
 
 use crate::backend::ClusterBackend;
 use crate::capacity::Capacity;
 use crate::config_file::Unconfirmed;
 use crate::findings::Findings;
+use crate::pace::Pace;
 use crate::replicas::cleaner::Cleaner;
 use crate::replicas::damage::DamageSurvey;
 use crate::replicas::disk_use;
@@ -106,22 +107,25 @@ pub(super) async fn send_alerts(
     let mut ticks = rounds::every(Duration::from_secs(1));
     let mut damage = DamageSurvey::default();
     let mut vitals = Vitals::new(backend.handle());
+    let mut pace = Pace::default();
+    // The results of the last walk over all partitions.
+    let mut stopped = Vec::new();
+    let mut repeated_elections = None;
+    let mut disk = None;
+
     loop {
         ticks.tick().await;
-        vitals.observe(backend.handle(), backend.registry());
-        let stopped = backend.handle().read_status(|node| {
-            let partitions = node.groups.iter().filter(|(group, _)| **group != GroupId::ROOT);
-            // No leader will ever repair the only voter of a group.
-            let is_only_voter = |group| {
-                node.memberships
-                    .get(group)
-                    .is_some_and(|it| it.voters().voters() == [backend.handle().replica()])
-            };
-            partitions
-                .filter(|(group, status)| status.fenced.is_some() || status.in_doubt && is_only_voter(*group))
-                .map(|(group, _)| *group)
-                .collect()
-        });
+        let handle = backend.handle();
+        vitals.observe(handle, backend.registry());
+
+        if pace.is_due(&backend.client) || repeated_elections.is_some() {
+            stopped = stopped_partitions(handle);
+            repeated_elections =
+                handle.read_status(|node| backend.registry().elections.observe(node, Instant::now()));
+            vitals.observe_reach(handle, &backend.metadata());
+            disk = None;
+        }
+
         let Findings { problems, mut notices, .. } =
             Findings::gather(&backend, &port, &cleaner, &gateway, &groups);
         notices.extend(flotilla_ops::memory::resident().and_then(|bytes| capacity.notice(bytes)));
@@ -129,25 +133,38 @@ pub(super) async fn send_alerts(
         let unconfirmed = unconfirmed.borrow().clone();
         // First, because a long report loses its last notices.
         notices.splice(..0, unconfirmed.as_ref().map(Unconfirmed::notice));
-        let mut alerts =
-            Alerts::new(port.offenders(), stopped, cleaner.uncleanable()).with_texts(problems, notices);
+        let mut alerts = Alerts::new(port.offenders(), stopped.clone(), cleaner.uncleanable())
+            .with_texts(problems, notices);
         let certificates = CertificateFindings::of(backend.handle());
         alerts.has_expired_certificate = certificates.expired.is_some();
         alerts.has_refused_certificate = certificates.has_refused_files;
         alerts.busiest_clients = port.busiest_clients();
-        alerts.repeated_elections =
-            backend.handle().read_status(|node| backend.registry().elections.observe(node, Instant::now()));
+        alerts.repeated_elections = repeated_elections;
         alerts.unconfirmed_configs = unconfirmed.map(|it| it.values);
         backend.registry().backups.add_alerts(&mut alerts);
 
         if backend.metadata().level() >= FeatureLevel::KAFKA_PARITY {
-            let disk = disk_use::report(&backend.client, backend.registry()).await;
-            let alerts = vitals.add_to(alerts, backend.handle(), &backend.metadata());
-            let alerts =
-                alerts.with_storage(disk, damage.findings(backend.handle(), backend.registry()).await);
-            backend.handle().report_to_founders(alerts.encode()).await;
+            disk = disk_use::report(&backend.client, backend.registry(), disk).await;
+            let damaged = damage.findings(handle, backend.registry()).await;
+            let alerts = vitals.add_to(alerts).with_storage(disk.clone(), damaged);
+            handle.report_to_founders(alerts.encode()).await;
         }
     }
+}
+
+/// The partitions whose replica on this broker is fenced, or is in doubt and has no leader that could repair it.
+fn stopped_partitions(handle: &NodeHandle) -> Vec<GroupId> {
+    handle.read_status(|node| {
+        let is_only_voter = |group| {
+            node.memberships.get(group).is_some_and(|members| members.voters().voters() == [handle.replica()])
+        };
+
+        let partitions = node.groups.iter().filter(|(group, _)| **group != GroupId::ROOT);
+        partitions
+            .filter(|(group, status)| status.fenced.is_some() || status.in_doubt && is_only_voter(*group))
+            .map(|(group, _)| *group)
+            .collect()
+    })
 }
 
 impl Monitor {

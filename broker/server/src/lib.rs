@@ -26,6 +26,7 @@ mod join;
 mod leaders;
 mod listeners;
 mod overdue;
+mod pace;
 mod replicas;
 mod share;
 #[cfg(test)]

@@ -55,6 +55,7 @@ use crate::calls::peers::PeerCalls;
 use crate::calls::transfers::Transfers;
 use crate::leaders;
 use crate::listeners::Listeners;
+use crate::pace::Pace;
 use crate::replicas::registry::Registry;
 use crate::share::state::Shares;
 
@@ -160,13 +161,19 @@ impl ClusterBackend {
     /// Updates the history as long as it is polled. Start it after [`Self::catch_up`]: earlier, all partitions would be new.
     pub(crate) async fn keep_history(&self) {
         let mut ticks = rounds::every(history::ROUND);
+        let mut pace = Pace::default();
         loop {
             ticks.tick().await;
             let metadata = self.metadata();
             let peers = self.handle().peers(metadata.brokers().map(|broker| broker.id()).collect()).await;
-            let terms: Vec<_> = self.handle().read_status(|status| {
-                status.leaders.iter().map(|(group, (term, _))| (*group, *term)).collect()
-            });
+
+            let mut terms = Vec::new();
+            if pace.is_due(&self.client) {
+                self.handle().read_status(|status| {
+                    terms.extend(status.leaders.iter().map(|(group, (term, _))| (*group, *term)));
+                });
+            }
+
             let mut history = self.history.lock();
             history.round(&metadata, &peers);
             for (group, term) in terms {

@@ -18,7 +18,7 @@ use raft_core::{GroupId, NodeId};
 use raft_net::{NodeHandle, NodeStatus, Outcome, Progress};
 use tokio::task::JoinSet;
 
-use super::memo::Memo;
+use crate::pace::Pace;
 use crate::share::state::Shares;
 
 /// How often to look.
@@ -38,11 +38,18 @@ type Successors = (Vec<NodeId>, bool);
 pub(crate) async fn run(client: ManagerClient, shares: Arc<Shares>) {
     let mut ticks = rounds::every(INTERVAL);
     let mut found = BTreeMap::new();
-    let mut memo = Memo::default();
+    let mut pace = Pace::default();
+    let mut has_work = false;
     let handle = client.handle();
     loop {
         ticks.tick().await;
-        let misled = memo.get(&client, |metadata, status| misled(metadata, handle.id(), status));
+        if !pace.is_due(&client) && !has_work {
+            continue;
+        }
+
+        let metadata = client.view().current();
+        let misled = handle.read_status(|status| misled(&metadata, handle.id(), status));
+        has_work = !misled.is_empty();
         hand_over(handle, &shares, &due(&mut found, misled)).await;
     }
 }

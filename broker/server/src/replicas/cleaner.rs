@@ -24,6 +24,7 @@ use tokio::time::Instant;
 
 use super::registry::Registry;
 use super::uncleanable::{Cause, Uncleanable};
+use crate::pace::Pace;
 
 /// How many bytes the cleaner copies in a second, unless the operator chooses another rate.
 pub const DEFAULT_CLEANER_RATE: u64 = 32 << 20;
@@ -96,8 +97,13 @@ impl Cleaner {
     pub(crate) async fn run(self: Arc<Self>) {
         let (mut ticks, mut schedules) = (rounds::every(TICK), HashMap::new());
         let mut headroom = Headroom::default();
+        let mut pace = Pace::default();
         loop {
             ticks.tick().await;
+            if !pace.is_due(&self.client) && schedules.is_empty() {
+                continue;
+            }
+
             let partitions = self.all_compacted();
             let dirty_bytes = self.dirty_bytes(&partitions);
             let disk = Disk { free_bytes: self.free_bytes().await, dirty_bytes };

@@ -7,10 +7,36 @@ use raft_wal::frame::FRAME_HEADER_LEN;
 
 use super::registry::Registry;
 
-/// The report for the managers. `None` if the system does not tell the size of the disk.
+/// The report for the managers. `None` if the system does not tell the size of the disk. `unchanged` is the last
+/// report, if no replica has changed since.
 ///
 /// Any broker may place a new topic. So if the disk is nearly full, this also informs all brokers.
-pub(crate) async fn report(client: &ManagerClient, registry: &Registry) -> Option<DiskReport> {
+pub(crate) async fn report(
+    client: &ManagerClient,
+    registry: &Registry,
+    unchanged: Option<DiskReport>,
+) -> Option<DiskReport> {
+    let handle = client.handle();
+    let report = match unchanged.filter(|report| report.copies.is_empty()) {
+        Some(mut report) => {
+            let space = handle.space_left().await?;
+            report.usage.free_bytes = space.free;
+            report.usage.total_bytes = space.total;
+            report
+        }
+        None => measure(client, registry).await?,
+    };
+
+    if report.usage.exceeds(NEARLY_FULL) {
+        let disk = Some(DiskReport { usage: report.usage, ..DiskReport::default() });
+        let brokers = client.view().current().brokers().map(|broker| broker.id()).collect();
+        handle.report_to(brokers, Alerts { disk, ..Alerts::default() }.encode()).await;
+    }
+    Some(report.with_incoming(handle.incoming_snapshots().await))
+}
+
+/// Walks over all replicas.
+async fn measure(client: &ManagerClient, registry: &Registry) -> Option<DiskReport> {
     let handle = client.handle();
     let metadata = client.view().current();
 
@@ -28,12 +54,5 @@ pub(crate) async fn report(client: &ManagerClient, registry: &Registry) -> Optio
     });
     let mut waiting = handle.waiting_copies().await;
     let waiting: Vec<_> = copies.iter().filter_map(|copy| waiting.take(&copy.group)).collect();
-    let report = DiskReport::new(handle.space_left().await?, sizes, copies).with_waiting(waiting);
-
-    if report.usage.exceeds(NEARLY_FULL) {
-        let disk = Some(DiskReport { usage: report.usage, ..DiskReport::default() });
-        let brokers = metadata.brokers().map(|broker| broker.id()).collect();
-        handle.report_to(brokers, Alerts { disk, ..Alerts::default() }.encode()).await;
-    }
-    Some(report.with_incoming(handle.incoming_snapshots().await))
+    Some(DiskReport::new(handle.space_left().await?, sizes, copies).with_waiting(waiting))
 }

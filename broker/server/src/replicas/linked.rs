@@ -29,21 +29,20 @@ impl<'a> Linked<'a> {
         let mut partitions = Vec::new();
         let mut reported = Vec::new();
 
-        for topic in metadata.topics() {
+        let mut topics: Vec<_> = metadata.linked_topics().collect();
+        topics.sort_unstable_by_key(|topic| topic.name.as_str());
+
+        for topic in topics {
             let name = topic.name.as_str();
-            let configs = metadata.topic_configs(topic);
-            if let Some(value) = configs.get(&LINK_PROBLEMS)
+            if let Some(value) = metadata.topic_configs(topic).get(&LINK_PROBLEMS)
                 && topic.partitions.first().is_some_and(|first| led(first.group).is_some())
             {
                 reported.extend(problems::decode(value).map(|problem| (name, problem)));
             }
 
-            if configs.link_source().is_some() {
-                for (number, partition) in topic.partitions.iter().enumerate() {
-                    partitions.extend(
-                        led(partition.group).map(|reader| (name, number, reader.link().unwrap_or_default())),
-                    );
-                }
+            for (number, partition) in topic.partitions.iter().enumerate() {
+                let state = led(partition.group).map(|reader| reader.link().unwrap_or_default());
+                partitions.extend(state.map(|state| (name, number, state)));
             }
         }
 

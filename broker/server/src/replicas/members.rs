@@ -15,7 +15,7 @@ use raft_core::{GroupId, Membership, MembershipChange, NodeId};
 use raft_net::{NodeStatus, Outcome};
 use tokio::task::JoinSet;
 
-use super::memo::Memo;
+use crate::pace::Pace;
 
 /// How often to compare the members with the metadata.
 const INTERVAL: Duration = Duration::from_secs(1);
@@ -32,22 +32,32 @@ pub(crate) async fn run(client: ManagerClient) {
 /// Tells the node which members its partitions lack. It may lead any of them next.
 async fn expect(client: &ManagerClient) {
     let mut ticks = rounds::every(INTERVAL);
-    let mut memo = Memo::default();
+    let mut pace = Pace::default();
     loop {
         ticks.tick().await;
-        client.handle().expect_members(memo.get(client, expected)).await;
+        if pace.is_due(client) {
+            let metadata = client.view().current();
+            let expected = client.handle().read_status(|status| expected(&metadata, status));
+            client.handle().expect_members(expected).await;
+        }
     }
 }
 
 async fn change(client: &ManagerClient) {
     let mut ticks = rounds::every(INTERVAL);
-    let mut memo = Memo::default();
+    let mut pace = Pace::default();
+    let mut has_work = false;
     let me = client.handle().id();
     loop {
         ticks.tick().await;
-        if memo.get(client, |metadata, status| due(metadata, me, status)).is_empty() {
+        if pace.is_due(client) {
+            let metadata = client.view().current();
+            has_work = !client.handle().read_status(|status| due(&metadata, me, status)).is_empty();
+        }
+        if !has_work {
             continue;
         }
+
         // A broker that was away sees old metadata first. It could put back a disk that was replaced.
         let Ok(metadata) = client.read_current().await else { continue };
         let mut changes = JoinSet::new();

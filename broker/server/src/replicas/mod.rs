@@ -17,7 +17,6 @@ pub(crate) mod linked;
 #[cfg(test)]
 mod loading_tests;
 pub(crate) mod members;
-pub(crate) mod memo;
 mod moved;
 mod offset_cleanup;
 pub(crate) mod plan;

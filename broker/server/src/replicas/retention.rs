@@ -24,6 +24,7 @@ use super::future_records;
 use super::job_ids::{self, JobIdReport};
 use super::record_partitions::{RecordPartition, RecordPartitions};
 use super::registry::Registry;
+use crate::pace::Pace;
 
 /// How often to look at each replica.
 const TICK: Duration = Duration::from_secs(1);
@@ -66,18 +67,20 @@ impl FreeSpace {
 pub(crate) async fn run(client: ManagerClient, registry: Arc<Registry>) {
     let (mut ticks, mut replicas, mut next_round) = (rounds::every(TICK), Replicas::new(), Instant::now());
     let mut space = FreeSpace::default();
+    let mut observing = Pace::default();
+    let mut expiring = Pace::default();
     let mut partitions = RecordPartitions::new(client.view().current(), &registry);
     loop {
         tokio::select! {
-            _ = ticks.tick() => {
+            _ = ticks.tick() => if observing.is_due(&client) {
                 partitions.update(client.view().current(), &registry);
                 let commands = observe(client.handle(), &partitions, &mut replicas).await;
                 submit(client.handle(), commands).await;
-            }
+            },
             () = tokio::time::sleep(SHORT_TICK), if space.now < SHORT_BYTES => {}
         }
         space.note(client.handle().space_left().await.map_or(u64::MAX, |space| space.free));
-        if space.is_filling() || Instant::now() >= next_round {
+        if space.is_filling() || Instant::now() >= next_round && expiring.is_due(&client) {
             space.most = space.now;
             next_round = Instant::now() + INTERVAL - TICK / 2;
             replicas.retain(|group, _| registry.contains(*group));

@@ -19,6 +19,7 @@ pub(crate) struct Vitals {
     meter: TrafficMeter,
     traffic: Vec<(GroupId, u64)>,
     sampled_at: Instant,
+    reached: Vec<NodeId>,
 }
 
 impl Vitals {
@@ -30,6 +31,7 @@ impl Vitals {
             meter: TrafficMeter::default(),
             traffic: Vec::new(),
             sampled_at: Instant::now(),
+            reached: Vec::new(),
         }
     }
 
@@ -58,10 +60,14 @@ impl Vitals {
         self.disk.is_slow().then(|| text.to_owned())
     }
 
-    pub(crate) fn add_to(&self, alerts: Alerts, handle: &NodeHandle, metadata: &Metadata) -> Alerts {
-        let reached = handle.read_status(|status| reached(status, metadata, handle.id()));
+    /// Call this after each change of the metadata or the status.
+    pub(crate) fn observe_reach(&mut self, handle: &NodeHandle, metadata: &Metadata) {
+        self.reached = handle.read_status(|status| reached(status, metadata, handle.id()));
+    }
+
+    pub(crate) fn add_to(&self, alerts: Alerts) -> Alerts {
         let alerts = Alerts { has_slow_disk: self.disk.is_slow(), traffic: self.traffic.clone(), ..alerts };
-        alerts.with_reached(reached.into_iter())
+        alerts.with_reached(self.reached.iter().copied())
     }
 }
 

@@ -18,6 +18,7 @@ use super::partitions::{policy, until};
 use super::progress::READ_TIME;
 use super::setbacks::{Endangered, Standing};
 use crate::backend::ClusterBackend;
+use crate::pace::Pace;
 
 const INTERVAL: Duration = Duration::from_secs(2);
 /// The status warns of jobs that have used up this share of their retention, in percent.
@@ -37,9 +38,14 @@ impl ClusterBackend {
         let mut ticks = rounds::every(INTERVAL);
         // The partitions in which all groups have begun, with the version of the metadata and the epoch then.
         let mut begun = BTreeMap::new();
+        let mut pace = Pace::default();
 
         loop {
             ticks.tick().await;
+            if !pace.is_due(&self.client) {
+                continue;
+            }
+
             let metadata = self.metadata();
             let deadline = Instant::now() + READ_TIME;
             let before = std::mem::take(&mut begun);

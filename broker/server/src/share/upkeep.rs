@@ -19,6 +19,7 @@ use super::partitions::policy;
 use super::progress::READ_TIME;
 use super::setbacks::HeldBack;
 use crate::backend::ClusterBackend;
+use crate::pace::Pace;
 
 const INTERVAL: Duration = Duration::from_secs(1);
 /// The rounds after which a leader frees the memory of groups that no client has used in all of them.
@@ -35,10 +36,13 @@ impl ClusterBackend {
     pub(crate) async fn keep_share_partitions(self: Arc<Self>) {
         let rounds = async {
             let (mut ticks, mut checked) = (rounds::every(INTERVAL), Checked::new());
+            let mut pace = Pace::default();
             loop {
                 for _ in 0..ROUNDS_TO_REST {
                     ticks.tick().await;
-                    self.forget_deleted(self.refresh_share_partitions(&mut checked)).await;
+                    if pace.is_due(&self.client) {
+                        self.forget_deleted(self.refresh_share_partitions(&mut checked)).await;
+                    }
                     self.review_setbacks().await;
                 }
                 for runtime in self.shares.running() {

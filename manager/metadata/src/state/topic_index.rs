@@ -139,6 +139,11 @@ impl Metadata {
         self.topic_index.loads.values().map(|load| load.leaders).sum()
     }
 
+    /// The topics that are linked to any source.
+    pub fn linked_topics(&self) -> impl Iterator<Item = &Arc<Topic>> {
+        self.topic_index.linked.iter().filter_map(|(_, id)| self.topic_by_id(*id))
+    }
+
     /// The topics that are linked to this source.
     pub fn topics_linked_to<'a>(&'a self, source: &str) -> impl Iterator<Item = &'a Arc<Topic>> + use<'a> {
         let [first, last] = [Uuid::nil(), Uuid::max()].map(|id| (source.to_owned(), TopicId::new(id)));
