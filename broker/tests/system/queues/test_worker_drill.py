@@ -9,6 +9,8 @@ import random
 import signal
 import time
 from contextlib import closing
+from functools import partial
+from pathlib import Path
 
 import pytest
 
@@ -82,6 +84,12 @@ class Drill:
         return set(jobs)
 
 
+def _handles_sigterm(worker: Process) -> bool:
+    assert worker.alive
+    caught = Path(f"/proc/{worker.pid}/status").read_text().partition("SigCgt:")[2].split()[0]
+    return bool(int(caught, 16) >> (signal.SIGTERM - 1) & 1)
+
+
 @pytest.mark.timeout(600 + LASTS)
 def test_each_job_ends_and_no_command_is_doubled_or_orphaned(stage: Stage) -> None:
     seed = int(os.environ.get("E2E_SEED", random.randrange(2**32)))
@@ -99,7 +107,8 @@ def test_each_job_ends_and_no_command_is_doubled_or_orphaned(stage: Stage) -> No
                 break
 
         for worker in drill.workers.values():
-            assert worker.alive
+            # A worker that has just been hired may still be starting.
+            until("the worker handles SIGTERM", partial(_handles_sigterm, worker), WITHIN)
             worker.signal(signal.SIGTERM)
         assert [worker.child.wait(2 * WITHIN) for worker in drill.workers.values()] == [0, 0, 0]
         assert not shop.processes()
