@@ -120,6 +120,8 @@ def main():
     words.add_argument("--mbit", type=float, nargs="+", help="the rates of the links in Mbit/s (default: with --network 100 1000; with --moves 10 100 400)")
     words.add_argument("--round-trip", type=float, nargs="+", default=[1, 30], metavar="MS", help="with --network: the round trips (default: 1 30)")
     words.add_argument("--encrypted", action="store_true", help="with --network: use TLS for clients and for replication")
+    words.add_argument("--samples", type=int, default=0, metavar="N", help="with --network: measure at least N latencies of each system")
+    words.add_argument("--in-memory", action="store_true", help="with --network: keep the data in memory, so that no sync waits for a disk")
     words.add_argument("--schemas", type=int, metavar="N", help="only compare a filter over Avro and Protobuf with one over JSON, in N rounds")
     words.add_argument("--start", type=int, metavar="N", help="only compare the start and the idle memory of one node with Apache Kafka's, in N rounds")
     words.add_argument("--topics", type=int, metavar="N", help="only measure what 10,000 topics cost one node, in N rounds")
@@ -198,7 +200,7 @@ def main():
     if given.slow_disk:
         return print(slow_disk.measure(given.seconds, given.slow_disk))
     if given.network:
-        options = bench_network.Options(given.network, given.seconds, given.warm, given.mbit or [100, 1000], given.round_trip, given.encrypted)
+        options = bench_network.Options(given.network, given.seconds, given.warm, given.mbit or [100, 1000], given.round_trip, given.encrypted, given.samples, given.in_memory)
         sys.exit(0 if bench_network.measure(options) else 1)
     if given.http:
         return print(over_http.measure(given.seconds, given.http))

@@ -82,6 +82,11 @@ def catch_up(topic: Topic, batch: Batch, seconds: float) -> Load:
     return _run(_EqualBatchReader, topic, seconds, batch)
 
 
+def follow(topic: Topic, batch: Batch, seconds: float) -> Load:
+    """Like `catch_up`, but reads the topic only once, and then waits at its end for new records."""
+    return _run(_Follower, topic, seconds, batch)
+
+
 def _run(load, topic, seconds, *what):
     loads = [load(address, topic.name, partitions, *what) for address, partitions in topic.leaders.items()]
     for load in loads if topic.tls else ():
@@ -283,3 +288,17 @@ class _EqualBatchReader(_Reader):
         self.begun.add(partition)
         self.offsets[partition] += whole * self.batch.records
         self.records += whole * self.batch.records
+
+
+class _Follower(_EqualBatchReader):
+    def until(self, end: float) -> None:
+        self.reached = dict(self.offsets)
+        while time.monotonic() < end:
+            self.socket.sendall(self.request())
+            self.look(self.take())
+            # At the end of a partition, `look` sets its offset back to 0.
+            self.offsets = dict(self.reached)
+
+    def batches(self, partition: int, data: memoryview) -> None:
+        super().batches(partition, data)
+        self.reached[partition] = self.offsets[partition]

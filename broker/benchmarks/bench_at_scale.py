@@ -19,6 +19,7 @@ PARTS = {
     "flush": producing.slow_flush,
     "single": producing.single,
     "first": reading.first_reads,
+    "end": reading.at_the_end,
     "small": reading.small_batches,
     "groups": reading.lagging_groups,
     "tls": reading.with_tls,
@@ -31,7 +32,7 @@ HELP = "\n".join(
         "the parts of --at-scale, in the order in which they run:",
         *(f"  {name:<12} {part.__doc__.splitlines()[0]}" for name, part in PARTS.items()),
         "",
-        "The first three parts need root, and the last seven need Java and Maven. A part needs up to 20 GB of disk.",
+        "The first three parts need root, and the last eight need Java and Maven. A part needs up to 20 GB of disk.",
         "Each part prints its table when it ends. If a part fails, the others still run, and the exit status is 1.",
         "For example: .ci/bench --at-scale 5 --baseline ../old/target/release --warm 20 --parts writes restart",
     ]

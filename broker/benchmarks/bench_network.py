@@ -16,9 +16,10 @@ from statistics import median
 
 import flow
 from beside_kafka import spread
-from kafka_nodes import KafkaNodes, install
+from kafka_nodes import NODES, KafkaNodes, install
 from network_loads import plain_tcp
 from network_loads.producing import Producers
+from network_loads.stalls import Stalls
 from paired import side
 from shaped.network import Network
 from shaped.nodes import Nodes
@@ -43,8 +44,8 @@ ssl.truststore.location={authority}
 # Small batches give Java's compiler many requests for few bytes on the disk.
 WARM_UP_MBIT = 20
 HEAD = """\
-| links | round trip | system | MB/s | share of the links | cores busy | p50 | p99 |
-|---|---|---|---|---|---|---|---|"""
+| links | round trip | system | MB/s | share of the links | cores busy | p50 | p99 | requests | TCP timeouts | slow syncs |
+|---|---|---|---|---|---|---|---|---|---|---|"""
 
 
 @dataclass(frozen=True)
@@ -55,6 +56,9 @@ class Options:
     mbits: Sequence[float]
     round_trips_ms: Sequence[float]
     tls: bool
+    # The least number of latencies from each system on each kind of link.
+    samples: int
+    is_in_memory: bool
 
 
 @dataclass
@@ -64,6 +68,8 @@ class Figures:
     rates: list[float] = field(default_factory=list)
     busy_shares: list[float] = field(default_factory=list)
     latencies: list[float] = field(default_factory=list)
+    # What has happened while the latencies were measured.
+    stalls: Stalls = field(default_factory=Stalls)
 
     def add_rate(self, run: Callable[[], float]) -> None:
         begin = time.monotonic()
@@ -76,7 +82,11 @@ class Figures:
         cells += [f"{median(self.rates) / allowed:.2f}", f"{100 * median(self.busy_shares):.0f} %"]
 
         times = sorted(self.latencies)
-        return cells + [f"{1e3 * times[len(times) * rank // 100]:.1f} ms" if times else "" for rank in (50, 99)]
+        if not times:
+            return cells + 5 * [""]
+
+        cells += [f"{1e3 * times[len(times) * rank // 100]:.1f} ms" for rank in (50, 99)]
+        return cells + [f"{len(times):,}", *self.stalls.cells()]
 
 
 def measure(options: Options) -> bool:
@@ -86,11 +96,18 @@ def measure(options: Options) -> bool:
 
     with Stage("bench-network") as machines, Stage("bench-kafka") as theirs, Stage("bench") as ours:
         network = Network(machines)
+        for node in NODES if options.is_in_memory else ():
+            (theirs.dir / f"kafka-{node}").symlink_to(theirs.memory_directory())
         kafka = _kafka(theirs, network, options.tls)
         with closing(Producers(kafka, network, _allowed(WARM_UP_MBIT))) as producers:
             producers.full_rate(options.warm)
 
-        cluster = Nodes(ours, network, options.tls).start().wait_ready()
+        cluster = Nodes(ours, network, options.tls)
+        for node in cluster.brokers if options.is_in_memory else ():
+            home = ours.dir / f"data-{node}"
+            home.rmdir()
+            home.symlink_to(ours.memory_directory())
+        cluster.start().wait_ready()
         sides = [side.Side("Flotilla", ours, cluster.bootstrap, cluster.authority), kafka]
 
         print(HEAD, flush=True)
@@ -102,7 +119,7 @@ def measure(options: Options) -> bool:
             figures: dict[str, Figures] = defaultdict(Figures)
             for number in range(options.rounds):
                 try:
-                    _play_round(network, sides[::-1] if number % 2 else sides, mbit, options.seconds, figures)
+                    _play_round(network, cluster, sides[::-1] if number % 2 else sides, mbit, options, figures)
                 except flow.Refused as error:  # For example, a leader has changed. The other rounds still count.
                     failures.append(f"FAILED: round {number + 1} at {mbit:g} Mbit/s and {round_trip:g} ms: {error}")
 
@@ -115,8 +132,9 @@ def measure(options: Options) -> bool:
 
 
 def _play_round(
-    network: Network, sides: list[side.Side], mbit: float, seconds: float, figures: dict[str, Figures]
+    network: Network, ours: Nodes, sides: list[side.Side], mbit: float, options: Options, figures: dict[str, Figures]
 ) -> None:
+    seconds = options.seconds
     side.settle(sides)
     figures["plain TCP"].add_rate(lambda: plain_tcp.bytes_per_second(network, seconds / 2) / COPIES)
 
@@ -131,7 +149,9 @@ def _play_round(
             half = min(figures[one.name].rates[-1] for one in sides) / 2
             for producers in both:
                 side.settle(sides)
-                figures[producers.side.name].latencies += producers.latencies(half, seconds / 2)
+                measured = figures[producers.side.name]
+                with measured.stalls.counting(network, None if producers.side.name == "Kafka" else ours):
+                    measured.latencies += producers.latencies(half, seconds / 2, -(-options.samples // options.rounds))
         except flow.Refused as error:
             raise flow.Refused(f"{producers.side.name}: {error}") from error
 

@@ -13,7 +13,8 @@ from until import until
 
 STEP = 1_000
 TOPICS = 10_000
-CHANGES = 100
+# Enough for several seconds, so that the figure includes what the node does once a second.
+CHANGES = 2_000
 SETTLING_SECONDS = 8
 
 

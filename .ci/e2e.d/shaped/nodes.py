@@ -44,13 +44,17 @@ class Nodes(Cluster):
 
     def metric(self, name: str, node: int) -> int:
         """The value of a series without labels."""
+        return int(self.metrics(node)[name])
+
+    def metrics(self, node: int) -> dict[str, float]:
+        """The values of all series, by their names with their labels."""
         address = self.queue(node) if node in self.brokers else self.http(node)
         url = f"{'https' if self._tls else 'http'}://{address}/metrics"
         with urllib.request.urlopen(url, timeout=WITHIN, context=self._tls) as response:
             lines = response.read().decode().splitlines()
 
-        [value] = [line.split()[1] for line in lines if line.startswith(f"{name} ")]
-        return int(float(value))
+        series = (line.rpartition(" ") for line in lines if line and not line.startswith("#"))
+        return {name: float(value) for name, _, value in series}
 
     def elections(self) -> int:
         """How often the brokers and managers have requested votes."""

@@ -59,7 +59,7 @@ def acks_one(clusters: Clusters, comparison: Comparison) -> None:
 
     def run(load: Sweeping) -> Figures:
         sample = load.sample(clusters.options.seconds / 2)
-        return {loads.P50: median(sample.latencies) * 1e3, loads.CPU: sample.server_us}
+        return {loads.P50: median(sample.latencies) * 1e3, loads.CPU: sample.serving_us}
 
     for title, disks in (("local disk", LOCAL), ("slow disk", Disks(slow_disk.SYNC_MS))):
         with clusters.both(disks=disks) as sides:

@@ -1,4 +1,4 @@
-"""The parts in which consumers catch up. One broker stores all partitions of their topics."""
+"""The parts in which consumers catch up, or follow the end of a log. One broker stores all partitions of their topics."""
 
 import os
 import time
@@ -12,7 +12,7 @@ from paired.side import Side
 
 from .clusters import KAFKA, Clusters
 from .comparison import Comparison, Figures
-from .sweep import Shape, Sweeping
+from .sweep import Shape, Sweep, Sweeping
 
 PARTITIONS = 16
 CPU = "ms of CPU per MB"
@@ -20,6 +20,8 @@ CPU = "ms of CPU per MB"
 EVICTING_BYTES = 128 << 20
 # After this time, a broker has forgotten that it checked a record.
 FORGETTING_SECONDS = 1.2
+# What a producer writes while consumers follow.
+FOLLOWED_BYTES_PER_SECOND = 50_000_000
 
 
 class CatchingUp(Sweeping):
@@ -58,14 +60,56 @@ class CatchingUp(Sweeping):
         return flow.Load(sum(group.result().records for group in groups), time.monotonic() - begin, [])
 
 
+class Following(CatchingUp):
+    """Each of `groups` consumers waits at the end of a new topic, while a producer writes at a fixed rate."""
+
+    def __init__(self, side: Side, batch: flow.Batch, groups: int) -> None:
+        super().__init__(side, batch, stored_bytes=0, groups=groups)
+        self.name = f"follow, {groups} groups"
+
+    def release(self) -> None:
+        if self.topic:
+            self.side.delete_topic(self.topic, 0)
+        self.topic = None
+
+    def _run(self, seconds: float) -> flow.Load:
+        begin = time.monotonic()
+        shape = Shape(1, batches_per_second=FOLLOWED_BYTES_PER_SECOND / len(self.batch.bytes))
+
+        with Sweep(self.topic, self.batch, shape), ThreadPoolExecutor(self._groups) as threads:
+            groups = [threads.submit(flow.follow, self.topic, self.batch, seconds) for _ in range(self._groups)]
+        return flow.Load(sum(group.result().records for group in groups), time.monotonic() - begin, [])
+
+    def sample(self, seconds: float) -> loads.Sample:
+        sample = super().sample(seconds)
+        self.release()
+        return sample
+
+
+def at_the_end(clusters: Clusters, comparison: Comparison) -> None:
+    """consumers at the end of the log, with batches of 64 KiB; the CPU includes that for producing 50 MB/s"""
+
+    def run(load: Following) -> Figures:
+        figures = load.figures(clusters.options.seconds)
+        load.release()
+        return {CPU: figures[CPU], "MB/s": figures["MB/s"]}
+
+    with clusters.both() as ours:
+        for title, groups in [("one group", 1), ("five groups", 5)]:
+            each = [Following(one, loads.batch(64), groups) for one in [*ours, clusters.kafka()]]
+            clusters.warm_up(each, comparison.notes)
+            comparison.take_turns(title, each, run)
+        comparison.notes.append(_peak_memory(ours))
+
+
 def first_reads(clusters: Clusters, comparison: Comparison) -> None:
     """one pass over records in the page cache, none of which the broker has checked recently"""
     large = loads.batch(64)
     plain = {
         "64 KiB": (large, 400, 1),
         "64 KiB, five groups": (large, 200, 5),
-        "one record of 1 KiB": (loads.batch(1), 128, 1),
-        "one record of 100 bytes": (flow.Batch(os.urandom(100), 1), 48, 1),
+        "one record of 1 KiB": (loads.batch(1), 256, 1),
+        "one record of 100 bytes": (flow.Batch(os.urandom(100), 1), 128, 1),
     }
 
     def run(load: CatchingUp) -> Figures:
@@ -81,6 +125,7 @@ def first_reads(clusters: Clusters, comparison: Comparison) -> None:
                     _evict(ours)
                     clusters.warm_up(each, comparison.notes)
                     comparison.take_turns(title, each, run)
+            comparison.notes.append(_peak_memory(ours))
 
 
 def small_batches(clusters: Clusters, comparison: Comparison) -> None:
@@ -154,6 +199,11 @@ def _stored(each: list[CatchingUp]) -> Iterator[None]:
         for load in each:
             if load.side.name == KAFKA and load.topic:
                 load.side.delete_topic(load.topic, 0)
+
+
+def _peak_memory(sides: list[Side]) -> str:
+    peaks = (f"{one.name} {one.peak_memory_bytes() / 1e6:,.0f} MB" for one in sides)
+    return f"The most memory of a server: {', '.join(peaks)}."
 
 
 def _evict(sides: list[Side]) -> None:

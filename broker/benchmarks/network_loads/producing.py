@@ -51,10 +51,13 @@ class Producers:
         # Flotilla acknowledges after two copies. Without the time for the third copy, it could exceed the links.
         return written / (done.seconds + self._seconds_until_idle())
 
-    def latencies(self, rate: float, seconds: float) -> list[float]:
-        """Sends at a fixed rate. Each latency begins when its request was due, even if the client was late."""
+    def latencies(self, rate: float, seconds: float, least: int) -> list[float]:
+        """Sends at a fixed rate for `seconds`, and at least `least` requests.
+
+        Each latency begins when its request was due, even if the client was late.
+        """
         interval = len(self._batch.bytes) / rate
-        count = max(1, round(seconds / interval))
+        count = max(1, least, round(seconds / interval))
         self._written += count * len(self._batch.bytes)
 
         with ExitStack() as stack:

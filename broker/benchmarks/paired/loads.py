@@ -39,6 +39,11 @@ class Sample:
     client_us: float
     latencies: list[float]
 
+    @property
+    def serving_us(self) -> float:
+        """The servers' CPU without Java's just-in-time compilers, which a server that runs for days hardly needs."""
+        return self.server_us - self.compiler_us
+
 
 def timed(servers: Servers, run: Callable[[], flow.Load]) -> Sample:
     clocks = (servers.cpu_seconds, servers.compiler_seconds)
@@ -78,7 +83,7 @@ class Load(ABC):
 
     def report(self, sample: Sample) -> dict[str, float]:
         """The figures of a sample, by name."""
-        return {RATE: sample.rate, CPU: sample.server_us}
+        return {RATE: sample.rate, CPU: sample.serving_us}
 
     def run_floor(self, topic: flow.Topic, seconds: float) -> flow.Load:
         """The same load for the floor, if there are `floor_figures`."""
@@ -177,7 +182,7 @@ class FetchSingly(Load):
         self._session = session
 
     def report(self, sample: Sample) -> dict[str, float]:
-        return {CPU: sample.server_us}
+        return {CPU: sample.serving_us}
 
     def _fill(self) -> int:
         (address,) = self.topic.leaders
