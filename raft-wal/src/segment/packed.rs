@@ -3,7 +3,8 @@
 //! A reader that sends thousands of small payloads pays more for their slices than for their bytes: each has a reference
 //! count, and takes a place in a vectored write. Neighbours in this buffer can be sent as one slice.
 
-use std::ops::Range;
+use std::ops::{Range, RangeInclusive};
+use std::slice;
 
 use bytes::Bytes;
 use raft_core::LogIndex;
@@ -61,21 +62,29 @@ pub struct PayloadRun<'a> {
 impl PackedEntries {
     /// The entries, oldest first.
     pub fn iter(&self) -> impl Iterator<Item = PackedEntry<'_>> {
-        let mut small_end = 0;
-        let mut large = self.large.iter();
-        self.entries.iter().zip(0..).map(move |(&(kind, len), nth)| {
-            let len = len as usize;
-            let (payload, span) = if len < SHARED_BYTES {
-                small_end += len;
-                (PayloadRun { buffer: &self.small, range: small_end - len..small_end }, None)
-            } else {
-                match large.next().expect("each large entry has a payload") {
-                    Large::Bytes(buffer) => (PayloadRun { buffer, range: 0..len }, None),
-                    Large::Span(span) => (PayloadRun { buffer: &self.small, range: 0..0 }, Some(span)),
-                }
-            };
-            PackedEntry { index: self.first.plus(nth), kind, payload, span }
-        })
+        self.between(self.first..=LogIndex::new(u64::MAX))
+    }
+
+    /// The entries that have these indexes, oldest first.
+    pub fn between(
+        &self,
+        indexes: RangeInclusive<LogIndex>,
+    ) -> impl Iterator<Item = PackedEntry<'_>> + Clone {
+        let count = self.entries.len() as u64;
+        let end = indexes.end().as_u64().saturating_add(1).saturating_sub(self.first.as_u64()).min(count);
+        let start = indexes.start().since(self.first).min(end);
+
+        let (skipped, wanted) = self.entries[..end as usize].split_at(start as usize);
+        let small = skipped.iter().map(|(_, len)| *len as usize).filter(|len| *len < SHARED_BYTES);
+        let skipped_large = skipped.len() - small.clone().count();
+
+        Iter {
+            next: self.first.plus(start),
+            entries: wanted.iter(),
+            small: &self.small,
+            small_end: small.sum(),
+            large: self.large[skipped_large..].iter(),
+        }
     }
 
     /// The indexes of the entries.
@@ -99,6 +108,40 @@ impl PackedEntries {
             Large::Span(_) => SPAN_MEMORY_BYTES,
         };
         size_of_val(&self.entries[..]) + self.small.len() + self.large.iter().map(len).sum::<usize>()
+    }
+}
+
+#[derive(Clone)]
+struct Iter<'a> {
+    next: LogIndex,
+    entries: slice::Iter<'a, (EntryKind, u32)>,
+    small: &'a Bytes,
+    /// Where the next small payload begins.
+    small_end: usize,
+    large: slice::Iter<'a, Large>,
+}
+
+impl<'a> Iterator for Iter<'a> {
+    type Item = PackedEntry<'a>;
+
+    // Without inlining, each entry would be returned through memory.
+    #[inline(always)]
+    fn next(&mut self) -> Option<Self::Item> {
+        let &(kind, len) = self.entries.next()?;
+        let len = len as usize;
+        let index = self.next;
+        self.next = index.next();
+
+        let (payload, span) = if len < SHARED_BYTES {
+            self.small_end += len;
+            (PayloadRun { buffer: self.small, range: self.small_end - len..self.small_end }, None)
+        } else {
+            match self.large.next().expect("each large entry has a payload") {
+                Large::Bytes(buffer) => (PayloadRun { buffer, range: 0..len }, None),
+                Large::Span(span) => (PayloadRun { buffer: self.small, range: 0..0 }, Some(span)),
+            }
+        };
+        Some(PackedEntry { index, kind, payload, span })
     }
 }
 
@@ -160,7 +203,7 @@ impl Packer {
     }
 
     /// Adds the next entry, whose payload is this range of a buffer.
-    #[inline]
+    #[inline(always)]
     pub(super) fn push(&mut self, kind: EntryKind, buffer: &Bytes, range: Range<usize>) {
         let len = range.len();
         self.entries.push((kind, len as u32));
@@ -217,6 +260,25 @@ fn append(target: &mut Vec<u8>, source: &[u8], len: usize) {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_range_of_entries_has_the_right_payloads_after_small_and_large_ones() {
+        let lengths = [3, SHARED_BYTES, 5, 2 * SHARED_BYTES, 7];
+        let mut packer = Packer::new(LogIndex::new(10), LogIndex::new(14), u64::MAX, None);
+        for (byte, len) in (10..).zip(lengths) {
+            packer.push(EntryKind::Batch, &vec![byte; len].into(), 0..len);
+        }
+        let packed = packer.finish();
+
+        for (first, last) in (8..17).flat_map(|first| (8..17).map(move |last| (first, last))) {
+            let entries = packed.between(LogIndex::new(first)..=LogIndex::new(last));
+            let found = entries.map(|entry| (entry.index.as_u64(), entry.payload.as_slice().to_vec()));
+
+            let indexes = first.max(10)..=last.min(14);
+            let expected = indexes.map(|index| (index, vec![index as u8; lengths[index as usize - 10]]));
+            assert!(found.eq(expected), "{first}..={last}");
+        }
+    }
 
     #[test]
     fn exactly_the_payload_is_appended_and_no_buffer_grows_for_the_surplus() {

@@ -110,12 +110,12 @@ impl<'a> BatchRead<'a> {
     /// Like [`take`](Self::take). Batches that are neighbours in one buffer become one slice.
     pub(super) fn take_packed<'e>(
         &mut self,
-        entries: impl Iterator<Item = PackedEntry<'e>>,
+        entries: impl Iterator<Item = PackedEntry<'e>> + Clone,
     ) -> Result<(), MissingRecords> {
         let Some(place) = self.place else { return Ok(()) };
-        let mut entries = entries.peekable();
 
-        self.place = match (place, entries.peek()) {
+        // A `Peekable` would copy each entry once more.
+        self.place = match (place, entries.clone().next()) {
             (Source::Chunk(row), Some(entry)) if entry.index == row.index => {
                 self.take_chunk(row, &entry.payload.to_bytes())?
             }
@@ -294,6 +294,7 @@ impl<'a> BatchRead<'a> {
         self.from = end;
     }
 
+    #[inline]
     fn extend_run<'e>(&mut self, run: &mut Option<PayloadRun<'e>>, batch: PayloadRun<'e>, end: Offset) {
         self.bytes += batch.as_slice().len();
         self.from = end;
@@ -333,13 +334,20 @@ pub(super) fn needs_only_header(entry: &[u8]) -> bool {
 
 /// The offsets of the records in an entry of `len` bytes. For a link's step, also the size of the batches at its end.
 /// `head` is the whole entry, unless the read [needs only the header](needs_only_header).
-#[inline]
+#[inline(always)]
 fn offsets_of(head: &[u8], len: usize) -> Option<(Range<Offset>, Option<usize>)> {
-    data_offsets(head, len).map(|offsets| (offsets, None)).or_else(|| {
-        let summary = with_records(head)?;
-        let copied_bytes = (summary.kind == BatchKind::Copied).then_some(summary.bytes as usize);
-        Some((summary.base_offset..summary.end, copied_bytes))
-    })
+    match data_offsets(head, len) {
+        Some(offsets) => Some((offsets, None)),
+        None => offsets_of_marker_or_step(head),
+    }
+}
+
+#[cold]
+fn offsets_of_marker_or_step(entry: &[u8]) -> Option<(Range<Offset>, Option<usize>)> {
+    let summary = with_records(entry)?;
+    let copied_bytes = (summary.kind == BatchKind::Copied).then_some(summary.bytes as usize);
+
+    Some((summary.base_offset..summary.end, copied_bytes))
 }
 
 /// Summarises a batch, or a link's step with a chunk.

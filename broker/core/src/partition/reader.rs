@@ -222,9 +222,7 @@ impl PartitionReader {
             last_read.is_from_disk |= is_from_disk;
             oldest_check = Some(oldest_check.map_or(checked_at, |oldest| oldest.min(checked_at)));
 
-            let before = first.since(entries.indexes().start) as usize;
-            let own = entries.iter().skip(before).take_while(|entry| entry.index <= last);
-            if let Err(missing) = read.take_packed(own)
+            if let Err(missing) = read.take_packed(entries.between(first..=last))
                 && !read.relocate()
             {
                 return Err(failed(&missing));
