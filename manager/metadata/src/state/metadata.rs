@@ -158,9 +158,13 @@ impl Metadata {
 
     /// The partition with this group, and its topic. `None` for a group that is unknown or deleted.
     pub fn partition_of(&self, group: GroupId) -> Option<(&Arc<Topic>, PartitionId)> {
-        let (start, (topic, first)) = self.by_group.range(..=group.number()).next_back()?;
+        // The iterator of a range allocates, which the first partition of a run can avoid.
+        let number = group.number();
+        let run = self.by_group.get_key_value(&number).or_else(|| self.by_group.range(..number).next_back());
+
+        let (start, (topic, first)) = run?;
         let topic = self.topic_by_id(*topic)?;
-        let id = PartitionId::new(first.as_u32().checked_add(group.number() - start)?);
+        let id = PartitionId::new(first.as_u32().checked_add(number - start)?);
         (topic.partition(id)?.group == group).then_some((topic, id))
     }
 
