@@ -144,14 +144,15 @@ fn a_state_behind_a_shared_lock_is_found() {
     assert!(matches!(violation, Violation::SnapshotChanges { .. }), "{violation}");
 }
 
-/// The view hides the lost field, so only a replica that restarts from a snapshot shows it.
+/// The lost field reaches the view only two entries later, so only a replica that restarts from a snapshot shows it.
 #[test]
 fn replicas_that_diverge_are_found() {
     #[derive(Clone, Default, Serialize, Deserialize)]
-    struct Numbered(#[serde(skip)] u64, Vec<u64>);
+    struct Numbered(#[serde(skip)] u64, Vec<u64>, u64);
     machine!(Numbered, |state, _number| {
+        state.1.push(state.2);
+        state.2 = state.0;
         state.0 += 1;
-        state.1.push(state.0);
         0
     });
 
