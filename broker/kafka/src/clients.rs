@@ -150,6 +150,7 @@ impl Clients {
             used: used as u64,
             max: max as u64,
         };
+
         let (remedy, total) = match table.configs.total {
             total if total < self.limit => ("raise max.connections", total),
             _ => (MORE, self.limit),
@@ -161,6 +162,7 @@ impl Clients {
             usage("kafka_connections", "Kafka connections", remedy, table.connections.len(), total),
             usage("kafka_connections_per_client", "Kafka connections of one client", MORE, used, share),
         ];
+
         // A limit of 0 blocks an address on purpose.
         let limited = table.addresses.iter().map(|(ip, count)| (*count, table.configs.of_ip(*ip)));
         let limited = limited.filter(|(_, limit)| (1..self.limit).contains(limit));
@@ -184,6 +186,7 @@ impl Clients {
         let principal = Principal::of_address(peer.ip());
         let ip = peer.ip().to_canonical();
         table.check_configs(ip)?;
+
         let limit = table.share(&principal, self.limit);
         let evicted = match table.clients.get_mut(&principal) {
             Some(client) if client.connections() >= limit => {
@@ -193,6 +196,7 @@ impl Clients {
             }
             _ => None,
         };
+
         let evicted = if table.connections.len() < self.limit {
             evicted
         } else {
@@ -202,6 +206,7 @@ impl Clients {
             let oldest = most.and_then(BTreeSet::first).copied();
             Some(table.evict(oldest, ConnectionLimit::Total(self.limit))?)
         };
+
         *table.addresses.entry(ip).or_default() += 1;
         table.last_id += 1;
         let id = table.last_id;

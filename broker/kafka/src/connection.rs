@@ -148,6 +148,7 @@ where
     let meter = Meter::new(context.busy_clients.clone(), session.slot().map(Slot::id));
     let mut reader = Reader::new(context.clone(), session.clone(), meter.clone(), read, queue);
     let mut writer = Box::pin(write_answers(work, write, &context, &session, &meter));
+
     let closed = tokio::select! {
         // The writer must come after the reader: see `next_work`.
         biased;
@@ -156,6 +157,7 @@ where
         closed = lacks_login(&context, &session) => closed,
         written = &mut writer => return written.err().unwrap_or(Closed::Frame(FrameError::Closed)),
     };
+
     session.share_sessions.end();
     if matches!(closed, Closed::Frame(_)) {
         session.standing.close();
@@ -222,9 +224,11 @@ async fn write_answers(
         let now = Instant::now();
         let has_failed = outcome.as_ref().map_or(true, |answer| answer.iter().any(|it| it.reply.has_error()));
         context.request_metrics.answered(queued.api, now - queued.begun, has_failed);
+
         if let Some(mut answer) = outcome? {
             meter.count_response(answer.reply.remaining());
-            let (mut deadline, mut pace) = (now + stall, Pace::new(now));
+            let mut deadline = now + stall;
+            let mut pace = Pace::new(now);
             while answer.reply.has_remaining() {
                 // The kernel's buffer accepts the first megabytes at once, which moves the deadline far ahead. A client
                 // that reads nothing must still be closed after `stall`.
@@ -240,6 +244,7 @@ async fn write_answers(
                     written = timeout_at(latest, write_some(&mut write, &mut answer.reply)) => written,
                     () = pace.stalled(on_stall) => return Err(Closed::SlowReader),
                 };
+
                 let written = written.map_err(|_| Closed::WriteStall(stall))?.map_err(Closed::Write)?;
                 if written == 0 {
                     return Err(Closed::Write(std::io::ErrorKind::WriteZero.into()));
@@ -250,6 +255,7 @@ async fn write_answers(
                 }
                 answer.memory.written_down_to(answer.reply.remaining());
             }
+
             // An encrypted connection may still hold the last bytes.
             let flushed = timeout(stall, write.flush()).await;
             flushed.map_err(|_| Closed::WriteStall(stall))?.map_err(Closed::Write)?;
@@ -257,6 +263,7 @@ async fn write_answers(
                 return Err(why.into());
             }
         }
+
         session.note_activity();
     }
     Ok(())
@@ -334,38 +341,21 @@ impl<R: AsyncRead + Unpin> Reader<R> {
         }
     }
 
+    /// Reads the next request, and queues its work for the writer.
     async fn take_request(&mut self) -> Result<(), Closed> {
-        // Strangers could fill the memory for requests with what they never read answers to.
+        // A client that has not logged in gets one request at a time. Otherwise it could fill the memory with requests
+        // whose responses it never reads.
         if must_log_in(&self.context, &self.session)
             && let Some(earlier) = self.barrier.take()
         {
             let _ = earlier.await;
         }
+
         let slot = acquire(&self.slots, 1).await?;
-        self.await_begin().await?;
-        if std::mem::take(&mut self.waits_for_group) {
-            // The next requests would fill the memory meanwhile. They stay with the client.
-            self.await_earlier().await;
-        }
-        if self.context.throttle.is_used() {
-            self.await_quota().await;
-        }
-        let length = match must_log_in(&self.context, &self.session) {
-            true => self.frames.length_within(self.context.limits.max_login_bytes).await?,
-            false => self.frames.length_to_skim(self.context.configs.max_request_bytes()).await?,
-        };
-        if self.context.throttle.is_used() {
-            self.await_debt().await?;
-        }
-        let waiting = Instant::now();
-        let bytes = acquire(&self.bytes, length.min(byte_count(&self.context.limits))).await?;
-        self.frames.excuse(waiting.elapsed());
-        let (frame, memory, skipped) = self.frames.request(length).await?;
-        let begun = Instant::now();
-        let request = Request::parse(frame, self.context.served)?;
-        let request = Request { memory: Some((bytes, memory)), ..request };
-        let (api, version) = (request.api.key, request.version);
-        self.meter.count(&self.session, request.client_id(), length);
+        let (request, skipped, begun) = self.read_request().await?;
+        let api = request.api.key;
+        let version = request.version;
+
         self.check_login(api)?;
         if !self.is_established && !is_for_login(api) {
             self.establish()?;
@@ -375,28 +365,67 @@ impl<R: AsyncRead + Unpin> Reader<R> {
         {
             self.context.record_client.get_or_init(|| ());
         }
-        tracing::trace!(peer = %self.session.peer, api = ?request.api.key, version = request.version, "request");
+
+        tracing::trace!(peer = %self.session.peer, ?api, version, "request");
         let (work, done) = match api {
             ApiKey::Produce => {
                 let started = self.start_produce(request, skipped).await;
-                (
-                    started
-                        .inspect_err(|_| self.context.request_metrics.answered(api, begun.elapsed(), true))?,
-                    None,
-                )
+                let count_failure =
+                    |_: &Closed| self.context.request_metrics.answered(api, begun.elapsed(), true);
+                (started.inspect_err(count_failure)?, None)
             }
             _ => self.prepare(request),
         };
         self.enqueue(Queued { api, begun, work, _slot: slot, _done: done }).await?;
+
         if matches!(api, ApiKey::SaslHandshake | ApiKey::SaslAuthenticate) {
-            // The outcome decides what the next bytes are, and whose memory they take.
+            self.finish_login(api, version).await?;
+        }
+        Ok(())
+    }
+
+    /// Reads a request as soon as the client's quota and the memory allow. Also returns the batches that did not fit,
+    /// and the time at which the last byte arrived.
+    async fn read_request(&mut self) -> Result<(Request, Vec<Skipped>, Instant), Closed> {
+        self.await_begin().await?;
+        if std::mem::take(&mut self.waits_for_group) {
+            // The next requests would fill the memory meanwhile. They stay with the client.
             self.await_earlier().await;
-            while (api, version) == (ApiKey::SaslHandshake, 0) && self.session.is_authenticating() {
-                Box::pin(self.take_raw_token()).await?;
-            }
-            if self.session.has_logged_in() {
-                self.establish()?;
-            }
+        }
+        if self.context.throttle.is_used() {
+            self.await_quota().await;
+        }
+
+        let length = match must_log_in(&self.context, &self.session) {
+            true => self.frames.length_within(self.context.limits.max_login_bytes).await?,
+            false => self.frames.length_to_skim(self.context.configs.max_request_bytes()).await?,
+        };
+        if self.context.throttle.is_used() {
+            self.await_debt().await?;
+        }
+
+        // The wait for memory does not count against the client's time to send the request.
+        let waiting = Instant::now();
+        let bytes = acquire(&self.bytes, length.min(byte_count(&self.context.limits))).await?;
+        self.frames.excuse(waiting.elapsed());
+
+        let (frame, memory, skipped) = self.frames.request(length).await?;
+        let begun = Instant::now();
+        let request = Request::parse(frame, self.context.served)?;
+        self.meter.count(&self.session, request.client_id(), length);
+
+        Ok((Request { memory: Some((bytes, memory)), ..request }, skipped, begun))
+    }
+
+    /// Waits for the outcome of a SASL request, which decides what the next bytes are and whose memory they use.
+    async fn finish_login(&mut self, api: ApiKey, version: i16) -> Result<(), Closed> {
+        self.await_earlier().await;
+        while (api, version) == (ApiKey::SaslHandshake, 0) && self.session.is_authenticating() {
+            Box::pin(self.take_raw_token()).await?;
+        }
+
+        if self.session.has_logged_in() {
+            self.establish()?;
         }
         Ok(())
     }

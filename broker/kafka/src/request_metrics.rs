@@ -74,6 +74,7 @@ impl RequestMetrics {
                 .map(String::as_str)
                 .zip(self.apis.iter().map(move |(_, requests)| of(count(requests))))
         };
+
         page.counter(
             "flotilla_kafka_connections_refused_total",
             "Kafka connections that were refused or closed because a connection limit was reached.",
@@ -94,6 +95,7 @@ impl RequestMetrics {
             "Kafka requests that were throttled because the client exceeded its quota.",
             of(&self.throttled_requests),
         );
+
         let times = || names.iter().map(String::as_str).zip(self.apis.iter().map(|(_, it)| it.times.read()));
         page.histograms(
             ("flotilla_kafka_request_seconds", "api"),
@@ -106,6 +108,7 @@ impl RequestMetrics {
             "Time from the last byte of a Kafka request to its response, for each API that has received a request.",
             times().filter(|(_, times)| times.count() > 0),
         );
+
         self.traffic.add_totals(page);
     }
 }

@@ -110,11 +110,13 @@ impl ShareSessions {
             *session.state.lock() = State::default();
             return Ok(session.clone());
         }
+
         let mut members = self.members.lock();
         let is_full = members.len() >= self.max.load(Ordering::Relaxed) && !members.contains_key(&member);
         if is_full || opened.len() >= PER_CONNECTION_MAX {
             return Err(ResponseError::ShareSessionLimitReached);
         }
+
         let session = Arc::new(ShareSession {
             owner: LockOwner::session(uuid::Uuid::new_v4().as_u128()),
             closing: connection.has_ended.child_token(),
@@ -125,6 +127,7 @@ impl ShareSessions {
             has_left: AtomicBool::new(false),
             state: Mutex::default(),
         });
+
         opened.push(session.clone());
         let earlier = members.insert(member, Arc::downgrade(&session));
         drop(members);

@@ -129,12 +129,14 @@ impl Traffic {
             let topics = self.topics.read();
             topics.iter().map(|(name, counters)| (name.clone(), read(counters))).collect()
         };
+
         for (deleted, _) in topics.extract_if(.., |(name, _)| !exists(name)) {
             self.topics.write().remove(&deleted);
         }
         topics.retain(|(name, _)| is_shown(name));
         topics
             .extend(Some((OTHER_TOPICS.into(), read(&self.others))).filter(|(_, counts)| *counts != [0; 4]));
+
         let metrics = [
             (
                 "flotilla_topic_produced_bytes_total",
@@ -153,6 +155,7 @@ impl Traffic {
                 "Records that consumers fetched from this broker, by topic.",
             ),
         ];
+
         for (position, (name, help)) in metrics.into_iter().enumerate() {
             page.counters(
                 (name, "topic"),

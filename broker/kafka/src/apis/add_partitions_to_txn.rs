@@ -38,9 +38,11 @@ const FENCED_FROM: i16 = 2;
 
 pub(super) async fn answer(mut call: Call<'_>) -> Result<Response, CallError> {
     let request: AddPartitionsToTxnRequest = call.decode().await?;
-    let (topics, knows_fenced) = (&request.v3_and_below_topics, call.request.version >= FENCED_FROM);
+    let topics = &request.v3_and_below_topics;
+    let knows_fenced = call.request.version >= FENCED_FROM;
     let identity = (request.v3_and_below_producer_id.0, request.v3_and_below_producer_epoch);
     let sender = producer(call.authorizer(), &request.v3_and_below_transactional_id, identity, false);
+
     let partitions: Vec<_> = topics
         .iter()
         .flat_map(|topic| topic.partitions.iter().map(|number| (topic.name.as_str(), *number)))
@@ -49,6 +51,7 @@ pub(super) async fn answer(mut call: Call<'_>) -> Result<Response, CallError> {
     if sender.is_ok() {
         errors = topics.iter().flat_map(|topic| errors_of(&call, topic)).collect();
     }
+
     let of_others = match sender {
         Err(error) => Some(error_code::of_transaction(error, knows_fenced)),
         Ok(_) if errors.iter().any(Option::is_some) => Some(ResponseError::OperationNotAttempted),
@@ -59,6 +62,7 @@ pub(super) async fn answer(mut call: Call<'_>) -> Result<Response, CallError> {
             added.err().map(|error| error_code::of_transaction(error, knows_fenced))
         }
     };
+
     let mut errors = errors.into_iter();
     let results = topics.iter().filter(|topic| !topic.partitions.is_empty()).map(|topic| {
         let results = topic.partitions.iter().zip(&mut errors).map(|(number, error)| {

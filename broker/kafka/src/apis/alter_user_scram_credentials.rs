@@ -165,12 +165,14 @@ async fn change(
     let changes = changes?;
     let user = UserName::new(name)?;
     let access = backend.access();
+
     // Otherwise others could log in as a superuser, also those who change a password before logins are asked for.
     let is_by_superuser =
         session.is_node() || session.user().is_some_and(|user| access.is_superuser(user.as_str()));
     if access.is_superuser(name) && !is_by_superuser {
         return Err(SecurityError::from(AccessRefused::Superuser).into());
     }
+
     // The managers keep the last superuser, and this keeps its password.
     let stays = |mechanism| match changes.get(&mechanism) {
         Some(new) => new.is_some(),
@@ -179,6 +181,7 @@ async fn change(
     if access.is_superuser(name) && !Mechanism::ALL.into_iter().any(stays) {
         return Err(Refused::LastPassword);
     }
+
     // A user that has no password for a moment could lose its connections.
     let mut changes = Vec::from_iter(changes);
     changes.sort_by_key(|(_, credential)| credential.is_none());

@@ -69,6 +69,7 @@ fn with_features(response: ApiVersionsResponse, level: FeatureLevel, version: i1
         ("group.version", 0, 1, (level >= FeatureLevel::CONSUMER_GROUPS).into()),
         ("share.version", 0, 1, (level >= FeatureLevel::SHARE_GROUPS).into()),
     ];
+
     // Clients that send version 3 fail on a range that begins with 0 (KAFKA-17011).
     let supported =
         features.iter().filter(|(_, min, ..)| *min > 0 || version >= 4).map(|&(name, min, max, _)| {
@@ -80,6 +81,7 @@ fn with_features(response: ApiVersionsResponse, level: FeatureLevel, version: i1
             .with_min_version_level(level)
             .with_max_version_level(level)
     });
+
     response
         .with_supported_features(supported.collect())
         .with_finalized_features_epoch(level.as_u16().into())

@@ -82,6 +82,7 @@ impl Alteration<'_> {
             GROUP => authorizer.group(Operation::AlterConfigs, self.name)?,
             _ => authorizer.cluster(Operation::AlterConfigs)?,
         }
+
         if self.is_repeated {
             return Err(TopicError::Unsupported { feature: "the same resource twice in one request" });
         }
@@ -89,6 +90,7 @@ impl Alteration<'_> {
         if !repeated(changes.iter().map(|change| change.name.as_str())).is_empty() {
             return Err(TopicError::Unsupported { feature: "the same config twice in one request" });
         }
+
         let (target, known) = match self.kind {
             TOPIC if self.name.is_empty() => {
                 return Err(TopicError::Unsupported { feature: "a default config for all topics" });
@@ -108,6 +110,7 @@ impl Alteration<'_> {
                 });
             }
         };
+
         let is_known = |change: &ConfigChange| {
             table::find(known, &change.name).is_some()
                 || self.kind == BROKER && cluster::find(&change.name).is_some()
@@ -118,6 +121,7 @@ impl Alteration<'_> {
             let general = || format!("'{}' is neither a cluster config nor a throttle", name.escape_debug());
             return Err(TopicError::BrokerConfig(kafka_keys::explain(&name).unwrap_or_else(general)));
         }
+
         for change in changes.iter().filter(|_| self.kind == GROUP) {
             if let ConfigOperation::Set(value) = &change.operation
                 && let Some(topic) = group_table::dead_letter_topic(&change.name, value)
@@ -126,6 +130,7 @@ impl Alteration<'_> {
                 authorizer.topic(Operation::Write, topic)?;
             }
         }
+
         let intent = if validate_only { Intent::Validate } else { Intent::Do };
         backend.alter_configs(target, changes, authorizer.author(), intent, ADMIN_TIMEOUT).await
     }

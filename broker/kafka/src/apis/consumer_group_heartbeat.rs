@@ -76,6 +76,7 @@ fn heartbeat(
     authorizer.group(Operation::Read, &request.group_id)?;
     let names = request.subscribed_topic_names.as_ref();
     names.into_iter().flatten().try_for_each(|name| authorizer.topic(Operation::Describe, name))?;
+
     let presence = presence(request).map_err(GroupError::InvalidRequest)?;
     let assignor = request.server_assignor.as_deref();
     let owned = request.topic_partitions.as_ref().map(|topics| {
@@ -86,6 +87,7 @@ fn heartbeat(
         of_topics.collect()
     });
     let viewer = || Viewer { user: call.session.user_for_acls().cloned(), address: call.session.peer.ip() };
+
     Ok(ConsumerHeartbeat {
         group: group(&request.group_id),
         member: member(&request.member_id).ok_or(GroupError::UnknownMember)?,

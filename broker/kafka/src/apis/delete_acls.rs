@@ -40,6 +40,7 @@ pub(super) async fn answer(mut call: Call<'_>) -> Result<Response, CallError> {
         }
         Ok(()) => None,
     };
+
     let mut chosen: Vec<Vec<Acl>> = vec![Vec::new(); request.filters.len()];
     if refused.is_none() {
         let filters: Vec<AclFilter> = request.filters.iter().map(filter).collect();
@@ -48,6 +49,7 @@ pub(super) async fn answer(mut call: Call<'_>) -> Result<Response, CallError> {
             .iter()
             .enumerate()
             .for_each(|(at, filter)| by_name.entry(filter.only_name()).or_default().push(at));
+
         let mut remove: Vec<AclBinding> = Vec::new();
         for rule in call.backend().access().rules() {
             let acl = Acl::from(rule);
@@ -57,6 +59,7 @@ pub(super) async fn answer(mut call: Call<'_>) -> Result<Response, CallError> {
                 remove.push(rule.clone());
             }
         }
+
         for part in remove.chunks(MAX_CHANGES) {
             let change = AccessChange::Rules { add: Vec::new(), remove: part.to_vec() };
             if let Err(error) = call.backend().change_access(change, ADMIN_TIMEOUT).await {
@@ -65,6 +68,7 @@ pub(super) async fn answer(mut call: Call<'_>) -> Result<Response, CallError> {
             }
         }
     }
+
     let error = |asked| {
         let invalid =
             || filter(asked).check().err().map(|why| (ResponseError::InvalidRequest, why.to_string()));
@@ -78,6 +82,7 @@ pub(super) async fn answer(mut call: Call<'_>) -> Result<Response, CallError> {
             DeleteAclsFilterResult::default().with_error_code(code.code()).with_error_message(Some(text(why)))
         }
     });
+
     let response = DeleteAclsResponse::default().with_filter_results(results.collect());
     call.answer_of_any_size(&response).await
 }

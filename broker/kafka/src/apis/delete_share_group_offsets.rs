@@ -42,6 +42,7 @@ async fn delete(
 ) -> Result<Vec<DeleteShareGroupOffsetsResponseTopic>, GroupError> {
     let backend = call.backend();
     check_named(call.authorizer(), Operation::Delete, &request.group_id)?;
+
     // The last coordinator may just have subscribed the group.
     backend.catch_up(ADMIN_TIMEOUT).await.map_err(|_| GroupError::Unavailable)?;
     let stored = backend.share_group(&request.group_id);
@@ -52,6 +53,7 @@ async fn delete(
     };
     let found: Vec<_> = request.topics.iter().map(|topic| find(&topic.topic_name)).collect();
     backend.delete_share_offsets(group(&request.group_id), found.iter().flatten().copied().collect()).await?;
+
     let topics = request.topics.iter().zip(found).map(|(topic, found)| {
         let response =
             DeleteShareGroupOffsetsResponseTopic::default().with_topic_name(topic.topic_name.clone());

@@ -37,14 +37,16 @@ pub(super) async fn answer(mut call: Call<'_>) -> Result<Response, CallError> {
             .with_error_message(Some(text(why)))
             .with_entries(None)
     };
+
     if let Err(denied) = call.may_see_quotas().await {
         return call.answer(&refused(error_code::of_denied(denied), denied.to_string()));
     }
     if request.components.len() > 2 {
         return call.answer(&refused(ResponseError::InvalidRequest, TWO_TYPES.to_owned()));
     }
-    let component = |it: kafka_protocol::messages::describe_client_quotas_request::ComponentData| {
-        NameFilter::new(it.match_type, it._match).map(|name| (it.entity_type, name))
+
+    let component = |asked: kafka_protocol::messages::describe_client_quotas_request::ComponentData| {
+        NameFilter::new(asked.match_type, asked._match).map(|name| (asked.entity_type, name))
     };
     let Some(components) = request.components.into_iter().map(component).collect() else {
         let why = "invalid filter: match a name, the default, or any".to_owned();
@@ -54,6 +56,7 @@ pub(super) async fn answer(mut call: Call<'_>) -> Result<Response, CallError> {
     if let Err((code, why)) = check_types(&filter) {
         return call.answer(&refused(code, why));
     }
+
     let entries = entries(&call.backend().access(), &filter);
     call.answer_of_any_size(
         &DescribeClientQuotasResponse::default().with_error_message(None).with_entries(Some(entries)),

@@ -41,6 +41,7 @@ pub(super) async fn answer(mut call: Call<'_>) -> Result<Response, CallError> {
         let response = response.with_error_code(error.code()).with_error_message(Some(text(message)));
         return call.answer(&response);
     }
+
     let cluster = call.backend().cluster();
     let brokers = call.session.reachable(cluster.brokers).into_iter();
     let brokers = brokers.map(|broker| (call.backend().is_fenced(broker.id), broker));
@@ -53,6 +54,7 @@ pub(super) async fn answer(mut call: Call<'_>) -> Result<Response, CallError> {
             .with_port(broker.port.into())
             .with_rack(broker.rack.as_ref().map(text))
     });
+
     let mut response = response
         .with_error_message(None)
         .with_cluster_id(text(&cluster.cluster_id))

@@ -101,6 +101,7 @@ fn entries(
         GROUP => authorizer.group(Operation::DescribeConfigs, name)?,
         _ => authorizer.cluster(Operation::DescribeConfigs)?,
     }
+
     let cluster = backend.cluster_configs();
     match kind {
         TOPIC => {
@@ -117,6 +118,7 @@ fn entries(
                 entries.extend(config_entries::throttles(&[defaults]));
                 return Ok(entries);
             };
+
             let settings = backend.broker_settings();
             let mut entries = config_entries::of_broker(&settings, backend.access().is_on());
             entries.extend(config_entries::of_cluster(&cluster, &settings));

@@ -32,10 +32,13 @@ const NOT_FOUND_SINCE: i16 = 6;
 
 pub(super) async fn answer(mut call: Call<'_>) -> Result<Response, CallError> {
     let mut request: DescribeGroupsRequest = call.decode().await?;
+
     // Each group is described once. Otherwise a small request could cause a huge response.
     let mut seen = HashSet::new();
     request.groups.retain(|name| seen.insert(name.clone()));
-    let (backend, authorizer) = (call.backend(), call.authorizer());
+
+    let backend = call.backend();
+    let authorizer = call.authorizer();
     let has_errors = call.request.version >= NOT_FOUND_SINCE;
     let wants_operations = request.include_authorized_operations;
     let groups = gather::each(&request.groups, GROUPS_AT_ONCE, |name| async move {
@@ -44,6 +47,7 @@ pub(super) async fn answer(mut call: Call<'_>) -> Result<Response, CallError> {
             Ok(()) => backend.describe_group(group(name)).await,
             Err(denied) => Err(denied.into()),
         };
+
         let response = match found.and_then(|found| found.ok_or(GroupError::NotFound)) {
             Ok(found) => described(name, found),
             Err(error) => {
@@ -59,11 +63,13 @@ pub(super) async fn answer(mut call: Call<'_>) -> Result<Response, CallError> {
                 response
             }
         };
+
         if !wants_operations {
             return response;
         }
         response.with_authorized_operations(authorizer.authorized_on_group(name))
     });
+
     let groups = groups.await;
     call.answer_of_any_size(&DescribeGroupsResponse::default().with_groups(groups)).await
 }

@@ -33,9 +33,11 @@ pub(super) async fn answer(mut call: Call<'_>) -> Result<Response, CallError> {
         let code = error_code::of_denied(denied).code();
         return call.answer(&DescribeLogDirsResponse::default().with_error_code(code));
     }
+
     let DataDir { path, space, partitions } = call.backend().data_dir().await;
     let count = partitions.values().map(Vec::len).sum();
     let mut memory = call.context.responses.topics(count).await;
+
     // Null means all partitions.
     let wanted: Option<HashMap<&str, BTreeSet<i32>>> = request.topics.as_ref().map(|topics| {
         let mut wanted: HashMap<&str, BTreeSet<i32>> = HashMap::new();
@@ -48,6 +50,7 @@ pub(super) async fn answer(mut call: Call<'_>) -> Result<Response, CallError> {
         Some(wanted) => wanted.get(topic).is_some_and(|partitions| partitions.contains(&partition)),
         None => true,
     };
+
     let topics = partitions.iter().map(|(name, partitions)| {
         let wanted = partitions.iter().filter(|(number, _)| is_wanted(name, *number));
         let partitions = wanted.map(|(number, bytes)| {
@@ -66,6 +69,7 @@ pub(super) async fn answer(mut call: Call<'_>) -> Result<Response, CallError> {
         Some((total, free)) => dir.with_total_bytes(number_of(total)).with_usable_bytes(number_of(free)),
         None => dir,
     };
+
     let reply = encode(call.request, &DescribeLogDirsResponse::default().with_results(vec![dir]))?;
     memory.shrink_to(reply.remaining());
     Ok(call.answer_encoded(reply, memory))

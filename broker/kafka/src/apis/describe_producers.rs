@@ -43,12 +43,14 @@ pub(super) async fn answer(mut call: Call<'_>) -> Result<Response, CallError> {
     let history_of = history_of.and_then(|id| id[..].try_into().ok()).map(i64::from_be_bytes);
     let asked: usize = request.topics.iter().map(|topic| topic.partition_indexes.len()).sum();
     let idle_share = (IDLE_MAX / asked.max(1)).max(1);
+
     let mut seen = HashSet::new();
     let mut topics = Vec::with_capacity(request.topics.len());
     for topic in request.topics {
         let mut partitions = Vec::with_capacity(topic.partition_indexes.len());
         let allowed = call.authorizer().topic(Operation::Read, &topic.name);
         let is_invalid = TopicName::new(topic.name.as_str()).is_err();
+
         // A partition that is named again and again would let the response grow without a bound.
         let distinct =
             topic.partition_indexes.iter().filter(|index| seen.insert((topic.name.clone(), **index)));

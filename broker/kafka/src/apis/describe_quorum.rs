@@ -80,6 +80,7 @@ fn described(quorum: &QuorumState, version: i16) -> DescribeQuorumResponse {
             .with_last_fetch_timestamp(now_if(member.last.is_some()))
             .with_last_caught_up_timestamp(now_if(member.last >= Some(quorum.commit)))
     };
+
     let partition = PartitionData::default()
         .with_leader_id(broker_id(quorum.leader))
         .with_leader_epoch(i32::try_from(quorum.term.as_u64()).unwrap_or(i32::MAX))
@@ -93,6 +94,7 @@ fn described(quorum: &QuorumState, version: i16) -> DescribeQuorumResponse {
             .with_port(address.port());
         Node::default().with_node_id(broker_id(*id)).with_listeners(vec![listener])
     });
+
     let topic =
         TopicData::default().with_topic_name(text(METADATA_TOPIC).into()).with_partitions(vec![partition]);
     DescribeQuorumResponse::default().with_topics(vec![topic]).with_nodes(nodes.collect())

@@ -102,6 +102,7 @@ async fn describe(
 ) -> Described {
     let backend = call.backend();
     check_named(call.authorizer(), Operation::Describe, &wanted.group_id)?;
+
     let mut topics = Vec::new();
     for (name, partitions) in wanted_partitions(call, wanted) {
         let allowed = call.authorizer().topic(Operation::Describe, &name);
@@ -110,10 +111,13 @@ async fn describe(
         let partitions = partitions.into_iter().map(|index| (index, unread.clone())).collect();
         topics.push(DescribedTopic { name, id, partitions });
     }
+
     // These offsets wait for those of the other groups. Without room, the client asks again.
     let count: usize = topics.iter().map(|topic| topic.partitions.len()).filter(|_| !is_alone).sum();
     let memory = call.context.responses.hold(count * PARTITION_BYTES).ok_or(GroupError::Loading)?;
-    let (mut asked, mut places) = (Vec::new(), Vec::new());
+
+    let mut asked = Vec::new();
+    let mut places = Vec::new();
     for topic in &mut topics {
         for (index, place) in &mut topic.partitions {
             if let Some(partition) = topic.id.zip(PartitionId::from_kafka(*index)) {
@@ -122,6 +126,7 @@ async fn describe(
             }
         }
     }
+
     let found = backend.share_offsets(group(&wanted.group_id), asked).await?;
     places.into_iter().zip(found).for_each(|(place, progress)| *place = progress);
     Ok((topics, memory))

@@ -42,7 +42,9 @@ const PAGE_MAX: i32 = 2_000;
 
 pub(super) async fn answer(mut call: Call<'_>) -> Result<Response, CallError> {
     let request: DescribeTopicPartitionsRequest = call.decode().await?;
-    let (backend, authorizer) = (call.backend(), call.authorizer());
+    let backend = call.backend();
+    let authorizer = call.authorizer();
+
     let named: BTreeSet<&str> = request.topics.iter().map(|topic| topic.name.as_str()).collect();
     let (from, first) =
         request.cursor.as_ref().map_or(("", 0), |it| (it.topic_name.as_str(), it.partition_index));
@@ -50,6 +52,7 @@ pub(super) async fn answer(mut call: Call<'_>) -> Result<Response, CallError> {
         let topics = request.topics.iter().map(|topic| failed(&topic.name, ResponseError::InvalidRequest));
         return call.answer(&DescribeTopicPartitionsResponse::default().with_topics(topics.collect()));
     }
+
     backend.wait_for_new_partitions(&|name, _| named.is_empty() || named.contains(name)).await;
     let mut page = Page::new(request.response_partition_limit, (from, first));
     let mut denied = Vec::new();
@@ -69,6 +72,7 @@ pub(super) async fn answer(mut call: Call<'_>) -> Result<Response, CallError> {
             Err(why) => denied.push(failed(name, error_code::of_denied(why))),
         }
     }
+
     let mut response = page.response;
     for topic in &mut response.topics {
         let name = topic.name.as_ref().map_or("", |name| name.as_str());

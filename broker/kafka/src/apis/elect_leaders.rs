@@ -73,10 +73,12 @@ pub(super) async fn answer(mut call: Call<'_>) -> Result<Response, CallError> {
         let response = refused(&request, call.request.version, ResponseError::InvalidRequest);
         return call.answer(&response);
     }
+
     let is_preferred = request.election_type == PREFERRED;
     let backend = call.backend();
     // The client may just have changed the order of the replicas through another broker.
     let _ = backend.catch_up(CATCH_UP.min(client_timeout(request.timeout_ms) / 20)).await;
+
     let asked: Vec<(Arc<str>, i32)> = match &request.topic_partitions {
         None => {
             let topics = backend.topics().into_values();
@@ -93,6 +95,7 @@ pub(super) async fn answer(mut call: Call<'_>) -> Result<Response, CallError> {
             topics.iter().flat_map(partitions).collect()
         }
     };
+
     let before = leads(backend, &asked);
     if is_preferred {
         // The client gives up after its timeout, and must have the answer by then.
@@ -100,6 +103,7 @@ pub(super) async fn answer(mut call: Call<'_>) -> Result<Response, CallError> {
         backend.wait_for_preferred_leaders(&asked, deadline).await;
     }
     let now = leads(backend, &asked);
+
     let mut topics: Vec<ReplicaElectionResult> = Vec::new();
     for (((topic, partition), before), now) in asked.into_iter().zip(before).zip(now) {
         let result = result(partition, before, now, is_preferred);
@@ -108,6 +112,7 @@ pub(super) async fn answer(mut call: Call<'_>) -> Result<Response, CallError> {
         {
             continue;
         }
+
         match topics.last_mut() {
             Some(last) if last.topic.as_str() == &*topic => last.partition_result.push(result),
             _ => {
@@ -116,6 +121,7 @@ pub(super) async fn answer(mut call: Call<'_>) -> Result<Response, CallError> {
             }
         }
     }
+
     call.answer_of_any_size(&ElectLeadersResponse::default().with_replica_election_results(topics)).await
 }
 

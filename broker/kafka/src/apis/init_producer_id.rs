@@ -42,8 +42,8 @@ pub(super) async fn answer(mut call: Call<'_>) -> Result<Response, CallError> {
             let expected = ProducerIdentity { id: request.producer_id.0, epoch: request.producer_epoch };
             let starting = async {
                 call.authorizer().transactional_id(Operation::Write, &id)?;
-                let (timeout, expected) =
-                    (duration(request.transaction_timeout_ms), Some(expected).filter(|it| it.id != -1));
+                let timeout = duration(request.transaction_timeout_ms);
+                let expected = Some(expected).filter(|it| it.id != -1);
                 call.backend().init_transactions(TransactionalId::new(&id), timeout, expected).await
             };
             starting
@@ -60,6 +60,7 @@ pub(super) async fn answer(mut call: Call<'_>) -> Result<Response, CallError> {
             Err(denied) => Err(error_code::of_denied(denied)),
         },
     };
+
     let response = InitProducerIdResponse::default();
     call.answer(&match identity {
         Ok(ProducerIdentity { id, epoch }) => response.with_producer_id(id.into()).with_producer_epoch(epoch),

@@ -44,6 +44,7 @@ pub(super) async fn answer(mut call: Call<'_>) -> Result<Response, CallError> {
         instance: instance(identity.group_instance_id.as_ref()),
         reason: reason(identity.reason.as_ref()),
     });
+
     let response = LeaveGroupResponse::default();
     let left = match check_named(call.authorizer(), Operation::Read, &request.group_id) {
         Ok(()) => call.backend().leave_group(group(&request.group_id), leaving.collect()).await,
@@ -53,10 +54,12 @@ pub(super) async fn answer(mut call: Call<'_>) -> Result<Response, CallError> {
         Ok(left) => left,
         Err(error) => return call.answer(&response.with_error_code(error_code::of_group(&error).code())),
     };
+
     let codes = left.iter().map(error_code::of_group_result);
     if call.request.version < BATCH_SINCE {
         return call.answer(&response.with_error_code(codes.max_by_key(|code| *code != 0).unwrap_or(0)));
     }
+
     let members = members.into_iter().zip(codes).map(|(identity, code)| {
         MemberResponse::default()
             .with_member_id(identity.member_id)

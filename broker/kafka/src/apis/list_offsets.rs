@@ -113,9 +113,12 @@ struct Found {
 
 pub(super) async fn answer(mut call: Call<'_>) -> Result<Response, CallError> {
     let request: ListOffsetsRequest = call.decode().await?;
-    let (version, isolation) = (call.request.version, Isolation::from_wire(request.isolation_level));
+    let version = call.request.version;
+    let isolation = Isolation::from_wire(request.isolation_level);
+
     let mut searches: HashMap<_, HashMap<i32, usize>> = HashMap::new();
-    let (mut admitted, mut wanted) = (Vec::new(), Vec::new());
+    let mut admitted = Vec::new();
+    let mut wanted = Vec::new();
     for topic in &request.topics {
         let searches = searches.entry(&topic.name).or_default();
         let allowed = call.authorizer().topic(Operation::Describe, &topic.name);
@@ -135,10 +138,12 @@ pub(super) async fn answer(mut call: Call<'_>) -> Result<Response, CallError> {
             admitted.push(admission);
         }
     }
+
     if *request.replica_id == DEBUGGING_REPLICA {
         wanted.clear();
     }
     let mut confirmed = confirm_leaders(call.backend(), &wanted).await.into_iter();
+
     let mut admitted = admitted.into_iter();
     let mut topics = Vec::with_capacity(request.topics.len());
     for topic in &request.topics {
@@ -152,6 +157,7 @@ pub(super) async fn answer(mut call: Call<'_>) -> Result<Response, CallError> {
                 .map_err(|error| error_code::of_partition(&error)),
                 Err(error) => Err(error),
             };
+
             let is_link_wanted = found.is_ok() && partition.unknown_tagged_fields.contains_key(&LINK_TAG);
             let mut response = response(partition, found, version);
             if is_link_wanted && let Some(state) = link_state(call.backend(), &topic.name, partition) {
@@ -163,6 +169,7 @@ pub(super) async fn answer(mut call: Call<'_>) -> Result<Response, CallError> {
             ListOffsetsTopicResponse::default().with_name(topic.name.clone()).with_partitions(partitions),
         );
     }
+
     call.answer(&ListOffsetsResponse::default().with_topics(topics))
 }
 
@@ -231,6 +238,7 @@ async fn look_up(
 ) -> Result<Option<Found>, PartitionError> {
     let is_visible =
         |found: &Located| isolation == Isolation::ReadUncommitted || found.offset < view.last_stable;
+
     match wanted {
         Wanted::End => {
             Ok(Some(Found { offset: view.end(isolation), timestamp_ms: None, leader_epoch: Some(epoch) }))
@@ -239,7 +247,8 @@ async fn look_up(
             Ok(Some(Found { offset: view.log_start, timestamp_ms: None, leader_epoch: None }))
         }
         Wanted::Start { with_epoch: true } | Wanted::LocalStart => {
-            let (partition, local_start) = (search.partition, search.partition.local_start());
+            let partition = search.partition;
+            let local_start = search.partition.local_start();
             let offset = if wanted == Wanted::LocalStart { local_start } else { view.log_start };
             // A consumer that only asks for the bounds must not wait for the bucket.
             let leader_epoch = match offset < local_start {

@@ -34,6 +34,7 @@ pub(super) async fn answer(mut call: Call<'_>) -> Result<Response, CallError> {
             .with_error_message(Some(text(denied)));
         return call.answer(&response);
     }
+
     let asked: Option<HashSet<(&str, i32)>> = request.topics.as_ref().map(|topics| {
         let partitions = topics.iter().flat_map(|topic| {
             topic.partition_indexes.iter().map(|partition| (topic.name.as_str(), *partition))
@@ -43,6 +44,7 @@ pub(super) async fn answer(mut call: Call<'_>) -> Result<Response, CallError> {
     let is_asked = |moving: &MovingPartition| {
         asked.as_ref().is_none_or(|asked| asked.contains(&(&*moving.topic, moving.partition)))
     };
+
     let mut topics: Vec<OngoingTopicReassignment> = Vec::new();
     for moving in call.backend().moving().await.into_iter().filter(is_asked) {
         let removing = call.backend().removing(&moving.topic, moving.partition);
@@ -59,6 +61,7 @@ pub(super) async fn answer(mut call: Call<'_>) -> Result<Response, CallError> {
             }
         }
     }
+
     let response = ListPartitionReassignmentsResponse::default().with_error_message(None);
     call.answer_of_any_size(&response.with_topics(topics)).await
 }

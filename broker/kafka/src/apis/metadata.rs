@@ -53,7 +53,10 @@ const TOPIC: &[Field] =
 
 pub(super) async fn answer(mut call: Call<'_>) -> Result<Response, CallError> {
     let request: MetadataRequest = call.decode().await?;
-    let (backend, authorizer, budget) = (call.backend(), call.authorizer(), &call.context.responses);
+    let backend = call.backend();
+    let authorizer = call.authorizer();
+    let budget = &call.context.responses;
+
     let mut memory;
     let mut topics: Vec<MetadataResponseTopic> = match &request.topics {
         Some(topics) if call.request.version > 0 || !topics.is_empty() => {
@@ -80,6 +83,7 @@ pub(super) async fn answer(mut call: Call<'_>) -> Result<Response, CallError> {
             seen.filter_map(|topic| backend.published(topic)).map(|topic| found(backend, &topic)).collect()
         }
     };
+
     if request.include_topic_authorized_operations {
         let denied = ResponseError::TopicAuthorizationFailed.code();
         for topic in topics.iter_mut().filter(|topic| topic.error_code != denied) {
@@ -95,6 +99,7 @@ pub(super) async fn answer(mut call: Call<'_>) -> Result<Response, CallError> {
     if request.unknown_tagged_fields.contains_key(&PIN_TAG) {
         topics.iter_mut().take(1).for_each(|topic| add_pins(backend, topic));
     }
+
     let cluster = backend.cluster();
     let brokers = cluster.brokers.iter().filter(|broker| !backend.is_fenced(broker.id)).map(|broker| {
         let (host, port) = call.session.address_of(broker);
@@ -104,11 +109,14 @@ pub(super) async fn answer(mut call: Call<'_>) -> Result<Response, CallError> {
             .with_port(port.into())
             .with_rack(broker.rack.as_ref().map(text))
     });
+
     // Witnesses may know only some of the leaders, so those do not count.
-    let is_reached =
-        |it: &MetadataResponsePartition| it.leader_id.0 >= 0 && !it.offline_replicas.contains(&it.leader_id);
+    let is_reached = |partition: &MetadataResponsePartition| {
+        partition.leader_id.0 >= 0 && !partition.offline_replicas.contains(&partition.leader_id)
+    };
     let is_led = |topic: &MetadataResponseTopic| topic.partitions.iter().any(is_reached);
     let is_useless = !topics.is_empty() && !topics.iter().any(is_led) && backend.is_cut_off();
+
     let mut response = MetadataResponse::default()
         .with_brokers(brokers.collect())
         .with_cluster_id(Some(text(&cluster.cluster_id)))
@@ -117,6 +125,7 @@ pub(super) async fn answer(mut call: Call<'_>) -> Result<Response, CallError> {
     if request.include_cluster_authorized_operations {
         response.cluster_authorized_operations = authorizer.authorized_on_cluster();
     }
+
     let reply = encode(call.request, &response)?;
     memory.shrink_to(reply.remaining());
     Ok(call.answer_encoded(if is_useless { reply.closing(ClosedAfter::CutOff) } else { reply }, memory))

@@ -57,16 +57,19 @@ pub(super) async fn answer(mut call: Call<'_>) -> Result<Response, CallError> {
     let WithTopicIds::<OffsetCommitRequest> { base: request, ids } = call.decode().await?;
     let refused =
         call.authorizer().group(Operation::Read, &request.group_id).err().map(error_code::of_denied);
-    let (mut topics, mut errors) = (Vec::with_capacity(request.topics.len()), Vec::new());
+
+    let mut topics = Vec::with_capacity(request.topics.len());
+    let mut errors = Vec::new();
     for (at, topic) in request.topics.iter().enumerate() {
-        let sent = topic.partitions.iter().map(|it| SentOffset {
-            partition: it.partition_index,
-            offset: it.committed_offset,
-            leader_epoch: it.committed_leader_epoch,
-            metadata: it.committed_metadata.as_deref(),
+        let sent = topic.partitions.iter().map(|partition| SentOffset {
+            partition: partition.partition_index,
+            offset: partition.committed_offset,
+            leader_epoch: partition.committed_leader_epoch,
+            metadata: partition.committed_metadata.as_deref(),
         });
         topics.extend(sent_offsets::check(&call, refused, (&topic.name, ids.get(at)), sent, &mut errors));
     }
+
     let mut of_others = None;
     if refused.is_none() {
         let commit = CommitOffsets {
@@ -85,6 +88,7 @@ pub(super) async fn answer(mut call: Call<'_>) -> Result<Response, CallError> {
             other => error_code::of_group(&other),
         });
     }
+
     let mut errors = errors.into_iter();
     let responses = request.topics.iter().enumerate().map(|(at, topic)| {
         let partitions = topic.partitions.iter().zip(&mut errors).map(|(partition, error)| {
@@ -98,6 +102,7 @@ pub(super) async fn answer(mut call: Call<'_>) -> Result<Response, CallError> {
             .with_topic_id(ids.get(at).copied().unwrap_or_default())
             .with_partitions(partitions.collect())
     });
+
     let response = OffsetCommitResponse::default().with_topics(responses.collect());
     call.answer(&response)
 }

@@ -36,12 +36,14 @@ pub(super) async fn answer(mut call: Call<'_>) -> Result<Response, CallError> {
         let code = error_code::of_group(&error).code();
         return call.answer(&OffsetDeleteResponse::default().with_error_code(code));
     }
+
     let known =
         request.topics.iter().map(|topic| match call.authorizer().topic(Operation::Read, &topic.name) {
             Ok(()) => partitions(call.backend(), topic).ok_or(ResponseError::UnknownTopicOrPartition),
             Err(denied) => Err(error_code::of_denied(denied)),
         });
     let known: Vec<Result<TopicPartitions, ResponseError>> = known.collect();
+
     let deletion = known.iter().flatten().cloned().collect();
     let kept = match call.backend().delete_offsets(group(&request.group_id), deletion).await {
         Ok(kept) => kept,
@@ -50,6 +52,7 @@ pub(super) async fn answer(mut call: Call<'_>) -> Result<Response, CallError> {
             return call.answer(&OffsetDeleteResponse::default().with_error_code(code));
         }
     };
+
     let kept: HashSet<&str> = kept.iter().map(TopicName::as_str).collect();
     let topics = request.topics.iter().zip(&known).map(|(topic, known)| {
         let code = match known {
@@ -75,6 +78,7 @@ pub(super) async fn answer(mut call: Call<'_>) -> Result<Response, CallError> {
             .with_name(topic.name.clone())
             .with_partitions(partitions.collect())
     });
+
     call.answer(&OffsetDeleteResponse::default().with_topics(topics.collect()))
 }
 

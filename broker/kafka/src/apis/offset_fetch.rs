@@ -68,10 +68,13 @@ impl TopicIdsRequest for OffsetFetchRequest {
 
 pub(super) async fn answer(mut call: Call<'_>) -> Result<Response, CallError> {
     let WithTopicIds::<OffsetFetchRequest> { base: mut request, ids } = call.decode().await?;
-    let (backend, authorizer) = (call.backend(), call.authorizer());
-    let (stable, has_ids) = (request.require_stable, call.request.version >= IDS_SINCE);
+    let backend = call.backend();
+    let authorizer = call.authorizer();
+    let stable = request.require_stable;
+    let has_ids = call.request.version >= IDS_SINCE;
     let is_link = request.unknown_tagged_fields.contains_key(&LINK_TAG);
     let shown = |topics| if is_link { topics } else { without_link_epochs(topics) };
+
     if call.request.version >= GROUPS_SINCE {
         let topics = request.groups.iter_mut().flat_map(|wanted| wanted.topics.iter_mut().flatten());
         for (topic, id) in topics.zip(ids) {
@@ -79,10 +82,13 @@ pub(super) async fn answer(mut call: Call<'_>) -> Result<Response, CallError> {
             topic.name = backend.topic_name(TopicId::new(id)).map(text).unwrap_or_default().into();
             topic.topic_id = id;
         }
+
         let mut seen = HashSet::new();
         request.groups.retain(|wanted| seen.insert(wanted.group_id.clone()));
         request.groups.iter_mut().filter_map(|wanted| wanted.topics.as_mut()).for_each(ask_once);
-        let (budget, is_alone) = (&call.context.responses, request.groups.len() == 1);
+
+        let budget = &call.context.responses;
+        let is_alone = request.groups.len() == 1;
         let groups = gather::each(&request.groups, GROUPS_AT_ONCE, |wanted| async move {
             let found = match check_member(backend, authorizer, wanted).await {
                 Ok(()) => {
@@ -91,6 +97,7 @@ pub(super) async fn answer(mut call: Call<'_>) -> Result<Response, CallError> {
                 }
                 Err(error) => Err(error),
             };
+
             let response = OffsetFetchResponseGroup::default().with_group_id(wanted.group_id.clone());
             // These offsets wait for those of the other groups. Without room, the client asks again.
             let held = found.and_then(|topics| {
@@ -104,10 +111,12 @@ pub(super) async fn answer(mut call: Call<'_>) -> Result<Response, CallError> {
                 Err(error) => (response.with_error_code(error_code::of_group(&error).code()), None),
             }
         });
+
         let groups = groups.await.into_iter().map(|(group, _memory)| group).collect();
         let response = OffsetFetchResponse::default().with_groups(groups);
         return call.answer_of_any_size(&response).await;
     }
+
     let mut wanted: Option<Vec<OffsetFetchRequestTopics>> = request.topics.map(|topics| {
         let topics = topics.into_iter().map(|topic| {
             OffsetFetchRequestTopics::default()
@@ -117,6 +126,7 @@ pub(super) async fn answer(mut call: Call<'_>) -> Result<Response, CallError> {
         topics.collect()
     });
     wanted.iter_mut().for_each(ask_once);
+
     let response = OffsetFetchResponse::default();
     let response =
         match fetch(backend, authorizer, &request.group_id, wanted.as_deref(), has_ids, stable).await {
@@ -243,6 +253,7 @@ async fn fetch_named(
         authorizer.topic(Operation::Describe, &topic.name).map(|()| id).map_err(error_code::of_denied)
     });
     let known: Vec<Result<Option<TopicId>, ResponseError>> = known.collect();
+
     let unknown: HashSet<&str> = wanted
         .iter()
         .zip(&known)
@@ -256,6 +267,7 @@ async fn fetch_named(
             return Err(GroupError::Loading);
         }
     }
+
     let asked = wanted.iter().zip(&known).filter_map(|(topic, id)| {
         let id = id.ok().flatten()?;
         let name = TopicName::new(topic.name.as_str()).ok()?;
@@ -264,11 +276,13 @@ async fn fetch_named(
     });
     let GroupOffsets { committed: found, unstable } =
         backend.committed_offsets(group(name), Some(asked.collect())).await?;
+
     let mut offsets: HashMap<(TopicId, i32), CommittedOffset> = HashMap::new();
     for TopicOffsets { topic, partitions } in found {
         offsets
             .extend(partitions.into_iter().map(|(number, offset)| ((topic.id, number.to_kafka()), offset)));
     }
+
     let answered = wanted.iter().zip(known).map(|(topic, id)| {
         let mut response = missing(topic, id.map_or_else(|error| error.code(), |_| 0));
         for partition in &mut response.partitions {

@@ -48,12 +48,14 @@ pub(super) async fn answer(mut call: Call<'_>) -> Result<Response, CallError> {
         .iter()
         .map(|topic| call.authorizer().topic(Operation::Describe, &topic.topic))
         .collect();
+
     let mut wanted = Vec::new();
     for (topic, _) in request.topics.iter().zip(&allowed).filter(|(_, allowed)| allowed.is_ok()) {
         wanted.extend(topic.partitions.iter().map(|it| (TopicKey::Name(&topic.topic), it.partition)));
     }
     // From a leader that was replaced, a consumer would hear that records are gone which it has read from the new one.
     let mut confirmed = confirm_leaders(backend, &wanted).await.into_iter();
+
     let topics = request.topics.into_iter().zip(allowed).map(|(topic, allowed)| {
         let partitions = topic.partitions.iter().map(|partition| {
             let response = EpochEndOffset::default().with_partition(partition.partition);
@@ -73,6 +75,7 @@ pub(super) async fn answer(mut call: Call<'_>) -> Result<Response, CallError> {
         let partitions = partitions.collect();
         OffsetForLeaderTopicResult::default().with_topic(topic.topic).with_partitions(partitions)
     });
+
     let response = OffsetForLeaderEpochResponse::default().with_topics(topics.collect());
     call.answer(&response)
 }

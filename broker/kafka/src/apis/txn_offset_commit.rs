@@ -85,22 +85,26 @@ impl TopicIdsRequest for TxnOffsetCommitRequest {
 
 pub(super) async fn answer(mut call: Call<'_>) -> Result<Response, CallError> {
     let WithTopicIds::<TxnOffsetCommitRequest> { base: request, ids } = call.decode().await?;
-    let (version, identity) = (call.request.version, (request.producer_id.0, request.producer_epoch));
+    let version = call.request.version;
+    let identity = (request.producer_id.0, request.producer_epoch);
     let sender = producer(call.authorizer(), &request.transactional_id, identity, version >= V2_FROM)
         .and_then(|sender| {
             Ok(call.authorizer().group(Operation::Read, &request.group_id).map(|()| sender)?)
         });
     let refused = sender.as_ref().err().map(|error| error_code::of_joining(*error, false));
-    let (mut topics, mut errors) = (Vec::new(), Vec::new());
+
+    let mut topics = Vec::new();
+    let mut errors = Vec::new();
     for (at, topic) in request.topics.iter().enumerate() {
-        let sent = topic.partitions.iter().map(|it| SentOffset {
-            partition: it.partition_index,
-            offset: it.committed_offset,
-            leader_epoch: it.committed_leader_epoch,
-            metadata: it.committed_metadata.as_deref(),
+        let sent = topic.partitions.iter().map(|partition| SentOffset {
+            partition: partition.partition_index,
+            offset: partition.committed_offset,
+            leader_epoch: partition.committed_leader_epoch,
+            metadata: partition.committed_metadata.as_deref(),
         });
         topics.extend(sent_offsets::check(&call, refused, (&topic.name, ids.get(at)), sent, &mut errors));
     }
+
     let mut of_others = None;
     if let (Ok(sender), true) = (sender, errors.contains(&None)) {
         let commit = CommitOffsets {
@@ -115,6 +119,7 @@ pub(super) async fn answer(mut call: Call<'_>) -> Result<Response, CallError> {
         let written = unless_late(&call, sender, Step::CommitOffsets, write).await?;
         of_others = written.err().map(|error| code(&error, version));
     }
+
     let mut errors = errors.into_iter();
     let responses = request.topics.iter().map(|topic| {
         let partitions = topic.partitions.iter().zip(&mut errors).map(|(partition, error)| {
@@ -127,6 +132,7 @@ pub(super) async fn answer(mut call: Call<'_>) -> Result<Response, CallError> {
             .with_name(topic.name.clone())
             .with_partitions(partitions.collect())
     });
+
     let response = TxnOffsetCommitResponse::default().with_topics(responses.collect());
     call.answer(&WithTopicIds { base: response, ids })
 }

@@ -35,7 +35,9 @@ const TOPIC: &[Field] =
 
 pub(super) async fn answer(mut call: Call<'_>) -> Result<Response, CallError> {
     let request: WriteTxnMarkersRequest = call.decode().await?;
-    let (allowed, deadline) = (call.authorizer().cluster(Operation::Alter), Instant::now() + ADMIN_TIMEOUT);
+    let allowed = call.authorizer().cluster(Operation::Alter);
+    let deadline = Instant::now() + ADMIN_TIMEOUT;
+
     let mut markers = Vec::with_capacity(request.markers.len());
     for marker in request.markers {
         let producer = ProducerIdentity { id: marker.producer_id.0, epoch: marker.producer_epoch };
@@ -52,6 +54,7 @@ pub(super) async fn answer(mut call: Call<'_>) -> Result<Response, CallError> {
                         aborted.err().map(|error| error_code::of_partition(&error))
                     }
                 };
+
                 let code = error.map_or(0, |error| error.code());
                 partitions.push(
                     WritableTxnMarkerPartitionResult::default()
@@ -67,6 +70,7 @@ pub(super) async fn answer(mut call: Call<'_>) -> Result<Response, CallError> {
             WritableTxnMarkerResult::default().with_producer_id(marker.producer_id).with_topics(topics),
         );
     }
+
     call.answer(&WriteTxnMarkersResponse::default().with_markers(markers))
 }
 

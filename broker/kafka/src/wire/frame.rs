@@ -208,11 +208,13 @@ impl<R: AsyncRead + Unpin> FrameReader<R> {
         if let Some(key) = self.api_key.take() {
             frame.extend_from_slice(&key.to_be_bytes());
         }
+
         // Most frames have arrived with their length, and need no timer.
         let buffered = self.from.buffer().len().min(room - frame.len());
         frame.extend_from_slice(&self.from.buffer()[..buffered]);
         self.from.consume(buffered);
         self.deadline += time_earned(buffered);
+
         let mut pace: Option<Pace> = None;
         while frame.len() < length {
             if frame.len() == room {
@@ -225,6 +227,7 @@ impl<R: AsyncRead + Unpin> FrameReader<R> {
                 frame.reserve(more);
                 room += more;
             }
+
             let mut rest = (&mut self.from).take((room - frame.len()) as u64);
             let stalled = async {
                 let pace = *pace.get_or_insert_with(|| Pace::new(Instant::now()));
@@ -239,6 +242,7 @@ impl<R: AsyncRead + Unpin> FrameReader<R> {
             if read == 0 {
                 return Err(FrameError::ClosedInside);
             }
+
             self.deadline += time_earned(read);
             // A client that has not logged in may send only small frames.
             if length > SMALL_BYTES {
@@ -246,6 +250,7 @@ impl<R: AsyncRead + Unpin> FrameReader<R> {
             }
             pace.iter_mut().for_each(|pace| pace.advance(read));
         }
+
         Ok((frame.freeze(), taken))
     }
 

@@ -37,6 +37,7 @@ use self::session::{FINAL_EPOCH, INITIAL_EPOCH};
 use self::slot::Slot;
 use super::call::{Call, CallError};
 use super::leader_hint::LeaderHint;
+use crate::context::ServerContext;
 use crate::need::Need;
 use crate::response_budget::{Reserved, Response};
 use crate::throttle::ClientQuota;
@@ -95,31 +96,32 @@ pub(super) async fn answer(mut call: Call<'_>) -> Result<Response, CallError> {
             return Ok(call.answer_encoded(reply.with_error(true), Reserved::default()));
         }
     };
-    let begun = Instant::now();
-    let (context, backend) = (call.context, call.backend());
+
+    let context = call.context;
+    let backend = call.backend();
     let quota = call.quota(QuotaKind::Fetch);
-    let limit =
-        context.configs.max_fetch_bytes().min(quota.as_ref().map_or(usize::MAX, ClientQuota::fetch_limit));
-    let max_bytes = usize::try_from(request.max_bytes).unwrap_or(0).min(limit);
-    let min_bytes = usize::try_from(request.min_bytes).unwrap_or(0).min(max_bytes.max(1));
-    let version = call.request.version;
-    let wait = Duration::from_millis(u64::try_from(request.max_wait_ms).unwrap_or(0));
+    let limits = FetchLimits::new(&request, context, quota.as_ref());
+
     let kept = || call.session.fetch_routes().take();
     fetching.router = Router::new(backend, &context.responses, &request.rack_id, kept);
     fetching.open(backend, call.authorizer());
     if fetching.reads_offsets_topic {
         context.offsets_readers.add(call.request.client_id());
     }
-    fetching.wait_for(min_bytes, begun + wait.min(LONGEST_WAIT)).await;
+
+    fetching.wait_for(limits.min_bytes, limits.deadline).await;
     if fetching.slots.iter().any(Slot::is_beyond_end) {
         Box::pin(fetching.confirm_ends(backend)).await;
     }
+
     let mut memory = Reserved::default();
     if let Some(least) = fetching.least_bytes(backend) {
-        memory = context.responses.batches(least, fetching.bytes().min(max_bytes).max(least)).await;
-        let read = fetching.read(memory.bytes().min(max_bytes), call.session.sending).await;
+        memory = context.responses.batches(least, fetching.bytes().min(limits.max_bytes).max(least)).await;
+        let read = fetching.read(memory.bytes().min(limits.max_bytes), call.session.sending).await;
         memory.shrink_to(read);
     }
+
+    // The connection keeps the routes and the fetch session for the client's next request.
     let (mut topics, session, routes) = fetching.finish();
     if routes.is_some() {
         *call.session.fetch_routes() = routes;
@@ -128,34 +130,66 @@ pub(super) async fn answer(mut call: Call<'_>) -> Result<Response, CallError> {
     if session.is_some() {
         *call.session.fetch_session() = session;
     }
-    let partitions = || topics.iter().flat_map(|topic| &topic.partitions);
+
+    let fetched = record_traffic(context, &topics);
+    let throttled = quota.map_or(Duration::ZERO, |quota| quota.take(fetched.bytes));
+
+    let has_error =
+        topics.iter().flat_map(|topic| &topic.partitions).any(|partition| partition.error.is_some());
+    let brokers =
+        if call.request.version >= HINTS_FROM { add_hints(backend, &mut topics) } else { Vec::new() };
+    let brokers = call.session.reachable(brokers);
+    let reply = response::write(call.request, Ok(session_id), isolation, topics, &brokers, throttled);
+    Ok(call.answer_encoded(reply.with_error(has_error), memory))
+}
+
+/// The limits of a request, reduced to what the broker and the client's quota allow.
+struct FetchLimits {
+    min_bytes: usize,
+    max_bytes: usize,
+    /// When the response is due, even with fewer than `min_bytes`.
+    deadline: Instant,
+}
+
+impl FetchLimits {
+    fn new(request: &FetchRequest, context: &ServerContext, quota: Option<&ClientQuota<'_>>) -> Self {
+        let allowed =
+            context.configs.max_fetch_bytes().min(quota.map_or(usize::MAX, ClientQuota::fetch_limit));
+        let max_bytes = usize::try_from(request.max_bytes).unwrap_or(0).min(allowed);
+        let min_bytes = usize::try_from(request.min_bytes).unwrap_or(0).min(max_bytes.max(1));
+        let wait = Duration::from_millis(u64::try_from(request.max_wait_ms).unwrap_or(0));
+
+        Self { min_bytes, max_bytes, deadline: Instant::now() + wait.min(LONGEST_WAIT) }
+    }
+}
+
+/// Adds the records of a response to the broker's metrics, and returns their total.
+fn record_traffic(context: &ServerContext, topics: &[FetchedTopic]) -> Volume {
+    let traffic = &context.request_metrics.traffic;
     let mut fetched = Volume::default();
-    for FetchedTopic { topic, partitions } in &topics {
+
+    for FetchedTopic { topic, partitions } in topics {
         let mut volume = Volume::default();
         for partition in partitions {
             let own = partition.volume();
             volume += own;
             if partition.is_from_follower {
-                context.request_metrics.traffic.add_from_follower(own.bytes);
+                traffic.add_from_follower(own.bytes);
             } else if partition.preferred.is_some() && partition.error.is_none() {
-                context.request_metrics.traffic.add_redirect();
+                traffic.add_redirect();
             }
         }
+
         fetched += volume;
         let name = match topic {
             _ if volume.bytes == 0 => None,
             RequestedTopic::Name(name) => Some(name.clone()),
-            RequestedTopic::Id(id) => backend.topic_name(*id),
+            RequestedTopic::Id(id) => context.backend.topic_name(*id),
         };
-        name.inspect(|name| context.request_metrics.traffic.add(name, Direction::Fetched, volume));
+        name.inspect(|name| traffic.add(name, Direction::Fetched, volume));
     }
-    let throttled = quota.map_or(Duration::ZERO, |quota| quota.take(fetched.bytes));
-    let has_error = partitions().any(|partition| partition.error.is_some());
-    let brokers = if version >= HINTS_FROM { add_hints(backend, &mut topics) } else { Vec::new() };
-    let brokers = call.session.reachable(brokers);
-    let reply = response::write(call.request, Ok(session_id), isolation, topics, &brokers, throttled)
-        .with_error(has_error);
-    Ok(call.answer_encoded(reply, memory))
+
+    fetched
 }
 
 /// Finds the partitions to look at, and takes the session out of the connection. An error is that of the whole request, and makes
@@ -165,7 +199,8 @@ fn begin<'a>(
     request: &mut FetchRequest,
     isolation: Isolation,
 ) -> Result<Fetching<'a>, ResponseError> {
-    let (version, budget) = (call.request.version, &call.context.responses);
+    let version = call.request.version;
+    let budget = &call.context.responses;
     let mut kept = call.session.fetch_session();
     let mut session = match request.session_epoch {
         FINAL_EPOCH => {
@@ -183,6 +218,7 @@ fn begin<'a>(
             Some(session.ok_or(ResponseError::FetchSessionIdNotFound)?)
         }
     };
+
     let mut slots = Vec::new();
     if let Some(session) = &mut session {
         session.recheck(isolation, call.access());
@@ -194,6 +230,7 @@ fn begin<'a>(
             slots.extend(topic.partitions.iter().map(|partition| Slot::new(name.clone(), partition, 0)));
         }
     }
+
     // A request that forgets the last partition ends its session.
     session.take_if(|session| session.is_empty() && request.session_epoch != INITIAL_EPOCH);
     let reads_offsets_topic = session.as_ref().is_some_and(|session| session.reads_offsets_topic);

@@ -124,6 +124,7 @@ pub(crate) fn write(
         out.i16(code(session.err()));
         out.i32(session.unwrap_or(0));
     }
+
     out.count(Some(topics.len()));
     let mut hints = Vec::new();
     let partitions = topics.iter().flat_map(|topic| &topic.partitions);
@@ -140,6 +141,7 @@ pub(crate) fn write(
         }
         out.no_tags();
     }
+
     LeaderHint::write_addresses(hints.into_iter(), brokers, &mut out);
     out.finish().with_spans_until(spans_expire_at)
 }

@@ -135,16 +135,19 @@ impl FetchSession {
             }
         }
         self.due.keys.lock().append(&mut named);
+
         for topic in request.forgotten_topics_data.iter().filter(|_| self.epoch != INITIAL_EPOCH) {
             let name = RequestedTopic::new(&topic.topic, topic.topic_id, version);
             for index in &topic.partitions {
                 self.bytes -= self.partitions.remove(&(name.clone(), *index)).map_or(0, |_| cost(&name));
             }
         }
+
         if self.memory.bytes() > self.bytes {
             self.memory.shrink_to(self.bytes);
             self.partitions.shrink_to_fit();
         }
+
         self.epoch = self.epoch.checked_add(1).unwrap_or(1);
         true
     }

@@ -203,8 +203,10 @@ impl Slot {
         if is_unchanged || matches!(self.source, Source::Other(_)) {
             return;
         }
+
         let Some(view) = open.view() else { return self.fail(PartitionError::Absent) };
-        let (key, requested) = ((&self.topic, self.index), &self.requested);
+        let key = (&self.topic, self.index);
+        let requested = &self.requested;
         let checked = match (router, view.leadership) {
             (Some(router), Leadership::Elsewhere { leader: Some(_) }) if router.is_near => {
                 requested.check_on_follower(&view, key, router).map(|from| (from, Source::Follower))
@@ -218,12 +220,14 @@ impl Slot {
             Ok(checked) => checked,
             Err(error) => return (self.open, self.available) = (Err(error), 0),
         };
+
         // The bytes of open transactions count too, but only if there are stable ones. Otherwise the consumer would spin.
         let has_records = from < view.end(isolation) && !matches!(source, Source::Other(_));
         // The other partitions of the request must not wait for the bucket.
         open.is_loading = has_records && open.partition.loading(from).is_some();
         let available = if has_records && !open.is_loading { open.partition.bytes_from(from) } else { 0 };
         self.available = usize::try_from(available).unwrap_or(usize::MAX);
+
         // A consumer that knows more than this follower would compute a negative lag from its bounds.
         let is_outdated = source == Source::Follower && from > view.end(isolation);
         let PartitionView { log_start, high_watermark, last_stable, .. } = view;

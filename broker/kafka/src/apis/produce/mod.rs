@@ -19,14 +19,15 @@ use broker_core::service::{Backend, PartitionError, Pending, TopicKey};
 use bytes::Bytes;
 use kafka_protocol::ResponseError;
 use kafka_protocol::messages::ApiKey;
-use manager_metadata::TimestampType;
 use manager_metadata::access::{Operation, QuotaKind};
+use manager_metadata::{TimestampType, TopicId};
 use tokio::time::Instant;
 
 use self::request::{Acks, ProduceRequest, ProduceTopic};
 use self::response::{Acknowledged, ProduceResponse, Refused};
 use super::call::{Call, CallError, client_timeout};
 use super::leader_hint::LeaderHint;
+use crate::authorizer::Authorizer;
 use crate::context::ServerContext;
 use crate::error_code;
 use crate::need::Need;
@@ -132,7 +133,8 @@ impl Finished {
 /// # Errors
 /// [`CallError::Malformed`]. An error of a single batch becomes a part of the response.
 pub(crate) async fn start(call: Call<'_>, skipped: Vec<Skipped>) -> Result<Started, CallError> {
-    let (context, request) = (call.context, &*call.request);
+    let context = call.context;
+    let request = &*call.request;
     let ProduceRequest { transactional_id, acks, timeout_ms, mut topics } =
         ProduceRequest::parse(request).map_err(|why| CallError::malformed(request, why))?;
     for topic in &mut topics {
@@ -140,11 +142,13 @@ pub(crate) async fn start(call: Call<'_>, skipped: Vec<Skipped>) -> Result<Start
             topic.name = name;
         }
     }
+
     let sent_bytes = request.frame.len() + skipped.iter().map(|batch| batch.bytes).sum::<usize>();
     let throttled =
         call.quota(QuotaKind::Produce).map_or(Duration::ZERO, |quota| quota.take(sent_bytes as u64));
     let elements =
         context.responses.elements(topics.iter().map(|topic| 1 + topic.partitions.len()).sum()).await;
+
     let least = if acks == Acks::ALL { Duration::ZERO } else { UNREPLICATED_TIMEOUT };
     let deadline = Instant::now() + client_timeout(timeout_ms).max(least);
     let timeout = deadline.saturating_duration_since(Instant::now());
@@ -152,61 +156,102 @@ pub(crate) async fn start(call: Call<'_>, skipped: Vec<Skipped>) -> Result<Start
         Some(refused) => Err(refused),
         None => transaction::begin(&call, transactional_id.as_deref(), &topics, timeout).await,
     };
-    let (refused, mut outside) = (begun.as_ref().err().cloned(), begun.unwrap_or_default());
-    outside.extend(
+
+    let refused = begun.as_ref().err().cloned();
+    let mut refused_batches = begun.unwrap_or_default();
+    refused_batches.extend(
         skipped.iter().map(|batch| (batch.position, not_read(batch, context.limits.max_request_bytes))),
     );
+
     // Only the batches hold the frame from now on, so a partition can patch its batch in place instead of copying it.
     let frame_bytes = std::mem::take(&mut call.request.frame).len();
-    let (authorizer, version) = (call.authorizer(), call.request.version);
-    let is_alone = matches!(&topics[..], [topic] if topic.partitions.len() == 1);
+    let producing = Producing {
+        context,
+        authorizer: call.authorizer(),
+        version: call.request.version,
+        deadline,
+        is_alone: matches!(&topics[..], [topic] if topic.partitions.len() == 1),
+    };
+
     let mut positions = 0..;
     let mut started = Vec::with_capacity(topics.len());
     for ProduceTopic { name, id, partitions } in topics {
-        // Each batch looks again, because the topic may be replaced by one of the same name while earlier ones wait.
-        let unknown_id = || {
-            id.filter(|id| context.backend.topic_id(&name).is_none_or(|(current, _)| current != *id))?;
-            Some(Refused::new(ResponseError::UnknownTopicId, &PartitionError::AbsentId))
-        };
-        let denied = || authorizer.topic(Operation::Write, &name).err();
-        let refused = refused
-            .clone()
-            .or_else(unknown_id)
-            .or_else(|| denied().map(|it| Refused::new(error_code::of_denied(it), &it)));
+        let refused = refused.clone().or_else(|| producing.check_topic(&name, id).err());
         let mut outcomes = Vec::with_capacity(partitions.len());
         for ((index, records), position) in partitions.into_iter().zip(&mut positions) {
-            let outcome = match refused.clone().or_else(|| outside.remove(&position)) {
+            let outcome = match refused.clone().or_else(|| refused_batches.remove(&position)) {
                 Some(refused) => Err(refused),
-                None if records.as_deref().is_some_and(CheckedCopy::is_step) => {
-                    // A step also moves the log start.
-                    let allowed = authorizer.topic(Operation::Delete, &name);
-                    let (topic, step) =
-                        (id.map_or(TopicKey::Name(&name), TopicKey::Id), detached(records, frame_bytes));
-                    match allowed {
-                        // Boxed, so that it does not enlarge the future of every batch.
-                        Ok(()) => Box::pin(copy::start(context, topic, index, step, deadline))
-                            .await
-                            .map(|(pending, volume)| Appending { pending, append_time: None, volume }),
-                        Err(denied) => Err(Refused::new(error_code::of_denied(denied), &denied)),
-                    }
-                }
-                None if records.as_deref().is_some_and(is_wrapped) => {
-                    let batch = detached(records, frame_bytes);
-                    Box::pin(named::start(context, &name, index, batch, deadline)).await
-                }
-                None => match check(context, version, &name, detached(records, frame_bytes)).await {
-                    Ok(batch) => match unknown_id() {
-                        Some(refused) => Err(refused),
-                        None => append(context, &name, index, batch, deadline, is_alone).await,
-                    },
-                    Err(error) => Err(invalid(&*context.backend, &name, index, error)),
-                },
+                None => producing.start_partition(&name, id, index, detached(records, frame_bytes)).await,
             };
             outcomes.push((index, outcome));
         }
         started.push(ProduceTopic { name, id, partitions: outcomes });
     }
+
     Ok(Started { acks, topics: started, throttled, elements })
+}
+
+/// What all batches of one request have in common.
+struct Producing<'a> {
+    context: &'a ServerContext,
+    authorizer: &'a Authorizer<'a>,
+    version: i16,
+    deadline: Instant,
+    /// Whether the request contains only one batch.
+    is_alone: bool,
+}
+
+impl Producing<'_> {
+    /// Checks a batch, and appends it to its partition.
+    async fn start_partition(
+        &self,
+        topic: &str,
+        id: Option<TopicId>,
+        partition: i32,
+        records: Bytes,
+    ) -> Result<Appending, Refused> {
+        let Self { context, deadline, .. } = *self;
+
+        // The two rare paths are boxed, so that they do not enlarge the future of every batch.
+        if CheckedCopy::is_step(&records) {
+            // A step of a link also moves the log start.
+            self.authorize(Operation::Delete, topic)?;
+            let topic = id.map_or(TopicKey::Name(topic), TopicKey::Id);
+            let (pending, volume) =
+                Box::pin(copy::start(context, topic, partition, records, deadline)).await?;
+            return Ok(Appending { pending, append_time: None, volume });
+        }
+        if is_wrapped(&records) {
+            return Box::pin(named::start(context, topic, partition, records, deadline)).await;
+        }
+
+        let checked = check(context, self.version, topic, records).await;
+        let batch = checked.map_err(|error| invalid(&*context.backend, topic, partition, error))?;
+
+        // While earlier batches waited, the topic may have been replaced by another with the same name.
+        self.check_id(topic, id)?;
+        append(context, topic, partition, batch, deadline, self.is_alone).await
+    }
+
+    fn check_topic(&self, topic: &str, id: Option<TopicId>) -> Result<(), Refused> {
+        self.check_id(topic, id)?;
+        self.authorize(Operation::Write, topic)
+    }
+
+    /// Refuses a request that gave an id which `topic` does not have.
+    fn check_id(&self, topic: &str, id: Option<TopicId>) -> Result<(), Refused> {
+        let is_current = |id| self.context.backend.topic_id(topic).is_some_and(|(current, _)| current == id);
+        if id.is_none_or(is_current) {
+            Ok(())
+        } else {
+            Err(Refused::new(ResponseError::UnknownTopicId, &PartitionError::AbsentId))
+        }
+    }
+
+    fn authorize(&self, operation: Operation, topic: &str) -> Result<(), Refused> {
+        let allowed = self.authorizer.topic(operation, topic);
+        allowed.map_err(|denied| Refused::new(error_code::of_denied(denied), &denied))
+    }
 }
 
 /// Waits until every batch is committed or refused.

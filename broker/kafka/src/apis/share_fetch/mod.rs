@@ -200,22 +200,24 @@ fn response(
     slots: Vec<Slot>,
     mut acknowledged: BTreeMap<PartitionKey, Result<(), Failure>>,
 ) -> ShareFetchResponse {
-    let (mut hints, mut partitions) = (Hints::default(), Vec::new());
+    let mut hints = Hints::default();
+    let mut partitions = Vec::new();
     let mut list =
         |key: PartitionKey, failure: Option<Failure>, of_acks: Option<Failure>, acquired: Acquired, epoch| {
-            let ((error_code, message), (ack_code, ack_message)) =
-                (Failure::fields(failure.as_ref()), Failure::fields(of_acks.as_ref()));
+            let (error_code, message) = Failure::fields(failure.as_ref());
+            let (ack_code, ack_message) = Failure::fields(of_acks.as_ref());
             let (leader, hinted) = hints.leader(call, key, failure.or(of_acks).as_ref());
-            let records = acquired.records.iter().map(|it| {
+            let records = acquired.records.iter().map(|range| {
                 AcquiredRecords::default()
-                    .with_first_offset(it.offsets.start.as_i64())
-                    .with_last_offset(it.offsets.end.as_i64() - 1)
-                    .with_delivery_count(it.delivery_count.try_into().unwrap_or(i16::MAX))
+                    .with_first_offset(range.offsets.start.as_i64())
+                    .with_last_offset(range.offsets.end.as_i64() - 1)
+                    .with_delivery_count(range.delivery_count.try_into().unwrap_or(i16::MAX))
             });
             let batches = match &acquired.batches[..] {
                 [one] => one.clone(),
                 all => all.concat().into(),
             };
+
             let partition = PartitionData::default()
                 .with_partition_index(key.1)
                 .with_error_code(error_code)
@@ -231,6 +233,7 @@ fn response(
                 .with_acquired_records(records.collect());
             partitions.push((key, partition));
         };
+
     for Slot { key, is_new, partition, acquired } in slots {
         let of_acks = acknowledged.remove(&key);
         if is_new || of_acks.is_some() || partition.is_err() || !acquired.records.is_empty() {
@@ -248,6 +251,7 @@ fn response(
     for (key, result) in acknowledged {
         list(key, None, result.err(), Acquired::default(), None);
     }
+
     let topics = by_topic(partitions.into_iter())
         .map(|(id, all)| ShareFetchableTopicResponse::default().with_topic_id(id).with_partitions(all));
     let endpoints = hints.brokers(call).into_iter().map(|broker| {

@@ -44,8 +44,10 @@ impl TokenRules {
         let malformed = LoginError::Invalid("the token is malformed");
         let (signed, signature) = token.rsplit_once('.').ok_or(malformed)?;
         let (header, claims) = signed.split_once('.').ok_or(malformed)?;
-        let (header, claims) = (object(header).ok_or(malformed)?, object(claims).ok_or(malformed)?);
+        let header = object(header).ok_or(malformed)?;
+        let claims = object(claims).ok_or(malformed)?;
         let signature = URL_SAFE_NO_PAD.decode(signature).map_err(|_| malformed)?;
+
         // The signer names extensions without which the token must not be accepted (RFC 7515, section 4.1.11).
         if header.contains_key("crit") {
             return Err(LoginError::Invalid("the token has an unknown extension"));
@@ -54,6 +56,7 @@ impl TokenRules {
         if !keys.have_signed(algorithm, text(&header, "kid"), signed.as_bytes(), &signature) {
             return Err(UNKNOWN_KEY);
         }
+
         if text(&claims, "iss") != Some(&self.issuer) {
             return Err(LoginError::Invalid("the token is from another issuer"));
         }
@@ -64,8 +67,10 @@ impl TokenRules {
         if !is_for_us {
             return Err(LoginError::Invalid("the token is for another audience"));
         }
+
         let time = |name| claims.get(name).map(|time| time.as_f64().ok_or(malformed)).transpose();
-        let (now, skew) = (now.as_secs_f64(), CLOCK_SKEW.as_secs_f64());
+        let now = now.as_secs_f64();
+        let skew = CLOCK_SKEW.as_secs_f64();
         if time("nbf")?.is_some_and(|begin| begin > now + skew) {
             return Err(LoginError::Invalid("the token is not valid yet"));
         }
@@ -74,6 +79,7 @@ impl TokenRules {
         if left <= 0.0 {
             return Err(LoginError::Invalid("the token has expired"));
         }
+
         let user = text(&claims, &self.user_claim).and_then(|name| UserName::new(name).ok());
         let user = user.ok_or(LoginError::Invalid("the token does not contain a valid user name"))?;
         Ok((user, Duration::from_secs_f64(left.min(MAX_LIFETIME.as_secs_f64()))))
