@@ -78,7 +78,7 @@ impl ShareRuntime {
         let schedule = self.schedule();
         let is_compacted = self.host.is_compacted();
         let offers = reads.into_iter().map(|(offsets, read)| {
-            Offer::new(offsets, read, schedule).map(|it| it.of_compacted(is_compacted))
+            Offer::new(offsets, read, schedule).map(|offer| offer.of_compacted(is_compacted))
         });
         let offers = offers.collect::<Result<Vec<_>, _>>().map_err(|_| PartitionError::Storage)?;
         let mut all = Acquired::default();
@@ -178,24 +178,26 @@ impl Reader<'_> {
             return Ok(Some(stable));
         }
         if Box::pin(runtime.confirm(group)).await {
-            if runtime.lock().policy(group).is_none_or(|it| it.isolation == Isolation::ReadCommitted) {
+            if runtime.lock().policy(group).is_none_or(|policy| policy.isolation == Isolation::ReadCommitted)
+            {
                 return Ok(None);
             }
             let batches = runtime.partition.read(offsets.start, limit).await?;
             return Ok(Some(CommittedRead { batches, aborted: Vec::new() }));
         }
-        let aborted = stable.aborted.iter().map(|it| it.first_offset).min();
+        let aborted = stable.aborted.iter().map(|aborted| aborted.first_offset).min();
         if let Some(aborted) = aborted {
             runtime.with(|leader, _| leader.dispute(group, aborted));
         }
-        let undisputed = batches_of(&stable).take_while(|it| aborted.is_none_or(|at| it.end_offset() <= at));
+        let undisputed =
+            batches_of(&stable).take_while(|batch| aborted.is_none_or(|at| batch.end_offset() <= at));
         let batches: Vec<_> = undisputed.map(|batch| batch.bytes().clone()).collect();
         Ok((!batches.is_empty()).then_some(CommittedRead { batches, aborted: Vec::new() }))
     }
 }
 
 pub(super) fn size(read: &CommittedRead) -> usize {
-    read.batches.iter().map(|it| it.len()).sum()
+    read.batches.iter().map(|run| run.len()).sum()
 }
 
 pub(super) fn batches_of(read: &CommittedRead) -> impl Iterator<Item = Batch> {

@@ -116,8 +116,8 @@ impl Delayed {
 
     /// Takes the records before an offset.
     pub(super) fn take_before(&mut self, offset: Offset) -> Vec<Range<Offset>> {
-        let before = self.offsets.iter().take_while(|it| it.start < offset);
-        let before: Vec<_> = before.map(|it| it.start..it.end.min(offset)).collect();
+        let before = self.offsets.iter().take_while(|range| range.start < offset);
+        let before: Vec<_> = before.map(|range| range.start..range.end.min(offset)).collect();
         if !before.is_empty() {
             for ((due_ms, start), (end, failures)) in std::mem::take(self).by_time {
                 if end > offset {

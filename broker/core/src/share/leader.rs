@@ -83,8 +83,12 @@ impl ShareLeader {
         let groups: BTreeMap<_, _> = ledger.groups().map(load).collect();
         Self {
             epoch,
-            busy: groups.iter().filter(|(_, it)| it.queue.is_busy()).map(|(it, _)| *it).collect(),
-            asking: groups.iter().filter(|(_, it)| it.queue.has_exhausted()).map(|(it, _)| *it).collect(),
+            busy: groups.iter().filter(|(_, group)| group.queue.is_busy()).map(|(id, _)| *id).collect(),
+            asking: groups
+                .iter()
+                .filter(|(_, group)| group.queue.has_exhausted())
+                .map(|(id, _)| *id)
+                .collect(),
             groups,
             changes: VecDeque::new(),
             committed: 0,

@@ -298,7 +298,9 @@ impl GroupLedger {
         if let Some(drops) = outcome.dropped().and_then(|why| self.drops.get_mut(&why)) {
             drops.records = drops.records.saturating_add(moved);
         }
-        while let Some((first, _)) = self.states.get_key_value(&self.start).filter(|(_, it)| it.is_final()) {
+        while let Some((first, _)) =
+            self.states.get_key_value(&self.start).filter(|(_, state)| state.is_final())
+        {
             let first = first.clone();
             self.start = first.end;
             self.states.remove(first);

@@ -61,16 +61,21 @@ impl DeadLetters<'_> {
         let mut wanted: Vec<_> =
             archiving.records.iter().map(|(at, _)| *at).filter(|at| *at >= log_start).collect();
         let Some(first) = wanted.first() else { return Ok(BTreeMap::new()) };
+
         let runs = partition.read(*first, ReadLimit::AtLeastOneBatch(READ_BYTES)).await?;
         let batches: Result<Vec<Batch>, _> = runs.into_iter().flat_map(Batches::new).collect();
         let mut batches = batches.map_err(|_| PartitionError::Storage)?;
         let mut end = batches.last().map_or(first.plus(1), Batch::end_offset);
         wanted.retain(|at| *at < end);
-        batches.retain(|it| wanted.iter().any(|at| (it.base_offset()..it.end_offset()).contains(at)));
+        batches
+            .retain(|batch| wanted.iter().any(|at| (batch.base_offset()..batch.end_offset()).contains(at)));
+
         let (originals, end) = examine(turns, batches.iter().all(is_quick), move || {
-            let (mut originals, mut bytes) = (BTreeMap::new(), 0);
-            let all =
-                batches.iter().flat_map(|it| contents(it, PLAIN_BYTES_MAX).into_iter().flatten().flatten());
+            let mut originals = BTreeMap::new();
+            let mut bytes = 0;
+            let all = batches
+                .iter()
+                .flat_map(|batch| contents(batch, PLAIN_BYTES_MAX).into_iter().flatten().flatten());
             for record in all.filter(|record| wanted.binary_search(&record.offset).is_ok()) {
                 if bytes >= MAX_BATCH_BYTES {
                     end = record.offset;
@@ -82,6 +87,7 @@ impl DeadLetters<'_> {
             (originals, end)
         })
         .await?;
+
         archiving.records.retain(|(at, _)| *at < end);
         Ok(originals)
     }

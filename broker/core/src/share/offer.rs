@@ -63,7 +63,7 @@ fn runs(batch: &Batch, schedule: Option<Schedule>) -> Vec<Run> {
     };
     let is_read = latest.is_some()
         && DecodedBatch::new(batch)
-            .and_then(|it| it.for_each(|record| note(record.offset, time_of(record.timestamp_ms))))
+            .and_then(|records| records.for_each(|record| note(record.offset, time_of(record.timestamp_ms))))
             .is_ok();
     if is_read {
         return runs;
@@ -82,7 +82,8 @@ impl Offer {
         read: CommittedRead,
         schedule: Option<Schedule>,
     ) -> Result<Self, BatchError> {
-        let mut visibility = Visibility::new(read.aborted.iter().map(|it| (it.first_offset, it.producer)));
+        let mut visibility =
+            Visibility::new(read.aborted.iter().map(|aborted| (aborted.first_offset, aborted.producer)));
         let mut batches = Vec::new();
         let mut hidden = RangeSet::new();
         for batch in read.batches.into_iter().flat_map(Batches::new) {
@@ -117,12 +118,13 @@ impl Offer {
     /// The batches to send for the acquired records. A member that gets one record of a thousand is not sent all of them.
     pub fn cut(&self, acquired: &[AcquiredRecords]) -> Vec<Bytes> {
         let cut = |(batch, records): &(Batch, Vec<Run>)| {
-            let first = acquired.partition_point(|it| it.offsets.end <= batch.base_offset());
-            let within = acquired[first..].iter().take_while(|it| it.offsets.start < batch.end_offset());
-            let wanted: Vec<_> = within.map(|it| it.offsets.clone()).collect();
+            let first = acquired.partition_point(|range| range.offsets.end <= batch.base_offset());
+            let within =
+                acquired[first..].iter().take_while(|range| range.offsets.start < batch.end_offset());
+            let wanted: Vec<_> = within.map(|range| range.offsets.clone()).collect();
             let is_wanted = |Run { offsets: run, .. }: &Run| {
-                let next = wanted.get(wanted.partition_point(|it| it.end <= run.start));
-                next.is_some_and(|it| it.start <= run.start && run.end <= it.end)
+                let next = wanted.get(wanted.partition_point(|range| range.end <= run.start));
+                next.is_some_and(|range| range.start <= run.start && run.end <= range.end)
             };
             match records.iter().all(is_wanted) {
                 _ if wanted.is_empty() => None,

@@ -174,20 +174,25 @@ impl ShareRuntime {
             // The panic of a client's task only closes its connection. That of this task ends the broker, whose locks can no
             // longer be trusted.
             assert!(!self.leader.is_poisoned(), "a share-partition has panicked while it handled a request");
-            let (now, log_start) = (self.now(), self.view.borrow().log_start);
+
+            let now = self.now();
+            let log_start = self.view.borrow().log_start;
             let (has_due, expired_locks, settle, pause) = {
                 let mut leader = self.lock();
                 let has_due = leader.tick(now, log_start);
                 self.wake_for_question(&leader);
-                let settle = leader.next_settle().map(|it| (leader.with_drop_times(&it, now.wall_ms), it));
+                let settle =
+                    leader.next_settle().map(|settle| (leader.with_drop_times(&settle, now.wall_ms), settle));
                 (has_due, leader.take_expired_locks(), settle, pause(&leader, now))
             };
+
             for (group, records) in expired_locks {
                 self.host.locks_expired(group, records);
             }
             if has_due {
                 self.has_records.notify_waiters();
             }
+
             match settle {
                 Some((dated, settle)) if self.host.settle(dated.as_ref().unwrap_or(&settle)).await => {
                     self.settled(&settle)
@@ -214,8 +219,9 @@ impl ShareRuntime {
             let outcome =
                 if is_answered { Ok(()) } else { Err("the managers have not confirmed the group configs") };
             self.host.report(Work::Question, outcome);
-            let policies = confirmed
-                .map(|all| question.groups.iter().copied().zip(all.iter().map(|it| it.policy)).collect());
+            let policies = confirmed.map(|all| {
+                question.groups.iter().copied().zip(all.iter().map(|group| group.policy)).collect()
+            });
             let was_in_doubt = self.with(|leader, _| {
                 let was_in_doubt = leader.is_in_doubt();
                 leader.answered(question, policies);

@@ -276,10 +276,12 @@ impl Queue {
         offer: &Offer,
         limit: AcquireLimit,
     ) -> Acquired {
-        let (mut acquired, mut taken) = (Acquired::default(), 0);
+        let mut acquired = Acquired::default();
+        let mut taken = 0;
         if self.first_available() < offer.offsets.start || self.order.is_some() {
             return acquired;
         }
+
         let deadline = now.after(self.policy.lock_duration);
         for (_, runs) in &offer.batches {
             let most = match limit.is_strict || taken >= limit.records {
@@ -291,7 +293,8 @@ impl Queue {
                 while let Some((first, &failures)) = self.available.first_range_value()
                     && first.start < run.end
                 {
-                    let (start, end) = (first.start, first.end.min(run.end));
+                    let start = first.start;
+                    let end = first.end.min(run.end);
                     let is_unseen = start >= self.unseen;
                     if is_unseen && self.room_to_delay() == 0 {
                         return acquired;
@@ -301,6 +304,7 @@ impl Queue {
                         self.schedule(start..end.min(start.plus(room)), Delay::until(time_ms, 0));
                         continue;
                     }
+
                     let end = if is_unseen { end } else { end.min(self.unseen) };
                     let is_last = self.is_last_delivery(failures);
                     let room = self.room().min(most.saturating_sub(taken));
@@ -308,6 +312,7 @@ impl Queue {
                     {
                         return acquired;
                     }
+
                     let room = if is_last { 1 } else { u32::try_from(room).unwrap_or(u32::MAX) };
                     let offsets = start..end.min(start.plus(room));
                     let delivery_count = failures.saturating_add(1);
@@ -319,6 +324,7 @@ impl Queue {
                         Lock { owner, deadline, delivery_count, key: None, standing: Standing::Volatile },
                     );
                     self.store_soon(now, owner);
+
                     match acquired.records.last_mut() {
                         Some(last)
                             if (last.offsets.end, last.delivery_count) == (offsets.start, delivery_count) =>
@@ -333,6 +339,7 @@ impl Queue {
                 }
             }
         }
+
         self.skip(Offset::ZERO..offer.offsets.end, offer);
         acquired
     }
@@ -356,6 +363,7 @@ impl Queue {
                             || is_inherited && self.is_settled(&unlocked));
                 if is_repeated { Ok(()) } else { Err(ShareError::LockLost(unlocked.start)) }
             };
+
             let mut next = offsets.start;
             for (locked, lock) in self.locks.overlapping(offsets) {
                 let locked = overlap(locked, offsets);
@@ -368,6 +376,7 @@ impl Queue {
             }
             may_repeat(next..offsets.end)?;
         }
+
         for (offsets, lock, kind) in ended {
             match kind {
                 AcknowledgeType::Gap => self.unlock(offsets, Outcome::Settled),
@@ -422,7 +431,7 @@ impl Queue {
     /// Settles those of the records that wait for the dead-letter topic.
     pub(super) fn finish_archiving(&mut self, offsets: &Range<Offset>, outcome: &Outcome) {
         let waiting: Vec<_> =
-            self.archiving.overlapping(offsets).map(|(it, _)| overlap(it, offsets)).collect();
+            self.archiving.overlapping(offsets).map(|(range, _)| overlap(range, offsets)).collect();
         for offsets in waiting {
             self.archiving.remove(offsets.clone());
             self.remember(offsets.clone(), None);

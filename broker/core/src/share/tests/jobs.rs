@@ -73,7 +73,10 @@ fn the_list_of_jobs_has_the_state_of_each_unfinished_one() {
 
     let ranges = bench.leader.queue(bench.of).unwrap().unfinished(&offsets(0..6), 9);
     assert_eq!(
-        ranges.into_iter().map(|it| (it.offsets, it.state, it.attempts, it.due_ms)).collect::<Vec<_>>(),
+        ranges
+            .into_iter()
+            .map(|range| (range.offsets, range.state, range.attempts, range.due_ms))
+            .collect::<Vec<_>>(),
         [
             (0..1, JobState::Retrying, 1, Some(1_100)),
             (2..3, JobState::Running, 1, None),

@@ -12,7 +12,7 @@ use crate::record::{Batches, CheckedBatch, Content, contents};
 const WITH_LETTERS: SharePolicy = SharePolicy { has_dead_letters: true, delivery_count_limit: 2, ..POLICY };
 
 fn waiting(bench: &Bench) -> Vec<(i64, Cause)> {
-    let all = bench.leader.archiving(100).into_iter().flat_map(|it| it.records);
+    let all = bench.leader.archiving(100).into_iter().flat_map(|archiving| archiving.records);
     all.map(|(offset, cause)| (offset.as_i64(), cause)).collect()
 }
 
@@ -87,13 +87,14 @@ fn letters_have_kafkas_headers_and_a_copy_if_that_fits() {
     let bytes = letters.encode(&mut archiving, Some(originals));
     CheckedBatch::parse(bytes.clone(), 2_500).expect("the topic takes it");
     let batch = Batches::new(bytes).next().expect("one").expect("whole");
-    let read: Vec<_> = contents(&batch, 0).expect("plain").map(|it| it.expect("a record")).collect();
-    let sizes: Vec<_> = read.iter().map(|it| it.value.as_ref().map(Bytes::len)).collect();
+    let read: Vec<_> = contents(&batch, 0).expect("plain").map(|record| record.expect("a record")).collect();
+    let sizes: Vec<_> = read.iter().map(|record| record.value.as_ref().map(Bytes::len)).collect();
     assert_eq!((sizes, archiving.records.len()), (vec![Some(10), None, None], 3));
     let text = |bytes| String::from_utf8_lossy(bytes);
-    let omitted = read.iter().map(|it| it.headers().find(|(name, _)| *name == b"__dlq.errors.copy.omitted"));
+    let omitted =
+        read.iter().map(|record| record.headers().find(|(name, _)| *name == b"__dlq.errors.copy.omitted"));
     assert_eq!(
-        omitted.map(|it| it.and_then(|(_, why)| why).map(text)).collect::<Vec<_>>(),
+        omitted.map(|header| header.and_then(|(_, why)| why).map(text)).collect::<Vec<_>>(),
         [
             None,
             Some("Key and value have 5003 bytes, too many for max.message.bytes of this topic.".into()),

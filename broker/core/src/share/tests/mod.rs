@@ -74,7 +74,9 @@ fn strictly(records: u64) -> AcquireLimit {
 /// The first offset, the last one and the delivery count of each range.
 fn listed(acquired: &Acquired) -> Vec<(i64, i64, u16)> {
     let records = acquired.records.iter();
-    records.map(|it| (it.offsets.start.as_i64(), it.offsets.end.as_i64() - 1, it.delivery_count)).collect()
+    records
+        .map(|range| (range.offsets.start.as_i64(), range.offsets.end.as_i64() - 1, range.delivery_count))
+        .collect()
 }
 
 fn lost(offset: i64) -> Result<u64, ShareError> {

@@ -44,8 +44,9 @@ impl Bench {
         let Some((wanted, most)) = self.leader.next_scan(7, &self.view, purpose) else { return false };
 
         let mut read = self.log.clone();
-        read.batches
-            .retain(|batch| Batches::new(batch.clone()).flatten().any(|it| it.end_offset() > wanted.start));
+        read.batches.retain(|batch| {
+            Batches::new(batch.clone()).flatten().any(|part| part.end_offset() > wanted.start)
+        });
         let schedule = self.topic_delay.map(|delay| Schedule { delay, wall_ms: self.wall_ms });
         let offer = Offer::new(wanted, read, None).expect("whole batches").of_compacted(true);
 

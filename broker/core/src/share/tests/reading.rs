@@ -27,7 +27,7 @@ fn a_new_leader_goes_on_in_the_middle_of_a_batch_between_settled_ranges() {
         .iter()
         .cloned()
         .flat_map(Batches::new)
-        .flat_map(|it| record_offsets(&it.expect("whole")));
+        .flat_map(|batch| record_offsets(&batch.expect("whole")));
     assert_eq!(sent.collect::<Vec<_>>(), [3..6, 12..14, 15..20].map(offsets));
     assert_eq!(bench.acquire(ANN, 100), []);
 }

@@ -193,12 +193,15 @@ async fn an_expired_lock_wakes_a_waiting_member_once_that_is_committed() {
     let (Running { partition, mut log, view: _view }, _) =
         begun(StartAt::Earliest, AutoOffsetReset::Latest).await;
     let acquired_at = Instant::now();
-    assert_eq!(partition.acquire(ANN, strictly(3)).await.map(|it| it.count()), Ok(3));
+    assert_eq!(partition.acquire(ANN, strictly(3)).await.map(|acquired| acquired.count()), Ok(3));
     let first = answer(&mut log, false).await;
     assert!(acquired_at.elapsed() >= LOCK && !partition.is_ready());
     let ((), second) = tokio::join!(partition.ready(), answer(&mut log, true));
     assert_eq!([first, second], [(); 2].map(|()| [Transition::Records(offsets(0..3), Outcome::Failed(1))]));
-    assert_eq!(partition.acquire(BOB, strictly(3)).await.map(|it| listed(&it)), Ok(vec![(0, 2, 2)]));
+    assert_eq!(
+        partition.acquire(BOB, strictly(3)).await.map(|acquired| listed(&acquired)),
+        Ok(vec![(0, 2, 2)])
+    );
 }
 
 #[tokio::test(start_paused = true)]
@@ -366,7 +369,10 @@ async fn a_million_records_wait_at_the_bound_and_wake_a_member_when_the_wall_clo
     wall.send_replace(HOUR_MS);
     partition.ready().await;
     assert!(jumped_at.elapsed() <= Duration::from_secs(1));
-    assert_eq!(partition.acquire(ANN, strictly(2)).await.map(|it| listed(&it)), Ok(vec![(0, 1, 1)]));
+    assert_eq!(
+        partition.acquire(ANN, strictly(2)).await.map(|acquired| listed(&acquired)),
+        Ok(vec![(0, 1, 1)])
+    );
     let progress = progress().await;
     assert_eq!((progress.waiting(), progress.oldest_waiting_ms / 10_000), (999_998, 1));
 }
@@ -462,7 +468,7 @@ async fn a_free_key_wakes_one_waiting_request_which_wakes_the_next_if_it_leaves_
     let (_view, watch) = watch::channel(Bench::new(&[4], POLICY).view);
     let runtime = run_on(Keyed(watch, Arc::default()), Host::default());
     let worker = open_ordered(&runtime);
-    assert_eq!(worker.acquire(ANN, strictly(9)).await.map(|it| it.count()), Ok(2));
+    assert_eq!(worker.acquire(ANN, strictly(9)).await.map(|acquired| acquired.count()), Ok(2));
 
     let mut waiting = JoinSet::new();
     for _ in 0..3 {
@@ -482,7 +488,7 @@ async fn a_free_key_wakes_one_waiting_request_which_wakes_the_next_if_it_leaves_
 
     drop(woken);
     let woken = waiting.join_next().await.expect("a task").expect("no panic");
-    assert_eq!(woken.acquire(BOB, strictly(9)).await.map(|it| listed(&it)), Ok(vec![(1, 1, 1)]));
+    assert_eq!(woken.acquire(BOB, strictly(9)).await.map(|acquired| listed(&acquired)), Ok(vec![(1, 1, 1)]));
     drop(woken);
     assert!(timeout(second, waiting.join_next()).await.is_err());
 }
