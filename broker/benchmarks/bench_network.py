@@ -44,7 +44,7 @@ ssl.truststore.location={authority}
 # Small batches give Java's compiler many requests for few bytes on the disk.
 WARM_UP_MBIT = 20
 HEAD = """\
-| links | round trip | system | MB/s | share of the links | cores busy | p50 | p99 | requests | TCP timeouts | slow syncs |
+| links | round trip | system | MB/s | share of links | cores busy | p50 | p99 | requests | TCP timeouts | slow syncs |
 |---|---|---|---|---|---|---|---|---|---|---|"""
 
 

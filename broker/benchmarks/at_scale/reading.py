@@ -1,4 +1,4 @@
-"""The parts in which consumers catch up, or follow the end of a log. One broker stores all partitions of their topics."""
+"""The parts in which consumers catch up, or follow the end of a log. One broker stores all their partitions."""
 
 import os
 import time
