@@ -1,11 +1,11 @@
 """Types the commands of README.md and of the guides into an empty clone, as a newcomer would, and compares what they print.
 
-A `console` block shows a terminal: "$ " begins a command, "atm 1 ...> " a line typed at ATM 1, the rest is output. In
-the output "..." stands for any text, and a first line "..." also for no line at all. An `sh` block is pasted as a whole,
-and its output is not compared. `text`, `json`, `rust` and `java` blocks, and those without a language, are not run.
+A `console` block shows a terminal: "$ " begins a command, "atm 1 ...> " a line typed at ATM 1, the rest is output.
+shown_output.py lists the values in the output that may vary. An `sh` block is pasted as a whole, and its output is not
+compared. `text`, `json`, `rust` and `java` blocks, and those without a language, are not run.
 
 A server keeps its terminal, so the next command goes to a new one. At the end of a guide, and of each section of the
-README, Ctrl-C stops the servers.
+README, Ctrl-C stops the servers. All guides find `flotilla` on the PATH, where the quick start installs it.
 
 Only --cold compiles. Otherwise the programs come from the directory E2E_BIN, by default target/release, whichever
 profile a page uses. These commands build the programs and the examples:
@@ -26,6 +26,7 @@ sys.dont_write_bytecode = True
 
 import pages  # noqa: E402
 from report import Failed, Report  # noqa: E402
+from shown_output import begins_with, matches  # noqa: E402
 from stage import Stage, repository, target_directory  # noqa: E402
 from until import TimedOut, until  # noqa: E402
 
@@ -45,8 +46,17 @@ GUIDES = (
 # Before these headings, a guide tells its reader to stop the servers.
 FRESH_STARTS = re.compile(r"^## Run a cluster on one machine$", re.MULTILINE)
 NOT_RUN = ("text", "json", "toml", "rust", "java", "")
-SERVERS = (" -- dev", " -- serve", "--bin atm -- 1", "--bin atm -- 2", "--bin atm -- 3")
-SERVERS += ("--id 9 --host 127.0.1.9", "link run --from 127.0.1.9:9092", "--backup-interval 1s")
+# The end of each command that starts a server, and what the server prints once it is ready.
+SERVERS = {
+    " dev": "Ctrl-C stops everything",
+    " --backup-interval 1s": "Ctrl-C stops everything",
+    " serve": "Flotilla is ready",
+    " --id 9 --host 127.0.1.9": "Flotilla is ready",
+    " link run --from 127.0.1.9:9092": "The copy has caught up",
+    " --bin atm -- 1": "listens on",
+    " --bin atm -- 2": "listens on",
+    " --bin atm -- 3": "leads in term",
+}
 # These take minutes, and a step of .ci/run or .ci/long runs each of them.
 STEPS = {
     "cargo test --workspace": "cargo test --workspace",
@@ -120,6 +130,10 @@ def build(report, clone):
     for rest in (["--bin", "atm"], ["--release", "--bin", "sim"]):
         subprocess.run(["cargo", "build", *rest], cwd=clone, env=environment, check=True)
 
+    # The quick start installs the program too, but would exceed the time limit of a command.
+    install = ["cargo", "install", "--locked", "--path", "broker/flotilla", "--root", clone.parent / "installed"]
+    subprocess.run(install, cwd=clone, env=environment, check=True)
+
 
 def sections(readme):
     """Yields the title and the blocks of each section that has any."""
@@ -148,6 +162,7 @@ def prebuilt(command: str) -> str:
         return "; ".join(f"ls {PROGRAMS}/{name} > /dev/null" for name in build[1].split()[1::2])
 
     command = re.sub(r"\btarget/(?:debug|release)\b(?!/examples)", PROGRAMS, command)
+    command = command.replace("cargo install --locked --path broker/flotilla", f"ls {PROGRAMS}/flotilla > /dev/null")
     command = re.sub(r"cargo build(?: --release)?((?: --bin \w+)+)", exist, command)
     command = re.sub(r"cargo run(?: --release)? --bin (\w+) --(?!\S)", rf"{PROGRAMS}/\1", command)
     command = re.sub(r"cargo run(?: --release)? --(?!\S)", f"{PROGRAMS}/flotilla", command)
@@ -157,15 +172,9 @@ def prebuilt(command: str) -> str:
     return command
 
 
-def matches(shown, printed):
-    pattern = ".*".join(re.escape(part) for part in shown.split("..."))
-    # The ATMs read from a pipe here, so they number the lines that fail. They do not at a prompt.
-    printed = re.sub(r"(?m)^Line \d+ was refused\.\n", "", printed)
-    printed = printed.strip("\n")
-    if shown.startswith("...\n"):
-        # That line may stand for the note of a development build, which optimised programs do not print.
-        printed = "\n" + printed
-    return re.fullmatch(pattern, printed, re.DOTALL)
+def ready_line(command: str) -> str | None:
+    """What the server that `command` starts prints once it is ready, or None if the command ends by itself."""
+    return next((line for end, line in SERVERS.items() if command.endswith(end)), None)
 
 
 class Section:
@@ -185,7 +194,7 @@ class Section:
                     for atm, command, shown in transcript(block):
                         self.run(command, shown, atm)
                 elif language not in NOT_RUN:
-                    self.run(block.strip(), "...")
+                    self.run(block.strip(), None)
             statuses = [terminal.close() for terminal in self.terminals]
             self.report.check("its terminals close without an error", not any(statuses), f"exit statuses {statuses}")
         except Failed:
@@ -195,7 +204,7 @@ class Section:
                 terminal.process.kill()
 
     def run(self, command, shown, atm=None):
-        """Types one command and checks its output."""
+        """Types one command and checks its output, unless `shown` is None."""
         name = command.partition("\n")[0].partition("  #")[0].strip()
         if name in STEPS:
             steps = "".join(pages.read(f".ci/{script}") for script in ("run", "sim", "long"))
@@ -205,16 +214,21 @@ class Section:
         try:
             if atm:
                 printed = self.terminals[int(atm) - 1].converse(command, shown)
-            elif command.endswith(SERVERS):
-                printed = self.free_terminal().serve(typed, shown)
+                is_as_shown = matches(shown, printed)
+            elif ready := ready_line(command):
+                printed = self.free_terminal().serve(typed, ready)
+                is_as_shown = ready in printed and begins_with(printed, shown or "")
             else:
-                printed = self.free_terminal().run(typed)
+                printed, has_succeeded = self.free_terminal().run(typed)
+                is_as_shown = has_succeeded and (shown is None or matches(shown, printed))
         except TimedOut as error:
             printed = str(error)
+            is_as_shown = False
+
         detail = f"{time.monotonic() - begin:.1f} s"
-        if not matches(shown, printed):
+        if not is_as_shown:
             detail = f"the page shows:\n{shown}\n          but this came:\n{printed}"
-        self.report.require(name, matches(shown, printed), detail)
+        self.report.require(name, is_as_shown, detail)
 
     def free_terminal(self):
         if not self.terminals or self.terminals[-1].serves:
@@ -226,11 +240,13 @@ class Terminal:
     """A shell that reads typed lines. It ends at the first command that fails."""
 
     def __init__(self, stage, clone):
+        installed = stage.dir / "installed"
+        path = f"{installed / 'bin'}:{clone / PROGRAMS}:{os.environ['PATH']}"
         self.serves = False
         self.process = stage.process(
             f"terminal-{len(stage.processes) + 1}",
             ["env", "--unset=CARGO_TARGET_DIR", "bash", "-e", "-o", "pipefail"],
-            env={"CARGO_TERM_QUIET": "true", "RUST_LOG": "warn"},
+            env={"CARGO_TERM_QUIET": "true", "RUST_LOG": "warn", "CARGO_INSTALL_ROOT": str(installed), "PATH": path},
             cwd=clone,
             stdin=subprocess.PIPE,
         ).start()
@@ -243,16 +259,18 @@ class Terminal:
         return lambda: self.process.log_since(begin)
 
     def run(self, command):
-        """Returns the output of a command that ends."""
+        """Returns the output of a command that ends, and whether the command has succeeded."""
         printed = self.type(f"{command}\necho '{END}'")
         until(f"`{command}` ends", lambda: END in printed() or not self.process.alive, COMMAND_SECONDS)
         output, ended, _ = printed().partition(END)
-        return output if ended else f"{output}\nexit status {self.process.child.returncode}"
+        return (output, True) if ended else (f"{output}\nexit status {self.process.child.returncode}", False)
 
-    def serve(self, command, shown):
-        """Starts a server, and returns its output once it is as shown."""
+    def serve(self, command, ready):
+        """Starts a server, and returns its output once it contains `ready`."""
         self.serves = True
-        return self.converse(command, shown)
+        printed = self.type(command)
+        until(f"`{command}` is ready", lambda: ready in printed() or not self.process.alive, COMMAND_SECONDS)
+        return printed()
 
     def converse(self, line, shown):
         """Types a line for a server, and returns its output once it is as shown."""

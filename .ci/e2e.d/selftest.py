@@ -17,6 +17,7 @@ import flow  # noqa: E402
 import frames  # noqa: E402
 import pages  # noqa: E402
 import readme  # noqa: E402
+import shown_output  # noqa: E402
 import replicas  # noqa: E402
 import strace  # noqa: E402
 import text  # noqa: E402
@@ -423,14 +424,32 @@ class Guides(unittest.TestCase):
                 readme.prebuilt(command)
 
     def test_dev_is_a_server_but_its_subcommands_are_not(self):
-        self.assertTrue("cargo run -- dev".endswith(readme.SERVERS))
-        self.assertFalse("cargo run -- dev kill 2".endswith(readme.SERVERS))
+        self.assertIsNotNone(readme.ready_line("cargo run -- dev"))
+        self.assertIsNone(readme.ready_line("cargo run -- dev kill 2"))
 
-    def test_a_first_line_of_dots_matches_any_number_of_lines(self):
-        for printed in ("ready\n", "Note\nready\n", "Note\nWarning\nready\n"):
-            self.assertTrue(readme.matches("...\nready", printed), printed)
-        self.assertFalse(readme.matches("...\nready", "not ready\n"))
-        self.assertFalse(readme.matches("ready", "Note\nready\n"))
+    def test_times_ids_and_the_widths_of_columns_may_vary(self):
+        for shown, printed in {
+            "0:2  2027-01-04T09:54:08Z  bird.png": "0:2 2028-11-30T23:00:01.250Z bird.png\n",
+            "images  1  0  1 second": "images  1  0  12 seconds",
+            '{"timestamp_ms":1799056443948,"ack":"0:1@648efa11"}': '{"timestamp_ms":1800000000000,"ack":"0:1@0011aabb"}',
+            "13960 acknowledged": "Note: this program is not fully optimised, so it is slow.\n  212 acknowledged",
+        }.items():
+            self.assertTrue(shown_output.matches(shown, printed), printed)
+
+    def test_counts_settings_and_further_lines_may_not_vary(self):
+        for shown, printed in {
+            "0 lost": "1 lost",
+            "13960 acknowledged": "0 acknowledged",
+            "images  1  0  1 second": "images  2  0  1 second",
+            "lock  30 seconds": "lock  20 seconds",
+            "ready": "Warning\nready",
+            "sent 1 record...": "sent 1 record to orders",
+        }.items():
+            self.assertFalse(shown_output.matches(shown, printed), printed)
+
+    def test_a_page_shows_the_first_lines_of_a_server(self):
+        self.assertTrue(shown_output.begins_with("one\ntwo\n", "one"))
+        self.assertFalse(shown_output.begins_with("one\ntwo\n", "two"))
 
 
 class Commands(unittest.TestCase):

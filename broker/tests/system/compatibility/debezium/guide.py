@@ -12,7 +12,8 @@ from pathlib import Path
 import pages
 from cluster import Cluster
 from committed import WITHIN
-from readme import matches, sections, transcript
+from readme import sections, transcript
+from shown_output import matches
 from report import Report
 from stage import CommandFailed, Stage, binary, repository, run
 from until import until
