@@ -6,6 +6,7 @@
 use std::fmt;
 use std::io;
 use std::os::fd::{AsFd, BorrowedFd};
+use std::panic::{RefUnwindSafe, UnwindSafe};
 use std::sync::{Arc, Weak};
 
 use bytes::Bytes;
@@ -30,6 +31,11 @@ pub struct FileSpan {
     /// How many bytes of the payload were [skipped](Self::advance).
     skipped: usize,
 }
+
+// `PackedEntries` promises both traits, and contains spans. A span's shared parts are immutable, and the log's locks
+// guard a report of damage, so a panic leaves nothing half changed.
+impl UnwindSafe for FileSpan {}
+impl RefUnwindSafe for FileSpan {}
 
 struct Checked {
     source: Arc<Source>,
