@@ -107,7 +107,9 @@ class Side(Servers):
 
     def _disk_bytes(self) -> int:
         def total() -> int:
-            return sum(file.stat().st_blocks * 512 for file in self.stage.dir.rglob("*"))
+            # A node's directory can be a link into memory, which a recursive pattern would not enter.
+            files = (file for home in self.stage.dir.iterdir() for file in home.rglob("*"))
+            return sum(file.stat().st_blocks * 512 for file in files)
 
         return until("no file disappears while they are counted", total, WITHIN, ignoring=(FileNotFoundError,))
 
