@@ -1,5 +1,4 @@
-//! What the metadata of a large cluster costs, and how long it takes to replace a lost rack. Prints Markdown tables for
-//! `docs/reference/performance.md`.
+//! What the metadata of a large cluster costs, and how long it takes to replace a lost rack. Prints Markdown tables.
 //!
 //! ```text
 //! cargo run --release -p manager --example scale

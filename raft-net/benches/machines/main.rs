@@ -1,4 +1,4 @@
-//! What slow state machines, and those on disk, cost. `docs/reference/performance.md` explains the figures.
+//! What slow state machines, and those on disk, cost.
 //!
 //! `cargo bench -p raft-net --bench machines [-- slow|rate|size]` takes about three minutes, and 8 GB in the target directory.
 
