@@ -2,7 +2,7 @@
 
 A `console` block shows a terminal: "$ " begins a command, "atm 1 ...> " a line typed at ATM 1, the rest is output.
 shown_output.py lists the values in the output that may vary. An `sh` block is pasted as a whole, and its output is not
-compared. `text`, `json`, `rust` and `java` blocks, and those without a language, are not run.
+compared. `text`, `json`, `rust`, `java` and `python` blocks, and those without a language, are not run.
 
 A server keeps its terminal, so the next command goes to a new one. At the end of a guide, and of each section of the
 README, Ctrl-C stops the servers. All guides find `flotilla` on the PATH, where the quick start installs it.
@@ -45,7 +45,7 @@ GUIDES = (
 )
 # Before these headings, a guide tells its reader to stop the servers.
 FRESH_STARTS = re.compile(r"^## Run a cluster on one machine$", re.MULTILINE)
-NOT_RUN = ("text", "json", "toml", "rust", "java", "")
+NOT_RUN = ("text", "json", "toml", "rust", "java", "python", "")
 # The end of each command that starts a server, and what the server prints once it is ready.
 SERVERS = {
     " dev": "Ctrl-C stops everything",

@@ -15,7 +15,6 @@ VARYING = {
     "size": r"\b\d+(?:\.\d+)? k?B\b",
     "rate": r"\b[1-9]\d*(?= (?:acknowledged|read)$)",
     "leader": r"\b\d+(?= leads\))",
-    "election": r"^.* leads in term \d+\.$",
     "leads and disk": r"\b\d+ (?:\d+%|-)(?= yes$)",
     "log index": r"(?<=^ok )\d+$",
 }
