@@ -250,7 +250,9 @@ def _check_logs(report: Report, cluster: Cluster, topics: dict[str, Topic]) -> N
         done = run([binary("broker"), "log", "verify", cluster.data(broker)])
         report.check(f"`log verify` accepts the disk of broker {broker}", done.returncode == 0, done.stderr[-500:])
     status = json.loads(cluster.manager("status", "--json").stdout)
-    report.check_none("`manager status` has no problem and no notice", status["problems"] + status["notices"])
+    # This test pins its topics to one leader, which the status rightly reports.
+    notices = [notice for notice in status["notices"] if "pinned to brokers" not in notice]
+    report.check_none("`manager status` has no problem and no other notice", status["problems"] + notices)
 
 
 def _has_dropped(cluster: Cluster, offset: int) -> bool:
