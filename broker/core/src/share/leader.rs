@@ -75,20 +75,18 @@ impl ShareLeader {
         policy_of: impl Fn(u64) -> SharePolicy,
     ) -> Self {
         let load = |(of, ledger): (Subscription, _)| {
-            (
-                of.group,
-                Group { reset: of.reset, begun: 0, queue: Queue::load(ledger, policy_of(of.group), now) },
-            )
+            let queue = Queue::load(ledger, policy_of(of.group), now);
+            (of.group, Group { reset: of.reset, begun: 0, queue })
         };
         let groups: BTreeMap<_, _> = ledger.groups().map(load).collect();
+
+        let busy = groups.iter().filter(|(_, group)| group.queue.is_busy());
+        let asking = groups.iter().filter(|(_, group)| group.queue.has_exhausted());
+
         Self {
             epoch,
-            busy: groups.iter().filter(|(_, group)| group.queue.is_busy()).map(|(id, _)| *id).collect(),
-            asking: groups
-                .iter()
-                .filter(|(_, group)| group.queue.has_exhausted())
-                .map(|(id, _)| *id)
-                .collect(),
+            busy: busy.map(|(id, _)| *id).collect(),
+            asking: asking.map(|(id, _)| *id).collect(),
             groups,
             changes: VecDeque::new(),
             committed: 0,
