@@ -70,8 +70,7 @@ pub enum DevCommand {
 pub struct DevNodeArgs {
     /// The node's id: 1, 2 and so on for brokers, and 101 to 103 for managers.
     pub id: u64,
-    /// The HTTP addresses of the managers, or the address `control` of an ephemeral cluster. The variable
-    /// FLOTILLA_ADMIN overrides the default.
+    /// The HTTP addresses of the managers, or the address `control` of an ephemeral cluster.
     #[arg(long, value_name = "HOST:PORT,...", value_delimiter = ',', value_parser = address::remote::<MANAGER_HTTP_PORT>, default_value = DEFAULT_HTTP)]
     pub http: Vec<HostPort>,
 }
