@@ -79,7 +79,8 @@ def acknowledgements(report: Report, admin: Admin, library: Library) -> None:
     queue.check(report, "the broker confirms each acknowledgement", (queue.accepted(), ann.errors()), ([0, 1], ""))
 
     def as_in_kafka(headers: list) -> dict:
-        return {name: value for name, value in headers if name != "__dlq.errors.topic.id"}
+        our_own = ("__dlq.errors.topic.id", "__dlq.errors.identity")
+        return {name: value for name, value in headers if name not in our_own}
 
     def letter(job: str, offset: int, count: int, why: str) -> tuple:
         headers = {"topic": queue.topic, "partition": 0, "offset": offset, "group": queue.name}
