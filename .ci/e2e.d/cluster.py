@@ -238,6 +238,19 @@ class Cluster:
             ignoring=NOT_YET,
         )
 
+    def wait_preferred_coordinators(self):
+        """Waits for the move of leaders that follows ten seconds after a broker's start.
+
+        Clients do not retry every request that meets a moved coordinator. For example, librdkafka's committed()
+        fails, and Java's consumer closes without leaving its group.
+        """
+
+        def is_balanced(broker):
+            topics = {topic["topic"]: topic["partitions"] for topic in self.metadata(self.kafka(broker))["topics"]}
+            return all(shard["leader"] == shard["replicas"][0]["id"] for shard in topics["__consumer_offsets"])
+
+        until("the preferred brokers coordinate the groups", lambda: all(map(is_balanced, self.brokers)), 60, every=0.2)
+
     def create_topic(self, name, partitions, replicas=3, via=None):
         via = via or next(node for node, process in self.brokers.items() if process.alive)
         run(

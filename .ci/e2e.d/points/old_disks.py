@@ -106,7 +106,7 @@ def _read_queue(stage, report):
         _send(cluster, stream, [count])
         report.check_none("it takes more", stream.check(cluster.bootstrap, [count + 1] * stream.partitions))
         replicas.wait_equal(cluster, stream.topic)
-    _wait_for_preferred_coordinators(cluster)
+    cluster.wait_preferred_coordinators()
     asked = [TopicPartition("small", 0), TopicPartition("wide", 19)]
     found = {(each.offset, each.metadata) for each in _group(cluster).committed(asked, timeout=60)}
     report.check("the group has its offsets", found == {(70, "a note"), (219, "n" * 4000)}, str(found)[:60])
@@ -132,16 +132,6 @@ def _send(cluster, stream, offsets):
 
 def _group(cluster):
     return Consumer({"bootstrap.servers": cluster.bootstrap, "group.id": GROUP, "log_level": 0})
-
-
-def _wait_for_preferred_coordinators(cluster):
-    """Brokers balance their leaders ten seconds after their start, and librdkafka's committed() fails during that move."""
-
-    def is_balanced(broker):
-        topics = {topic["topic"]: topic["partitions"] for topic in cluster.metadata(cluster.kafka(broker))["topics"]}
-        return all(partition["leader"] == partition["replicas"][0]["id"] for partition in topics["__consumer_offsets"])
-
-    until("the preferred brokers coordinate the groups", lambda: all(map(is_balanced, cluster.brokers)), 60, every=0.2)
 
 
 def _commit(group, offsets):

@@ -21,4 +21,5 @@ def test_real_clients_use_the_groups_of_kip_848(stage, report):
         for library in started:
             scenario(report, admin, library)
     if jars := libraries.java():
+        cluster.wait_preferred_coordinators()
         tools.consumer_groups(tools.Tools(report, admin, jars), started[-1])

@@ -23,5 +23,6 @@ def test_real_clients_use_share_groups(stage, report):
     workers.compacted_topic(report, admin, started)
     workers.leader_killed(report, admin, started)
     if jars := libraries.java():
+        cluster.wait_preferred_coordinators()
         tools.share_groups(tools.Tools(report, admin, jars), started[-1])
     limits.acls(report, admin, started)
