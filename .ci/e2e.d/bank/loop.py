@@ -18,7 +18,9 @@ class Teller:
     def __init__(self, bootstrap: str, name: str, instance: str, directory: str) -> None:
         self.ledger, self.hold = f"{name}-ledger", Path(directory, "hold")
         common = {"bootstrap.servers": bootstrap, "reconnect.backoff.max.ms": 1000, "log_level": 4}
-        self.producer = Producer({**common, "transactional.id": f"{name}-{instance}", "transaction.timeout.ms": 10_000})
+        transactional = {"transactional.id": f"{name}-{instance}", "transaction.timeout.ms": 10_000}
+        # After a re-bootstrap, librdkafka can wait for a coordinator that it has discarded: see docs/clients.md.
+        self.producer = Producer({**common, **transactional, "metadata.recovery.strategy": "none"})
         retrying(self.producer.init_transactions)
         group = {"group.id": name, "session.timeout.ms": 6000, "heartbeat.interval.ms": 300}
         self.consumer = Consumer({**common, **group, "enable.auto.commit": False, "auto.offset.reset": "earliest"})
