@@ -57,6 +57,18 @@ def addresses() -> dict[str, str | None]:
     return {name: pod["status"].get("podIP") for name, pod in pods().items()}
 
 
+def delete_pods(selection: str, namespace: str = "flotilla") -> None:
+    """Waits until the pods are gone. kubectl's own wait can hang if a StatefulSet reuses a pod's name at once."""
+    earlier = {pod["metadata"]["uid"] for pod in objects("pods", namespace).values()}
+    names = sh(f"kubectl -n {namespace} delete pods {selection} --wait=false -o name").split()
+
+    def remaining() -> list[str]:
+        found = objects("pods", namespace).items()
+        return [name for name, pod in found if f"pod/{name}" in names and pod["metadata"]["uid"] in earlier]
+
+    until("the deleted pods are gone", lambda: not remaining(), 600, every=0.2)
+
+
 def wait_until_ready(name: str, count: int, namespace: str = "flotilla") -> None:
     sh(f"kubectl -n {namespace} wait pdb {name} --for=jsonpath='{{.status.currentHealthy}}'={count} --timeout=10m")
 

@@ -18,6 +18,7 @@ from kubernetes_guide import (
     Json,
     check_own_keys,
     commands,
+    delete_pods,
     objects,
     play,
     renewal,
@@ -76,7 +77,7 @@ def renew_authority(namespace: str) -> None:
 
     sh(f"cd {namespace}; openssl x509 -in ca.pem -key ca.key -days 7300 -set_serial 2 -out new.pem; mv new.pem ca.pem")
     issue(namespace, "node-2", objects("certificates", namespace)["node-2"]["spec"])
-    sh(f"kubectl -n {namespace} delete pod broker-2")
+    delete_pods("broker-2", namespace)
     wait_for(f"kubectl -n {namespace} wait pod broker-2 --for=condition=Ready")
     is_in_use = serves_certificate(objects("pods", namespace)["broker-2"], namespace)
     report.check("a certificate from the renewed CA works with the earlier CA", is_in_use)

@@ -21,6 +21,7 @@ from kubernetes_guide import (
     broker,
     check_own_keys,
     commands,
+    delete_pods,
     play,
     pods,
     released_manifest,
@@ -151,7 +152,7 @@ def all_at_once():
     sh(f"{UPGRADE} --wait --set updates.automatic=false")
     report.check("with the manual procedure, an upgrade restarts no pod", addresses() == before)
 
-    sh(f"{KUBECTL} delete pods -l app")
+    delete_pods("-l app")
     wait_until_ready("manager broker", 0)
     wait_until_ready("manager broker", 3)
     report.check("the cluster returns with its records", broker("consume idle --from-beginning") == "kept\n")
@@ -177,7 +178,7 @@ def switch():
     for name in "manager", "broker":
         sh(f"{KUBECTL} wait statefulset {name} --for=jsonpath={{.status.observedGeneration}}="
            f"$({KUBECTL} get statefulset {name} -o jsonpath={{.metadata.generation}})")
-    sh(f"{KUBECTL} delete pod manager-101 broker-1")
+    delete_pods("manager-101 broker-1")
     wait_until_ready("manager broker", 3)
     report.require("two pods run the later manifest", programs().count("flotilla") == 2, programs())
     broker("produce idle kept")
