@@ -97,6 +97,7 @@ impl Cleaner {
     pub(crate) async fn run(self: Arc<Self>) {
         let (mut ticks, mut schedules) = (rounds::every(TICK), HashMap::new());
         let mut headroom = Headroom::default();
+        let mut kept_bytes = 0;
         let mut pace = Pace::default();
         loop {
             ticks.tick().await;
@@ -109,20 +110,23 @@ impl Cleaner {
             let disk = Disk { free_bytes: self.free_bytes().await, dirty_bytes };
             for group in self.observe(&partitions, disk, &mut schedules) {
                 if let Some(schedule) = schedules.get_mut(&group) {
-                    self.clean_if_due(group, schedule).await;
+                    self.clean_if_due(group, schedule, kept_bytes).await;
                 }
             }
-            self.keep_headroom(&partitions, &mut headroom).await;
+            kept_bytes = self.keep_headroom(&partitions, &mut headroom).await;
         }
     }
 
-    /// Keeps free space for the next pass over the largest table.
-    async fn keep_headroom(&self, partitions: &[Compacted], headroom: &mut Headroom) {
+    /// Keeps free space for the next pass over the largest table, and returns how many bytes.
+    async fn keep_headroom(&self, partitions: &[Compacted], headroom: &mut Headroom) -> u64 {
         let tables = partitions.iter().map(|it| (it.group, it.reader.state().compaction()));
         let largest = tables.max_by_key(|(_, table)| table.clean_bytes);
         let (group, table) = largest.unwrap_or((GroupId::ROOT, CompactionStatus::default()));
+
         let space = self.client.handle().space_left().await;
-        self.set_aside(group, headroom.round(&table, |bytes| is_crowded(space, bytes))).await;
+        let kept_bytes = headroom.round(&table, |bytes| is_crowded(space, bytes));
+        self.set_aside(group, kept_bytes).await;
+        kept_bytes
     }
 
     /// The disk space that a pass may use.
@@ -183,7 +187,7 @@ impl Cleaner {
         due.into_iter().map(|(_, group)| group).collect()
     }
 
-    async fn clean_if_due(&self, group: GroupId, schedule: &mut Schedule) {
+    async fn clean_if_due(&self, group: GroupId, schedule: &mut Schedule, headroom: u64) {
         // A broker that was away sees old configs first. They could compact a topic that keeps every record now. So could
         // managers that were restored from a backup. Some broker may know better.
         let current = self.client.read_current().await.ok();
@@ -199,7 +203,8 @@ impl Cleaner {
             return;
         };
         let begun = Instant::now();
-        let result = if is_confirmed { self.pass(&partition, job).await } else { Ok(Ending::Unconfirmed) };
+        let result =
+            if is_confirmed { self.pass(&partition, job, headroom).await } else { Ok(Ending::Unconfirmed) };
         let name = metadata.partition_of(group).map(|(topic, id)| format!("{}/{}", topic.name, id.as_u32()));
         let (name, took) = (name.unwrap_or_default(), begun.elapsed());
         match &result {
@@ -219,7 +224,7 @@ impl Cleaner {
         schedule.ended(&job, result, &self.tuning, now_ms());
     }
 
-    async fn pass(&self, partition: &Compacted, job: Job) -> Result<Ending, CleanerError> {
+    async fn pass(&self, partition: &Compacted, job: Job, headroom: u64) -> Result<Ending, CleanerError> {
         let (Compacted { group, reader, policy, .. }, handle) = (partition, self.client.handle());
         let free = self.free_bytes().await;
         let secret = uuid::Uuid::new_v4().into_bytes();
@@ -232,7 +237,7 @@ impl Cleaner {
             let Ok((action, advanced)) = tokio::task::spawn_blocking(advance).await else { break };
             pass = advanced;
             // At each action, because producers would take the space that a step frees within milliseconds.
-            let needed = pass.space_needed(reader.state(), self.free_bytes().await);
+            let needed = pass.space_needed(reader.state(), self.free_bytes().await, headroom);
             let is_crowding = self.set_aside(*group, needed).await;
             self.account(&mut throttle, pass.work(), is_crowding).await;
             let current = self.compacted(&self.client.view().current(), *group);

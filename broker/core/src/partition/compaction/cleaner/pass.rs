@@ -190,32 +190,51 @@ impl Pass {
     }
 
     /// The free disk space that producers must leave now, in bytes. If they took it, this pass or the next one could never free
-    /// any. `free_now` is what the pass may use of the disk at present.
-    pub fn space_needed(&self, state: &PartitionState, free_now: u64) -> u64 {
-        let (free, needed, copy) = (self.free_bytes, self.needed_bytes, self.copy_bytes);
-        if !matches!(self.stage, Stage::Copying(_)) {
-            if self.job.is_resumed {
-                // The earlier leader has given producers all that the pass could spare.
-                return free.min(self.job.bytes);
-            }
-            // The plan may find that fewer clean records survive.
-            let of_clean = if needed <= free.saturating_add(free / 4) { needed } else { 0 };
-            return of_clean.max(free.min(self.job.bytes) / 2);
+    /// any. `free_now` is what the pass may use of the disk at present, and `headroom` what was set aside before the pass.
+    pub fn space_needed(&self, state: &PartitionState, free_now: u64, headroom: u64) -> u64 {
+        match self.stage {
+            Stage::Copying(_) => self.space_while_copying(state, free_now),
+            // The log may drop what an earlier pass has replaced only now, so the free space at the start says too little.
+            Stage::Planning(_) | Stage::Expiring(_) => self.space_while_planning().max(headroom),
         }
+    }
+
+    fn space_while_planning(&self) -> u64 {
+        let (free, needed) = (self.free_bytes, self.needed_bytes);
+        if self.job.is_resumed {
+            // The earlier leader has given producers all that the pass could spare.
+            return free.min(self.job.bytes);
+        }
+
+        // The plan may find that fewer clean records survive.
+        let of_clean = if needed <= free.saturating_add(free / 4) { needed } else { 0 };
+        of_clean.max(free.min(self.job.bytes) / 2)
+    }
+
+    fn space_while_copying(&self, state: &PartitionState, free_now: u64) -> u64 {
+        let (needed, copy) = (self.needed_bytes, self.copy_bytes);
         let left = |bytes: u64| bytes.saturating_sub(self.work.written);
         let for_this = left(needed).max(needed.min(self.job.bytes / LAG_PARTS)).min(left(copy));
+
         // An earlier leader may have copied a part of the table.
         let table = copy + self.earlier_bytes;
         let for_next = space_to_copy(table);
-        // It may be more, because the log can still have what an earlier leader has replaced.
-        let free_after = free.saturating_add(self.job.bytes).saturating_sub(copy);
-        if free_after < for_next / 2 {
+
+        // A resumed pass can free far more, because the log still has what the earlier leader has replaced.
+        let free_after = self.free_bytes.saturating_add(self.job.bytes).saturating_sub(copy);
+        if free_after < for_next / 2 && !self.job.is_resumed {
             return for_this;
         }
+
         // So many bytes may arrive during this pass, and still leave room for the next one.
         let spare = free_after.saturating_sub(for_next);
         let arrived = state.bytes_from(self.span.limit).saturating_sub(self.later_bytes);
-        for_this.max(for_next.min(free_now.saturating_sub(spare.saturating_sub(arrived))))
+        let kept = match spare.saturating_sub(arrived) {
+            // This also covers the space that the log frees before the next call.
+            0 => for_next,
+            allowed => for_next.min(free_now.saturating_sub(allowed)),
+        };
+        for_this.max(kept)
     }
 
     /// Takes the result of [`Action::Read`].

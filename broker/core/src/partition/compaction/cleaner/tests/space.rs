@@ -57,15 +57,15 @@ fn update_a_large_table(burst: usize, steps_per_leader: usize, updates: impl Ite
     while replica.view().high_watermark < Offset::new(800) {
         let before = replica.last;
         let is_crowded = |aside| log_bytes(&replica) + aside + RESERVE >= DISK;
-        let aside = headroom.round(&replica.state.compaction(), is_crowded);
-        produce(&mut replica, burst.max(5), aside);
+        let kept = headroom.round(&replica.state.compaction(), is_crowded);
+        produce(&mut replica, burst.max(5), kept);
         replica.free_bytes = DISK - log_bytes(&replica);
         let Some((job, mut pass)) = replica.begin() else {
             assert_ne!(replica.last, before, "the disk is full, and no pass is due");
             continue;
         };
         let ending = (0..steps_per_leader).find_map(|_| {
-            let aside = pass.space_needed(&replica.state, DISK - log_bytes(&replica));
+            let aside = pass.space_needed(&replica.state, DISK - log_bytes(&replica), kept);
             produce(&mut replica, burst, aside);
             let ending = replica.next_step(&mut pass).map(|step| replica.propose(step)).err();
             assert!(log_bytes(&replica) <= DISK, "{:?}", replica.state.compaction());
@@ -87,6 +87,48 @@ fn a_table_of_a_third_of_the_disk_stays_compacted_however_fast_it_is_updated() {
         update_a_large_table(burst, steps_per_leader, (0..).map(|nth| nth * 37 % 100));
         update_a_large_table(burst, steps_per_leader, (0..3).cycle());
     }
+}
+
+#[test]
+fn a_pass_that_begins_before_the_log_has_shrunk_keeps_the_headroom() {
+    let mut replica = table();
+    write_keys(&mut replica, 1..21);
+    let headroom = Headroom::default().round(&replica.state.compaction(), |_| true);
+    assert!(headroom > 100_000, "{headroom}");
+
+    replica.free_bytes = 10_000;
+    let (_, pass) = replica.begin().unwrap();
+    assert_eq!(pass.space_needed(&replica.state, 10_000, headroom), headroom);
+
+    // Producers have already been given the space of a table that does not fit.
+    assert_eq!(pass.space_needed(&replica.state, 10_000, 0), 5_000);
+}
+
+#[test]
+fn producers_that_have_used_their_share_get_nothing_that_a_step_frees() {
+    let mut replica = table();
+    write_keys(&mut replica, 1..60);
+    replica.free_bytes = 100_000;
+    let (_, pass) = replica.clean_partly(90);
+    assert!(pass.space_needed(&replica.state, 60_000, 0) < 60_000);
+
+    write_keys(&mut replica, 0..50);
+    let needed = pass.space_needed(&replica.state, 10_000, 0);
+    assert!((110_000..115_000).contains(&needed), "{needed}");
+}
+
+#[test]
+fn a_resumed_pass_on_a_full_disk_keeps_room_for_the_next_one() {
+    let mut replica = table();
+    write_keys(&mut replica, 1..21);
+    replica.free_bytes = 100_000;
+    replica.clean_partly(70);
+    replica.fail_over();
+
+    replica.free_bytes = 10_000;
+    let (_, pass) = replica.clean_partly(1);
+    let needed = pass.space_needed(&replica.state, 10_000, 0);
+    assert!((110_000..115_000).contains(&needed), "{needed}");
 }
 
 #[test]
