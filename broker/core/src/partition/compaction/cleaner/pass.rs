@@ -189,12 +189,13 @@ impl Pass {
         self.work
     }
 
-    /// The free disk space that producers must leave now, in bytes. If they took it, this pass or the next one could never free
-    /// any. `free_now` is what the pass may use of the disk at present, and `headroom` what was set aside before the pass.
+    /// The free disk space that producers must leave now, in bytes. If they took it, this pass or the next one could
+    /// never free any. `free_now` is what the pass may use of the disk at present, and `headroom` is what was set
+    /// aside before the pass.
     pub fn space_needed(&self, state: &PartitionState, free_now: u64, headroom: u64) -> u64 {
         match self.stage {
             Stage::Copying(_) => self.space_while_copying(state, free_now),
-            // The log may drop what an earlier pass has replaced only now, so the free space at the start says too little.
+            // The log may still be dropping what the last pass has replaced, and producers must not get that space.
             Stage::Planning(_) | Stage::Expiring(_) => self.space_while_planning().max(headroom),
         }
     }
