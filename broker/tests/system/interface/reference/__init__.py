@@ -18,6 +18,5 @@ def pages(programs: dict[str, list[Command]], reported: dict[str, Metric]) -> di
         "docs/reference/configuration": configuration.page(serve),
         "docs/reference/metrics": metrics.page(reported),
         "docs/reference/endpoints": endpoints.page(),
-        "sim/commands": commands.page_of_sim(programs["sim"]),
     }
     return {repository() / f"{name}.md": NOTICE + "\n\n".join(page) + "\n" for name, page in blocks.items()}

@@ -12,8 +12,7 @@ INTRODUCTION = """\
 
 Each section lists the flags of one command, except for the common flags below. Every command has `--help`, and wrong
 usage ends with exit code 2. [json.txt](../../broker/tests/system/interface/recorded/json.txt) lists the keys that
-`--json` prints, for most commands under their [names in `broker` and `manager`](#broker-and-manager). The simulator
-has [its own page](../../sim/commands.md).
+`--json` prints, for most commands under their [names in `broker` and `manager`](#broker-and-manager).
 
 ## Common flags"""
 SEPARATE_PROGRAMS = """\
@@ -41,8 +40,6 @@ COMMON = (
     ),
     ("Every command of `atm` accepts:", "atm", "--timeout --json"),
 )
-# If an earlier command has explained flags in this many words, a later command lists those flags with a link.
-MIN_REPEATED_WORDS = 18
 # These flags of `broker serve` and `manager serve` work like the settings of that name, although their help differs.
 REWORDED = {"--moved", "--token-file", "--restore-after", "--allow-host", "--log-format", "--log-level"}
 SYNONYM = "The same as the command"
@@ -62,7 +59,7 @@ def page(programs: dict[str, list[Command]], settings: list[Option]) -> Iterator
         yield bullets(map(_item, options))
 
     for program, found in programs.items():
-        if program not in (*COUNTERPARTS, "sim"):
+        if program not in COUNTERPARTS:
             yield from sections(found, common, settings)
 
     yield SEPARATE_PROGRAMS
@@ -70,15 +67,9 @@ def page(programs: dict[str, list[Command]], settings: list[Option]) -> Iterator
     yield from sections([commands[name] for name, new in COUNTERPARTS.items() if not new], common, settings)
 
 
-def page_of_sim(commands: list[Command]) -> Iterator[str]:
-    yield "# Commands of the simulator"
-    yield from sections(commands, [], [])
-
-
 def sections(commands: list[Command], common: list[set[Option]], settings: list[Option]) -> Iterator[str]:
     """A set of common flags is left out only for a command that has the whole set."""
     aliases = {f"{parent.name} {word}": names for parent in commands for word, names in parent.subcommands.items()}
-    explained: dict[Command, list[Option]] = {}
     for command in commands:
         hidden = {option for options in common if options.issubset(command.options) for option in options}
         own = [it for it in command.options if it not in hidden and (it.flags or not OBVIOUS.fullmatch(it.meaning))]
@@ -90,19 +81,16 @@ def sections(commands: list[Command], common: list[set[Option]], settings: list[
         if _about(command).startswith(SYNONYM):
             continue
 
-        linked, link = _explained_elsewhere(command, own, explained, settings)
-        explained[command] = [option for option in own if option not in linked]
-        items = [_item(option, _is_required(option, command)) for option in explained[command]]
+        linked, link = _explained_as_settings(command, own, settings)
+        items = [_item(option, _is_required(option, command)) for option in own if option not in linked]
         if linked:
             items.append(link)
         if items:
             yield bullets(items)
 
 
-def _explained_elsewhere(
-    command: Command, own: list[Option], explained: dict[Command, list[Option]], settings: list[Option]
-) -> tuple[list[Option], str]:
-    """The options that the page of settings or an earlier command explains, and the item that lists them."""
+def _explained_as_settings(command: Command, own: list[Option], settings: list[Option]) -> tuple[list[Option], str]:
+    """The options that the page of settings explains, and the item that refers to that page."""
     word = command.name.rpartition(" ")[2]
 
     def is_setting(option: Option) -> bool:
@@ -110,22 +98,10 @@ def _explained_elsewhere(
         return option in settings or is_reworded
 
     if word in ("serve", "check") and (same := list(filter(is_setting, own))):
-        names = "A flag for each setting" if same == settings else _names(same)
+        names = "A flag for each setting" if command.name.startswith("flotilla ") else _names(same)
         return same, f"{names}: see [Configuration](configuration.md#settings)"
 
-    def repeated(earlier: Command) -> list[Option]:
-        is_same_program = earlier.name.split()[0] == command.name.split()[0]
-        return [it for it in own if is_same_program and it in explained[earlier] and not _is_required(it, command)]
-
-    def words(earlier: Command) -> int:
-        return sum(len(option.meaning.split()) for option in repeated(earlier))
-
-    best = max(explained, key=words, default=None)
-    if best is None or words(best) < MIN_REPEATED_WORDS:
-        return [], ""
-
-    anchor = re.sub(r"[^\w -]", "", _title(best)).lower().replace(" ", "-")
-    return repeated(best), f"{_names(repeated(best))}: as in [`{best.name}`](#{anchor})"
+    return [], ""
 
 
 def _title(command: Command) -> str:
