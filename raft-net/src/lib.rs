@@ -188,6 +188,7 @@ pub use tls::certificates::{
 };
 pub use tls::expiry::CertificateExpiry;
 pub use tls::limits::explaining_verifier;
+pub use tls::subject::Subject;
 pub use versions::{Downgraded, Stored};
 pub use {bytes, raft_core, raft_wal};
 

@@ -26,7 +26,7 @@ use x509_parser::prelude::{FromDer, GeneralName, X509Certificate};
 use limits::{explaining_verifier, unsupported, unsupported_key};
 
 use crate::tls::expiry::CertificateExpiry;
-use crate::tls::limits;
+use crate::tls::{limits, subject};
 
 /// The file with the certificate of the authority.
 pub const AUTHORITY_FILE: &str = "ca.pem";
@@ -53,7 +53,7 @@ pub fn node_files(node: NodeId) -> [String; 2] {
 pub enum Owner {
     /// A node of the cluster.
     Node,
-    /// A client. This is the common name (CN) of the certificate's subject.
+    /// A client. This is the most specific [common name](crate::Subject::common_name) of the certificate's subject.
     Client(String),
 }
 
@@ -66,8 +66,7 @@ impl Owner {
         if names.any(|name| matches!(name, GeneralName::DNSName(name) if name.ends_with(NODES))) {
             return Some(Self::Node);
         }
-        let name = parsed.subject().iter_common_name().next()?.as_str().ok()?;
-        Some(Self::Client(name.to_owned()))
+        subject::common_name(parsed.subject()).map(Self::Client)
     }
 }
 

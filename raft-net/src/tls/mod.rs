@@ -4,3 +4,4 @@ pub(crate) mod authority;
 pub(crate) mod certificates;
 pub(crate) mod expiry;
 pub(crate) mod limits;
+pub(crate) mod subject;
