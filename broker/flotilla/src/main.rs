@@ -138,8 +138,8 @@ enum Cluster {
     Running(ClusterCommand),
     #[command(subcommand)]
     Log(LogCommand),
-    /// Replace the outdated pods of a cluster in Kubernetes, and wait until the cluster is healthy. The Helm chart runs
-    /// this command.
+    /// Replace the outdated pods of a cluster in Kubernetes, and wait until the cluster is available. The Helm chart
+    /// runs this command.
     #[command(hide = true)]
     Roll(RollArgs),
 }

@@ -233,13 +233,18 @@ pub(crate) fn wait_until_handed_over(managers: &Managers, broker: NodeId) -> any
     }
 }
 
-/// The problems that may hold up the drain of a broker. If the manager is too old to send their kinds, all problems.
-fn reasons_to_wait(status: Status, broker: NodeId) -> Vec<Problem> {
+/// The problems with their kinds. If the manager is too old to send the kinds, each kind is unknown.
+pub(super) fn typed_problems(status: Status) -> Vec<Problem> {
     if status.problem_details.is_empty() {
         let untyped = |text| Problem { kind: ProblemKind::Unknown, broker: None, text };
         return status.problems.into_iter().map(untyped).collect();
     }
-    status.problem_details.into_iter().filter(|problem| problem.blocks_drain_of(broker)).collect()
+    status.problem_details
+}
+
+/// The problems that may hold up the drain of a broker.
+fn reasons_to_wait(status: Status, broker: NodeId) -> Vec<Problem> {
+    typed_problems(status).into_iter().filter(|problem| problem.blocks_drain_of(broker)).collect()
 }
 
 fn show(moved: u64, all: u64, remaining: &str) {

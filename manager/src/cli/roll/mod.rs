@@ -5,6 +5,7 @@
 //! it can be interrupted and run again.
 
 mod kubernetes;
+mod outcome;
 
 use std::path::PathBuf;
 use std::process::ExitCode;
@@ -14,6 +15,7 @@ use clap::Args;
 use flotilla_ops::note;
 
 use self::kubernetes::{Kubernetes, Pod, StatefulSet};
+use self::outcome::Outcome;
 use super::cluster::Managers;
 use super::operator;
 use crate::admin::client;
@@ -33,7 +35,8 @@ pub struct RollArgs {
 }
 
 impl RollArgs {
-    /// Runs until all pods are up to date and the cluster is healthy. Prints what it is waiting for.
+    /// Runs until all pods are up to date and the cluster is available. Prints what it is waiting for, and at the
+    /// end the problems that remain.
     pub fn run(self) -> ExitCode {
         super::report(self.roll())
     }
@@ -43,29 +46,37 @@ impl RollArgs {
         let managers = self.managers.open()?;
 
         let mut printed = String::new();
-        // The API server and the managers may be unreachable for a while, so an error is only a reason to wait.
-        while let Some(reason) =
-            advance(&kubernetes, &managers).unwrap_or_else(|why| Some(format!("{why:#}")))
-        {
+        let problems = loop {
+            let reason = match advance(&kubernetes, &managers) {
+                Ok(Outcome::Done(problems)) => break problems,
+                Ok(Outcome::Waiting(reason)) => reason,
+                // The API server and the managers may be unreachable for a while, so an error is only a reason to wait.
+                Err(why) => format!("{why:#}"),
+            };
+
             if reason != printed {
                 note!("Waiting: {reason}");
                 printed = reason;
             }
             std::thread::sleep(INTERVAL);
-        }
+        };
 
-        note!("All pods are up to date, and the cluster is healthy.");
+        let state = if problems.is_empty() { "healthy" } else { "available" };
+        note!("All pods are up to date, and the cluster is {state}.");
+        for problem in problems {
+            note!("A problem remains: {problem}");
+        }
         Ok(ExitCode::SUCCESS)
     }
 }
 
-/// Stops the next pod, if that is safe. Returns what remains to wait for.
-fn advance(kubernetes: &Kubernetes, managers: &client::Managers) -> anyhow::Result<Option<String>> {
+/// Stops the next pod, if that is safe.
+fn advance(kubernetes: &Kubernetes, managers: &client::Managers) -> anyhow::Result<Outcome> {
     let mut unready = None;
     for name in SETS {
         let set = kubernetes.stateful_set(name)?;
         if !set.is_observed() {
-            return Ok(Some(format!("Kubernetes has not processed the StatefulSet {name} yet")));
+            return Ok(Outcome::Waiting(format!("Kubernetes has not processed the StatefulSet {name} yet")));
         }
 
         let pods = kubernetes.pods(name)?;
@@ -86,8 +97,11 @@ fn advance(kubernetes: &Kubernetes, managers: &client::Managers) -> anyhow::Resu
     }
 
     match unready {
-        Some(progress) => Ok(Some(progress)),
-        None => Ok(operator::read(managers)?.0.problems.into_iter().next()),
+        Some(progress) => Ok(Outcome::Waiting(progress)),
+        None => {
+            let (status, _) = operator::read(managers)?;
+            Ok(Outcome::of(operator::typed_problems(status)))
+        }
     }
 }
 
