@@ -18,6 +18,7 @@ use crate::state::{BrokerId, Metadata};
 const MAX_REPORT_BYTES: usize = 64 << 10;
 /// With these bounds, a report is smaller than the 64 KiB that managers accept.
 const MAX_OFFENDERS: usize = 16;
+const MAX_CLIENT_BYTES: usize = 260;
 const MAX_STOPPED_REPLICAS: usize = 800;
 const MAX_DAMAGED: usize = 32;
 const MAX_UNCLEANABLE: usize = 200;
@@ -119,8 +120,12 @@ impl Offender {
     /// The only resource that is not memory.
     pub const CONNECTIONS: &'static str = "connections";
 
-    /// Describes a client that holds `used` of `resource`.
-    pub fn new(client: String, resource: &str, used: u64) -> Self {
+    /// Describes a client that holds `used` of `resource`. Keeps only the first 260 bytes of a long name.
+    pub fn new(mut client: String, resource: &str, used: u64) -> Self {
+        while client.len() > MAX_CLIENT_BYTES {
+            client.pop();
+        }
+
         Self { client, resource: resource.to_owned(), used }
     }
 }

@@ -561,7 +561,7 @@ impl ManagerClient {
     }
 
     fn with_author(&self, command: Command) -> Command {
-        let author = self.author.clone().filter(|_| self.view.current().level() >= FeatureLevel::TIMELINES);
+        let author = self.author.clone().filter(|author| self.view.current().level() >= author.level());
         match author.zip(command.config_edit()) {
             Some((author, edit)) => Command::Authored { author, edit },
             None => command,

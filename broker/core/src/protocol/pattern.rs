@@ -7,6 +7,8 @@ use regex::bytes::{Regex, RegexBuilder};
 pub const PATTERN_BYTES_MAX: usize = 4096;
 /// The most memory for a compiled pattern, and again for its cache. Matching takes time in proportion to it.
 const COMPILED_BYTES_MAX: usize = 256 << 10;
+/// The most classes in a pattern for text that ignores case. Folding the case of a large class takes milliseconds.
+const FOLDED_CLASSES_MAX: usize = 16;
 
 /// A compiled pattern.
 #[derive(Debug)]
@@ -17,30 +19,50 @@ pub struct Pattern(Regex);
 #[error("{0}")]
 pub struct InvalidPattern(pub String);
 
+/// What the names consist of.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Alphabet {
+    Ascii,
+    Unicode,
+}
+
 impl Pattern {
-    /// Compiles a pattern.
+    /// Compiles a pattern for the names of topics, which are ASCII.
     ///
     /// # Errors
     /// If the pattern is invalid or too large.
     pub fn new(text: &str) -> Result<Self, InvalidPattern> {
+        Self::with_alphabet(text, Alphabet::Ascii)
+    }
+
+    /// Compiles a pattern for names that may contain any character, such as transactional ids.
+    ///
+    /// # Errors
+    /// If the pattern is invalid or too large.
+    pub fn for_text(text: &str) -> Result<Self, InvalidPattern> {
+        Self::with_alphabet(text, Alphabet::Unicode)
+    }
+
+    fn with_alphabet(text: &str, alphabet: Alphabet) -> Result<Self, InvalidPattern> {
         if text.len() > PATTERN_BYTES_MAX {
             return Err(InvalidPattern(format!("the pattern is longer than {PATTERN_BYTES_MAX} bytes")));
         }
 
         // RE2 has neither flag. With `u`, case folding of Unicode classes can take seconds, and `x` would allow spaces
         // that hide a `u` from this check.
-        if text
-            .split("(?")
-            .skip(1)
-            .any(|flags| flags.chars().take_while(char::is_ascii_alphabetic).any(|it| "ux".contains(it)))
-        {
+        if has_flag(text, 'u') || has_flag(text, 'x') {
             return Err(InvalidPattern("unrecognized flag".to_owned()));
         }
 
-        let text = from_re2(text);
+        let classes: usize = ["[", r"\p", r"\P"].iter().map(|start| text.matches(start).count()).sum();
+        if alphabet == Alphabet::Unicode && has_flag(text, 'i') && classes > FOLDED_CLASSES_MAX {
+            return Err(InvalidPattern(format!("with (?i), the limit is {FOLDED_CLASSES_MAX} classes")));
+        }
+
+        let text = from_re2(text, alphabet);
         // Compile the bare pattern first, because `a)|(b` would become valid inside the parentheses.
-        compile(&text)?;
-        compile(&format!("^(?:{text})$")).map(Self)
+        compile(&text, alphabet)?;
+        compile(&format!("^(?:{text})$"), alphabet).map(Self)
     }
 
     /// Whether the pattern matches the whole name.
@@ -49,10 +71,15 @@ impl Pattern {
     }
 }
 
-fn compile(text: &str) -> Result<Regex, InvalidPattern> {
+fn has_flag(text: &str, flag: char) -> bool {
+    let mut groups = text.split("(?").skip(1);
+    groups.any(|flags| flags.chars().take_while(char::is_ascii_alphabetic).any(|it| it == flag))
+}
+
+fn compile(text: &str, alphabet: Alphabet) -> Result<Regex, InvalidPattern> {
     let mut builder = RegexBuilder::new(text);
-    // The names of topics are ASCII.
-    builder.unicode(false).size_limit(COMPILED_BYTES_MAX).dfa_size_limit(COMPILED_BYTES_MAX);
+    builder.unicode(alphabet == Alphabet::Unicode);
+    builder.size_limit(COMPILED_BYTES_MAX).dfa_size_limit(COMPILED_BYTES_MAX);
 
     builder.build().map_err(|error| {
         // The lines before the last one repeat the pattern.
@@ -64,7 +91,7 @@ fn compile(text: &str) -> Result<Regex, InvalidPattern> {
 
 /// Translates the RE2 syntax that the regex crate lacks: `\Q...\E`, which Java's `Pattern.quote` produces, and a
 /// literal `-` after a class, as in `[\w-.]`.
-fn from_re2(mut rest: &str) -> String {
+fn from_re2(mut rest: &str, alphabet: Alphabet) -> String {
     let mut text = String::new();
     while let Some((plain, escaped)) = rest.split_once('\\') {
         text.push_str(plain);
@@ -74,8 +101,12 @@ fn from_re2(mut rest: &str) -> String {
             rest = after;
         } else {
             let mut characters = escaped.chars();
-            text.push('\\');
-            text.extend(characters.next());
+            let first = characters.next();
+            match first.and_then(ascii_escape).filter(|_| alphabet == Alphabet::Unicode) {
+                Some(ascii) => text.push_str(ascii),
+                None => text.extend(['\\'].into_iter().chain(first)),
+            }
+
             rest = characters.as_str();
             if escaped.starts_with(['d', 'D', 's', 'S', 'w', 'W']) && rest.starts_with('-') {
                 text.push('\\');
@@ -84,6 +115,21 @@ fn from_re2(mut rest: &str) -> String {
     }
 
     text + rest
+}
+
+/// In RE2, these escapes know only ASCII, whatever the text is.
+fn ascii_escape(letter: char) -> Option<&'static str> {
+    Some(match letter {
+        'd' => "[0-9]",
+        'D' => "[^0-9]",
+        's' => r"[\t\n\f\r ]",
+        'S' => r"[^\t\n\f\r ]",
+        'w' => "[0-9A-Za-z_]",
+        'W' => "[^0-9A-Za-z_]",
+        'b' => r"(?-u:\b)",
+        'B' => r"(?-u:\B)",
+        _ => return None,
+    })
 }
 
 #[cfg(test)]
@@ -110,6 +156,29 @@ mod tests {
         ] {
             assert_eq!(Pattern::new(pattern).expect("valid").matches(name), expected, "{pattern} and {name}");
         }
+    }
+
+    #[test]
+    fn a_pattern_for_text_matches_characters() {
+        for (pattern, name, expected) in [
+            ("pay-.", "pay-ä", true),
+            ("pay-..", "pay-ä", false),
+            ("pay-[äö]", "pay-ö", true),
+            ("pay-[^ä]", "pay-😀", true),
+            ("(?i)PAY-Ä+", "pay-äÄ", true),
+            (r"\pL+", "größe", true),
+            (r"\w+", "größe", false),
+            (r"[\w-.]+\b\W\d\s\S", "a-b€1 ä", true),
+        ] {
+            assert_eq!(
+                Pattern::for_text(pattern).expect("valid").matches(name),
+                expected,
+                "{pattern} and {name}"
+            );
+        }
+
+        let costly = format!("(?i){}", r"\p{Any}".repeat(FOLDED_CLASSES_MAX + 1));
+        assert!(Pattern::for_text(&costly).expect_err("too costly").to_string().contains("16 classes"));
     }
 
     #[test]

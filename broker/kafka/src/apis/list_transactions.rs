@@ -51,7 +51,7 @@ pub(super) async fn answer(mut call: Call<'_>) -> Result<Response, CallError> {
     let unknown = request.state_filters.iter().filter(|name| !is_known(name)).cloned();
     let response = ListTransactionsResponse::default().with_unknown_state_filters(unknown.collect());
     let pattern = request.transactional_id_pattern.as_deref().filter(|pattern| !pattern.is_empty());
-    let Ok(pattern) = pattern.map(Pattern::new).transpose() else {
+    let Ok(pattern) = pattern.map(Pattern::for_text).transpose() else {
         return call.answer(&response.with_error_code(ResponseError::InvalidRegularExpression.code()));
     };
 

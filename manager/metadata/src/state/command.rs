@@ -322,9 +322,12 @@ impl Command {
             Self::DeleteTopic { .. } => ("delete a topic", FIRST),
             Self::AddPartitions { .. } => ("add partitions", FIRST),
             Self::AlterSettings { .. } => ("change topic configs", FIRST),
-            Self::Authored { edit, .. } => {
+            Self::Authored { author, edit } => {
                 let (name, level) = Self::from(edit.clone()).describe();
-                (name, level.max(FeatureLevel::TIMELINES))
+                (name, level.max(author.level()))
+            }
+            Self::ChangeAccess(change) if change.has_long_name() => {
+                ("use a user name above 255 bytes", FeatureLevel::LONG_NAMES)
             }
             Self::BeginTimeline { .. } => ("begin a timeline", FeatureLevel::TIMELINES),
             Self::Demote { .. } => ("demote a broker", FeatureLevel::MOVES),

@@ -70,8 +70,14 @@ impl FeatureLevel {
     /// Adds named listeners, the configs of access control, the minimum replication factor, and quotas without effect.
     pub const LISTENERS: Self = Self::ORDERED_JOBS;
 
+    /// Adds user names above 255 bytes.
+    pub const LONG_NAMES: Self = Self(14);
+
+    /// Adds the refusal of new mapping rules that may match other subjects than in Kafka.
+    pub const EXACT_RULES: Self = Self::LONG_NAMES;
+
     /// The highest level that this program knows.
-    pub const NEWEST: Self = Self::ORDERED_JOBS;
+    pub const NEWEST: Self = Self::LONG_NAMES;
 
     /// The level with this number.
     pub const fn new(number: u16) -> Self {

@@ -19,7 +19,7 @@ pub(super) use self::policy::Policy;
 
 pub use acls::{AclBinding, Effect, MAX_RESOURCE_BYTES, Operation, Pattern, PatternError, Resource, Who};
 pub use policy::{FIRST_CLUSTER_ACL, ONLY_SUPERUSERS};
-pub use principals::{Mismatch, PrincipalRules, RuleError, is_subject};
+pub use principals::{Mismatch, NoUser, PrincipalRules, RuleError, is_subject};
 pub use quotas::{
     ByteRate, ClientId, ClientIdError, EntityName, MAX_CLIENT_ID_BYTES, QuotaChange, QuotaEntity, QuotaKind,
 };
@@ -82,6 +82,26 @@ pub enum AccessChange {
         /// What it is checked with. `None` takes the password away.
         credential: Option<ScramCredential>,
     },
+}
+
+impl AccessChange {
+    /// Whether it names a user whose name needs [`FeatureLevel::LONG_NAMES`](crate::FeatureLevel::LONG_NAMES).
+    pub(super) fn has_long_name(&self) -> bool {
+        match self {
+            Self::Password { user, .. }
+            | Self::OrdinaryPassword { user, .. }
+            | Self::Superuser { user, .. } => user.is_long(),
+            Self::Rules { add, remove } => {
+                add.iter().chain(remove).any(|acl| matches!(&acl.who, Who::User(user) if user.is_long()))
+            }
+            Self::Quotas(changes) => changes.iter().any(|change| match &change.entity {
+                QuotaEntity::User(EntityName::Exactly(user))
+                | QuotaEntity::UserAndClient(EntityName::Exactly(user), _) => user.is_long(),
+                _ => false,
+            }),
+            Self::Required(_) => false,
+        }
+    }
 }
 
 impl Access {

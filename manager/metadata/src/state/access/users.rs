@@ -11,8 +11,10 @@ use crate::state::level::FeatureLevel;
 
 /// The longest salt, in bytes.
 const MAX_SALT_BYTES: usize = 64 << 10;
-/// The longest name of a user.
-pub const MAX_USER_NAME_BYTES: usize = 255;
+/// The longest name of a user. The name may be the whole subject of a certificate.
+pub const MAX_USER_NAME_BYTES: usize = 1024;
+/// The longest name that nodes can decode without [`FeatureLevel::LONG_NAMES`].
+const MAX_SHORT_NAME_BYTES: usize = 255;
 
 /// The name with which a user logs in: 1 to [`MAX_USER_NAME_BYTES`] bytes without control characters, and not `*`, which
 /// stands for everyone. Cheap to clone.
@@ -41,6 +43,11 @@ impl UserName {
     pub fn anonymous() -> &'static Self {
         static ANONYMOUS: LazyLock<UserName> = LazyLock::new(|| UserName("ANONYMOUS".into()));
         &ANONYMOUS
+    }
+
+    /// Whether the name may be stored or sent to other nodes only from [`FeatureLevel::LONG_NAMES`] on.
+    pub fn is_long(&self) -> bool {
+        self.0.len() > MAX_SHORT_NAME_BYTES
     }
 
     /// The name.

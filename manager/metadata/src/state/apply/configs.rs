@@ -4,7 +4,8 @@ use std::sync::{Arc, LazyLock};
 
 use raft_core::LogIndex;
 
-use crate::state::access::Policy;
+use crate::state::access::{Policy, PrincipalRules};
+use crate::state::configs::cluster::access::PRINCIPAL_MAPPING_RULES;
 use crate::state::configs::cluster::bucket::BUCKET_ID;
 use crate::state::configs::cluster::came_with_level_13;
 use crate::state::configs::table::REMOTE_STORAGE_ENABLE;
@@ -159,6 +160,7 @@ impl Metadata {
                     .cluster_configs
                     .altered(broker, &of_cluster)
                     .map_err(AlterSettingsRefused::Setting)?;
+                self.check_mapping_rules(&of_cluster)?;
                 let altered =
                     dynamic.of_broker(broker).altered(&of_broker).map_err(AlterSettingsRefused::Setting)?;
                 dynamic.put_broker(broker, altered);
@@ -167,6 +169,26 @@ impl Metadata {
         }
         if dynamic != *self.dynamic_configs {
             (self.dynamic_configs, self.changed_at) = (Arc::new(dynamic), at);
+        }
+        Ok(())
+    }
+
+    /// Refuses new mapping rules that may match other subjects than in Kafka. The rules in use can be set again, because
+    /// some tools send all configs with each change.
+    fn check_mapping_rules(&self, changes: &[ConfigChange]) -> Result<(), AlterSettingsRefused> {
+        if self.level < FeatureLevel::EXACT_RULES {
+            return Ok(());
+        }
+
+        for change in changes.iter().filter(|change| change.name == PRINCIPAL_MAPPING_RULES.name) {
+            let ConfigOperation::Set(text) = &change.operation else { continue };
+            let new =
+                text.parse::<PrincipalRules>().ok().filter(|rules| rules != self.access.principal_rules());
+
+            if let Some(why) = new.and_then(|rules| rules.difference()) {
+                let error = PRINCIPAL_MAPPING_RULES.invalid(text, format!("other rules ({why})"));
+                return Err(AlterSettingsRefused::Setting(error));
+            }
         }
         Ok(())
     }

@@ -6,8 +6,8 @@ use std::net::IpAddr;
 use serde::{Deserialize, Serialize};
 
 use super::{ConfigChange, ConfigResource, ConfigValues};
-use crate::state::BrokerId;
 use crate::state::access::UserName;
+use crate::state::{BrokerId, FeatureLevel};
 
 /// Who changes a config.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -20,6 +20,16 @@ pub enum Author {
     AdminToken(IpAddr),
     /// A node of the cluster, for example a manager that relays a request with the admin token.
     Node,
+}
+
+impl Author {
+    /// The feature level from which a command can record this author.
+    pub(crate) fn level(&self) -> FeatureLevel {
+        match self {
+            Self::User(user) if user.is_long() => FeatureLevel::LONG_NAMES,
+            _ => FeatureLevel::TIMELINES,
+        }
+    }
 }
 
 impl fmt::Display for Author {

@@ -3,7 +3,10 @@
 use std::net::Ipv4Addr;
 
 use super::*;
-use crate::state::access::{AccessChange, EntityName, QuotaChange, QuotaEntity, QuotaKind, UserName};
+use crate::state::access::{
+    AccessChange, AclBinding, Effect, EntityName, Operation, QuotaChange, QuotaEntity, QuotaKind, Resource,
+    UserName, Who,
+};
 use crate::state::configs::{Author, ConfigChange, ConfigResource};
 
 const TWO: BrokerId = NodeId::new(2);
@@ -52,6 +55,58 @@ fn all_of_it_survives_a_snapshot() {
     assert_eq!(access.principal_rules().user("CN=ann", None).unwrap().as_str(), "ANN");
     assert!(access.allows_without_acl());
     assert_eq!(Vec::from_iter(access.quotas().map(|(_, kind, rate)| kind.number(rate))), [12.5]);
+}
+
+#[test]
+fn older_nodes_see_no_long_user_name() {
+    for (bytes, is_long) in [(255, false), (256, true)] {
+        let user = UserName::new(&"a".repeat(bytes)).unwrap();
+        let acl = AclBinding {
+            who: Who::User(user.clone()),
+            from: None,
+            effect: Effect::Deny,
+            operation: Operation::All,
+            resource: Resource::Cluster,
+        };
+        let entity = QuotaEntity::User(EntityName::Exactly(user.clone()));
+        let edit = set("num.partitions", "2").config_edit().unwrap();
+
+        for command in [
+            Command::ChangeAccess(AccessChange::Rules { add: vec![acl], remove: Vec::new() }),
+            Command::ChangeAccess(AccessChange::Quotas(vec![QuotaChange {
+                entity,
+                kind: QuotaKind::Fetch,
+                rate: None,
+            }])),
+            Command::ChangeAccess(AccessChange::Superuser { user: user.clone(), is_superuser: true }),
+            Command::Authored { author: Author::User(user), edit },
+        ] {
+            assert_eq!(command.level() > FeatureLevel::LISTENERS, is_long, "{command:?}");
+
+            let metadata = newest_cluster(1, &[command]);
+            assert_eq!(Metadata::decode(&metadata.encode()).unwrap(), metadata);
+        }
+    }
+}
+
+#[test]
+fn a_rule_that_differs_from_java_keeps_its_meaning_if_stored_and_is_refused_if_new() {
+    let command = || set("ssl.principal.mapping.rules", "RULE:(?i)^cn=jörg$/admin/");
+    let accepted = Response::AlterSettings(Ok(()));
+
+    let mut old = cluster_at(FeatureLevel::LISTENERS);
+    assert_eq!(apply(&mut old, command()), accepted);
+    let restored = Metadata::decode(&old.encode()).unwrap();
+    assert_eq!(restored.access().principal_rules().user("CN=JÖRG", None).unwrap().as_str(), "admin");
+
+    let mut new = newest_cluster(1, &[]);
+    let Response::AlterSettings(Err(refused)) = apply(&mut new, command()) else {
+        panic!("the rule is accepted")
+    };
+    assert!(refused.to_string().contains("Write (?iu)"), "{refused}");
+
+    new.access = restored.access.clone();
+    assert_eq!(apply(&mut new, command()), accepted);
 }
 
 #[test]

@@ -2,23 +2,12 @@
 
 use regex::{Captures, Regex, RegexBuilder};
 
+use super::{exact, tokens};
+
 /// The most memory for a compiled pattern. Matching takes time in proportion to it.
 const COMPILED_BYTES_MAX: usize = 256 << 10;
-
-/// The classes that are ASCII in Java, with their names in the `regex` crate.
-const CLASSES: [(&str, &str); 11] = [
-    ("d", "digit"),
-    ("s", "space"),
-    ("w", "word"),
-    ("p{Alnum}", "alnum"),
-    ("p{Alpha}", "alpha"),
-    ("p{Digit}", "digit"),
-    ("p{Lower}", "lower"),
-    ("p{Punct}", "punct"),
-    ("p{Space}", "space"),
-    ("p{Upper}", "upper"),
-    ("p{XDigit}", "xdigit"),
-];
+/// The exact translation of a pattern is larger than the approximate one, because its dot excludes more characters.
+const EXACT_BYTES_MAX: usize = 4 * COMPILED_BYTES_MAX;
 
 /// A compiled pattern.
 #[derive(Clone, Debug)]
@@ -27,18 +16,30 @@ pub(super) struct JavaPattern {
     whole: Regex,
     /// The numbers of the groups that directly follow an equals sign.
     value_groups: Vec<usize>,
+    /// Why the pattern has only an approximate translation.
+    difference: Option<String>,
 }
 
 impl JavaPattern {
+    /// The approximate translation decides which patterns are valid. Clusters have stored such patterns, and nodes of all
+    /// versions must agree on them. A pattern without an exact translation has a [difference](Self::difference).
+    ///
     /// # Errors
     /// The cause, if the pattern is invalid or unsupported.
     pub(super) fn new(text: &str) -> Result<Self, String> {
-        let text = translate(text);
-        // The bare pattern comes first, because `a)|(b` would become valid inside the parentheses.
-        let anywhere = compile(&text)?;
-        let whole = compile(&format!("^(?:{text})$"))?;
+        let approximate = approximate(text);
+        let fallback = compile_both(&approximate, COMPILED_BYTES_MAX)?;
 
-        Ok(Self { anywhere, whole, value_groups: value_groups(&text) })
+        let exact = exact::translate(text).and_then(|exact| compile_both(&exact, EXACT_BYTES_MAX));
+        let difference = exact.as_ref().err().cloned();
+        let (anywhere, whole) = exact.unwrap_or(fallback);
+
+        Ok(Self { anywhere, whole, value_groups: value_groups(&approximate), difference })
+    }
+
+    /// Why the pattern may match other texts than in Java, and the remedy.
+    pub(super) fn difference(&self) -> Option<&str> {
+        self.difference.as_deref()
     }
 
     pub(super) fn matches(&self, text: &str) -> bool {
@@ -79,16 +80,25 @@ impl JavaPattern {
     }
 }
 
-fn compile(text: &str) -> Result<Regex, String> {
-    RegexBuilder::new(text).size_limit(COMPILED_BYTES_MAX).build().map_err(|error| {
+/// Compiles a pattern for searching, and for matching a whole text.
+fn compile_both(text: &str, bytes_max: usize) -> Result<(Regex, Regex), String> {
+    // The bare pattern comes first, because `a)|(b` would become valid inside the parentheses.
+    let anywhere = compile(text, bytes_max)?;
+    let whole = compile(&format!("^(?:{text})$"), bytes_max)?;
+
+    Ok((anywhere, whole))
+}
+
+fn compile(text: &str, bytes_max: usize) -> Result<Regex, String> {
+    RegexBuilder::new(text).size_limit(bytes_max).build().map_err(|error| {
         // The lines before the last one repeat the pattern.
         let error = error.to_string();
         error.lines().last().unwrap_or_default().trim_start_matches("error: ").to_owned()
     })
 }
 
-/// Rewrites the escapes that the `regex` crate lacks, or reads differently.
-fn translate(mut rest: &str) -> String {
+/// Rewrites only the escapes that the `regex` crate lacks, or reads differently.
+fn approximate(mut rest: &str) -> String {
     let mut text = String::new();
     while let Some((plain, escaped)) = rest.split_once('\\') {
         text.push_str(plain);
@@ -106,15 +116,11 @@ fn translate_escape<'a>(escaped: &'a str, text: &mut String) -> &'a str {
         return rest;
     }
 
-    for (java, name) in CLASSES {
-        let negated = java[..1].to_ascii_uppercase() + &java[1..];
-        for (written, sign) in [(java, ""), (&negated, "^")] {
-            let Some(rest) = escaped.strip_prefix(written) else { continue };
-            text.push_str(&format!("[[:{sign}{name}:]]"));
-            // In `[\w-.]`, the dash is no range.
-            text.extend(rest.starts_with('-').then_some('\\'));
-            return rest;
-        }
+    if let Some((class, rest)) = tokens::ascii_class(escaped) {
+        text.push_str(&class);
+        // In `[\w-.]`, the dash is no range.
+        text.extend(rest.starts_with('-').then_some('\\'));
+        return rest;
     }
 
     let mut characters = escaped.chars();

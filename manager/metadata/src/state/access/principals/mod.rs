@@ -1,16 +1,18 @@
 //! The user of a client certificate: `ssl.principal.mapping.rules`, with Kafka's syntax (KIP-371).
 
+mod exact;
 mod java_pattern;
 mod rule;
 mod subjects;
 #[cfg(test)]
 mod tests;
+mod tokens;
 
 use std::str::FromStr;
 
 use self::rule::Rule;
 pub use self::subjects::{Mismatch, is_subject};
-use super::users::UserName;
+use super::users::{MAX_USER_NAME_BYTES, UserName};
 
 /// Each connection with a certificate may run all rules.
 const MAX_RULES: usize = 100;
@@ -33,18 +35,58 @@ pub struct RuleError {
     why: String,
 }
 
-impl PrincipalRules {
-    /// The user of a certificate. `subject` has the form of RFC 2253. `None` if no rule matches, or the result is no
-    /// valid user name.
-    pub fn user(&self, subject: &str, common_name: Option<&str>) -> Option<UserName> {
-        if self.is_common_name() {
-            return UserName::new(common_name?).ok();
-        }
+/// Why a certificate has no user.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+pub enum NoUser {
+    /// There are no rules, and the subject has no usable common name.
+    #[error(
+        "the subject has no common name, or an unreadable or ambiguous one. Issue another certificate, or set \
+         ssl.principal.mapping.rules"
+    )]
+    NoCommonName,
+    /// No rule matches the subject.
+    #[error("no rule of ssl.principal.mapping.rules matches the subject. Add a rule, or append DEFAULT")]
+    NoRule,
+    /// The name has this many bytes.
+    #[error(
+        "the user name would have {0} bytes, but the limit is {MAX_USER_NAME_BYTES}. Shorten the name with \
+         ssl.principal.mapping.rules"
+    )]
+    TooLong(usize),
+    /// The name is invalid for another reason.
+    #[error(
+        "the user name would be {0:?}, but a name must not be empty or *, or contain control characters. Issue another \
+         certificate, or change ssl.principal.mapping.rules"
+    )]
+    Invalid(String),
+}
 
-        match self.first_match(subject) {
-            Some(name) => UserName::new(&name).ok(),
-            None => UserName::new(subject).ok().filter(|_| self.has_default),
+impl PrincipalRules {
+    /// The user of a certificate. `subject` has the form of RFC 2253.
+    ///
+    /// # Errors
+    /// See [`NoUser`].
+    pub fn user(&self, subject: &str, common_name: Option<&str>) -> Result<UserName, NoUser> {
+        let name = match self.first_match(subject) {
+            Some(mapped) => mapped,
+            None if self.has_default => subject.to_owned(),
+            None if self.is_common_name() => common_name.ok_or(NoUser::NoCommonName)?.to_owned(),
+            None => return Err(NoUser::NoRule),
+        };
+
+        if name.len() > MAX_USER_NAME_BYTES {
+            return Err(NoUser::TooLong(name.len()));
         }
+        UserName::new(&name).map_err(|_| NoUser::Invalid(name))
+    }
+
+    /// Names the first rule that may match other subjects than in Kafka, with the cause and the remedy. Such a rule
+    /// cannot be set from feature level 14 on, but a stored rule or a rule in a config file still applies.
+    pub fn difference(&self) -> Option<String> {
+        let mut numbered = self.rules.iter().zip(1..);
+        let (why, number) = numbered.find_map(|(rule, number)| Some((rule.difference()?, number)))?;
+
+        Some(format!("rule {number} may match other subjects than in Kafka: {why}"))
     }
 
     /// The rules as they were written.

@@ -57,6 +57,11 @@ impl Rule {
         Ok((Self { pattern, replacement, case }, rest))
     }
 
+    /// See [`JavaPattern::difference`].
+    pub(super) fn difference(&self) -> Option<&str> {
+        self.pattern.difference()
+    }
+
     /// `None` if the pattern does not match the whole subject.
     pub(super) fn apply(&self, subject: &str) -> Option<String> {
         if !self.pattern.matches(subject) {

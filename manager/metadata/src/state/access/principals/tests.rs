@@ -28,8 +28,76 @@ fn the_first_rule_that_matches_the_whole_subject_gives_the_name() {
         ("RULE:.*/all/", "CN=a", Some("allall")),
         ("RULE:^CN=.*$//", "CN=a", None),
     ] {
-        let user = rules(text).user(subject, Some("common"));
+        let user = rules(text).user(subject, Some("common")).ok();
         assert_eq!(user.as_ref().map(UserName::as_str), expected, "{text} for {subject}");
+    }
+}
+
+#[test]
+fn a_long_subject_is_a_name_and_each_missing_name_has_its_cause() {
+    let subject = |bytes: usize| format!("CN={}", "a".repeat(bytes - 3));
+
+    assert_eq!(rules("DEFAULT").user(&subject(1024), None).unwrap().as_str(), subject(1024));
+    assert_eq!(rules("DEFAULT").user(&subject(1025), None), Err(NoUser::TooLong(1025)));
+    assert_eq!(rules("").user("O=lab", None), Err(NoUser::NoCommonName));
+    assert_eq!(rules(SHORTEN).user("CN=ann", Some("ann")), Err(NoUser::NoRule));
+    assert_eq!(rules("").user("CN=*", Some("*")), Err(NoUser::Invalid("*".to_owned())));
+}
+
+#[test]
+fn a_pattern_matches_what_it_matches_in_java() {
+    const KELVIN_SIGN: &str = "\u{212a}";
+
+    for (pattern, matching, other) in [
+        ("(?i)k", "K", KELVIN_SIGN),
+        ("(?i)[a-z]+", "aZ", "ſ"),
+        (r"(?i)\w", "K", KELVIN_SIGN),
+        ("(?i)[^k]", KELVIN_SIGN, "K"),
+        ("(?iu)jörg", "JÖRG", "JORG"),
+        ("(?iu)i[^,]", "İa", "i,"),
+        ("(?i)j(?-i:ö)rg", "JöRG", "JÖRG"),
+        ("((?i)a|b)c", "Bc", "BC"),
+        ("a.", "aä", "a\u{2028}"),
+        ("(?s)a.", "a\u{2028}", "a"),
+        ("[a-z&&[^x]]", "a", "x"),
+        ("[]a-]+", "]-a", "b"),
+        (r"[\w-.]{2,3}?", "a-.", "a"),
+        (r"\Qa.\E+\x41\u00e4\p{Lu}\b", "a..AäB", "a.a.AäB"),
+    ] {
+        let rules = rules(&format!("RULE:^{pattern}$/user/"));
+
+        assert_eq!(rules.difference(), None, "{pattern}");
+        assert!(rules.user(matching, None).is_ok(), "{pattern} for {matching}");
+        assert_eq!(rules.user(other, None), Err(NoUser::NoRule), "{pattern} for {other}");
+    }
+}
+
+#[test]
+fn a_pattern_that_java_reads_differently_is_reported_with_the_cause() {
+    for (pattern, cause) in [
+        ("(?i)jörg", "(?i) does not apply to ö"),
+        (r"(?i)[a-\xff]", "(?i) does not apply to"),
+        (r"(?i)\p{Lu}", r"\p{Lower}"),
+        ("(?iu)[a-z]", "letters in a class"),
+        (r"(?U)\w+", "flag (?U)"),
+        ("(?x)[a b]", "flag (?x)"),
+        ("(?m)^a", "flag (?m)"),
+        (".*+a", "possessive"),
+        ("a?+", "possessive"),
+        ("a{1,2}+", "possessive"),
+        ("a{1, 2}", "only digits"),
+        ("(.*)+", "can be empty"),
+        ("(a|)*", "can be empty"),
+        ("[[:alpha:]]", "[:alpha:]"),
+        ("[a-z--x]", "-- is not supported"),
+        ("[+--]", "-- is not supported"),
+        ("[a~~b]", "~~ is not supported"),
+        ("[a&&]", "nested class"),
+        (r"\v", r"escape \v"),
+        (r"\p{Cntrl}", r"escape \p{Cntrl}"),
+    ] {
+        let why = rules(&format!("RULE:a/b/,RULE:{pattern}/user/")).difference().unwrap_or_default();
+        assert!(why.starts_with("rule 2 may match") && why.contains(cause), "{pattern}: {why}");
     }
 }
 
@@ -77,11 +145,11 @@ fn a_subject_that_no_certificate_can_get_as_its_name_is_found() {
 proptest! {
     #[test]
     fn no_rule_and_no_subject_cause_a_panic(
-        text in r"RULE:[aé.*()\\$|w]{0,6}/[aé\\$01{}]{0,4}/[L,]?",
+        text in r"RULE:[aé.*()\\$|w?i\[\]{}px-]{0,8}/[aé\\$01{}]{0,4}/[L,]?",
         subject in r"(CN=)?[aé\\,=]{0,5}",
     ) {
         if let Ok(rules) = text.parse::<PrincipalRules>() {
-            rules.user(&subject, None);
+            let _ = rules.user(&subject, None);
             rules.mismatch(&subject);
         }
     }
