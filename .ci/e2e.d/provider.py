@@ -20,10 +20,10 @@ class Provider:
         self.public_keys.write_text(json.dumps({"keys": [{"kty": "RSA", "kid": "1", "n": number, "e": "AQAB"}]}))
         self.flags = [f"--token-keys={self.public_keys}", f"--token-issuer={ISSUER}", f"--token-audience={AUDIENCE}"]
 
-    def token(self, user, seconds=600):
+    def token(self, user, seconds=600, audience_claim="aud"):
         """A signed token, and the time when it ends."""
         end = int(time.time()) + seconds
-        claims = {"iss": ISSUER, "aud": AUDIENCE, "sub": user, "exp": end}
+        claims = {"iss": ISSUER, audience_claim: AUDIENCE, "sub": user, "exp": end}
         signed = ".".join(_text(json.dumps(part).encode()) for part in ({"alg": "RS256", "kid": "1"}, claims))
         unsigned = self._key.with_suffix(".unsigned")
         unsigned.write_text(signed)

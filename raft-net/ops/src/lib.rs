@@ -1,12 +1,15 @@
 //! What the programs share: tasks, signals, logging, tables, flags and metrics. It knows nothing of topics or of Kafka.
 //!
-//! The feature `http` adds the HTTP server and client, and `tls` the files and flags of TLS clients.
+//! The feature `http` adds the HTTP server and client, `external` the HTTP client for servers outside the cluster, and
+//! `tls` the files and flags of TLS clients.
 #![forbid(unsafe_code)]
 
 pub mod confirm;
 pub mod directory_watch;
 pub mod expiry;
 pub mod explain;
+#[cfg(feature = "external")]
+pub mod external;
 pub mod flags;
 #[cfg(feature = "http")]
 pub mod http;
@@ -27,6 +30,8 @@ pub mod process;
 pub mod progress;
 pub mod ready;
 pub mod rounds;
+#[cfg(feature = "tls")]
+pub mod server_verifier;
 pub mod table;
 pub mod task;
 pub mod transfer;

@@ -7,19 +7,17 @@
 //! | `remote` | calls the `object_store` crate, which builds the request and retries it |
 //! | `adapter` | adds the headers that the crate cannot send, and accepts responses that it would reject |
 //! | `credentials` | signs the request with keys or a role |
-//! | `http`, `connector`, `proxy` | send the request, with limits on its time and on the size of the response |
+//! | `http` | sends the request, with limits on its time and on the size of the response |
 //! | `rejection`, `page` | interpret an error response, or a page of a list |
 
 mod adapter;
 mod address;
-mod connector;
 mod credentials;
 mod directory;
 mod error;
 mod http;
 mod options;
 mod page;
-mod proxy;
 mod rejection;
 mod remote;
 #[cfg(test)]
@@ -33,6 +31,7 @@ use std::sync::Arc;
 
 use async_trait::async_trait;
 use bytes::Bytes;
+use flotilla_ops::external::Proxies;
 use tokio_rustls::rustls::ClientConfig;
 
 pub use self::address::BucketUrl;
@@ -41,7 +40,6 @@ use self::credentials::{Credentials, Source};
 use self::directory::Directory;
 pub use self::error::StoreError;
 use self::http::Http;
-use self::proxy::Proxies;
 use self::remote::Remote;
 use self::variables::Environment;
 pub use self::variables::Variables;
@@ -91,7 +89,7 @@ impl BucketUrl {
             Place::Bucket(bucket) => bucket,
         };
         let environment = Environment(variables);
-        let proxies = Proxies::read(environment);
+        let proxies = Proxies::read(variables);
 
         // Even with an `http` URL, a proxy or the endpoint that issues tokens can need TLS.
         let authorities = environment.get("AWS_CA_BUNDLE").filter(|_| bucket.cloud == Cloud::S3);

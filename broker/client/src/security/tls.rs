@@ -5,12 +5,14 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use flotilla_ops::input::pem::{certificates, private_key, provider};
+use flotilla_ops::server_verifier::ServerVerifier;
 use tokio_rustls::rustls::{self, ClientConfig, RootCertStore};
 
 /// The files of a TLS client, in PEM.
 #[derive(Clone, Debug, Default)]
 pub struct Tls {
-    /// The authorities to trust. `None` for those of the system, or those that `SSL_CERT_FILE` or `SSL_CERT_DIR` names.
+    /// The authorities and the self-signed servers to trust. `None` for those of the system, or those that
+    /// `SSL_CERT_FILE` or `SSL_CERT_DIR` names.
     pub authorities: Option<PathBuf>,
     /// The client's certificate chain and its private key.
     pub identity: Option<(PathBuf, PathBuf)>,
@@ -36,7 +38,8 @@ impl Tls {
     pub fn load(&self) -> Result<Arc<ClientConfig>, TlsError> {
         let builder = ClientConfig::builder_with_provider(provider())
             .with_safe_default_protocol_versions()?
-            .with_root_certificates(self.roots()?);
+            .dangerous()
+            .with_custom_certificate_verifier(Arc::new(self.verifier()?));
         Ok(Arc::new(match &self.identity {
             None => builder.with_no_client_auth(),
             Some((chain, key)) => {
@@ -45,14 +48,19 @@ impl Tls {
         }))
     }
 
-    fn roots(&self) -> Result<RootCertStore, TlsError> {
-        let mut roots = RootCertStore::empty();
-        let Some(file) = &self.authorities else {
-            roots.add_parsable_certificates(rustls_native_certs::load_native_certs().certs);
-            return if roots.is_empty() { Err(TlsError::NoSystemRoots) } else { Ok(roots) };
+    fn verifier(&self) -> Result<ServerVerifier, TlsError> {
+        let trusted = match &self.authorities {
+            None => rustls_native_certs::load_native_certs().certs,
+            Some(file) => {
+                // The system's store may contain unusable certificates, but a file that the user has chosen may not.
+                let trusted = read(file, certificates)?;
+                let mut roots = RootCertStore::empty();
+                trusted.iter().try_for_each(|certificate| roots.add(certificate.clone()))?;
+                trusted
+            }
         };
-        read(file, certificates)?.into_iter().try_for_each(|certificate| roots.add(certificate))?;
-        Ok(roots)
+
+        ServerVerifier::new(trusted).ok_or(TlsError::NoSystemRoots)
     }
 }
 

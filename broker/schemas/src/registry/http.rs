@@ -9,7 +9,8 @@ use std::time::{Duration, Instant};
 
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
-use flotilla_ops::http::client::{HttpClient, Response, Tls, block_on};
+use flotilla_ops::external::{Document, Downloader, Proxies};
+use flotilla_ops::http::client::block_on;
 use flotilla_ops::input::trim;
 use raft_net::HostPort;
 use tokio_rustls::rustls::ClientConfig;
@@ -33,7 +34,6 @@ pub struct RegistryUrls(Vec<Instance>);
 #[derive(Clone, Debug, PartialEq, Eq)]
 struct Instance {
     url: Url,
-    address: HostPort,
 }
 
 impl FromStr for RegistryUrls {
@@ -65,30 +65,42 @@ impl Instance {
             );
         }
         let host = url.host_str().unwrap_or_default().trim_matches(['[', ']']);
-        let address = HostPort::new(host, url.port_or_known_default().unwrap_or_default());
-        Ok(Self { address: address.map_err(|why| why.to_string())?, url })
+        HostPort::new(host, url.port_or_known_default().unwrap_or_default())
+            .map_err(|why| why.to_string())?;
+        Ok(Self { url })
     }
 
-    fn get(&self, client: &HttpClient, path: &str, within: Duration) -> Result<Response, String> {
-        let target = format!("{}{path}", self.url.path().trim_end_matches('/'));
-        let sending = client.send(&self.address, "GET", &target, None);
-        let sent =
-            block_on(async { tokio::time::timeout(within, sending).await }).map_err(|why| why.to_string())?;
+    fn is_encrypted(&self) -> bool {
+        self.url.scheme() == "https"
+    }
 
-        let response = sent.map_err(|_| "no response in time")?.map_err(|why| why.to_string())?;
-        match response.status.as_u16() {
+    fn get(&self, client: &Downloader, path: &str, within: Duration) -> Result<Document, String> {
+        let url = format!("{}{path}", self.url.as_str().trim_end_matches('/'));
+        let url = Url::parse(&url).map_err(|why| why.to_string())?;
+        let response = block_on(client.get(&url, within)).map_err(|why| why.to_string())??;
+
+        let status = response.status;
+        let server = response.detour.as_deref().unwrap_or("the server");
+        match status.as_u16() {
             200 => Ok(response),
             // A registry without GUIDs lacks the whole route, and still serves the other schemas.
             404 if is_absent(&response.body) || path.starts_with(super::GUID_PATH) => Ok(response),
-            401 | 403 => Err(format!("{}: check schema-registry-login-file", response.status)),
-            _ => Err(format!("the server returned {}", response.status)),
+            401 | 403 if response.lost_login => Err(format!(
+                "{server} returned {status}, because a login does not follow a redirect: set schema-registry to \
+                 that server"
+            )),
+            401 | 403 if response.detour.is_some() => {
+                Err(format!("{server} returned {status}: check schema-registry-login-file and NO_PROXY"))
+            }
+            401 | 403 => Err(format!("{status}: check schema-registry-login-file")),
+            _ => Err(format!("{server} returned {status}")),
         }
     }
 }
 
 /// Tells a missing subject, version or schema, whose codes are 40401 to 40403, from a wrong path.
-fn is_absent(body: &str) -> bool {
-    let body: serde_json::Value = serde_json::from_str(body).unwrap_or_default();
+fn is_absent(body: &[u8]) -> bool {
+    let body: serde_json::Value = serde_json::from_slice(body).unwrap_or_default();
     body["error_code"].as_u64().is_some_and(|code| code / 100 == 404)
 }
 
@@ -97,32 +109,32 @@ impl RegistryUrls {
     /// references.
     ///
     /// # Errors
-    /// If the login would not be encrypted, or that of `load_tls`.
+    /// If the login would not be encrypted, or if `load_tls` fails and a URL begins with `https`.
     pub fn open(
         &self,
         login: Option<&str>,
-        load_tls: impl Fn() -> Result<Arc<ClientConfig>, String>,
+        load_tls: impl FnOnce() -> Result<Arc<ClientConfig>, String>,
         timeout: Duration,
     ) -> Result<Registry, String> {
-        let with_client = |instance: &Instance| {
-            let tls = match (instance.url.scheme(), login) {
-                ("https", _) => Tls::Client(load_tls()?),
-                (_, None) => Tls::Off,
-                (_, Some(_)) => return Err("a login to the schema registry needs an https URL".to_owned()),
-            };
-            let client = HttpClient::new(tls, MAX_RESPONSE_BYTES).with_host_header(instance.url.authority());
-            let client =
-                login.iter().fold(client, |client, login| client.with_basic(&STANDARD.encode(login)));
-            Ok((instance.clone(), client))
-        };
-        let clients = self.0.iter().map(with_client).collect::<Result<_, String>>()?;
-        let instances = Instances { clients, first: AtomicUsize::new(0) };
+        if login.is_some() && !self.0.iter().all(Instance::is_encrypted) {
+            return Err("a login to the schema registry needs an https URL".to_owned());
+        }
+
+        // Even with an `http` URL, a proxy or a redirect can need TLS.
+        let tls = if self.0.iter().any(Instance::is_encrypted) { Ok(load_tls()?) } else { load_tls() };
+        let mut client = Downloader::new(tls, Proxies::from_env(), MAX_RESPONSE_BYTES);
+        if let Some(login) = login {
+            client = client.with_basic(&STANDARD.encode(login));
+        }
+
+        let instances = Instances { all: self.0.clone(), client, first: AtomicUsize::new(0) };
         Ok(Registry::new(Box::new(move |path, deadline| instances.get(path, deadline)), timeout))
     }
 }
 
 struct Instances {
-    clients: Vec<(Instance, HttpClient)>,
+    all: Vec<Instance>,
+    client: Downloader,
     /// The one that has answered last.
     first: AtomicUsize,
 }
@@ -130,16 +142,17 @@ struct Instances {
 impl Instances {
     /// Tries each instance, with an equal share of the time that is left.
     fn get(&self, path: &str, deadline: Instant) -> Result<Option<String>, Error> {
-        let (count, first, mut failures) = (self.clients.len(), self.first.load(Relaxed), Vec::new());
+        let (count, first, mut failures) = (self.all.len(), self.first.load(Relaxed), Vec::new());
         for tried in 0..count {
             let place = (first + tried) % count;
-            let (instance, client) = &self.clients[place];
+            let instance = &self.all[place];
             let share = deadline.saturating_duration_since(Instant::now()) / (count - tried) as u32;
-            match instance.get(client, path, share) {
+            match instance.get(&self.client, path, share) {
                 Ok(response) if response.body.len() >= MAX_RESPONSE_BYTES => return Err(too_large()),
                 Ok(response) => {
                     self.first.store(place, Relaxed);
-                    return Ok(response.status.is_success().then_some(response.body));
+                    let body = String::from_utf8_lossy(&response.body).into_owned();
+                    return Ok(response.status.is_success().then_some(body));
                 }
                 Err(why) => failures.push(format!("{}: {why}", instance.url.as_str().trim_end_matches('/'))),
             }
@@ -156,7 +169,6 @@ mod tests {
     fn urls_are_read_as_people_write_them() {
         let urls: RegistryUrls = " Registry:8081, HTTPS://[::1]/apis/ccompat/v7/ ".parse().unwrap();
         assert_eq!(urls.to_string(), "http://registry:8081/,https://[::1]/apis/ccompat/v7/");
-        assert_eq!(urls.0[1].address.to_string(), "[::1]:443");
         for (text, why) in [("", "write a URL"), ("file:///a", "write a URL"), ("https://a:b@c", "no login")]
         {
             assert!(text.parse::<RegistryUrls>().unwrap_err().contains(why), "{text}");
@@ -166,7 +178,7 @@ mod tests {
     #[test]
     fn a_wrong_path_is_no_missing_schema() {
         let bodies = [r#"{"error_code": 40403}"#, r#"{"error_code": 404}"#, "[]", "<html>"];
-        assert_eq!(bodies.map(is_absent), [true, false, false, false]);
+        assert_eq!(bodies.map(str::as_bytes).map(is_absent), [true, false, false, false]);
     }
 
     #[test]

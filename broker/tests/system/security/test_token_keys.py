@@ -14,9 +14,9 @@ from until import until
 from .authority import Authority
 
 
-def logs_in(nodes, provider):
+def logs_in(nodes, provider, **options):
     settings = {"security.protocol": "SASL_SSL", "sasl.mechanism": "OAUTHBEARER", "log_level": 0}
-    settings |= {"ssl.ca.location": str(nodes.certs / "ca.pem"), "oauth_cb": lambda _: provider.token("ann")}
+    settings |= {"ssl.ca.location": str(nodes.certs / "ca.pem"), "oauth_cb": lambda _: provider.token("ann", **options)}
     admin = AdminClient({"bootstrap.servers": nodes.bootstrap, **settings})
 
     admin.poll(0)

@@ -1,4 +1,5 @@
-//! An HTTP client for small requests. A connection is reused if its server keeps it open, which Flotilla's own servers do not.
+//! An HTTP client for small requests within the cluster, which never uses a proxy. A connection is reused if its server
+//! keeps it open, which Flotilla's own servers do not.
 
 use std::error::Error;
 use std::io;
@@ -75,8 +76,6 @@ pub struct HttpClient {
     max_body_bytes: usize,
     /// The `Authorization` header of requests without a token.
     authorization: Option<HeaderValue>,
-    /// The `Host` header, if it is not the server's IP address.
-    host: Option<String>,
 }
 
 impl HttpClient {
@@ -88,13 +87,7 @@ impl HttpClient {
             async move { connect(&server, &tls).await.map_err(ConnectError::from) }
         };
 
-        Self {
-            pool: Connector::new(connect).into_pool(),
-            is_encrypted,
-            max_body_bytes,
-            authorization: None,
-            host: None,
-        }
+        Self { pool: Connector::new(connect).into_pool(), is_encrypted, max_body_bytes, authorization: None }
     }
 
     /// The same client, which logs in with RFC 7617's `credentials` unless it has a token. It sends them only over TLS.
@@ -103,12 +96,6 @@ impl HttpClient {
         let mut authorization = HeaderValue::try_from(format!("Basic {credentials}")).ok();
         authorization.iter_mut().for_each(|header| header.set_sensitive(true));
         Self { authorization: authorization.filter(|_| self.is_encrypted), ..self }
-    }
-
-    /// The same client for a server that chooses its site by the `Host` header, as a proxy does.
-    #[must_use]
-    pub fn with_host_header(self, host: &str) -> Self {
-        Self { host: Some(host.to_owned()), ..self }
     }
 
     /// Sends a request, with a bearer token if there is one. `target` is the path and the query.
@@ -139,7 +126,7 @@ impl HttpClient {
     ) -> Result<Response, SendError> {
         let uri = Uri::builder().scheme("http").authority(server.to_string()).path_and_query(target).build();
         let mut request = Request::builder().method(method).uri(uri.map_err(io::Error::other)?);
-        request = request.header(HOST, self.host_header(server).await?);
+        request = request.header(HOST, Self::host_header(server).await?);
         if let Some(token) = token {
             request = request.header(AUTHORIZATION, format!("Bearer {token}"));
         } else if let Some(authorization) = &self.authorization {
@@ -169,11 +156,7 @@ impl HttpClient {
     }
 
     /// Our servers may refuse a name with a dot, but never an IP address.
-    async fn host_header(&self, server: &HostPort) -> io::Result<String> {
-        if let Some(host) = &self.host {
-            return Ok(host.clone());
-        }
-
+    async fn host_header(server: &HostPort) -> io::Result<String> {
         let address = lookup_host(server.to_string()).await?.next();
         Ok(address.ok_or(io::ErrorKind::NotFound)?.to_string())
     }

@@ -1,38 +1,6 @@
 //! Proxies. The host `store.invalid` does not exist, so only the proxy can answer for it.
 
 use super::mock::{AWS_KEYS, Mock, assert_contains, open, refused, unavailable};
-use crate::store::proxy::Proxies;
-use crate::store::variables::{Environment, Variables};
-
-fn is_proxied(variables: Variables, url: &str) -> bool {
-    Proxies::read(Environment(variables)).of(&url.parse().unwrap()).is_some()
-}
-
-#[test]
-fn the_variables_decide_which_hosts_use_a_proxy() {
-    let with_exceptions: Variables = |name| match name {
-        "https_proxy" => Some("proxy.invalid:3128".into()),
-        "NO_PROXY" => Some("a.invalid:443, *.b.invalid,192.0.2.0/24".into()),
-        _ => None,
-    };
-    for url in ["https://store.invalid", "https://aa.invalid", "https://198.51.100.1"] {
-        assert!(is_proxied(with_exceptions, url), "{url}");
-    }
-    for url in
-        ["http://store.invalid", "https://s3.a.invalid", "https://s3.b.invalid", "https://192.0.2.7:9000"]
-    {
-        assert!(!is_proxied(with_exceptions, url), "{url}");
-    }
-    for loopback in ["https://localhost", "https://b.localhost", "https://127.0.0.2", "https://[::1]:9000"] {
-        assert!(!is_proxied(with_exceptions, loopback), "{loopback}");
-    }
-
-    let except_all: Variables = |name| Some(if name == "NO_PROXY" { "*" } else { "proxy.invalid" }.into());
-    assert!(!is_proxied(except_all, "https://192.0.2.7"));
-
-    let socks: Variables = |name| (name == "HTTPS_PROXY").then(|| "socks5://proxy.invalid".into());
-    assert!(!is_proxied(socks, "https://store.invalid"));
-}
 
 #[tokio::test]
 async fn a_plain_request_is_forwarded_with_the_password_of_the_proxy() {
@@ -45,6 +13,7 @@ async fn a_plain_request_is_forwarded_with_the_password_of_the_proxy() {
 
     assert_eq!(proxy.lines(), ["GET http://store.invalid/b/k"]);
     assert_eq!(proxy.seen()[0].header("proxy-authorization"), "Basic YW5uOnBAc3M=");
+    assert_contains(proxy.seen()[0].header("user-agent"), "flotilla/");
     assert!(!format!("{store:?}").contains("YW5u"));
 }
 

@@ -1,9 +1,9 @@
 //! Requests over slow connections, which are pipes on the paused clock.
 
 use std::future::pending;
-use std::sync::Arc;
 use std::time::Duration;
 
+use flotilla_ops::external::Transport;
 use flotilla_ops::pool::{Connector, Stream};
 use hyper::Request;
 use tokio::io::{AsyncReadExt, AsyncWriteExt, DuplexStream, duplex};
@@ -12,7 +12,6 @@ use tokio::time::sleep;
 use super::mock::{assert_contains, unavailable};
 use crate::store::StoreError;
 use crate::store::http::Http;
-use crate::store::proxy::Proxies;
 
 const MIB: usize = 1 << 20;
 
@@ -36,7 +35,7 @@ impl Link {
         });
         let request = Request::put("http://localhost/b/k").body(vec![0; upload].into()).unwrap();
 
-        let response = Http::over(connector, Arc::new(Proxies::none())).send(request, download).await?;
+        let response = Http::over(Transport::over(connector)).send(request, download).await?;
         Ok(response.body().len())
     }
 

@@ -24,8 +24,10 @@ pub(super) const UNKNOWN_KEY: LoginError =
 pub struct TokenRules {
     /// What the provider calls itself (`iss`).
     pub issuer: String,
-    /// What the provider calls this cluster (`aud`).
+    /// What the provider calls this cluster.
     pub audience: String,
+    /// The claim that must contain the audience, usually `aud`.
+    pub audience_claim: String,
     /// The claim that holds the user's name, such as `sub`.
     pub user_claim: String,
 }
@@ -53,6 +55,7 @@ impl TokenRules {
             return Err(LoginError::Invalid("the token has an unknown extension"));
         }
         let algorithm = text(&header, "alg").ok_or(malformed)?;
+        check_algorithm(algorithm)?;
         if !keys.have_signed(algorithm, text(&header, "kid"), signed.as_bytes(), &signature) {
             return Err(UNKNOWN_KEY);
         }
@@ -60,13 +63,7 @@ impl TokenRules {
         if text(&claims, "iss") != Some(&self.issuer) {
             return Err(LoginError::Invalid("the token is from another issuer"));
         }
-        let is_for_us = match claims.get("aud") {
-            Some(Value::Array(all)) => all.iter().any(|one| one.as_str() == Some(&self.audience)),
-            one => one.and_then(Value::as_str) == Some(&self.audience),
-        };
-        if !is_for_us {
-            return Err(LoginError::Invalid("the token is for another audience"));
-        }
+        self.check_audience(&claims)?;
 
         let time = |name| claims.get(name).map(|time| time.as_f64().ok_or(malformed)).transpose();
         let now = now.as_secs_f64();
@@ -83,6 +80,47 @@ impl TokenRules {
         let user = text(&claims, &self.user_claim).and_then(|name| UserName::new(name).ok());
         let user = user.ok_or(LoginError::Invalid("the token does not contain a valid user name"))?;
         Ok((user, Duration::from_secs_f64(left.min(MAX_LIFETIME.as_secs_f64()))))
+    }
+
+    fn check_audience(&self, claims: &Map<String, Value>) -> Result<(), LoginError> {
+        let is_for_us = match claims.get(&self.audience_claim) {
+            None | Some(Value::Null) => {
+                return Err(LoginError::Invalid(
+                    "the token has no audience claim: check the broker's setting token-audience-claim",
+                ));
+            }
+            Some(Value::Array(all)) => all.iter().any(|one| one.as_str() == Some(&self.audience)),
+            // This claim is a list with spaces (RFC 8693, section 4.2).
+            Some(Value::String(all)) if self.audience_claim == "scope" => {
+                all.split(' ').any(|one| one == self.audience)
+            }
+            Some(one) => one.as_str() == Some(&self.audience),
+        };
+
+        if is_for_us { Ok(()) } else { Err(LoginError::Invalid("the token is for another audience")) }
+    }
+}
+
+/// Refuses an algorithm that no key can verify. A message is a constant, so it names only common algorithms.
+fn check_algorithm(algorithm: &str) -> Result<(), LoginError> {
+    macro_rules! unsupported {
+        ($subject:literal) => {
+            Err(LoginError::Invalid(concat!(
+                $subject,
+                " is not supported: let the identity provider sign with RS256, RS384, RS512, ES256 or ES384"
+            )))
+        };
+    }
+
+    match algorithm {
+        "RS256" | "RS384" | "RS512" | "ES256" | "ES384" => Ok(()),
+        "PS256" => unsupported!("the token's algorithm PS256"),
+        "PS384" => unsupported!("the token's algorithm PS384"),
+        "PS512" => unsupported!("the token's algorithm PS512"),
+        "ES512" => unsupported!("the token's algorithm ES512"),
+        "EdDSA" => unsupported!("the token's algorithm EdDSA"),
+        "HS256" => unsupported!("the token's algorithm HS256"),
+        _ => unsupported!("the token's algorithm"),
     }
 }
 

@@ -2,6 +2,8 @@
 //!
 //! `ring` verifies the signatures, because `jsonwebtoken` would add a second cryptography library.
 
+use std::fmt::Display;
+
 use base64::Engine;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 use ring::signature::{
@@ -9,6 +11,7 @@ use ring::signature::{
     RSA_PKCS1_2048_8192_SHA384, RSA_PKCS1_2048_8192_SHA512, RsaPublicKeyComponents, UnparsedPublicKey,
 };
 use serde::Deserialize;
+use serde_json::{Map, Value};
 
 /// The most keys in a set. Providers have two or three.
 const MAX_KEYS: usize = 100;
@@ -34,11 +37,6 @@ enum PublicKey {
     P384(Vec<u8>),
 }
 
-#[derive(Deserialize)]
-struct JwkSet {
-    keys: Vec<Jwk>,
-}
-
 /// A key as in RFC 7517 and RFC 7518, section 6. Other members have no meaning for a signature.
 #[derive(Deserialize)]
 struct Jwk {
@@ -55,22 +53,26 @@ struct Jwk {
 }
 
 impl KeySet {
-    /// Reads a JWK set. Leaves out keys that sign nothing, or in ways that are not known here.
+    /// Reads a JWK set. Skips keys that are malformed, that sign nothing, or whose type is not supported (RFC 7517,
+    /// section 5), so the result can be empty.
     ///
     /// # Errors
     /// A sentence about what is wrong.
     pub(super) fn parse(json: &[u8]) -> Result<Self, String> {
-        let json =
-            flotilla_ops::input::decode(json).map_err(|why| format!("the file is not a JWK set: {why}"))?;
-        let set: JwkSet =
-            serde_json::from_str(&json).map_err(|why| format!("the file is not a JWK set: {why}"))?;
-        let signing = set.keys.iter().filter(|key| key.purpose.as_deref().is_none_or(|it| it == "sig"));
-        let keys: Vec<Key> = signing.filter_map(Key::new).take(MAX_KEYS + 1).collect();
-        match keys.len() {
-            0 => Err("the file contains no RSA, P-256 or P-384 signing key".to_owned()),
-            found if found > MAX_KEYS => Err(format!("the file contains more than {MAX_KEYS} keys")),
-            _ => Ok(Self(keys)),
+        let no_set = |why: &dyn Display| format!("the file is not a JWK set: {why}");
+        let json = flotilla_ops::input::decode(json).map_err(|why| no_set(&why))?;
+        let set: Map<String, Value> = serde_json::from_str(&json).map_err(|why| no_set(&why))?;
+        let listed =
+            set.get("keys").and_then(Value::as_array).ok_or_else(|| no_set(&"it has no list `keys`"))?;
+
+        let readable = listed.iter().filter_map(|key| Jwk::deserialize(key).ok());
+        let signing = readable.filter(|key| key.purpose.as_deref().is_none_or(|purpose| purpose == "sig"));
+        let keys: Vec<Key> = signing.filter_map(|key| Key::new(&key)).take(MAX_KEYS + 1).collect();
+
+        if keys.len() > MAX_KEYS {
+            return Err(format!("the file contains more than {MAX_KEYS} keys"));
         }
+        Ok(Self(keys))
     }
 
     pub(super) fn is_empty(&self) -> bool {
@@ -94,7 +96,7 @@ impl KeySet {
 impl Key {
     /// `None` if the kind of the key is not known, or a part is missing.
     fn new(jwk: &Jwk) -> Option<Self> {
-        let bytes = |part: &Option<String>| URL_SAFE_NO_PAD.decode(part.as_ref()?).ok();
+        let bytes = |part: &Option<String>| decode(part.as_ref()?);
         let point = || Some([vec![4], bytes(&jwk.x)?, bytes(&jwk.y)?].concat());
         let public = match (jwk.kty.as_str(), jwk.crv.as_deref()) {
             ("RSA", _) => {
@@ -109,6 +111,11 @@ impl Key {
         };
         Some(Self { id: jwk.kid.clone(), algorithm: jwk.alg.clone(), public })
     }
+}
+
+/// Reads base64url. Some providers add padding, or use the standard alphabet.
+fn decode(text: &str) -> Option<Vec<u8>> {
+    URL_SAFE_NO_PAD.decode(text.trim_end_matches('=').replace('+', "-").replace('/', "_")).ok()
 }
 
 impl PublicKey {

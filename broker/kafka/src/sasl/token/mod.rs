@@ -96,7 +96,24 @@ impl Tokens {
             checked = check(&self.source.keys());
         }
 
-        checked.map(|(user, left)| (user, Instant::now() + left))
+        let (user, left) =
+            checked.map_err(|why| if why == UNKNOWN_KEY { self.unknown_key() } else { why })?;
+        Ok((user, Instant::now() + left))
+    }
+
+    /// The error for a signature that no key confirms. Without the provider's current keys, the token may be valid.
+    fn unknown_key(&self) -> LoginError {
+        if self.source.keys().is_empty() {
+            LoginError::Invalid(
+                "the broker cannot load any key of the identity provider, so it accepts no token",
+            )
+        } else if self.source.is_failing() {
+            LoginError::Invalid(
+                "the token's key is unknown, and the broker cannot load the current keys of the identity provider",
+            )
+        } else {
+            UNKNOWN_KEY
+        }
     }
 }
 
@@ -105,7 +122,12 @@ impl Tokens {
 pub(super) fn logs_in(message: &[u8]) -> bool {
     let key = br#"{"keys":[{"kty":"EC","crv":"P-256","x":"AAAA","y":"AAAA"}]}"#;
     let keys = KeySet::parse(key).expect("the key is well-formed");
-    let rules = TokenRules { issuer: String::new(), audience: String::new(), user_claim: "sub".to_owned() };
+    let rules = TokenRules {
+        issuer: String::new(),
+        audience: String::new(),
+        audience_claim: "aud".to_owned(),
+        user_claim: "sub".to_owned(),
+    };
     parse(message).is_ok_and(|(_, token)| rules.check(&keys, token, std::time::Duration::ZERO).is_ok())
 }
 

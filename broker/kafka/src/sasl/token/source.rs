@@ -1,4 +1,5 @@
-//! Keeps the provider's keys current. If the file or the URL fails, the previous keys stay in use.
+//! Keeps the provider's keys current. If the file or the URL fails, the previous keys stay in use. A valid set
+//! always replaces them, even if it has no usable key, because the provider has withdrawn every key that it omits.
 
 use std::fmt;
 use std::io::{self, Read};
@@ -9,7 +10,7 @@ use std::time::Duration;
 use futures_util::future::BoxFuture;
 use parking_lot::Mutex;
 use tokio::task::spawn_blocking;
-use tokio::time::{Instant, sleep, timeout};
+use tokio::time::{Instant, sleep};
 
 use super::keys::KeySet;
 
@@ -23,9 +24,10 @@ const URL_INTERVAL: Duration = Duration::from_secs(300);
 const FETCH_WITHIN: Duration = Duration::from_secs(5);
 /// A single failure is normal, for example while a file is replaced.
 const REPORTED_FAILURES: u32 = 2;
+const NO_USABLE_KEY: &str = "the file contains no RSA, P-256 or P-384 signing key";
 
-/// Downloads the JWK set, or says why that has failed.
-pub type FetchKeys = Box<dyn Fn() -> BoxFuture<'static, Result<Vec<u8>, String>> + Send + Sync>;
+/// Downloads the JWK set within the given time, or says why that has failed.
+pub type FetchKeys = Box<dyn Fn(Duration) -> BoxFuture<'static, Result<Vec<u8>, String>> + Send + Sync>;
 
 #[derive(Debug)]
 pub(super) struct KeySource {
@@ -65,13 +67,20 @@ struct Current {
 
 impl Current {
     fn parse(content: Vec<u8>) -> Result<Self, String> {
-        Ok(Self { keys: Arc::new(KeySet::parse(&content)?), content, failure: None })
+        let keys = Arc::new(KeySet::parse(&content)?);
+
+        // Such a set locks out all clients with tokens, so it is reported at once.
+        let failure = keys.is_empty().then(|| (NO_USABLE_KEY.to_owned(), REPORTED_FAILURES));
+        Ok(Self { content, keys, failure })
     }
 }
 
 impl KeySource {
     pub(super) fn of_file(file: &Path) -> io::Result<Self> {
-        let current = read(file).and_then(Current::parse);
+        let usable = |current: Current| {
+            if current.keys.is_empty() { Err(NO_USABLE_KEY.to_owned()) } else { Ok(current) }
+        };
+        let current = read(file).and_then(Current::parse).and_then(usable);
         let current =
             current.map_err(|why| io::Error::other(format!("cannot use {}: {why}", file.display())))?;
 
@@ -95,6 +104,11 @@ impl KeySource {
         self.current.lock().keys.clone()
     }
 
+    /// Whether the last attempt has failed.
+    pub(super) fn is_failing(&self) -> bool {
+        self.current.lock().failure.is_some()
+    }
+
     /// Why several attempts in a row have failed.
     pub(super) fn failure(&self) -> Option<String> {
         let (why, failures) = self.current.lock().failure.clone()?;
@@ -103,8 +117,7 @@ impl KeySource {
 
     pub(super) async fn keep_current(&self) {
         loop {
-            let is_settled =
-                matches!(self.origin, Origin::Url { .. }) && self.current.lock().failure.is_none();
+            let is_settled = matches!(self.origin, Origin::Url { .. }) && !self.is_failing();
             let interval = if is_settled { URL_INTERVAL } else { INTERVAL };
             let attempted = *self.attempted.lock().await;
 
@@ -137,18 +150,25 @@ impl KeySource {
                 let file = file.clone();
                 spawn_blocking(move || read(&file)).await.map_err(|why| why.to_string())?
             }
-            Origin::Url { fetch, .. } => {
-                timeout(FETCH_WITHIN, fetch()).await.map_err(|_| "no response in time")?
-            }
+            Origin::Url { fetch, .. } => fetch(FETCH_WITHIN).await,
         }
     }
 
     async fn replace(&self, new: Current) {
         let content = new.content.clone();
+        let is_empty = new.keys.is_empty();
         if std::mem::replace(&mut *self.current.lock(), new).content == content {
             return;
         }
-        tracing::info!("loaded the new keys of the identity provider");
+
+        if is_empty {
+            tracing::error!(
+                why = NO_USABLE_KEY,
+                "cannot use the new keys of the identity provider, so no token is accepted"
+            );
+        } else {
+            tracing::info!("loaded the new keys of the identity provider");
+        }
 
         if let Origin::Url { cache, heading, .. } = &self.origin {
             let cache = cache.clone();
@@ -162,7 +182,9 @@ impl KeySource {
     fn note_failure(&self, why: String) {
         let mut current = self.current.lock();
         let (last, failures) = current.failure.take().unwrap_or_default();
-        if last != why {
+        if last != why && current.keys.is_empty() {
+            tracing::error!(%why, "cannot load the keys of the identity provider, so no token is accepted");
+        } else if last != why {
             tracing::error!(%why, "cannot reload the keys of the identity provider, so the old keys stay in use");
         }
 

@@ -3,10 +3,11 @@
 use std::time::Duration;
 
 use base64::Engine;
-use base64::engine::general_purpose::URL_SAFE_NO_PAD;
+use base64::engine::general_purpose::{STANDARD, URL_SAFE, URL_SAFE_NO_PAD};
 use ring::rand::SystemRandom;
 use ring::signature::{ECDSA_P256_SHA256_FIXED_SIGNING, EcdsaKeyPair, KeyPair};
 use serde_json::{Value, json};
+use tokio::sync::watch;
 
 use super::*;
 
@@ -61,7 +62,7 @@ impl Provider {
 
 fn rules() -> TokenRules {
     let [issuer, audience, user_claim] = ["https://login.example", "flotilla", "sub"].map(str::to_owned);
-    TokenRules { issuer, audience, user_claim }
+    TokenRules { issuer, audience, audience_claim: "aud".to_owned(), user_claim }
 }
 
 fn claims() -> Value {
@@ -142,6 +143,63 @@ fn a_token_with_a_flaw_is_refused() {
     }
 }
 
+/// Checks a token that the provider has signed with this header and these claims.
+fn check_signed(rules: &TokenRules, header: &Value, claims: &Value) -> Result<(), String> {
+    let provider = Provider::new("1");
+    let keys = KeySet::parse(provider.keys().as_bytes()).unwrap();
+
+    let checked = rules.check(&keys, &provider.sign(header, claims), Duration::from_secs(1500));
+    checked.map(drop).map_err(|why| why.to_string())
+}
+
+#[test]
+fn another_claim_can_contain_the_audience() {
+    let check = |claim: &str, audience: &str| {
+        let rules = TokenRules { audience_claim: claim.to_owned(), audience: audience.to_owned(), ..rules() };
+        let claims = json!({
+            "iss": "https://login.example", "sub": "ann", "exp": 2000, "client_id": "app 1", "scope": "openid queue/use"
+        });
+        check_signed(&rules, &json!({"alg": "ES256"}), &claims)
+    };
+
+    assert_eq!(check("client_id", "app 1"), Ok(()));
+    assert_eq!(check("scope", "queue/use"), Ok(()));
+    for (claim, audience) in [("client_id", "app"), ("scope", "queue")] {
+        assert!(check(claim, audience).unwrap_err().ends_with("the token is for another audience"));
+    }
+    assert!(check("aud", "app 1").unwrap_err().ends_with("token-audience-claim"));
+
+    let by_client = TokenRules { audience_claim: "client_id".to_owned(), ..rules() };
+    assert!(check_signed(&by_client, &json!({"alg": "ES256"}), &claims()).is_err(), "aud does not count");
+}
+
+#[test]
+fn an_unsupported_algorithm_is_named_as_the_cause() {
+    let remedy = "is not supported: let the identity provider sign with RS256, RS384, RS512, ES256 or ES384";
+
+    for (algorithm, subject) in
+        [("PS256", "algorithm PS256"), ("EdDSA", "algorithm EdDSA"), ("none", "algorithm")]
+    {
+        let why = check_signed(&rules(), &json!({"alg": algorithm}), &claims()).unwrap_err();
+        assert_eq!(why, format!("authentication failed: the token's {subject} {remedy}"));
+    }
+}
+
+#[test]
+fn unreadable_keys_are_skipped_and_any_base64_is_read() {
+    let provider = Provider::new("1");
+    let point = provider.key.public_key().as_ref();
+    let mut padded = provider.jwk();
+    padded["x"] = json!(URL_SAFE.encode(&point[1..33]));
+    padded["y"] = json!(STANDARD.encode(&point[33..]));
+
+    let set = json!({"keys": [{}, null, "key", {"kty": "RSA", "kid": 7}, {"kty": "RSA", "n": "!", "e": []}, padded]});
+    let keys = KeySet::parse(set.to_string().as_bytes()).unwrap();
+
+    let token = provider.sign(&json!({"alg": "ES256", "kid": "1"}), &claims());
+    assert!(rules().check(&keys, &token, Duration::from_secs(1500)).is_ok());
+}
+
 #[test]
 fn a_key_set_may_begin_with_a_byte_order_mark() {
     let file = format!("\u{feff}{}\r\n", Provider::new("1").keys());
@@ -149,13 +207,16 @@ fn a_key_set_may_begin_with_a_byte_order_mark() {
 }
 
 #[test]
-fn a_key_set_without_a_usable_key_is_refused() {
+fn a_file_without_a_usable_key_is_refused_at_the_start() {
+    let dir = tempfile::tempdir().unwrap();
+    let file = dir.path().join("keys.json");
     let provider = Provider::new("1");
     let mut for_secrets = provider.jwk();
     for_secrets["use"] = json!("enc");
     let sets = [json!({}), json!([]), json!({"keys": []}), json!({"keys": [{"kty": "oct", "k": "AA"}]})];
     for set in sets.into_iter().chain([json!({"keys": [for_secrets]})]) {
-        assert!(KeySet::parse(set.to_string().as_bytes()).is_err(), "{set}");
+        std::fs::write(&file, set.to_string()).unwrap();
+        assert!(Tokens::open(&file, rules()).is_err(), "{set}");
     }
     let many = json!({"keys": vec![provider.jwk(); 101]});
     assert_eq!(
@@ -190,7 +251,7 @@ async fn the_keys_of_a_url_follow_a_rotation_and_outlast_an_outage_and_a_restart
     let (publish, published) = tokio::sync::watch::channel(Ok(old.keys().into_bytes()));
     let start = |url| {
         let published = published.clone();
-        let fetch: FetchKeys = Box::new(move || Box::pin(std::future::ready(published.borrow().clone())));
+        let fetch: FetchKeys = Box::new(move |_| Box::pin(std::future::ready(published.borrow().clone())));
         Arc::new(Tokens::of_url(url, fetch, dir.path().join("cache"), rules()))
     };
     let findings = |tokens: &Tokens| {
@@ -215,6 +276,63 @@ async fn the_keys_of_a_url_follow_a_rotation_and_outlast_an_outage_and_a_restart
     tokio::time::sleep(Duration::from_secs(25)).await;
     assert!(accepts(&restarted[0], &new).await && !accepts(&restarted[1], &new).await);
     assert_eq!([findings(&restarted[0]), findings(&restarted[1])], [(0, 1), (1, 0)]);
+}
+
+/// The keys of a URL whose responses the test publishes.
+fn of_url(published: &watch::Receiver<Result<String, String>>, cache: &Path) -> Arc<Tokens> {
+    let published = published.clone();
+    let fetch: FetchKeys =
+        Box::new(move |_| Box::pin(std::future::ready(published.borrow().clone().map(String::into_bytes))));
+
+    Arc::new(Tokens::of_url("https://a.example/keys", fetch, cache.join("cache"), rules()))
+}
+
+async fn refusal(tokens: &Arc<Tokens>, provider: &Provider) -> String {
+    tokens.check_token(&provider.token("ann", 600)).await.unwrap_err().to_string()
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_set_without_a_usable_key_withdraws_the_old_keys_also_after_a_restart() {
+    for withdrawal in [json!({"keys": []}), json!({"keys": [{"kty": "OKP", "crv": "Ed25519", "x": "AA"}]})] {
+        let dir = tempfile::tempdir().unwrap();
+        let provider = Provider::new("1");
+        let (publish, published) = watch::channel(Ok(provider.keys()));
+        let tokens = of_url(&published, dir.path());
+        assert!(accepts(&tokens, &provider).await);
+
+        publish.send(Ok(withdrawal.to_string())).unwrap();
+        tokio::time::advance(Duration::from_secs(10)).await;
+        tokens.source.refresh().await;
+        assert!(!accepts(&tokens, &provider).await);
+
+        let mut problems = Vec::new();
+        tokens.add_findings(&mut problems, &mut Vec::new());
+        assert!(problems[0].contains("no RSA, P-256 or P-384 signing key"), "{problems:?}");
+
+        publish.send(Err("connection refused".to_owned())).unwrap();
+        assert!(!accepts(&of_url(&published, dir.path()), &provider).await);
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_token_is_blamed_only_if_the_keys_are_current() {
+    let dir = tempfile::tempdir().unwrap();
+    let stranger = Provider::new("2");
+    let outage = Err("connection refused".to_owned());
+    let (publish, published) = watch::channel(outage.clone());
+    let tokens = of_url(&published, dir.path());
+
+    for (response, cause) in [
+        (outage.clone(), "cannot load any key of the identity provider"),
+        (Ok(Provider::new("1").keys()), "the token is not signed by any key"),
+        (outage, "cannot load the current keys"),
+    ] {
+        publish.send_modify(|published| *published = response);
+        tokio::time::advance(Duration::from_secs(10)).await;
+
+        let why = refusal(&tokens, &stranger).await;
+        assert!(why.contains(cause), "{why}");
+    }
 }
 
 #[test]

@@ -2,8 +2,8 @@
 
 use std::sync::Arc;
 
-use flotilla_ops::pool::{ConnectError, Connector, Io, Stream};
-use hyper::Uri;
+use hyper::header::USER_AGENT;
+use hyper::{HeaderMap, Uri};
 use hyper_util::client::legacy::connect::proxy::Tunnel;
 use tokio::net::TcpStream;
 use tokio_rustls::TlsConnector;
@@ -11,10 +11,11 @@ use tokio_rustls::rustls::ClientConfig;
 use tokio_rustls::rustls::pki_types::ServerName;
 use tower_service::Service;
 
-use super::proxy::{Proxies, host_of, is_localhost};
+use super::{AGENT, Proxies, host_of, is_https, is_localhost};
+use crate::pool::{ConnectError, Connector, Io, Stream};
 
 /// The settings of TLS, or why there are none.
-pub(super) type Tls = Result<Arc<ClientConfig>, String>;
+pub type Tls = Result<Arc<ClientConfig>, String>;
 
 pub(super) fn connector(tls: Tls, proxies: Arc<Proxies>) -> Connector {
     let route = Route { tls, proxies };
@@ -38,7 +39,8 @@ impl Route {
         }
 
         let direct = connector(self.tls.clone(), Arc::new(Proxies::none()));
-        let mut tunnel = Tunnel::new(proxy.uri().clone(), direct);
+        let headers = HeaderMap::from_iter([(USER_AGENT, AGENT)]);
+        let mut tunnel = Tunnel::new(proxy.uri().clone(), direct).with_headers(headers);
         if let Some(password) = proxy.basic_auth() {
             tunnel = tunnel.with_auth(password.clone());
         }
@@ -62,8 +64,4 @@ impl Route {
         let stream = TlsConnector::from(self.tls.clone()?).connect(name, stream).await?;
         Ok(Stream::new(stream))
     }
-}
-
-pub(super) fn is_https(uri: &Uri) -> bool {
-    uri.scheme_str() == Some("https")
 }
