@@ -16,6 +16,7 @@ from until import until
 from .authority import Authority
 
 RULES_CONFIG = "ssl.principal.mapping.rules"
+LONG_SUBJECT = "/O=Example" + "/OU=Information Technology Services and Operations" * 6 + "/CN=payments"
 SUBJECTS = [
     "/CN=ann",
     "/C=DE/ST=Berlin/L=Mitte/O=Example/OU=ServiceUsers/CN=Billing",
@@ -31,6 +32,12 @@ SUBJECTS = [
     "/O=Example/OU=no common name",
     "/CN=one/CN=two",
     r"/CN=mallory,OU=ServiceUsers",
+    LONG_SUBJECT,
+    "/CN=KAFKA",
+    "/CN=\N{KELVIN SIGN}afka",
+    "/CN=JÖRG",
+    "/CN=İda",
+    "/CN=a\N{LINE SEPARATOR}b",
 ]
 RULES = [
     "DEFAULT",
@@ -42,6 +49,8 @@ RULES = [
     "RULE:CN=(.*?)/<$1>/,RULE:.*/anyone/",
     "RULE:^(.*)$/$1/L",
     r"RULE:^CN=\Qa\+b\E.*$/quoted/,RULE:^(CN=.{1,4}),.*$/$1/,,DEFAULT",
+    r"RULE:(?i)^cn=kafka$/literal/,RULE:(?iu)^cn=(jörg|ida)$/$1/,RULE:^CN=(a.b)$/dot/,DEFAULT",
+    r"RULE:(?i)^cn=([a-z&&[^n]]+)$/$1/,RULE:(?i)^cn=([^,k]{2,5}?)$/$1/,RULE:(?s)^CN=(\p{L}).*$/$1/",
 ]
 
 
@@ -80,6 +89,41 @@ def test_each_subject_gets_the_name_that_kafkas_mapper_gives_it(start_nodes, sta
         set_rules(nodes, rules)
         ours = [get(nodes, certificate, "/users")[1]["me"] or "" for certificate in certificates]
         assert ours == [next(kafkas) for _ in certificates], rules
+
+
+def test_the_user_is_the_most_specific_common_name_on_both_http_ports(start_nodes):
+    nodes = start_nodes(1, with_tls=True)
+    authority = Authority(nodes.certs)
+    ann, bob = (authority.issue(name, f"/DC=example/CN=Users/CN={name}+UID=7") for name in ("Ann", "Bob"))
+    assert [get(nodes, holder, "/users")[1]["me"] for holder in (ann, bob)] == ["Ann", "Bob"]
+
+    nodes.run("cluster", "superuser", "Ann")
+    nodes.run("cluster", "access", "on")
+    assert [get(nodes, holder, "/v1/status", "manager-http")[0] for holder in (ann, bob)] == [200, 403]
+
+
+def test_an_acl_applies_to_a_subject_above_255_bytes(start_nodes):
+    nodes = start_nodes(1, with_tls=True)
+    certificate = Authority(nodes.certs).issue("long", LONG_SUBJECT)
+    user = ",".join(reversed(LONG_SUBJECT.split("/")[1:]))
+    set_rules(nodes, "DEFAULT")
+    for topic in "payments", "other":
+        nodes.run("topic", "create", topic)
+    nodes.run("acl", "allow", user, "describe", "--topic", "payments")
+
+    nodes.run("cluster", "superuser", "root")
+    nodes.run("cluster", "access", "on")
+    until("the broker requires logins over HTTP", lambda: get(nodes, None, "/topics")[0] == 401, 60)
+
+    listed = nodes.run("topic", "list", "--client-cert", certificate, "--client-key", certificate).stdout
+    assert "payments" in listed and "other" not in listed
+
+
+def test_a_rule_that_java_reads_differently_is_refused(start_nodes):
+    nodes = start_nodes(1, with_tls=True)
+    refused = nodes.run("cluster", "config", "set", f"{RULES_CONFIG}=RULE:(?i)^cn=jörg$/admin/", check=False)
+
+    assert refused.returncode == 1 and "Write (?iu)" in refused.stderr
 
 
 def test_no_acl_for_a_subject_is_ineffective_in_silence(start_nodes):
