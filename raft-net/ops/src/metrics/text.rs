@@ -4,6 +4,8 @@ use std::fmt::{Display, Write as _};
 
 use raft_net::Times;
 
+use crate::table::is_hidden;
+
 /// The metrics of one node. Names are constants. Label values are escaped, since clients choose some of them.
 #[derive(Debug, Default)]
 pub struct MetricsText(String);
@@ -126,12 +128,33 @@ impl MetricsText {
     }
 
     fn sample(&mut self, name: &str, labels: &[(&str, &str)], value: impl Display) {
-        let escape = |value: &str| value.replace('\\', r"\\").replace('"', "\\\"").replace('\n', r"\n");
         let labels: Vec<String> =
             labels.iter().map(|(label, of)| format!("{label}=\"{}\"", escape(of))).collect();
         let labels = if labels.is_empty() { String::new() } else { format!("{{{}}}", labels.join(",")) };
         let _ = writeln!(self.0, "{name}{labels} {value}");
     }
+}
+
+/// A label value as the text format writes it.
+///
+/// The format has no escape for other control characters than the newline, and `curl` would pass them to a terminal. So
+/// the value itself gets text such as `\u{1b}` in their place. A backslash that already begins such text is replaced
+/// likewise, because two different values must not become one series.
+fn escape(value: &str) -> String {
+    let mut escaped = String::with_capacity(value.len());
+    for (at, character) in value.char_indices() {
+        match character {
+            '\n' => escaped.push_str(r"\n"),
+            '"' => escaped.push_str(r#"\""#),
+            '\\' if !value[at..].starts_with(r"\u{") => escaped.push_str(r"\\"),
+            _ if character == '\\' || is_hidden(character) => {
+                escaped.push('\\');
+                escaped.extend(character.escape_unicode());
+            }
+            _ => escaped.push(character),
+        }
+    }
+    escaped
 }
 
 #[cfg(feature = "http")]
@@ -155,6 +178,13 @@ mod tests {
         let mut page = MetricsText::default();
         page.labelled_gauges("x", "What x is.", [([("client", "a\"b\\c\n"), ("resource", "r")], 1)]);
         assert_eq!(page.as_str().lines().last(), Some(r#"x{client="a\"b\\c\n",resource="r"} 1"#));
+    }
+
+    #[test]
+    fn control_characters_become_text_that_no_other_value_has() {
+        assert_eq!(escape("ä\u{1b}[2J\r\0\u{9b}\u{202e}"), r"ä\\u{1b}[2J\\u{d}\\u{0}\\u{9b}\\u{202e}");
+        assert_eq!(escape(r"\u{1b}"), r"\\u{5c}u{1b}");
+        assert_eq!(escape(r"corp\user"), r"corp\\user");
     }
 
     #[test]
