@@ -21,7 +21,7 @@ pub(super) fn notices(view: &ClusterView, alerts: &BTreeMap<NodeId, Alerts>) -> 
     let mut notices: Vec<String> = held_topics(metadata).into_iter().collect();
     notices.extend(super::storage::notices(view, alerts));
     notices.extend(super::moves::notices(view));
-    notices.extend(super::access::notices(metadata.access()));
+    notices.extend(super::access::notices(metadata));
     notices.extend(disputed_configs(metadata));
     notices.extend(too_few_replicas(metadata));
     notices.extend(shared_hosts(view));
