@@ -7,12 +7,12 @@ use serde::{Deserialize, Serialize};
 
 use super::acls::{AclBinding, Effect, Operation, Pattern, Resource, Who};
 
-/// The ACLs, sorted, with indexes of their resources and of what they allow on any resource.
+/// The ACLs, sorted, with indexes of their resources and of what they allow on any topic.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(from = "Vec<AclBinding>", into = "RedBlackTreeSetSync<AclBinding>")]
 pub(in crate::state) struct AclSet {
     pub(super) sorted: RedBlackTreeSetSync<AclBinding>,
-    /// How many ACLs allow each of these. Never zero.
+    /// How many ACLs allow each of these on a topic. Never zero.
     grants: RedBlackTreeMapSync<Grant, usize>,
     /// How many ACLs name each resource. Never zero.
     pub(super) resources: RedBlackTreeMapSync<Resource<Pattern>, usize>,
@@ -38,7 +38,7 @@ impl AclSet {
         }
     }
 
-    /// Whether an ACL that names `who` allows this on any resource.
+    /// Whether an ACL that names `who` allows this on any topic.
     pub(super) fn grants(&self, who: &Who, from: IpAddr, operation: Operation) -> bool {
         let mut sufficient = Operation::ALL.into_iter().filter(|granted| granted.implies(operation));
         sufficient.any(|granted| {
@@ -49,7 +49,7 @@ impl AclSet {
 
     fn count(&mut self, acl: &AclBinding, change: isize) {
         add(&mut self.resources, acl.resource.clone(), change);
-        if acl.effect == Effect::Allow {
+        if acl.effect == Effect::Allow && matches!(acl.resource, Resource::Topic(_)) {
             add(&mut self.grants, (acl.who.clone(), acl.operation, acl.from), change);
         }
     }
