@@ -89,13 +89,20 @@ impl Gateway {
         principal: &Principal,
         name: &str,
     ) -> Result<Arc<TopicInfo>, HttpError> {
-        let may_create = |resource| self.may(principal, Operation::Create, &resource);
+        let may_create = || {
+            let topic = Resource::Topic(name);
+            if self.may(principal, Operation::Create, &Resource::Cluster) {
+                true
+            } else if self.backend.creates_on_first_use() {
+                // The ACLs alone decide, so a denial belongs in the audit log.
+                self.check(principal, Operation::Create, topic).is_ok()
+            } else {
+                self.may(principal, Operation::Create, &topic)
+            }
+        };
 
         match self.topic(name).await {
-            Err(error)
-                if error.status == StatusCode::NOT_FOUND
-                    && (may_create(Resource::Cluster) || may_create(Resource::Topic(name))) =>
-            {
+            Err(error) if error.status == StatusCode::NOT_FOUND && may_create() => {
                 self.topic_for_messages(name).await
             }
             found => found,

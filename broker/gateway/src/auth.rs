@@ -5,7 +5,6 @@
 use std::net::SocketAddr;
 use std::sync::Arc;
 
-use axum::Extension;
 use axum::extract::{Request, State};
 use axum::http::header::{AUTHORIZATION, WWW_AUTHENTICATE};
 use axum::http::{HeaderMap, HeaderValue, StatusCode};
@@ -18,7 +17,7 @@ use flotilla_ops::http::Peer;
 use flotilla_ops::http::relay::Caller;
 use flotilla_ops::identity::Identity;
 use manager_metadata::access::{Operation, Resource, UserName};
-use manager_metadata::auth::{Audit, Decoys, FAILED_LOGIN, LoginError, PlainLogin};
+use manager_metadata::auth::{Audit, Decoys, FAILED_LOGIN, LoginError, PlainLogin, credentials_of};
 use manager_metadata::configs::Author;
 use tokio::time::{Instant, sleep_until};
 
@@ -125,8 +124,33 @@ impl Gateway {
         if writes { Ok(()) } else { self.check(principal, Operation::IdempotentWrite, Resource::Cluster) }
     }
 
-    /// Authenticates a request.
-    pub async fn principal(
+    /// The audit log, for refusals that no ACL decides. [`Gateway::check`] logs the others.
+    pub fn audit(&self) -> &Audit {
+        &self.auth.audit
+    }
+
+    /// The principal whose ACLs apply to a request. If a manager relays the request, that is the manager's client, and
+    /// the parameter that names the client is removed from the request.
+    ///
+    /// # Errors
+    /// If the sender must log in and has not, or if this broker is not ready.
+    pub async fn principal(&self, request: &mut Request) -> Result<Principal, HttpError> {
+        let from = request.extensions().get::<SocketAddr>().copied();
+        let peer = request.extensions().get::<Peer>().cloned();
+        let (from, peer) = from.zip(peer).ok_or_else(|| {
+            HttpError::new(StatusCode::INTERNAL_SERVER_ERROR, "the sender of this request is unknown")
+        })?;
+
+        Ok(match self.authenticate(request.headers(), from, peer).await? {
+            Principal::Node => {
+                Caller::take_from(request.uri_mut()).map_or(Principal::Node, Principal::relayed)
+            }
+            client => client,
+        })
+    }
+
+    /// Authenticates the other end of the connection, which may be a manager that relays the request.
+    async fn authenticate(
         &self,
         headers: &HeaderMap,
         from: SocketAddr,
@@ -143,7 +167,8 @@ impl Gateway {
             return Ok(Principal::Client(Arc::new(session)));
         }
         if !self.is_encrypted {
-            let why = "clients must authenticate, which requires TLS: start the brokers with --certs, and without --plain-kafka";
+            let why = "clients must authenticate, which requires TLS: start the brokers with --certs, and without \
+                --plain-kafka or listener.kafka.tls=false";
             return Err(HttpError::new(StatusCode::FORBIDDEN, why));
         }
         if session.user().is_some() {
@@ -151,7 +176,7 @@ impl Gateway {
         }
         let (begun, Authenticator { passwords, tokens }) = (Instant::now(), &self.auth.authenticator);
         let value = headers.get(AUTHORIZATION).and_then(|value| value.to_str().ok()).unwrap_or_default();
-        let checked = match (tokens, value.strip_prefix("Bearer "), PlainLogin::of_header(value)) {
+        let checked = match (tokens, credentials_of(value, "Bearer"), PlainLogin::of_header(value)) {
             (Some(tokens), Some(token), _) => tokens.check_token(token).await.map(|(user, _)| user),
             (_, _, Some(login)) => {
                 let decoys = Decoys::new(&self.backend.cluster().cluster_id);
@@ -182,16 +207,12 @@ impl Gateway {
 /// Finds out who sends a request, before any page sees it.
 pub(crate) async fn identify(
     State(gateway): State<Arc<Gateway>>,
-    Extension(from): Extension<SocketAddr>,
-    Extension(peer): Extension<Peer>,
     mut request: Request,
     next: Next,
 ) -> Response {
     let accepts_tokens = gateway.auth.authenticator.tokens.is_some();
-    match gateway.principal(request.headers(), from, peer).await {
+    match gateway.principal(&mut request).await {
         Ok(principal) => {
-            let caller = matches!(principal, Principal::Node).then(|| Caller::take_from(request.uri_mut()));
-            let principal = caller.flatten().map_or(principal, Principal::relayed);
             // The server limits the connections of each address, but a principal can use many addresses.
             let client = principal.client();
             let permit = gateway.requests.try_acquire(&client, 1);

@@ -120,6 +120,11 @@ impl<'a> Authorizer<'a> {
         self.session.user_for_acls().is_some_and(|user| access.may_add(user, self.session.peer.ip(), acl))
     }
 
+    /// Writes a line to the audit log about a refused change that only a superuser may make.
+    pub(crate) fn audit_change(&self, why: &'static str) {
+        self.audit.denied_change(self.session.user_for_acls(), self.session.peer, why);
+    }
+
     /// Checks a right for the cluster.
     ///
     /// # Errors

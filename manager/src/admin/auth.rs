@@ -25,7 +25,9 @@ use axum::response::{IntoResponse, Response};
 use flotilla_ops::http::Peer;
 use flotilla_ops::identity::Identity;
 use manager_metadata::access::{Access, Operation, Resource, UserName};
-use manager_metadata::auth::{Audit, Decoys, FAILED_LOGIN, LoginError, Passwords, PlainLogin};
+use manager_metadata::auth::{
+    Audit, Decoys, FAILED_LOGIN, LoginError, Passwords, PlainLogin, credentials_of,
+};
 use manager_metadata::configs::Author;
 use manager_metadata::machine::MetadataView;
 use tokio::sync::watch;
@@ -35,7 +37,8 @@ use super::token::{AdminToken, NAMES_FILE, TOKEN_FILE};
 
 const BASIC: &str = "Basic realm=\"Flotilla\", charset=\"UTF-8\"";
 /// `logout:logout`. See [`log_out`].
-const LOGGED_OUT: &str = "Basic bG9nb3V0OmxvZ291dA==";
+const LOGGED_OUT: &str = "bG9nb3V0OmxvZ291dA==";
+const WRONG_TOKEN: LoginError = LoginError::Invalid("the admin token is wrong");
 
 /// What a request needs.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -109,6 +112,11 @@ impl AdminAuth {
         }
     }
 
+    /// The audit log, for endpoints that refuse a request after this gate has admitted it.
+    pub(super) fn audit(&self) -> Arc<Audit> {
+        self.audit.clone()
+    }
+
     /// The same gate, for requests that change who may do what.
     pub(super) fn for_rules(&self) -> Self {
         Self { need: Some(Need::AclBinding), ..self.clone() }
@@ -142,6 +150,9 @@ impl AdminAuth {
             return Ok(Principal::Anyone);
         }
         if !access.is_on() {
+            if credentials(headers, "Bearer").is_some() {
+                self.audit.no_login(from, WRONG_TOKEN);
+            }
             return Err(Denied::Unauthenticated);
         }
         let user = self.user(headers, from, peer, &access).await.ok_or(Denied::Unauthenticated)?;
@@ -178,13 +189,17 @@ impl AdminAuth {
         access: &Arc<Access>,
     ) -> Option<UserName> {
         if let Some(Identity::Client(subject)) = peer.owner {
-            return access.principal_rules().user(&subject.name, subject.common_name.as_deref());
+            let user = access.principal_rules().user(&subject.name, subject.common_name.as_deref()).ok();
+            if user.is_none() {
+                self.audit.no_login(from, LoginError::Invalid("the certificate's subject maps to no user"));
+            }
+            return user;
         }
-        let header =
-            headers.get(AUTHORIZATION).filter(|header| peer.is_encrypted && *header != LOGGED_OUT)?;
+        let header = headers.get(AUTHORIZATION).filter(|_| peer.is_encrypted && !is_logged_out(headers))?;
         let begun = Instant::now();
         let checked = match header.to_str().ok().and_then(PlainLogin::of_header) {
             Some(login) => self.passwords.check(login, access.clone(), Decoys::new("")).await,
+            None if credentials(headers, "Bearer").is_some() => Err(WRONG_TOKEN),
             None => Err(LoginError::Wrong),
         };
         if let Err(why) = checked {
@@ -210,12 +225,10 @@ impl AdminAuth {
                 refused.insert(NAMES_FILE, named);
             }
         }
-        let has = |scheme: &str| {
-            sent.get(AUTHORIZATION).is_some_and(|it| it.as_bytes().starts_with(scheme.as_bytes()))
-        };
-        let fault = if has("Bearer ") {
+        let has = |scheme| credentials(sent, scheme).is_some();
+        let fault = if has("Bearer") {
             "the token is wrong for this manager"
-        } else if has("Basic ") && peer.is_encrypted && self.view.current().access().is_on() {
+        } else if has("Basic") && peer.is_encrypted && self.view.current().access().is_on() {
             "the user or the password is wrong. The manager's token works too"
         } else if peer.is_encrypted && self.view.current().access().is_on() {
             "this request requires authentication with --user or --client-cert. The manager's token works too"
@@ -227,9 +240,18 @@ impl AdminAuth {
     }
 }
 
+/// The credentials of a request, if its `Authorization` header has this scheme.
+pub(super) fn credentials<'a>(headers: &'a HeaderMap, scheme: &str) -> Option<&'a str> {
+    credentials_of(headers.get(AUTHORIZATION)?.to_str().ok()?, scheme)
+}
+
+fn is_logged_out(headers: &HeaderMap) -> bool {
+    credentials(headers, "Basic") == Some(LOGGED_OUT)
+}
+
 /// A browser forgets a login only when another one works in its place. So this refuses all but one, which is no user's.
 pub(crate) async fn log_out(headers: HeaderMap) -> Response {
-    if headers.get(AUTHORIZATION).is_some_and(|header| header == LOGGED_OUT) {
+    if is_logged_out(&headers) {
         return "logged out\n".into_response();
     }
     (StatusCode::UNAUTHORIZED, [(WWW_AUTHENTICATE, BASIC)], "log in as logout:logout\n").into_response()

@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
+use std::sync::Arc;
 
 use axum::Extension;
 use axum::extract::State;
@@ -10,6 +11,7 @@ use axum::response::{IntoResponse, Response};
 use flotilla_ops::http::query;
 use flotilla_ops::input::{self, units};
 use manager_metadata::access::ONLY_SUPERUSERS;
+use manager_metadata::auth::Audit;
 use manager_metadata::client::RequestError;
 use manager_metadata::configs::table::TOPIC_CONFIGS;
 use manager_metadata::configs::{
@@ -78,20 +80,31 @@ pub(super) async fn alter(
     State(client): State<ManagerClient>,
     Extension(principal): Extension<Principal>,
     Extension(from): Extension<SocketAddr>,
+    Extension(audit): Extension<Arc<Audit>>,
     uri: Uri,
 ) -> Response {
-    try_alter(&client, principal.author(from), &uri)
+    try_alter(&client, principal, from, &audit, &uri)
         .await
         .map_or_else(refused, |altered| super::json(&altered))
 }
 
-async fn try_alter(client: &ManagerClient, author: Author, uri: &Uri) -> Result<Configs, Refusal> {
+async fn try_alter(
+    client: &ManagerClient,
+    principal: Principal,
+    from: SocketAddr,
+    audit: &Audit,
+    uri: &Uri,
+) -> Result<Configs, Refusal> {
     let invalid = |why: String| (StatusCode::BAD_REQUEST, why);
     let (changes, is_dry_run) = parse(uri).map_err(invalid)?;
     let metadata = current(client).await?;
     let before = metadata.cluster_configs();
     let after = before.altered(None, &changes).map_err(|why| invalid(why.to_string()))?;
+
+    let author = principal.author(from);
     if !metadata.access().may_configure(&author, &after) {
+        let user = if let Author::User(user) = &author { Some(user) } else { None };
+        audit.denied_change(user, from, ONLY_SUPERUSERS);
         return Err((StatusCode::FORBIDDEN, format!("{ONLY_SUPERUSERS}. The manager's token works too")));
     }
 

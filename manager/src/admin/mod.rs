@@ -23,13 +23,13 @@ pub mod token;
 
 use std::time::Duration;
 
-use axum::Router;
 use axum::extract::{DefaultBodyLimit, Request, State};
 use axum::http::header::CONTENT_TYPE;
 use axum::http::{StatusCode, Uri};
 use axum::middleware::{Next, from_fn, from_fn_with_state};
 use axum::response::{IntoResponse, Response};
 use axum::routing::{delete, get, post, put};
+use axum::{Extension, Router};
 use flotilla_ops::http::{guard, query};
 use manager_metadata::ManagerClient;
 
@@ -82,7 +82,7 @@ pub(crate) fn routes(client: ManagerClient, shown: Shown) -> Router {
         .with_state(client.clone())
         .layer(from_fn_with_state(auth.for_rules(), auth::check));
     let configs = Router::new()
-        .route("/v1/configs", get(configs::list).patch(configs::alter))
+        .route("/v1/configs", get(configs::list).patch(configs::alter).layer(Extension(auth.audit())))
         .route("/v1/configs/confirm", post(confirm::confirm))
         .with_state(client.clone())
         .layer(from_fn_with_state(auth.for_configs(), auth::check));

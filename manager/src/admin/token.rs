@@ -11,11 +11,12 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use axum::http::HeaderMap;
-use axum::http::header::AUTHORIZATION;
 use flotilla_ops::{input, rounds};
 use subtle::ConstantTimeEq;
 use tokio::sync::watch;
 use uuid::Uuid;
+
+use super::auth::credentials;
 
 /// The name of the file in the data directory of a manager.
 pub const TOKEN_FILE: &str = "admin-token";
@@ -82,10 +83,7 @@ impl AdminToken {
     }
 
     pub(super) fn is_in(&self, headers: &HeaderMap) -> bool {
-        let value = headers.get(AUTHORIZATION).and_then(|value| value.to_str().ok());
-        value
-            .and_then(|value| value.strip_prefix("Bearer "))
-            .is_some_and(|token| is_same(token, &self.secret()))
+        credentials(headers, "Bearer").is_some_and(|token| is_same(token, &self.secret()))
     }
 }
 
@@ -126,6 +124,8 @@ fn is_same(one: &str, other: &str) -> bool {
 mod tests {
     use std::os::unix::fs::PermissionsExt;
 
+    use axum::http::header::AUTHORIZATION;
+
     use super::*;
 
     #[test]
@@ -137,7 +137,9 @@ mod tests {
         assert_eq!(AdminToken::open(&file).unwrap().secret(), token.secret());
         assert_eq!(read(&file).unwrap(), *token.secret());
         let with = |value: &str| HeaderMap::from_iter([(AUTHORIZATION, value.parse().unwrap())]);
-        assert!(token.is_in(&with(&format!("Bearer {}", token.secret()))));
+        for scheme in ["Bearer", "bearer", "BEARER"] {
+            assert!(token.is_in(&with(&format!("{scheme} {}", token.secret()))), "{scheme}");
+        }
         for wrong in ["", "Bearer", "Bearer ", &token.secret(), &format!("Bearer {}x", token.secret())] {
             assert!(!token.is_in(&with(wrong)), "{wrong}");
         }

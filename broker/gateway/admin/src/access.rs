@@ -8,6 +8,7 @@ use axum::Extension;
 use axum::extract::{Path, Request, State};
 use axum::http::{StatusCode, Uri};
 use axum::response::Response;
+use broker_core::service::SecurityError;
 use broker_gateway::REQUEST_TIMEOUT;
 use broker_gateway::auth::Principal;
 use broker_gateway::error::{HttpError, json};
@@ -17,11 +18,11 @@ use broker_kafka::session::Session;
 use broker_kafka::set_password;
 use flotilla_ops::identity::Identity;
 use flotilla_ops::input::{check_user, user_of};
-use manager_metadata::TopicName;
 use manager_metadata::access::{
     Access, AccessChange, AclBinding, Effect, FIRST_CLUSTER_ACL, Operation, Pattern, Resource, UserName, Who,
     is_subject,
 };
+use manager_metadata::{AccessRefused, TopicName};
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 
@@ -170,6 +171,10 @@ impl Admin {
             }
         };
         let changed = set_password(&*self.backend, &session, user, password).await;
+        if let Err((_, Some(SecurityError::Refused(AccessRefused::Superuser)))) = &changed {
+            self.audit().denied_password(session.user(), session.peer, user.as_str());
+        }
+
         changed.map_err(|(why, error)| {
             error.map_or(HttpError::new(StatusCode::CONFLICT, why), HttpError::from)
         })?;
@@ -271,6 +276,7 @@ pub(crate) async fn alter_acls(
         && let Some(user) = session.user().filter(|_| access.is_on())
         && !add.iter().all(|acl| access.may_add(user, session.peer.ip(), acl))
     {
+        gateway.audit().denied_change(Some(user), session.peer, FIRST_CLUSTER_ACL);
         return Err(HttpError::new(StatusCode::FORBIDDEN, FIRST_CLUSTER_ACL));
     }
 

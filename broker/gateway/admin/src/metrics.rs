@@ -4,7 +4,6 @@
 
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
-use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -15,7 +14,7 @@ use broker_core::service::group::GroupType;
 use broker_core::service::share::{KeyBacklog, ShareProgress};
 use broker_gateway::auth::Principal;
 use broker_kafka::{MAX_TOPIC_SERIES, OTHER_TOPICS};
-use flotilla_ops::http::{Peer, guard};
+use flotilla_ops::http::guard;
 use flotilla_ops::metrics::MetricsText;
 use futures_util::future::join_all;
 use manager_metadata::access::{Operation, Resource};
@@ -271,14 +270,12 @@ impl Admin {
             .sum()
     }
 
-    async fn scraper(&self, request: Request) -> Option<Principal> {
+    async fn scraper(&self, mut request: Request) -> Option<Principal> {
         guard::check_request(&request).ok()?;
-        let (head, _) = request.into_parts();
-        let (from, peer) = (*head.extensions.get::<SocketAddr>()?, head.extensions.get::<Peer>()?.clone());
         if !self.is_ready() {
             return None;
         }
-        self.principal(&head.headers, from, peer).await.ok()
+        self.principal(&mut request).await.ok()
     }
 
     async fn scrape_groups(&self, last: &LastScrape) -> Arc<Scraped> {

@@ -1,7 +1,7 @@
 //! What the requests that set configs have in common.
 
 use broker_core::service::{Backend, ConfigTarget, Intent, TopicError};
-use manager_metadata::access::Operation;
+use manager_metadata::access::{ONLY_SUPERUSERS, Operation};
 use manager_metadata::configs::{ConfigChange, ConfigOperation, cluster, group_table, kafka_keys, table};
 use manager_metadata::{TopicName, TopicSettings};
 use raft_core::NodeId;
@@ -132,6 +132,11 @@ impl Alteration<'_> {
         }
 
         let intent = if validate_only { Intent::Validate } else { Intent::Do };
-        backend.alter_configs(target, changes, authorizer.author(), intent, ADMIN_TIMEOUT).await
+        let altered =
+            backend.alter_configs(target, changes, authorizer.author(), intent, ADMIN_TIMEOUT).await;
+        if matches!(altered, Err(TopicError::NotSuperuser)) {
+            authorizer.audit_change(ONLY_SUPERUSERS);
+        }
+        altered
     }
 }

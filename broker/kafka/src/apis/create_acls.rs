@@ -36,8 +36,11 @@ pub(super) async fn answer(mut call: Call<'_>) -> Result<Response, CallError> {
     let request: CreateAclsRequest = call.decode().await?;
     let allowed = call.may_change_access().await;
     let checked = |creation| match rule(creation) {
-        Ok(rule) if call.authorizer().may_add(&rule) => Ok(rule),
-        Ok(_) => Err((ResponseError::ClusterAuthorizationFailed, FIRST_CLUSTER_ACL.to_owned())),
+        Ok(rule) if allowed.is_err() || call.authorizer().may_add(&rule) => Ok(rule),
+        Ok(_) => {
+            call.authorizer().audit_change(FIRST_CLUSTER_ACL);
+            Err((ResponseError::ClusterAuthorizationFailed, FIRST_CLUSTER_ACL.to_owned()))
+        }
         Err(error) => Err((ResponseError::InvalidRequest, error.to_string())),
     };
     let rules: Vec<Result<AclBinding, _>> = request.creations.iter().map(checked).collect();

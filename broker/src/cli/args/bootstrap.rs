@@ -10,6 +10,7 @@ use flotilla_ops::flags::login;
 use flotilla_ops::input::address::{self, AddressError, KAFKA_PORT};
 use flotilla_ops::{explain, input};
 use manager_metadata::access::UserName;
+use manager_metadata::auth::credentials_of;
 use raft_net::{HostPort, client_config};
 use tokio_rustls::rustls::ClientConfig;
 
@@ -71,7 +72,7 @@ pub(in crate::cli) fn token_login(file: PathBuf) -> Login {
 /// Takes the token as it is, or as the value of an `Authorization` header.
 fn read_token(file: &Path) -> io::Result<String> {
     let text = input::read_text(file, MAX_TOKEN_BYTES)?;
-    let token = text.trim().trim_start_matches("Bearer ");
+    let token = credentials_of(text.trim(), "Bearer").unwrap_or(text.trim());
     if token.is_empty() || !token.bytes().all(|byte| byte.is_ascii_graphic() && byte != b'"') {
         return Err(io::Error::other("the file must contain only the token, on one line"));
     }

@@ -53,6 +53,14 @@ impl Audit {
         }
     }
 
+    /// Logs that a client has tried a change that only a superuser may make, although the ACLs allow the operation.
+    pub fn denied_change(&self, user: Option<&UserName>, peer: SocketAddr, why: &'static str) {
+        if let Some(LeftOut { same, others }) = self.count((user, why)) {
+            let user = user.map(tracing::field::display);
+            tracing::warn!(target: "audit", user, %peer, %why, left_out = same, others, "denied");
+        }
+    }
+
     /// Logs that a client could not log in.
     pub fn no_login(&self, peer: SocketAddr, why: LoginError) {
         if let Some(LeftOut { same, others }) = self.count((peer.ip(), why.to_string())) {

@@ -3,6 +3,7 @@
 //! - `plain`: the user sends the password. Only over encrypted connections.
 //! - `passwords`: checks it on another thread.
 //! - `decoy`: what a user is checked with that does not exist, so that a login doesn't tell who does.
+//! - `header`: reads the credentials of an HTTP request.
 //! - `audit`: logs who was denied what.
 //! - [`scram`]: what both ends of a login compute if the password does not travel.
 
@@ -10,12 +11,14 @@ use std::time::Duration;
 
 mod audit;
 mod decoy;
+mod header;
 mod passwords;
 mod plain;
 pub mod scram;
 
 pub use audit::Audit;
 pub use decoy::Decoys;
+pub use header::credentials_of;
 pub use passwords::Passwords;
 pub use plain::PlainLogin;
 

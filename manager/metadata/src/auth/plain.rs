@@ -6,7 +6,7 @@ use std::num::NonZeroU32;
 use subtle::ConstantTimeEq;
 
 use super::scram::{SaltedPassword, from_base64, stored_key};
-use super::{LoginError, text};
+use super::{LoginError, credentials_of, text};
 use crate::state::access::{Mechanism, ScramCredential, UserName};
 
 /// A user's name with a password that may be wrong. The password is never printed.
@@ -34,7 +34,7 @@ impl PlainLogin {
 
     /// Reads the value of an `Authorization` header (RFC 7617). `None` if it has no user with a password.
     pub fn of_header(value: &str) -> Option<Self> {
-        let text = String::from_utf8(from_base64(value.strip_prefix("Basic ")?)?).ok()?;
+        let text = String::from_utf8(from_base64(credentials_of(value, "Basic")?)?).ok()?;
         let (name, password) = text.split_once(':')?;
         Self::parse(format!("\0{name}\0{password}").as_bytes()).ok()
     }
