@@ -66,7 +66,7 @@ pub(crate) enum Closed {
     /// The cluster asks for a login, and the client requests something else.
     #[error("{0:?} requires authentication")]
     NeedsLogin(ApiKey),
-    /// The client's token has expired, or the cluster has begun to ask for a login.
+    /// The cluster has begun to ask for a login.
     #[error("the client must authenticate again")]
     LateLogin,
     /// The client has logged in with a password, and its user has none any more.
@@ -172,32 +172,55 @@ where
 
 /// Whether this client must log in, perhaps again, before it can do anything else.
 fn must_log_in(context: &ServerContext, session: &Session) -> bool {
-    let has_ended = session.login_ends().is_some_and(|end| end <= Instant::now());
+    let has_ended = has_login_ended(session);
     if session.is_node() || session.user().is_some() && !has_ended {
         return false;
     }
 
+    let is_anonymous_allowed = session.login_rule() == Login::Optional && !has_ended;
+    !is_anonymous_allowed && are_logins_enforced(context, session)
+}
+
+/// Whether the client's token or `connections.max.reauth.ms` has ended its login.
+fn has_login_ended(session: &Session) -> bool {
+    session.login_ends().is_some_and(|end| end <= Instant::now())
+}
+
+/// Whether a client loses its service when its login ends or its user is deleted.
+fn are_logins_enforced(context: &ServerContext, session: &Session) -> bool {
     match session.login_rule() {
         Login::Required | Login::Certificate => true,
-        Login::Optional if !has_ended => false,
         Login::Optional | Login::Cluster => context.backend.access().is_on(),
     }
 }
 
-/// Waits until a client that has been served needs a login, and has none: a login with a token ends, a user can be deleted, and
-/// the cluster can ask for logins later. A connection that has not got that far may take its time.
+/// Refuses a request of a client whose login has ended, unless the request renews the login (KIP-368). A request that
+/// has waited behind another request is checked again when its turn comes.
+fn check_login_lasts(context: &ServerContext, session: &Session, api: ApiKey) -> Result<(), Closed> {
+    let is_renewal = matches!(api, ApiKey::SaslHandshake | ApiKey::SaslAuthenticate);
+    if !is_renewal && has_login_ended(session) && must_log_in(context, session) {
+        return Err(Closed::NeedsLogin(api));
+    }
+    Ok(())
+}
+
+/// Waits until a client that has been served must be disconnected: the cluster has begun to ask for logins, or the
+/// client's user was renamed or deleted. A connection that has not got that far may take its time.
+///
+/// The end of a login does not close a connection, because clients log in again only before their next request, and a
+/// worker would lose the jobs of its share session.
 async fn lacks_login(context: &ServerContext, session: &Session) -> Closed {
     loop {
         sleep(context.limits.login).await;
-        let was_served = || session.has_logged_in() || session.slot().is_some_and(Slot::is_established);
-        // Clients repeat a login only before a request. As in Kafka, one with a password may stay idle until then.
-        if must_log_in(context, session) && was_served() && session.user_of_password().is_none() {
+        let was_served = || session.slot().is_some_and(Slot::is_established);
+        if !session.has_logged_in() && must_log_in(context, session) && was_served() {
             return Closed::LateLogin;
         }
         if session.is_renamed(&context.backend.access()) {
             return Closed::Renamed;
         }
         if let Some(user) = session.user_of_password()
+            && are_logins_enforced(context, session)
             && (is_deleted(&context.backend.access(), user) || session.slot().is_some_and(Slot::is_revoked))
         {
             return Closed::DeletedUser;
@@ -205,9 +228,9 @@ async fn lacks_login(context: &ServerContext, session: &Session) -> Closed {
     }
 }
 
-/// Whether a user that has logged in with a password must lose its connections.
+/// Whether a user has no password any more.
 pub(super) fn is_deleted(access: &Access, user: &UserName) -> bool {
-    access.is_on() && Mechanism::ALL.iter().all(|mechanism| access.credential(user, *mechanism).is_none())
+    Mechanism::ALL.iter().all(|mechanism| access.credential(user, *mechanism).is_none())
 }
 
 /// Writes the answers in the order of the queue, until the queue is closed or an error occurs.
@@ -298,6 +321,8 @@ struct Reader<R> {
     settled: Vec<QuotaKind>,
     /// See [`crate::clients`].
     is_established: bool,
+    /// Whether the client has produced or fetched.
+    has_used_records: bool,
 }
 
 impl<R: AsyncRead + Unpin> Reader<R> {
@@ -325,6 +350,7 @@ impl<R: AsyncRead + Unpin> Reader<R> {
             waits_for_group: false,
             settled: Vec::new(),
             is_established: false,
+            has_used_records: false,
         }
     }
 
@@ -360,10 +386,12 @@ impl<R: AsyncRead + Unpin> Reader<R> {
         if !self.is_established && !is_for_login(api) {
             self.establish()?;
         }
-        if matches!(api, ApiKey::Produce | ApiKey::Fetch | ApiKey::ShareFetch)
+        if !self.has_used_records
+            && matches!(api, ApiKey::Produce | ApiKey::Fetch | ApiKey::ShareFetch)
             && self.session.slot().is_some()
         {
-            self.context.record_client.get_or_init(|| ());
+            self.has_used_records = true;
+            self.context.record_ports.lock().insert(self.session.listener.port());
         }
 
         tracing::trace!(peer = %self.session.peer, ?api, version, "request");
@@ -420,11 +448,14 @@ impl<R: AsyncRead + Unpin> Reader<R> {
     /// Waits for the outcome of a SASL request, which decides what the next bytes are and whose memory they use.
     async fn finish_login(&mut self, api: ApiKey, version: i16) -> Result<(), Closed> {
         self.await_earlier().await;
+        let mut has_sent_proof = api == ApiKey::SaslAuthenticate;
         while (api, version) == (ApiKey::SaslHandshake, 0) && self.session.is_authenticating() {
             Box::pin(self.take_raw_token()).await?;
+            has_sent_proof = true;
         }
 
-        if self.session.has_logged_in() {
+        // This also clears the mark of a deleted user, so a login that was only begun must not count.
+        if has_sent_proof && self.session.has_logged_in() && !self.session.is_authenticating() {
             self.establish()?;
         }
         Ok(())
@@ -473,10 +504,12 @@ impl<R: AsyncRead + Unpin> Reader<R> {
 
     /// Refuses a request that needs a login. All requests of all clients pass here, before anything is done for them.
     fn check_login(&self, api: ApiKey) -> Result<(), Closed> {
-        if is_for_login(api) || !must_log_in(&self.context, &self.session) {
-            Ok(())
-        } else {
+        if is_for_login(api) {
+            check_login_lasts(&self.context, &self.session, api)
+        } else if must_log_in(&self.context, &self.session) {
             Err(Closed::NeedsLogin(api))
+        } else {
+            Ok(())
         }
     }
 
@@ -543,6 +576,7 @@ impl<R: AsyncRead + Unpin> Reader<R> {
     async fn start_produce(&mut self, mut request: Request, skipped: Vec<Skipped>) -> Result<Work, Closed> {
         if let Some(earlier) = self.barrier.take() {
             let _ = earlier.await;
+            check_login_lasts(&self.context, &self.session, ApiKey::Produce)?;
         }
         let started = produce::start(Call::new(&self.context, &self.session, &mut request), skipped).await?;
         let (context, session) = (self.context.clone(), self.session.clone());
@@ -564,7 +598,10 @@ impl<R: AsyncRead + Unpin> Reader<R> {
         let (done, barrier) = oneshot::channel();
         self.barrier = Some(barrier);
         self.waits_for_group = matches!(request.api.key, ApiKey::JoinGroup | ApiKey::SyncGroup);
-        let work = async move { Ok(Some(apis::answer(Call::new(&context, &session, &mut request)).await?)) };
+        let work = async move {
+            check_login_lasts(&context, &session, request.api.key)?;
+            Ok(Some(apis::answer(Call::new(&context, &session, &mut request)).await?))
+        };
         (Box::pin(work), Some(done))
     }
 }

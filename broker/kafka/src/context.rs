@@ -1,9 +1,11 @@
 //! What a connection of the Kafka port works with: the state that all connections share, and the memory of its client.
 
-use std::sync::{Arc, OnceLock};
+use std::collections::BTreeSet;
+use std::sync::Arc;
 
 use broker_core::service::Backend;
 use manager_metadata::auth::Audit;
+use parking_lot::Mutex;
 use raft_net::Queue;
 use tokio::sync::Semaphore;
 
@@ -52,11 +54,11 @@ pub(crate) struct ServerContext {
     pub(crate) share_sessions: Arc<ShareSessions>,
     /// The last client that has fetched from `__consumer_offsets`.
     pub(crate) offsets_readers: Arc<OffsetsReaders>,
-    /// Set once a client has sent a request for records over the network.
-    pub(crate) record_client: Arc<OnceLock<()>>,
+    /// The ports of the listeners on which a client has sent a request for records.
+    pub(crate) record_ports: Arc<Mutex<BTreeSet<u16>>>,
     /// The recent traffic of each client.
     pub(crate) busy_clients: Arc<BusyClients>,
-    /// The TLS handshakes that clients have aborted.
+    /// The TLS handshakes with the node's certificate that clients have aborted.
     pub(crate) rejected_handshakes: Arc<Refusals>,
 }
 
@@ -78,7 +80,7 @@ impl ServerContext {
             newest: Arc::default(),
             share_sessions: Arc::default(),
             offsets_readers: Arc::default(),
-            record_client: Arc::default(),
+            record_ports: Arc::default(),
             busy_clients: Arc::default(),
             rejected_handshakes: Arc::default(),
             limits,
@@ -107,7 +109,7 @@ impl ServerContext {
             newest: self.newest.clone(),
             share_sessions: self.share_sessions.clone(),
             offsets_readers: self.offsets_readers.clone(),
-            record_client: self.record_client.clone(),
+            record_ports: self.record_ports.clone(),
             busy_clients: self.busy_clients.clone(),
             rejected_handshakes: self.rejected_handshakes.clone(),
         }

@@ -148,12 +148,12 @@ impl Port {
         }
     }
 
-    /// Whether a client has produced or fetched over the network since the start.
-    pub fn has_record_clients(&self) -> bool {
-        self.context.record_client.get().is_some()
+    /// Whether a client has produced or fetched since the start, through the listener that is bound to `port`.
+    pub fn has_record_clients(&self, port: u16) -> bool {
+        self.context.record_ports.lock().contains(&port)
     }
 
-    /// Whether a client has lately aborted its TLS handshake, as it does when it rejects the broker's certificate.
+    /// Whether a client has lately aborted its TLS handshake, as it does when it rejects the node's certificate.
     pub fn is_certificate_rejected(&self) -> bool {
         self.context.rejected_handshakes.is_recent()
     }
@@ -333,13 +333,20 @@ async fn serve_one(
             let stream = match timeout(context.limits.login, accepting).await {
                 Ok(Ok(stream)) => stream,
                 Ok(Err(why)) => {
-                    if is_rejection(&why) && matches!(encryption, Encryption::Node(_)) {
-                        context.rejected_handshakes.add();
+                    if is_rejection(&why) {
+                        match encryption.with_own_certificate() {
+                            Some(tls) => tls.note_rejection(),
+                            None => context.rejected_handshakes.add(),
+                        }
                     }
                     return tracing::info!(%peer, %why, "close: the TLS handshake failed");
                 }
                 Err(_) => return tracing::info!(%peer, "close: the TLS handshake timed out"),
             };
+            if let Some(tls) = encryption.with_own_certificate() {
+                tls.note_acceptance();
+            }
+
             let shown = stream.get_ref().1.peer_certificates().and_then(<[_]>::first);
             let identity = shown.and_then(|certificate| encryption.identify(certificate));
             let session = session.with_encryption(true).with_certificate(identity, &context.backend.access());

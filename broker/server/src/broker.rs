@@ -197,7 +197,7 @@ impl Broker {
         if let Some(tokens) = config.tokens {
             tasks.spawn("token keys", tokens.keep_current());
         }
-        tasks.spawn("address check", address_check::run(backend.clone(), port.clone(), kafka));
+        tasks.spawn("address check", address_check::run(backend.clone(), port.clone()));
         tasks.spawn("network configs", port.clone().follow_configs(client.view().clone()));
         tasks.spawn(
             "unlisted managers",

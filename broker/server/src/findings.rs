@@ -38,7 +38,8 @@ impl Findings {
         findings.usage.extend(port.usage().into_iter().chain(gateway.usage()));
         let certificates = CertificateFindings::for_clients(backend.handle(), port.is_certificate_rejected());
         findings.problems.extend(certificates.problems);
-        findings.problems.extend(address_check::duplicate(
+        findings.problems.extend(address_check::duplicates(
+            &backend.listeners,
             &metadata,
             backend.handle().id(),
             &backend.handle().live(),
@@ -51,7 +52,7 @@ impl Findings {
         if let Some(tokens) = port.authenticator().tokens {
             tokens.add_findings(&mut findings.problems, &mut findings.notices);
         }
-        findings.notices.extend(backend.address_notice.borrow().clone());
+        findings.notices.extend(backend.address_notices.borrow().clone());
         findings.notices.extend(registry.stalls.notice(&metadata));
         findings.notices.extend(groups.notice());
         findings.notices.extend(port.offsets_reader_notice());

@@ -137,7 +137,8 @@ pub(super) async fn send_alerts(
             .with_texts(problems, notices);
         let certificates = CertificateFindings::of(backend.handle());
         alerts.has_expired_certificate = certificates.expired.is_some();
-        alerts.has_refused_certificate = certificates.has_refused_files;
+        alerts.has_refused_certificate =
+            certificates.has_refused_files || backend.listeners.has_refused_files();
         alerts.busiest_clients = port.busiest_clients();
         alerts.repeated_elections = repeated_elections;
         alerts.unconfirmed_configs = unconfirmed.map(|it| it.values);

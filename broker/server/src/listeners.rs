@@ -8,7 +8,7 @@ use broker_kafka::listener::{Addresses, Encryption, Listener, Login, OutsideAddr
 use flotilla_ops::task::BackgroundTasks;
 use manager_metadata::access::UserName;
 use manager_metadata::join::until_decided;
-use manager_metadata::{FeatureLevel, ListenerAddresses, ManagerClient, Metadata};
+use manager_metadata::{Broker, FeatureLevel, ListenerAddresses, ManagerClient, Metadata};
 use raft_core::{NodeId, ReplicaId};
 use raft_net::{Certificates, HostPort};
 
@@ -124,6 +124,37 @@ impl Listeners {
                 tasks.spawn("listener certificates", tls.clone().keep_current());
             }
         }
+    }
+
+    /// Whether a listener refuses its new certificate files, so that the broker must not restart.
+    pub(crate) fn has_refused_files(&self) -> bool {
+        self.all
+            .iter()
+            .any(|(config, _)| matches!(&config.encryption, Encryption::Own(tls) if tls.has_refused_files()))
+    }
+
+    /// Where this broker's listener `name` accepts connections.
+    pub(crate) fn bound(&self, name: &str) -> Option<SocketAddr> {
+        self.all.iter().find(|(config, _)| config.name == name).map(|(config, _)| config.address)
+    }
+
+    /// Whether the addresses of the listener `name` come from a list of all brokers.
+    pub(crate) fn is_listed(&self, name: &str) -> bool {
+        self.all.iter().any(|(config, _)| config.name == name && config.brokers.is_some())
+    }
+
+    /// The name of each listener of `broker`, with the address that the listener's clients are told.
+    pub(crate) fn advertised_for<'a>(
+        &'a self,
+        metadata: &'a Metadata,
+        broker: &'a Broker,
+    ) -> impl Iterator<Item = (&'a str, &'a HostPort)> {
+        let named = metadata.listeners(broker.id()).iter().map(|(name, address)| (name.as_str(), address));
+        let listed = self.all.iter().filter_map(|(config, _)| {
+            Some((config.name.as_str(), config.brokers.as_ref()?.get(broker.id())?))
+        });
+
+        [(KAFKA_LISTENER, &broker.kafka)].into_iter().chain(named).chain(listed)
     }
 
     /// Whether the metadata could store the addresses of this broker, and has others.

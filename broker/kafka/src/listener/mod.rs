@@ -1,6 +1,7 @@
 //! The listeners of a broker. Each has its own advertised addresses, its own encryption, and its own rule for logins.
 
 mod addresses;
+mod chain;
 mod tls;
 
 use std::sync::Arc;
@@ -81,6 +82,14 @@ impl Encryption {
             Self::Off => None,
             Self::Node(certificates) => Some(certificates.for_clients()),
             Self::Own(tls) => Some(tls.config()),
+        }
+    }
+
+    /// The listener's TLS, unless the listener presents the node's certificate.
+    pub(crate) fn with_own_certificate(&self) -> Option<&ListenerTls> {
+        match self {
+            Self::Own(tls) if tls.files().identity.is_some() => Some(tls),
+            _ => None,
         }
     }
 

@@ -2,6 +2,7 @@
 
 use std::io;
 use std::path::{Path, PathBuf};
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, OnceLock};
 use std::time::{Duration, SystemTime};
 
@@ -9,15 +10,16 @@ use flotilla_ops::expiry::{self, CertificateFindings};
 use flotilla_ops::input::pem;
 use parking_lot::Mutex;
 use raft_net::{Certificates, explaining_verifier};
-use tokio_rustls::rustls::client::verify_server_name;
-use tokio_rustls::rustls::pki_types::{CertificateDer, ServerName};
+use tokio_rustls::rustls::pki_types::CertificateDer;
 use tokio_rustls::rustls::server::danger::ClientCertVerifier;
 use tokio_rustls::rustls::server::{
-    ClientHello, NoServerSessionStorage, ParsedCertificate, ResolvesServerCert, WebPkiClientVerifier,
+    ClientHello, NoServerSessionStorage, ResolvesServerCert, WebPkiClientVerifier,
 };
 use tokio_rustls::rustls::sign::CertifiedKey;
 use tokio_rustls::rustls::{RootCertStore, ServerConfig};
-use x509_parser::prelude::{FromDer, X509Certificate};
+
+use super::chain::{Chain, Issuer};
+use crate::refusals::Refusals;
 
 /// How often the files are read.
 const INTERVAL: Duration = Duration::from_secs(10);
@@ -41,6 +43,8 @@ pub struct ListenerTls {
     files: ListenerFiles,
     node: Option<Arc<Certificates>>,
     host: OnceLock<String>,
+    /// The authority of the listener's certificate at the start.
+    first_authority: Option<Issuer>,
     state: Mutex<State>,
 }
 
@@ -53,11 +57,13 @@ struct State {
 
 #[derive(Debug)]
 struct Loaded {
-    /// Empty if the listener uses the node's certificate.
-    chain: Vec<CertificateDer<'static>>,
+    chain: Chain,
     authorities: Vec<CertificateDer<'static>>,
-    expires: Option<SystemTime>,
     config: Arc<ServerConfig>,
+    /// Whether a client has completed a handshake with these files.
+    is_accepted: AtomicBool,
+    /// The handshakes that clients have aborted.
+    rejections: Refusals,
 }
 
 /// Presents the node's certificate of the moment, which the node renews by itself.
@@ -77,9 +83,11 @@ impl ListenerTls {
     /// A message that names the file and the cause.
     pub fn load(files: ListenerFiles, node: Option<Arc<Certificates>>) -> Result<Self, String> {
         let node = node.filter(|_| files.identity.is_none());
-        let state = State { loaded: Arc::new(Loaded::read(&files, node.as_ref())?), failure: None };
+        let loaded = Arc::new(Loaded::read(&files, node.as_ref())?);
+        let first_authority = loaded.chain.authority();
+        let state = State { loaded, failure: None };
 
-        Ok(Self { files, node, host: OnceLock::new(), state: Mutex::new(state) })
+        Ok(Self { files, node, host: OnceLock::new(), first_authority, state: Mutex::new(state) })
     }
 
     /// The files in use.
@@ -125,14 +133,22 @@ impl ListenerTls {
 
     /// Refuses a certificate that clients would reject, unless they also reject the certificate in use.
     fn check_renewal(&self, current: &Loaded, new: Loaded) -> Result<Loaded, String> {
-        if current.has_expired() {
+        let now = SystemTime::now();
+        if current.chain.defect(now).is_some() {
             return Ok(new);
         }
-        if new.has_expired() {
-            return Err("the new certificate has expired".to_owned());
+
+        if let Some(defect) = new.chain.defect(now) {
+            return Err(format!("the new certificate {defect}"));
+        }
+        if let Some(name) = new.chain.lost_intermediate(&current.chain) {
+            return Err(format!(
+                "the new certificate is not followed by its intermediate certificate {name:?}"
+            ));
         }
 
-        match self.host.get().filter(|host| current.is_valid_for(host) && !new.is_valid_for(host)) {
+        match self.host.get().filter(|host| current.chain.is_valid_for(host) && !new.chain.is_valid_for(host))
+        {
             Some(host) => {
                 Err(format!("the new certificate is not valid for the host {host}, to which clients connect"))
             }
@@ -140,12 +156,24 @@ impl ListenerTls {
         }
     }
 
+    /// Whether the files on the disk are refused. After a restart, the broker would fail or clients would reject it.
+    pub fn has_refused_files(&self) -> bool {
+        self.refusal().is_some()
+    }
+
+    fn refusal(&self) -> Option<String> {
+        let failure = self.state.lock().failure.clone();
+        failure.filter(|(_, failures)| *failures >= REPORTED_FAILURES).map(|(why, _)| why)
+    }
+
     /// What the status says about the listener `name`.
     pub fn findings(&self, name: &str) -> CertificateFindings {
         let mut findings = CertificateFindings::default();
         let loaded = self.loaded();
+        let now = SystemTime::now();
 
-        if let Some((why, REPORTED_FAILURES..)) = &self.state.lock().failure {
+        if let Some(why) = self.refusal() {
+            findings.has_refused_files = true;
             findings.problems.push(format!(
                 "refuses the new files of its listener {name}, and still uses the previous files ({why}): correct the \
                  files before you restart the broker"
@@ -154,23 +182,45 @@ impl ListenerTls {
 
         let subject = format!("has a certificate for its listener {name} that");
         let remedy = format!("replace the files of listener.{name}.cert and listener.{name}.key");
-        match loaded.expires {
-            Some(end) if loaded.has_expired() => {
-                findings.problems.push(format!("{subject} expired at {}: {remedy}", expiry::show(end)));
-            }
-            Some(end) if end < SystemTime::now() + expiry::WARNING => {
-                findings.notices.push(format!("{subject} expires at {}: {remedy}", expiry::show(end)));
-            }
-            _ => {}
+        if let Some(defect) = loaded.chain.defect(now) {
+            findings.problems.push(format!("{subject} {defect}: {remedy}"));
+            return findings;
+        }
+        if let Some(end) = loaded.chain.expires().filter(|end| *end < now + expiry::WARNING) {
+            findings.notices.push(format!("{subject} expires at {}: {remedy}", expiry::show(end)));
         }
 
-        if let Some(host) = self.host.get().filter(|host| !loaded.is_valid_for(host)) {
-            findings.notices.push(format!(
+        // Clients can skip the check of the host, so a missing host is a problem only while a client objects.
+        let is_rejected = loaded.rejections.is_recent();
+        if let Some(host) = self.host.get().filter(|host| !loaded.chain.is_valid_for(host)) {
+            let texts = if is_rejected { &mut findings.problems } else { &mut findings.notices };
+            texts.push(format!(
                 "{subject} is not valid for the advertised host {host}, so clients that verify the host cannot \
                  connect: {remedy}, or correct listener.{name}.advertise"
             ));
+        } else if is_rejected {
+            let texts = if self.is_proven(&loaded) { &mut findings.notices } else { &mut findings.problems };
+            texts.push(format!(
+                "{subject} clients reject: check that listener.{name}.cert contains the intermediate certificates, and \
+                 that the clients trust its authority"
+            ));
         }
         findings
+    }
+
+    /// Whether the certificate is known to work, so that a client that rejects it is probably misconfigured.
+    fn is_proven(&self, loaded: &Loaded) -> bool {
+        loaded.is_accepted.load(Ordering::Relaxed) && loaded.chain.authority() == self.first_authority
+    }
+
+    /// Notes that a client has completed its handshake.
+    pub(crate) fn note_acceptance(&self) {
+        self.loaded().is_accepted.store(true, Ordering::Relaxed);
+    }
+
+    /// Notes that a client has aborted its handshake, as it does when it rejects the certificate.
+    pub(crate) fn note_rejection(&self) {
+        self.loaded().rejections.add();
     }
 
     pub(super) fn require_host(&self, host: &str) {
@@ -232,20 +282,13 @@ impl Loaded {
         config.send_tls13_tickets = 0;
         config.session_storage = Arc::new(NoServerSessionStorage {});
 
-        // Clients ignore an expired cross-signature at the end of a chain, so only the first certificate counts.
-        let expires = chain.first().and_then(not_after);
-        Ok(Self { chain, authorities, expires, config: Arc::new(config) })
-    }
-
-    fn has_expired(&self) -> bool {
-        self.expires.is_some_and(|end| end < SystemTime::now())
-    }
-
-    fn is_valid_for(&self, host: &str) -> bool {
-        let parsed = self.chain.first().and_then(|certificate| ParsedCertificate::try_from(certificate).ok());
-        let name = ServerName::try_from(host).ok();
-
-        parsed.zip(name).is_some_and(|(parsed, name)| verify_server_name(&parsed, &name).is_ok())
+        Ok(Self {
+            chain: Chain(chain),
+            authorities,
+            config: Arc::new(config),
+            is_accepted: AtomicBool::new(false),
+            rejections: Refusals::default(),
+        })
     }
 }
 
@@ -265,11 +308,4 @@ fn verifier(
 
 fn read<T>(file: &Path, parse: fn(&Path) -> io::Result<T>) -> Result<T, String> {
     parse(file).map_err(|why| format!("cannot read {}: {why}", file.display()))
-}
-
-fn not_after(certificate: &CertificateDer<'_>) -> Option<SystemTime> {
-    let (_, parsed) = X509Certificate::from_der(certificate).ok()?;
-    let seconds = parsed.validity().not_after.timestamp().try_into().unwrap_or(0);
-
-    SystemTime::UNIX_EPOCH.checked_add(Duration::from_secs(seconds))
 }

@@ -6,10 +6,11 @@ use std::time::Duration;
 use broker_client::security::scram::{Credentials, ScramLogin};
 use broker_core::service::Security;
 use bytes::Bytes;
+use kafka_protocol::messages::fetch_request::{FetchPartition, FetchTopic};
 use kafka_protocol::messages::sasl_authenticate_response::SaslAuthenticateResponse;
 use kafka_protocol::messages::{
-    AlterUserScramCredentialsRequest, ApiVersionsRequest, DescribeUserScramCredentialsRequest,
-    MetadataRequest, SaslAuthenticateRequest, SaslHandshakeRequest,
+    AlterUserScramCredentialsRequest, ApiKey, ApiVersionsRequest, DescribeUserScramCredentialsRequest,
+    FetchRequest, MetadataRequest, ProduceRequest, SaslAuthenticateRequest, SaslHandshakeRequest,
 };
 use manager_metadata::access::{AccessChange, Mechanism, UserName};
 use manager_metadata::auth::scram::{DEFAULT_ITERATIONS, SaltedPassword};
@@ -23,6 +24,7 @@ use crate::Limits;
 use crate::apis::SERVED;
 use crate::connection::{Closed, serve};
 use crate::context::ServerContext;
+use crate::listener::{Addresses, Login};
 use crate::sasl::token::Tokens;
 use crate::sasl::token::tests::Provider;
 use crate::session::Session;
@@ -87,12 +89,22 @@ fn connect(broker: &Arc<FakeBroker>, wire: Wire) -> Connection {
 
 /// Connects to a broker that accepts tokens.
 fn connect_with(broker: &Arc<FakeBroker>, wire: Wire, tokens: Option<Arc<Tokens>>) -> Connection {
+    connect_through(broker, wire, tokens, Login::Cluster)
+}
+
+/// Connects through a listener with this rule for logins.
+fn connect_through(
+    broker: &Arc<FakeBroker>,
+    wire: Wire,
+    tokens: Option<Arc<Tokens>>,
+    login: Login,
+) -> Connection {
     let mut context = ServerContext::new(broker.clone(), SERVED, Limits::default());
     context.authenticator.tokens = tokens;
     let context = Arc::new(context);
     let address = ([127, 0, 0, 1], 9092).into();
     let session = Session::new(address, address).with_encryption(matches!(wire, Wire::Encrypted));
-    let session = Arc::new(session);
+    let session = Arc::new(session.through(Addresses::Registered, login));
     let (client, server) = tokio::io::duplex(1 << 20);
     let (read, write) = tokio::io::split(server);
     let served = tokio::spawn(serve(context, session.clone(), read, write, CancellationToken::new()));
@@ -364,12 +376,91 @@ async fn a_user_with_a_token_is_served_until_it_ends_and_may_show_another_one() 
     }
     assert_eq!(connection.choose("SCRAM-SHA-256").await.0, ILLEGAL_STATE, "a password changes nothing");
     tokio::time::sleep(Duration::from_secs(40)).await;
-    assert!(matches!(connection.closed().await, Closed::LateLogin), "also if it sends nothing");
+    connection.client.send(9, &metadata()).await;
+    assert!(matches!(connection.closed().await, Closed::NeedsLogin(_)));
 
     let mut connection = connect(Wire::Encrypted);
     for (user, code) in [("ann", 0), ("bob", ILLEGAL_STATE)] {
         connection.choose("OAUTHBEARER").await;
         assert_eq!(connection.say(provider.message(user, 600)).await.error_code, code, "{user}");
+    }
+}
+
+/// A fetch that waits for two minutes.
+fn long_fetch() -> FetchRequest {
+    let partition = FetchPartition::default().with_partition_max_bytes(1 << 20);
+    let topic = FetchTopic::default().with_topic(text("lines").into()).with_partitions(vec![partition]);
+    let request = FetchRequest::default().with_replica_id((-1).into()).with_topics(vec![topic]);
+    request.with_max_bytes(1 << 20).with_min_bytes(1).with_max_wait_ms(120_000)
+}
+
+#[tokio::test(start_paused = true)]
+async fn the_end_of_a_token_closes_no_idle_connection_and_no_waiting_request() {
+    let provider = Provider::new("1");
+    let dir = tempfile::tempdir().unwrap();
+    let tokens = provider.tokens(&dir.path().join("keys.json"));
+
+    for (limit_ms, token_seconds) in [("0", 1), ("5000", 600)] {
+        let broker = broker().await;
+        configure(&broker, "connections.max.reauth.ms", limit_ms);
+        let mut connection = connect_with(&broker, Wire::Encrypted, Some(tokens.clone()));
+        let log_in = async |connection: &mut Connection| {
+            assert_eq!(connection.choose("OAUTHBEARER").await.0, 0);
+            assert_eq!(connection.say(provider.message("ann", token_seconds)).await.error_code, 0);
+        };
+
+        log_in(&mut connection).await;
+        tokio::time::sleep(Duration::from_secs(120)).await;
+
+        log_in(&mut connection).await;
+        connection.client.send(11, &long_fetch()).await;
+        tokio::time::sleep(Duration::from_secs(120)).await;
+        connection.client.receive::<FetchRequest>(11).await;
+
+        connection.client.send(0, &ApiVersionsRequest::default()).await;
+        assert!(matches!(connection.closed().await, Closed::NeedsLogin(_)));
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_request_whose_turn_comes_after_the_end_of_the_login_is_not_served() {
+    let broker = broker().await;
+    configure(&broker, "connections.max.reauth.ms", "5000");
+
+    for api in [ApiKey::Metadata, ApiKey::Produce] {
+        let mut connection = connect(&broker, Wire::Open);
+        connection.log_in(Mechanism::ScramSha512, "ann", "secret").await;
+
+        connection.client.send(11, &long_fetch()).await;
+        match api {
+            ApiKey::Produce => connection.client.send(9, &ProduceRequest::default().with_acks(1)).await,
+            _ => connection.client.send(9, &metadata()).await,
+        };
+
+        assert!(matches!(connection.served.await.unwrap(), Closed::NeedsLogin(refused) if refused == api));
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn without_access_control_a_deleted_user_leaves_only_a_listener_that_requires_a_login() {
+    for (login, stays) in [(Login::Required, false), (Login::Cluster, true)] {
+        let broker = broker().await;
+        let user = UserName::new("ann").unwrap();
+        change(&broker, AccessChange::Required(false)).await;
+        change(&broker, AccessChange::Superuser { user: user.clone(), is_superuser: false }).await;
+        let mut connection = connect_through(&broker, Wire::Open, None, login);
+        assert_eq!(connection.log_in(Mechanism::ALL[0], "ann", "secret").await.error_code, 0);
+
+        for mechanism in Mechanism::ALL {
+            change(&broker, AccessChange::Password { user: user.clone(), mechanism, credential: None }).await;
+        }
+        tokio::time::sleep(2 * Limits::default().login).await;
+
+        if stays {
+            connection.client.call(9, &metadata()).await;
+        } else {
+            assert!(matches!(connection.closed().await, Closed::DeletedUser));
+        }
     }
 }
 

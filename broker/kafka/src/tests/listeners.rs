@@ -21,7 +21,7 @@ use crate::wire::text;
 
 const DAY: Duration = Duration::from_secs(86_400);
 
-async fn start(broker: &Arc<FakeBroker>, encryption: Encryption, login: Login) -> Server {
+pub(super) async fn start(broker: &Arc<FakeBroker>, encryption: Encryption, login: Login) -> Server {
     let socket = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let listener = Listener { encryption, login, ..Listener::new(socket, None) };
     let limits = Limits { login: Duration::from_secs(1), ..Limits::default() };

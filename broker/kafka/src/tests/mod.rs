@@ -14,6 +14,7 @@ mod fetching;
 mod followers;
 mod groups;
 mod late;
+mod listener_renewals;
 mod listeners;
 mod oversized;
 mod own_client;

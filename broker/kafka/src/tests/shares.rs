@@ -239,11 +239,13 @@ async fn a_user_that_is_deleted_and_created_again_loses_its_earlier_connections(
     let port = Port::new();
     port.set_password("ann", Some("secret")).await;
     port.require_logins().await;
-    let earlier = port.log_in("ann").await;
+    let mut earlier = port.log_in("ann").await;
     port.set_password("ann", None).await;
     port.clients.revoke(|user| is_deleted(&port.context.backend.access(), user));
     port.set_password("ann", Some("secret")).await;
     let mut later = port.log_in("ann").await;
+    // A new handshake proves nothing.
+    earlier.client.call(1, &SaslHandshakeRequest::default().with_mechanism(text("PLAIN"))).await;
     assert!(matches!(earlier.served.await.unwrap(), Closed::DeletedUser));
     sleep(2 * port.context.limits.login).await;
     later.client.call(9, &metadata(1, 1)).await;

@@ -79,8 +79,8 @@ pub struct ClusterBackend {
     pub(crate) producer_ids: ProducerIdPool,
     pub(crate) topic_changes: TopicChanges,
     pub(crate) shares: Arc<Shares>,
-    /// The advertised address that this broker cannot reach. The text continues "broker 1 ".
-    pub(crate) address_notice: watch::Sender<Option<String>>,
+    /// The advertised addresses that this broker cannot reach. Each text continues "broker 1 ".
+    pub(crate) address_notices: watch::Sender<Vec<String>>,
     settings: BrokerSettings,
     pub(crate) listeners: Arc<Listeners>,
     pub(crate) managers: Vec<(NodeId, HostPort)>,
@@ -118,7 +118,7 @@ impl ClusterBackend {
             producing: Producing::new(client.handle().clone()),
             producer_ids: ProducerIdPool::default(),
             topic_changes: TopicChanges::new(client.clone(), defaults),
-            address_notice: watch::Sender::new(None),
+            address_notices: watch::Sender::new(Vec::new()),
             shares: Arc::new(Shares::new()),
             settings,
             managers: managers.iter().map(|(id, address)| (id, address.clone())).collect(),

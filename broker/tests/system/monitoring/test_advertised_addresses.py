@@ -24,3 +24,16 @@ def test_a_single_node_checks_its_own_address(stage, start_node):
     node = start_node("--advertise", f"127.0.0.1:{stage.port()}", default_ports=True)
 
     node.wait_notice("broker 1 cannot connect to itself")
+
+
+def test_the_addresses_of_a_named_listener_are_checked_too(stage, start_node):
+    closed = f"127.0.0.1:{stage.port()}"
+
+    def listener():
+        return f"--listener=apps.address={stage.port()}", f"--listener=apps.advertise={closed}"
+
+    first = start_node(*listener(), name="first", default_ports=True)
+    Node(stage, "--id", 2, "--managers", f"101={first.host}", *listener(), name="second", default_ports=True).start()
+
+    first.wait_problem(f"broker 2 advertises the same address as broker 1 ({closed}) for the listener apps")
+    first.wait_notice(f"cannot connect to broker 2 at the advertised address {closed} for the listener apps")

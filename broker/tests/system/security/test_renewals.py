@@ -73,6 +73,17 @@ def test_a_new_authority_is_a_problem_while_clients_reject_it(node, certs):
     node.wait_problem("broker 1 has a certificate from a new authority")
 
 
+def test_a_broker_may_not_stop_while_a_listener_refuses_its_files(stage, node, certs):
+    own = shutil.copytree(certs, certs.with_name("own"))
+    settings = {"address": stage.port(), "cert": own / "node-1.pem", "key": own / "node-1.key"}
+    node.restart(*(f"--listener=apps.{key}={value}" for key, value in settings.items()))
+
+    install(renew(node, certs, "--host", node.host), "node-1.pem", own)
+
+    status = node.wait_problem("broker 1 refuses the new files of its listener apps")
+    assert not status["brokers"][0]["may_stop"]
+
+
 def test_a_new_admin_token_replaces_the_old_token(stage, start_node):
     token = stage.dir / "token"
     node = start_node("--token-file", token, default_ports=True)
