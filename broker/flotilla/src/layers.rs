@@ -172,6 +172,12 @@ impl Layers {
                 add_listener(setting, source)
             } else if let Some(config) = cluster::find_typed(&key) {
                 cluster_configs.insert(config.name, parsed(config, entry.text()?, source)?)
+            } else if let Some(why) = unknown::listener_mistake(&key) {
+                return Err(format!(
+                    "{}: unknown key '{}' of a listener: {why}",
+                    entry.place,
+                    entry.key.escape_debug()
+                ));
             } else if let Some(explained) = kafka_keys::explain(&entry.key) {
                 return Err(format!("{}: unknown key: {explained}", entry.place));
             } else {
@@ -189,6 +195,14 @@ impl Layers {
                 add_listener(setting, source);
             } else if let Some(config) = cluster::find_typed(key) {
                 cluster_configs.insert(config.name, parsed(config, text, source)?);
+            } else if let Some(why) =
+                unknown::listener_mistake(key).filter(|_| !unknown::has_form_of_service(key))
+            {
+                // After a mere warning, the listener could open with less protection than was intended.
+                return Err(format!(
+                    "{} is not a setting of a listener: {why}",
+                    variable(key).escape_debug()
+                ));
             } else if !profile::is_key(key) && key != "config" && !unknown::is_of_service(key) {
                 let nearest =
                     unknown::nearest(key, keys.keys().copied()).filter(|(_, distance)| *distance <= 2);

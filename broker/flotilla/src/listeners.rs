@@ -106,10 +106,34 @@ mod tests {
     }
 
     #[test]
+    fn a_misspelt_variable_of_a_listener_is_an_error() {
+        let with = |key| comments("", &[("listener-a-address", "9094"), (key, "required")], "");
+
+        for (key, expected) in [
+            ("listener-a-logn", "FLOTILLA_LISTENER_A_LOGN is not a setting of a listener: use NAME.KEY"),
+            ("listener-service-logn", "one of the keys"),
+            ("listener-login", "one of the keys"),
+            ("listner-a-login", "did you mean listener.a.login?"),
+            ("listeners-a-login", "did you mean listener.a.login?"),
+        ] {
+            assert!(with(key).unwrap_err().contains(expected), "{key}: {:?}", with(key));
+        }
+
+        let of_kubernetes = ["listener-a-port", "listener-a-service-host", "listener-a-port-9094-tcp-addr"];
+        let of_kafka = ["listeners", "listener-security-protocol-map", "listener-name-a-ssl-client-auth"];
+        for key in of_kubernetes.into_iter().chain(of_kafka) {
+            assert!(with(key).is_ok(), "{key}");
+        }
+    }
+
+    #[test]
     fn a_listener_never_opens_with_less_protection_than_its_settings_ask_for() {
         for (file, expected) in [
             ("listener.a.login = 'required'", "listener.a.address: each listener needs this setting"),
-            ("listener.a.address = 1\nlistener.a.logn = 'required'", "line 2: unknown key"),
+            (
+                "listener.a.address = 1\nlistener.a.logn = 'required'",
+                "line 2: unknown key 'listener.a.logn' of a listener",
+            ),
             ("listener.a.address = 1\nlistener.a.login = 'yes'", "listener.a.login: invalid value \"yes\""),
             ("listener.a.address = 1\nlistener.a.tls = true", "listener a: TLS needs a certificate"),
             ("listener.a.address = 1\nlistener.a.cert = 'c'", "set both cert and key"),

@@ -15,9 +15,9 @@ file, and a flag overrides both. For example, the key `default-replicas` is also
 
 ## The config file
 
-Pass the file with `--config FILE` or `FLOTILLA_CONFIG`. By default, no file is read. The format is TOML without
-tables. For example, this file with the ids 1, 2 and 3 on three machines forms a cluster in which each process runs a
-broker and a manager:
+Pass the file with `--config FILE` or `FLOTILLA_CONFIG`. By default, no file is read. The format is TOML, and only
+[listeners](../operate/security.md#add-listeners) are tables. For example, this file with the ids 1, 2 and 3 on three
+machines forms a cluster in which each process runs a broker and a manager:
 
 ```toml
 id = 1
@@ -31,8 +31,8 @@ the line and the most similar key. An empty variable is treated as unset. `floti
 value with its source. [Deploy a cluster](../operate/deploy.md) shows a complete setup.
 
 The file and the variables also accept [cluster configs](cluster-configs.md) under Kafka's names, such as
-`log.retention.ms` or `FLOTILLA_LOG_RETENTION_MS`. An unknown variable causes a warning. Quotes around a variable's
-value are removed.
+`log.retention.ms` or `FLOTILLA_LOG_RETENTION_MS`. An unknown variable causes a warning, but a misspelt variable of a
+listener causes an error. Quotes around a variable's value are removed.
 
 On SIGHUP, the node reloads the file. The node applies the cluster configs, `log-level` and `cleaner-rate`, and logs
 which other changed settings need a restart. If the file is invalid, the node logs the error and changes nothing. A
