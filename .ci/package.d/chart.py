@@ -6,12 +6,14 @@ With UPDATE_DOCS=1, it rewrites the plain manifests first.
 import json
 import os
 import re
+import shutil
 import subprocess
 import sys
 import tempfile
 import tomllib
 from pathlib import Path
 
+from chart_listeners import compare_listeners
 from report import Report
 
 ROOT = Path(__file__).resolve().parents[2]
@@ -31,7 +33,7 @@ ACCEPTED = {
     "mode=single,tls.enabled=false,link.enabled=true,verify.enabled=true": "insecure-listen = true",
     "mode=single,podMonitor.enabled=true,podMonitor.loginSecret=login": "port: console",
     "managers.replicas=5": '"105=manager-105.manager"]',
-    "brokers.replicas=4": "minDomains: 4",
+    "brokers.replicas=4": "replicas: 4",
     "brokers.storageClass=fast": 'storageClassName: "fast"',
     "brokers.serviceAccountName=backup": "serviceAccountName: backup",
     "tls.resources.limits.cpu=70m": "cpu: 70m",
@@ -71,6 +73,11 @@ REFUSED = {
     "listeners.a.port=9093,listeners.b.port=9093": "listeners.b needs a port that is not in",
     "listeners.kafka.port=9093": "remove port and advertise",
     "listeners.a.port=9093,listeners.a.login=certificate": "needs clientCaSecret",
+    "listeners.kafka.certSecret=tls": "listeners.kafka takes no certSecret",
+    "listeners.kafka.tls=false,listeners.kafka.login=required": "needs TLS",
+    "listeners.a.port=9093,listeners.a.tls=false,listeners.a.certSecret=tls": "listeners.a has tls=false",
+    "listeners.a.port=9093,listeners.a.tls=true,tls.enabled=false": "has no certificate: set certSecret",
+    "listeners.a.port=9093,listeners.a.advertise=0.0.0.0": '"0.0.0.0" is not a HOST:PORT',
     "bucket.url=backups": "url",
     "bucket.keysSecret=keys": "needs bucket.url",
     "zones.racks=true": "needs Kubernetes 1.35",
@@ -79,6 +86,17 @@ REFUSED = {
     "podTemplate.spec.containers[0].name=a": "podTemplate.spec.containers is controlled",
     "podTemplate.metadata.labels.app=a": "labels.app is controlled",
 }
+
+# Values with which a change of brokers.replicas must not change any pod.
+SCALED = [
+    "separateMachines=true",
+    "tls.enabled=false",
+    "zones.spread=true,zones.racks=true,zones.featureGate=true",
+    "tls.certManager.issuerRef.name=ca",
+    "tls.certManager.issuerRef.name=ca,tls.certManager.trustBundle.name=cas",
+    "listeners.a.port=9093,listeners.a.certSecret=tls,link.enabled=true",
+    "outside.addresses={" + ",".join(f"broker-{node}.example:9092" for node in range(1, 101)) + "}",
+]
 report = Report()
 
 
@@ -105,6 +123,29 @@ def values() -> None:
     for given, expected in REFUSED.items():
         done = helm("template", "--set", given)
         report.check(f"{given} is refused", done.returncode and expected in done.stderr, " ".join(done.stderr.split()))
+
+
+def listeners() -> None:
+    is_built = shutil.which("flotilla") is not None
+    if report.check("the program is built", is_built, "" if is_built else "run cargo build -p flotilla"):
+        compare_listeners(CHART, report)
+
+
+def pod_templates(given: str) -> tuple[str, ...]:
+    """The templates of the pods that keep running, whose hashes decide whether Kubernetes sees a pod as outdated."""
+    documents = helm("template", "--set", given).stdout.split("---\n")
+    running = [text for text in documents if re.search(r"^kind: (StatefulSet|Deployment)$", text, re.MULTILINE)]
+    return tuple(text.partition("\n  template:\n")[2] for text in running)
+
+
+def scaling() -> None:
+    for given in SCALED:
+        first, *others = (pod_templates(f"{given},brokers.replicas={count}") for count in (3, 4, 100))
+        report.check(f"with {given[:80]}, more brokers change no pod", any(first) and others == [first, first])
+
+    reserved = helm("template", "--set=outside.addresses={a:1,b:1,c:1,d:1}").stdout
+    services = re.findall(r"name: broker-(\d+)-outside", reserved)
+    report.check("a reserved address is known, but has no service", "4=d:1" in reserved and services == ["1", "2", "3"])
 
 
 def dependency() -> None:
@@ -165,7 +206,7 @@ def manifests() -> None:
 
 
 if __name__ == "__main__":
-    for story in lint, values, dependency, manifests:
+    for story in lint, values, listeners, scaling, dependency, manifests:
         report.point = story.__name__
         story()
 

@@ -1,4 +1,4 @@
-"""Helm reports success only if the cluster is healthy and runs the new values."""
+"""Helm reports success only if the cluster is available and runs the new values."""
 
 from kubernetes_guide import DOCS, KUBECTL, UPGRADE, addresses, broker, pods, report, uninstall, wait_until_ready
 from one_node import CommandFailed, sh, wait_for

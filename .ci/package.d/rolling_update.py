@@ -31,6 +31,7 @@ from kubernetes_guide import (
     uninstall,
     wait_until_ready,
 )
+from kubernetes_listeners import named_listener
 from kubernetes_maintenance import grow, lost_claims, lost_majority, refused_upgrades, scale
 from kubernetes_options import development, options
 from kubernetes_upgrades import failed_installation, failed_upgrades, from_released_chart
@@ -194,14 +195,15 @@ def switch():
 
 
 def main():
-    one_node.start(images=sys.argv[1:], volumes=45)
+    one_node.start(images=sys.argv[1:], volumes=52)
     sh(f"mkdir docs; cp -r '{DOCS}/deploy' docs")
     set_values(separateMachines=False)
     sh("ctr -n k8s.io images tag localhost/flotilla:0.1.0 localhost/flotilla:next")
+    installations = development, failed_installation, named_listener, options
     updates = start, link, renew, update, cut_off, all_at_once, failed_upgrades
     maintenance = refused_upgrades, scale, grow, lost_claims, lost_majority
     try:
-        for story in drains, development, failed_installation, options, *updates, *maintenance, from_released_chart, switch:
+        for story in drains, *installations, *updates, *maintenance, from_released_chart, switch:
             report.point = story.__name__
             story()
     except Exception:

@@ -14,7 +14,7 @@ image:
   # A parent chart's global.imageRegistry and global.imagePullSecrets apply too.
 
 # After each installation, upgrade and rollback of a cluster, the Job `roll` replaces the outdated pods one at a time, and
-# waits until the cluster is healthy.
+# waits until the cluster is available.
 updates:
   # With false, Helm neither restarts nor checks the pods. Run the script docs/deploy/kubernetes/roll instead.
   automatic: true
@@ -108,6 +108,7 @@ tls:
 
 outside:
   # HOST:PORT for each broker, in the order of the ids. Each address must lead to the service broker-ID-outside.
+  # A change to the list restarts all brokers, so you can also list the addresses of brokers that you will add later.
   addresses: []
   # LoadBalancer, NodePort or ClusterIP. With NodePort, PORT is the node port.
   serviceType: LoadBalancer

@@ -153,6 +153,7 @@ spec:
         - topologyKey: kubernetes.io/hostname
           maxSkew: 1
           # Without minDomains, the pod of a drained machine would join another pod, and stay there.
+          # The number is the most pods that the StatefulSet can ever have. Only the present pods need machines.
           minDomains: 3
           whenUnsatisfiable: DoNotSchedule
           nodeTaintsPolicy: Honor
@@ -295,7 +296,8 @@ spec:
         - topologyKey: kubernetes.io/hostname
           maxSkew: 1
           # Without minDomains, the pod of a drained machine would join another pod, and stay there.
-          minDomains: 3
+          # The number is the most pods that the StatefulSet can ever have. Only the present pods need machines.
+          minDomains: 100
           whenUnsatisfiable: DoNotSchedule
           nodeTaintsPolicy: Honor
           labelSelector:

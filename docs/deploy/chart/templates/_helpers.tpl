@@ -7,6 +7,16 @@ manager: {{ seq 101 (ternary 1 .Values.managers.replicas $single | add 100 | int
 broker: {{ seq 1 (ternary 1 .Values.brokers.replicas $single | int) | splitList " " | toJson }}
 {{- end }}
 
+{{/*
+The ids that each role can ever have, as YAML. Pods use these ids, because a pod that depended on brokers.replicas would
+be replaced whenever a broker is added. The managers cannot change, and their ids begin at 101.
+*/}}
+{{- define "flotilla.possibleIds" -}}
+{{- $ids := include "flotilla.ids" . | fromYaml -}}
+{{- if eq .Values.mode "cluster" }}{{ $_ := seq 1 100 | splitList " " | set $ids "broker" }}{{ end -}}
+{{ toYaml $ids }}
+{{- end }}
+
 {{- define "flotilla.image" -}}
 {{- $repository := .Values.image.repository -}}
 {{- with (.Values.global | default dict).imageRegistry -}}

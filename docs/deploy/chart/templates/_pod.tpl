@@ -97,6 +97,7 @@ volumes:
   maxSkew: 1
   {{- if .root.Values.separateMachines }}
   # Without minDomains, the pod of a drained machine would join another pod, and stay there.
+  # The number is the most pods that the StatefulSet can ever have. Only the present pods need machines.
   minDomains: {{ get .ids .role | len }}
   {{- end }}
   whenUnsatisfiable: DoNotSchedule
@@ -205,7 +206,7 @@ volumes:
 {{- end }}
 {{- end }}
 
-{{/* Kubernetes stops updating a volume that lacks a required file, so a removable broker's files are optional. */}}
+{{/* Kubernetes stops updating a volume that lacks a required file, so brokers from 4 on are optional. */}}
 {{- define "flotilla.certsVolume" -}}
 {{- $nodes := .single | ternary (concat .ids.broker .ids.manager) (get .ids .role) -}}
 - name: certs

@@ -1,6 +1,7 @@
 {{- /* The services of each broker, for clients inside and outside Kubernetes. */ -}}
 {{- $outside := .Values.outside }}
-{{- range (include "flotilla.ids" . | fromYaml).broker }}
+{{- $brokers := (include "flotilla.ids" . | fromYaml).broker }}
+{{- range $brokers }}
 ---
 # This address outlives the pod, whose old address clients may still have cached.
 apiVersion: v1
@@ -21,7 +22,9 @@ spec:
     {{- end }}
     {{- end }}
 {{- end }}
-{{- range $index, $address := $outside.addresses }}
+{{- /* The remaining addresses are reserved for later brokers. */}}
+{{- range $index, $_ := $outside.addresses | empty | ternary list $brokers }}
+{{- $address := index $outside.addresses $index }}
 {{- $port := splitList ":" $address | last }}
 ---
 apiVersion: v1

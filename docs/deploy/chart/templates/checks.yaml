@@ -39,7 +39,7 @@
 {{- end }}
 
 {{- with .Values.outside.addresses }}
-  {{- if ne (len .) (len $ids.broker) }}
+  {{- if lt (len .) (len $ids.broker) }}
     {{- fail (printf "outside.addresses needs one address for each broker: %d, not %d" (len $ids.broker) (len .)) }}
   {{- end }}
 
@@ -56,25 +56,7 @@
   {{- end }}
 {{- end }}
 
-{{- $taken := list 7001 7101 8001 8101 9092 }}
-{{- if .Values.outside.addresses }}
-  {{- $taken = append $taken 9094 }}
-{{- end }}
-{{- range $name, $listener := .Values.listeners }}
-  {{- $port := int $listener.port }}
-  {{- if or (eq $name "kafka") (and (eq $name "outside") (not (empty $.Values.outside.addresses))) }}
-    {{- if or $port $listener.advertise }}
-      {{- fail (printf "listeners.%s has its addresses from the chart: remove port and advertise" $name) }}
-    {{- end }}
-  {{- else if or (not $port) (has $port $taken) }}
-    {{- fail (printf "listeners.%s needs a port that is not in %v" $name $taken) }}
-  {{- else }}
-    {{- $taken = append $taken $port }}
-  {{- end }}
-  {{- if and (eq ($listener.login | default "") "certificate") (not $listener.clientCaSecret) }}
-    {{- fail (printf "listeners.%s.login=certificate needs clientCaSecret" $name) }}
-  {{- end }}
-{{- end }}
+{{- include "flotilla.checkListeners" . }}
 
 {{- if and .Values.bucket.keysSecret (not .Values.bucket.url) }}
   {{- fail "bucket.keysSecret needs bucket.url" }}

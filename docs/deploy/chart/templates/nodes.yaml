@@ -1,6 +1,7 @@
 {{- /* A headless service, a disruption budget and a StatefulSet for each role. */ -}}
 {{- $single := eq .Values.mode "single" }}
 {{- $ids := include "flotilla.ids" . | fromYaml }}
+{{- $possibleIds := include "flotilla.possibleIds" . | fromYaml }}
 {{- range $role := $single | ternary (list "broker") (list "manager" "broker") }}
 {{- $own := get $.Values (printf "%ss" $role) }}
 {{- $ports := dict "peers" 7101 "https" 8101 }}
@@ -61,7 +62,7 @@ spec:
       {{- $annotations := dict "kubectl.kubernetes.io/default-container" $role "checksum/config" $checksum }}
       {{- include "flotilla.podMetadata" (dict "root" $ "labels" $labels "annotations" $annotations) | nindent 6 }}
     spec:
-      {{- $pod := dict "root" $ "role" $role "own" $own "ids" $ids "ports" $ports "single" $single }}
+      {{- $pod := dict "root" $ "role" $role "own" $own "ids" $possibleIds "ports" $ports "single" $single }}
       {{- include "flotilla.pod" $pod | nindent 6 }}
   volumeClaimTemplates:
     - metadata:

@@ -35,8 +35,8 @@ roleRef: { apiGroup: rbac.authorization.k8s.io, kind: Role, name: roll }
 subjects:
   - { kind: ServiceAccount, name: roll, namespace: {{ .Release.Namespace }} }
 ---
-# Replaces the outdated pods one at a time, and succeeds when the cluster is healthy. The Job runs the new image, so no
-# pod stops if that image cannot be pulled.
+# Replaces the outdated pods one at a time, and succeeds when the cluster is available. The Job runs the new image, so
+# no pod stops if that image cannot be pulled.
 apiVersion: batch/v1
 kind: Job
 metadata:
