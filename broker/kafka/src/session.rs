@@ -319,7 +319,7 @@ impl fmt::Display for Software {
 }
 
 fn user_of(subject: &Subject, access: &Access) -> Option<UserName> {
-    access.principal_rules().user(&subject.name, subject.common_name.as_deref())
+    access.principal_rules().user(&subject.name, subject.common_name.as_deref()).ok()
 }
 
 /// Clients choose these texts, so they could be very long.

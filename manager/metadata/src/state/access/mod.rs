@@ -214,7 +214,7 @@ impl Access {
         effect
     }
 
-    /// Whether a user may do this with any topic or group at all. Then it may also do what needs no particular one.
+    /// Whether a user may do this with any topic at all. Then it may also do what needs no particular topic.
     pub fn allows_any(&self, user: &UserName, from: IpAddr, operation: Operation) -> bool {
         let grants = |who| self.rules.grants(&who, from, operation);
         let is_granted = grants(Who::Everyone) || grants(Who::User(user.clone()));
