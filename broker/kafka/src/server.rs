@@ -351,8 +351,8 @@ async fn serve_one(
             let identity = shown.and_then(|certificate| encryption.identify(certificate));
             let session = session.with_encryption(true).with_certificate(identity, &context.backend.access());
             if session.user().is_none() {
-                if let Some(subject) = session.subject() {
-                    tracing::warn!(%peer, subject, "ssl.principal.mapping.rules give this subject no user name");
+                if let Some((subject, why)) = session.subject_without_user() {
+                    tracing::warn!(%peer, subject, %why, "the certificate has no user name");
                 }
                 if session.login_rule() == Login::Certificate {
                     return tracing::info!(%peer, "close: the listener requires a certificate with a user name");

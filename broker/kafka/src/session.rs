@@ -10,7 +10,7 @@ use std::time::Duration;
 
 use broker_core::service::BrokerAddress;
 use flotilla_ops::identity::{Identity, Subject};
-use manager_metadata::access::{Access, UserName};
+use manager_metadata::access::{Access, NoUser, UserName};
 use manager_metadata::configs::Author;
 use parking_lot::{Mutex, MutexGuard};
 use tokio::time::Instant;
@@ -63,7 +63,7 @@ enum Certified {
     Unknown,
     Node,
     /// With the user that the mapping rules gave the subject when the client connected.
-    Client(Subject, Option<UserName>),
+    Client(Subject, Result<UserName, NoUser>),
 }
 
 /// The name and the version of a client library, such as "librdkafka 2.3.0".
@@ -141,10 +141,10 @@ impl Session {
         Self { certified, ..self }
     }
 
-    /// The subject of the client's certificate.
-    pub(crate) fn subject(&self) -> Option<&str> {
+    /// The subject of the client's certificate and the cause, if that certificate has no user.
+    pub(crate) fn subject_without_user(&self) -> Option<(&str, &NoUser)> {
         match &self.certified {
-            Certified::Client(subject, _) => Some(&subject.name),
+            Certified::Client(subject, Err(why)) => Some((&subject.name, why)),
             _ => None,
         }
     }
@@ -152,7 +152,7 @@ impl Session {
     /// Whether the client is known by its certificate, and the mapping rules now give that certificate another user.
     pub(crate) fn is_renamed(&self, access: &Access) -> bool {
         let Certified::Client(subject, user) = &self.certified else { return false };
-        !self.has_logged_in() && user_of(subject, access) != *user
+        !self.has_logged_in() && user_of(subject, access).as_ref().ok() != user.as_ref().ok()
     }
 
     /// Whether a node of the cluster asks, which may do everything.
@@ -217,7 +217,7 @@ impl Session {
     /// The user that has logged in or, without a login, that of the certificate.
     pub fn user(&self) -> Option<&UserName> {
         match &self.certified {
-            Certified::Client(_, user) => self.user.get().or(user.as_ref()),
+            Certified::Client(_, user) => self.user.get().or(user.as_ref().ok()),
             _ => self.user.get(),
         }
     }
@@ -318,8 +318,8 @@ impl fmt::Display for Software {
     }
 }
 
-fn user_of(subject: &Subject, access: &Access) -> Option<UserName> {
-    access.principal_rules().user(&subject.name, subject.common_name.as_deref()).ok()
+fn user_of(subject: &Subject, access: &Access) -> Result<UserName, NoUser> {
+    access.principal_rules().user(&subject.name, subject.common_name.as_deref())
 }
 
 /// Clients choose these texts, so they could be very long.

@@ -36,7 +36,9 @@ pub(super) fn notices(metadata: &Metadata) -> impl Iterator<Item = String> {
          passwords. To end that, add an ACL as a superuser: flotilla acl allow USER all --cluster"
             .to_owned()
     });
-    notices.chain(open_cluster).chain(open_dead_letters(metadata))
+    let inexact_rule =
+        access.principal_rules().difference().map(|why| format!("in ssl.principal.mapping.rules, {why}"));
+    notices.chain(inexact_rule).chain(open_cluster).chain(open_dead_letters(metadata))
 }
 
 /// The brokers copy failed jobs into a dead-letter topic, which the ACLs on the jobs' own topic do not cover.
