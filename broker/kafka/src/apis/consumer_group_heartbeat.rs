@@ -77,7 +77,8 @@ fn viewer(call: &Call<'_>, request: &ConsumerGroupHeartbeatRequest) -> Result<Vi
     let has_pattern = request.subscribed_topic_regex.as_ref().is_some_and(|pattern| !pattern.is_empty());
     if has_pattern && storable != user {
         return Err(GroupError::InvalidRequest(
-            "with a user name above 255 bytes, a pattern needs feature level 14: upgrade all managers and brokers".to_owned(),
+            "with a user name above 255 bytes, a pattern needs feature level 14: upgrade all nodes"
+                .to_owned(),
         ));
     }
     Ok(Viewer { user: storable.cloned(), address: call.session.peer.ip() })

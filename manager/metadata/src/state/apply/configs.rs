@@ -173,8 +173,8 @@ impl Metadata {
         Ok(())
     }
 
-    /// Refuses new mapping rules that may match other subjects than in Kafka. The rules in use can be set again, because
-    /// some tools send all configs with each change.
+    /// Refuses new mapping rules that may match other subjects than in Kafka. The rules in use can be set again,
+    /// because some tools send all configs with each change.
     fn check_mapping_rules(&self, changes: &[ConfigChange]) -> Result<(), AlterSettingsRefused> {
         if self.level < FeatureLevel::EXACT_RULES {
             return Ok(());

@@ -21,8 +21,8 @@ pub(super) struct JavaPattern {
 }
 
 impl JavaPattern {
-    /// The approximate translation decides which patterns are valid. Clusters have stored such patterns, and nodes of all
-    /// versions must agree on them. A pattern without an exact translation has a [difference](Self::difference).
+    /// The approximate translation decides which patterns are valid. Clusters have stored such patterns, and nodes of
+    /// all versions must agree on them. A pattern without an exact translation has a [difference](Self::difference).
     ///
     /// # Errors
     /// The cause, if the pattern is invalid or unsupported.
