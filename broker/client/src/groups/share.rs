@@ -68,6 +68,12 @@ pub fn total(partitions: impl IntoIterator<Item = ShareProgress>) -> ShareProgre
         blocked: sum.blocked.saturating_add(it.blocked),
         blocked_ranges: sum.blocked_ranges.max(it.blocked_ranges),
         is_at_blocked_limit: sum.is_at_blocked_limit || it.is_at_blocked_limit,
+        oldest_blocked_ms: sum.oldest_blocked_ms.max(it.oldest_blocked_ms),
+        held: sum.held.saturating_add(it.held),
+        in_backoff: sum.in_backoff.saturating_add(it.in_backoff),
+        is_at_backoff_limit: sum.is_at_backoff_limit || it.is_at_backoff_limit,
+        is_at_memory_limit: sum.is_at_memory_limit || it.is_at_memory_limit,
+        behind_transaction: sum.behind_transaction.saturating_add(it.behind_transaction),
     })
 }
 

@@ -121,6 +121,7 @@ impl Topic {
             Some(JobState::Scheduled | JobState::Unread) => {
                 "the queue has not read the job yet, because too many earlier jobs are unfinished"
             }
+            Some(JobState::Held) => "the job has just failed again",
             Some(JobState::Failing) | None => "the job is not delayed. If the job has failed, redrive it",
         };
         Err(QueueError::Conflict(format!("cannot retry job {job}: {why}")))

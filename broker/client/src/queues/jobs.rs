@@ -165,13 +165,14 @@ impl Topic {
         for partition in self.partitions() {
             let known =
                 self.clone().unfinished(group, topic_id, JobId { partition, offset: i64::MAX }).await?;
-            for KeyBacklog { key, blocked } in known.keys {
+            for KeyBacklog { key, blocked, .. } in known.keys {
                 let sum = sums.entry(key).or_default();
                 *sum = sum.saturating_add(blocked);
             }
         }
 
-        let mut keys: Vec<_> = sums.into_iter().map(|(key, blocked)| KeyBacklog { key, blocked }).collect();
+        let mut keys: Vec<_> =
+            sums.into_iter().map(|(key, blocked)| KeyBacklog { key, blocked, first: None }).collect();
         keys.sort_by_key(|backlog| Reverse(backlog.blocked));
         keys.truncate(LISTED_KEYS);
         Ok(keys)

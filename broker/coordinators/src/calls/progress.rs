@@ -67,6 +67,7 @@ pub(super) fn decode(bytes: &[u8]) -> Option<Vec<Option<ShareProgress>>> {
             blocked_ranges,
             is_at_blocked_limit,
             awaits_promotion,
+            ..ShareProgress::default()
         })
     };
     Some(counts.into_iter().map(progress).collect())

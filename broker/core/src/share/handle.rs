@@ -18,7 +18,7 @@ use crate::record::{Isolation, LeaderEpoch, Offset, now_ms};
 use crate::search::Search;
 use crate::service::PartitionError;
 use crate::service::share::{
-    Acknowledgements, AcquireLimit, Acquired, LockOwner, ShareError, SharePartition, UnfinishedJobs,
+    Acknowledgements, AcquireLimit, Acquired, JobQuery, LockOwner, ShareError, SharePartition, UnfinishedJobs,
 };
 
 /// The most ranges in one list of unfinished jobs.
@@ -166,7 +166,7 @@ impl SharePartition for Handle {
         Ok(self.runtime.commit_of(number).await?)
     }
 
-    fn unfinished(&self, from: Offset) -> Result<UnfinishedJobs, ShareError> {
+    fn unfinished(&self, from: Offset, _: &JobQuery) -> Result<UnfinishedJobs, ShareError> {
         let view = self.runtime.serving()?;
         let offsets = from.max(view.log_start)..view.end(self.policy.isolation);
         let leader = self.runtime.lock();
@@ -188,6 +188,7 @@ impl SharePartition for Handle {
             reads_committed: self.policy.isolation == Isolation::ReadCommitted,
             keys,
             reasons,
+            transaction_start: None,
         })
     }
 

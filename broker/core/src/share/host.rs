@@ -43,6 +43,18 @@ pub enum Dropped {
     Compacted,
 }
 
+/// How much of their share of `memory` the delayed records on a broker use.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
+pub enum DelayMemory {
+    /// Senders may schedule more records.
+    #[default]
+    Free,
+    /// 99 % are used. Senders are refused, and the rest is for the records that were already accepted.
+    Low,
+    /// Groups stop reading at the next record that is not due.
+    Full,
+}
+
 /// The log of one partition, and the ways to the managers and to dead-letter topics. Each call ends after a bounded time.
 #[async_trait]
 pub trait ShareHost: Send + Sync + 'static {
@@ -60,6 +72,11 @@ pub trait ShareHost: Send + Sync + 'static {
     /// Whether the topic is compacted, by this broker's metadata.
     fn is_compacted(&self) -> bool {
         false
+    }
+
+    /// Called before each command and at least once a second while records are delayed, so it must be cheap.
+    fn delay_memory(&self) -> DelayMemory {
+        DelayMemory::Free
     }
 
     /// Replicates a command. Returns whether it is known to be applied in its epoch.

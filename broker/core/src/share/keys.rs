@@ -31,11 +31,18 @@ pub(super) struct Key {
     name: Box<[u8]>,
 }
 
-impl Key {
-    pub(super) fn new(key: &[u8]) -> Self {
+impl KeyHash {
+    /// The hash of a record's key.
+    pub fn of(key: &[u8]) -> Self {
         let mut hasher = SipHasher13::new();
         hasher.write(key);
-        Self { hash: KeyHash(hasher.finish()), name: key[..key.len().min(NAME_BYTES + 1)].into() }
+        Self(hasher.finish())
+    }
+}
+
+impl Key {
+    pub(super) fn new(key: &[u8]) -> Self {
+        Self { hash: KeyHash::of(key), name: key[..key.len().min(NAME_BYTES + 1)].into() }
     }
 }
 
@@ -133,7 +140,7 @@ impl Keys {
 
         backlogs
             .into_iter()
-            .map(|(Reverse(blocked), name)| KeyBacklog { key: as_text(name), blocked })
+            .map(|(Reverse(blocked), name)| KeyBacklog { key: as_text(name), blocked, first: None })
             .collect()
     }
 

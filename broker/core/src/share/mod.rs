@@ -58,7 +58,7 @@ mod tests;
 
 pub use delayed::Moment;
 pub use handover::Handover;
-pub use host::{Dropped, ShareConfigs, ShareHost, Work};
+pub use host::{DelayMemory, Dropped, ShareConfigs, ShareHost, Work};
 pub use keys::KeyHash;
 pub use leader::{Question, ShareLeader};
 pub use ledger::{DropCount, DropsByGroup, GroupLedger, Ledger, LocksByGroup, RecordState};

@@ -53,6 +53,12 @@ pub struct LocalPolicy {
     pub counts_drops: bool,
     /// Whether the cluster has feature level 13, so that the ledger can store locks.
     pub stores_locks: bool,
+    /// Whether the cluster has feature level 14, so that the ledger can store held and deferred records.
+    pub stores_holds: bool,
+    /// `share.partition.max.backoff.records`. `None` if the limit on delayed records applies instead.
+    pub max_backoff_records: Option<u32>,
+    /// Whether `share.delivery.on.failure` is `hold`.
+    pub holds_failed: bool,
     /// Whether `share.delivery.order` is `key`.
     pub is_ordered: bool,
     /// `share.partition.max.blocked.ranges`
@@ -80,6 +86,7 @@ impl SharePolicy {
         policy.local.has_all_outcomes = metadata.level() >= FeatureLevel::QUEUES;
         policy.local.counts_drops = metadata.level() >= FeatureLevel::WIDER_CONFIGS;
         policy.local.stores_locks = metadata.level() >= FeatureLevel::ORDERED_JOBS;
+        policy.local.stores_holds = metadata.level() >= FeatureLevel::HELD_JOBS;
         policy.local.version = policy.as_of.as_u64();
         policy
     }

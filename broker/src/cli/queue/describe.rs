@@ -203,7 +203,7 @@ fn largest_backlogs(summary: &Summary, at: &Bootstrap) -> Result<Vec<KeyBacklog>
 
 fn keys_table(keys: &[KeyBacklog]) -> Table {
     let mut table = Table::new(["KEY", "BLOCKED"]).aligned_by_column();
-    for KeyBacklog { key, blocked } in keys {
+    for KeyBacklog { key, blocked, .. } in keys {
         table.row([key.clone(), blocked.to_string()]);
     }
     table

@@ -76,6 +76,9 @@ impl FeatureLevel {
     /// Adds the refusal of new mapping rules that may match other subjects than in Kafka.
     pub const EXACT_RULES: Self = Self::LONG_NAMES;
 
+    /// Adds held jobs, a million delayed jobs in a partition, and deduplication ids that follow their job.
+    pub const HELD_JOBS: Self = Self::LONG_NAMES;
+
     /// The highest level that this program knows.
     pub const NEWEST: Self = Self::LONG_NAMES;
 

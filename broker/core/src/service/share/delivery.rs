@@ -9,7 +9,7 @@ use bytes::Bytes;
 use manager_metadata::TopicId;
 use manager_metadata::configs::table::MAX_DELAY_MS;
 
-use super::jobs::UnfinishedJobs;
+use super::jobs::{JobQuery, UnfinishedJobs};
 use super::owner::{LockOwner, SessionEnd};
 use super::reason::{REASON_BYTES_MAX, as_stored};
 use crate::protocol::tags::{REJECT_REASON_TAG, RELEASE_DELAY_TAG};
@@ -206,15 +206,17 @@ pub trait SharePartition: Send + Sync + 'static {
     ///
     /// # Errors
     /// If this broker no longer leads the partition.
-    fn unfinished(&self, from: Offset) -> Result<UnfinishedJobs, ShareError>;
+    fn unfinished(&self, from: Offset, query: &JobQuery) -> Result<UnfinishedJobs, ShareError>;
 
-    /// Finishes a record that waits for a worker or for its time. Returns once that is committed. It needs feature level 11.
+    /// Finishes a record that is held, or waits for a worker or for its time. Returns once that is committed. It needs
+    /// feature level 11.
     async fn cancel(&self, offset: Offset) -> Result<(), ShareError>;
 
     /// Cancels all records that wait for a worker or for their time. Returns their number once that is committed.
     async fn purge(&self) -> Result<u64, ShareError>;
 
-    /// Makes delayed records due now. Returns their number once that is committed. It needs feature level 13.
+    /// Makes delayed records due now, and gives the held records among the offsets another delivery. Returns their
+    /// number once that is committed. It needs feature level 13.
     async fn make_due(&self, jobs: &DelayedJobs) -> Result<u64, ShareError>;
 
     /// Moves the records that wait for a worker or for their time forward to their state in another cluster. Returns

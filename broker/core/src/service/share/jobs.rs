@@ -5,6 +5,22 @@ use std::str::FromStr;
 
 use serde::{Deserialize, Serialize};
 
+use crate::share::KeyHash;
+
+/// Narrows a list of unfinished records, so that a client need not page through a million scheduled jobs. Clients send
+/// it as JSON. An older leader ignores it, and unread records are listed whenever they may match, so a client must
+/// still check each record.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct JobQuery {
+    /// Only records in this state.
+    pub state: Option<JobState>,
+    /// Only records with this key. A group without an order knows no keys, and ignores this field.
+    pub key: Option<KeyHash>,
+    /// Whether to list the records behind an open transaction too.
+    pub includes_unstable: bool,
+}
+
 /// The first unfinished records from some offset on. Brokers send it as JSON.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default, rename_all = "kebab-case")]
@@ -23,6 +39,8 @@ pub struct UnfinishedJobs {
     pub keys: Vec<KeyBacklog>,
     /// Sorted ranges with the last reason that a worker has given this leader for a failure.
     pub reasons: Vec<(Range<i64>, String)>,
+    /// The offset from which records wait for an open transaction to end, if the group reads only committed records.
+    pub transaction_start: Option<i64>,
 }
 
 /// The most keys in a list of backlogs.
@@ -35,6 +53,9 @@ pub struct KeyBacklog {
     pub key: String,
     /// The number of records, including scheduled records.
     pub blocked: u64,
+    /// The key's first unfinished record, which blocks the others.
+    #[serde(default)]
+    pub first: Option<JobRange>,
 }
 
 /// Consecutive records in the same state.
@@ -49,6 +70,9 @@ pub struct JobRange {
     pub attempts: u16,
     /// When they are due, in milliseconds since 1970, if they wait for a time.
     pub due_ms: Option<i64>,
+    /// The offset of the first unfinished record with the same key, if that is an earlier record.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub blocked_by: Option<i64>,
 }
 
 /// What an unfinished job is waiting for.
@@ -69,6 +93,8 @@ pub enum JobState {
     Running,
     /// It gets no further delivery, and waits for the dead-letter topic.
     Failing,
+    /// It has failed, and holds its key until an operator retries or discards it. Needs feature level 14.
+    Held,
 }
 
 impl JobState {
@@ -82,6 +108,7 @@ impl JobState {
             Self::Retrying => "retrying",
             Self::Running => "running",
             Self::Failing => "failing",
+            Self::Held => "held",
         }
     }
 }
@@ -91,9 +118,16 @@ impl FromStr for JobState {
 
     /// Reads a state that users see, in any letter case.
     fn from_str(text: &str) -> Result<Self, Self::Err> {
-        let shown =
-            [Self::Waiting, Self::Blocked, Self::Scheduled, Self::Retrying, Self::Running, Self::Failing];
+        let shown = [
+            Self::Waiting,
+            Self::Blocked,
+            Self::Scheduled,
+            Self::Retrying,
+            Self::Running,
+            Self::Failing,
+            Self::Held,
+        ];
         let found = shown.into_iter().find(|state| state.as_str().eq_ignore_ascii_case(text.trim()));
-        found.ok_or("use waiting, blocked, scheduled, retrying, running or failing")
+        found.ok_or("use waiting, blocked, scheduled, retrying, running, failing or held")
     }
 }

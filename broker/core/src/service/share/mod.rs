@@ -15,7 +15,7 @@ pub use groups::{
     REDRIVE_INFIX, ShareAssignment, ShareGroupDescription, ShareGroups, ShareHeartbeat,
     ShareMemberDescription, ShareMembership,
 };
-pub use jobs::{JobRange, JobState, KeyBacklog, LISTED_KEYS, UnfinishedJobs};
+pub use jobs::{JobQuery, JobRange, JobState, KeyBacklog, LISTED_KEYS, UnfinishedJobs};
 pub use owner::{LockOwner, SessionEnd};
 pub use progress::{BLOCKED_LIMIT_REMEDY, DELAY_LIMIT_REMEDY, PROMOTION_REMEDY, ShareProgress};
 pub use reason::{REASON_BYTES_MAX, without_colours, without_middle};

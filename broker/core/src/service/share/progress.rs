@@ -38,7 +38,7 @@ pub struct ShareProgress {
     pub delayed: u64,
     /// When the next of them is due, in milliseconds since 1970.
     pub next_due_ms: Option<i64>,
-    /// Whether they have reached `share.partition.max.delayed.records`, so that the group reads no new record.
+    /// Whether the group has reached a limit on delayed records, and so may leave new records unread.
     pub is_at_delay_bound: bool,
     /// How long ago the first record that waits for a member was due by its timestamp. 0 if none waits.
     pub oldest_waiting_ms: u64,
@@ -66,12 +66,26 @@ pub struct ShareProgress {
     pub blocked_ranges: u64,
     /// Whether the group reads no new record, because it has reached that limit.
     pub is_at_blocked_limit: bool,
+    /// How long ago the oldest blocked record was due by its timestamp. 0 if no due record is blocked.
+    pub oldest_blocked_ms: u64,
+    /// The failed records that hold their keys until an operator retries or discards them. Part of `lag`.
+    pub held: u64,
+    /// The delayed records that wait for a retry. Part of `delayed`.
+    pub in_backoff: u64,
+    /// Whether these records and the held records have reached `share.partition.max.backoff.records`. Implies
+    /// `is_at_delay_bound`.
+    pub is_at_backoff_limit: bool,
+    /// Whether the delayed records on the leader have used up their share of `memory`. Implies `is_at_delay_bound`.
+    pub is_at_memory_limit: bool,
+    /// The unfinished offsets from the first open transaction on, which a `read_committed` group cannot read yet. Not
+    /// part of `lag`.
+    pub behind_transaction: u64,
 }
 
 impl ShareProgress {
     /// The offsets that wait for a member.
     pub const fn waiting(&self) -> u64 {
         let available = self.lag.saturating_sub(self.locked).saturating_sub(self.archiving);
-        available.saturating_sub(self.delayed).saturating_sub(self.blocked)
+        available.saturating_sub(self.delayed).saturating_sub(self.blocked).saturating_sub(self.held)
     }
 }

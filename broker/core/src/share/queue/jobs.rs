@@ -19,7 +19,7 @@ impl Queue {
             let offsets = overlap(offsets, wanted);
             if !offsets.is_empty() {
                 let offsets = offsets.start.as_i64()..offsets.end.as_i64();
-                all.push(JobRange { offsets, state, attempts, due_ms });
+                all.push(JobRange { offsets, state, attempts, due_ms, blocked_by: None });
             }
         };
 

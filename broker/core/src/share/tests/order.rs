@@ -265,7 +265,7 @@ fn at_the_limit_the_group_is_stalled_names_its_backlogs_and_continues_when_a_ran
     assert_eq!((counts.held_back, counts.is_stalled, counts.blocked, counts.waiting()), (3, true, 6, 0));
 
     let queue = bench.leader.queue(bench.of).expect("the group has begun");
-    let backlog = |key: &str, blocked| KeyBacklog { key: key.to_owned(), blocked };
+    let backlog = |key: &str, blocked| KeyBacklog { key: key.to_owned(), blocked, first: None };
     assert_eq!(queue.largest_backlogs(), [backlog("a", 2), backlog("b", 1)]);
     let states: Vec<_> = queue.unfinished(&offsets(1..8), 9).into_iter().map(|range| range.state).collect();
     assert_eq!(

@@ -162,7 +162,7 @@ fn listed_jobs(request: &ShareFetchRequest, slots: &[Slot]) -> Option<Bytes> {
     let from = Offset::new(i64::from_be_bytes(from[..].try_into().ok()?));
     let [Slot { partition: Ok(partition), .. }] = slots else { return None };
 
-    serde_json::to_vec(&partition.unfinished(from).ok()?).ok().map(Bytes::from)
+    serde_json::to_vec(&partition.unfinished(from, &Default::default()).ok()?).ok().map(Bytes::from)
 }
 
 fn named(request: &ShareFetchRequest) -> Vec<Named<'_>> {
