@@ -1,6 +1,5 @@
-//! The encoding of [`ShareProgress`] between brokers: a list with the fields of feature level 9, one with those of
-//! level 10, one with those of level 12, and one with those of level 13. An older broker does not send the later lists,
-//! and ignores them.
+//! The encoding of [`ShareProgress`] between brokers: one list each with the fields of feature levels 9, 10, 12, 13
+//! and 14. An older broker does not send the later lists, and ignores them.
 
 use broker_core::service::share::ShareProgress;
 use serde::Serialize;
@@ -9,6 +8,7 @@ type Counts = (Option<i64>, [u64; 6]);
 type Delays = (u64, Option<i64>, bool, u64);
 type Setbacks = (u64, bool, bool, u64, Option<i64>, Option<i64>);
 type Order = (bool, u64, u64, bool, bool);
+type Holds = (u64, u64, u64, bool, bool, u64);
 
 pub(super) fn encoded(all: &[Option<ShareProgress>]) -> impl Serialize {
     let counts = |it: ShareProgress| {
@@ -22,11 +22,22 @@ pub(super) fn encoded(all: &[Option<ShareProgress>]) -> impl Serialize {
     let order = |it: &ShareProgress| {
         (it.is_ordered, it.blocked, it.blocked_ranges, it.is_at_blocked_limit, it.awaits_promotion)
     };
+    let holds = |it: &ShareProgress| {
+        (
+            it.oldest_blocked_ms,
+            it.held,
+            it.in_backoff,
+            it.is_at_backoff_limit,
+            it.is_at_memory_limit,
+            it.behind_transaction,
+        )
+    };
 
+    let holds: Vec<Holds> = all.iter().flatten().map(holds).collect();
     let orders: Vec<Order> = all.iter().flatten().map(order).collect();
     let setbacks: Vec<Setbacks> = all.iter().flatten().map(setbacks).collect();
     let counts: Vec<Option<Counts>> = all.iter().map(|it| it.map(counts)).collect();
-    (counts, all.iter().flatten().map(delays).collect::<Vec<Delays>>(), setbacks, orders)
+    (counts, all.iter().flatten().map(delays).collect::<Vec<Delays>>(), setbacks, orders, holds)
 }
 
 pub(super) fn decode(bytes: &[u8]) -> Option<Vec<Option<ShareProgress>>> {
@@ -35,7 +46,9 @@ pub(super) fn decode(bytes: &[u8]) -> Option<Vec<Option<ShareProgress>>> {
     let mut delays = delays.into_iter();
     let (setbacks, rest) = postcard::take_from_bytes::<Vec<Setbacks>>(rest).unwrap_or_default();
     let mut setbacks = setbacks.into_iter();
-    let mut orders = postcard::from_bytes::<Vec<Order>>(rest).unwrap_or_default().into_iter();
+    let (orders, rest) = postcard::take_from_bytes::<Vec<Order>>(rest).unwrap_or_default();
+    let mut orders = orders.into_iter();
+    let mut holds = postcard::from_bytes::<Vec<Holds>>(rest).unwrap_or_default().into_iter();
 
     let progress = |counts: Option<Counts>| {
         let (start_offset, [lag, locked, retried, archived, dead_lettered, archiving]) = counts?;
@@ -44,6 +57,14 @@ pub(super) fn decode(bytes: &[u8]) -> Option<Vec<Option<ShareProgress>>> {
             setbacks.next().unwrap_or_default();
         let (is_ordered, blocked, blocked_ranges, is_at_blocked_limit, awaits_promotion) =
             orders.next().unwrap_or_default();
+        let (
+            oldest_blocked_ms,
+            held,
+            in_backoff,
+            is_at_backoff_limit,
+            is_at_memory_limit,
+            behind_transaction,
+        ) = holds.next().unwrap_or_default();
         Some(ShareProgress {
             start_offset,
             lag,
@@ -67,7 +88,12 @@ pub(super) fn decode(bytes: &[u8]) -> Option<Vec<Option<ShareProgress>>> {
             blocked_ranges,
             is_at_blocked_limit,
             awaits_promotion,
-            ..ShareProgress::default()
+            oldest_blocked_ms,
+            held,
+            in_backoff,
+            is_at_backoff_limit,
+            is_at_memory_limit,
+            behind_transaction,
         })
     };
     Some(counts.into_iter().map(progress).collect())
@@ -84,13 +110,25 @@ mod tests {
         let new = ShareProgress { delayed: 4, next_due_ms: Some(5), oldest_waiting_ms: 6, ..old };
         let (level_9, delays) = ([2, 0, 1, 1, 2, 9, 2, 0, 0, 0, 3], [1, 4, 1, 10, 0, 6]);
         let bytes = postcard::to_allocvec(&encoded(&[None, Some(new)])).unwrap();
-        assert_eq!(bytes, [&level_9[..], &delays, &[1, 0, 0, 0, 0, 0, 0], &[1, 0, 0, 0, 0, 0]].concat());
+        let level_13 = [&level_9[..], &delays, &[1, 0, 0, 0, 0, 0, 0], &[1, 0, 0, 0, 0, 0]].concat();
+        assert_eq!(bytes, [&level_13[..], &[1, 0, 0, 0, 0, 0, 0]].concat());
+        assert_eq!(decode(&level_13), Some(vec![None, Some(new)]));
         assert_eq!(decode(&[&level_9[..], &delays].concat()), Some(vec![None, Some(new)]));
         assert_eq!(decode(&bytes), Some(vec![None, Some(new)]));
         assert_eq!(decode(&level_9), Some(vec![None, Some(old)]));
 
-        let ordered =
-            ShareProgress { is_ordered: true, blocked: 7, blocked_ranges: 2, awaits_promotion: true, ..new };
+        let ordered = ShareProgress {
+            is_ordered: true,
+            blocked: 7,
+            blocked_ranges: 2,
+            awaits_promotion: true,
+            oldest_blocked_ms: 8,
+            held: 1,
+            in_backoff: 3,
+            is_at_backoff_limit: true,
+            behind_transaction: 5,
+            ..new
+        };
         assert_eq!(
             decode(&postcard::to_allocvec(&encoded(&[Some(ordered)])).unwrap()),
             Some(vec![Some(ordered)])

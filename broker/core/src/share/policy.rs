@@ -132,6 +132,8 @@ impl From<&GroupConfigs> for SharePolicy {
             as_of: LogIndex::ZERO,
             local: LocalPolicy {
                 jitter_percent: configs.retry_jitter_percent,
+                max_backoff_records: Some(configs.max_backoff_records),
+                holds_failed: configs.holds_failed,
                 is_ordered: configs.is_ordered,
                 max_blocked_ranges: configs.max_blocked_ranges,
                 is_paused: configs.is_paused,

@@ -11,6 +11,7 @@ use serde::{Deserialize, Serialize};
 use super::access::{AccessChange, Resource};
 use super::assignments::AssignmentChange;
 use super::configs::cluster::came_with_level_13;
+use super::configs::level_14::needs_held_jobs;
 use super::configs::{
     Author, ConfigChange, ConfigEdit, ConfigResource, ConfigValues, came_with_timelines, needs_wider_configs,
 };
@@ -328,6 +329,17 @@ impl Command {
             }
             Self::ChangeAccess(change) if change.has_long_name() => {
                 ("use a user name above 255 bytes", FeatureLevel::LONG_NAMES)
+            }
+            Self::AlterConfigs { changes, .. }
+            | Self::ChangeGroup { change: GroupChange::Configs(changes), .. }
+                if changes.iter().any(ConfigChange::needs_held_jobs) =>
+            {
+                ("hold failed jobs or use these limits on delayed jobs", FeatureLevel::HELD_JOBS)
+            }
+            Self::ReportConfigFile { values, .. }
+                if values.iter().any(|(name, value)| needs_held_jobs(name, value)) =>
+            {
+                ("use this limit on delayed jobs", FeatureLevel::HELD_JOBS)
             }
             Self::BeginTimeline { .. } => ("begin a timeline", FeatureLevel::TIMELINES),
             Self::Demote { .. } => ("demote a broker", FeatureLevel::MOVES),

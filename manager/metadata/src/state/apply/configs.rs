@@ -8,6 +8,7 @@ use crate::state::access::{Policy, PrincipalRules};
 use crate::state::configs::cluster::access::PRINCIPAL_MAPPING_RULES;
 use crate::state::configs::cluster::bucket::BUCKET_ID;
 use crate::state::configs::cluster::came_with_level_13;
+use crate::state::configs::level_14::needs_held_jobs;
 use crate::state::configs::table::REMOTE_STORAGE_ENABLE;
 use crate::state::configs::{
     ClusterConfigs, ConfigChange, ConfigDef, ConfigOperation, ConfigResource, ConfigValues, DynamicConfigs,
@@ -64,13 +65,14 @@ impl Metadata {
     /// The part of a broker's config file that the cluster's feature level can store. A config whose value has to wait
     /// for a higher level keeps the value that the broker has reported before.
     pub fn storable_file(&self, broker: BrokerId, values: &ConfigValues) -> ConfigValues {
-        if self.level >= FeatureLevel::MOVES {
+        if self.level >= FeatureLevel::HELD_JOBS {
             return values.clone();
         }
 
         let reported = self.cluster_configs.file_of(broker);
         let storable = values.iter().filter_map(|(name, value)| {
-            let must_wait = came_with_level_13(name)
+            let must_wait = needs_held_jobs(name, value)
+                || self.level < FeatureLevel::MOVES && came_with_level_13(name)
                 || self.level < FeatureLevel::WIDER_CONFIGS && needs_wider_configs(name, value);
             let value = if must_wait { reported.get(name)? } else { value };
             Some((name.clone(), value.clone()))

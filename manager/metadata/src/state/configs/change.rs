@@ -7,7 +7,7 @@ use serde::{Deserialize, Serialize};
 
 use super::cluster::bucket;
 use super::definition::{ConfigDef, excerpt, items, join_distinct};
-use super::{group_table, table};
+use super::{group_table, level_14, table};
 use crate::state::{BrokerId, SettingError, TopicId};
 
 /// What has configs.
@@ -94,6 +94,11 @@ impl ConfigChange {
             table::JOB_ID_WINDOW_MS,
         ];
         self.operation != ConfigOperation::Delete && configs.iter().any(|config| config.name == self.name)
+    }
+
+    /// Whether it needs feature level 14.
+    pub(in crate::state) fn needs_held_jobs(&self) -> bool {
+        matches!(&self.operation, ConfigOperation::Set(value) if level_14::needs_held_jobs(&self.name, value))
     }
 
     /// Whether it changes a cluster config.

@@ -18,11 +18,13 @@ pub const GROUP_CONFIGS: &[ConfigDef] = &[
     SHARE_AUTO_OFFSET_RESET,
     SHARE_BEFORE_PROMOTION,
     SHARE_DELIVERY_COUNT_LIMIT,
+    SHARE_ON_FAILURE,
     SHARE_DELIVERY_ORDER,
     SHARE_DELIVERY_PAUSED,
     SHARE_FETCH_MAX_RECORDS,
     SHARE_HEARTBEAT_INTERVAL_MS,
     SHARE_ISOLATION_LEVEL,
+    SHARE_MAX_BACKOFF_RECORDS,
     SHARE_MAX_BLOCKED_RANGES,
     SHARE_MAX_DELAYED_RECORDS,
     SHARE_MAX_RECORD_LOCKS,
@@ -119,6 +121,16 @@ pub const SHARE_DELIVERY_COUNT_LIMIT: ConfigDef = config(
     "The maximum number of times that a share group delivers a record.",
 );
 
+/// `share.delivery.on.failure`
+pub const SHARE_ON_FAILURE: ConfigDef = config(
+    "share.delivery.on.failure",
+    None,
+    Syntax::OneOf(&["continue", "hold"]),
+    "Not in Kafka. With `share.delivery.order=key`, what happens when a record with a key is rejected or reaches the \
+     delivery count limit. With `continue`, the record is finished and the key's next record is delivered. With \
+     `hold`, the record blocks its key until an operator retries or discards it.",
+);
+
 /// `share.delivery.order`
 pub const SHARE_DELIVERY_ORDER: ConfigDef = config(
     "share.delivery.order",
@@ -163,6 +175,16 @@ pub const SHARE_ISOLATION_LEVEL: ConfigDef = config(
      and skips the records of aborted transactions.",
 );
 
+/// `share.partition.max.backoff.records`
+pub const SHARE_MAX_BACKOFF_RECORDS: ConfigDef = config(
+    "share.partition.max.backoff.records",
+    None,
+    int(10_000, 1, 50_000),
+    "Not in Kafka. The maximum number of records per partition that wait for a retry or are held. At this limit, a \
+     share group reads no new records from the partition, so that an outage does not use up their delivery attempts. \
+     If this config is not set and `share.partition.max.delayed.records` is set to at most 50000, that value applies.",
+);
+
 /// `share.partition.max.blocked.ranges`
 pub const SHARE_MAX_BLOCKED_RANGES: ConfigDef = config(
     "share.partition.max.blocked.ranges",
@@ -178,9 +200,10 @@ pub const SHARE_MAX_BLOCKED_RANGES: ConfigDef = config(
 pub const SHARE_MAX_DELAYED_RECORDS: ConfigDef = config(
     "share.partition.max.delayed.records",
     None,
-    int(10_000, 1, 50_000),
-    "Not in Kafka. The maximum number of delayed records per partition. While a share group is at this limit, it reads no \
-     new records from the partition.",
+    int(1_000_000, 1, 10_000_000),
+    "Not in Kafka. The maximum number of delayed records per partition. At this limit, a share group stops reading \
+     the partition at the next record that is not due. Below feature level 14, the default is 10000 and the maximum \
+     is 50000.",
 );
 
 /// `share.partition.max.record.locks`

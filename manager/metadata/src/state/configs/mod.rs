@@ -13,6 +13,7 @@ pub mod deleting;
 mod dynamic;
 pub mod group_table;
 pub mod kafka_keys;
+pub(super) mod level_14;
 mod offset_reset;
 pub mod table;
 mod topic;

@@ -7,8 +7,9 @@ use serde::{Deserialize, Serialize};
 
 use crate::state::configs::cluster::defaults::{BOUNDED, default_bounds};
 use crate::state::configs::group_table::{self as names, GROUP_CONFIGS};
+use crate::state::configs::level_14::{OLD_DEFAULT_DELAYED, OLD_MAX_DELAYED, exceeds_old_limit};
 use crate::state::configs::{AutoOffsetReset, ClusterConfigs, ConfigChange, ConfigDef, table};
-use crate::state::{SettingError, TopicName};
+use crate::state::{FeatureLevel, SettingError, TopicName};
 
 /// The longest value of a group's config, in bytes.
 const MAX_VALUE_BYTES: usize = 255;
@@ -22,6 +23,8 @@ pub struct GroupConfigs {
     pub delivery_count_limit: u16,
     /// Whether `share.delivery.order` is `key`.
     pub is_ordered: bool,
+    /// Whether `share.delivery.on.failure` is `hold`.
+    pub holds_failed: bool,
     /// `share.partition.max.blocked.ranges`
     pub max_blocked_ranges: u32,
     /// `share.delivery.paused`
@@ -34,6 +37,8 @@ pub struct GroupConfigs {
     pub max_fetch_records: Option<u64>,
     /// `share.partition.max.delayed.records`
     pub max_delayed_records: u32,
+    /// `share.partition.max.backoff.records`
+    pub max_backoff_records: u32,
     /// `share.retry.backoff.ms`
     pub retry_backoff: Duration,
     /// `share.retry.backoff.max.ms`
@@ -87,10 +92,12 @@ impl GroupConfigs {
             max_record_locks: number(&names::SHARE_MAX_RECORD_LOCKS) as u32,
             max_fetch_records: Some(number(&names::SHARE_FETCH_MAX_RECORDS)).filter(|most| *most > 0),
             max_delayed_records: number(&names::SHARE_MAX_DELAYED_RECORDS) as u32,
+            max_backoff_records: number(&names::SHARE_MAX_BACKOFF_RECORDS) as u32,
             retry_backoff: time(&names::SHARE_RETRY_BACKOFF_MS),
             retry_backoff_max: time(&names::SHARE_RETRY_BACKOFF_MAX_MS),
             retry_jitter_percent: number(&names::SHARE_RETRY_JITTER_PERCENT) as u8,
             is_ordered: text(&names::SHARE_DELIVERY_ORDER) == Some("key"),
+            holds_failed: text(&names::SHARE_ON_FAILURE) == Some("hold"),
             max_blocked_ranges: number(&names::SHARE_MAX_BLOCKED_RANGES) as u32,
             is_paused: text(&names::SHARE_DELIVERY_PAUSED) == Some("true"),
             delivers_before_promotion: text(&names::SHARE_BEFORE_PROMOTION)
@@ -126,9 +133,15 @@ impl GroupSettings {
         self.values.is_empty()
     }
 
-    /// The configs that count for the group in this cluster.
-    pub fn configs(&self, cluster: &ClusterConfigs) -> GroupConfigs {
-        if cluster.concerns_groups() { self.derive(cluster) } else { self.configs.clone() }
+    /// The configs that count for the group in a cluster with these configs and this feature level.
+    pub fn configs(&self, cluster: &ClusterConfigs, level: FeatureLevel) -> GroupConfigs {
+        let mut configs = if cluster.concerns_groups() { self.derive(cluster) } else { self.configs.clone() };
+
+        // Below that level, nobody can have set such a value, so it is the newer default.
+        if level < FeatureLevel::HELD_JOBS && configs.max_delayed_records > OLD_MAX_DELAYED {
+            configs.max_delayed_records = OLD_DEFAULT_DELAYED;
+        }
+        configs
     }
 
     fn derive(&self, cluster: &ClusterConfigs) -> GroupConfigs {
@@ -151,6 +164,12 @@ impl GroupSettings {
     /// the built-in default counts.
     pub fn in_force(&self, config: &ConfigDef, cluster: &ClusterConfigs) -> Option<String> {
         let value = self.get(config).map(str::to_owned).or_else(|| cluster.default_of(config));
+        if value.is_none() && config.name == names::SHARE_MAX_BACKOFF_RECORDS.name {
+            // Below feature level 14, one limit covers both. A group that has set it keeps its behaviour.
+            let delayed = self.in_force(&names::SHARE_MAX_DELAYED_RECORDS, cluster);
+            return delayed.filter(|limit| !exceeds_old_limit(limit));
+        }
+
         let Some((min, max)) = bounds(config, cluster) else { return value };
         let number = config.number(value.as_deref());
         let within = number.max(min).min(max);

@@ -260,6 +260,68 @@ fn the_configs_of_ordered_jobs_need_level_13() {
     assert_eq!(Metadata::decode(&metadata.encode()), Ok(metadata));
 }
 
+const DELAYED: &str = "share.partition.max.delayed.records";
+const DEFAULT_DELAYED: &str = "group.share.partition.max.delayed.records";
+const BACKOFF: &str = "share.partition.max.backoff.records";
+
+fn of_mail(name: &str, value: &str) -> Command {
+    Command::ChangeGroup { name: "mail".to_owned(), change: GroupChange::Configs(changes(&[(name, value)])) }
+}
+
+fn delay_limits(metadata: &Metadata) -> (u32, u32) {
+    let configs = metadata.group_configs("mail");
+    (configs.max_delayed_records, configs.max_backoff_records)
+}
+
+#[test]
+fn holds_and_more_than_50_000_delayed_jobs_need_level_14() {
+    for command in [
+        of_mail("share.delivery.on.failure", "hold"),
+        of_mail(BACKOFF, "7"),
+        of_mail(DELAYED, " 50001"),
+        set(None, &[(DEFAULT_DELAYED, "10000000")]),
+        file(1, &[(DEFAULT_DELAYED, "50001")]),
+    ] {
+        assert_eq!(command.level(), FeatureLevel::HELD_JOBS, "{command:?}");
+    }
+    for command in [of_mail(DELAYED, "50000"), of_mail(BACKOFF, ""), file(1, &[(DEFAULT_DELAYED, "50000")])] {
+        assert!(command.level() < FeatureLevel::HELD_JOBS, "{command:?}");
+    }
+
+    let old = cluster_at(FeatureLevel::ORDERED_JOBS);
+    let mut new = cluster_at(FeatureLevel::HELD_JOBS);
+    assert_eq!(delay_limits(&old), (10_000, 10_000));
+    assert_eq!(delay_limits(&new), (1_000_000, 10_000));
+    for config in [&group_table::SHARE_MAX_DELAYED_RECORDS, cluster::find(DEFAULT_DELAYED).unwrap()] {
+        assert_eq!(config.default_at(old.level()), "10000");
+        assert_eq!(config.default_at(new.level()), "1000000");
+    }
+
+    let wanted = ConfigValues::from([(DEFAULT_DELAYED.to_owned(), "50001".to_owned())]);
+    assert_eq!(old.storable_file(NodeId::new(1), &wanted), ConfigValues::new());
+    assert_eq!(new.storable_file(NodeId::new(1), &wanted), wanted);
+
+    apply(&mut new, of_mail("share.delivery.on.failure", "hold"));
+    assert!(new.group_configs("mail").holds_failed);
+    assert_eq!(Metadata::decode(&new.encode()), Ok(new));
+}
+
+#[test]
+fn a_limit_on_delayed_jobs_of_an_older_level_also_limits_the_jobs_in_backoff() {
+    let mut metadata = cluster_at(FeatureLevel::HELD_JOBS);
+
+    for (command, limits) in [
+        (set(None, &[(DEFAULT_DELAYED, "300")]), (300, 300)),
+        (of_mail(DELAYED, "50000"), (50_000, 50_000)),
+        (of_mail(DELAYED, "50001"), (50_001, 10_000)),
+        (of_mail(BACKOFF, "9"), (50_001, 9)),
+        (of_mail(DELAYED, ""), (300, 9)),
+    ] {
+        apply(&mut metadata, command);
+        assert_eq!(delay_limits(&metadata), limits);
+    }
+}
+
 /// A line for each command, and the state after them. Never change this file.
 const VERSION_10: &str = include_str!("version-10-configs.txt");
 

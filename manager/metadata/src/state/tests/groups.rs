@@ -246,6 +246,7 @@ fn configs_count_before_their_group_exists() {
         lock_duration: seconds(30),
         delivery_count_limit: 5,
         is_ordered: false,
+        holds_failed: false,
         max_blocked_ranges: 100_000,
         is_paused: false,
         delivers_before_promotion: None,
@@ -253,6 +254,7 @@ fn configs_count_before_their_group_exists() {
         max_fetch_records: None,
         retry_jitter_percent: 0,
         max_delayed_records: 10_000,
+        max_backoff_records: 10_000,
         retry_backoff: seconds(0),
         retry_backoff_max: seconds(900),
         is_renew_enabled: true,
@@ -288,6 +290,7 @@ fn configs_count_before_their_group_exists() {
         lock_duration: seconds(1),
         delivery_count_limit: 10,
         is_ordered: false,
+        holds_failed: false,
         max_blocked_ranges: 100_000,
         is_paused: false,
         delivers_before_promotion: None,
@@ -295,6 +298,7 @@ fn configs_count_before_their_group_exists() {
         max_fetch_records: Some(4),
         retry_jitter_percent: 20,
         max_delayed_records: 7,
+        max_backoff_records: 7,
         retry_backoff: seconds(2),
         retry_backoff_max: seconds(3),
         is_renew_enabled: false,
@@ -337,7 +341,10 @@ fn the_table_is_sorted_and_takes_its_own_defaults() {
     let defaults: Vec<_> =
         GROUP_CONFIGS.iter().map(|it| ConfigChange::set(it.name, &it.default_value())).collect();
     assert_eq!(
-        GroupSettings::default().altered(&defaults).unwrap().configs(&Default::default()),
+        GroupSettings::default()
+            .altered(&defaults)
+            .unwrap()
+            .configs(&Default::default(), FeatureLevel::NEWEST),
         GroupConfigs::default()
     );
 }
