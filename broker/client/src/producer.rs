@@ -6,6 +6,7 @@
 
 use std::collections::BTreeMap;
 
+use broker_core::protocol::tags::ON_TIME_TAG;
 use broker_core::record::builder::{NewRecord, Sequence, encode};
 use broker_core::record::{Repacked, named};
 use bytes::Bytes;
@@ -53,6 +54,7 @@ pub struct Producer {
     identity: Option<Identity>,
     /// The message that came with the last refusal of a batch.
     refusal: Option<String>,
+    refuses_late_jobs: bool,
 }
 
 #[derive(Debug)]
@@ -71,7 +73,14 @@ struct InFlight {
 impl Producer {
     /// A producer for a topic. It gives up as the topic's client does.
     pub fn new(topic: Topic) -> Self {
-        Self { topic, identity: None, refusal: None }
+        Self { topic, identity: None, refusal: None, refuses_late_jobs: false }
+    }
+
+    /// Chooses whether the brokers refuse a batch with a job that could not run on time, with
+    /// [`LATE_JOB`](broker_core::protocol::LATE_JOB). By default they store such a batch.
+    #[must_use]
+    pub fn refusing_late_jobs(self, refuses_late_jobs: bool) -> Self {
+        Self { refuses_late_jobs, ..self }
     }
 
     /// Continues in one partition where a producer that has ended would have sent its next batch. If that batch is still on its
@@ -183,7 +192,10 @@ impl Producer {
             .map(|(leader, data)| {
                 let topic =
                     TopicProduceData::default().with_name(self.topic.wire_name()).with_partition_data(data);
-                let request = ProduceRequest::default().with_acks(-1).with_timeout_ms(REQUEST_TIMEOUT_MS);
+                let mut request = ProduceRequest::default().with_acks(-1).with_timeout_ms(REQUEST_TIMEOUT_MS);
+                if self.refuses_late_jobs {
+                    request.unknown_tagged_fields.insert(ON_TIME_TAG, Bytes::new());
+                }
                 (leader, with_replication_time(request.with_topic_data(vec![topic])))
             })
             .collect();

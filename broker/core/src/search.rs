@@ -97,7 +97,10 @@ pub fn is_quick(batch: &Batch) -> bool {
 }
 
 /// Does work on batches, on another thread unless it [is quick](is_quick). `turns` limits the number of such threads.
-pub(crate) async fn examine<T: Send + 'static>(
+///
+/// # Errors
+/// If the thread does not finish the work.
+pub async fn examine<T: Send + 'static>(
     turns: &Arc<Semaphore>,
     is_quick: bool,
     work: impl FnOnce() -> T + Send + 'static,

@@ -5,6 +5,8 @@ use std::sync::atomic::{AtomicBool, Ordering};
 
 use axum::body::Bytes;
 use axum::http::StatusCode;
+use broker_core::protocol::LATE_JOB;
+use broker_core::protocol::tags::ON_TIME_TAG;
 use broker_core::record::builder::{self, NewRecord, Sequence};
 use broker_core::record::timestamp::with_topic_name;
 use broker_core::service::TopicInfo;
@@ -178,7 +180,8 @@ impl Gateway {
         let request = ProduceRequest::default()
             .with_acks(-1)
             .with_timeout_ms(RETRY_TIMEOUT.as_millis() as i32)
-            .with_topic_data(vec![data]);
+            .with_topic_data(vec![data])
+            .with_unknown_tagged_field(ON_TIME_TAG, Bytes::new());
         let mut request = broker_client::with_replication_time(request);
         // The HTTP client must get its response before the server closes the connection.
         request.timeout_ms = request.timeout_ms.min(3 * RETRY_TIMEOUT.as_millis() as i32);
@@ -188,6 +191,12 @@ impl Gateway {
         let answered =
             answered.ok_or_else(|| Failed::Unknown("the leader's response is empty".to_owned()))?;
         let message = answered.error_message.map(|message| with_topic_name(&message, topic));
+        if answered.error_code == LATE_JOB {
+            // Client libraries repeat a request after 429 or 5xx, and the limit may last for days.
+            let error = HttpError::new(StatusCode::UNPROCESSABLE_ENTITY, message.unwrap_or_default());
+            return Err(Failed::Refused(error));
+        }
+
         match Failed::from_code(answered.error_code, message.as_deref()) {
             Some(failed) => Err(failed),
             None => Ok(answered.base_offset),

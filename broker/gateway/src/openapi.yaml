@@ -286,6 +286,9 @@ paths:
         '404': {$ref: '#/components/responses/NotFound'}
         '409': {$ref: '#/components/responses/Conflict'}
         '413': {$ref: '#/components/responses/TooLarge'}
+        '422':
+          description: The queue has reached a limit on delayed jobs, so the job could not run on time. It was not written
+          content: {application/json: {schema: {$ref: '#/components/schemas/Error'}}}
         '503': {$ref: '#/components/responses/Unavailable'}
         '504': {$ref: '#/components/responses/OutcomeUnknown'}
     get:
@@ -393,6 +396,9 @@ paths:
           content: {application/json: {schema: {$ref: '#/components/schemas/BatchResults'}}}
         '413':
           description: The body or one message is too large. No message was written
+          content: {application/json: {schema: {$ref: '#/components/schemas/BatchResults'}}}
+        '422':
+          description: The queue has reached a limit on delayed jobs, so a job could not run on time. No message was written
           content: {application/json: {schema: {$ref: '#/components/schemas/BatchResults'}}}
         '503':
           description: No message was written. Retry later, preferably on another broker

@@ -79,6 +79,7 @@ pub(crate) fn of_partition(error: &PartitionError) -> ResponseError {
         }
         PartitionError::RepeatedJobIds(_) => ResponseError::DuplicateResource,
         PartitionError::NoJobIds => ResponseError::InvalidRequest,
+        PartitionError::LateJob(_) => ResponseError::GroupMaxSizeReached,
         PartitionError::Unknown => ResponseError::RequestTimedOut,
         PartitionError::OutOfOrderSequence { .. } => ResponseError::OutOfOrderSequenceNumber,
         PartitionError::FencedProducer { .. } => ResponseError::InvalidProducerEpoch,

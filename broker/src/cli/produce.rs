@@ -49,6 +49,8 @@ pub(super) struct SendOptions {
     pub(super) most_ids: usize,
     /// The name of the only record.
     pub(super) id: Option<JobName>,
+    /// Whether the brokers refuse a job that could not run on time.
+    pub(super) refuses_late_jobs: bool,
 }
 
 impl SendOptions {
@@ -99,7 +101,7 @@ pub(super) fn send(mut args: ProduceArgs, options: SendOptions) -> Result<Sent, 
     let mut sender = Sender {
         args: &args,
         partitions: (topic.partitions().count() as u32).max(1),
-        producer: Producer::new(topic),
+        producer: Producer::new(topic).refusing_late_jobs(options.refuses_late_jobs),
         random: uuid::Uuid::new_v4().as_fields().0,
         most: usize::MAX,
         may_grow,

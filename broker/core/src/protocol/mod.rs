@@ -6,3 +6,7 @@ pub mod pattern;
 pub mod tags;
 
 pub use configs::{ConfigResource, ConfigSource, OpType};
+
+/// GROUP_MAX_SIZE_REACHED, the error code for a job that could not run on time: see [`tags::ON_TIME_TAG`]. Clients do
+/// not retry this code, and Produce has no other use for it.
+pub const LATE_JOB: i16 = 81;

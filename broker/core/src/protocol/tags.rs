@@ -64,3 +64,7 @@ pub const REPLICATION_FACTOR_TAG: i32 = 10_014;
 /// partitions that were pinned in JSON, or one partition with the error. In Metadata, empty: each pinned partition of
 /// the first topic has it in the response.
 pub const PIN_TAG: i32 = 10_015;
+
+/// In Produce, empty: the leader [refuses](crate::service::share::SharePartitions::admit_jobs) a batch with a job that
+/// could not run on time. The error code is then [`LATE_JOB`](super::LATE_JOB).
+pub const ON_TIME_TAG: i32 = 10_030;

@@ -246,6 +246,9 @@ pub enum PartitionError {
     /// Some replicas would not remember the ids of a named batch.
     #[error("job ids need feature level 13: upgrade all managers and brokers")]
     NoJobIds,
+    /// A limit on delayed records would keep a job of the batch from running on time. The text has the remedy.
+    #[error("{0}")]
+    LateJob(String),
     /// Another broker leads the partition, or there is no leader.
     #[error("this broker does not lead the partition")]
     NotLeader {

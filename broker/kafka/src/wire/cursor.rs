@@ -201,7 +201,7 @@ impl<'a> Cursor<'a> {
     }
 
     /// Skips the tagged fields, and passes the tag and the size of each to `visit`.
-    pub(super) fn visit_tags(
+    pub(crate) fn visit_tags(
         &mut self,
         layout: Layout,
         mut visit: impl FnMut(u32, usize),

@@ -9,6 +9,7 @@ use broker_core::record::named::Claims;
 use broker_core::record::{
     CheckedBatch, Compression, LeaderEpoch, MAX_BATCH_BYTES, Offset, RecordRules, now_ms,
 };
+use broker_core::service::share::SharePartitions;
 use broker_core::service::{
     ActiveProducer, BatchRules, Leadership, PartitionError, PartitionRead, PartitionView, Partitions,
     Pending, Produced, RackBrokers, TopicKey,
@@ -273,6 +274,8 @@ impl Partitions for ClusterBackend {
     ) -> Result<Pending, PartitionError> {
         let begun = Instant::now();
         self.check_job_ids(topic, partition, &claims, timeout).await?;
+        // This comes second, so that a repeat is reported as a repeat. No Kafka client sends a named batch.
+        self.admit_jobs(topic, partition, &batch, timeout.saturating_sub(begun.elapsed())).await?;
 
         self.append(
             topic,

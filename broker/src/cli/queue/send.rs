@@ -3,7 +3,6 @@
 use std::io::Write;
 
 use broker_client::queues::JobId;
-use broker_core::service::share::{BLOCKED_LIMIT_REMEDY, DELAY_LIMIT_REMEDY};
 use flotilla_ops::note;
 
 use super::check_exists;
@@ -27,6 +26,7 @@ pub(super) fn run(SendArgs { records: args, id }: SendArgs, out: &mut impl Write
         clock: client.queue_outlook(&name).wait(),
         most_ids: if is_json { usize::MAX } else { SHOWN_IDS },
         id,
+        refuses_late_jobs: true,
     };
     let Sent { text, mut json, ids, stored } = produce::send(args, options)?;
 
@@ -43,13 +43,11 @@ pub(super) fn run(SendArgs { records: args, id }: SendArgs, out: &mut impl Write
         note!("Warning: {}", pause_notice(&name));
     }
     if let Some(progress) = stored.keys().find_map(|partition| outlook.holding_back(*partition)) {
-        let (kind, remedy) = match progress.is_at_blocked_limit {
-            true => ("blocked", BLOCKED_LIMIT_REMEDY),
-            false => ("delayed", DELAY_LIMIT_REMEDY),
-        };
+        let limit = progress.limit();
         note!(
-            "Warning: queue {name} has reached its limit on {kind} jobs, so the newest jobs wait even if they are \
-             due. To deliver them, {remedy}."
+            "Warning: queue {name} has reached {}, so the newest jobs may run late. To deliver them on time, {}.",
+            limit.name(),
+            limit.remedy()
         );
     }
     Ok(())

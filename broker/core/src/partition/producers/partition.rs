@@ -1,7 +1,7 @@
 //! What idempotent producers do to a partition, and ask of it.
 
 use super::ages::AgeProducers;
-use super::table::{NO_EPOCH, ProducerId};
+use super::table::{NO_EPOCH, ProducerId, is_after};
 use crate::partition::state::PartitionState;
 use crate::record::BatchHeader;
 
@@ -22,6 +22,14 @@ impl PartitionState {
             producers.expect(producer, batch.producer_epoch, 0);
         }
         batch.base_sequence != 0
+    }
+
+    /// Whether the producer of a batch has already committed the batch's first sequence.
+    pub fn has_sequence(&self, batch: &BatchHeader) -> bool {
+        let known = ProducerId::new(batch.producer_id).and_then(|id| self.producers.lock().table.active(id));
+        known.is_some_and(|it| {
+            it.epoch == batch.producer_epoch && !is_after(batch.base_sequence, it.last_sequence)
+        })
     }
 
     /// Lets an unknown producer begin with this batch, on this replica. The caller knows that no earlier batch will come.

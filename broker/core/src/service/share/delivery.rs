@@ -13,7 +13,7 @@ use super::jobs::{JobQuery, UnfinishedJobs};
 use super::owner::{LockOwner, SessionEnd};
 use super::reason::{REASON_BYTES_MAX, as_stored};
 use crate::protocol::tags::{REJECT_REASON_TAG, RELEASE_DELAY_TAG};
-use crate::record::{LeaderEpoch, Offset};
+use crate::record::{CheckedBatch, LeaderEpoch, Offset};
 use crate::service::PartitionError;
 use crate::share::{DelayedJobs, QueueState};
 
@@ -248,6 +248,22 @@ pub trait SharePartitions: Send + Sync + 'static {
         topic: TopicId,
         partition: i32,
     ) -> Result<Option<QueueState>, PartitionError>;
+
+    /// Checks that the share groups of a partition could deliver each record of a new batch at its time. The repeat of
+    /// a batch that an idempotent producer has stored always passes.
+    ///
+    /// # Errors
+    /// [`PartitionError::LateJob`], or [`PartitionError::Overloaded`] if the check takes longer than `timeout`.
+    async fn admit_jobs(
+        &self,
+        topic: &str,
+        partition: i32,
+        batch: &CheckedBatch,
+        timeout: Duration,
+    ) -> Result<(), PartitionError> {
+        let _ = (topic, partition, batch, timeout);
+        Ok(())
+    }
 
     /// How long an acquisition lock of the group lasts.
     fn lock_duration(&self, group: &str) -> Duration;

@@ -17,5 +17,5 @@ pub use groups::{
 };
 pub use jobs::{JobQuery, JobRange, JobState, KeyBacklog, LISTED_KEYS, UnfinishedJobs};
 pub use owner::{LockOwner, SessionEnd};
-pub use progress::{BLOCKED_LIMIT_REMEDY, DELAY_LIMIT_REMEDY, PROMOTION_REMEDY, ShareProgress};
+pub use progress::{BLOCKED_LIMIT_REMEDY, DELAY_LIMIT_REMEDY, PROMOTION_REMEDY, ReadingLimit, ShareProgress};
 pub use reason::{REASON_BYTES_MAX, without_colours, without_middle};

@@ -2,9 +2,9 @@
 
 use serde::{Deserialize, Serialize};
 
-/// What an operator can do about records that are [held back](ShareProgress::held_back).
-pub const DELAY_LIMIT_REMEDY: &str = "raise the group's share.partition.max.delayed.records, fix the workers if jobs \
-    are failing, or use a separate queue for jobs that are scheduled far ahead";
+/// What an operator can do about a group that has reached its [limit](ReadingLimit::Delayed) on delayed records.
+pub const DELAY_LIMIT_REMEDY: &str =
+    "raise the group's share.partition.max.delayed.records, or cancel scheduled jobs";
 
 /// What an operator can do about an ordered group that has reached its [limit](ShareProgress::is_at_blocked_limit).
 pub const BLOCKED_LIMIT_REMEDY: &str = "finish or cancel the jobs of the keys with the largest backlogs, which \
@@ -15,6 +15,44 @@ pub const BLOCKED_LIMIT_REMEDY: &str = "finish or cancel the jobs of the keys wi
 pub const PROMOTION_REMEDY: &str = "a restore or a link is still copying the topic, and the jobs may have run \
     elsewhere. Wait until the restore ends or the topic is promoted. To move the workers before a promotion, set the \
     group's share.delivery.before.promotion=true";
+
+/// A limit at which a group leaves new records [unread](ShareProgress::held_back).
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum ReadingLimit {
+    /// `share.partition.max.blocked.ranges`
+    Blocked,
+    /// `share.partition.max.backoff.records`
+    Backoff,
+    /// The share of the leader's `memory` for delayed records.
+    Memory,
+    /// `share.partition.max.delayed.records`
+    Delayed,
+}
+
+impl ReadingLimit {
+    /// Continues "the group has reached".
+    pub const fn name(self) -> &'static str {
+        match self {
+            Self::Blocked => "its limit on blocked jobs",
+            Self::Backoff => "its limit on jobs that are in backoff or held",
+            Self::Memory => "the broker's memory limit for delayed jobs",
+            Self::Delayed => "its limit on delayed jobs",
+        }
+    }
+
+    /// What an operator can do.
+    pub const fn remedy(self) -> &'static str {
+        match self {
+            Self::Blocked => BLOCKED_LIMIT_REMEDY,
+            Self::Backoff => {
+                "fix the cause of the failures and run `flotilla queue retry`, or raise the group's \
+                 share.partition.max.backoff.records"
+            }
+            Self::Memory => "give the brokers more memory, or cancel scheduled jobs",
+            Self::Delayed => DELAY_LIMIT_REMEDY,
+        }
+    }
+}
 
 /// The records of a share-partition, as its leader counts them.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -83,6 +121,19 @@ pub struct ShareProgress {
 }
 
 impl ShareProgress {
+    /// The limit that is the cause if records are [held back](Self::held_back).
+    pub const fn limit(&self) -> ReadingLimit {
+        if self.is_at_blocked_limit {
+            ReadingLimit::Blocked
+        } else if self.is_at_backoff_limit {
+            ReadingLimit::Backoff
+        } else if self.is_at_memory_limit {
+            ReadingLimit::Memory
+        } else {
+            ReadingLimit::Delayed
+        }
+    }
+
     /// The offsets that wait for a member.
     pub const fn waiting(&self) -> u64 {
         let available = self.lag.saturating_sub(self.locked).saturating_sub(self.archiving);

@@ -135,7 +135,7 @@ impl Finished {
 pub(crate) async fn start(call: Call<'_>, skipped: Vec<Skipped>) -> Result<Started, CallError> {
     let context = call.context;
     let request = &*call.request;
-    let ProduceRequest { transactional_id, acks, timeout_ms, mut topics } =
+    let ProduceRequest { transactional_id, acks, timeout_ms, mut topics, refuses_late_jobs } =
         ProduceRequest::parse(request).map_err(|why| CallError::malformed(request, why))?;
     for topic in &mut topics {
         if let Some(name) = topic.id.and_then(|id| context.backend.topic_name(id)) {
@@ -171,6 +171,7 @@ pub(crate) async fn start(call: Call<'_>, skipped: Vec<Skipped>) -> Result<Start
         version: call.request.version,
         deadline,
         is_alone: matches!(&topics[..], [topic] if topic.partitions.len() == 1),
+        refuses_late_jobs,
     };
 
     let mut positions = 0..;
@@ -199,6 +200,7 @@ struct Producing<'a> {
     deadline: Instant,
     /// Whether the request contains only one batch.
     is_alone: bool,
+    refuses_late_jobs: bool,
 }
 
 impl Producing<'_> {
@@ -227,6 +229,12 @@ impl Producing<'_> {
 
         let checked = check(context, self.version, topic, records).await;
         let batch = checked.map_err(|error| invalid(&*context.backend, topic, partition, error))?;
+
+        if self.refuses_late_jobs {
+            let timeout = deadline.saturating_duration_since(Instant::now());
+            let admitted = context.backend.admit_jobs(topic, partition, &batch, timeout).await;
+            admitted.map_err(|error| Refused::new(error_code::of_partition(&error), &error))?;
+        }
 
         // While earlier batches waited, the topic may have been replaced by another with the same name.
         self.check_id(topic, id)?;

@@ -5,6 +5,7 @@
 
 use std::sync::Arc;
 
+use broker_core::protocol::tags::ON_TIME_TAG;
 use broker_core::record::HEADER_BYTES;
 use bytes::Bytes;
 use manager_metadata::TopicId;
@@ -41,6 +42,8 @@ pub(crate) struct ProduceRequest {
     pub(crate) timeout_ms: i32,
     /// The batches, in the order of the request.
     pub(crate) topics: Vec<ProduceTopic<Option<Bytes>>>,
+    /// Whether the request has [`ON_TIME_TAG`].
+    pub(crate) refuses_late_jobs: bool,
 }
 
 /// A topic of a request or a response, with a value for each partition.
@@ -81,8 +84,10 @@ impl ProduceRequest {
         let acks = Acks(walk.cursor.i16("acks")?);
         let timeout_ms = walk.cursor.i32("timeout")?;
         let topics = walk.array(TOPIC_MIN, "topics", Walk::topic)?;
-        walk.cursor.skip_tags(layout)?;
-        Ok(Self { transactional_id, acks, timeout_ms, topics })
+
+        let mut refuses_late_jobs = false;
+        walk.cursor.visit_tags(layout, |tag, _| refuses_late_jobs |= tag == ON_TIME_TAG as u32)?;
+        Ok(Self { transactional_id, acks, timeout_ms, topics, refuses_late_jobs })
     }
 }
 
