@@ -3,7 +3,7 @@
 use std::io;
 use std::ops::Range;
 
-use bytes::Bytes;
+use postcard::ser_flavors::Size;
 use raft_core::LogId;
 use serde::{Deserialize, Serialize};
 
@@ -33,7 +33,7 @@ const FORMAT_WITH_TRANSACTIONS: u8 = 4;
 const FORMAT_WITH_DELIVERIES: u8 = 5;
 
 /// The tag and the encoding of a section.
-type Tagged<B> = (u8, B);
+type Tagged<'a> = (u8, &'a [u8]);
 
 /// The sections that feature level 9 reads.
 type OfLevel9<'a> = (&'a Option<Seals>, &'a Option<Base>, &'a Option<Transactions>, &'a Option<Deliveries>);
@@ -77,9 +77,7 @@ impl Stored {
             ) if drops(deliveries).is_none() && locks(deliveries).is_none() => {
                 self.write_for_level_9((seals, base, transactions, deliveries), out)
             }
-            _ => self
-                .encode_sections()
-                .and_then(|tagged| postcard::to_io(&(FORMAT_WITH_SECTIONS, self, tagged), out).map(drop)),
+            _ => self.write_with_sections(out),
         };
         written.map_err(io::Error::other)
     }
@@ -103,7 +101,7 @@ impl Stored {
     }
 
     fn read_sections(content: &[u8]) -> Option<Self> {
-        let (stored, tagged): (Self, Vec<Tagged<&[u8]>>) = decode(content)?;
+        let (stored, tagged): (Self, Vec<Tagged<'_>>) = decode(content)?;
         stored.with_sections(tagged)
     }
 
@@ -147,8 +145,11 @@ impl Stored {
             && self.sections_fit()
     }
 
-    fn encode_sections(&self) -> postcard::Result<Vec<Tagged<Bytes>>> {
+    fn write_with_sections(&self, out: &mut dyn io::Write) -> postcard::Result<()> {
         let Sections { seals, base, transactions, deliveries, link, remote, job_ids } = &self.sections;
+        let timelines = remote.as_ref().and_then(Remote::timelines);
+        let drops = drops(deliveries);
+        let locks = locks(deliveries);
         let sections = [
             tagged(seals),
             tagged(base),
@@ -157,17 +158,19 @@ impl Stored {
             tagged(&self.ages),
             tagged(link),
             tagged(remote),
-            tagged(&remote.as_ref().and_then(Remote::timelines)),
-            tagged(&drops(deliveries)),
-            tagged(&locks(deliveries)),
+            tagged(&timelines),
+            tagged(&drops),
+            tagged(&locks),
             tagged(job_ids),
         ];
 
-        sections.into_iter().flatten().collect()
+        let count = sections.iter().flatten().count();
+        postcard::to_io(&(FORMAT_WITH_SECTIONS, self, count), &mut *out)?;
+        sections.into_iter().flatten().try_for_each(|section| section.write_tagged(out))
     }
 
     /// Fails at an unknown section: a replica without that state would differ from the others.
-    fn with_sections(mut self, tagged: Vec<Tagged<&[u8]>>) -> Option<Self> {
+    fn with_sections(mut self, tagged: Vec<Tagged<'_>>) -> Option<Self> {
         let Sections { seals, base, transactions, deliveries, link, remote, job_ids } = &mut self.sections;
 
         for (tag, bytes) in tagged {
@@ -216,8 +219,21 @@ fn fits(section: &Option<impl Section>, offsets: &Range<Offset>) -> bool {
     section.as_ref().is_none_or(|section| section.fits(offsets))
 }
 
-fn tagged<S: Section>(section: &Option<S>) -> Option<postcard::Result<Tagged<Bytes>>> {
-    Some(postcard::to_allocvec(section.as_ref()?).map(|bytes| (S::TAG, bytes.into())))
+fn tagged(section: &Option<impl Section>) -> Option<&dyn WriteTagged> {
+    Some(section.as_ref()?)
+}
+
+/// Writes a section as a [`Tagged`].
+trait WriteTagged {
+    fn write_tagged(&self, out: &mut dyn io::Write) -> postcard::Result<()>;
+}
+
+impl<S: Section> WriteTagged for S {
+    /// A section can have hundreds of megabytes, so a first pass measures it, and no buffer holds it.
+    fn write_tagged(&self, out: &mut dyn io::Write) -> postcard::Result<()> {
+        let bytes: usize = postcard::serialize_with_flavor(self, Size::default())?;
+        postcard::to_io(&(S::TAG, bytes, self), out).map(drop)
+    }
 }
 
 fn decode<'a, T: Deserialize<'a>>(bytes: &'a [u8]) -> Option<T> {
