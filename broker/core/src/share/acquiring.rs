@@ -14,6 +14,10 @@ use crate::service::{CommittedRead, PartitionError, PartitionView, ReadLimit};
 const SKIP_BYTES: usize = 256 << 10;
 /// The most reads for one call.
 const READS_MAX: usize = 64;
+/// A call passes about this many reads of scheduled records, and the next call continues.
+const SCHEDULING_READS_MAX: usize = 32;
+/// A call waits before it reads while this many delays are not committed. Each takes ten times its later memory.
+const UNCOMMITTED_DELAYS_MAX: u64 = 16_384;
 
 /// The offsets that a read was for, and its result.
 type Read = (Range<Offset>, CommittedRead);
@@ -31,7 +35,14 @@ impl ShareRuntime {
         }
 
         // A long aborted transaction, or many records that are not due, take many calls, so that the request keeps its deadline.
-        for least_bytes in [0, SKIP_BYTES] {
+        let mut delayed = 0;
+        for attempt in 0..SCHEDULING_READS_MAX {
+            let before = std::mem::replace(&mut delayed, self.pace_delays(group).await?);
+            if attempt >= 2 && delayed <= before {
+                break;
+            }
+
+            let least_bytes = if attempt == 0 { 0 } else { SKIP_BYTES };
             let view = self.serving()?;
             let wanted = self.with(|leader, _| {
                 leader.start_at(group, view.log_start);
@@ -65,6 +76,20 @@ impl ShareRuntime {
             }
         }
         Ok(Acquired::default())
+    }
+
+    /// Waits while reading has got far ahead of the commits. Returns the number of the group's delayed records.
+    pub(super) async fn pace_delays(&self, group: u64) -> Result<u64, PartitionError> {
+        let (delayed, uncommitted, issued) = {
+            let leader = self.lock();
+            let Some(queue) = leader.begun_queue(group) else { return Ok(0) };
+            (queue.delayed_count(), queue.scheduling_count(), leader.issued())
+        };
+
+        if uncommitted >= UNCOMMITTED_DELAYS_MAX {
+            Box::pin(self.commit_of(issued)).await.map_err(|_| PartitionError::NotReady)?;
+        }
+        Ok(delayed)
     }
 
     /// Locks the records of ascending reads at one moment.

@@ -30,6 +30,7 @@ pub(super) struct Bodies {
     young: BTreeMap<Offset, Body>,
     young_bytes: usize,
     old: BTreeMap<Offset, Body>,
+    old_bytes: usize,
 }
 
 impl Body {
@@ -43,23 +44,27 @@ impl Bodies {
         self.young.get(&offset).or_else(|| self.old.get(&offset))
     }
 
-    /// Keeps the cache below about `most` bytes. Call it before inserting the records of a read.
+    pub(super) fn bytes(&self) -> usize {
+        self.young_bytes + self.old_bytes
+    }
+
+    /// Makes room for the records of a read, if the young generation has more than half of `most` bytes.
     pub(super) fn evict(&mut self, most: usize) {
         if self.young_bytes > most / 2 {
             self.old = std::mem::take(&mut self.young);
-            self.young_bytes = 0;
+            self.old_bytes = std::mem::take(&mut self.young_bytes);
         }
     }
 
     pub(super) fn insert(&mut self, offset: Offset, body: Body) {
-        self.old.remove(&offset);
+        self.old_bytes -= self.old.remove(&offset).map_or(0, |replaced| replaced.memory());
         self.young_bytes += body.memory();
         self.young_bytes -= self.young.insert(offset, body).map_or(0, |replaced| replaced.memory());
     }
 
     pub(super) fn remove(&mut self, offsets: &Range<Offset>) {
         self.young_bytes -= remove(&mut self.young, offsets);
-        remove(&mut self.old, offsets);
+        self.old_bytes -= remove(&mut self.old, offsets);
     }
 }
 

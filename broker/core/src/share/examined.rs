@@ -1,21 +1,51 @@
-//! Remembers the earliest timestamps of the unread records behind the limit on delayed records.
+//! Remembers the timestamps of the unread records of a group that is near its limit on delayed records.
 
 use std::collections::BTreeMap;
 use std::ops::Range;
 
+use super::moment::later;
+use super::offer::Schedule;
 use crate::record::Offset;
 
 /// A block grows until it has this many offsets, so that a trickle of records takes little memory.
 const BLOCK_OFFSETS: u64 = 1_024;
 
-/// Blocks of unread records, by first offset: the end of each block, and its earliest timestamp.
+/// Blocks of unread records, by first offset: the end of each block, and its timestamps.
 #[derive(Debug, Default)]
-pub(super) struct Examined(BTreeMap<Offset, (Offset, i64)>);
+pub(super) struct Examined(BTreeMap<Offset, (Offset, Times)>);
+
+/// The timestamps of some records.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Times {
+    pub(super) earliest_ms: i64,
+    pub(super) latest_ms: i64,
+    /// How many records were not due when they were examined.
+    pub(super) scheduled: u64,
+}
+
+impl Times {
+    pub(super) const NONE: Self = Self { earliest_ms: i64::MAX, latest_ms: i64::MIN, scheduled: 0 };
+
+    pub(super) fn and(self, other: Self) -> Self {
+        Self {
+            earliest_ms: self.earliest_ms.min(other.earliest_ms),
+            latest_ms: self.latest_ms.max(other.latest_ms),
+            scheduled: self.scheduled + other.scheduled,
+        }
+    }
+}
 
 impl Examined {
     /// The earliest timestamp in the blocks from an offset on.
     pub(super) fn earliest_ms(&self, from: Offset) -> Option<i64> {
-        self.0.range(from..).map(|(_, (_, earliest_ms))| *earliest_ms).min()
+        self.0.range(from..).map(|(_, (_, times))| times.earliest_ms).min()
+    }
+
+    /// About how many records are not due in the blocks from an offset on, and when the last of them is due.
+    pub(super) fn scheduled(&self, from: Offset, schedule: Schedule) -> (u64, Option<i64>) {
+        let blocks = self.0.range(from..).map(|(_, (_, times))| *times);
+        let all = blocks.filter(|times| schedule.not_before_ms(times.latest_ms).is_some()).reduce(Times::and);
+        all.map_or((0, None), |times| (times.scheduled, Some(later(times.latest_ms, schedule.delay))))
     }
 
     /// Has the block of a cancelled record examined again.
@@ -35,13 +65,13 @@ impl Examined {
         (!offsets.is_empty()).then_some(offsets)
     }
 
-    pub(super) fn add(&mut self, offsets: Range<Offset>, earliest_ms: i64) {
+    pub(super) fn add(&mut self, offsets: Range<Offset>, times: Times) {
         match self.0.range_mut(..offsets.start).next_back() {
-            Some((start, (end, known_ms))) if *end == offsets.start && end.since(*start) < BLOCK_OFFSETS => {
+            Some((start, (end, known))) if *end == offsets.start && end.since(*start) < BLOCK_OFFSETS => {
                 *end = offsets.end;
-                *known_ms = earliest_ms.min(*known_ms);
+                *known = known.and(times);
             }
-            _ => drop(self.0.insert(offsets.start, (offsets.end, earliest_ms))),
+            _ => drop(self.0.insert(offsets.start, (offsets.end, times))),
         }
     }
 }

@@ -8,7 +8,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use async_trait::async_trait;
 use manager_metadata::groups::{AutoOffsetReset, ShareStart, StartAt};
 
-use super::delayed::later;
+use super::moment::later;
 use super::policy::SharePolicy;
 use super::portable::QueueState;
 use super::queue::Queue;
@@ -166,12 +166,16 @@ impl SharePartition for Handle {
         Ok(self.runtime.commit_of(number).await?)
     }
 
-    fn unfinished(&self, from: Offset, _: &JobQuery) -> Result<UnfinishedJobs, ShareError> {
+    fn unfinished(&self, from: Offset, query: &JobQuery) -> Result<UnfinishedJobs, ShareError> {
         let view = self.runtime.serving()?;
-        let offsets = from.max(view.log_start)..view.end(self.policy.isolation);
+        let stable_end = view.end(self.policy.isolation);
+        let end = if query.includes_unstable { view.high_watermark } else { stable_end };
+        let offsets = from.max(view.log_start)..end;
+
         let leader = self.runtime.lock();
         let queue = leader.queue(self.of);
-        let mut ranges = queue.map(|queue| queue.unfinished(&offsets, RANGES_MAX + 1)).unwrap_or_default();
+        let mut ranges =
+            queue.map(|queue| queue.unfinished(&offsets, RANGES_MAX + 1, query)).unwrap_or_default();
         let reasons = queue.map(|queue| queue.reasons(&offsets, RANGES_MAX)).unwrap_or_default();
         let keys = queue.map(Queue::largest_backlogs).unwrap_or_default();
         drop(leader);
@@ -188,7 +192,7 @@ impl SharePartition for Handle {
             reads_committed: self.policy.isolation == Isolation::ReadCommitted,
             keys,
             reasons,
-            transaction_start: None,
+            transaction_start: (stable_end < view.high_watermark).then_some(stable_end.as_i64()),
         })
     }
 
@@ -219,7 +223,7 @@ impl SharePartition for Handle {
         for _ in 0..2 {
             let number = self.runtime.with(|leader, _| {
                 leader.start_at(self.of.group, view.log_start);
-                records += leader.purge(self.of.group, view.end(self.policy.isolation));
+                records += leader.purge(self.of.group, view.high_watermark);
                 leader.issued()
             });
             self.runtime.commit_of(number).await?;

@@ -1,14 +1,15 @@
-//! Finds out whether a due record waits behind the limit on delayed records. Only reports use this, never deliveries.
+//! Finds out whether a due record waits behind the limit on delayed records. Only reports and the admission of
+//! jobs use this, never deliveries.
 
 use std::ops::Range;
 use std::time::Duration;
 
 use super::acquiring::batches_of;
+use super::examined::Times;
 use super::ledger::{count, overlap};
 use super::offer::{Offer, Schedule};
 use super::queue::Queue;
 use super::runtime::ShareRuntime;
-use super::settle::Subscription;
 use crate::record::Offset;
 use crate::search::{examine, is_quick};
 use crate::service::{PartitionView, ReadLimit};
@@ -22,7 +23,7 @@ const TIMESTAMPS: Schedule = Schedule { delay: Duration::ZERO, wall_ms: i64::MIN
 impl Queue {
     /// How many offsets the limit on delayed records keeps unread.
     pub(super) fn held_back(&self, view: &PartitionView) -> u64 {
-        if self.room_to_delay() > 0 {
+        if !self.is_stopped() {
             return 0;
         }
         self.unread(view.log_start..view.end(self.policy.isolation)).map(|offsets| count(&offsets)).sum()
@@ -30,10 +31,10 @@ impl Queue {
 }
 
 impl ShareRuntime {
-    /// Reads the timestamps of some more records that are held back. It can be cancelled at any time.
-    pub(super) async fn examine_held_back(&self, of: Subscription) {
+    /// Reads the timestamps of some more unread records. It can be cancelled at any time.
+    pub(super) async fn examine_unread(&self, group: u64) {
         for _ in 0..READS_MAX {
-            if self.examine_block(of.group).await.is_none() {
+            if self.examine_block(group).await.is_none() {
                 break;
             }
         }
@@ -58,18 +59,27 @@ impl ShareRuntime {
     async fn examine_block(&self, group: u64) -> Option<()> {
         let view = self.serving().ok()?;
         let gap = self.lock().change(group, |queue| {
-            let gap = queue.examined.next_gap(queue.unseen.max(view.log_start)..view.last_stable);
-            gap.filter(|_| queue.room_to_delay() == 0)
+            queue.examined.next_gap(queue.unseen.max(view.log_start)..view.last_stable)
         })??;
 
         let offer = self.offer_of(gap.clone(), TIMESTAMPS).await?;
         let block = gap.start..gap.end.min(offer.offsets.end);
-        let wall_ms = self.host.wall_ms();
+        let schedule =
+            self.schedule().unwrap_or(Schedule { delay: Duration::ZERO, wall_ms: self.host.wall_ms() });
+
         self.lock().change(group, |queue| {
-            let runs = offer.batches.iter().flat_map(|(_, runs)| runs);
-            let unread = runs.filter(|run| queue.unread(overlap(&run.offsets, &block)).next().is_some());
-            let earliest_ms = unread.map(|run| run.not_before_ms.unwrap_or(wall_ms)).min();
-            queue.examined.add(block, earliest_ms.unwrap_or(i64::MAX));
+            let mut times = Times::NONE;
+            for run in offer.batches.iter().flat_map(|(_, runs)| runs) {
+                let records: u64 =
+                    queue.unread(overlap(&run.offsets, &block)).map(|offsets| count(&offsets)).sum();
+                let timestamp_ms = run.not_before_ms.unwrap_or(schedule.wall_ms);
+                let scheduled = if schedule.not_before_ms(timestamp_ms).is_some() { records } else { 0 };
+                if records > 0 {
+                    times =
+                        times.and(Times { earliest_ms: timestamp_ms, latest_ms: timestamp_ms, scheduled });
+                }
+            }
+            queue.examined.add(block, times);
         })
     }
 }

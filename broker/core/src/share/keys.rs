@@ -3,7 +3,7 @@
 
 use std::cmp::Reverse;
 use std::collections::hash_map::Entry;
-use std::collections::{BTreeMap, HashMap, VecDeque};
+use std::collections::{BTreeMap, BinaryHeap, HashMap, HashSet, VecDeque};
 use std::hash::Hasher;
 use std::ops::Range;
 
@@ -13,7 +13,6 @@ use siphasher::sip::SipHasher13;
 
 use super::ledger::{count, overlap};
 use crate::record::Offset;
-use crate::service::share::{KeyBacklog, LISTED_KEYS};
 
 /// How many bytes of a key an operator sees.
 const NAME_BYTES: usize = 100;
@@ -27,7 +26,7 @@ pub struct KeyHash(u64);
 #[derive(Debug)]
 pub(super) struct Key {
     pub(super) hash: KeyHash,
-    /// The start of the key, with one byte more than is shown. Empty if only the hash is known.
+    /// The start of the key, with one byte more than is shown.
     name: Box<[u8]>,
 }
 
@@ -46,19 +45,18 @@ impl Key {
     }
 }
 
-impl From<KeyHash> for Key {
-    fn from(hash: KeyHash) -> Self {
-        Self { hash, name: Box::default() }
-    }
-}
-
-/// Each record is in either `first` or `blocked`. A key is in `backlogs` exactly while it has a record in `first`.
+/// Each record is in either `first` or `blocked`. A key with only one record, such as a customer with one reminder,
+/// has no backlog.
 #[derive(Debug, Default)]
 pub(super) struct Keys {
     first: BTreeMap<Offset, KeyHash>,
+    /// The inverse of `first`.
+    first_by_key: HashMap<KeyHash, Offset>,
     blocked: RangeMap<Offset, KeyHash>,
+    /// Of the keys that have a blocked record.
     backlogs: HashMap<KeyHash, Backlog>,
-    blocked_records: u64,
+    /// Of the keys that an operator may see: those with a backlog, and those that a failure may hold.
+    names: HashMap<KeyHash, Box<[u8]>>,
 }
 
 /// The blocked records of one key.
@@ -67,21 +65,11 @@ struct Backlog {
     /// The same ranges as in [`Keys::blocked`], in ascending order.
     ranges: VecDeque<Range<Offset>>,
     records: u64,
-    name: Box<[u8]>,
 }
 
 impl Keys {
-    /// The number of keys with an unfinished record.
-    pub(super) fn len(&self) -> usize {
-        self.first.len()
-    }
-
     pub(super) fn blocked(&self) -> &RangeMap<Offset, KeyHash> {
         &self.blocked
-    }
-
-    pub(super) fn blocked_records(&self) -> u64 {
-        self.blocked_records
     }
 
     /// The key of a record that is not blocked. `None` if the record has no key.
@@ -89,18 +77,32 @@ impl Keys {
         self.first.get(&offset).copied()
     }
 
+    /// The keys of the records among these offsets that are not blocked.
+    pub(super) fn keys_within(&self, offsets: Range<Offset>) -> impl Iterator<Item = KeyHash> {
+        self.first.range(offsets).map(|(_, key)| *key)
+    }
+
+    /// The record of a key that is not blocked.
+    pub(super) fn first_of(&self, key: KeyHash) -> Option<Offset> {
+        self.first_by_key.get(&key).copied()
+    }
+
+    /// All records of a key, in ascending order.
+    pub(super) fn ranges_of(&self, key: KeyHash) -> impl Iterator<Item = Range<Offset>> {
+        let blocked = self.backlogs.get(&key).into_iter().flat_map(|backlog| backlog.ranges.iter().cloned());
+        self.first_of(key).map(|first| first..first.plus(1)).into_iter().chain(blocked)
+    }
+
     /// Adds a record after all others. Returns the length of its blocked range, which is 0 if the record is not
     /// blocked.
-    pub(super) fn add(&mut self, offset: Offset, key: Key) -> u64 {
-        let backlog = match self.backlogs.entry(key.hash) {
-            Entry::Occupied(busy) => busy.into_mut(),
-            Entry::Vacant(free) => {
-                free.insert(Backlog::default());
-                self.first.insert(offset, key.hash);
-                return 0;
-            }
-        };
+    pub(super) fn add(&mut self, offset: Offset, key: KeyHash) -> u64 {
+        if let Entry::Vacant(free) = self.first_by_key.entry(key) {
+            free.insert(offset);
+            self.first.insert(offset, key);
+            return 0;
+        }
 
+        let backlog = self.backlogs.entry(key).or_default();
         let mut range = offset..offset.plus(1);
         if let Some(last) = backlog.ranges.back().filter(|last| last.end == offset) {
             range.start = last.start;
@@ -108,11 +110,16 @@ impl Keys {
         }
         backlog.ranges.push_back(range.clone());
         backlog.records += 1;
-        backlog.name = key.name;
 
-        self.blocked.insert(offset..range.end, key.hash);
-        self.blocked_records += 1;
+        self.blocked.insert(offset..range.end, key);
         count(&range)
+    }
+
+    /// Remembers the name of a key for as long as the key has a record.
+    pub(super) fn name(&mut self, key: Key) {
+        if self.first_by_key.contains_key(&key.hash) {
+            self.names.entry(key.hash).or_insert(key.name);
+        }
     }
 
     /// Removes finished records. Returns the records that are no longer blocked.
@@ -127,33 +134,46 @@ impl Keys {
         first.into_iter().filter_map(|(offset, key)| self.replace_first(offset, key)).collect()
     }
 
-    /// The keys with the most blocked records, in descending order.
-    pub(super) fn largest_backlogs(&self) -> Vec<KeyBacklog> {
-        let backlogs = self.backlogs.values().filter(|backlog| backlog.records > 0);
-        let mut backlogs: Vec<_> =
-            backlogs.map(|backlog| (Reverse(backlog.records), &backlog.name)).collect();
-        if backlogs.len() > LISTED_KEYS {
-            backlogs.select_nth_unstable(LISTED_KEYS);
-            backlogs.truncate(LISTED_KEYS);
-        }
-        backlogs.sort_unstable();
+    /// Up to `most` keys: first those of `preferred`, and in each part those with the most blocked records. Each comes
+    /// with its name, that number and its first record.
+    pub(super) fn largest_backlogs(
+        &self,
+        preferred: HashSet<KeyHash>,
+        most: usize,
+    ) -> Vec<(String, u64, Offset)> {
+        let mut largest = BinaryHeap::with_capacity(most + 1);
+        let others = self.backlogs.iter().map(|(key, backlog)| (*key, backlog.records));
+        let without_backlog =
+            preferred.iter().filter(|key| !self.backlogs.contains_key(key)).map(|key| (*key, 0));
 
-        backlogs
-            .into_iter()
-            .map(|(Reverse(blocked), name)| KeyBacklog { key: as_text(name), blocked, first: None })
+        for (key, records) in others.chain(without_backlog) {
+            let rank = (Reverse(preferred.contains(&key)), Reverse(records));
+            if largest.len() < most || largest.peek().is_some_and(|(last, _, _)| rank <= *last) {
+                largest.push((rank, self.names.get(&key), self.first_by_key[&key]));
+            }
+            if largest.len() > most {
+                largest.pop();
+            }
+        }
+
+        let largest = largest.into_sorted_vec().into_iter();
+        largest
+            .map(|((_, Reverse(records)), name, first)| (as_text(name.map_or(&[], |it| it)), records, first))
             .collect()
     }
 
     /// Removes the first record of a key. Returns the key's next record.
     fn replace_first(&mut self, offset: Offset, key: KeyHash) -> Option<Offset> {
         self.first.remove(&offset);
-        let Some(next) = self.backlogs[&key].ranges.front().map(|range| range.start) else {
-            self.backlogs.remove(&key);
+        let Some(next) = self.backlogs.get(&key).map(|backlog| backlog.ranges[0].start) else {
+            self.first_by_key.remove(&key);
+            self.names.remove(&key);
             return None;
         };
 
         self.unblock(next..next.plus(1), key);
         self.first.insert(next, key);
+        self.first_by_key.insert(key, next);
         Some(next)
     }
 
@@ -170,8 +190,44 @@ impl Keys {
         }
 
         backlog.records -= count(&offsets);
-        self.blocked_records -= count(&offsets);
+        if backlog.records == 0 {
+            self.backlogs.remove(&key);
+        }
         self.blocked.remove(offsets);
+    }
+
+    /// Checks that the maps agree, and that a key's first record comes before its blocked records.
+    #[cfg(any(test, feature = "testing"))]
+    pub(super) fn check_invariants(&self) {
+        let inverse = self.first.iter().map(|(offset, key)| (*key, *offset)).collect();
+        assert_eq!((&self.first_by_key, self.first_by_key.len()), (&inverse, self.first.len()));
+        assert!(
+            self.first.keys().all(|first| !self.blocked.contains_key(first)),
+            "a first record is not blocked"
+        );
+        assert!(self.names.keys().all(|key| self.first_by_key.contains_key(key)), "a name has a record");
+
+        let mut blocked = RangeMap::new();
+        for (key, backlog) in &self.backlogs {
+            assert!(
+                backlog.records > 0 && self.first_by_key.contains_key(key),
+                "a backlog has a first record"
+            );
+            assert!(
+                self.ranges_of(*key).is_sorted_by(|one, next| one.end <= next.start),
+                "a key's records ascend"
+            );
+            assert_eq!(backlog.records, backlog.ranges.iter().map(count).sum::<u64>());
+            blocked.extend(backlog.ranges.iter().map(|range| (range.clone(), *key)));
+        }
+        assert_eq!(self.blocked, blocked, "the backlogs have exactly the blocked records");
+    }
+
+    /// Every record that has a key.
+    #[cfg(any(test, feature = "testing"))]
+    pub(super) fn all(&self) -> impl Iterator<Item = Range<Offset>> {
+        let blocked = self.blocked.iter().map(|(offsets, _)| offsets.clone());
+        self.first.keys().map(|first| *first..first.plus(1)).chain(blocked)
     }
 }
 

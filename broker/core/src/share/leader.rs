@@ -9,9 +9,10 @@ use std::ops::Range;
 
 use raft_core::Time;
 
-use super::delayed::Moment;
+use super::host::DelayMemory;
 use super::ledger::{GroupLedger, Ledger, count};
 use super::letter::Archiving;
+use super::moment::Moment;
 use super::offer::Offer;
 use super::policy::SharePolicy;
 use super::queue::Queue;
@@ -296,7 +297,8 @@ impl ShareLeader {
         Ok(self.issued())
     }
 
-    /// Finishes a record that waits for a worker or for its time. Returns the number to wait for. It needs feature level 11.
+    /// Finishes a record that is held, or waits for a worker or for its time. Returns the number to wait for. It needs
+    /// feature level 11.
     ///
     /// # Errors
     /// [`ShareError::NotCancelled`], [`ShareError::NotSubscribed`]. Nothing has changed then.
@@ -331,7 +333,7 @@ impl ShareLeader {
 
     /// The wall time at which to call [`tick`](Self::tick) for delayed records.
     pub fn next_due_ms(&self) -> Option<i64> {
-        self.busy().filter_map(|(_, group)| group.queue.delayed.next_due_ms()).min()
+        self.busy().filter_map(|(_, group)| group.queue.next_due_ms()).min()
     }
 
     /// When to call [`tick`](Self::tick) for locks.
@@ -349,10 +351,33 @@ impl ShareLeader {
         self.groups.get(&of.group).filter(|group| group.reset >= of.reset).map(|group| &group.queue)
     }
 
-    /// The groups that have as many delayed records as they may.
+    /// The soft state of each group whose beginning is committed.
+    pub(super) fn queues(&self) -> impl Iterator<Item = (Subscription, &Queue)> {
+        let begun = self.groups.iter().filter(|(_, group)| group.begun <= self.committed);
+        begun.map(|(number, group)| (Subscription { group: *number, reset: group.reset }, &group.queue))
+    }
+
+    /// The groups that have reached a limit on delayed records.
     pub fn at_delay_bound(&self) -> Vec<Subscription> {
-        let full = self.busy().filter(|(_, group)| group.queue.room_to_delay() == 0);
-        full.map(|(number, group)| Subscription { group: *number, reset: group.reset }).collect()
+        self.queues().filter(|(_, queue)| queue.is_at_delay_bound()).map(|(of, _)| of).collect()
+    }
+
+    /// Tells the groups with delayed records how much memory the broker has left for them.
+    pub fn note_memory(&mut self, memory: DelayMemory) {
+        self.change_all(|queue| queue.note_memory(memory));
+    }
+
+    /// Checks the soft state of each group, in linear time.
+    ///
+    /// # Panics
+    /// If a record has two states, or if a count or an index is wrong.
+    #[cfg(any(test, feature = "testing"))]
+    pub fn check_invariants(&self) {
+        for (number, group) in &self.groups {
+            group.queue.check_invariants();
+            assert!(group.queue.transitions.is_empty(), "the leader has taken every change");
+            assert!(self.busy.contains(number) || !group.queue.is_busy(), "a busy group gets its ticks");
+        }
     }
 
     /// The numbers of the ordered groups that have as many blocked ranges as they may.

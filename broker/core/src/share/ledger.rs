@@ -3,16 +3,20 @@
 use std::collections::BTreeMap;
 use std::ops::Range;
 
-use rangemap::RangeMap;
 use serde::{Deserialize, Serialize};
 
 use super::host::Dropped;
-use super::settle::{Cause, Change, Delay, DelayedJobs, Outcome, Subscription, Transition};
+use super::settle::{Change, DelayedJobs, Outcome, Subscription, Transition};
+use super::states::{RecordState, States};
 use super::stored_locks::StoredLocks;
 use crate::record::Offset;
 use crate::service::share::ShareProgress;
 
-/// The delivery state of all share groups.
+/// All offsets.
+pub(super) const ALL: Range<Offset> = Offset::ZERO..Offset::new(i64::MAX);
+
+/// The delivery state of all share groups. A clone shares the delayed records, so a caller can clone the ledger under
+/// the partition's lock, and do its work outside.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Ledger {
     groups: BTreeMap<u64, GroupLedger>,
@@ -25,8 +29,7 @@ pub struct GroupLedger {
     /// Kafka's share-partition start offset. All records before it are settled.
     start: Offset,
     /// The records from there on that were delivered, delayed or skipped.
-    #[serde(with = "listed")]
-    states: RangeMap<Offset, RecordState>,
+    states: States,
     archived: u64,
     dead_lettered: u64,
     /// A snapshot stores these in a section of their own, which only feature level 12 reads.
@@ -51,48 +54,6 @@ pub type DropsByGroup = BTreeMap<u64, BTreeMap<Dropped, DropCount>>;
 
 /// The stored locks by the number of their group.
 pub type LocksByGroup = BTreeMap<u64, StoredLocks>;
-
-/// The replicated state of a record. Snapshots have its postcard encoding, so never reorder the variants.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub enum RecordState {
-    /// It can be acquired, after this many failed deliveries.
-    Available(u16),
-    /// It waits for the dead-letter topic.
-    Archiving(Cause),
-    /// It is never delivered again.
-    Settled,
-    /// It can be acquired once its time has come. Coming due changes nothing here.
-    Delayed(Delay),
-    /// It is never delivered again. Unlike a settled record, it may lie beyond the records that the group has read.
-    Cancelled,
-}
-
-impl RecordState {
-    /// The state of a record only moves to one of a higher rank. So a repeated delay does not move its time.
-    pub fn rank(&self) -> u32 {
-        match self {
-            Self::Available(failures) => 2 * u32::from(*failures),
-            Self::Delayed(delay) => 2 * u32::from(delay.failures) + 1,
-            Self::Archiving(cause) if cause.is_exhausted() => (3 << 16) + u32::from(cause.deliveries()),
-            Self::Archiving(cause) => (2 << 16) + u32::from(cause.deliveries()),
-            Self::Settled | Self::Cancelled => u32::MAX,
-        }
-    }
-
-    fn is_final(&self) -> bool {
-        matches!(self, Self::Settled | Self::Cancelled)
-    }
-
-    /// Whether an outcome leaves this state as it is. A postponement keeps the rank, and moves only to a later time.
-    fn outranks(&self, state: &Self, outcome: &Outcome) -> bool {
-        match (self, outcome) {
-            (Self::Delayed(known), Outcome::Postponed(new)) if known.failures == new.failures => {
-                known.due_ms >= new.due_ms
-            }
-            _ => self.rank() >= state.rank(),
-        }
-    }
-}
 
 impl Ledger {
     /// Applies a committed change.
@@ -163,7 +124,7 @@ impl Ledger {
     /// Whether commands can lead to this state.
     pub fn is_sound(&self) -> bool {
         self.groups.values().all(|group| {
-            group.states.first_range_value().is_none_or(|(first, state)| {
+            group.states().next().is_none_or(|(first, state)| {
                 first.start > group.start || first.start == group.start && !state.is_final()
             })
         })
@@ -176,7 +137,7 @@ impl GroupLedger {
         Self {
             reset,
             start,
-            states: RangeMap::new(),
+            states: States::default(),
             archived: 0,
             dead_lettered: 0,
             drops: BTreeMap::new(),
@@ -196,19 +157,33 @@ impl GroupLedger {
 
     /// The offset after the last record that was delivered, delayed or skipped.
     pub fn end(&self) -> Offset {
-        let read = self.states.iter().rfind(|(_, state)| **state != RecordState::Cancelled);
+        let read = self.states.others.iter().rfind(|(_, state)| **state != RecordState::Cancelled);
         read.map_or(self.start, |(last, _)| last.end)
     }
 
     /// The state of one record.
     pub fn state(&self, offset: Offset) -> RecordState {
         let unlisted = if offset < self.start { RecordState::Settled } else { RecordState::Available(0) };
-        self.states.get(&offset).cloned().unwrap_or(unlisted)
+        self.states.get(offset).unwrap_or(unlisted)
     }
 
     /// The records after the start that were delivered, delayed or skipped.
-    pub fn states(&self) -> impl Iterator<Item = (&Range<Offset>, &RecordState)> {
-        self.states.iter()
+    pub fn states(&self) -> impl Iterator<Item = (Range<Offset>, RecordState)> {
+        self.states_from(Offset::ZERO)
+    }
+
+    /// The part of [`states`](Self::states) from an offset on.
+    pub fn states_from(&self, from: Offset) -> impl Iterator<Item = (Range<Offset>, RecordState)> {
+        self.states.iter_from(from)
+    }
+
+    /// How many ranges of records have a due time. The memory of the group follows this number.
+    pub fn delay_ranges(&self) -> u64 {
+        self.states.delays.totals().ranges
+    }
+
+    pub(super) fn parts(&self) -> &States {
+        &self.states
     }
 
     /// The locks that a new leader restores.
@@ -233,11 +208,20 @@ impl GroupLedger {
             last_dropped_ms: self.drops.values().map(|drops| drops.last_ms).max(),
             ..ShareProgress::default()
         };
-        for (offsets, state) in self.states() {
-            let (all, kept) = (count(offsets), offsets.end.min(readable.end).since(offsets.start.max(from)));
+
+        // The loop counts the delayed records as settled.
+        let delayed = self.states.delays.totals_within(&(from..readable.end));
+        progress.lag += delayed.records;
+        progress.retried = delayed.failed;
+
+        for (offsets, state) in self.states.others.iter() {
+            let all = count(offsets);
+            let kept = offsets.end.min(readable.end).since(offsets.start.max(from));
             match state {
-                RecordState::Delayed(Delay { failures: 0, .. }) => {}
-                RecordState::Available(_) | RecordState::Delayed(_) => progress.retried += kept,
+                RecordState::Available(_) | RecordState::Delayed(_) | RecordState::Deferred(_) => {
+                    progress.retried += kept
+                }
+                RecordState::Held(_) => progress.held += kept,
                 // Its letter is written even if retention has deleted the record.
                 RecordState::Archiving(_) => {
                     progress.archiving += all;
@@ -254,15 +238,7 @@ impl GroupLedger {
             return;
         }
         self.locks.serial = serial;
-
-        let due = |(offsets, state): (&Range<Offset>, &RecordState)| match *state {
-            RecordState::Delayed(delay) => {
-                Some((jobs.among(offsets, delay)?, RecordState::Delayed(Delay { due_ms: 0, ..delay })))
-            }
-            _ => None,
-        };
-        let due: Vec<_> = self.states.iter().filter_map(due).collect();
-        self.states.extend(due);
+        self.states.make_due(jobs);
     }
 
     fn advance(&mut self, offsets: &Range<Offset>, outcome: &Outcome) {
@@ -270,25 +246,12 @@ impl GroupLedger {
         if offsets.is_empty() || *outcome == Outcome::Failed(0) {
             return;
         }
-        let state = match outcome {
-            Outcome::Failed(count) => RecordState::Available(*count),
-            Outcome::Delayed(delay) | Outcome::Postponed(delay) => RecordState::Delayed(*delay),
-            Outcome::Archiving(cause) => RecordState::Archiving(cause.clone()),
-            Outcome::Settled
-            | Outcome::Archived
-            | Outcome::DeadLettered
-            | Outcome::Expired
-            | Outcome::Compacted => RecordState::Settled,
-            Outcome::Cancelled => RecordState::Cancelled,
-        };
-        self.locks.end(&offsets, &state);
 
-        let further = self.states.overlapping(&offsets).filter(|(_, known)| known.outranks(&state, outcome));
-        let further: Vec<_> =
-            further.map(|(range, known)| (overlap(range, &offsets), known.clone())).collect();
-        let moved = count(&offsets) - further.iter().map(|(range, _)| count(range)).sum::<u64>();
-        self.states.insert(offsets, state);
-        self.states.extend(further);
+        let state = RecordState::after(outcome);
+        self.locks.end(&offsets, &state);
+        let moved = self.states.advance(&offsets, &state, outcome);
+        self.start = self.states.trim(self.start);
+
         if matches!(outcome, Outcome::Archived | Outcome::DeadLettered) {
             self.archived = self.archived.saturating_add(moved);
         }
@@ -297,13 +260,6 @@ impl GroupLedger {
         }
         if let Some(drops) = outcome.dropped().and_then(|why| self.drops.get_mut(&why)) {
             drops.records = drops.records.saturating_add(moved);
-        }
-        while let Some((first, _)) =
-            self.states.get_key_value(&self.start).filter(|(_, state)| state.is_final())
-        {
-            let first = first.clone();
-            self.start = first.end;
-            self.states.remove(first);
         }
     }
 }
@@ -314,30 +270,4 @@ pub(super) fn count(offsets: &Range<Offset>) -> u64 {
 
 pub(super) fn overlap(one: &Range<Offset>, other: &Range<Offset>) -> Range<Offset> {
     one.start.max(other.start)..one.end.min(other.end)
-}
-
-/// Ranges as a sorted list.
-pub(super) mod listed {
-    use serde::de::Error;
-    use serde::{Deserializer, Serializer};
-
-    use super::*;
-
-    pub(in crate::share) fn serialize<V: Serialize, S: Serializer>(
-        ranges: &RangeMap<Offset, V>,
-        out: S,
-    ) -> Result<S::Ok, S::Error> {
-        ranges.iter().collect::<Vec<_>>().serialize(out)
-    }
-
-    pub(in crate::share) fn deserialize<'a, V, D>(bytes: D) -> Result<RangeMap<Offset, V>, D::Error>
-    where
-        V: Deserialize<'a> + Clone + Eq,
-        D: Deserializer<'a>,
-    {
-        let list = Vec::<(Range<Offset>, V)>::deserialize(bytes)?;
-        let is_sound = list.iter().all(|(range, _)| Offset::ZERO <= range.start && range.start < range.end)
-            && list.is_sorted_by(|(one, _), (next, _)| one.end <= next.start);
-        is_sound.then(|| list.into_iter().collect()).ok_or_else(|| D::Error::custom("the ranges overlap"))
-    }
 }

@@ -18,7 +18,7 @@
 //!
 //! The order by key is soft state: the leader reads the keys of the unfinished records, and offers only the first
 //! record of each key. Changes are committed in their order, so a committed lock proves that the key's earlier records
-//! are finished.
+//! are finished. The keys take turns, and a failed record can hold its key.
 //!
 //! A backoff, a release with a delay and a timestamp in the future all give a record a [`Delay`], which is a change like the others.
 //! So a new leader knows all times without reading a record. Coming due writes nothing.
@@ -31,9 +31,10 @@
 //! Decisions 47, 49 and 55 explain the design.
 
 mod acquiring;
+mod admission;
 mod bodies;
 mod dead_letters;
-mod delayed;
+mod delays;
 mod examined;
 mod handle;
 mod handover;
@@ -43,6 +44,7 @@ mod keys;
 mod leader;
 mod ledger;
 mod letter;
+mod moment;
 mod offer;
 mod ordered;
 mod policy;
@@ -51,22 +53,26 @@ mod queue;
 mod runtime;
 mod scan;
 mod settle;
+mod states;
 mod stored_locks;
 mod survey;
 #[cfg(test)]
 mod tests;
+mod turns;
 
-pub use delayed::Moment;
+pub use admission::LateJob;
 pub use handover::Handover;
 pub use host::{DelayMemory, Dropped, ShareConfigs, ShareHost, Work};
 pub use keys::KeyHash;
 pub use leader::{Question, ShareLeader};
-pub use ledger::{DropCount, DropsByGroup, GroupLedger, Ledger, LocksByGroup, RecordState};
+pub use ledger::{DropCount, DropsByGroup, GroupLedger, Ledger, LocksByGroup};
 pub use letter::{Archiving, DeadLetters, LETTER_HEADERS};
+pub use moment::Moment;
 pub use offer::{Offer, Schedule};
 pub use policy::{LocalPolicy, SharePolicy};
 pub use portable::QueueState;
 pub use queue::ARCHIVING_RANGES_MAX;
 pub use runtime::ShareRuntime;
 pub use settle::{Cause, Change, Delay, DelayedJobs, Outcome, Settle, Subscription, Transition};
+pub use states::RecordState;
 pub use stored_locks::{LockChange, StoredLock, StoredLocks};

@@ -6,7 +6,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use rangemap::RangeSet;
 
-use super::delayed::later;
+use super::moment::later;
 use super::settle::Delay;
 use crate::record::{Batch, BatchError, Batches, DecodedBatch, Offset, Visibility, excerpt, record_offsets};
 use crate::service::CommittedRead;

@@ -20,6 +20,8 @@ const READ_BYTES_MIN: usize = 64 << 10;
 const READ_BYTES_MAX: usize = 1 << 20;
 /// The most reads for one call. They pass a few million blocked records, and the next call continues.
 const READS_MAX: usize = 256;
+/// The most reads with which a call looks for further keys although a record is ready.
+const READS_AHEAD_MAX: usize = 16;
 
 impl ShareRuntime {
     /// `None` unless the group is ordered.
@@ -38,7 +40,7 @@ impl ShareRuntime {
         }
     }
 
-    /// Locks the first records that are not blocked. With a limit of no records, only reads some more keys.
+    /// Locks the records whose turn it is. With a limit of no records, only reads some more keys.
     pub(super) async fn acquire_in_order(
         &self,
         (group, signals): (u64, &Signals),
@@ -49,6 +51,7 @@ impl ShareRuntime {
         let mut read_bytes = READ_BYTES_MIN;
         let mut reading = None;
         let mut scan = None;
+        let mut reads_ahead = if purpose == Purpose::Deliver { READS_AHEAD_MAX } else { 0 };
 
         for _ in 0..READS_MAX {
             let view = self.serving()?;
@@ -56,6 +59,15 @@ impl ShareRuntime {
                 leader.start_at(group, view.log_start);
                 if let Some(scan) = scan.take() {
                     leader.change(group, |queue| queue.absorb(scan));
+                }
+
+                // While another request reads ahead, this one delivers what is known.
+                if reads_ahead > 0
+                    && let Some(ahead) = leader.next_scan(group, &view, Purpose::ReadAhead)
+                    && let Some(guard) = reading.take().or_else(|| signals.reading.try_lock().ok())
+                {
+                    reading = Some(guard);
+                    return (None, Some(ahead));
                 }
 
                 let locked = leader.acquire_ready(now.time, (group, owner), &view, limit);
@@ -76,7 +88,9 @@ impl ShareRuntime {
             }
 
             let bytes = ReadLimit::AtLeastOneBatch(read_bytes.min(limit.bytes));
+            self.pace_delays(group).await?;
             scan = self.scan(group, view, (offsets, most), bytes, purpose).await?;
+            reads_ahead = if scan.is_some() { reads_ahead.saturating_sub(1) } else { 0 };
             read_bytes = READ_BYTES_MAX.min(2 * read_bytes);
         }
         Ok(Acquired::default())

@@ -8,7 +8,8 @@ use manager_metadata::groups::{ShareStart, StartAt};
 use rangemap::RangeSet;
 use serde::{Deserialize, Serialize};
 
-use super::ledger::{Ledger, RecordState};
+use super::ledger::Ledger;
+use super::states::RecordState;
 
 /// Which jobs are settled, and the attempts and due times of the others. The limits on locks, delayed records,
 /// blocked ranges and cancellations also limit its size.
@@ -53,10 +54,12 @@ impl Ledger {
 
         for (offsets, known) in ledger.states() {
             let stage = match known {
-                RecordState::Available(failures) => Stage::Open(*failures),
+                RecordState::Available(failures) => Stage::Open(failures),
                 // A standby cannot write the dead letter, so the job gets another delivery.
-                RecordState::Archiving(cause) => Stage::Open(cause.deliveries()),
-                RecordState::Delayed(delay) => Stage::Delayed(delay.failures, delay.due_ms),
+                RecordState::Archiving(cause) | RecordState::Held(cause) => Stage::Open(cause.deliveries()),
+                RecordState::Delayed(delay) | RecordState::Deferred(delay) => {
+                    Stage::Delayed(delay.failures, delay.due_ms)
+                }
                 RecordState::Cancelled if offsets.start >= read_position => Stage::Cancelled,
                 RecordState::Settled | RecordState::Cancelled => Stage::Settled,
             };

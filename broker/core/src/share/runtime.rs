@@ -7,10 +7,10 @@ use std::time::Duration;
 
 use tokio::sync::{Notify, Semaphore, watch};
 
-use super::delayed::Moment;
 use super::host::{ShareHost, Work};
 use super::leader::ShareLeader;
 use super::ledger::count;
+use super::moment::Moment;
 use super::policy::SharePolicy;
 use super::settle::{COMMIT_TIMEOUT, Change, Outcome, Settle, Transition};
 use crate::clock::within;
@@ -95,9 +95,11 @@ impl ShareRuntime {
     /// Uses the leader. What that changes is replicated.
     pub fn with<T>(&self, call: impl FnOnce(&mut ShareLeader, Moment) -> T) -> T {
         let mut leader = self.lock();
-        let (had_changes, deadline) = (leader.has_changes(), leader.next_deadline());
+        let work =
+            |leader: &ShareLeader| (leader.has_changes(), leader.next_deadline(), leader.next_due_ms());
+        let before = work(&leader);
         let result = call(&mut leader, self.now());
-        let has_work = leader.has_changes() != had_changes || leader.next_deadline() != deadline;
+        let has_work = work(&leader) != before;
         self.wake_for_question(&leader);
         drop(leader);
         if has_work {
@@ -177,8 +179,10 @@ impl ShareRuntime {
 
             let now = self.now();
             let log_start = self.view.borrow().log_start;
+            let memory = self.host.delay_memory();
             let (has_due, expired_locks, settle, pause) = {
                 let mut leader = self.lock();
+                leader.note_memory(memory);
                 let has_due = leader.tick(now, log_start);
                 self.wake_for_question(&leader);
                 let settle =

@@ -38,6 +38,8 @@ pub(super) struct Scanned {
 pub(super) enum Purpose {
     /// A worker asks for records.
     Deliver,
+    /// A worker asks for records, and keys that are not known yet may have the next turn.
+    ReadAhead,
     /// An operator asks how many records are blocked.
     Count,
 }
@@ -55,7 +57,7 @@ impl Scan {
     /// Decompresses the batches of an offer, and lists up to `most` of its records.
     pub(super) fn new(offer: Offer, most: usize, schedule: Option<Schedule>, purpose: Purpose) -> Self {
         let mut offsets = offer.offsets.clone();
-        let room = if purpose == Purpose::Deliver { BODY_BYTES_MAX } else { 0 };
+        let room = if purpose == Purpose::Count { 0 } else { BODY_BYTES_MAX };
         let mut scanner = Scanner { from: offsets.start, most, schedule, records: Vec::new(), room };
 
         for (batch, _) in &offer.batches {

@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
 
+use super::delays::Wait;
 use super::host::Dropped;
 use super::ledger::overlap;
 use super::stored_locks::LockChange;
@@ -16,7 +17,7 @@ pub(super) const COMMIT_TIMEOUT: Duration = Duration::from_secs(5);
 /// Changes of any share groups of a partition. Applying it twice changes nothing.
 ///
 /// Propose it only from feature level 9 on, with a delay or the reason of a rejection only from level 10 on, and with the
-/// variants that say so only from level 11, 12 or 13 on.
+/// variants that say so only from level 11, 12, 13 or 14 on.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Settle {
     /// The leader that made it. It is ignored in an entry of another one, to which a node may have forwarded it.
@@ -62,7 +63,7 @@ pub enum Transition {
     Due(u64, DelayedJobs),
 }
 
-/// The delayed records that an operator makes due.
+/// The delayed records that an operator makes due. The held records among the offsets are retried too.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct DelayedJobs {
     /// The records are among these offsets.
@@ -102,12 +103,26 @@ pub enum Outcome {
     Cancelled,
     /// Compaction has removed it before it was finished. Needs level 11.
     Compacted,
+    /// It has failed, and holds its key until an operator retries or discards it. Needs level 14.
+    Held(Cause),
+    /// Like `Postponed` for a record that has failed before, which is then no longer in backoff. Also the retry of a
+    /// held record. Needs level 14.
+    Deferred(Delay),
 }
 
 impl Outcome {
-    /// Whether the record will be delivered again.
+    /// Whether the record may be delivered again, and so keeps its key.
     pub(super) fn is_retry(&self) -> bool {
-        matches!(self, Self::Failed(_) | Self::Delayed(_) | Self::Postponed(_))
+        matches!(self, Self::Failed(_) | Self::Held(_)) || self.wait().is_some()
+    }
+
+    /// `None` unless the record waits for a time.
+    pub(super) fn wait(&self) -> Option<Wait> {
+        match *self {
+            Self::Delayed(delay) | Self::Postponed(delay) => Some(Wait::delayed(delay)),
+            Self::Deferred(delay) => Some(Wait::deferred(delay)),
+            _ => None,
+        }
     }
 
     /// Why the record is dropped, if it is.

@@ -8,7 +8,8 @@ use rangemap::RangeMap;
 use serde::{Deserialize, Serialize};
 
 use super::keys::KeyHash;
-use super::ledger::{RecordState, listed, overlap};
+use super::ledger::overlap;
+use super::states::RecordState;
 use crate::record::Offset;
 use crate::service::share::LockOwner;
 
@@ -74,5 +75,31 @@ impl StoredLocks {
         for offsets in ended {
             self.held.remove(offsets);
         }
+    }
+}
+
+/// Ranges as a sorted list.
+mod listed {
+    use serde::de::Error;
+    use serde::{Deserializer, Serializer};
+
+    use super::*;
+
+    pub(super) fn serialize<V: Serialize, S: Serializer>(
+        ranges: &RangeMap<Offset, V>,
+        out: S,
+    ) -> Result<S::Ok, S::Error> {
+        ranges.iter().collect::<Vec<_>>().serialize(out)
+    }
+
+    pub(super) fn deserialize<'a, V, D>(bytes: D) -> Result<RangeMap<Offset, V>, D::Error>
+    where
+        V: Deserialize<'a> + Clone + Eq,
+        D: Deserializer<'a>,
+    {
+        let list = Vec::<(Range<Offset>, V)>::deserialize(bytes)?;
+        let is_sound = list.iter().all(|(range, _)| Offset::ZERO <= range.start && range.start < range.end)
+            && list.is_sorted_by(|(one, _), (next, _)| one.end <= next.start);
+        is_sound.then(|| list.into_iter().collect()).ok_or_else(|| D::Error::custom("the ranges overlap"))
     }
 }

@@ -1,9 +1,11 @@
 //! What only the leader can tell an operator about a group: its locks, its delays, and how long its first record has waited.
 
+use std::ops::Range;
 use std::sync::Arc;
 
-use super::delayed::later;
-use super::queue::Queue;
+use super::ledger::count;
+use super::moment::later;
+use super::queue::{Oldest, Queue};
 use super::runtime::ShareRuntime;
 use super::settle::Subscription;
 use crate::record::{Offset, first_from};
@@ -25,7 +27,10 @@ impl ShareRuntime {
             && (position() > Some(before)
                 || self.preview(of.group).await.is_some() && position() > Some(before))
         {}
-        self.examine_held_back(of).await;
+
+        if self.lock().queue(of).is_some_and(Queue::is_stopped) {
+            self.examine_unread(of.group).await;
+        }
     }
 
     /// Reads the records that follow waiting records. `None` if the group may not read further, or the read has failed.
@@ -57,11 +62,18 @@ impl ShareRuntime {
         let due_ms = earliest_ms.map(|earliest_ms| later(earliest_ms, delay.unwrap_or_default()));
         let overdue_ms = due_ms.and_then(|due_ms| u64::try_from(wall_ms.saturating_sub(due_ms)).ok());
 
+        let unstable = queue.unread(view.end(queue.policy.isolation)..view.high_watermark);
+
         let mut progress = ShareProgress {
             locked: queue.locked(),
             delayed: queue.delayed_count(),
             next_due_ms: queue.delayed.next_due_ms(),
-            is_at_delay_bound: queue.room_to_delay() == 0,
+            in_backoff: queue.backoff_count(),
+            held: queue.held_count(),
+            is_at_delay_bound: queue.is_at_delay_bound(),
+            is_at_backoff_limit: queue.is_at_backoff_limit(),
+            is_at_memory_limit: queue.is_short_of_memory(),
+            behind_transaction: unstable.map(|offsets| count(&offsets)).sum(),
             held_back,
             is_stalled: overdue_ms.is_some(),
             oldest_waiting_ms: overdue_ms.unwrap_or(0),
@@ -71,25 +83,43 @@ impl ShareRuntime {
         progress
     }
 
-    /// Reads the first record that waits for a member, and adds its age to the [counts](Self::count). If it is not due and the
-    /// group is at its bound, it and all later ones count as delayed, except for one if the group is stalled.
+    /// Reads the oldest records that wait for a member or are blocked, and adds their ages to the
+    /// [counts](Self::count). If a limit holds records back and no record is due, the unread records count as delayed,
+    /// except for one if the group is stalled.
     pub async fn with_age(&self, of: Subscription, mut progress: ShareProgress) -> ShareProgress {
         let Ok(view) = self.serving() else { return progress };
-        let first = self.lock().queue(of).map(Queue::first_waiting);
-        let Some(first) = first.or(progress.start_offset.map(Offset::new)).filter(|_| progress.waiting() > 0)
-        else {
+        let oldest = self.lock().queue(of).map(|queue| (queue.oldest_waiting(), queue.oldest_blocked()));
+        let (waiting, blocked) = oldest.unwrap_or_else(|| {
+            let offsets = progress.start_offset.map(Offset::new).into_iter().collect();
+            (Oldest { offsets, due_ms: None }, Oldest::default())
+        });
+
+        let blocked_ms = self.age_ms(blocked, view.log_start..view.high_watermark).await;
+        progress.oldest_blocked_ms = blocked_ms.unwrap_or(0).max(0).unsigned_abs();
+        if progress.waiting() == 0 {
             return progress;
-        };
-        let Some(timestamp_ms) = self.timestamp_at(first.max(view.log_start)).await else { return progress };
-        let due_ms = later(timestamp_ms, self.host.delivery_delay().unwrap_or_default());
-        match u64::try_from(self.host.wall_ms().saturating_sub(due_ms)) {
-            Ok(age_ms) => progress.oldest_waiting_ms = age_ms.max(progress.oldest_waiting_ms),
-            Err(_) if progress.is_at_delay_bound => {
+        }
+
+        match self.age_ms(waiting, view.log_start..view.high_watermark).await.map(u64::try_from) {
+            Some(Ok(age_ms)) => progress.oldest_waiting_ms = age_ms.max(progress.oldest_waiting_ms),
+            Some(Err(_)) if progress.is_at_delay_bound && progress.held_back > 0 => {
                 progress.delayed += progress.waiting() - u64::from(progress.is_stalled)
             }
-            Err(_) => {}
+            _ => {}
         }
         progress
+    }
+
+    /// How long the oldest of these records has been due. Negative if none is due, and `None` if none can be read.
+    async fn age_ms(&self, oldest: Oldest, log: Range<Offset>) -> Option<i64> {
+        let delay = self.host.delivery_delay().unwrap_or_default();
+        let mut earliest_ms = oldest.due_ms;
+
+        for offset in oldest.offsets.into_iter().filter(|offset| *offset < log.end) {
+            let due_ms = self.timestamp_at(offset.max(log.start)).await.map(|time_ms| later(time_ms, delay));
+            earliest_ms = earliest_ms.into_iter().chain(due_ms).min();
+        }
+        Some(self.host.wall_ms().saturating_sub(earliest_ms?))
     }
 
     /// The timestamp of the first record from an offset on, if it has one and can be read.

@@ -139,7 +139,7 @@ impl Cluster {
         replica.shared.state.ledger(|ledger| {
             let states = ledger.group(group).into_iter().flat_map(|group| group.states());
             let delayed = states.filter_map(|(offsets, state)| match state {
-                RecordState::Delayed(delay) => Some((offsets.clone(), *delay)),
+                RecordState::Delayed(delay) => Some((offsets, delay)),
                 _ => None,
             });
             delayed.collect()

@@ -1,48 +1,98 @@
-//! Makes delayed records due for an operator, and finds the scheduled records that follow waiting records.
+//! Ends the delays of records, at their time or for an operator, and finds the scheduled records that follow waiting
+//! records.
 
 use std::ops::Range;
 
 use super::Queue;
 use crate::record::{Isolation, Offset};
+use crate::share::delays::{Among, Wait};
 use crate::share::ledger::{count, overlap};
 use crate::share::offer::{Offer, Run};
-use crate::share::settle::{Delay, DelayedJobs, Transition};
+use crate::share::settle::{Delay, DelayedJobs, Outcome, Transition};
+
+/// One tick ends the delays of about this many ranges, so that it holds the leader's lock only briefly. The next tick
+/// follows at once.
+const RANGES_PER_TICK: usize = 4_096;
+/// The most waiting records that an unordered group passes without a worker. Each can split a range of the replicated
+/// state.
+const PASSED_MAX: u64 = 10_000;
 
 impl Queue {
-    /// Proposes to make delayed records due. Returns their number.
+    /// The wall time at which [`tick`](Self::tick) must end a delay.
+    pub(in crate::share) fn next_due_ms(&self) -> Option<i64> {
+        self.delayed.next_due_ms().into_iter().chain(self.parked.map(|parked| parked.due_ms)).min()
+    }
+
+    /// How many records wait for the commit of a delay that is no backoff.
+    pub(in crate::share) fn scheduling_count(&self) -> u64 {
+        self.delaying - self.backing_off
+    }
+
+    /// Takes note that a delay is committed.
+    pub(super) fn delay(&mut self, offsets: Range<Offset>, wait: Wait) {
+        self.delaying -= count(&offsets);
+        self.backing_off -= if wait.is_backoff { count(&offsets) } else { 0 };
+
+        if wait.due_ms == 0 {
+            self.end_delay(offsets, wait);
+        } else {
+            self.delayed.insert(offsets, wait);
+        }
+    }
+
+    /// Makes records available whose time has come. Returns whether there were any.
+    pub(super) fn come_due(&mut self) -> bool {
+        let mut ranges = 0;
+        while ranges < RANGES_PER_TICK {
+            let due = self.delayed.pop_due(self.wall_ms);
+            if due.is_empty() {
+                break;
+            }
+
+            ranges += due.len();
+            due.into_iter().for_each(|(offsets, wait)| self.end_delay(offsets, wait));
+        }
+        ranges > 0
+    }
+
+    /// Gives up delayed records that the log has deleted.
+    pub(super) fn expire_delayed(&mut self, log_start: Offset) {
+        let deleted = self.delayed.within(Offset::ZERO..log_start, Among::All).take(RANGES_PER_TICK);
+        let deleted: Vec<_> = deleted.map(|(offsets, _)| offsets).collect();
+        let Some(last) = deleted.last() else { return };
+
+        self.delayed.remove(&(Offset::ZERO..last.end));
+        deleted.into_iter().for_each(|offsets| self.emit(offsets, Outcome::Expired));
+    }
+
+    /// Proposes to make delayed records due, and to retry held records. Returns their number.
     pub(in crate::share) fn make_due(&mut self, jobs: &DelayedJobs) -> u64 {
-        let selected = self.delayed.ranges().filter_map(|(offsets, delay)| jobs.among(&offsets, delay));
-        let records = selected.map(|offsets| count(&offsets)).sum();
+        let delayed = self.delayed.totals_within(&jobs.offsets);
+        let records = if jobs.includes_scheduled { delayed.records } else { delayed.failed };
 
         if records > 0 {
             self.lock_serial = self.lock_serial.saturating_add(1);
             self.transitions.push(Transition::Due(self.lock_serial, jobs.clone()));
         }
-        records
+        records + self.retry_held(&jobs.offsets)
     }
 
     /// Takes note that the change of [`make_due`](Self::make_due) is committed.
     pub(in crate::share) fn end_delays(&mut self, jobs: &DelayedJobs) {
-        for (offsets, delay) in std::mem::take(&mut self.delayed).ranges() {
-            let due = jobs.among(&offsets, delay).unwrap_or(offsets.end..offsets.end);
-
-            for rest in [offsets.start..due.start, due.end..offsets.end] {
-                if !rest.is_empty() {
-                    self.delayed.insert(rest, delay);
-                }
-            }
-            if !due.is_empty() {
-                self.failed(due, delay.failures);
-            }
-        }
+        self.delayed.make_due(jobs);
+        self.come_due();
     }
 
-    /// How many more records an unordered group may read without a worker. The waiting records that it has passed count
-    /// against the limit on delayed records, because each can split a range of the replicated state.
+    /// How many more records an unordered group may read without a worker.
     pub(in crate::share) fn room_to_preview(&self) -> u64 {
+        if self.order.is_some() || self.is_stopped() {
+            return 0;
+        }
+
         let seen = Offset::ZERO..self.unseen;
-        let passed = self.available.overlapping(&seen).map(|(offsets, _)| count(&overlap(offsets, &seen)));
-        if self.order.is_some() { 0 } else { self.room_to_delay().saturating_sub(passed.sum()) }
+        let passed = self.available.overlapping(&seen).take(PASSED_MAX as usize);
+        let passed: u64 = passed.map(|(offsets, _)| count(&overlap(offsets, &seen))).sum();
+        self.room_to_delay().min(PASSED_MAX).saturating_sub(passed)
     }
 
     /// Delays the unread records of an offer that are not due, and leaves the other records available.
@@ -65,6 +115,16 @@ impl Queue {
             }
         }
         self.unseen = self.unseen.max(end);
+    }
+
+    fn end_delay(&mut self, offsets: Range<Offset>, wait: Wait) {
+        if wait.failures >= self.policy.delivery_count_limit && !wait.is_deferred() {
+            return self.exhausted.insert(offsets, wait.failures);
+        }
+
+        let due_ms = if wait.due_ms == 0 { self.wall_ms } else { wait.due_ms };
+        self.overdue.insert(offsets.clone(), Wait { due_ms, ..wait });
+        self.make_available(offsets, wait.failures);
     }
 
     fn unread_among(&self, offsets: Range<Offset>) -> Vec<Range<Offset>> {

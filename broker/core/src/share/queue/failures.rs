@@ -5,8 +5,8 @@ use std::time::Duration;
 
 use super::{Lock, Queue};
 use crate::record::Offset;
-use crate::share::delayed::{Moment, later};
 use crate::share::ledger::{count, overlap};
+use crate::share::moment::{Moment, later};
 use crate::share::settle::{Cause, Delay, Outcome};
 
 /// For how many ranges of records the leader remembers the reason of a failure.
@@ -24,7 +24,7 @@ impl Queue {
             if lock.blames_owner() {
                 self.fail(now, offsets, lock, None);
             } else {
-                self.unlock(offsets, Outcome::Failed(lock.earlier_failures()));
+                self.give_back(offsets, lock);
             }
         }
         records
@@ -71,10 +71,26 @@ impl Queue {
         delay: Option<Duration>,
     ) {
         let delay = after(now, delay.unwrap_or_default(), lock.earlier_failures());
-        self.unlock(offsets, Outcome::Postponed(delay));
+        self.unlock(offsets, self.postponement(delay));
     }
 
-    /// Proposes to archive records that have run out of deliveries, each with the last reason that it was given.
+    /// The outcome that delays a record without counting a failure.
+    pub(super) fn postponement(&self, delay: Delay) -> Outcome {
+        let is_deferred = delay.failures > 0 && self.policy.local.stores_holds;
+        if is_deferred { Outcome::Deferred(delay) } else { Outcome::Postponed(delay) }
+    }
+
+    /// Ends a delivery that no worker has seen. The retry of a held record stays granted.
+    pub(super) fn give_back(&mut self, offsets: Range<Offset>, lock: Lock) {
+        let failures = lock.earlier_failures();
+        if self.holds_failed() && failures >= self.policy.delivery_count_limit {
+            self.unlock(offsets, Outcome::Deferred(Delay { failures, due_ms: 0 }));
+        } else {
+            self.unlock(offsets, Outcome::Failed(failures));
+        }
+    }
+
+    /// Gives up on records that have run out of deliveries, each with the last reason that it was given.
     pub(super) fn exhaust(&mut self, offsets: Range<Offset>, failures: u16) {
         let explained = self
             .reasons
@@ -83,7 +99,7 @@ impl Queue {
         let others = self.reasons.gaps(&offsets).map(|gap| (gap, Cause::Exhausted(failures)));
 
         for (offsets, cause) in explained.chain(others).collect::<Vec<_>>() {
-            self.unlock(offsets, Outcome::Archiving(cause));
+            self.give_up(offsets, cause);
         }
     }
 }

@@ -2,10 +2,9 @@
 
 use std::ops::Range;
 
-use rangemap::RangeMap;
-
 use super::Queue;
 use crate::record::Offset;
+use crate::share::delays::Among;
 use crate::share::examined::Examined;
 use crate::share::ledger::{count, overlap};
 use crate::share::portable::{QueueState, Stage};
@@ -21,11 +20,10 @@ impl Queue {
     ///
     /// The outcomes ascend, because a new leader takes every record before a settled one as due unless it is delayed.
     pub(in crate::share) fn install(&mut self, state: &QueueState, end: Offset, wall_ms: i64) {
-        let mut delayed: RangeMap<Offset, Delay> = std::mem::take(&mut self.delayed).ranges().collect();
-
         for (offsets, stage) in state.ranges() {
             let offsets = Offset::new(offsets.start)..Offset::new(offsets.end).min(end);
-            let unsettled = self.available.len() + self.settling.len() + delayed.len();
+            let unsettled =
+                self.available.len() + self.settling.len() + self.delayed.totals().ranges as usize;
             if offsets.is_empty() || unsettled.max(self.transitions.len()) >= RANGES_MAX {
                 break;
             }
@@ -33,21 +31,21 @@ impl Queue {
             let outcome = self.outcome_of(stage, wall_ms);
             let due = self.available.overlapping(&offsets);
             let mut behind: Vec<_> = due
-                .map(|(range, &failures)| (range, Delay { failures, due_ms: wall_ms }))
-                .chain(delayed.overlapping(&offsets).map(|(range, delay)| (range, *delay)))
+                .map(|(range, &failures)| (range.clone(), Delay { failures, due_ms: wall_ms }))
+                .chain(
+                    self.delayed
+                        .within(offsets.clone(), Among::All)
+                        .map(|(range, wait)| (range, wait.delay())),
+                )
                 .filter(|(_, known)| advances(&outcome, *known))
-                .map(|(range, _)| overlap(range, &offsets))
+                .map(|(range, _)| overlap(&range, &offsets))
                 .collect();
             behind.sort_unstable_by_key(|range| range.start);
 
             for range in behind {
-                delayed.remove(range.clone());
+                self.delayed.remove(&range);
                 self.impose(range, outcome.clone());
             }
-        }
-
-        for (offsets, delay) in delayed {
-            self.delayed.insert(offsets, delay);
         }
         self.install_due(state);
     }
@@ -80,7 +78,7 @@ impl Queue {
 
     fn impose(&mut self, offsets: Range<Offset>, outcome: Outcome) {
         if outcome == Outcome::Cancelled {
-            self.available.remove(offsets.clone());
+            self.withdraw(&offsets);
             self.examined = Examined::default();
         } else {
             self.take(&offsets);
@@ -90,7 +88,7 @@ impl Queue {
             self.emit(offsets, outcome);
         } else {
             // The commit treats the outcome as the end of a lock.
-            self.held += count(&offsets);
+            self.locked += count(&offsets);
             self.propose(offsets, 0, outcome);
         }
     }

@@ -1,10 +1,10 @@
-//! What an operator can do with unfinished records: list them, and cancel one or all.
+//! What an operator can do with unfinished records: cancel one or all.
 
-use std::ops::Range;
+use rangemap::RangeSet;
 
 use super::{END, Queue};
 use crate::record::Offset;
-use crate::service::share::{JobRange, JobState, ShareError};
+use crate::service::share::ShareError;
 use crate::share::ledger::{count, overlap};
 use crate::share::settle::Outcome;
 
@@ -12,80 +12,49 @@ use crate::share::settle::Outcome;
 const UNREAD_RANGES_MAX: usize = 10_000;
 
 impl Queue {
-    /// The first `most` ranges of unfinished records among these offsets.
-    pub(in crate::share) fn unfinished(&self, wanted: &Range<Offset>, most: usize) -> Vec<JobRange> {
-        let mut all = Vec::new();
-        let mut add = |offsets: &Range<Offset>, state, attempts, due_ms| {
-            let offsets = overlap(offsets, wanted);
-            if !offsets.is_empty() {
-                let offsets = offsets.start.as_i64()..offsets.end.as_i64();
-                all.push(JobRange { offsets, state, attempts, due_ms, blocked_by: None });
-            }
-        };
-
-        for (offsets, failures) in self.available.overlapping(wanted).take(most) {
-            let mut next = offsets.start;
-            for blocked in self.blocked_among(overlap(offsets, wanted)) {
-                add(&(next..blocked.start), JobState::Waiting, *failures, None);
-                add(&blocked, JobState::Blocked, *failures, None);
-                next = blocked.end;
-            }
-            add(&(next..offsets.end.min(self.unseen)), JobState::Waiting, *failures, None);
-            add(&(offsets.start.max(self.unseen)..offsets.end), JobState::Unread, 0, None);
-        }
-        for offsets in self.scheduling.iter() {
-            add(offsets, JobState::Unread, 0, None);
-        }
-        // A job runs until the end of its lock is committed.
-        for (offsets, deliveries) in self.settling.iter().filter(|(_, deliveries)| **deliveries > 0) {
-            add(offsets, JobState::Running, *deliveries, None);
-        }
-        for (offsets, delay) in self.delayed.ranges() {
-            let state = if delay.failures == 0 { JobState::Scheduled } else { JobState::Retrying };
-            add(&offsets, state, delay.failures, Some(delay.due_ms));
-        }
-        for (offsets, lock) in self.locks.iter() {
-            add(offsets, JobState::Running, lock.delivery_count, None);
-        }
-        for (offsets, failures) in self.exhausted.iter() {
-            add(offsets, JobState::Failing, *failures, None);
-        }
-        for (offsets, cause) in self.archiving.iter() {
-            add(offsets, JobState::Failing, cause.deliveries(), None);
-        }
-
-        all.sort_unstable_by_key(|range| range.offsets.start);
-        all.truncate(most);
-        all
-    }
-
-    /// The last reasons for the failures of up to `most` ranges among these offsets.
-    pub(in crate::share) fn reasons(&self, wanted: &Range<Offset>, most: usize) -> Vec<(Range<i64>, String)> {
-        let known = self.reasons.overlapping(wanted).take(most);
-        known
-            .map(|(offsets, reason)| (offsets.start.as_i64()..offsets.end.as_i64(), reason.clone()))
-            .collect()
-    }
-
     /// Whether a change of the record is not committed yet.
     pub(in crate::share) fn is_changing(&self, offset: Offset) -> bool {
         self.settling.contains_key(&offset)
     }
 
     /// Cancels all records before `end` that wait for a worker or for their time. Returns their number.
+    ///
+    /// One change covers all offsets between two records that must stay, however many of them are settled already.
     pub(in crate::share) fn purge(&mut self, end: Offset) -> u64 {
-        let mut ranges = self.delayed.take_before(end);
-        ranges.extend(std::iter::from_fn(|| self.take_first(Offset::ZERO..end)));
-        let records = ranges.iter().map(count).sum();
+        let first = self.first_available().min(self.delayed.first_offset().unwrap_or(END));
+        if first >= end {
+            return 0;
+        }
 
-        for offsets in ranges {
-            self.remember(offsets.clone(), None);
+        // Reading the keys of the remaining records again is cheaper than removing a million keys.
+        let order = self.order.take();
+        let kept: RangeSet<Offset> = self.busy_ranges().collect();
+        let mut records = 0;
+
+        for offsets in kept.gaps(&(first..end)) {
+            let available =
+                self.available.overlapping(&offsets).map(|(range, _)| count(&overlap(range, &offsets)));
+            let cancelled = available.sum::<u64>() + self.delayed.remove(&offsets);
+            if cancelled == 0 {
+                continue;
+            }
+
+            records += cancelled;
+            self.take(&offsets);
+            for unknown in self.remembered.gaps(&offsets).collect::<Vec<_>>() {
+                self.remember(unknown, None);
+            }
             self.emit(offsets, Outcome::Cancelled);
+        }
+
+        self.order = order;
+        if self.order.is_some() {
+            self.begin_order();
         }
         records
     }
 
-    /// Finishes a record that waits for a worker or for its time.
+    /// Finishes a record that is held, or waits for a worker or for its time.
     pub(in crate::share) fn cancel(&mut self, offset: Offset) -> Result<(), ShareError> {
         let offsets = offset..offset.plus(1);
         let refusal = |why| Err(ShareError::NotCancelled { offset, why });
@@ -106,8 +75,8 @@ impl Queue {
         }
 
         if self.available.contains_key(&offset) {
-            self.available.remove(offsets.clone());
-        } else if !self.delayed.remove(offset) {
+            self.withdraw(&offsets);
+        } else if self.delayed.remove(&offsets) == 0 && self.take_held(&offsets).is_empty() {
             return refusal("the job is already finished or cancelled");
         }
         self.examined.forget(offset);

@@ -8,8 +8,8 @@ use raft_core::Time;
 use super::Queue;
 use crate::record::Offset;
 use crate::service::share::{AcquiredRecords, LockOwner, SessionEnd};
-use crate::share::delayed::Moment;
 use crate::share::keys::KeyHash;
+use crate::share::moment::Moment;
 use crate::share::settle::{Outcome, Transition};
 use crate::share::stored_locks::{LockChange, StoredLock, StoredLocks};
 
@@ -121,8 +121,9 @@ impl Queue {
         self.lock_serial = stored.serial;
 
         for (offsets, &StoredLock { owner, delivery_count, key }) in stored.iter() {
-            self.held += offsets.end.since(offsets.start);
+            self.locked += offsets.end.since(offsets.start);
             self.take(offsets);
+            self.delayed.remove(offsets);
             self.lock(
                 offsets.clone(),
                 Lock { owner, deadline, delivery_count, key, standing: Standing::Inherited },
@@ -146,11 +147,12 @@ impl Queue {
         let lock = self.locks.get(&offsets.start).copied();
         let deliveries = lock.map_or(0, |lock| lock.delivery_count);
         self.locks.remove(offsets.clone());
+        self.end_overtaking(&offsets);
 
         // After a delivery that does not count, the record's state cannot tell the ledger that the lock has ended.
         let is_uncounted = match outcome {
             Outcome::Failed(failures) => failures < deliveries,
-            Outcome::Postponed(_) => true,
+            Outcome::Postponed(_) | Outcome::Deferred(_) => true,
             _ => false,
         };
         if is_uncounted && lock.is_some_and(|lock| lock.standing != Standing::Volatile) {

@@ -2,10 +2,16 @@
 
 mod due;
 mod failures;
+mod holds;
 mod install;
+#[cfg(any(test, feature = "testing"))]
+mod invariants;
 mod jobs;
+mod limits;
+mod listing;
 mod locks;
 mod order;
+mod tracking;
 
 use std::collections::VecDeque;
 use std::ops::Range;
@@ -13,15 +19,19 @@ use std::ops::Range;
 use raft_core::Time;
 use rangemap::{RangeMap, RangeSet};
 
+use self::limits::{Memory, Parked};
+pub(super) use self::listing::Oldest;
 use self::locks::{Lock, Standing};
 use self::order::Order;
 pub(super) use self::order::Signals;
-use super::delayed::{Delayed, Moment};
+use super::delays::{Among, Delays, Wait};
 use super::examined::Examined;
-use super::ledger::{GroupLedger, RecordState, count, overlap};
+use super::ledger::{ALL, GroupLedger, count, overlap};
+use super::moment::Moment;
 use super::offer::{Offer, Run};
 use super::policy::SharePolicy;
 use super::settle::{Cause, Delay, Outcome, Transition};
+use super::states::RecordState;
 use crate::record::{Isolation, Offset};
 use crate::service::PartitionView;
 use crate::service::share::{
@@ -34,10 +44,10 @@ pub const ARCHIVING_RANGES_MAX: usize = 4_096;
 /// For how many of the last ranges of settled records the leader remembers who has accepted them, and may repeat that.
 const REMEMBERED_RANGES_MAX: usize = 4_096;
 /// The end of all offsets.
-const END: Offset = Offset::new(i64::MAX);
+const END: Offset = ALL.end;
 
-/// An offset is in at most one of `available`, `locks`, `settling`, `delayed`, `exhausted` and `archiving`. If it is in none, it
-/// is settled.
+/// An offset is in at most one of `available`, `locks`, `settling`, `delayed`, `held`, `exhausted` and `archiving`. If
+/// it is in none, it is settled. `check_invariants` checks this, and every field that repeats what these sets contain.
 #[derive(Debug)]
 pub(super) struct Queue {
     pub(super) policy: SharePolicy,
@@ -49,9 +59,20 @@ pub(super) struct Queue {
     settling: RangeMap<Offset, u16>,
     /// Those of `settling` that their timestamps delay.
     scheduling: RangeSet<Offset>,
-    pub(super) delayed: Delayed,
-    /// How many of `settling` will be delayed.
+    /// Their delays are committed.
+    pub(super) delayed: Delays,
+    /// Those of `available` that were delayed, with the time at which they became due.
+    overdue: Delays,
+    /// How many of `settling` will be delayed, and how many of those will be in backoff.
     delaying: u64,
+    backing_off: u64,
+    parked: Option<Parked>,
+    memory: Memory,
+    /// The wall clock at the last [`tick`](Self::tick).
+    wall_ms: i64,
+    /// They have failed, and wait for an operator.
+    held: RangeMap<Offset, Cause>,
+    held_records: u64,
     /// The group has not come to the records from here on. Only their timestamps count, and only they wait at the bound.
     pub(super) unseen: Offset,
     /// The timestamps of the records that wait at the bound.
@@ -72,7 +93,7 @@ pub(super) struct Queue {
     /// Whether `remembered` has grown since the last [`rest`](Self::rest).
     has_remembered: bool,
     /// The number of offsets in `locks`, and of those in `settling` that were locked.
-    held: u64,
+    locked: u64,
     /// No lock ends earlier.
     next_deadline: Option<Time>,
     /// When to store the locks of leases.
@@ -94,8 +115,15 @@ impl Queue {
             locks: RangeMap::new(),
             settling: RangeMap::new(),
             scheduling: RangeSet::new(),
-            delayed: Delayed::default(),
+            delayed: ledger.parts().delays.clone(),
+            overdue: Delays::default(),
             delaying: 0,
+            backing_off: 0,
+            parked: None,
+            memory: Memory::default(),
+            wall_ms: now.wall_ms,
+            held: RangeMap::new(),
+            held_records: 0,
             unseen: ledger.end(),
             examined: Examined::default(),
             exhausted: RangeMap::new(),
@@ -106,50 +134,55 @@ impl Queue {
             remembered: RangeMap::new(),
             remembered_order: VecDeque::new(),
             has_remembered: false,
-            held: 0,
+            locked: 0,
             next_deadline: None,
             store_at: None,
             lock_serial: 0,
-            order: policy.local.is_ordered.then(Box::default),
+            order: None,
             transitions: Vec::new(),
         };
-        for (offsets, state) in ledger.states() {
+
+        for (offsets, state) in ledger.parts().others.iter() {
             queue.available.remove(offsets.clone());
             for offsets in ledger.locks().held.gaps(offsets) {
                 match state {
                     RecordState::Available(failures) => queue.failed(offsets, *failures),
                     RecordState::Archiving(cause) => queue.archiving.insert(offsets, cause.clone()),
-                    RecordState::Delayed(delay) => {
-                        queue.delayed.insert(offsets, delay.inherited(now.wall_ms))
-                    }
-                    RecordState::Settled | RecordState::Cancelled => {}
+                    RecordState::Held(cause) => queue.hold(offsets, cause.clone()),
+                    _ => {}
                 }
             }
         }
 
+        let inherited =
+            |wait: Wait| Some(Wait { due_ms: wait.delay().inherited(now.wall_ms).due_ms, ..wait });
+        queue.delayed.update(&ALL, Among::Failed, inherited);
         queue.inherit_locks(ledger.locks(), now.time);
+        if policy.local.is_ordered {
+            queue.begin_order();
+        }
         queue
     }
 
     /// How many more records can be locked.
     pub(super) fn room(&self) -> u64 {
         let is_blocked = self.archiving.len() + self.exhausted.len() >= ARCHIVING_RANGES_MAX;
-        if is_blocked { 0 } else { u64::from(self.policy.max_record_locks).saturating_sub(self.held) }
-    }
-
-    /// The number of delayed records, with those whose delay is not committed yet.
-    pub(super) fn delayed_count(&self) -> u64 {
-        self.delayed.count() + self.delaying
-    }
-
-    /// How many more records can be delayed before the group stops reading.
-    pub(super) fn room_to_delay(&self) -> u64 {
-        u64::from(self.policy.max_delayed_records).saturating_sub(self.delayed_count())
+        if is_blocked { 0 } else { u64::from(self.policy.max_record_locks).saturating_sub(self.locked) }
     }
 
     /// Whether it may have locks, or has records that are delayed or wait for the dead-letter topic.
     pub(super) fn is_busy(&self) -> bool {
-        self.next_tick().is_some() || !self.archiving.is_empty() || self.delayed.count() > 0
+        self.next_tick().is_some() || !self.archiving.is_empty() || self.next_due_ms().is_some()
+    }
+
+    /// The records that are unfinished, but neither available nor delayed. The ranges do not ascend.
+    fn busy_ranges(&self) -> impl Iterator<Item = Range<Offset>> {
+        (self.locks.iter().map(|(offsets, _)| offsets))
+            .chain(self.settling.iter().map(|(offsets, _)| offsets))
+            .chain(self.exhausted.iter().map(|(offsets, _)| offsets))
+            .chain(self.archiving.iter().map(|(offsets, _)| offsets))
+            .chain(self.held.iter().map(|(offsets, _)| offsets))
+            .cloned()
     }
 
     /// Forgets who has accepted which records, and the cached records, unless a record was settled since the last call.
@@ -182,7 +215,7 @@ impl Queue {
         } else {
             view.end(self.policy.isolation)
         };
-        if self.room_to_delay() == 0 { end.min(self.unseen) } else { end }
+        if self.is_stopped() { end.min(self.unseen) } else { end }
     }
 
     /// The available offsets among these that the group has not read.
@@ -205,7 +238,7 @@ impl Queue {
         if !local.is_ordered {
             self.order = None;
         } else if self.order.is_none() || isolation != self.policy.isolation {
-            self.order = Some(Box::default());
+            self.begin_order();
             self.store_locks();
         }
     }
@@ -219,7 +252,7 @@ impl Queue {
     pub(super) fn reconsider(&mut self) {
         self.disputed_from = END;
         for (offsets, failures) in std::mem::take(&mut self.exhausted) {
-            self.held += count(&offsets);
+            self.locked += count(&offsets);
             self.exhaust(offsets, failures);
         }
     }
@@ -228,11 +261,14 @@ impl Queue {
         self.locks.iter().map(|(offsets, _)| count(offsets)).sum()
     }
 
-    /// Gives up the available records that the log has deleted.
+    /// Gives up the available and the held records that the log has deleted.
     pub(super) fn start_at(&mut self, log_start: Offset) {
         let outcome = if self.policy.local.has_all_outcomes { Outcome::Expired } else { Outcome::Settled };
         while let Some(deleted) = self.take_first(Offset::ZERO..log_start) {
             self.emit(deleted, outcome.clone());
+        }
+        for (deleted, _) in self.take_held(&(Offset::ZERO..log_start)) {
+            self.emit(deleted, Outcome::Expired);
         }
         self.move_cursor(log_start);
     }
@@ -296,11 +332,15 @@ impl Queue {
                     let start = first.start;
                     let end = first.end.min(run.end);
                     let is_unseen = start >= self.unseen;
-                    if is_unseen && self.room_to_delay() == 0 {
+                    if is_unseen && self.is_stopped() {
                         return acquired;
                     }
                     if let Some(time_ms) = not_before_ms.filter(|_| is_unseen) {
                         let room = u32::try_from(self.room_to_delay()).unwrap_or(u32::MAX);
+                        if room == 0 {
+                            self.park(start, time_ms);
+                            return acquired;
+                        }
                         self.schedule(start..end.min(start.plus(room)), Delay::until(time_ms, 0));
                         continue;
                     }
@@ -317,7 +357,7 @@ impl Queue {
                     let offsets = start..end.min(start.plus(room));
                     let delivery_count = failures.saturating_add(1);
                     taken += count(&offsets);
-                    self.held += count(&offsets);
+                    self.locked += count(&offsets);
                     self.take(&offsets);
                     self.lock(
                         offsets.clone(),
@@ -389,13 +429,13 @@ impl Queue {
                     self.fail(now, offsets, lock, remarks.delay);
                 }
                 AcknowledgeType::Postpone => self.postpone(now, offsets, lock, remarks.delay),
-                AcknowledgeType::Return => self.unlock(offsets, Outcome::Failed(lock.earlier_failures())),
+                AcknowledgeType::Return => self.give_back(offsets, lock),
                 AcknowledgeType::Reject => {
                     let cause = match &remarks.reason {
                         Some(reason) => Cause::Explained(lock.delivery_count, reason.clone()),
                         None => Cause::Rejected(lock.delivery_count),
                     };
-                    self.unlock(offsets, Outcome::Archiving(cause));
+                    self.give_up(offsets, cause);
                 }
                 AcknowledgeType::Renew => self.renew(now.time, offsets, lock),
             }
@@ -403,7 +443,8 @@ impl Queue {
         Ok(())
     }
 
-    /// Releases the locks that have expired, and ends the delays of records that are due or deleted. Returns whether any came due.
+    /// Releases the locks that have expired, and ends the delays of records that are due or deleted. Returns
+    /// whether there may be new records for a worker.
     pub(super) fn tick(&mut self, now: Moment, log_start: Offset) -> bool {
         if self.next_deadline.is_some_and(|deadline| deadline <= now.time) {
             self.expired_locks += self.release_if(now, |lock| lock.deadline <= now.time);
@@ -413,14 +454,10 @@ impl Queue {
             self.store_locks();
         }
 
-        for deleted in self.delayed.take_before(log_start) {
-            self.emit(deleted, Outcome::Expired);
-        }
-        let delayed = self.delayed.count();
-        while let Some((offsets, failures)) = self.delayed.pop_due(now.wall_ms) {
-            self.failed(offsets, failures);
-        }
-        self.delayed.count() < delayed
+        self.wall_ms = now.wall_ms;
+        self.expire_delayed(log_start);
+        let has_due = self.come_due();
+        self.unpark() || has_due
     }
 
     /// The first records that wait for the dead-letter topic.
@@ -445,7 +482,7 @@ impl Queue {
             if matches!(outcome, Outcome::Delayed(Delay { failures: 0, .. })) {
                 self.scheduling.remove(offsets.clone());
             } else {
-                self.held -= count(&offsets);
+                self.locked -= count(&offsets);
             }
             self.settling.remove(offsets.clone());
         }
@@ -458,10 +495,9 @@ impl Queue {
         match outcome {
             Outcome::Failed(failures) => self.failed(offsets, failures),
             Outcome::Archiving(cause) => self.archiving.insert(offsets, cause),
-            Outcome::Delayed(delay) | Outcome::Postponed(delay) => {
-                self.delaying -= count(&offsets);
-                self.delayed.insert(offsets, delay);
-            }
+            Outcome::Held(cause) => self.hold(offsets, cause),
+            Outcome::Delayed(delay) | Outcome::Postponed(delay) => self.delay(offsets, Wait::delayed(delay)),
+            Outcome::Deferred(delay) => self.delay(offsets, Wait::deferred(delay)),
             Outcome::Archived => self.remember(offsets, None),
             Outcome::Settled
             | Outcome::DeadLettered
@@ -476,14 +512,28 @@ impl Queue {
             return self.exhausted.insert(offsets, failures);
         }
 
+        self.make_available(offsets, failures);
+    }
+
+    fn make_available(&mut self, offsets: Range<Offset>, failures: u16) {
         self.order.iter_mut().for_each(|order| order.offer(&offsets));
         self.available.insert(offsets, failures);
     }
 
+    /// Removes the available offsets among these.
+    fn withdraw(&mut self, offsets: &Range<Offset>) {
+        if let Some(order) = &mut self.order {
+            self.available
+                .overlapping(offsets)
+                .for_each(|(range, _)| order.withdraw(&overlap(range, offsets)));
+        }
+        self.available.remove(offsets.clone());
+        self.overdue.remove(offsets);
+    }
+
     /// Removes available offsets that the group has come to.
     fn take(&mut self, offsets: &Range<Offset>) {
-        self.order.iter_mut().for_each(|order| order.withdraw(offsets));
-        self.available.remove(offsets.clone());
+        self.withdraw(offsets);
         self.unseen = self.unseen.max(offsets.end);
     }
 
@@ -495,8 +545,9 @@ impl Queue {
     }
 
     fn propose(&mut self, offsets: Range<Offset>, deliveries: u16, outcome: Outcome) {
-        if matches!(outcome, Outcome::Delayed(_) | Outcome::Postponed(_)) {
+        if let Some(wait) = outcome.wait() {
             self.delaying += count(&offsets);
+            self.backing_off += if wait.is_backoff { count(&offsets) } else { 0 };
         }
         self.settling.insert(offsets.clone(), deliveries);
         self.emit(offsets, outcome);
@@ -537,6 +588,7 @@ impl Queue {
         !(self.available.overlaps(offsets)
             || self.settling.overlaps(offsets)
             || self.delayed.overlaps(offsets)
+            || self.held.overlaps(offsets)
             || self.exhausted.overlaps(offsets)
             || self.archiving.overlaps(offsets)
             || self.remembered.overlaps(offsets))

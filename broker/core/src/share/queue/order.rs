@@ -2,42 +2,37 @@
 //! retention and the other operations treat it like any other record. [`Order`] only says which available records may
 //! be delivered.
 
+use std::collections::BTreeMap;
 use std::ops::Range;
 use std::sync::Arc;
 
 use raft_core::Time;
-use rangemap::RangeSet;
 use tokio::sync::{Mutex, Notify};
 
 use super::locks::{Lock, Standing};
 use super::{END, Queue};
 use crate::record::{HEADER_BYTES, Offset};
-use crate::service::share::{AcquireLimit, Acquired, AcquiredRecords, KeyBacklog, LockOwner, ShareProgress};
+use crate::service::share::{AcquireLimit, Acquired, AcquiredRecords, LockOwner, ShareProgress};
 use crate::share::bodies::{self, Bodies};
-use crate::share::keys::Keys;
+use crate::share::keys::{KeyHash, Keys};
 use crate::share::ledger::{count, overlap};
-use crate::share::scan::{Purpose, Scan, Scanned};
-use crate::share::settle::{COMMIT_TIMEOUT, Delay};
-
-/// The size of the cache of records, for each blocked range that the group may have.
-const CACHE_BYTES_PER_RANGE: usize = 256;
-/// Only the first records of a blocked range are cached. The others lie side by side, so one read serves many
-/// deliveries.
-const CACHED_PER_RANGE: u64 = 4;
-/// The fewest and the most records of one scan.
-const SCAN_RECORDS_MIN: usize = 256;
-const SCAN_RECORDS_MAX: usize = 16_384;
-/// The leader stops reading for an operator's counts once it tracks this many keys, or records without a key.
-const COUNTED_KEYS_MAX: usize = 10_000;
+use crate::share::settle::COMMIT_TIMEOUT;
+use crate::share::turns::Turns;
 
 #[derive(Debug, Default)]
 pub(in crate::share) struct Order {
     /// The keys of all unfinished records before this offset are known.
-    cursor: Offset,
-    keys: Keys,
-    /// The available records before the cursor that are not blocked.
-    ready: RangeSet<Offset>,
-    bodies: Bodies,
+    pub(super) cursor: Offset,
+    pub(super) keys: Keys,
+    /// The available records before the cursor that are neither blocked nor overtaken.
+    pub(super) ready: Turns,
+    /// How many available records are blocked.
+    pub(super) blocked_available: u64,
+    /// The running jobs that began before the group was ordered, and have overtaken an earlier record of their key.
+    pub(super) overtakers: BTreeMap<Offset, KeyHash>,
+    /// Before this offset, a running job may have a key that is not known yet.
+    unknown_end: Offset,
+    pub(super) bodies: Bodies,
     signals: Arc<Signals>,
 }
 
@@ -54,26 +49,69 @@ impl Order {
     /// Notes that records have become available.
     pub(super) fn offer(&mut self, offsets: &Range<Offset>) {
         let known = offsets.start..offsets.end.min(self.cursor);
-        if !known.is_empty() {
-            self.ready.extend(self.keys.blocked().gaps(&known));
+        if known.is_empty() {
+            return;
+        }
+
+        self.blocked_available += self.blocked_within(&known);
+        for free in self.keys.blocked().gaps(&known) {
+            self.ready.push(free);
+        }
+        for key in self.overtakers.values() {
+            self.ready.remove(&self.keys.first_of(*key).map_or(END..END, |first| first..first.plus(1)));
         }
     }
 
     /// Notes that records are no longer available.
     pub(super) fn withdraw(&mut self, offsets: &Range<Offset>) {
-        self.ready.remove(offsets.clone());
+        self.blocked_available -= self.blocked_within(offsets);
+        self.ready.remove(offsets);
     }
 
     pub(super) fn clear_cache(&mut self) {
         self.bodies = Bodies::default();
     }
 
-    fn first_ready(&self) -> Option<Offset> {
-        self.ready.first().map(|first| first.start)
+    /// The ascending ranges in which a key may have records.
+    pub(super) fn possible_ranges_of(&self, key: KeyHash) -> impl Iterator<Item = Range<Offset>> {
+        self.keys.ranges_of(key).chain(std::iter::once(self.cursor..END))
+    }
+
+    /// Adds a running job to its key.
+    pub(super) fn add_running(&mut self, offset: Offset, key: KeyHash) {
+        if self.keys.add(offset, key) > 0
+            && let Some(first) = self.keys.first_of(key)
+        {
+            self.overtakers.insert(offset, key);
+            self.ready.remove(&(first..first.plus(1)));
+        }
+    }
+
+    /// Gives a turn to an available record that is not blocked, unless a later record of its key is running.
+    fn give_turn(&mut self, offset: Offset) {
+        if !self.is_overtaken(offset) {
+            self.ready.push(offset..offset.plus(1));
+        }
+    }
+
+    fn is_overtaken(&self, offset: Offset) -> bool {
+        self.overtakers.values().any(|key| self.keys.first_of(*key) == Some(offset))
+    }
+
+    fn blocked_within(&self, offsets: &Range<Offset>) -> u64 {
+        self.keys.blocked().overlapping(offsets).map(|(range, _)| count(&overlap(range, offsets))).sum()
     }
 }
 
 impl Queue {
+    /// Orders the group, or forgets all keys so that they are read again.
+    pub(super) fn begin_order(&mut self) {
+        let unknown = self.locks.iter().rfind(|(_, lock)| lock.key.is_none());
+        let unknown_end = unknown.map_or(Offset::ZERO, |(offsets, _)| offsets.end);
+        let signals = self.signals().cloned().unwrap_or_default();
+        self.order = Some(Box::new(Order { unknown_end, signals, ..Order::default() }));
+    }
+
     /// `None` unless the group is ordered.
     pub(in crate::share) fn signals(&self) -> Option<&Arc<Signals>> {
         self.order.as_ref().map(|order| &order.signals)
@@ -84,75 +122,32 @@ impl Queue {
         self.order.as_ref().map_or(self.unseen, |order| order.cursor)
     }
 
-    /// The first record that may wait for a worker.
-    pub(in crate::share) fn first_waiting(&self) -> Offset {
-        let Some(order) = &self.order else { return self.first_available() };
-        order.first_ready().unwrap_or_else(|| self.next_unfinished(order.cursor))
-    }
-
     /// Where the next record for a worker is, or where to read for it. `None` if the limit on blocked ranges forbids
     /// that.
     pub(in crate::share) fn next_wanted(&self) -> Option<Offset> {
-        let is_stalled = self.is_at_blocked_limit() && self.order.as_ref()?.ready.is_empty();
-        (!is_stalled).then(|| self.first_waiting())
+        let Some(order) = &self.order else { return Some(self.first_available()) };
+        self.next_turn().or_else(|| (!self.is_at_blocked_limit()).then(|| self.next_unfinished(order.cursor)))
     }
 
-    /// Where an ordered group should read next, and how many records.
-    pub(in crate::share) fn next_scan(&self, purpose: Purpose) -> Option<(Offset, usize)> {
+    /// The record whose turn it is. No record has a turn until the keys of all running jobs are known.
+    pub(super) fn next_turn(&self) -> Option<Offset> {
         let order = self.order.as_ref()?;
-        let is_wanted = match (purpose, order.first_ready()) {
-            (Purpose::Deliver, Some(first)) => {
-                return order.bodies.get(first).is_none().then_some((first, SCAN_RECORDS_MAX));
-            }
-            (Purpose::Deliver, None) => true,
-            (Purpose::Count, _) => {
-                let ready = order.ready.iter().take(COUNTED_KEYS_MAX).map(count).sum::<u64>();
-                order.keys.len().max(ready as usize) < COUNTED_KEYS_MAX
-            }
-        };
-
-        let most = (2 * self.room_to_block()).clamp(SCAN_RECORDS_MIN, SCAN_RECORDS_MAX);
-        (is_wanted && !self.is_at_blocked_limit()).then(|| (self.next_unfinished(order.cursor), most))
+        let unknown = order.cursor..order.unknown_end;
+        let is_unknown =
+            !unknown.is_empty() && self.locks.overlapping(&unknown).any(|(_, lock)| lock.key.is_none());
+        order.ready.first().filter(|_| !is_unknown)
     }
 
-    /// Whether the group reads no new records. It resumes only when 1 % of the ranges are free, because it would
-    /// otherwise decompress a batch for each finished job.
-    pub(in crate::share) fn is_at_blocked_limit(&self) -> bool {
-        self.order.is_some() && self.room_to_block() <= self.policy.local.max_blocked_ranges as usize / 100
+    /// Whether a record is known to have no key.
+    pub(super) fn is_keyless(&self, offset: Offset) -> bool {
+        self.order.as_ref().is_some_and(|order| {
+            offset < order.cursor
+                && order.keys.key_at(offset).is_none()
+                && !order.keys.blocked().contains_key(&offset)
+        })
     }
 
-    /// Takes the result of a read that began as [`next_scan`](Self::next_scan) said.
-    pub(in crate::share) fn absorb(&mut self, Scan { mut offsets, records, offer }: Scan) {
-        let cache_bytes = CACHE_BYTES_PER_RANGE * self.policy.local.max_blocked_ranges as usize;
-        let Some(order) = &mut self.order else { return };
-        order.bodies.evict(cache_bytes);
-
-        let cursor = order.cursor;
-        let is_repeated = offsets.start < cursor;
-        if is_repeated {
-            offsets.end = offsets.end.min(cursor);
-        } else if self.next_unfinished(cursor) < offsets.start {
-            // The group was reset during the read.
-            return;
-        }
-
-        let mut next = offsets.start;
-        for record in records.into_iter().take_while(|record| record.offset < offsets.end) {
-            self.skip(next..record.offset, &offer);
-            self.move_cursor(record.offset);
-            next = record.offset.plus(1);
-
-            if is_repeated {
-                self.cache(record);
-            } else if !self.track(record) {
-                return;
-            }
-        }
-        self.skip(next..offsets.end, &offer);
-        self.move_cursor(offsets.end);
-    }
-
-    /// Locks the first ready records before `end`, as far as they are cached. They are not delivered until
+    /// Locks the records whose turn it is, as far as they are cached and before `end`. They are not delivered until
     /// [`deliver`](Self::deliver) is called with the same ticket.
     pub(in crate::share) fn acquire_ready(
         &mut self,
@@ -166,7 +161,7 @@ impl Queue {
         let mut bytes = 0;
 
         while let Some(order) = &self.order
-            && let Some(offset) = order.first_ready().filter(|first| *first < end)
+            && let Some(offset) = self.next_turn().filter(|first| *first < end)
             && let Some(body) = order.bodies.get(offset)
         {
             let failures = self.available.get(&offset).copied().expect("a ready record is available");
@@ -190,7 +185,7 @@ impl Queue {
                 .records
                 .push(AcquiredRecords { offsets: offsets.clone(), delivery_count: lock.delivery_count });
 
-            self.held += 1;
+            self.locked += 1;
             self.take(&offsets);
             self.lock(offsets.clone(), lock);
             self.store_lock(offsets, Some(lock));
@@ -201,6 +196,8 @@ impl Queue {
             }
         }
 
+        records.sort_unstable_by_key(|(offset, _)| *offset);
+        acquired.records.sort_unstable_by_key(|record| record.offsets.start);
         acquired.batches = bodies::batches(&records);
         acquired
     }
@@ -208,12 +205,25 @@ impl Queue {
     /// Lets the next record of each key follow records that are finished.
     pub(super) fn finish(&mut self, offsets: &Range<Offset>) {
         let Some(order) = &mut self.order else { return };
-        order.withdraw(offsets);
         order.bodies.remove(offsets);
 
-        let unblocked = order.keys.finish(offsets).into_iter();
-        let available = unblocked.filter(|offset| self.available.contains_key(offset));
-        order.ready.extend(available.map(|offset| offset..offset.plus(1)));
+        for unblocked in order.keys.finish(offsets) {
+            if self.available.contains_key(&unblocked) {
+                order.blocked_available -= 1;
+                order.give_turn(unblocked);
+            }
+        }
+    }
+
+    /// Lets the earlier records run that these records have overtaken. Their locks have ended.
+    pub(super) fn end_overtaking(&mut self, offsets: &Range<Offset>) {
+        let Some(order) = &mut self.order else { return };
+        while let Some((&offset, &key)) = order.overtakers.range(offsets.clone()).next() {
+            order.overtakers.remove(&offset);
+            if let Some(first) = order.keys.first_of(key).filter(|first| self.available.contains_key(first)) {
+                order.give_turn(first);
+            }
+        }
     }
 
     /// Moves the cursor over offsets that have no record any more. A running job among them still holds its key.
@@ -224,36 +234,38 @@ impl Queue {
 
         for (offsets, lock) in self.locks.overlapping(&passed) {
             if let Some(key) = lock.key {
-                order.keys.add(offsets.start.max(passed.start), key.into());
+                order.add_running(offsets.start.max(passed.start), key);
             }
         }
     }
 
-    /// The parts of these available offsets that are blocked.
-    pub(super) fn blocked_among(&self, offsets: Range<Offset>) -> impl Iterator<Item = Range<Offset>> {
-        let order = self.order.as_ref().filter(|_| !offsets.is_empty());
-        order.into_iter().flat_map(move |order| {
-            let offsets = offsets.clone();
-            order.keys.blocked().overlapping(offsets.clone()).map(move |(range, _)| overlap(range, &offsets))
-        })
-    }
+    /// Splits offsets into the parts that are blocked, each with the first record of its key, and the other parts.
+    pub(super) fn split_by_blocker(
+        &self,
+        offsets: Range<Offset>,
+    ) -> impl Iterator<Item = (Range<Offset>, Option<Offset>)> {
+        let mut next = offsets.start;
+        std::iter::from_fn(move || {
+            let rest = Some(next..offsets.end).filter(|rest| !rest.is_empty())?;
+            let keys = self.order.as_ref().map(|order| &order.keys);
+            let (end, blocker) = match keys.and_then(|keys| keys.blocked().overlapping(&rest).next()) {
+                Some((blocked, key)) if blocked.start <= next => {
+                    (blocked.end.min(rest.end), keys?.first_of(*key))
+                }
+                Some((blocked, _)) => (blocked.start, None),
+                None => (rest.end, None),
+            };
 
-    pub(in crate::share) fn largest_backlogs(&self) -> Vec<KeyBacklog> {
-        self.order.as_ref().map(|order| order.keys.largest_backlogs()).unwrap_or_default()
+            next = end;
+            Some((rest.start..end, blocker))
+        })
     }
 
     /// Adds the blocked records to the counts of a group that can read the offsets before `end`.
     pub(in crate::share) fn count_blocked(&self, progress: &mut ShareProgress, end: Offset) {
         let Some(order) = &self.order else { return };
-        let elsewhere = (self.locks.iter().map(|(offsets, _)| offsets))
-            .chain(self.settling.iter().map(|(offsets, _)| offsets))
-            .chain(self.exhausted.iter().map(|(offsets, _)| offsets))
-            .chain(self.delayed.offsets().iter());
-        let elsewhere = elsewhere.flat_map(|offsets| self.blocked_among(offsets.clone()));
-
-        progress.blocked =
-            order.keys.blocked_records() - elsewhere.map(|offsets| count(&offsets)).sum::<u64>();
-        progress.blocked_ranges = order.keys.blocked().len() as u64;
+        progress.blocked = order.blocked_available;
+        progress.blocked_ranges = self.counted_blocked_ranges() as u64;
         progress.is_at_blocked_limit = self.is_at_blocked_limit();
         if !progress.is_at_blocked_limit || order.cursor >= end {
             return;
@@ -262,65 +274,54 @@ impl Queue {
         let unread = order.cursor..end;
         progress.held_back =
             self.available.overlapping(&unread).map(|(range, _)| count(&overlap(range, &unread))).sum();
-        if progress.held_back > 0 && order.ready.is_empty() {
+        if progress.held_back > 0 && order.ready.records() == 0 {
             progress.is_stalled = true;
             progress.blocked += progress.held_back;
         }
     }
 
-    /// Adds the record at the cursor to its key. Returns false if a limit stops the group before the record.
-    fn track(&mut self, Scanned { offset, key, not_before_ms, body }: Scanned) -> bool {
-        let offsets = offset..offset.plus(1);
-        let is_available = self.available.contains_key(&offset);
-        let is_unfinished = is_available || self.next_unfinished(offset) == offset;
-        let is_unseen = is_available && offset >= self.unseen;
-        if is_unfinished && self.room_to_block() == 0 || is_unseen && self.room_to_delay() == 0 {
-            return false;
-        }
-
-        let Some(order) = &mut self.order else { return false };
-        order.cursor = offsets.end;
-        if !is_unfinished {
-            return true;
-        }
-
-        let blocked = key.map_or(0, |key| order.keys.add(offset, key));
-        if let Some(time_ms) = not_before_ms.filter(|_| is_unseen) {
-            self.schedule(offsets, Delay::until(time_ms, 0));
-        } else if is_available {
-            self.unseen = self.unseen.max(offsets.end);
-            order.ready.extend((blocked == 0).then_some(offsets));
-            if let Some(body) = body.filter(|_| blocked <= CACHED_PER_RANGE) {
-                order.bodies.insert(offset, body);
-            }
-        }
-        true
-    }
-
-    fn cache(&mut self, record: Scanned) {
-        if let (Some(order), Some(body)) = (&mut self.order, record.body)
-            && self.available.contains_key(&record.offset)
-        {
-            order.bodies.insert(record.offset, body);
-        }
-    }
-
-    /// How many more blocked ranges the group may have.
-    fn room_to_block(&self) -> usize {
-        let ranges = self.order.as_ref().map_or(0, |order| order.keys.blocked().len());
-        (self.policy.local.max_blocked_ranges as usize).saturating_sub(ranges)
-    }
-
     /// The first record from an offset on that holds its key, because it may still be delivered.
-    fn next_unfinished(&self, from: Offset) -> Offset {
+    pub(super) fn next_unfinished(&self, from: Offset) -> Offset {
         let rest = from..END;
         let firsts = [
             self.available.overlapping(&rest).next().map(|(offsets, _)| offsets),
             self.locks.overlapping(&rest).next().map(|(offsets, _)| offsets),
             self.settling.overlapping(&rest).next().map(|(offsets, _)| offsets),
             self.exhausted.overlapping(&rest).next().map(|(offsets, _)| offsets),
-            self.delayed.offsets().overlapping(&rest).next(),
+            self.held.overlapping(&rest).next().map(|(offsets, _)| offsets),
         ];
-        firsts.into_iter().flatten().map(|offsets| offsets.start.max(from)).min().unwrap_or(END)
+        let firsts = firsts.into_iter().flatten().map(|offsets| offsets.start.max(from));
+        firsts.chain(self.delayed.first_within(&rest)).min().unwrap_or(END)
+    }
+
+    /// Checks that exactly the right records are ready, and that only unfinished records hold keys.
+    #[cfg(any(test, feature = "testing"))]
+    pub(super) fn check_order(&self) {
+        let Some(order) = &self.order else { return };
+        order.keys.check_invariants();
+        order.ready.check_invariants();
+
+        let mut ready = rangemap::RangeSet::new();
+        let mut blocked = 0;
+        for (offsets, _) in self.available.iter() {
+            for (part, blocker) in self.split_by_blocker(offsets.start..offsets.end.min(order.cursor)) {
+                if blocker.is_some() { blocked += count(&part) } else { ready.insert(part) }
+            }
+        }
+        for (offset, key) in &order.overtakers {
+            assert!(self.locks.contains_key(offset), "an overtaker is running");
+            ready.remove(order.keys.first_of(*key).map(|first| first..first.plus(1)).expect("it has a key"));
+        }
+        assert_eq!(ready, order.ready.ascending().collect(), "the ready records");
+        assert_eq!(blocked, order.blocked_available, "the count of blocked records");
+
+        for offsets in order.keys.all() {
+            let last = Offset::new(offsets.end.as_i64() - 1);
+            assert!(last < order.cursor, "only a record that was read holds a key");
+            assert!(
+                [offsets.start, last].iter().all(|at| self.next_unfinished(*at) == *at),
+                "{offsets:?} is finished"
+            );
+        }
     }
 }

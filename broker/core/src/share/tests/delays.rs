@@ -150,7 +150,7 @@ fn at_the_bound_due_records_go_on_and_new_ones_wait() {
 #[test]
 fn delayed_records_that_the_log_deletes_expire_and_leave_the_bound() {
     let mut bench =
-        Bench::scheduled(&[9_000, 9_000, 9_000, 0], 0, SharePolicy { max_delayed_records: 3, ..POLICY });
+        Bench::scheduled(&[9_000, 9_000, 9_000, 0], 0, SharePolicy { max_delayed_records: 2, ..POLICY });
     assert_eq!(bench.acquire(ANN, 9), []);
     bench.commit();
     bench.view.log_start = Offset::new(2);
@@ -159,6 +159,7 @@ fn delayed_records_that_the_log_deletes_expire_and_leave_the_bound() {
     assert_eq!(expired, Transition::Records(offsets(0..2), Outcome::Expired));
     bench.commit();
     assert_eq!((bench.start(), bench.acquire(ANN, 9)), (2, vec![(3, 3, 1)]));
+    bench.commit();
     bench.pass(8 * SECOND);
     assert_eq!(bench.acquire(ANN, 9), [(2, 2, 1)]);
 }

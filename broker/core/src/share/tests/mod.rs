@@ -6,12 +6,14 @@ mod due;
 mod jobs;
 mod letters;
 mod locks;
+mod many_delays;
 mod model;
 mod order;
 mod portable;
 mod reading;
 mod runtime;
 mod stored_locks;
+mod turns;
 
 use std::ops::Range;
 use std::time::Duration;
@@ -23,7 +25,7 @@ use super::*;
 use crate::record::{Isolation, LeaderEpoch, Offset};
 use crate::service::share::AcknowledgeType::{self, *};
 use crate::service::share::{
-    Acknowledgements, AcquireLimit, Acquired, LockOwner, Remarks, SessionEnd, ShareError,
+    Acknowledgements, AcquireLimit, Acquired, JobQuery, LockOwner, Remarks, SessionEnd, ShareError,
 };
 use crate::service::{CommittedRead, Leadership, PartitionView};
 use crate::testing::sample::{self, Sample};
@@ -145,6 +147,7 @@ impl Bench {
         let schedule = self.topic_delay.map(|delay| Schedule { delay, wall_ms: self.wall_ms });
         let offer = Offer::new(wanted, self.log.clone(), schedule).expect("whole batches");
         let acquired = self.leader.acquire(self.now, self.of.group, owner, &offer, limit);
+        self.leader.check_invariants();
         Acquired { batches: offer.cut(&acquired.records), ..acquired }
     }
 
@@ -181,6 +184,7 @@ impl Bench {
     fn apply(&mut self, settle: &Settle) {
         settle.changes.iter().for_each(|change| self.ledger.apply(change));
         assert!(self.ledger.is_sound());
+        self.leader.check_invariants();
     }
 
     fn commit(&mut self) {
@@ -192,6 +196,7 @@ impl Bench {
                 self.apply(&settle);
                 self.leader.settled(&settle);
             }
+            self.leader.check_invariants();
             if !self.leader.needs_config_check() || self.leader.is_in_doubt() {
                 return;
             }
@@ -202,6 +207,7 @@ impl Bench {
         self.now = self.now.after(time);
         self.wall_ms += time.as_millis() as i64;
         self.leader.tick(self.moment(), self.view.log_start);
+        self.leader.check_invariants();
     }
 
     fn moment(&self) -> Moment {

@@ -32,7 +32,7 @@ fn with_limit(max_blocked_ranges: u32) -> SharePolicy {
 
 impl Bench {
     /// One batch for each record, so that a test can remove records.
-    fn keyed(keys: &str, policy: SharePolicy) -> Self {
+    pub(super) fn keyed(keys: &str, policy: SharePolicy) -> Self {
         let batches =
             (0..).zip(keys.chars()).map(|(offset, key)| keyed(offset, &key.to_string(), &[])).collect();
         Self::with_log(CommittedRead { batches, aborted: Vec::new() }, keys.len() as i64, policy)
@@ -51,17 +51,18 @@ impl Bench {
         let offer = Offer::new(wanted, read, None).expect("whole batches").of_compacted(true);
 
         self.leader.change(7, |queue| queue.absorb(Scan::new(offer, most, schedule, purpose)));
+        self.leader.check_invariants();
         true
     }
 
     /// Locks records, without committing their locks.
     fn lock_next(&mut self, owner: LockOwner, records: u64) -> Option<(Acquired, u64)> {
-        while self.scan(Purpose::Deliver) {}
+        while self.scan(Purpose::ReadAhead) || self.scan(Purpose::Deliver) {}
         self.leader.acquire_ready(self.now, (7, owner), &self.view, strictly(records))
     }
 
     /// Delivers up to so many records, and returns their offsets.
-    fn take(&mut self, owner: LockOwner, records: u64) -> Vec<i64> {
+    pub(super) fn take(&mut self, owner: LockOwner, records: u64) -> Vec<i64> {
         let locked = self.lock_next(owner, records);
         self.commit();
         let Some((mut acquired, ticket)) = locked else { return Vec::new() };
@@ -77,11 +78,11 @@ impl Bench {
         offsets
     }
 
-    fn end(&mut self, owner: LockOwner, offset: i64, kind: AcknowledgeType) {
+    pub(super) fn end(&mut self, owner: LockOwner, offset: i64, kind: AcknowledgeType) {
         self.settle(owner, offset..offset + 1, kind);
     }
 
-    fn counts(&mut self) -> ShareProgress {
+    pub(super) fn counts(&mut self) -> ShareProgress {
         while self.scan(Purpose::Count) {}
         self.commit();
 
@@ -265,16 +266,22 @@ fn at_the_limit_the_group_is_stalled_names_its_backlogs_and_continues_when_a_ran
     assert_eq!((counts.held_back, counts.is_stalled, counts.blocked, counts.waiting()), (3, true, 6, 0));
 
     let queue = bench.leader.queue(bench.of).expect("the group has begun");
-    let backlog = |key: &str, blocked| KeyBacklog { key: key.to_owned(), blocked, first: None };
-    assert_eq!(queue.largest_backlogs(), [backlog("a", 2), backlog("b", 1)]);
-    let states: Vec<_> = queue.unfinished(&offsets(1..8), 9).into_iter().map(|range| range.state).collect();
+    let listed = |KeyBacklog { key, blocked, first }| (key, blocked, first.map(|first| first.offsets.start));
+    let backlogs: Vec<_> = queue.largest_backlogs().into_iter().map(listed).collect();
+    assert_eq!(backlogs, [("a".to_owned(), 2, Some(0)), ("b".to_owned(), 1, Some(1))]);
+
+    let states: Vec<_> = queue
+        .unfinished(&offsets(1..8), 9, &JobQuery::default())
+        .into_iter()
+        .map(|range| range.state)
+        .collect();
     assert_eq!(
         states,
         [JobState::Running, JobState::Blocked, JobState::Blocked, JobState::Blocked, JobState::Unread]
     );
 
     bench.end(ANN, 1, Accept);
-    assert_eq!([bench.take(ANN, 9), bench.take(ANN, 9)], [vec![3], vec![6, 7]]);
+    assert_eq!(bench.take(ANN, 9), [3, 6, 7]);
 }
 
 #[test]

@@ -352,7 +352,7 @@ async fn a_million_records_wait_at_the_bound_and_wake_a_member_when_the_wall_clo
     let partition =
         runtime.open(7, ShareStart { reset: 1, at: StartAt::Earliest }, POLICY, AutoOffsetReset::Latest);
     assert_eq!(partition.acquire(ANN, strictly(1)).await, Ok(Acquired::default()));
-    assert_eq!(*reads.borrow(), 2, "a call reads little, so that its request keeps its deadline");
+    assert_eq!(*reads.borrow(), 11, "a call reads little, so that its request keeps its deadline");
 
     runtime.look_ahead(of).await;
     tokio::time::advance(Duration::from_secs(10)).await;

@@ -19,12 +19,14 @@ pub(super) struct Tally {
 }
 
 /// The order in which a record passes its states.
-fn stage(state: &RecordState) -> (u8, u16, bool) {
+fn stage(state: &RecordState) -> (u8, u16, u8) {
     match state {
-        RecordState::Available(failures) => (0, *failures, false),
-        RecordState::Delayed(delay) => (0, delay.failures, true),
-        RecordState::Archiving(cause) => (1 + u8::from(cause.is_exhausted()), cause.deliveries(), false),
-        RecordState::Settled | RecordState::Cancelled => (3, 0, false),
+        RecordState::Available(failures) => (0, *failures, 0),
+        RecordState::Delayed(delay) => (0, delay.failures, 1),
+        RecordState::Held(cause) => (0, cause.deliveries(), 2),
+        RecordState::Deferred(delay) => (0, delay.failures, 3),
+        RecordState::Archiving(cause) => (1 + u8::from(cause.is_exhausted()), cause.deliveries(), 0),
+        RecordState::Settled | RecordState::Cancelled => (3, 0, 0),
     }
 }
 
@@ -35,7 +37,8 @@ impl Tally {
 
     /// What a replica has.
     pub(super) fn of(ledger: &GroupLedger) -> Self {
-        let states = ledger.states().flat_map(|(offsets, state)| each(offsets).map(|at| (at, state.clone())));
+        let states =
+            ledger.states().flat_map(|(offsets, state)| each(&offsets).map(move |at| (at, state.clone())));
         let locks = ledger.locks().iter().flat_map(|(offsets, lock)| each(offsets).map(|at| (at, *lock)));
         let progress = ledger.progress(Offset::ZERO..Offset::ZERO);
         Self {
@@ -69,7 +72,7 @@ impl Tally {
 
     /// How many records before the [end](Self::end) can be delivered, and have failed less often than `limit`.
     pub(super) fn begun(&self, limit: u16) -> u64 {
-        let past = self.states.range(..self.end()).filter(|(_, state)| stage(state) >= (0, limit, false));
+        let past = self.states.range(..self.end()).filter(|(_, state)| stage(state) >= (0, limit, 0));
         self.end().since(self.start) - past.count() as u64
     }
 
@@ -114,9 +117,16 @@ impl Tally {
             | Outcome::DeadLettered
             | Outcome::Expired
             | Outcome::Compacted => RecordState::Settled,
+            Outcome::Cancelled
+                if matches!(self.state(offset), RecordState::Delayed(_) | RecordState::Deferred(_)) =>
+            {
+                RecordState::Settled
+            }
             Outcome::Cancelled => RecordState::Cancelled,
+            Outcome::Held(cause) => RecordState::Held(cause.clone()),
+            Outcome::Deferred(delay) => RecordState::Deferred(*delay),
         };
-        if self.locks.get(&offset).is_some_and(|lock| stage(&state) >= (0, lock.delivery_count, false)) {
+        if self.locks.get(&offset).is_some_and(|lock| stage(&state) >= (0, lock.delivery_count, 0)) {
             self.locks.remove(&offset);
         }
 
