@@ -11,6 +11,7 @@ use axum::http::{HeaderMap, HeaderValue, StatusCode};
 use axum::middleware::Next;
 use axum::response::{IntoResponse, Response};
 use broker_kafka::acl::operation_name;
+use broker_kafka::dead_letters::source_topics;
 use broker_kafka::sasl::Authenticator;
 use broker_kafka::session::Session;
 use flotilla_ops::http::Peer;
@@ -124,6 +125,31 @@ impl Gateway {
         if writes { Ok(()) } else { self.check(principal, Operation::IdempotentWrite, Resource::Cluster) }
     }
 
+    /// Checks Read on a share group's topics, if the user needs that right to set these configs of the group: see
+    /// [`manager_metadata::access::Access::needs_read_to_set`].
+    ///
+    /// # Errors
+    /// As in [`Gateway::check`].
+    pub fn check_dead_letter_configs<'a>(
+        &self,
+        principal: &Principal,
+        group: &str,
+        values: impl IntoIterator<Item = (&'a str, &'a str)>,
+    ) -> Result<(), HttpError> {
+        let Principal::Client(session) = principal else { return Ok(()) };
+        let known = self.backend.group_settings(group);
+        let needs_read = session.user().is_some_and(|user| {
+            self.backend.access().needs_read_to_set(user, session.peer.ip(), group, &known, values)
+        });
+
+        if needs_read {
+            for topic in source_topics(&*self.backend, group) {
+                self.check(principal, Operation::Read, Resource::Topic(&topic))?;
+            }
+        }
+        Ok(())
+    }
+
     /// The audit log, for refusals that no ACL decides. [`Gateway::check`] logs the others.
     pub fn audit(&self) -> &Audit {
         &self.auth.audit
@@ -174,6 +200,10 @@ impl Gateway {
         if session.user().is_some() {
             return Ok(Principal::Client(Arc::new(session)));
         }
+        if let Some((subject, why)) = session.subject_without_user() {
+            self.auth.audit.no_user(from, subject, why);
+        }
+
         let (begun, Authenticator { passwords, tokens }) = (Instant::now(), &self.auth.authenticator);
         let value = headers.get(AUTHORIZATION).and_then(|value| value.to_str().ok()).unwrap_or_default();
         let checked = match (tokens, credentials_of(value, "Bearer"), PlainLogin::of_header(value)) {
@@ -183,7 +213,11 @@ impl Gateway {
                 passwords.check(login, access.clone(), decoys).await
             }
             _ => {
-                let why = "authenticate with a user name and password, for example: curl -u NAME:PASSWORD";
+                let why = match session.subject_without_user() {
+                    Some((_, why)) => format!("the certificate has no user name: {why}"),
+                    None => "authenticate with a user name and password, for example: curl -u NAME:PASSWORD"
+                        .to_owned(),
+                };
                 return Err(HttpError::new(StatusCode::UNAUTHORIZED, why));
             }
         };

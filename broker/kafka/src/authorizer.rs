@@ -9,6 +9,7 @@ use broker_core::service::Denied;
 use manager_metadata::access::{Access, AclBinding, Operation, Resource};
 use manager_metadata::auth::Audit;
 use manager_metadata::configs::Author;
+use manager_metadata::groups::GroupSettings;
 
 use crate::acl;
 use crate::need::Need;
@@ -118,6 +119,18 @@ impl<'a> Authorizer<'a> {
     pub(crate) fn may_add(&self, acl: &AclBinding) -> bool {
         let Some(access) = &self.access else { return true };
         self.session.user_for_acls().is_some_and(|user| access.may_add(user, self.session.peer.ip(), acl))
+    }
+
+    /// Whether the client needs Read on a group's topics to set these configs: see [`Access::needs_read_to_set`].
+    pub(crate) fn needs_read_to_set(
+        &self,
+        group: &str,
+        known: &GroupSettings,
+        values: &[(&str, &str)],
+    ) -> bool {
+        self.access.as_ref().zip(self.session.user_for_acls()).is_some_and(|(access, user)| {
+            access.needs_read_to_set(user, self.session.peer.ip(), group, known, values.iter().copied())
+        })
     }
 
     /// Writes a line to the audit log about a refused change that only a superuser may make.

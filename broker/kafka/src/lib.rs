@@ -24,6 +24,7 @@ pub mod client_quota;
 mod clients;
 mod connection;
 mod context;
+pub mod dead_letters;
 mod error_code;
 pub mod gather;
 mod late;

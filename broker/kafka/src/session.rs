@@ -142,7 +142,7 @@ impl Session {
     }
 
     /// The subject of the client's certificate and the cause, if that certificate has no user.
-    pub(crate) fn subject_without_user(&self) -> Option<(&str, &NoUser)> {
+    pub fn subject_without_user(&self) -> Option<(&str, &NoUser)> {
         match &self.certified {
             Certified::Client(subject, Err(why)) => Some((&subject.name, why)),
             _ => None,

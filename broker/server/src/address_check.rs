@@ -1,11 +1,11 @@
-//! Checks that the addresses that brokers advertise to Kafka clients accept connections.
+//! Checks that the addresses that brokers advertise to Kafka clients accept connections, and lead to the right port.
 //!
 //! Each broker checks all listeners of the connected broker with the next id, so the status reports a wrong address
 //! once. A broker without peers checks itself. A failure is only a notice: behind NAT, clients can reach an address
 //! that brokers cannot.
 
 use std::io;
-use std::net::IpAddr;
+use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -19,6 +19,7 @@ use tokio::net::TcpStream;
 use tokio::time::{Instant, timeout};
 
 use crate::backend::ClusterBackend;
+use crate::findings::Findings;
 use crate::listeners::{KAFKA_LISTENER, Listeners};
 
 /// The time between attempts, and the time limit of an attempt.
@@ -100,6 +101,57 @@ pub(crate) fn duplicates(
         ))
     };
     listeners.advertised_for(metadata, own).filter_map(problem).collect()
+}
+
+/// Reports each address of the broker `own` that leads to another port of that broker. A connection to such an address
+/// succeeds. `is_proven` says whether clients have produced or fetched through the listener on a bound port.
+pub(crate) fn add_wrong_ports(
+    listeners: &Listeners,
+    metadata: &Metadata,
+    own: &Broker,
+    is_proven: impl Fn(u16) -> bool,
+    findings: &mut Findings,
+) {
+    let advertised: Vec<_> = listeners.advertised_for(metadata, own).collect();
+
+    for &(listener, address) in &advertised {
+        let Some(bound) = listeners.bound(listener).filter(|bound| bound.port() != address.port()) else {
+            continue;
+        };
+        let text = |verb: &str, port: &str| {
+            format!(
+                "advertises {address} for the listener {listener}, but that address {verb} to the broker's {port}: \
+                 correct the {} setting",
+                setting(listeners, listener)
+            )
+        };
+
+        if let Some((other, _)) = advertised.iter().find(|(other, its)| *other != listener && *its == address)
+        {
+            findings.problems.push(text("also belongs", &format!("listener {other}")));
+            continue;
+        }
+        if is_proven(bound.port()) {
+            continue;
+        }
+
+        // A container's ports can be published under other numbers, so a port on every interface is only a hint.
+        let is_own_host = [own.kafka.host(), own.peer.host()].contains(&address.host());
+        for (port, bound) in
+            listeners.ports_except(listener).filter(|(_, bound)| bound.port() == address.port())
+        {
+            if is_host_of(address, bound) {
+                findings.problems.push(text("leads", &port));
+            } else if is_own_host && bound.ip().is_unspecified() {
+                findings.notices.push(text("seems to lead", &port));
+            }
+        }
+    }
+}
+
+fn is_host_of(address: &HostPort, bound: SocketAddr) -> bool {
+    let host = address.host();
+    host.parse() == Ok(bound.ip()) || host.eq_ignore_ascii_case("localhost") && bound.ip().is_loopback()
 }
 
 /// The addresses that this broker checks.
@@ -242,5 +294,50 @@ mod tests {
         assert_eq!(checked("inside:1", "1=public:2"), ["kafka", "outside"]);
         assert_eq!(checked("127.0.0.1:1", "1=localhost:2"), ["kafka", "outside"]);
         assert_eq!(checked("inside:1", "1=localhost:2"), ["kafka"]);
+    }
+
+    #[test]
+    fn an_address_that_leads_to_another_port_of_the_same_broker_is_reported() {
+        let found = |interface: &str, advertised: &str, is_proven: bool| {
+            let bound = |port| SocketAddr::new(interface.parse().unwrap(), port);
+            let broker = BrokerRegistration { kafka: "one:9092".parse().unwrap(), ..registration(1) };
+            let outside = ListenerConfig {
+                name: "outside".to_owned(),
+                brokers: Some(format!("1={advertised}").parse().unwrap()),
+                ..ListenerConfig::kafka(bound(9094), None)
+            };
+            let configs = [ListenerConfig::kafka(bound(9092), None), outside];
+            let listeners = Listeners::new(&configs, NodeId::new(1), &broker.kafka)
+                .beside(bound(7001), Some(bound(8001)));
+
+            let metadata = apply_all(&[Command::RegisterBroker(broker)]);
+            let own = metadata.broker(NodeId::new(1)).unwrap();
+            let mut findings = Findings::default();
+            add_wrong_ports(&listeners, &metadata, own, |_| is_proven, &mut findings);
+            findings
+        };
+
+        for (interface, advertised, problems, notices, port) in [
+            ("10.0.0.1", "10.0.0.1:8001", 1, 0, "HTTP port"),
+            ("127.0.0.1", "localhost:7001", 1, 0, "peer port"),
+            ("10.0.0.1", "10.0.0.1:9092", 1, 0, "listener kafka"),
+            ("0.0.0.0", "one:9092", 1, 0, "listener kafka"),
+            ("0.0.0.0", "one:8001", 0, 1, "HTTP port"),
+            ("0.0.0.0", "one:9094", 0, 0, ""),
+            ("0.0.0.0", "localhost:9092", 0, 0, ""),
+            ("0.0.0.0", "balancer:9092", 0, 0, ""),
+        ] {
+            let findings = found(interface, advertised, false);
+            assert_eq!(
+                (findings.problems.len(), findings.notices.len()),
+                (problems, notices),
+                "{advertised}"
+            );
+            assert!(
+                findings.problems.iter().chain(&findings.notices).all(|text| text.contains(port)),
+                "{findings:?}"
+            );
+        }
+        assert!(found("0.0.0.0", "one:8001", true).notices.is_empty());
     }
 }

@@ -89,7 +89,8 @@ impl Broker {
         let checkpoint = CheckpointFile::new(&config.data, config.wal.moved);
         let (client, registration) = start_node(&config, kafka, &capacity).await?;
         capacity.announce();
-        let listeners = Arc::new(Listeners::new(&config.listeners, config.id, &registration.kafka));
+        let listeners = Listeners::new(&config.listeners, config.id, &registration.kafka);
+        let listeners = Arc::new(listeners.beside(config.listen, config.http));
         let certificates = config.trust.certificates().cloned();
         let kafka_certificates = certificates.clone().filter(|_| config.listeners[0].encryption.is_on());
         let is_protected = certificates.is_some() || config.listeners.iter().any(|it| it.encryption.is_on());

@@ -44,6 +44,10 @@ impl Findings {
             backend.handle().id(),
             &backend.handle().live(),
         ));
+        if let Some(own) = metadata.broker(backend.handle().id()) {
+            let is_proven = |bound| port.has_record_clients(bound);
+            address_check::add_wrong_ports(&backend.listeners, &metadata, own, is_proven, &mut findings);
+        }
         findings.problems.extend(registry.overdue.problems());
         findings.problems.extend(cleaner.problems());
         findings.problems.extend(backend.shares.setbacks.problems());

@@ -26,7 +26,7 @@ pub struct ListenerConfig {
     pub address: SocketAddr,
     /// The address that its clients are told. `None` for its port on the host of the listener `kafka`.
     pub advertise: Option<HostPort>,
-    /// The addresses of all brokers, instead of those that the brokers advertise. It works at every feature level.
+    /// The addresses of brokers, which override those that the brokers advertise. It works at every feature level.
     pub brokers: Option<OutsideAddresses>,
     /// How it encrypts.
     pub encryption: Encryption,
@@ -87,6 +87,8 @@ pub(crate) struct Listeners {
     all: Vec<(ListenerConfig, HostPort)>,
     /// What the other brokers must learn from the metadata.
     named: ListenerAddresses,
+    /// The bound ports that serve no Kafka clients, each with its name for a message.
+    other_ports: Vec<(&'static str, SocketAddr)>,
 }
 
 impl Listeners {
@@ -97,9 +99,28 @@ impl Listeners {
             config.encryption.require_host(advertised.host());
         }
 
-        let named = all.iter().filter(|(config, _)| matches!(config.addresses(), Addresses::Named(_)));
+        let named = all.iter().filter(|(config, _)| match &config.brokers {
+            Some(brokers) => brokers.contains(id),
+            None => config.name != KAFKA_LISTENER,
+        });
         let named = named.map(|(config, advertised)| (config.name.clone(), advertised.clone())).collect();
-        Self { all, named }
+        Self { all, named, other_ports: Vec::new() }
+    }
+
+    /// Adds the broker's ports that serve no Kafka clients.
+    pub(crate) fn beside(self, peer: SocketAddr, http: Option<SocketAddr>) -> Self {
+        let mut other_ports = vec![("peer port", peer)];
+        other_ports.extend(http.map(|http| ("HTTP port", http)));
+
+        Self { other_ports, ..self }
+    }
+
+    /// The ports of this broker except that of the listener `name`, each with its name for a message.
+    pub(crate) fn ports_except(&self, name: &str) -> impl Iterator<Item = (String, SocketAddr)> {
+        let listeners = self.all.iter().filter(move |(config, _)| config.name != name);
+        let listeners = listeners.map(|(config, _)| (format!("listener {}", config.name), config.address));
+
+        listeners.chain(self.other_ports.iter().map(|(port, address)| ((*port).to_owned(), *address)))
     }
 
     pub(crate) fn described(&self) -> Vec<service::Listener> {
@@ -143,6 +164,11 @@ impl Listeners {
         self.all.iter().any(|(config, _)| config.name == name && config.brokers.is_some())
     }
 
+    /// The address of `broker` in the list of the listener `name`.
+    fn listed(&self, name: &str, broker: NodeId) -> Option<&HostPort> {
+        self.all.iter().find(|(config, _)| config.name == name)?.0.brokers.as_ref()?.get(broker)
+    }
+
     /// The name of each listener of `broker`, with the address that the listener's clients are told.
     pub(crate) fn advertised_for<'a>(
         &'a self,
@@ -150,6 +176,7 @@ impl Listeners {
         broker: &'a Broker,
     ) -> impl Iterator<Item = (&'a str, &'a HostPort)> {
         let named = metadata.listeners(broker.id()).iter().map(|(name, address)| (name.as_str(), address));
+        let named = named.filter(|(name, _)| self.listed(name, broker.id()).is_none());
         let listed = self.all.iter().filter_map(|(config, _)| {
             Some((config.name.as_str(), config.brokers.as_ref()?.get(broker.id())?))
         });
@@ -195,11 +222,15 @@ impl Listeners {
         }
 
         for name in self.named.keys() {
-            let lacking =
-                metadata.brokers().find(|broker| !metadata.listeners(broker.id()).contains_key(name));
-            let Some(lacking) = lacking.map(|broker| broker.id()) else { continue };
+            let lacks =
+                |id: &NodeId| !metadata.listeners(*id).contains_key(name) && self.listed(name, *id).is_none();
+            let Some(lacking) = metadata.brokers().map(|broker| broker.id()).find(lacks) else { continue };
 
             notices.push(match metadata.level() < FeatureLevel::LISTENERS {
+                _ if self.is_listed(name) => format!(
+                    "knows no address of broker {lacking} for the listener {name}, so the listener's clients are sent \
+                     to that broker's listener kafka: add broker {lacking} to outside-brokers"
+                ),
                 true => format!(
                     "cannot advertise its listener {name} below feature level {}, so the listener's clients are sent \
                      to the listener kafka: finish the upgrade",

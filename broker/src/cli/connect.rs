@@ -6,6 +6,7 @@ use std::sync::LazyLock;
 use std::time::Duration;
 
 use broker_client::retry::RetryPolicy;
+use broker_client::security::LoginError;
 use broker_client::topic::Topic;
 use broker_client::{Client, Error, ErrorKind, IfAbsent};
 use flotilla_ops::note;
@@ -176,6 +177,9 @@ impl From<Error> for Failure {
                     change was applied before you retry")
             }
             ErrorKind::LoginRequired { .. } => failure.hint("add --user NAME, --client-cert FILE or --oauth-token-file FILE"),
+            ErrorKind::Login { why: LoginError::TokenRefused(_) | LoginError::NoToken(_), .. } => {
+                failure.hint("put a current token from the identity provider into the file of --oauth-token-file")
+            }
             ErrorKind::Login { .. } => failure.hint("to set a new password for a user, run `flotilla user create NAME`"),
             ErrorKind::InvalidResponse { .. } => {
                 failure.hint("--bootstrap must be the Kafka port of a broker, not its peer or HTTP port")

@@ -5,15 +5,13 @@ use std::net::SocketAddr;
 use std::path::PathBuf;
 use std::sync::Arc;
 
-use broker_kafka::listener::{Encryption, ListenerFiles, ListenerTls, Login};
+use broker_kafka::listener::{Encryption, ListenerFiles, ListenerTls, Login, OUTSIDE_LISTENER};
 use broker_server::{KAFKA_LISTENER, ListenerConfig};
 use flotilla_ops::input::address::{self, KAFKA_PORT};
 use flotilla_ops::input::boolean;
 use raft_net::Certificates;
 
 use super::args::ServeArgs;
-
-const OUTSIDE_LISTENER: &str = "outside";
 
 /// The settings of one listener. A later value of a key replaces an earlier value.
 struct Written<'a> {

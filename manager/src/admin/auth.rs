@@ -23,8 +23,8 @@ use axum::http::{HeaderMap, HeaderValue, Method, StatusCode};
 use axum::middleware::Next;
 use axum::response::{IntoResponse, Response};
 use flotilla_ops::http::Peer;
-use flotilla_ops::identity::Identity;
-use manager_metadata::access::{Access, Operation, Resource, UserName};
+use flotilla_ops::identity::{Identity, Subject};
+use manager_metadata::access::{Access, NoUser, Operation, Resource, UserName};
 use manager_metadata::auth::{
     Audit, Decoys, FAILED_LOGIN, LoginError, Passwords, PlainLogin, credentials_of,
 };
@@ -39,6 +39,7 @@ const BASIC: &str = "Basic realm=\"Flotilla\", charset=\"UTF-8\"";
 /// `logout:logout`. See [`log_out`].
 const LOGGED_OUT: &str = "bG9nb3V0OmxvZ291dA==";
 const WRONG_TOKEN: LoginError = LoginError::Invalid("the admin token is wrong");
+const OAUTH_TOKEN: LoginError = LoginError::Invalid("managers accept no OAuth tokens");
 
 /// What a request needs.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -150,8 +151,8 @@ impl AdminAuth {
             return Ok(Principal::Anyone);
         }
         if !access.is_on() {
-            if credentials(headers, "Bearer").is_some() {
-                self.audit.no_login(from, WRONG_TOKEN);
+            if let Some(why) = token_fault(headers) {
+                self.audit.no_login(from, why);
             }
             return Err(Denied::Unauthenticated);
         }
@@ -189,18 +190,15 @@ impl AdminAuth {
         access: &Arc<Access>,
     ) -> Option<UserName> {
         if let Some(Identity::Client(subject)) = peer.owner {
-            let user = access.principal_rules().user(&subject.name, subject.common_name.as_deref()).ok();
-            if user.is_none() {
-                self.audit.no_login(from, LoginError::Invalid("the certificate's subject maps to no user"));
-            }
-            return user;
+            return user_of(&subject, access)
+                .inspect_err(|why| self.audit.no_user(from, &subject.name, why))
+                .ok();
         }
         let header = headers.get(AUTHORIZATION).filter(|_| peer.is_encrypted && !is_logged_out(headers))?;
         let begun = Instant::now();
         let checked = match header.to_str().ok().and_then(PlainLogin::of_header) {
             Some(login) => self.passwords.check(login, access.clone(), Decoys::new("")).await,
-            None if credentials(headers, "Bearer").is_some() => Err(WRONG_TOKEN),
-            None => Err(LoginError::Wrong),
+            None => Err(token_fault(headers).unwrap_or(LoginError::Wrong)),
         };
         if let Err(why) = checked {
             self.audit.no_login(from, why);
@@ -225,15 +223,32 @@ impl AdminAuth {
                 refused.insert(NAMES_FILE, named);
             }
         }
-        let has = |scheme| credentials(sent, scheme).is_some();
-        let fault = if has("Bearer") {
-            "the token is wrong for this manager"
-        } else if has("Basic") && peer.is_encrypted && self.view.current().access().is_on() {
-            "the user or the password is wrong. The manager's token works too"
-        } else if peer.is_encrypted && self.view.current().access().is_on() {
-            "this request requires authentication with --user or --client-cert. The manager's token works too"
-        } else {
-            "this request requires the manager's token"
+
+        let access = self.view.current().access().clone();
+        let accepts_users = peer.is_encrypted && access.is_on();
+        if accepts_users
+            && let Some(Identity::Client(subject)) = &peer.owner
+            && let Err(why) = user_of(subject, &access)
+        {
+            let why = format!("the certificate has no user name: {why}\n");
+            return (StatusCode::UNAUTHORIZED, refused, why).into_response();
+        }
+
+        let fault = match token_fault(sent) {
+            Some(OAUTH_TOKEN) if accepts_users => {
+                "managers accept no OAuth tokens, so log in with --user or --client-cert. The manager's token works too"
+            }
+            Some(OAUTH_TOKEN) => {
+                "managers accept no OAuth tokens, and this request requires the manager's token"
+            }
+            Some(_) => "the token is wrong for this manager",
+            None if !accepts_users => "this request requires the manager's token",
+            None if credentials(sent, "Basic").is_some() => {
+                "the user or the password is wrong. The manager's token works too"
+            }
+            None => {
+                "this request requires authentication with --user or --client-cert. The manager's token works too"
+            }
         };
         let why = format!("{fault}: use --token-file with a copy of {file}\n");
         (StatusCode::UNAUTHORIZED, refused, why).into_response()
@@ -243,6 +258,18 @@ impl AdminAuth {
 /// The credentials of a request, if its `Authorization` header has this scheme.
 pub(super) fn credentials<'a>(headers: &'a HeaderMap, scheme: &str) -> Option<&'a str> {
     credentials_of(headers.get(AUTHORIZATION)?.to_str().ok()?, scheme)
+}
+
+fn user_of(subject: &Subject, access: &Access) -> Result<UserName, NoUser> {
+    access.principal_rules().user(&subject.name, subject.common_name.as_deref())
+}
+
+/// Why a bearer token other than the admin token is refused. A JWT has three parts, and begins with `{"` in Base64.
+fn token_fault(headers: &HeaderMap) -> Option<LoginError> {
+    let token = credentials(headers, "Bearer")?;
+    let is_jwt = token.starts_with("ey") && token.split('.').count() == 3;
+
+    Some(if is_jwt { OAUTH_TOKEN } else { WRONG_TOKEN })
 }
 
 fn is_logged_out(headers: &HeaderMap) -> bool {
@@ -436,6 +463,10 @@ mod tests {
         for (sent, expected) in [
             (None, "this request requires authentication with --user or --client-cert."),
             (Some("Bearer another-token"), "the token is wrong for this manager: "),
+            (
+                Some("Bearer eyJhbGciOiJFUzI1NiJ9.e30.c2ln"),
+                "managers accept no OAuth tokens, so log in with --user",
+            ),
             (Some("Basic YW5uOng="), "the user or the password is wrong."),
         ] {
             let sent =

@@ -7,8 +7,8 @@ use manager_metadata::access::{Access, Effect, EntityName, Mismatch, QuotaEntity
 
 use super::problem::{Problem, ProblemKind};
 
-/// How many open dead-letter topics a notice names.
-const MAX_OPEN_TOPICS: usize = 20;
+/// How many open topics or groups a notice names.
+const MAX_NAMED: usize = 20;
 
 /// A deny that matches no client admits the client that it should keep out.
 pub(super) fn problem(access: &Access) -> Option<Problem> {
@@ -38,7 +38,11 @@ pub(super) fn notices(metadata: &Metadata) -> impl Iterator<Item = String> {
     });
     let inexact_rule =
         access.principal_rules().difference().map(|why| format!("in ssl.principal.mapping.rules, {why}"));
-    notices.chain(inexact_rule).chain(open_cluster).chain(open_dead_letters(metadata))
+    notices
+        .chain(inexact_rule)
+        .chain(open_cluster)
+        .chain(open_dead_letters(metadata))
+        .chain(open_groups(metadata))
 }
 
 /// The brokers copy failed jobs into a dead-letter topic, which the ACLs on the jobs' own topic do not cover.
@@ -56,22 +60,47 @@ fn open_dead_letters(metadata: &Metadata) -> Option<String> {
         Some((letters, topics.find(|topic| !is_open(topic.name.as_str()))?))
     });
     let exposed: BTreeMap<_, _> = exposed.collect();
-    if exposed.is_empty() {
+    let named = listed(exposed.iter().map(|(letters, jobs)| format!("{letters} (of {})", jobs.name)))?;
+
+    Some(format!(
+        "allow.everyone.if.no.acl.found is set, so every client may read the failed jobs of a protected topic in these \
+         dead-letter topics, which have no ACL: {named}. To protect a dead-letter topic, add an ACL: \
+         flotilla acl allow USER read --topic NAME"
+    ))
+}
+
+/// The ACLs on a queue's topic do not cover its group, whose configs decide when a job has failed and where it is sent.
+fn open_groups(metadata: &Metadata) -> Option<String> {
+    let access = metadata.access();
+    if !access.is_on() || !access.allows_without_acl() {
         return None;
     }
 
-    let named =
-        exposed.iter().take(MAX_OPEN_TOPICS).map(|(letters, jobs)| format!("{letters} (of {})", jobs.name));
-    let others = match exposed.len().saturating_sub(MAX_OPEN_TOPICS) {
-        0 => String::new(),
-        count => format!(" and {count} more"),
-    };
+    let open = metadata.share_groups().filter(|group| access.is_open(&Resource::Group(&group.name)));
+    let named = listed(open.filter_map(|group| {
+        let mut topics = group.topics().filter_map(|id| metadata.topic_by_id(id));
+        let protected = topics.find(|topic| !access.is_open(&Resource::Topic(topic.name.as_str())))?;
+        Some(format!("{:?} (of {})", group.name, protected.name))
+    }))?;
+
     Some(format!(
-        "allow.everyone.if.no.acl.found is set, so every client may read the failed jobs of a protected topic in these \
-         dead-letter topics, which have no ACL: {}{others}. To protect a dead-letter topic, add an ACL: \
-         flotilla acl allow USER read --topic NAME",
-        named.collect::<Vec<_>>().join(", ")
+        "allow.everyone.if.no.acl.found is set, so every client may reconfigure or delete these share groups of a \
+         protected topic, which have no ACL: {named}. To protect a group, add an ACL for its workers: \
+         flotilla acl allow USER read --group NAME"
     ))
+}
+
+/// The first names, and the number of the others. `None` if there is no name.
+fn listed(mut names: impl Iterator<Item = String>) -> Option<String> {
+    let first: Vec<_> = names.by_ref().take(MAX_NAMED).collect();
+    if first.is_empty() {
+        return None;
+    }
+
+    Some(match names.count() {
+        0 => first.join(", "),
+        others => format!("{} and {others} more", first.join(", ")),
+    })
 }
 
 fn users_with(access: &Access, effect: Effect) -> impl Iterator<Item = &UserName> {
@@ -97,20 +126,21 @@ fn unmatched<'a>(access: &Access, users: impl Iterator<Item = &'a UserName>) -> 
 
 #[cfg(test)]
 mod tests {
-    use manager_metadata::Command;
     use manager_metadata::access::{AccessChange, AclBinding, Operation, Pattern};
     use manager_metadata::configs::{ConfigChange, ConfigResource};
     use manager_metadata::groups::GroupChange;
-    use manager_metadata::testing::{create, newest_cluster, topic_id};
+    use manager_metadata::testing::{apply_all, create, newest_cluster, topic_id};
+    use manager_metadata::{Command, FeatureLevel};
+    use raft_core::NodeId;
 
     use super::*;
 
-    /// The notice for the queue `payroll`, if only these topics have an ACL.
-    fn notice(allows_everyone: &str, protected: &[Pattern]) -> Option<String> {
+    /// The notice `about` the queue `payroll` with the group `workers`, if only these resources have an ACL.
+    fn notice(about: &str, allows_everyone: &str, protected: &[Resource<Pattern>]) -> Option<String> {
         let change_group = |change| Command::ChangeGroup { name: "workers".to_owned(), change };
-        let acl = |pattern: &Pattern| AclBinding {
+        let acl = |resource: &Resource<Pattern>| AclBinding {
             who: Who::User(UserName::new("worker").unwrap()),
-            resource: Resource::Topic(pattern.clone()),
+            resource: resource.clone(),
             operation: Operation::Read,
             from: None,
             effect: Effect::Allow,
@@ -135,17 +165,58 @@ mod tests {
             Command::ChangeAccess(AccessChange::Superuser { user: root, is_superuser: true }),
             Command::ChangeAccess(AccessChange::Required(true)),
         ];
-        notices(&newest_cluster(1, &commands)).find(|notice| notice.contains("dead-letter"))
+        notices(&newest_cluster(1, &commands)).find(|notice| notice.contains(about))
     }
 
     #[test]
     fn an_open_dead_letter_topic_is_a_notice_only_if_the_topic_of_its_jobs_is_protected() {
-        let only_jobs = [Pattern::exactly("payroll").unwrap()];
+        let notice = |allows_everyone, protected: &[_]| notice("dead-letter", allows_everyone, protected);
+        let only_jobs = [Resource::Topic(Pattern::exactly("payroll").unwrap())];
         let text = notice("true", &only_jobs).unwrap();
         assert!(text.contains(": payroll.dead (of payroll). "), "{text}");
 
         assert_eq!(notice("false", &only_jobs), None);
         assert_eq!(notice("true", &[]), None);
-        assert_eq!(notice("true", &[Pattern::prefix("payroll").unwrap()]), None);
+        assert_eq!(notice("true", &[Resource::Topic(Pattern::prefix("payroll").unwrap())]), None);
+    }
+
+    #[test]
+    fn an_open_share_group_is_a_notice_only_if_its_topic_is_protected() {
+        let notice = |allows_everyone, protected: &[_]| notice("share groups", allows_everyone, protected);
+        let both = [
+            Resource::Topic(Pattern::prefix("payroll").unwrap()),
+            Resource::Group(Pattern::exactly("workers").unwrap()),
+        ];
+        let text = notice("true", &both[..1]).unwrap();
+        assert!(text.contains(": \"workers\" (of payroll). "), "{text}");
+
+        assert_eq!(notice("false", &both[..1]), None);
+        assert_eq!(notice("true", &[]), None);
+        assert_eq!(notice("true", &both), None);
+    }
+
+    #[test]
+    fn a_stored_rule_that_java_reads_differently_is_a_notice() {
+        let notices_for = |rules| {
+            let manager = NodeId::new(101);
+            let knows = FeatureLevel::LISTENERS;
+            let metadata = apply_all(&[
+                Command::RegisterManager { manager, knows },
+                Command::RaiseLevel { to: knows, managers: vec![manager] },
+                Command::AlterConfigs {
+                    resource: ConfigResource::Broker(None),
+                    changes: vec![ConfigChange::set("ssl.principal.mapping.rules", rules)],
+                },
+            ]);
+            notices(&metadata).collect::<Vec<_>>()
+        };
+
+        let found = notices_for("RULE:(?i)^cn=jörg$/admin/");
+        assert_eq!(found.len(), 1, "{found:?}");
+        assert!(
+            found[0].starts_with("in ssl.principal.mapping.rules, ") && found[0].contains("(?iu)"),
+            "{found:?}"
+        );
+        assert!(notices_for("RULE:(?iu)^cn=jörg$/admin/").is_empty());
     }
 }

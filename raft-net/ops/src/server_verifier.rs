@@ -3,13 +3,16 @@
 //! `openssl req -x509` marks a self-signed certificate as an authority, and by default writes the host only as its
 //! common name. rustls refuses such a server even if the certificate is trusted.
 
+use std::io;
 use std::sync::Arc;
 
 use tokio_rustls::rustls::client::danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier};
 use tokio_rustls::rustls::client::{WebPkiServerVerifier, verify_server_name};
 use tokio_rustls::rustls::pki_types::{CertificateDer, ServerName, UnixTime};
 use tokio_rustls::rustls::server::ParsedCertificate;
-use tokio_rustls::rustls::{CertificateError, DigitallySignedStruct, Error, RootCertStore, SignatureScheme};
+use tokio_rustls::rustls::{
+    CertificateError, DigitallySignedStruct, Error, OtherError, RootCertStore, SignatureScheme,
+};
 use x509_parser::certificate::X509Certificate;
 use x509_parser::parse_x509_certificate;
 
@@ -20,6 +23,8 @@ use crate::input::pem::provider;
 pub struct ServerVerifier {
     chains: Arc<WebPkiServerVerifier>,
     trusted: Vec<CertificateDer<'static>>,
+    /// Why some certificates that should be trusted are missing.
+    missing: Option<String>,
 }
 
 impl ServerVerifier {
@@ -29,7 +34,20 @@ impl ServerVerifier {
         roots.add_parsable_certificates(trusted.iter().cloned());
 
         let chains = WebPkiServerVerifier::builder_with_provider(Arc::new(roots), provider()).build().ok()?;
-        Some(Self { chains, trusted })
+        Some(Self { chains, trusted, missing: None })
+    }
+
+    /// The same verifier, which blames an unknown issuer on `cause`, the reason why trusted certificates are missing.
+    #[must_use]
+    pub fn with_missing(self, cause: Option<String>) -> Self {
+        Self { missing: cause, ..self }
+    }
+
+    fn unknown_issuer(&self) -> Error {
+        let Some(cause) = &self.missing else { return CertificateError::UnknownIssuer.into() };
+        let why = io::Error::other(format!("the server's certificate is not trusted, and {cause}"));
+
+        Error::Other(OtherError(Arc::new(why)))
     }
 }
 
@@ -44,6 +62,7 @@ impl ServerCertVerifier for ServerVerifier {
     ) -> Result<ServerCertVerified, Error> {
         let refusal = match self.chains.verify_server_cert(shown, intermediates, host, ocsp, now) {
             Ok(verified) => return Ok(verified),
+            Err(Error::InvalidCertificate(CertificateError::UnknownIssuer)) => self.unknown_issuer(),
             Err(refusal) => refusal,
         };
 
@@ -52,7 +71,7 @@ impl ServerCertVerifier for ServerVerifier {
             return Err(refusal);
         };
         if !self.trusted.iter().any(|trusted| trusted == shown) {
-            return Err(CertificateError::UnknownIssuer.into());
+            return Err(self.unknown_issuer());
         }
 
         check_use(&certificate, now)?;

@@ -44,7 +44,8 @@ impl Connection {
                 let connection = dial().await?;
                 let token =
                     token().map_err(|why| connection.refused(LoginError::NoToken(why.to_string())))?;
-                connection.log_in("OAUTHBEARER", format!("n,,\x01auth=Bearer {token}\x01\x01"), within).await
+                let message = format!("n,,\x01auth=Bearer {token}\x01\x01");
+                connection.log_in("OAUTHBEARER", message, within).await.map_err(blame_token)
             }
             Some(Login::Scram(typed)) => {
                 Self::open_with_scram(client_id, address, security, typed, within).await
@@ -150,6 +151,16 @@ impl Connection {
     fn refused(&self, why: LoginError) -> Error {
         ErrorKind::Login { endpoint: self.endpoint().clone(), why }.into()
     }
+}
+
+/// A refused token needs another remedy than a refused password.
+fn blame_token(mut error: Error) -> Error {
+    if let ErrorKind::Login { why, .. } = &mut error.kind
+        && let LoginError::Refused(text) = why
+    {
+        *why = LoginError::TokenRefused(std::mem::take(text));
+    }
+    error
 }
 
 async fn stream(address: &str, security: &Security, within: Duration) -> io::Result<Box<dyn Stream>> {

@@ -30,6 +30,9 @@ pub enum LoginError {
     /// The broker refuses the user or the password.
     #[error("{0}")]
     Refused(String),
+    /// The broker refuses the OAuth token, or accepts no tokens.
+    #[error("{0}")]
+    TokenRefused(String),
     /// The broker does not know the password either, so it may be a false one.
     #[error("the broker cannot prove that it belongs to the cluster")]
     FalseBroker,

@@ -24,6 +24,8 @@ pub struct Tls {
 pub enum TlsError {
     #[error("cannot read {}: {why}", .file.display())]
     File { file: PathBuf, why: String },
+    #[error("SSL_CERT_FILE names {}, which cannot be read: {why}", .file.display())]
+    ChosenRoots { file: PathBuf, why: String },
     #[error("this system has no root certificates: install them, or specify a CA certificate")]
     NoSystemRoots,
     #[error("cannot use the certificates: {0}")]
@@ -49,18 +51,28 @@ impl Tls {
     }
 
     fn verifier(&self) -> Result<ServerVerifier, TlsError> {
-        let trusted = match &self.authorities {
-            None => rustls_native_certs::load_native_certs().certs,
-            Some(file) => {
-                // The system's store may contain unusable certificates, but a file that the user has chosen may not.
-                let trusted = read(file, certificates)?;
-                let mut roots = RootCertStore::empty();
-                trusted.iter().try_for_each(|certificate| roots.add(certificate.clone()))?;
-                trusted
-            }
-        };
+        let Some(file) = &self.authorities else { return system_verifier() };
+
+        // The system's store may contain unusable certificates, but a file that the user has chosen may not.
+        let trusted = read(file, certificates)?;
+        let mut roots = RootCertStore::empty();
+        trusted.iter().try_for_each(|certificate| roots.add(certificate.clone()))?;
 
         ServerVerifier::new(trusted).ok_or(TlsError::NoSystemRoots)
+    }
+}
+
+/// If `SSL_CERT_FILE` is unreadable, the certificates of `SSL_CERT_DIR` may still suffice.
+fn system_verifier() -> Result<ServerVerifier, TlsError> {
+    let chosen = std::env::var_os("SSL_CERT_FILE").filter(|file| !file.is_empty()).map(PathBuf::from);
+    let unread = chosen.and_then(|file| {
+        let why = certificates(&file).err()?.to_string();
+        Some(TlsError::ChosenRoots { file, why })
+    });
+
+    match ServerVerifier::new(rustls_native_certs::load_native_certs().certs) {
+        Some(verifier) => Ok(verifier.with_missing(unread.map(|why| why.to_string()))),
+        None => Err(unread.unwrap_or(TlsError::NoSystemRoots)),
     }
 }
 

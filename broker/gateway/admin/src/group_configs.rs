@@ -70,6 +70,9 @@ impl Admin {
         for topic in targets.filter(|topic| known.get(&DEAD_LETTER_TOPIC) != Some(topic)) {
             self.check(principal, Operation::Write, Resource::Topic(topic))?;
         }
+        let values = changes.iter().filter_map(|(config, value)| Some((*config, value.as_deref()?)));
+        self.check_dead_letter_configs(principal, name, values)?;
+
         let client = self.once.with_timeout(CHANGE_WITHIN);
         let borrowed: Vec<_> = changes.iter().map(|(config, value)| (*config, value.as_deref())).collect();
         retry_idempotent(|| async {

@@ -11,7 +11,9 @@ use broker_gateway::error::{HttpError, json};
 use broker_gateway::offsets::consumer;
 use broker_gateway::query::Query;
 use manager_metadata::access::{Operation, Resource};
-use manager_metadata::configs::group_table::SHARE_DELIVERY_PAUSED;
+use manager_metadata::configs::group_table::{
+    DEAD_LETTER_COPY_ENABLE, DEAD_LETTER_TOPIC, SHARE_DELIVERY_PAUSED,
+};
 use serde::Serialize;
 use serde_json::json;
 
@@ -52,6 +54,9 @@ pub(crate) async fn create(
     gateway.check(&principal, Operation::Write, Resource::Topic(&letters))?;
     gateway.check(&principal, Operation::AlterConfigs, Resource::Group(name))?;
     gateway.check_reader(&principal, name, name)?;
+    // A group of this name may already read other topics.
+    let configs = [(DEAD_LETTER_TOPIC.name, letters.as_str()), (DEAD_LETTER_COPY_ENABLE.name, "true")];
+    gateway.check_dead_letter_configs(&principal, name, configs)?;
     gateway.ready().await?;
 
     let created = gateway.client.with_timeout(CHANGE_WITHIN).create_queue(&wanted).await;

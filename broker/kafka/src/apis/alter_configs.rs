@@ -24,6 +24,7 @@ pub(super) const API: Api = Api {
     versions: 0..=2,
     needs: &[
         Need::topic(Operation::AlterConfigs),
+        Need::topic(Operation::Read),
         Need::topic(Operation::Write),
         Need::group(Operation::AlterConfigs),
         Need::cluster(Operation::AlterConfigs),

@@ -1,6 +1,6 @@
 //! What the requests that set configs have in common.
 
-use broker_core::service::{Backend, ConfigTarget, Intent, TopicError};
+use broker_core::service::{Backend, ConfigTarget, Denied, Intent, TopicError};
 use manager_metadata::access::{ONLY_SUPERUSERS, Operation};
 use manager_metadata::configs::{ConfigChange, ConfigOperation, cluster, group_table, kafka_keys, table};
 use manager_metadata::{TopicName, TopicSettings};
@@ -9,6 +9,7 @@ use raft_core::NodeId;
 use super::call::ADMIN_TIMEOUT;
 use super::repeated::repeated;
 use crate::authorizer::Authorizer;
+use crate::dead_letters::source_topics;
 
 /// Kafka's resource type of a topic.
 pub(super) const TOPIC: i8 = broker_core::protocol::ConfigResource::Topic as i8;
@@ -122,13 +123,8 @@ impl Alteration<'_> {
             return Err(TopicError::BrokerConfig(kafka_keys::explain(&name).unwrap_or_else(general)));
         }
 
-        for change in changes.iter().filter(|_| self.kind == GROUP) {
-            if let ConfigOperation::Set(value) = &change.operation
-                && let Some(topic) = group_table::dead_letter_topic(&change.name, value)
-                && backend.group_settings(self.name).get(&group_table::DEAD_LETTER_TOPIC) != Some(topic)
-            {
-                authorizer.topic(Operation::Write, topic)?;
-            }
+        if self.kind == GROUP {
+            authorize_dead_letters(backend, authorizer, self.name, &changes)?;
         }
 
         let intent = if validate_only { Intent::Validate } else { Intent::Do };
@@ -139,4 +135,31 @@ impl Alteration<'_> {
         }
         altered
     }
+}
+
+/// The brokers write dead letters with their own permissions, so the user who configures dead letters needs some too.
+fn authorize_dead_letters(
+    backend: &dyn Backend,
+    authorizer: &Authorizer<'_>,
+    group: &str,
+    changes: &[ConfigChange],
+) -> Result<(), Denied> {
+    let known = backend.group_settings(group);
+    let values = changes.iter().filter_map(|change| match &change.operation {
+        ConfigOperation::Set(value) => Some((change.name.as_str(), value.as_str())),
+        _ => None,
+    });
+    let values: Vec<_> = values.collect();
+
+    let targets = values.iter().filter_map(|(config, value)| group_table::dead_letter_topic(config, value));
+    for topic in targets.filter(|topic| known.get(&group_table::DEAD_LETTER_TOPIC) != Some(topic)) {
+        authorizer.topic(Operation::Write, topic)?;
+    }
+
+    if authorizer.needs_read_to_set(group, &known, &values) {
+        for topic in source_topics(backend, group) {
+            authorizer.topic(Operation::Read, &topic)?;
+        }
+    }
+    Ok(())
 }

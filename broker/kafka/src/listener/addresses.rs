@@ -11,6 +11,9 @@ use broker_core::service::BrokerAddress;
 use raft_core::NodeId;
 use raft_net::{AddressError, HostPort};
 
+/// The listener whose addresses can come from a list.
+pub const OUTSIDE_LISTENER: &str = "outside";
+
 /// Where the address of each broker comes from.
 #[derive(Clone, Debug, Default)]
 pub enum Addresses {
@@ -19,7 +22,7 @@ pub enum Addresses {
     Registered,
     /// From the broker's listener with this name.
     Named(Arc<str>),
-    /// From a list that every broker is given.
+    /// From a list. For a broker that the list lacks, from that broker's listener [`OUTSIDE_LISTENER`].
     Listed(Arc<OutsideAddresses>),
 }
 
@@ -29,7 +32,7 @@ impl Addresses {
         let found = match self {
             Self::Registered => None,
             Self::Named(name) => broker.listeners.get(&**name),
-            Self::Listed(list) => list.get(broker.id),
+            Self::Listed(list) => list.get(broker.id).or_else(|| broker.listeners.get(OUTSIDE_LISTENER)),
         };
         found.map_or((&broker.host, broker.port), |address| (address.host(), address.port()))
     }
@@ -115,6 +118,14 @@ mod tests {
         assert_eq!(listed.of(&broker(1)), ("a.example", 19092));
         assert_eq!(listed.of(&broker(2)), ("::1", 19093));
         assert_eq!(listed.of(&broker(3)), ("inside", 9092));
+
+        let publishing = |id| BrokerAddress {
+            listeners: BTreeMap::from([("outside".to_owned(), "own:1".parse().expect("an address"))]),
+            ..broker(id)
+        };
+        assert_eq!(listed.of(&publishing(1)), ("a.example", 19092));
+        assert_eq!(listed.of(&publishing(3)), ("own", 1));
+
         assert_eq!(parsed("1=a:1,1=b:1"), Err(OutsideAddressesError::Repeated(NodeId::new(1))));
         assert!(matches!(parsed("1=a"), Err(OutsideAddressesError::Address { .. })));
         for text in ["", "a:1", "x=a:1", "1=a:1,"] {

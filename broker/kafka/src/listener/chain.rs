@@ -9,7 +9,8 @@ use flotilla_ops::expiry;
 use tokio_rustls::rustls::client::verify_server_name;
 use tokio_rustls::rustls::pki_types::{CertificateDer, ServerName};
 use tokio_rustls::rustls::server::ParsedCertificate;
-use x509_parser::prelude::{ASN1Time, FromDer, ParsedExtension, X509Certificate};
+use x509_parser::oid_registry::OID_PKCS1_RSASSAPSS;
+use x509_parser::prelude::{ASN1Time, FromDer, ParsedExtension, X509Certificate, X509Error};
 
 /// The listener's certificate, followed by intermediates. Empty if the listener uses the node's certificate.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -31,6 +32,13 @@ impl Chain {
         }
         if own.key_usage().ok().flatten().is_some_and(|usage| !usage.value.digital_signature()) {
             return Some("has a key usage without digitalSignature".to_owned());
+        }
+
+        if let Some(name) = self.false_issuer() {
+            return Some(format!(
+                "is followed by an intermediate certificate {name:?} that has the issuer's name, but not the \
+                 issuer's key"
+            ));
         }
 
         // One usable signer is enough for a client.
@@ -65,12 +73,28 @@ impl Chain {
     /// The authority that clients must trust.
     pub(super) fn authority(&self) -> Option<Issuer> {
         let last = self.intermediates().last().or_else(|| self.own())?;
-        let key_id = last.iter_extensions().find_map(|extension| match extension.parsed_extension() {
-            ParsedExtension::AuthorityKeyIdentifier(id) => id.key_identifier.as_ref().map(|id| id.0.to_vec()),
-            _ => None,
-        });
+        let key_id = issuer_key_id(&last).map(<[u8]>::to_vec);
 
         Some(Issuer { name: last.issuer().as_raw().to_vec(), key_id })
+    }
+
+    /// Follows the signatures up from the certificate. Returns the first issuer's name that the chain contains only
+    /// with other keys.
+    fn false_issuer(&self) -> Option<String> {
+        let mut signed = self.own()?;
+
+        // Cross-signatures can form a cycle.
+        for _ in 1..self.0.len() {
+            let mut named = self.intermediates().filter(|it| it.subject() == signed.issuer()).peekable();
+            named.peek()?;
+
+            let Some(signer) = named.find(|it| has_signed(it, &signed)) else {
+                return Some(signed.issuer().to_string());
+            };
+            drop(named);
+            signed = signer;
+        }
+        None
     }
 
     fn own(&self) -> Option<X509Certificate<'_>> {
@@ -82,12 +106,41 @@ impl Chain {
         self.0.iter().skip(1).filter_map(parse).filter(|it| it.subject() != it.issuer())
     }
 
-    /// The intermediates that have signed the certificate itself. Those above them are not checked, because clients
-    /// ignore an expired cross-signature at the end of a chain.
+    /// The intermediates that have signed the certificate itself. The dates of those above them are not checked,
+    /// because clients ignore an expired cross-signature at the end of a chain.
     fn signers(&self) -> impl Iterator<Item = X509Certificate<'_>> {
         let own = self.own();
-        self.intermediates().filter(move |it| own.as_ref().is_some_and(|own| own.issuer() == it.subject()))
+        self.intermediates().filter(move |it| own.as_ref().is_some_and(|own| has_signed(it, own)))
     }
+}
+
+/// Clients accept signatures that `ring` cannot verify, such as those of P-521 or of PSS with a long salt. For these
+/// signatures, the ids of the keys decide.
+fn has_signed(signer: &X509Certificate<'_>, signed: &X509Certificate<'_>) -> bool {
+    if signer.subject() != signed.issuer() {
+        return false;
+    }
+
+    let is_pss = signed.signature_algorithm.algorithm == OID_PKCS1_RSASSAPSS;
+    match signed.verify_signature(Some(signer.public_key())) {
+        Ok(()) => true,
+        Err(X509Error::SignatureVerificationError) if !is_pss => false,
+        Err(_) => issuer_key_id(signed).zip(key_id(signer)).is_none_or(|(wanted, found)| wanted == found),
+    }
+}
+
+fn key_id<'a>(certificate: &'a X509Certificate<'_>) -> Option<&'a [u8]> {
+    certificate.iter_extensions().find_map(|extension| match extension.parsed_extension() {
+        ParsedExtension::SubjectKeyIdentifier(id) => Some(id.0),
+        _ => None,
+    })
+}
+
+fn issuer_key_id<'a>(certificate: &'a X509Certificate<'_>) -> Option<&'a [u8]> {
+    certificate.iter_extensions().find_map(|extension| match extension.parsed_extension() {
+        ParsedExtension::AuthorityKeyIdentifier(id) => id.key_identifier.as_ref().map(|id| id.0),
+        _ => None,
+    })
 }
 
 fn defect_of(certificate: &X509Certificate<'_>, now: SystemTime) -> Option<String> {

@@ -12,7 +12,7 @@ use tokio::net::TcpListener;
 use tokio_rustls::rustls::ServerConfig;
 use tokio_rustls::rustls::pki_types::CertificateDer;
 
-pub use self::addresses::{Addresses, OutsideAddresses, OutsideAddressesError};
+pub use self::addresses::{Addresses, OUTSIDE_LISTENER, OutsideAddresses, OutsideAddressesError};
 pub use self::tls::{ListenerFiles, ListenerTls};
 
 /// Where a broker accepts Kafka clients.

@@ -25,11 +25,16 @@ use kafka_protocol::messages::offset_commit_request::{
 };
 use kafka_protocol::messages::produce_request::{PartitionProduceData, ProduceRequest, TopicProduceData};
 use kafka_protocol::messages::{
-    ApiKey, FetchRequest, InitProducerIdRequest, ListGroupsRequest, OffsetCommitRequest,
+    ApiKey, ConsumerGroupHeartbeatRequest, FetchRequest, InitProducerIdRequest, ListGroupsRequest,
+    OffsetCommitRequest,
 };
 use manager_metadata::access::{
     AccessChange, AclBinding, Effect, Operation, Pattern, Resource, UserName, Who,
 };
+use manager_metadata::configs::{ConfigChange, ConfigResource};
+use manager_metadata::groups::GroupChange;
+use manager_metadata::{Command, FeatureLevel, testing};
+use raft_core::NodeId;
 
 use crate::Limits;
 use crate::apis::sample::Sample;
@@ -564,5 +569,90 @@ async fn setting_a_dead_letter_topic_needs_the_right_to_write_to_it() {
             .with_resources(vec![group.with_configs(vec![config])]);
         let found = ask_as_ann(&broker, ApiKey::IncrementalAlterConfigs, 1, request).await;
         assert!(has_code(&found, code), "{topic:?}: {found}");
+    }
+}
+
+#[tokio::test]
+async fn an_open_group_does_not_let_a_user_copy_the_failed_jobs_of_a_protected_topic() {
+    use kafka_protocol::messages::incremental_alter_configs_request as alter;
+
+    const TARGET: &str = "errors.deadletterqueue.topic.name";
+    const COPIES: &str = "errors.deadletterqueue.copy.record.enable";
+    let on_lines = |operation| (operation, Resource::Topic(Pattern::exactly("lines").expect("a name")));
+    let administrator = (Operation::AlterConfigs, Resource::Group(Pattern::Any));
+
+    for (allowed, code) in [
+        (vec![on_lines(Operation::Describe)], TOPIC),
+        (vec![on_lines(Operation::Describe), administrator], 0),
+        (vec![on_lines(Operation::Read)], 0),
+    ] {
+        let broker = FakeBroker::with_lines(Commits::AtOnce);
+        let lines = broker.topic("lines").expect("it is there").id;
+        broker.change_group("workers", GroupChange::Subscribe(vec![lines])).unwrap();
+        broker
+            .change_group("workers", GroupChange::Configs(vec![ConfigChange::set(TARGET, "dead")]))
+            .unwrap();
+
+        let changes = vec![ConfigChange::set("allow.everyone.if.no.acl.found", "true")];
+        let open = Command::AlterConfigs { resource: ConfigResource::Broker(None), changes };
+        testing::apply(&mut broker.metadata.lock(), open);
+        restrict(&broker, &allowed).await;
+
+        for (name, value, code) in
+            [(TARGET, "dead", 0), (TARGET, "park", code), (COPIES, "false", 0), (COPIES, " TRUE", code)]
+        {
+            let config =
+                alter::AlterableConfig::default().with_name(text(name)).with_value(Some(text(value)));
+            let group = alter::AlterConfigsResource::default()
+                .with_resource_type(32)
+                .with_resource_name(text("workers"))
+                .with_configs(vec![config]);
+            let request = alter::IncrementalAlterConfigsRequest::default().with_resources(vec![group]);
+
+            let found = ask_as_ann(&broker, ApiKey::IncrementalAlterConfigs, 1, request).await;
+            assert!(has_code(&found, code), "{allowed:?}, {name}={value}: {found}");
+        }
+    }
+}
+
+#[tokio::test]
+async fn a_long_user_name_subscribes_by_pattern_only_from_feature_level_14() {
+    const INVALID_REQUEST: i16 = 42;
+    let sample =
+        Sample::new(served(ApiKey::ConsumerGroupHeartbeat), |_| ConsumerGroupHeartbeatRequest::default());
+    let join = |pattern: Option<&'static str>| {
+        let request = ConsumerGroupHeartbeatRequest::default()
+            .with_group_id(text("readers").into())
+            .with_member_id(text("member"))
+            .with_rebalance_timeout_ms(1000)
+            .with_topic_partitions(Some(Vec::new()))
+            .with_subscribed_topic_names(pattern.is_none().then(|| vec![text("lines").into()]))
+            .with_subscribed_topic_regex(pattern.map(text));
+
+        let mut body = bytes::BytesMut::new();
+        kafka_protocol::protocol::Encodable::encode(&request, &mut body, 1).expect("encodes");
+        body
+    };
+
+    for (knows, bytes, pattern, code) in [
+        (FeatureLevel::LISTENERS, 256, Some("l.*"), INVALID_REQUEST),
+        (FeatureLevel::LISTENERS, 256, None, 0),
+        (FeatureLevel::LISTENERS, 255, Some("l.*"), 0),
+        (FeatureLevel::LONG_NAMES, 256, Some("l.*"), 0),
+    ] {
+        let broker = FakeBroker::with_lines(Commits::AtOnce);
+        let manager = NodeId::new(101);
+        let changes = vec![ConfigChange::set("allow.everyone.if.no.acl.found", "true")];
+        *broker.metadata.lock() = testing::apply_all(&[
+            Command::RegisterManager { manager, knows },
+            Command::RaiseLevel { to: knows, managers: vec![manager] },
+            Command::AlterConfigs { resource: ConfigResource::Broker(None), changes },
+        ]);
+        restrict(&broker, &[(Operation::Describe, Resource::Cluster)]).await;
+
+        let user = UserName::new(&"a".repeat(bytes)).expect("a name");
+        let found = response_to(&broker, &session(Some(user)), &sample, 1, &join(pattern)).await;
+        assert!(has_code(&found, code), "{knows:?}, {bytes}, {pattern:?}: {found}");
+        assert_eq!(found.contains("needs feature level 14"), code != 0, "{found}");
     }
 }

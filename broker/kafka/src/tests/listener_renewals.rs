@@ -26,12 +26,15 @@ const FOR_CLIENTS: Change = |params| params.extended_key_usages = vec![ExtendedK
 const NOT_SIGNING: Change = |params| params.key_usages = vec![KeyUsagePurpose::KeyEncipherment];
 
 fn authority(name: &str, parent: Option<&Signer>, change: Change) -> Signer {
+    authority_with(KeyPair::generate().unwrap(), name, parent, change)
+}
+
+fn authority_with(key: KeyPair, name: &str, parent: Option<&Signer>, change: Change) -> Signer {
     let mut params = CertificateParams::default();
     params.distinguished_name.push(DnType::CommonName, name);
     params.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
     change(&mut params);
 
-    let key = KeyPair::generate().unwrap();
     match parent {
         Some(parent) => Signer::signed_by(params, key, parent).unwrap(),
         None => Signer::self_signed(params, key).unwrap(),
@@ -97,6 +100,7 @@ async fn a_renewal_that_clients_would_reject_is_refused() {
     let root = authority("root", None, USUAL);
     let middle = authority("middle", Some(&root), USUAL);
     let expired = authority("expired", Some(&root), EXPIRED);
+    let rekeyed = authority("middle", Some(&root), USUAL);
     let files = Files::new();
     files.install(&middle, &[&middle], USUAL);
     let tls = files.load();
@@ -108,6 +112,7 @@ async fn a_renewal_that_clients_would_reject_is_refused() {
         (&middle, &middle, FOR_CLIENTS, "without serverAuth"),
         (&middle, &middle, NOT_SIGNING, "without digitalSignature"),
         (&middle, &root, USUAL, "not followed by its intermediate certificate \"CN=middle\""),
+        (&middle, &rekeyed, USUAL, "\"CN=middle\" that has the issuer's name, but not the issuer's key"),
         (&expired, &expired, USUAL, "an intermediate certificate that expired"),
     ] {
         files.install(signer, &[sent], change);
@@ -119,7 +124,8 @@ async fn a_renewal_that_clients_would_reject_is_refused() {
         assert!(files.is_accepted(&server, &root).await, "{expected}");
     }
 
-    let cross_signature = authority("root", Some(&expired), EXPIRED);
+    let root_key = KeyPair::from_pem(&root.key().serialize_pem()).unwrap();
+    let cross_signature = authority_with(root_key, "root", Some(&expired), EXPIRED);
     files.install(&middle, &[&middle, &cross_signature], USUAL);
     tls.reload();
     assert_eq!(counts(&tls), (0, 0));
@@ -160,4 +166,24 @@ async fn a_rejection_is_a_problem_unless_the_certificate_is_known_to_work() {
     assert_eq!(counts(&tls), (0, 0));
     assert!(!files.is_accepted(&server, &root).await);
     assert!(tls.findings("apps").problems[0].contains("apps that clients reject"), "the authority is new");
+}
+
+#[test]
+fn a_false_intermediate_at_any_depth_stays_a_problem_after_a_client_has_skipped_the_verification() {
+    let root = authority("root", None, USUAL);
+    let [upper, false_upper] = [(); 2].map(|()| authority("upper", Some(&root), USUAL));
+    let [lower, false_lower] = [(); 2].map(|()| authority("lower", Some(&upper), USUAL));
+    let files = Files::new();
+
+    for (sent, problems) in [
+        (vec![&false_lower, &upper], 1),
+        (vec![&lower, &false_upper], 1),
+        (vec![&false_lower, &lower, &false_upper, &upper], 0),
+    ] {
+        files.install(&lower, &sent, USUAL);
+        let tls = files.load();
+
+        tls.note_acceptance();
+        assert_eq!(counts(&tls), (problems, 0));
+    }
 }

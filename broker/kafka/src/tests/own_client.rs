@@ -100,15 +100,24 @@ async fn it_trusts_the_roots_of_the_system_and_no_others() {
         return println!("{:?}", topics(&address, &Tls::default(), Some(login)).await);
     }
     let (broker, other) = (Secured::start().await, Secured::start().await);
-    let trusting = |dir: &Path| {
+    let trusting = |dir: &Path, more: &Path| {
         let mut client = Command::new(std::env::current_exe().unwrap());
         client.args(["it_trusts_the_roots_of_the_system_and_no_others", "--nocapture"]);
         client
             .env(ADDRESS, &broker.address)
             .env("SSL_CERT_FILE", dir.join("ca.pem"))
-            .env_remove("SSL_CERT_DIR");
+            .env("SSL_CERT_DIR", more);
         String::from_utf8(client.output().unwrap().stdout).unwrap()
     };
-    assert!(trusting(broker.dir.path()).contains("Ok(1)"));
-    assert!(trusting(other.dir.path()).contains("invalid peer certificate"));
+    let empty = tempfile::tempdir().unwrap();
+    assert!(trusting(broker.dir.path(), empty.path()).contains("Ok(1)"));
+    assert!(trusting(other.dir.path(), empty.path()).contains("invalid peer certificate"));
+
+    assert!(trusting(empty.path(), broker.dir.path()).contains("Ok(1)"));
+
+    let unrelated = tempfile::tempdir().unwrap();
+    let root = rcgen::generate_simple_self_signed(["unrelated".to_owned()]).unwrap().cert;
+    std::fs::write(unrelated.path().join("root.pem"), root.pem()).unwrap();
+    let refusal = trusting(empty.path(), unrelated.path());
+    assert!(refusal.contains("SSL_CERT_FILE names") && refusal.contains("cannot be read"), "{refusal}");
 }

@@ -93,7 +93,7 @@ pub struct BrokerOptions {
     #[arg(long, value_name = "HOST:PORT", requires = "outside_brokers", value_parser = address::listen::<OUTSIDE_PORT>)]
     pub outside: Option<SocketAddr>,
     /// The addresses of all brokers that are advertised to clients of the --outside listener. Give every broker the same
-    /// list.
+    /// list. For a broker that the list lacks, clients get the address from that broker's own list.
     #[arg(long, value_name = "ID=HOST:PORT,...", requires = "outside", value_parser = address::nodes::<OutsideAddresses, OUTSIDE_PORT>)]
     pub outside_brokers: Option<OutsideAddresses>,
     /// A setting of a named listener for Kafka clients, such as public.address=9094. The keys are address, advertise,

@@ -63,3 +63,11 @@ def test_the_letter_case_of_a_scheme_does_not_matter(start_nodes):
         assert client.send("GET", "/users", authorization=f"{spell('Basic')} {login}")[0] == 200
         for value in (f"{spell('Basic')} {login}", f"{spell('Bearer')} {token}"):
             assert client.send("GET", "/cluster", listener="manager-http", authorization=value)[0] == 200
+
+
+def test_a_refused_token_gets_no_hint_about_passwords(stage, start_nodes):
+    nodes = start_nodes(1, with_tls=True)
+    (token := stage.dir / "token").write_text("eyJhbGciOiJFUzI1NiJ9.e30.c2ln")
+
+    refused = nodes.run("topic", "list", "--oauth-token-file", token, check=False)
+    assert refused.returncode == 1 and "put a current token" in refused.stderr and "password" not in refused.stderr

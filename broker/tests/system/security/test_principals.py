@@ -166,3 +166,33 @@ def test_open_resources_and_anonymous_clients_do_not_open_the_admin_routes(start
 
     nodes.run("acl", "allow", "ANONYMOUS", "all", "--cluster", "--client-cert", root, "--client-key", root)
     assert admin_statuses() == [401, 403, 200]
+
+
+def test_every_port_logs_why_a_certificate_has_no_user(start_nodes):
+    nodes = start_nodes(1, with_tls=True)
+    authority = Authority(nodes.certs)
+    nodes.run("cluster", "superuser", "root")
+    root = authority.issue("root", "/CN=root")
+    nodes.run("cluster", "access", "on")
+    until("the broker requires logins over HTTP", lambda: get(nodes, None, "/topics")[0] == 401, 60)
+
+    def check(name, subject, cause):
+        certificate = authority.issue(name, subject)
+        until("the broker has the rules", lambda: cause in get(nodes, certificate, "/topics")[1], 60)
+        status, text = get(nodes, certificate, "/v1/status", "manager-http")
+        assert status == 401 and cause in text
+        assert nodes.run("topic", "list", "--client-cert", certificate, "--client-key", certificate, check=False).stderr
+
+        def logged():
+            lines = [line for line in nodes[1].process.log_since().splitlines() if cause in line]
+            over_http = sum("audit" in line for line in lines)
+            return over_http >= 2 and len(lines) > over_http
+
+        until(f"all three ports log {cause!r}", logged, 30)
+
+    check("ambiguous", "/CN=Ann+CN=Users", "ambiguous")
+
+    rules = f"{RULES_CONFIG}=RULE:^CN=(root)$/$1/,RULE:^(CN=payments,.*)$/$1$1$1$1/"
+    nodes.run("cluster", "config", "set", rules, "--client-cert", root, "--client-key", root)
+    check("long", LONG_SUBJECT, "but the limit is 1024")
+    check("unmatched", "/CN=bob", "no rule of ssl.principal.mapping.rules matches")

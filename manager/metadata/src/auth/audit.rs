@@ -14,7 +14,7 @@ use parking_lot::Mutex;
 use tokio::time::Instant;
 
 use super::LoginError;
-use crate::state::access::{Operation, Resource, UserName};
+use crate::state::access::{NoUser, Operation, Resource, UserName};
 
 /// How many different denials are remembered.
 const MAX_RECENT: usize = 1000;
@@ -65,6 +65,15 @@ impl Audit {
     pub fn no_login(&self, peer: SocketAddr, why: LoginError) {
         if let Some(LeftOut { same, others }) = self.count((peer.ip(), why.to_string())) {
             tracing::warn!(target: "audit", %peer, %why, left_out = same, others, "no login");
+        }
+    }
+
+    /// Logs why the certificate of an HTTP client has no user.
+    pub fn no_user(&self, peer: SocketAddr, subject: &str, why: &NoUser) {
+        if let Some(LeftOut { same, others }) = self.count((peer.ip(), subject)) {
+            tracing::warn!(
+                target: "audit", %peer, subject, %why, left_out = same, others, "the certificate has no user name"
+            );
         }
     }
 

@@ -24,6 +24,7 @@ const URL_INTERVAL: Duration = Duration::from_secs(300);
 const FETCH_WITHIN: Duration = Duration::from_secs(5);
 /// A single failure is normal, for example while a file is replaced.
 const REPORTED_FAILURES: u32 = 2;
+const NO_RESPONSE: &str = "the provider has not responded yet";
 const NO_USABLE_KEY: &str = "the file contains no RSA, P-256 or P-384 signing key";
 
 /// Downloads the JWK set within the given time, or says why that has failed.
@@ -69,8 +70,7 @@ impl Current {
     fn parse(content: Vec<u8>) -> Result<Self, String> {
         let keys = Arc::new(KeySet::parse(&content)?);
 
-        // Such a set locks out all clients with tokens, so it is reported at once.
-        let failure = keys.is_empty().then(|| (NO_USABLE_KEY.to_owned(), REPORTED_FAILURES));
+        let failure = keys.is_empty().then(|| (NO_USABLE_KEY.to_owned(), 1));
         Ok(Self { content, keys, failure })
     }
 }
@@ -109,9 +109,14 @@ impl KeySource {
         self.current.lock().failure.is_some()
     }
 
-    /// Why several attempts in a row have failed.
+    /// Why there are no keys, or why several attempts in a row have failed.
     pub(super) fn failure(&self) -> Option<String> {
-        let (why, failures) = self.current.lock().failure.clone()?;
+        let current = self.current.lock();
+        if current.keys.is_empty() {
+            return Some(current.failure.as_ref().map_or(NO_RESPONSE, |(why, _)| why).to_owned());
+        }
+
+        let (why, failures) = current.failure.clone()?;
         (failures >= REPORTED_FAILURES).then_some(why)
     }
 

@@ -315,6 +315,27 @@ async fn a_set_without_a_usable_key_withdraws_the_old_keys_also_after_a_restart(
 }
 
 #[tokio::test(start_paused = true)]
+async fn a_first_start_without_keys_is_a_problem_at_once() {
+    let dir = tempfile::tempdir().unwrap();
+    let (publish, published) = watch::channel(Err("connection refused".to_owned()));
+    let tokens = of_url(&published, dir.path());
+    let problems = || {
+        let mut problems = Vec::new();
+        tokens.add_findings(&mut problems, &mut Vec::new());
+        problems.concat()
+    };
+    assert!(problems().contains("has not responded yet"), "{}", problems());
+
+    tokens.source.refresh().await;
+    assert!(problems().contains("(connection refused), so it accepts no OAuth token"), "{}", problems());
+
+    publish.send(Ok(Provider::new("1").keys())).unwrap();
+    tokio::time::advance(Duration::from_secs(10)).await;
+    tokens.source.refresh().await;
+    assert_eq!(problems(), "");
+}
+
+#[tokio::test(start_paused = true)]
 async fn a_token_is_blamed_only_if_the_keys_are_current() {
     let dir = tempfile::tempdir().unwrap();
     let stranger = Provider::new("2");

@@ -7,7 +7,9 @@ use std::time::Duration;
 use super::principals::{Mismatch, PrincipalRules, is_subject};
 use super::{Access, AclBinding, Mechanism, Operation, Resource, UserName};
 use crate::state::configs::cluster::access::{ALLOW_EVERYONE, MAX_REAUTH_MS, PRINCIPAL_MAPPING_RULES};
+use crate::state::configs::group_table::{DEAD_LETTER_COPY_ENABLE, DEAD_LETTER_TOPIC, dead_letter_topic};
 use crate::state::configs::{Author, ClusterConfigs};
+use crate::state::groups::GroupSettings;
 
 /// The values of the [cluster configs of access control](crate::configs::cluster::access).
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -61,6 +63,32 @@ impl Access {
     pub fn may_add(&self, user: &UserName, from: IpAddr, acl: &AclBinding) -> bool {
         acl.resource != Resource::Cluster
             || self.allows_explicitly(user, from, Operation::Alter, &Resource::Cluster)
+    }
+
+    /// Whether a user needs Read on a group's topics to set these `values`, provided that the user may alter the
+    /// group's configs at all. Dead letters reveal records, so `allow.everyone.if.no.acl.found` does not suffice to
+    /// send them to another topic, or to turn on their copies of records. `known` contains the group's present configs.
+    pub fn needs_read_to_set<'a>(
+        &self,
+        user: &UserName,
+        from: IpAddr,
+        group: &str,
+        known: &GroupSettings,
+        values: impl IntoIterator<Item = (&'a str, &'a str)>,
+    ) -> bool {
+        let has_copies = known.get(&DEAD_LETTER_COPY_ENABLE) == Some("true");
+        let reveals_records = |(config, value): (&str, &str)| match dead_letter_topic(config, value) {
+            Some(topic) => known.get(&DEAD_LETTER_TOPIC) != Some(topic),
+            None => {
+                config == DEAD_LETTER_COPY_ENABLE.name
+                    && !has_copies
+                    && !value.trim().eq_ignore_ascii_case("false")
+            }
+        };
+
+        self.is_on
+            && values.into_iter().any(reveals_records)
+            && !self.allows_explicitly(user, from, Operation::AlterConfigs, &Resource::Group(group))
     }
 
     /// Whether `author` may change the cluster configs to `wanted`, provided that the author may alter configs at all.
