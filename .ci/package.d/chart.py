@@ -27,6 +27,8 @@ MANIFESTS = {
     "verify.yaml": ["--set=verify.enabled=true", "--show-only=templates/verify.yaml"],
 }
 
+MANAGED = "tls.certManager.issuerRef.name=ca,listeners.a.port=9093"
+
 # Values, and a text that the result must contain.
 ACCEPTED = {
     "image.repository=registry.example/f,image.tag=next": "image: registry.example/f:next",
@@ -39,6 +41,11 @@ ACCEPTED = {
     "tls.resources.limits.cpu=70m": "cpu: 70m",
     "tls.certManager.issuerRef.name=ca,brokers.replicas=4": "node-4-tls\n                  optional: true",
     "tls.certManager.issuerRef.name=ca,outside.addresses={a:1,b.example:1,c:1}": '.svc","b.example"]',
+    f"{MANAGED},listeners.a.advertise=SSL://k-{{id}}.example:443": 'broker-2.default.svc","k-2.example"]',
+    f"{MANAGED},listeners.a.advertise=[fd00::{{id}}]:443": 'ipAddresses: ["127.0.0.1","fd00::3"]',
+    f"{MANAGED},listeners.a.advertise=k-{{id}}.example,listeners.a.certSecret=tls": 'broker-2.default.svc"]',
+    f"{MANAGED},listeners.a.advertise=$(NODE_NAME):443": 'broker-2.default.svc"]',
+    "mode=single,listeners.a.port=9093,listeners.a.advertise=k.example:443": 'ADVERTISE, value: "k.example:443"',
     "listeners.plain.port=9095,listeners.plain.tls=false": 'FLOTILLA_LISTENER_PLAIN_TLS, value: "false"',
     "listeners.my-apps.port=9093": "{ name: kafka-my-apps, port: 9093 }",
     "listeners.a.port=9093,listeners.a.certSecret=tls,listeners.a.clientCaSecret=ca": "mountPath: /listener-a-ca",
@@ -78,6 +85,8 @@ REFUSED = {
     "listeners.a.port=9093,listeners.a.tls=false,listeners.a.certSecret=tls": "listeners.a has tls=false",
     "listeners.a.port=9093,listeners.a.tls=true,tls.enabled=false": "has no certificate: set certSecret",
     "listeners.a.port=9093,listeners.a.advertise=0.0.0.0": '"0.0.0.0" is not a HOST:PORT',
+    "listeners.a.port=9093,listeners.a.advertise=k.$(NAMESPACE).example:443": "the same for all brokers: put {id}",
+    "listeners.outside.login=required": "set outside.addresses",
     "bucket.url=backups": "url",
     "bucket.keysSecret=keys": "needs bucket.url",
     "zones.racks=true": "needs Kubernetes 1.35",
@@ -131,9 +140,9 @@ def listeners() -> None:
         compare_listeners(CHART, report)
 
 
-def pod_templates(given: str) -> tuple[str, ...]:
+def pod_templates(given: str, chart: Path = CHART) -> tuple[str, ...]:
     """The templates of the pods that keep running, whose hashes decide whether Kubernetes sees a pod as outdated."""
-    documents = helm("template", "--set", given).stdout.split("---\n")
+    documents = helm("template", "--set", given, chart=chart).stdout.split("---\n")
     running = [text for text in documents if re.search(r"^kind: (StatefulSet|Deployment)$", text, re.MULTILINE)]
     return tuple(text.partition("\n  template:\n")[2] for text in running)
 
@@ -146,6 +155,30 @@ def scaling() -> None:
     reserved = helm("template", "--set=outside.addresses={a:1,b:1,c:1,d:1}").stdout
     services = re.findall(r"name: broker-(\d+)-outside", reserved)
     report.check("a reserved address is known, but has no service", "4=d:1" in reserved and services == ["1", "2", "3"])
+
+
+def outside_addresses() -> None:
+    def pods(hosts: str, chart: Path = CHART) -> tuple[str, ...]:
+        addresses = ",".join(f"{host}:1" for host in hosts)
+        templates = pod_templates(f"outside.addresses={{{addresses}}},brokers.replicas={len(hosts)}", chart)
+        report.require(f"the hosts {hosts} render", any(templates))
+        return templates
+
+    installed = pods("abcd")
+    report.check("a broker with a new address changes no pod", pods("abc") == installed)
+    report.check("another address of broker 3 changes the pods", pods("abxd") != installed)
+
+    # `helm template` reads no cluster, so a copy of the chart contains the ConfigMap of the installation.
+    with tempfile.TemporaryDirectory() as folder:
+        chart = Path(shutil.copytree(CHART, f"{folder}/chart"))
+        file = chart / "templates/_listeners.tpl"
+        present = 'dict "data" (dict "outside-brokers" "1=a:1,2=b:1,3=c:1,4=d:1" "outside-revision" "0")'
+        file.write_text(file.read_text().replace('lookup "v1" "ConfigMap" .Release.Namespace "flotilla"', present))
+
+        for hosts, is_kept in {"abcd": True, "abcde": True, "abcx": False, "abc": False}.items():
+            outcome = "keeps" if is_kept else "changes"
+            is_right = (pods(hosts, chart) == installed) == is_kept
+            report.check(f"an upgrade from abcd to {hosts} {outcome} the pods", is_right)
 
 
 def dependency() -> None:
@@ -206,7 +239,7 @@ def manifests() -> None:
 
 
 if __name__ == "__main__":
-    for story in lint, values, listeners, scaling, dependency, manifests:
+    for story in lint, values, listeners, scaling, outside_addresses, dependency, manifests:
         report.point = story.__name__
         story()
 

@@ -45,8 +45,9 @@ def samples() -> Iterator[Values]:
     for is_plain, own in itertools.product((True, "yes", False), ({}, {"tls": True})):
         yield {"settings": {"plain-kafka": is_plain}, "listeners": {"kafka": {"login": "required", **own}}}
 
+    # Only a single broker may advertise an address without its id.
     for address in ADVERTISED:
-        yield {"listeners": {"apps": {"port": 9093, "advertise": address}}}
+        yield {"mode": "single", "listeners": {"apps": {"port": 9093, "advertise": address}}}
 
 
 def render(chart: Path, values: Values) -> subprocess.CompletedProcess[str]:
@@ -58,6 +59,7 @@ def create_mounts(root: Path) -> None:
     """Creates the files that the secrets would put into the pod of broker 1."""
     script = """flotilla certs init
         flotilla certs node 1 --host broker-1.flotilla.svc
+        flotilla certs node 101 --host broker-1.flotilla.svc
         mkdir token; echo 0123456789abcdef0123456789abcdef > token/admin-token
         for name in apps kafka outside; do
             install -D certs/node-1.pem listener-$name-cert/tls.crt
@@ -77,6 +79,8 @@ def check_config(manifest: str, root: Path) -> subprocess.CompletedProcess[str]:
 
     container = manifest.partition("- name: broker\n")[2].partition("ports:")[0]
     variables = dict(re.findall(r'name: (FLOTILLA_\w+),?\s+value: "?(.*?)"?(?: })?$', container, re.MULTILINE))
+    for listed in re.findall(r'outside-brokers: "(.*)"', manifest):
+        variables["FLOTILLA_OUTSIDE_BROKERS"] = listed
     variables |= {"FLOTILLA_ID": "1", "PATH": os.environ["PATH"]}
 
     command = ["flotilla", "config", "check", f"--config={root}/flotilla.toml"]

@@ -108,7 +108,7 @@ tls:
 
 outside:
   # HOST:PORT for each broker, in the order of the ids. Each address must lead to the service broker-ID-outside.
-  # A change to the list restarts all brokers, so you can also list the addresses of brokers that you will add later.
+  # Appending an address restarts no broker. Any other change restarts all brokers, one at a time.
   addresses: []
   # LoadBalancer, NodePort or ClusterIP. With NodePort, PORT is the node port.
   serviceType: LoadBalancer

@@ -1,6 +1,7 @@
 {{/*
-Refuses the listeners with which a broker would not start. Otherwise, the Job `roll` would stop a broker before anyone
-sees the error. `.ci/package chart` compares these rules with `flotilla config check`.
+Refuses the listeners with which a broker would not start, or with which clients would reach only one broker. Otherwise,
+the Job `roll` would stop a broker before anyone sees the error. `.ci/package chart` compares these rules with
+`flotilla config check`.
 */}}
 {{- define "flotilla.checkListeners" -}}
 {{- $taken := list 7001 7101 8001 8101 9092 }}
@@ -14,6 +15,8 @@ sees the error. `.ci/package chart` compares these rules with `flotilla config c
     {{- if or $port $listener.advertise }}
       {{- fail (printf "listeners.%s has its addresses from the chart: remove port and advertise" $name) }}
     {{- end }}
+  {{- else if and (eq $name "outside") (not $port) }}
+    {{- fail "listeners.outside configures the listener of outside.addresses, which is empty: set outside.addresses" }}
   {{- else if or (not $port) (has $port $taken) }}
     {{- fail (printf "listeners.%s needs a port that is not in %v" $name $taken) }}
   {{- else }}
@@ -75,18 +78,32 @@ sees the error. `.ci/package chart` compares these rules with `flotilla config c
 {{- end }}
 {{- end }}
 
+{{/* The value of `advertise` as HOST or HOST:PORT, as the broker reads it. */}}
+{{- define "flotilla.advertisedAddress" -}}
+{{- $address := regexReplaceAll `(?i)^(https?|tcp|kafka|(sasl_)?(plaintext|ssl))://|/+$` (trim .) "" }}
+
+{{- /* A port alone is on the loopback address, and an IPv6 address without a port needs no brackets. */}}
+{{- if regexMatch `^[0-9]+$` $address }}
+  {{- $address = print "127.0.0.1:" $address }}
+{{- else if regexMatch `^([0-9A-Fa-f:]*::[0-9A-Fa-f:.]*|([0-9A-Fa-f]{1,4}:){7}[0-9A-Fa-f]{1,4})$` $address }}
+  {{- $address = printf "[%s]" $address }}
+{{- end }}
+{{- $address }}
+{{- end }}
+
+{{/* The host that a listener advertises for the broker `id`. Empty if only the pod knows the host. */}}
+{{- define "flotilla.advertisedHost" -}}
+{{- $text := .listener.advertise | default "" | replace "{id}" .id | replace "$(FLOTILLA_ID)" .id }}
+{{- $address := replace "$(NAMESPACE)" .root.Release.Namespace $text | include "flotilla.advertisedAddress" }}
+{{- $host := regexReplaceAll `:[^:\]]*$` $address "" | trimAll "[]" }}
+{{- if not (contains "$(" $host) }}{{ $host }}{{ end }}
+{{- end }}
+
 {{- define "flotilla.checkAdvertise" -}}
 {{- with $text := .listener.advertise | default "" | trim }}
   {{- /* The broker replaces {id}, and Kubernetes replaces $(VARIABLE). */}}
-  {{- $address := regexReplaceAll `\{id\}|\$\(\w+\)` $text "1" }}
-  {{- $address = regexReplaceAll `(?i)^(https?|tcp|kafka|(sasl_)?(plaintext|ssl))://|/+$` $address "" }}
-
-  {{- /* A port alone is on the loopback address, and an IPv6 address without a port needs no brackets. */}}
-  {{- if regexMatch `^[0-9]+$` $address }}
-    {{- $address = print "127.0.0.1:" $address }}
-  {{- else if regexMatch `^([0-9A-Fa-f:]*::[0-9A-Fa-f:.]*|([0-9A-Fa-f]{1,4}:){7}[0-9A-Fa-f]{1,4})$` $address }}
-    {{- $address = printf "[%s]" $address }}
-  {{- end }}
+  {{- $placeholder := `\{id\}|\$\(\w+\)` }}
+  {{- $address := regexReplaceAll $placeholder $text "1" | include "flotilla.advertisedAddress" }}
 
   {{- $hasForm := regexMatch `^([\w.%-]{1,255}|\[[\w.%:-]{1,255}\])(:0*[1-9][0-9]{0,4})?$` $address }}
   {{- $port := regexFind `:[0-9]+$` $address | trimPrefix ":" | atoi }}
@@ -95,5 +112,35 @@ sees the error. `.ci/package chart` compares these rules with `flotilla config c
     {{- fail (printf "listeners.%s.advertise: %q is not a HOST:PORT to which clients can connect, such as %s"
       $.name $text "kafka-{id}.example.com:443") }}
   {{- end }}
+
+  {{- if and (eq $.root.Values.mode "cluster") (replace "$(NAMESPACE)" "" $text | regexMatch $placeholder | not) }}
+    {{- fail (printf "listeners.%s.advertise: %q is the same for all brokers: put {id} into the host or the port"
+      $.name $text) }}
+  {{- end }}
 {{- end }}
+{{- end }}
+
+{{/* The setting outside-brokers. */}}
+{{- define "flotilla.outsideBrokers" -}}
+{{ range $index, $address := . }}{{ if $index }},{{ end }}{{ add1 $index }}={{ $address }}{{ end }}
+{{- end }}
+
+{{/*
+Counts the changes to outside.addresses that running brokers must restart for. An appended address is no such change,
+because the new broker publishes its own address. Without access to the cluster, as in `helm template`, it stays 0.
+*/}}
+{{- define "flotilla.outsideRevision" -}}
+{{- $present := lookup "v1" "ConfigMap" .Release.Namespace "flotilla" | dig "data" dict }}
+{{- $revision := get $present "outside-revision" | atoi }}
+{{- $wanted := include "flotilla.outsideBrokers" .Values.outside.addresses }}
+{{- with get $present "outside-brokers" }}
+  {{- if not (hasPrefix (print . ",") (print $wanted ",")) }}{{ $revision = add1 $revision }}{{ end }}
+{{- end }}
+{{- $revision }}
+{{- end }}
+
+{{/* Replaces the brokers' pods when it changes. Every cluster has three addresses, so these need no revision. */}}
+{{- define "flotilla.outsideChecksum" -}}
+{{- $addresses := .Values.outside.addresses }}
+{{- list (first (chunk 3 $addresses)) (include "flotilla.outsideRevision" .) | toJson | sha256sum }}
 {{- end }}

@@ -141,10 +141,11 @@ volumes:
   valueFrom:
     fieldRef: { fieldPath: "metadata.labels['topology.kubernetes.io/zone']" }
 {{- end }}
-{{- with $values.outside.addresses }}
+{{- if $values.outside.addresses }}
 - { name: FLOTILLA_OUTSIDE, value: "0.0.0.0:9094" }
 - name: FLOTILLA_OUTSIDE_BROKERS
-  value: {{ range $index, $address := . }}{{ if $index }},{{ end }}{{ add1 $index }}={{ $address }}{{ end }}
+  valueFrom:
+    configMapKeyRef: { name: flotilla, key: outside-brokers }
 {{- end }}
 {{- range $name, $listener := $values.listeners }}
 {{- $prefix := printf "FLOTILLA_LISTENER_%s" ($name | upper | replace "-" "_") }}

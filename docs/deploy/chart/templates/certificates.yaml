@@ -14,12 +14,21 @@
   {{- $names = printf "manager-%s.manager" $id | append $names }}
 {{- end }}
 
+{{- $hosts := list }}
 {{- if and (eq $role "broker") (lt $index (len $.Values.outside.addresses)) }}
-  {{- $host := index $.Values.outside.addresses $index | splitList ":" | first }}
-  {{- if regexMatch "^[0-9.]+$" $host }}
-    {{- $addresses = append $addresses $host }}
+  {{- $hosts = index $.Values.outside.addresses $index | splitList ":" | first | append $hosts }}
+{{- end }}
+{{- range $listener := eq $role "broker" | ternary $.Values.listeners dict }}
+  {{- if and (dig "tls" true $listener) (not $listener.certSecret) }}
+    {{- $hosts = include "flotilla.advertisedHost" (dict "root" $ "listener" $listener "id" $id) | append $hosts }}
+  {{- end }}
+{{- end }}
+
+{{- range compact $hosts }}
+  {{- if regexMatch "^[0-9.]+$|:" . }}
+    {{- $addresses = append $addresses . }}
   {{- else }}
-    {{- $names = append $names $host }}
+    {{- $names = append $names . }}
   {{- end }}
 {{- end }}
 ---

@@ -7,6 +7,11 @@ metadata:
 data:
   flotilla.toml: |
     {{- include "flotilla.config" . | nindent 4 }}
+  {{- with .Values.outside.addresses }}
+  # The list is not in the pods' template, so that an appended address replaces no pod.
+  outside-brokers: {{ include "flotilla.outsideBrokers" . | quote }}
+  outside-revision: {{ include "flotilla.outsideRevision" $ | quote }}
+  {{- end }}
 ---
 # The managers cannot change after the installation. Kubernetes refuses such a change to this object, also where the
 # chart's own check is skipped. Argo CD applies the object first, and so stops before it changes a node.

@@ -60,6 +60,9 @@ spec:
       {{- $labels := dict "app" (printf "flotilla-%s" $role) }}
       {{- $checksum := include "flotilla.config" $ | sha256sum }}
       {{- $annotations := dict "kubectl.kubernetes.io/default-container" $role "checksum/config" $checksum }}
+      {{- if and (eq $role "broker") $.Values.outside.addresses }}
+        {{- $_ := include "flotilla.outsideChecksum" $ | set $annotations "checksum/outside" }}
+      {{- end }}
       {{- include "flotilla.podMetadata" (dict "root" $ "labels" $labels "annotations" $annotations) | nindent 6 }}
     spec:
       {{- $pod := dict "root" $ "role" $role "own" $own "ids" $possibleIds "ports" $ports "single" $single }}
