@@ -3,7 +3,7 @@
 
 use axum::http::{HeaderMap, StatusCode};
 use broker_core::record::builder::NewRecord;
-use broker_core::record::named::{self, JobName, Repeat, Repeats};
+use broker_core::record::named::{self, DeduplicationId, Repeat, Repeats};
 use broker_core::service::PartitionError;
 use manager_metadata::FeatureLevel;
 
@@ -29,7 +29,7 @@ impl Stored {
 }
 
 /// The id in a request's `Idempotency-Key`. The IETF's draft puts the id in quotes, and most clients do not.
-pub(crate) fn idempotency_key(headers: &HeaderMap) -> Result<Option<JobName>, HttpError> {
+pub(crate) fn idempotency_key(headers: &HeaderMap) -> Result<Option<DeduplicationId>, HttpError> {
     let mut values = headers.get_all(IDEMPOTENCY_KEY).iter();
     let Some(value) = values.next() else { return Ok(None) };
     if values.next().is_some() {
@@ -38,16 +38,18 @@ pub(crate) fn idempotency_key(headers: &HeaderMap) -> Result<Option<JobName>, Ht
 
     let id = value.as_bytes();
     let id = id.strip_prefix(b"\"").and_then(|rest| rest.strip_suffix(b"\"")).unwrap_or(id);
-    JobName::new(id).map(Some).map_err(|why| HttpError::invalid(format!("invalid Idempotency-Key: {why}")))
+    DeduplicationId::new(id)
+        .map(Some)
+        .map_err(|why| HttpError::invalid(format!("invalid Idempotency-Key: {why}")))
 }
 
 impl Gateway {
     /// Fails while some replicas would not remember ids.
-    pub(crate) fn check_job_ids(&self) -> Result<(), HttpError> {
+    pub(crate) fn check_deduplication(&self) -> Result<(), HttpError> {
         if self.backend.feature_level() >= FeatureLevel::ORDERED_JOBS {
             return Ok(());
         }
-        Err(HttpError::new(StatusCode::SERVICE_UNAVAILABLE, PartitionError::NoJobIds))
+        Err(HttpError::new(StatusCode::SERVICE_UNAVAILABLE, PartitionError::NoDeduplication))
     }
 
     /// Appends those of the records whose ids are new, in one batch. `ids` are the records' ids, which all differ.
@@ -55,7 +57,7 @@ impl Gateway {
         &self,
         topic: &str,
         partition: i32,
-        ids: &[JobName],
+        ids: &[DeduplicationId],
         records: &[NewRecord],
     ) -> Result<Vec<Stored>, HttpError> {
         let mut stored = vec![None; records.len()];
@@ -77,7 +79,7 @@ impl Gateway {
                     }
                 }
                 Err(Repeats(repeats)) => {
-                    for Repeat { position, offset, is_same } in repeats {
+                    for Repeat { position, offset, is_same, .. } in repeats {
                         let index = *unsent.get(position).ok_or_else(|| {
                             HttpError::new(StatusCode::BAD_GATEWAY, "the leader's response is invalid")
                         })?;
@@ -100,7 +102,7 @@ fn checked(appended: Result<i64, Failed>) -> Result<Result<i64, Repeats>, Failed
     }
 }
 
-fn conflict(id: &JobName, partition: i32, offset: i64) -> HttpError {
+fn conflict(id: &DeduplicationId, partition: i32, offset: i64) -> HttpError {
     let id = id.as_str();
     let why = format!(
         "the id '{id}' belongs to the message at offset {offset} of partition {partition}, which has another key or \

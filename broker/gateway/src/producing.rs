@@ -126,7 +126,7 @@ pub(crate) async fn produce(
         return Err(HttpError::invalid("use Idempotency-Key, or producer and sequence, not both"));
     }
     authorize()?;
-    id.as_ref().map_or(Ok(()), |_| gateway.check_job_ids())?;
+    id.as_ref().map_or(Ok(()), |_| gateway.check_deduplication())?;
 
     let limit = gateway.backend.batch_rules(name.as_str().into()).max_bytes;
     let (value, _permit) = gateway

@@ -74,11 +74,11 @@ pub(crate) fn of_partition(error: &PartitionError) -> ResponseError {
         | PartitionError::NotReady
         | PartitionError::Early { .. }
         | PartitionError::Stopping => ResponseError::NotLeaderOrFollower,
-        PartitionError::Overloaded | PartitionError::NoMajority | PartitionError::JobIdInFlight => {
+        PartitionError::Overloaded | PartitionError::NoMajority | PartitionError::IdInFlight => {
             ResponseError::NotEnoughReplicas
         }
-        PartitionError::RepeatedJobIds(_) => ResponseError::DuplicateResource,
-        PartitionError::NoJobIds => ResponseError::InvalidRequest,
+        PartitionError::RepeatedIds(_) => ResponseError::DuplicateResource,
+        PartitionError::NoDeduplication => ResponseError::InvalidRequest,
         PartitionError::LateJob(_) => ResponseError::GroupMaxSizeReached,
         PartitionError::Unknown => ResponseError::RequestTimedOut,
         PartitionError::OutOfOrderSequence { .. } => ResponseError::OutOfOrderSequenceNumber,

@@ -17,7 +17,7 @@ use broker_client::queues::{JobId, QueueOutlook};
 use broker_client::{ErrorKind, IfAbsent};
 use broker_core::record::MAX_BATCH_BYTES;
 use broker_core::record::builder::{MAX_BATCH_SIZE, NewRecord};
-use broker_core::record::named::{JobName, Repeats};
+use broker_core::record::named::{DeduplicationId, Repeats};
 use broker_core::record::partitioner::partition_of;
 use broker_core::record::timestamp::{unit_mistake, with_topic_name};
 use flotilla_ops::input::time;
@@ -48,7 +48,7 @@ pub(super) struct SendOptions {
     /// How many ids to keep. The input may be endless.
     pub(super) most_ids: usize,
     /// The name of the only record.
-    pub(super) id: Option<JobName>,
+    pub(super) id: Option<DeduplicationId>,
     /// Whether the brokers refuse a job that could not run on time.
     pub(super) refuses_late_jobs: bool,
 }

@@ -69,9 +69,10 @@ pub enum BatchRefusal {
     /// A link's step does not begin at the end of the partition, or the link has ended.
     #[error("the link's write does not start at the end of the partition, or the link has ended")]
     StaleCopy,
-    /// A named batch repeats the id of a record that the log contains, committed or not.
-    #[error("the log already contains a job with this id")]
-    RepeatedJobId,
+    /// A named batch repeats the id of a record that the log contains, committed or not. Or a replacement
+    /// has no permit.
+    #[error("the log already contains a job with this deduplication id")]
+    RepeatedId,
 }
 
 impl Answer {

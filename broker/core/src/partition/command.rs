@@ -4,7 +4,7 @@ use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 
 use super::compaction::entries::BeginPass;
-use super::job_ids::table::DateJobIds;
+use super::deduplication::commands::{DateIds, FollowJobs};
 use super::producers::ages::AgeProducers;
 use super::remote::entries::{ForgetUploads, TimelineId, Uploaded};
 use super::retention::seals::Seal;
@@ -37,8 +37,10 @@ pub enum Command {
     LocalStartAt(Offset),
     /// An upload to another timeline than the first. Such timelines exist only from feature level 11 on.
     UploadedTo(TimelineId, Uploaded),
-    /// Of job ids.
-    DateJobIds(DateJobIds),
+    /// Of deduplication ids.
+    DateIds(DateIds),
+    /// The same, and which jobs the ids follow. Propose it only from feature level 14 on.
+    FollowJobs(DateIds, FollowJobs),
 }
 
 impl Command {
@@ -78,4 +80,4 @@ macro_rules! encoded_as_command {
     )*};
 }
 
-encoded_as_command!(Seal, BeginPass, UseTransactions, Settle, AgeProducers, DateJobIds);
+encoded_as_command!(Seal, BeginPass, UseTransactions, Settle, AgeProducers, DateIds);

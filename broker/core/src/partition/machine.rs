@@ -27,8 +27,8 @@ use tokio::sync::watch;
 use super::SPARE_SLOTS;
 use super::answer::{Answer, BatchRefusal};
 use super::command::Command;
+use super::deduplication::pending::PendingIds;
 use super::index::BatchIndex;
-use super::job_ids::pending::PendingIds;
 use super::link::entries::with_epoch;
 use super::producers::ages::Ages;
 use super::producers::early::{EarlyBatches, INSISTS, UNKNOWN_INSISTS};
@@ -253,7 +253,8 @@ impl PartitionMachine {
             }
             Command::ForgetUploads(command) => self.state.forget_uploads(command, epoch),
             Command::LocalStartAt(offset) => self.first_needed = self.state.local_start_at(offset),
-            Command::DateJobIds(command) => self.state.date_job_ids(command),
+            Command::DateIds(date) => self.state.date_ids(date, None),
+            Command::FollowJobs(date, follow) => self.state.date_ids(date, Some(follow)),
             Command::UseTransactions(command) => {
                 if self.state.use_transactions(command.closed_max) {
                     self.validator.rebuild();
@@ -366,8 +367,8 @@ impl LogMachine for PartitionMachine {
         if let Err(why) = self.validator.check(&summary) {
             return refused(why);
         }
-        if self.pending_ids.is_repeated(&batch, &self.state) {
-            return refused(BatchRefusal::RepeatedJobId);
+        if self.pending_ids.refuse(at, &batch, &self.state) {
+            return refused(BatchRefusal::RepeatedId);
         }
         if let Some(numbered) = &summary.numbered {
             let producer = numbered.producer.as_i64();
@@ -419,7 +420,7 @@ impl LogMachine for PartitionMachine {
         };
         let Some(summary) = Self::facts_at(self.appended_end(), id, summary) else { return };
         self.validator.appended(id.index, TxnEvent::of(&summary));
-        self.pending_ids.appended(id.index, bytes);
+        self.pending_ids.appended(id, bytes, &self.state);
         if let Some(numbered) = &summary.numbered {
             let batch = Remembered::of(numbered, summary.base_offset, id.index);
             self.in_flight.entry(numbered.producer).or_default().push_back((numbered.epoch, batch));

@@ -11,20 +11,20 @@
 //! `read_committed` they stop earlier, at the first record of an open transaction.
 //!
 //! Each feature is a *section* with a folder: `producers`, `retention`, `compaction`, `transactions`, `share`,
-//! `job_ids`, `link` and `remote`. It has the feature's state, its entries, and its part of the snapshot.
+//! `deduplication`, `link` and `remote`. It has the feature's state, its entries, and its part of the snapshot.
 
 mod answer;
 mod cold_reads;
 mod command;
 mod compaction;
 mod damage;
+mod deduplication;
 mod ends;
 mod epochs;
 mod followed;
 #[cfg(any(test, feature = "testing"))]
 pub(crate) mod fuzz;
 mod index;
-mod job_ids;
 mod link;
 mod machine;
 mod membership;
@@ -51,10 +51,13 @@ pub use compaction::cleaner;
 pub use compaction::entries::{BeginPass, Keep};
 pub use damage::fillers::{Fillers, Loss};
 pub use damage::holes::Holes;
+pub use deduplication::commands::{
+    DateIds, DeduplicationPolicy, DeduplicationWindow, FollowJobs, FollowedQueue,
+};
+pub use deduplication::permit::ReplacementPermit;
+pub use deduplication::queries::DeduplicationUsage;
 pub use epochs::EpochTable;
 pub use followed::Followed;
-pub use job_ids::partition::JobIdUsage;
-pub use job_ids::table::{DateJobIds, JobIdPolicy};
 pub use machine::{PartitionMachine, producers_of};
 pub use membership::next_change;
 pub use producers::ages::AgeProducers;

@@ -8,9 +8,10 @@ use raft_core::LogId;
 use serde::{Deserialize, Serialize};
 
 use super::compaction::base::Base;
+use super::deduplication::stored::{DatedIds, FollowingIds};
+use super::deduplication::table::DeduplicationIds;
 use super::epochs::EpochTable;
 use super::index::StoredIndex;
-use super::job_ids::table::JobIds;
 use super::producers::ages::Ages;
 use super::producers::table::{self, ProducerId, Window};
 use super::remote::table::{Remote, RowTimelines};
@@ -65,14 +66,22 @@ pub(crate) struct Sections {
     pub(crate) deliveries: Option<Deliveries>,
     pub(crate) link: Option<LinkState>,
     pub(crate) remote: Option<Remote>,
-    pub(crate) job_ids: Option<JobIds>,
+    pub(crate) deduplication: Option<DeduplicationIds>,
 }
 
 impl Stored {
     pub(super) fn write(&self, out: &mut dyn io::Write) -> io::Result<()> {
         let written = match (&self.sections, &self.ages) {
             (
-                Sections { seals, base, transactions, deliveries, link: None, remote: None, job_ids: None },
+                Sections {
+                    seals,
+                    base,
+                    transactions,
+                    deliveries,
+                    link: None,
+                    remote: None,
+                    deduplication: None,
+                },
                 None,
             ) if drops(deliveries).is_none() && locks(deliveries).is_none() => {
                 self.write_for_level_9((seals, base, transactions, deliveries), out)
@@ -146,10 +155,12 @@ impl Stored {
     }
 
     fn write_with_sections(&self, out: &mut dyn io::Write) -> postcard::Result<()> {
-        let Sections { seals, base, transactions, deliveries, link, remote, job_ids } = &self.sections;
+        let Sections { seals, base, transactions, deliveries, link, remote, deduplication } = &self.sections;
         let timelines = remote.as_ref().and_then(Remote::timelines);
         let drops = drops(deliveries);
         let locks = locks(deliveries);
+        let dated_ids = deduplication.as_ref().and_then(DatedIds::of);
+        let following_ids = deduplication.as_ref().and_then(FollowingIds::of);
         let sections = [
             tagged(seals),
             tagged(base),
@@ -161,7 +172,8 @@ impl Stored {
             tagged(&timelines),
             tagged(&drops),
             tagged(&locks),
-            tagged(job_ids),
+            tagged(&dated_ids),
+            tagged(&following_ids),
         ];
 
         let count = sections.iter().flatten().count();
@@ -171,7 +183,8 @@ impl Stored {
 
     /// Fails at an unknown section: a replica without that state would differ from the others.
     fn with_sections(mut self, tagged: Vec<Tagged<'_>>) -> Option<Self> {
-        let Sections { seals, base, transactions, deliveries, link, remote, job_ids } = &mut self.sections;
+        let Sections { seals, base, transactions, deliveries, link, remote, deduplication } =
+            &mut self.sections;
 
         for (tag, bytes) in tagged {
             match tag {
@@ -185,7 +198,8 @@ impl Stored {
                 RowTimelines::TAG => *remote = Some(remote.take()?.with_timelines(decode(bytes)?)?),
                 DropsByGroup::TAG => deliveries.as_mut()?.ledger.restore_drops(decode(bytes)?)?,
                 LocksByGroup::TAG => deliveries.as_mut()?.ledger.restore_locks(decode(bytes)?)?,
-                JobIds::TAG => *job_ids = Some(decode(bytes)?),
+                DatedIds::TAG => *deduplication = Some(decode::<DatedIds>(bytes)?.into_table()?),
+                FollowingIds::TAG => *deduplication = Some(decode::<FollowingIds>(bytes)?.into_table()?),
                 _ => return None,
             }
         }
@@ -193,7 +207,8 @@ impl Stored {
     }
 
     fn sections_fit(&self) -> bool {
-        let Sections { seals, base, transactions, deliveries, link, remote, job_ids } = &self.sections;
+        let Sections { seals, base, transactions, deliveries, link, remote, deduplication: _ } =
+            &self.sections;
         let offsets = &(self.start..self.end);
 
         fits(seals, offsets)
@@ -203,7 +218,6 @@ impl Stored {
             && fits(&self.ages, offsets)
             && fits(link, offsets)
             && fits(remote, offsets)
-            && fits(job_ids, offsets)
     }
 }
 

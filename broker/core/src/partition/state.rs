@@ -12,6 +12,7 @@ use raft_core::LogIndex;
 
 use super::compaction::base::Base;
 use super::compaction::rows::Row;
+use super::deduplication::permit::Permits;
 use super::ends::ReadEnds;
 use super::epochs::EpochTable;
 use super::index::{BatchIndex, BatchPosition, Latest};
@@ -36,6 +37,8 @@ pub struct PartitionState {
     pub(crate) producers: Arc<SharedProducers>,
     /// The open transactions after all appended entries, committed or not.
     pub(crate) appended: Mutex<Option<OpenTxns>>,
+    /// The replacements that this leader may append. Not replicated.
+    pub(super) permits: Permits,
     /// The bytes of the batches that this replica has committed or served since it was opened.
     pub traffic: AtomicU64,
 }

@@ -239,13 +239,14 @@ pub enum PartitionError {
     StaleCopy,
     /// Records of a named batch have the ids of committed records.
     #[error("{0}")]
-    RepeatedJobIds(Repeats),
-    /// A named batch repeats the id of a record that was not committed when the batch was checked.
-    #[error("another job with the same id is being stored; try again")]
-    JobIdInFlight,
+    RepeatedIds(Repeats),
+    /// A named batch repeats the id of a record that was not committed when the batch was checked. Or a replacement
+    /// must wait until a change of the earlier job is committed.
+    #[error("the job with this deduplication id is being stored or is changing state; try again")]
+    IdInFlight,
     /// Some replicas would not remember the ids of a named batch.
-    #[error("job ids need feature level 13: upgrade all managers and brokers")]
-    NoJobIds,
+    #[error("deduplication ids need feature level 13: upgrade all managers and brokers")]
+    NoDeduplication,
     /// A limit on delayed records would keep a job of the batch from running on time. The text has the remedy.
     #[error("{0}")]
     LateJob(String),

@@ -11,7 +11,7 @@ use serde::{Deserialize, Serialize};
 
 use super::partition::{PartitionError, PartitionRead};
 use crate::link::CheckedCopy;
-use crate::record::named::Claims;
+use crate::record::named::BatchIds;
 use crate::record::{CheckedBatch, DEFAULT_MAX_BATCH_BYTES, LeaderEpoch, Offset, RecordRules};
 
 /// A committed batch.
@@ -147,16 +147,16 @@ pub trait Partitions: Send + Sync + 'static {
     /// Like [`start_produce`](Self::start_produce) for a [named batch](crate::record::named) with these ids.
     ///
     /// # Errors
-    /// Also [`PartitionError::RepeatedJobIds`], [`PartitionError::JobIdInFlight`] and [`PartitionError::NoJobIds`].
+    /// Also [`PartitionError::RepeatedIds`], [`PartitionError::IdInFlight`] and [`PartitionError::NoDeduplication`].
     async fn start_named(
         &self,
         topic: &str,
         partition: i32,
-        batch: (CheckedBatch, Claims),
+        batch: (CheckedBatch, BatchIds),
         timeout: Duration,
     ) -> Result<Pending, PartitionError> {
         let _ = (topic, partition, batch, timeout);
-        Err(PartitionError::NoJobIds)
+        Err(PartitionError::NoDeduplication)
     }
 
     /// Like [`start_produce`](Self::start_produce) for the step of a link.

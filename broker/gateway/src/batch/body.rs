@@ -5,7 +5,7 @@ use std::fmt::Display;
 use axum::body::Bytes;
 use axum::http::StatusCode;
 use broker_core::record::builder::{Header, NewRecord};
-use broker_core::record::named::JobName;
+use broker_core::record::named::DeduplicationId;
 use serde::{Deserialize, Deserializer};
 use serde_json::value::RawValue;
 
@@ -22,7 +22,7 @@ pub(super) struct NewMessage {
     pub(super) record: NewRecord,
     pub(super) partition: Option<i32>,
     pub(super) time: Option<Time>,
-    pub(super) id: Option<JobName>,
+    pub(super) id: Option<DeduplicationId>,
 }
 
 #[derive(Deserialize)]
@@ -93,7 +93,7 @@ fn parse_message(json: &RawValue) -> Result<NewMessage, HttpError> {
         timestamp_ms: None,
     };
     let time = Time::of(message.timestamp_ms, message.delay_ms)?;
-    let id = message.id.map(|id| id.parse::<JobName>()).transpose();
+    let id = message.id.map(|id| id.parse::<DeduplicationId>()).transpose();
     let id = id.map_err(|why| HttpError::invalid(format!("invalid id: {why}")))?;
     id.iter().for_each(|id| id.add_to(&mut record));
 

@@ -79,7 +79,7 @@ pub(crate) async fn produce(
     let messages = body::parse(&bytes)?;
     drop(bytes);
     if messages.iter().any(|message| message.id.is_some()) {
-        gateway.check_job_ids()?;
+        gateway.check_deduplication()?;
     }
 
     let topic = gateway.topic_to_write(&principal, &name).await?;

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use axum::http::StatusCode;
 use broker_core::record::builder::{self, NewRecord};
-use broker_core::record::named::{JobName, NAMED_RECORDS_MAX};
+use broker_core::record::named::{DeduplicationId, NAMED_RECORDS_MAX};
 use broker_core::record::rejection_reason;
 use futures_util::{StreamExt, stream};
 use tokio::time::Instant;
@@ -31,7 +31,7 @@ pub(super) struct Outcome {
 pub(super) struct Placed {
     pub(super) index: usize,
     pub(super) record: NewRecord,
-    pub(super) id: Option<JobName>,
+    pub(super) id: Option<DeduplicationId>,
 }
 
 /// The messages of one record batch. Either all have ids, which differ, or none has.
@@ -39,7 +39,7 @@ pub(super) struct Placed {
 struct Packed {
     indexes: Vec<usize>,
     records: Vec<NewRecord>,
-    ids: Vec<JobName>,
+    ids: Vec<DeduplicationId>,
     size: usize,
 }
 

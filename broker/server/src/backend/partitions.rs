@@ -5,7 +5,7 @@ use std::time::Duration;
 use async_trait::async_trait;
 use broker_core::link::CheckedCopy;
 use broker_core::partition::{Aging, Command, PartitionReader, producers_of};
-use broker_core::record::named::Claims;
+use broker_core::record::named::BatchIds;
 use broker_core::record::{
     CheckedBatch, Compression, LeaderEpoch, MAX_BATCH_BYTES, Offset, RecordRules, now_ms,
 };
@@ -269,11 +269,11 @@ impl Partitions for ClusterBackend {
         &self,
         topic: &str,
         partition: i32,
-        (batch, claims): (CheckedBatch, Claims),
+        (batch, claims): (CheckedBatch, BatchIds),
         timeout: Duration,
     ) -> Result<Pending, PartitionError> {
         let begun = Instant::now();
-        self.check_job_ids(topic, partition, &claims, timeout).await?;
+        self.check_deduplication(topic, partition, &claims, timeout).await?;
         // This comes second, so that a repeat is reported as a repeat. No Kafka client sends a named batch.
         self.admit_jobs(topic, partition, &batch, timeout.saturating_sub(begun.elapsed())).await?;
 
@@ -302,7 +302,13 @@ impl Partitions for ClusterBackend {
             Leadership::Serving(_) if reader.state().hear(&step.step) => {
                 Ok(Box::pin(std::future::ready(Ok(Produced { base_offset: step.step.from, log_start }))))
             }
-            _ => self.producing.start(group, view, step.bytes, timeout, ProposeOptions::default()).await,
+            _ => {
+                let begun = Instant::now();
+                self.date_copied_ids(group, &reader, &step, timeout).await?;
+
+                let timeout = timeout.saturating_sub(begun.elapsed());
+                self.producing.start(group, view, step.bytes, timeout, ProposeOptions::default()).await
+            }
         }
     }
 

@@ -153,7 +153,7 @@ fn answered(answer: &[u8]) -> Result<Offset, PartitionError> {
         Some(Answer::Refused(BatchRefusal::NotOpen)) => Err(TransactionError::Concurrent.into()),
         Some(Answer::Refused(BatchRefusal::OutsideTransaction)) => Err(TransactionError::InvalidState.into()),
         // The next attempt finds the first record, if that has been committed.
-        Some(Answer::Refused(BatchRefusal::RepeatedJobId)) => Err(PartitionError::JobIdInFlight),
+        Some(Answer::Refused(BatchRefusal::RepeatedId)) => Err(PartitionError::IdInFlight),
         Some(Answer::Refused(BatchRefusal::StaleCopy)) => Err(PartitionError::StaleCopy),
         Some(Answer::Refused(BatchRefusal::NoBatch) | Answer::Stepped) | None => Err(PartitionError::Storage),
     }

@@ -10,9 +10,9 @@
 pub(crate) mod balance;
 pub(crate) mod cleaner;
 pub(crate) mod damage;
+pub(crate) mod deduplication;
 pub(crate) mod disk_use;
 mod future_records;
-pub(crate) mod job_ids;
 pub(crate) mod linked;
 #[cfg(test)]
 mod loading_tests;

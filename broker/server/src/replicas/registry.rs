@@ -13,7 +13,7 @@ use broker_core::service::PartitionRead;
 use parking_lot::{Mutex, RwLock};
 use raft_core::GroupId;
 
-use super::job_ids::JobIdReport;
+use super::deduplication::DeduplicationReport;
 use crate::backup::backups::Backups;
 use crate::elections::Elections;
 use crate::overdue::Overdue;
@@ -28,7 +28,7 @@ pub struct Registry {
     /// The producers of these partitions, and of recently removed ones.
     pub(crate) producers: ProducerHistory,
     /// The job ids of these partitions, as of the last round of retention.
-    pub(crate) job_ids: Mutex<JobIdReport>,
+    pub(crate) job_ids: Mutex<DeduplicationReport>,
     /// The notice about records from the future in these partitions, as of the last round of retention.
     pub(crate) future_records: Mutex<Option<String>>,
     /// Those of these partitions in which an open transaction holds records back.

@@ -20,8 +20,8 @@ use raft_core::GroupId;
 use raft_net::{NodeHandle, Outcome};
 use tokio::task::JoinSet;
 
+use super::deduplication::{self, DeduplicationReport};
 use super::future_records;
-use super::job_ids::{self, JobIdReport};
 use super::record_partitions::{RecordPartition, RecordPartitions};
 use super::registry::Registry;
 use crate::pace::Pace;
@@ -90,7 +90,7 @@ pub(crate) async fn run(client: ManagerClient, registry: Arc<Registry>) {
             let commands = expire(&client, &registry, &mut partitions, &mut replicas).await;
             submit(client.handle(), commands).await;
 
-            *registry.job_ids.lock() = JobIdReport::of(&partitions);
+            *registry.job_ids.lock() = DeduplicationReport::of(&partitions);
             *registry.future_records.lock() = future_records::notice(&partitions);
         }
     }
@@ -137,7 +137,7 @@ async fn expire(
 ) -> Vec<(GroupId, Bytes)> {
     if due(partitions, replicas).is_empty()
         && aging(partitions).next().is_none()
-        && job_ids::expiry(partitions).is_empty()
+        && deduplication::expiry(partitions).is_empty()
         && tiering(partitions, registry, client.handle()).is_empty()
     {
         return Vec::new();
@@ -159,7 +159,7 @@ async fn expire(
         }
     }
     commands.extend(aging(partitions).chain(tiering(partitions, registry, client.handle())));
-    commands.extend(job_ids::expiry(partitions));
+    commands.extend(deduplication::expiry(partitions));
     commands
 }
 

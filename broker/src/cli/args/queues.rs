@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use broker_client::queues::JobId;
-use broker_core::record::named::JobName;
+use broker_core::record::named::DeduplicationId;
 use broker_core::service::share::JobState;
 use clap::{Args, Subcommand, value_parser};
 use flotilla_ops::input::units::{self, UnitError};
@@ -175,7 +175,7 @@ pub struct SendArgs {
     /// Name the job, so that the queue stores it only once. For 24 hours (job.id.window.ms), a repeat with this id
     /// stores nothing, and prints where the first job is. Needs exactly one job.
     #[arg(long, value_name = "ID")]
-    pub id: Option<JobName>,
+    pub id: Option<DeduplicationId>,
 }
 
 /// The flags of `flotilla queue create`.

@@ -92,7 +92,7 @@ def test_ids_expire_and_a_shortened_window_is_reported(start_node):
     queue = HttpQueue([node], "mail")
     assert [_post(queue, job_id)[0] for job_id in "abcca"] == [201, 201, 201, 200, 201]
 
-    node.wait_notice("remembers the job ids of topic 'mail' for only", "limit of 2 ids")
+    node.wait_notice("remembers the deduplication ids of topic 'mail' for only", "limit of 2 ids")
     assert node.metric("flotilla_job_ids") == 2 and 0 < node.metric("flotilla_job_id_window_seconds") < 86_400
 
     node.run("topic", "alter", "mail", "--config=job.id.window.ms=1000")

@@ -3,7 +3,7 @@
 
 use std::collections::{BTreeMap, VecDeque};
 
-use broker_core::partition::{Answer, Command, DateJobIds, JobIdPolicy};
+use broker_core::partition::{Answer, Command, DateIds, DeduplicationWindow};
 use broker_core::record::Offset;
 use broker_core::record::builder::NewRecord;
 use broker_core::record::named::{self, id_of, set_identity};
@@ -27,7 +27,7 @@ pub(super) fn host(mutant: Option<Mutant>) -> Hosted {
     let hosted = partition::host(mutant);
     let shared = hosted.readers.partition.clone().expect("a partition has readers");
     let view = move |_: &dyn LogMachine| {
-        let ids = shared.state.job_id_usage(0).map_or(0, |usage| usage.count);
+        let ids = shared.state.deduplication_usage(0).map_or(0, |usage| usage.count);
         encode(&(shared.view.borrow().high_watermark, ids))
     };
     Hosted { view: Box::new(view), ..hosted }
@@ -36,7 +36,7 @@ pub(super) fn host(mutant: Option<Mutant>) -> Hosted {
 #[derive(Debug, Default)]
 pub(super) struct Senders {
     /// The last of these commands in the log.
-    date: Option<DateJobIds>,
+    date: Option<DateIds>,
     /// The ids that must not be stored again, oldest first, each with its time.
     remembered: VecDeque<(String, i64)>,
     /// The first offset of each batch in the log, by the number of its operation.
@@ -70,11 +70,11 @@ impl Senders {
         Ok(())
     }
 
-    fn dated(&mut self, date: DateJobIds) {
+    fn dated(&mut self, date: DateIds) {
         let kept = self
             .remembered
             .iter()
-            .position(|(_, sent_ms)| date.time_ms < sent_ms + date.policy.window_ms + SLACK_MS);
+            .position(|(_, sent_ms)| date.time_ms < sent_ms + date.window.window_ms + SLACK_MS);
         self.remembered.drain(..kept.unwrap_or(self.remembered.len()));
         self.date = Some(date);
     }
@@ -92,9 +92,10 @@ impl Model for Senders {
             return Command::StartAt(Offset::new(self.end.as_i64() - rng.below(10) as i64)).to_bytes();
         }
 
-        let chosen = JobIdPolicy { window_ms: rng.between(100, 2_000) as i64, max_count: rng.between(5, 60) };
-        let policy = self.date.filter(|_| rng.chance(950)).map_or(chosen, |date| date.policy);
-        DateJobIds { time_ms: (number * OPERATION_MS + rng.below(SKEW_MS)) as i64, policy }.to_bytes()
+        let chosen =
+            DeduplicationWindow { window_ms: rng.between(100, 2_000) as i64, max_count: rng.between(5, 60) };
+        let window = self.date.filter(|_| rng.chance(950)).map_or(chosen, |date| date.window);
+        DateIds { time_ms: (number * OPERATION_MS + rng.below(SKEW_MS)) as i64, window }.to_bytes()
     }
 
     fn batch(&mut self, number: u64, rng: &mut Rng) -> Bytes {
@@ -112,10 +113,10 @@ impl Model for Senders {
     fn applied(&mut self, effect: &Effect) -> Verdict {
         match Answer::from_bytes(&effect.answer) {
             Some(Answer::Appended { .. }) => self.stored(effect.number, &effect.change)?,
-            _ => DateJobIds::from_bytes(&effect.change).into_iter().for_each(|date| self.dated(date)),
+            _ => DateIds::from_bytes(&effect.change).into_iter().for_each(|date| self.dated(date)),
         }
 
-        let most = self.date.map_or(0, |date| date.policy.max_count as usize);
+        let most = self.date.map_or(0, |date| date.window.max_count as usize);
         self.remembered.drain(..self.remembered.len().saturating_sub(most));
 
         let seen: (Offset, u64) = decode(&effect.view)?;

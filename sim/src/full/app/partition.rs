@@ -13,8 +13,8 @@ use std::sync::atomic::Ordering;
 
 use broker_core::partition::cleaner::Policy;
 use broker_core::partition::{
-    AgeProducers, Answer, BatchRefusal, BeginPass, Command, DateJobIds, Keep, PRODUCERS_MAX,
-    PartitionMachine, PartitionState, Seal, WINDOW, producers_of,
+    AgeProducers, Answer, BatchRefusal, BeginPass, Command, DateIds, Keep, PRODUCERS_MAX, PartitionMachine,
+    PartitionState, Seal, WINDOW, producers_of,
 };
 use broker_core::record::{BatchHeader, HEADER_BYTES, MAGIC, Offset};
 use broker_core::service::{CompactionStatus, PartitionView, ProducerIdentity};
@@ -134,9 +134,7 @@ impl LogMachine for Forgetful {
             (Mutant::SnapshotWithoutShareGroups, Body::Command(command)) => {
                 Settle::from_bytes(command).is_some()
             }
-            (Mutant::SnapshotWithoutJobIds, Body::Command(command)) => {
-                DateJobIds::from_bytes(command).is_some()
-            }
+            (Mutant::SnapshotWithoutJobIds, Body::Command(command)) => DateIds::from_bytes(command).is_some(),
             _ => false,
         };
         self.forgets.apply(id, if is_forgotten { &Body::Noop } else { body })?;

@@ -7,6 +7,7 @@ use crate::link::{CheckedCopy, CopyStep};
 use crate::partition::compaction::rows::Row;
 use crate::partition::step::{MAX_STEP_BYTES, Step};
 use crate::partition::summary::{BatchKind, BatchSummary};
+use crate::record::named::BatchIds;
 use crate::record::{BatchError, Batches, DecodedBatch, LeaderEpoch, Offset, patch_epochs};
 
 /// The largest offset that a link can copy. Producers get the rest after a promotion.
@@ -61,6 +62,12 @@ impl CheckedCopy {
         CopyStep::decode(bytes).is_some_and(|(_, chunk)| {
             Batches::new(bytes.slice_ref(chunk)).flatten().any(|batch| batch.header().codec() != 0)
         })
+    }
+
+    /// Whether the step contains a batch with deduplication ids.
+    pub fn has_ids(&self) -> bool {
+        CopyStep::decode(&self.bytes)
+            .is_some_and(|(_, chunk)| BatchIds::of_run(self.bytes.slice_ref(chunk)).next().is_some())
     }
 
     /// Checks the order of the batches, their CRCs and all their records. No config of the topic applies: the source has accepted

@@ -15,7 +15,12 @@ impl PartitionState {
     /// Applies a [`Settle`] that the leader of `epoch` has appended. It counts only if that leader has made it.
     pub(crate) fn settle(&self, settle: &Settle, epoch: LeaderEpoch) -> Bytes {
         let counts = settle.epoch == epoch;
-        self.lock().sections.deliveries.get_or_insert_default().note(settle, counts);
+        let mut inner = self.lock();
+        inner.sections.deliveries.get_or_insert_default().note(settle, counts);
+        if counts {
+            inner.note_endings(settle);
+        }
+
         Bytes::from_static(if counts { Settle::APPLIED } else { b"" })
     }
 

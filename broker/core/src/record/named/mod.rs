@@ -1,29 +1,33 @@
-//! The ids that senders give to jobs, and the identities that workers see.
+//! The deduplication ids that senders give to jobs, and the identities that workers see.
 //!
-//! A *named batch* is an ordinary, uncompressed batch in which every record has the header [`JOB_ID_HEADER`]. The batch
-//! has no producer and the base sequence -2, by which every replica recognises it. A partition refuses a named batch
-//! that repeats an id.
+//! A *named batch* is an ordinary, uncompressed batch in which every record has a deduplication id in the header
+//! [`IDENTITY_HEADER`]. The batch has no producer and the base sequence -2, by which every replica recognises it. A
+//! partition refuses a named batch that repeats an id.
+//!
+//! A *replacement* is a named batch with one record and the base sequence -3. It takes over its id, and cancels the job
+//! that had the id. It needs feature level 14.
 //!
 //! A Produce request carries a named batch behind a prefix, so that a broker which would not check the ids refuses the
 //! bytes.
 
-mod claims;
+mod ids;
+mod repeats;
 
-use std::fmt;
 use std::str::FromStr;
 
 use bytes::Bytes;
 
-pub use self::claims::Claims;
-pub(crate) use self::claims::{Claim, IdHash};
+pub use self::ids::BatchIds;
+pub(crate) use self::ids::{HashedId, IdHash};
+pub use self::repeats::{JobStatus, Repeat, Repeats};
 use super::builder::{self, NewRecord, Sequence};
 use super::content::Content;
 use super::header::HEADER_BYTES;
 
-/// The header that contains a job's identity: the sender's id, or the identity that the job had before a redrive.
-pub const JOB_ID_HEADER: &str = "__job.id";
+/// The header that contains a job's identity: its deduplication id, or the identity that it had before a redrive.
+pub const IDENTITY_HEADER: &str = "__job.id";
 /// The longest id, in bytes.
-pub const JOB_ID_BYTES_MAX: usize = 255;
+pub const ID_BYTES_MAX: usize = 255;
 /// The most records in a named batch. Every replica reads them on its Raft thread.
 pub const NAMED_RECORDS_MAX: usize = 500;
 
@@ -36,22 +40,22 @@ const PREFIX: &[u8; 17] = b"flotilla job ids\x81";
 /// An id that no job can have.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 #[error(
-    "a job id must have 1 to {JOB_ID_BYTES_MAX} bytes of UTF-8, without control characters and without spaces at its \
-     ends"
+    "a deduplication id must have 1 to {ID_BYTES_MAX} bytes of UTF-8, without control characters and without spaces \
+     at its ends"
 )]
-pub struct InvalidJobId;
+pub struct InvalidDeduplicationId;
 
-/// The name that a sender gives to a job.
+/// The value that a sender gives to a job, so that the job is stored only once.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
-pub struct JobName(String);
+pub struct DeduplicationId(String);
 
-impl JobName {
+impl DeduplicationId {
     /// Checks an id.
     ///
     /// # Errors
-    /// [`InvalidJobId`]
-    pub fn new(id: &[u8]) -> Result<Self, InvalidJobId> {
-        as_id(id, JOB_ID_BYTES_MAX).map(|id| Self(id.to_owned())).ok_or(InvalidJobId)
+    /// [`InvalidDeduplicationId`]
+    pub fn new(id: &[u8]) -> Result<Self, InvalidDeduplicationId> {
+        as_id(id, ID_BYTES_MAX).map(|id| Self(id.to_owned())).ok_or(InvalidDeduplicationId)
     }
 
     /// The id.
@@ -67,14 +71,14 @@ impl JobName {
 
 /// Gives a record an identity, in place of any other.
 pub fn set_identity(record: &mut NewRecord, identity: String) {
-    record.headers.retain(|(name, _)| name != JOB_ID_HEADER);
-    record.headers.push((JOB_ID_HEADER.to_owned(), Some(identity.into_bytes())));
+    record.headers.retain(|(name, _)| name != IDENTITY_HEADER);
+    record.headers.push((IDENTITY_HEADER.to_owned(), Some(identity.into_bytes())));
 }
 
-impl FromStr for JobName {
-    type Err = InvalidJobId;
+impl FromStr for DeduplicationId {
+    type Err = InvalidDeduplicationId;
 
-    fn from_str(id: &str) -> Result<Self, InvalidJobId> {
+    fn from_str(id: &str) -> Result<Self, InvalidDeduplicationId> {
         Self::new(id.as_bytes())
     }
 }
@@ -87,7 +91,7 @@ fn as_id(bytes: &[u8], most: usize) -> Option<&str> {
 
 /// The valid id in a record's header.
 pub fn id_of(record: &Content) -> Option<&str> {
-    let (_, id) = record.headers().filter(|(name, _)| *name == JOB_ID_HEADER.as_bytes()).last()?;
+    let (_, id) = record.headers().filter(|(name, _)| *name == IDENTITY_HEADER.as_bytes()).last()?;
     as_id(id?, IDENTITY_BYTES_MAX)
 }
 
@@ -112,7 +116,13 @@ pub fn encode(records: &[NewRecord]) -> Bytes {
     [&PREFIX[..], &builder::encode(SEQUENCE, records)].concat().into()
 }
 
-/// Whether [`encode`] has made these bytes of a Produce request.
+/// Encodes a replacement for a Produce request. The record must have an id.
+pub fn encode_replacement(record: &NewRecord) -> Bytes {
+    let batch = builder::encode(Sequence { first: -3, ..SEQUENCE }, std::slice::from_ref(record));
+    [&PREFIX[..], &batch].concat().into()
+}
+
+/// Whether [`encode`] or [`encode_replacement`] has made these bytes of a Produce request.
 pub fn is_wrapped(bytes: &[u8]) -> bool {
     bytes.starts_with(PREFIX)
 }
@@ -122,50 +132,23 @@ pub fn unwrap(bytes: &Bytes) -> Option<Bytes> {
     is_wrapped(bytes).then(|| bytes.slice(PREFIX.len()..))
 }
 
-/// Whether the header of a batch says that the batch is named.
-fn is_named(batch: &[u8]) -> bool {
-    // The producer's id, its epoch and the base sequence come before the number of records.
-    const MARK: [u8; 14] = [255, 255, 255, 255, 255, 255, 255, 255, 255, 255, 255, 255, 255, 254];
-    batch.get(HEADER_BYTES - 4 - MARK.len()..HEADER_BYTES - 4) == Some(&MARK[..])
-}
-
-/// A record of a named batch whose id the partition remembers.
+/// What a named batch does about an id that the partition remembers.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Repeat {
-    /// The record's position in the batch, from 0.
-    pub position: usize,
-    /// The offset of the first record with this id.
-    pub offset: i64,
-    /// Whether both records have the same key and value. Otherwise the sender has used one id for two jobs.
-    pub is_same: bool,
+enum Kind {
+    /// The batch is refused.
+    Once,
+    Replacement,
 }
 
-/// Why a named batch was refused. A Produce response has this text as its error message, with DUPLICATE_RESOURCE.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Repeats(pub Box<[Repeat]>);
-
-impl fmt::Display for Repeats {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str("repeated job ids:")?;
-        self.0
-            .iter()
-            .try_for_each(|Repeat { position, offset, is_same }| write!(f, " {position},{offset},{is_same}"))
-    }
-}
-
-impl Repeats {
-    /// Reads the error message of a Produce response.
-    pub fn parse(message: &str) -> Option<Self> {
-        let parse = |repeat: &str| {
-            let (position, rest) = repeat.split_once(',')?;
-            let (offset, is_same) = rest.split_once(',')?;
-            Some(Repeat {
-                position: position.parse().ok()?,
-                offset: offset.parse().ok()?,
-                is_same: is_same.parse().ok()?,
-            })
-        };
-        message.strip_prefix("repeated job ids: ")?.split(' ').map(parse).collect::<Option<_>>().map(Self)
+impl Kind {
+    /// `None` unless the header of the batch says that the batch is named.
+    fn of(batch: &[u8]) -> Option<Self> {
+        // The producer's id, its epoch and the base sequence come before the number of records.
+        match batch.get(HEADER_BYTES - 18..HEADER_BYTES - 4)?.strip_prefix(&[255; 13])? {
+            [254] => Some(Self::Once),
+            [253] => Some(Self::Replacement),
+            _ => None,
+        }
     }
 }
 
@@ -195,10 +178,10 @@ mod tests {
     #[test]
     fn an_id_is_short_visible_text() {
         for id in ["invoice-17", "größe 2", &"x".repeat(255)] {
-            assert_eq!(id.parse::<JobName>().map(|name| name.0), Ok(id.to_owned()));
+            assert_eq!(id.parse::<DeduplicationId>().map(|name| name.0), Ok(id.to_owned()));
         }
         for id in [&b""[..], b" a", b"a\r", b"a\0b", b"\xff", &[b'x'; 256]] {
-            assert_eq!(JobName::new(id), Err(InvalidJobId), "{id:?}");
+            assert_eq!(DeduplicationId::new(id), Err(InvalidDeduplicationId), "{id:?}");
         }
     }
 
@@ -208,17 +191,10 @@ mod tests {
         assert!(CheckedBatch::parse(bytes.clone(), 1 << 20).is_err());
 
         let batch = CheckedBatch::parse(unwrap(&bytes).expect("the prefix"), 1 << 20).expect("a batch");
-        assert!(is_named(batch.bytes()));
-        assert!(!is_named(&builder::encode(Sequence { first: -1, ..SEQUENCE }, &[NewRecord::of("job")])));
-    }
-
-    #[test]
-    fn repeats_survive_their_message() {
-        let repeat = |position, is_same| Repeat { position, offset: 17, is_same };
-        let repeats = Repeats([repeat(0, true), repeat(3, false)].into());
-
-        assert_eq!(repeats.to_string(), "repeated job ids: 0,17,true 3,17,false");
-        assert_eq!(Repeats::parse(&repeats.to_string()), Some(repeats));
-        assert_eq!(Repeats::parse("repeated job ids:"), None);
+        assert_eq!(Kind::of(batch.bytes()), Some(Kind::Once));
+        assert_eq!(
+            Kind::of(&builder::encode(Sequence { first: -1, ..SEQUENCE }, &[NewRecord::of("job")])),
+            None
+        );
     }
 }

@@ -1,7 +1,7 @@
 //! Takes a named batch, whose jobs a partition stores only once. Only the HTTP gateway and our commands send such
 //! batches.
 
-use broker_core::record::named::{self, Claims, NAMED_RECORDS_MAX};
+use broker_core::record::named::{self, BatchIds, NAMED_RECORDS_MAX};
 use broker_core::record::{CheckedBatch, RecordRules, Validated, now_ms};
 use bytes::Bytes;
 use kafka_protocol::ResponseError;
@@ -27,7 +27,7 @@ pub(super) async fn start(
     let rules = backend.batch_rules(topic.into());
     let batch =
         CheckedBatch::parse(named::unwrap(&bytes).unwrap_or_default(), rules.max_bytes).map_err(invalid)?;
-    let claims = Claims::of(batch.bytes()).ok_or_else(invalid_ids)?;
+    let claims = BatchIds::of(batch.bytes()).ok_or_else(invalid_ids)?;
 
     // Every replica reads the ids, so the batch does not get the topic's codec.
     let record_rules = RecordRules { compression: None, ..backend.record_rules(topic.into()) };

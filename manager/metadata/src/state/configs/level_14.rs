@@ -1,8 +1,9 @@
-//! The group configs that feature level 14 has added or changed.
+//! The configs that feature level 14 has added or changed.
 
 use super::ConfigDef;
 use super::cluster::defaults::synonyms;
 use super::group_table::{SHARE_MAX_BACKOFF_RECORDS, SHARE_MAX_DELAYED_RECORDS, SHARE_ON_FAILURE};
+use super::table::JOB_ID_MAX_UNFINISHED;
 use crate::state::FeatureLevel;
 
 /// The default and the maximum of `share.partition.max.delayed.records` below feature level 14. Older brokers walk
@@ -10,10 +11,11 @@ use crate::state::FeatureLevel;
 pub(in crate::state) const OLD_DEFAULT_DELAYED: u32 = 10_000;
 pub(in crate::state) const OLD_MAX_DELAYED: u32 = 50_000;
 
-/// Whether only nodes with feature level 14 accept this value of a cluster or group config.
+/// Whether only nodes with feature level 14 accept this value of a config.
 pub(in crate::state) fn needs_held_jobs(name: &str, value: &str) -> bool {
     name == SHARE_ON_FAILURE.name
         || name == SHARE_MAX_BACKOFF_RECORDS.name
+        || name == JOB_ID_MAX_UNFINISHED.name
         || is_delay_limit(name) && exceeds_old_limit(value)
 }
 

@@ -32,6 +32,7 @@ pub const TOPIC_CONFIGS: &[ConfigDef] = &[
     FOLLOWER_THROTTLED_REPLICAS,
     config("index.interval.bytes", Some("log.index.interval.bytes"), int(4096, 0, i32::MAX), NO_INDEX_FILES),
     JOB_ID_MAX_COUNT,
+    JOB_ID_MAX_UNFINISHED,
     JOB_ID_WINDOW_MS,
     LEADER_THROTTLED_REPLICAS,
     LOCAL_RETENTION_BYTES,
@@ -332,8 +333,18 @@ pub const JOB_ID_MAX_COUNT: ConfigDef = config(
     "job.id.max.count",
     None,
     int(100_000, 1, 1_000_000),
-    "Not in Kafka. The maximum number of job ids that a partition remembers. At this limit, the partition forgets its \
-     oldest ids before `job.id.window.ms` has passed.",
+    "Not in Kafka. The maximum number of deduplication ids that a partition remembers for `job.id.window.ms`. At this \
+     limit, the partition forgets the oldest ids early, unless their jobs are unfinished.",
+);
+
+/// `job.id.max.unfinished`
+pub const JOB_ID_MAX_UNFINISHED: ConfigDef = config(
+    "job.id.max.unfinished",
+    None,
+    int(1_000_000, 1, 10_000_000),
+    "Not in Kafka. The maximum number of deduplication ids that a partition of a queue remembers beyond \
+     `job.id.window.ms` and `job.id.max.count`, because their jobs are unfinished. At this limit, the partition forgets \
+     the oldest ids. An id takes about 80 bytes of memory on each replica.",
 );
 
 /// `job.id.window.ms`
@@ -341,8 +352,9 @@ pub const JOB_ID_WINDOW_MS: ConfigDef = config(
     "job.id.window.ms",
     None,
     int(24 * 3_600_000, 1_000, i32::MAX),
-    "Not in Kafka. How long a partition remembers the id of a job that was sent with `--id` or `Idempotency-Key`. \
-     During that time, a second job with the same id is not stored.",
+    "Not in Kafka. How long a partition remembers a deduplication id, which a sender gives with `--id` or \
+     `Idempotency-Key`. During that time, a second job with the same id is not stored. A queue remembers the id of an \
+     unfinished job for longer.",
 );
 
 /// `flotilla.link.problems`

@@ -136,6 +136,9 @@ impl TopicSettings {
 
     /// The feature level that can store these configs.
     pub fn level(&self) -> FeatureLevel {
+        if self.own(&table::JOB_ID_MAX_UNFINISHED).is_some() {
+            return FeatureLevel::HELD_JOBS;
+        }
         if self.own(&table::JOB_ID_WINDOW_MS).is_some() || self.own(&table::JOB_ID_MAX_COUNT).is_some() {
             return FeatureLevel::ORDERED_JOBS;
         }
@@ -211,13 +214,18 @@ impl TopicSettings {
     }
 
     /// `job.id.window.ms`
-    pub fn job_id_window_ms(&self) -> i64 {
+    pub fn deduplication_window_ms(&self) -> i64 {
         self.number(&table::JOB_ID_WINDOW_MS)
     }
 
     /// `job.id.max.count`
-    pub fn job_id_max_count(&self) -> u64 {
+    pub fn deduplication_max_count(&self) -> u64 {
         self.number(&table::JOB_ID_MAX_COUNT).unsigned_abs()
+    }
+
+    /// `job.id.max.unfinished`
+    pub fn deduplication_max_unfinished(&self) -> u64 {
+        self.number(&table::JOB_ID_MAX_UNFINISHED).unsigned_abs()
     }
 
     /// `share.delivery.delay.ms`. `None` if timestamps delay nothing.

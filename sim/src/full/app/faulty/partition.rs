@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicI64, Ordering};
 
 use broker_core::partition::{AgeProducers, Answer, BatchRead, BeginPass, Keep, PartitionMachine};
-use broker_core::record::named::Claims;
+use broker_core::record::named::BatchIds;
 use broker_core::record::{LeaderEpoch, patch};
 use broker_core::service::ReadLimit;
 use broker_core::share::{GroupLedger, RecordState, Settle, Transition};
@@ -59,8 +59,9 @@ impl FaultyPartition {
 
 impl LogMachine for FaultyPartition {
     fn prepare(&mut self, at: LogId, batch: Bytes) -> Prepared {
-        let is_uncommitted = |claims| self.real.state().repeats(&claims).is_none();
-        if self.mutant == Mutant::UncommittedJobIdsIgnored && Claims::of(&batch).is_some_and(is_uncommitted) {
+        let is_uncommitted = |ids| self.real.state().repeats(&ids, None).is_none();
+        if self.mutant == Mutant::UncommittedJobIdsIgnored && BatchIds::of(&batch).is_some_and(is_uncommitted)
+        {
             let patched = patch(batch, self.real.appended_end(), LeaderEpoch::from_term(at.term));
             return Prepared::Append(patched.expect("a whole batch"));
         }

@@ -1,18 +1,31 @@
 //! Named batches in a state machine: through commits, truncations, snapshots and time.
 
+mod following;
+
 use bytes::Bytes;
 use raft_core::{LogId, LogIndex, Term};
 use raft_net::{Body, LogMachine, Prepared};
 
-use crate::partition::{Answer, BatchRefusal, DateJobIds, JobIdPolicy, JobIdUsage, PartitionMachine};
+use crate::partition::{
+    Answer, BatchRefusal, DateIds, DeduplicationPolicy, DeduplicationUsage, DeduplicationWindow,
+    PartitionMachine,
+};
 use crate::record::builder::{self, NewRecord, Sequence};
-use crate::record::named::{self, Claims, JobName};
+use crate::record::named::{self, BatchIds, DeduplicationId};
 
-const POLICY: JobIdPolicy = JobIdPolicy { window_ms: 60_000, max_count: 100_000 };
+const POLICY: DeduplicationWindow = DeduplicationWindow { window_ms: 60_000, max_count: 100_000 };
+const LEVEL_13: DeduplicationPolicy = DeduplicationPolicy { window: POLICY, follow: None };
+const WITHOUT_UNFINISHED: DeduplicationUsage = DeduplicationUsage {
+    count: 0,
+    window_ms: 0,
+    is_shortened: false,
+    unfinished: 0,
+    is_at_unfinished_limit: false,
+};
 
 fn job(id: &str, value: &str) -> NewRecord {
     let mut record = NewRecord::of(value.to_owned());
-    id.parse::<JobName>().expect("a valid id").add_to(&mut record);
+    id.parse::<DeduplicationId>().expect("a valid id").add_to(&mut record);
     record
 }
 
@@ -26,7 +39,7 @@ struct Log {
 }
 
 impl Log {
-    fn new(policy: JobIdPolicy) -> Self {
+    fn new(policy: DeduplicationWindow) -> Self {
         let mut log = Self { machine: PartitionMachine::new(1), last: 0 };
         log.date(0, policy);
         log
@@ -36,8 +49,8 @@ impl Log {
         LogId::new(Term::new(1), LogIndex::new(self.last + 1))
     }
 
-    fn date(&mut self, time_ms: i64, policy: JobIdPolicy) {
-        let body = Body::Command(DateJobIds { time_ms, policy }.to_bytes());
+    fn date(&mut self, time_ms: i64, policy: DeduplicationWindow) {
+        let body = Body::Command(DateIds { time_ms, window: policy }.to_bytes());
         self.machine.apply(self.next_id(), &body).expect("a known command");
         self.last += 1;
     }
@@ -47,7 +60,7 @@ impl Log {
         let id = self.next_id();
         let body = match self.machine.prepare(id, batch) {
             Prepared::Append(batch) => Body::Batch(batch),
-            Prepared::Answer(answer) if answer == Answer::Refused(BatchRefusal::RepeatedJobId).to_bytes() => {
+            Prepared::Answer(answer) if answer == Answer::Refused(BatchRefusal::RepeatedId).to_bytes() => {
                 return None;
             }
             other => panic!("{other:?}"),
@@ -62,7 +75,7 @@ impl Log {
     }
 
     fn repeats(&self, jobs: &[NewRecord]) -> Vec<(usize, i64, bool)> {
-        let repeats = self.machine.state().repeats(&Claims::of(&batch(jobs)).expect("valid ids"));
+        let repeats = self.machine.state().repeats(&BatchIds::of(&batch(jobs)).expect("valid ids"), None);
         repeats
             .iter()
             .flat_map(|all| &all.0)
@@ -112,7 +125,7 @@ fn a_redrive_or_a_kafka_producer_may_repeat_the_header() {
 fn a_named_batch_needs_a_different_valid_id_in_each_record() {
     let many: Vec<_> = (0..=named::NAMED_RECORDS_MAX).map(|number| job(&number.to_string(), "")).collect();
     for jobs in [&[job("a", "1"), job("a", "1")][..], &[job("a", "1"), NewRecord::of("2")], &many] {
-        assert!(Claims::of(&batch(jobs)).is_none());
+        assert!(BatchIds::of(&batch(jobs)).is_none());
     }
 }
 
@@ -121,22 +134,22 @@ fn an_id_is_remembered_for_its_whole_window_by_the_time_in_the_log() {
     let mut log = Log::new(POLICY);
     log.commit(batch(&[job("a", "1")]));
     let state = log.machine.state();
-    assert_eq!(state.dating_before_named(POLICY, 500), None);
-    assert!(state.dating_before_named(POLICY, 501).is_some());
-    assert_eq!(state.job_id_expiry(POLICY, 60_499), None);
+    assert_eq!(state.dating_before_named(LEVEL_13, 500), None);
+    assert!(state.dating_before_named(LEVEL_13, 501).is_some());
+    assert_eq!(state.deduplication_expiry(LEVEL_13, 60_499), None);
 
     log.date(60_499, POLICY);
     assert!(!log.commit(batch(&[job("a", "1")])));
 
-    assert!(state.job_id_expiry(POLICY, 62_000).is_some());
+    assert!(state.deduplication_expiry(LEVEL_13, 62_000).is_some());
     log.date(60_500, POLICY);
-    assert_eq!(state.job_id_usage(60_500), None);
+    assert_eq!(state.deduplication_usage(60_500), None);
     assert!(log.commit(batch(&[job("a", "1")])));
 }
 
 #[test]
 fn at_the_limit_the_oldest_ids_are_forgotten_and_the_real_window_is_reported() {
-    let policy = JobIdPolicy { max_count: 2, ..POLICY };
+    let policy = DeduplicationWindow { max_count: 2, ..POLICY };
     let mut log = Log::new(policy);
     for (time_ms, id) in [(1_000, "a"), (2_000, "b"), (3_000, "c")] {
         log.date(time_ms, policy);
@@ -144,9 +157,15 @@ fn at_the_limit_the_oldest_ids_are_forgotten_and_the_real_window_is_reported() {
     }
 
     assert_eq!(log.repeats(&[job("a", ""), job("b", ""), job("c", "")]), [(1, 1, true), (2, 2, true)]);
-    let usage = |time_ms| log.machine.state().job_id_usage(time_ms);
-    assert_eq!(usage(5_000), Some(JobIdUsage { count: 2, window_ms: 4_000, is_shortened: true }));
-    assert_eq!(usage(61_000), Some(JobIdUsage { count: 2, window_ms: 60_000, is_shortened: false }));
+    let usage = |time_ms| log.machine.state().deduplication_usage(time_ms);
+    assert_eq!(
+        usage(5_000),
+        Some(DeduplicationUsage { count: 2, window_ms: 4_000, is_shortened: true, ..WITHOUT_UNFINISHED })
+    );
+    assert_eq!(
+        usage(61_000),
+        Some(DeduplicationUsage { count: 2, window_ms: 60_000, is_shortened: false, ..WITHOUT_UNFINISHED })
+    );
 }
 
 /// Every later version must read these bytes.
@@ -157,7 +176,7 @@ fn the_ids_outlast_a_snapshot_and_keep_their_bytes() {
     let snapshot = log.snapshot();
 
     let hex = |bytes: &[u8]| bytes.iter().map(|byte| format!("{byte:02x}")).collect::<String>();
-    assert_eq!(hex(&DateJobIds { time_ms: 1, policy: POLICY }.to_bytes()), "0a02c0a907a08d06");
+    assert_eq!(hex(&DateIds { time_ms: 1, window: POLICY }.to_bytes()), "0a02c0a907a08d06");
     assert_eq!(
         hex(&snapshot[snapshot.len() - 37..]),
         "0b2300c0a907a08d060001ffcc4e749c37a0bee6c404890ecd7325c78e34442089344d0000"

@@ -1,0 +1,185 @@
+//! What a leader asks about the deduplication ids of a partition.
+
+use std::sync::Arc;
+
+use super::commands::{DeduplicationPolicy, FollowedQueue};
+use super::jobs::{Ending, Jobs};
+use super::permit::ReplacementPermit;
+use super::table::{DeduplicationIds, Entry, NO_TIMESTAMP, SLACK_MS};
+use crate::partition::Command;
+use crate::partition::state::PartitionState;
+use crate::record::named::{BatchIds, DeduplicationId, IdHash, JobStatus, Repeat, Repeats};
+use crate::record::{LeaderEpoch, Offset};
+use crate::share::{RecordState, Schedule};
+
+/// Without new ids, a partition gets about this many commands within a window.
+const DATES_PER_WINDOW: i64 = 64;
+/// A timestamp that is at most this far ahead comes from a fast clock, and schedules nothing.
+const CLOCK_SKEW_MS: i64 = 1_000;
+
+/// The ids of a partition, for an operator.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct DeduplicationUsage {
+    /// How many ids the partition remembers.
+    pub count: u64,
+    /// How far back the partition remembers every id.
+    pub window_ms: i64,
+    /// Whether that is less than `job.id.window.ms`, because the partition has reached `job.id.max.count`.
+    pub is_shortened: bool,
+    /// How many of the ids the partition remembers only because their jobs are unfinished.
+    pub unfinished: u64,
+    /// Whether that number has reached `job.id.max.unfinished`.
+    pub is_at_unfinished_limit: bool,
+}
+
+impl PartitionState {
+    /// The command that a leader must commit before it checks and proposes a named batch, if any.
+    pub fn dating_before_named(&self, policy: DeduplicationPolicy, time_ms: i64) -> Option<Command> {
+        let is_current = self.with_ids(|ids, _| {
+            has_policy(ids, policy) && time_ms.abs_diff(ids.last.time_ms) <= SLACK_MS.unsigned_abs()
+        });
+        (is_current != Some(true)).then(|| policy.command(time_ms))
+    }
+
+    /// The command that a leader should propose now to free the memory of old ids, if any.
+    pub fn deduplication_expiry(&self, policy: DeduplicationPolicy, time_ms: i64) -> Option<Command> {
+        let is_due = self.with_ids(|ids, jobs| {
+            let period_ms = policy.window.window_ms / DATES_PER_WINDOW;
+            let is_late = time_ms.saturating_sub(ids.last.time_ms) >= period_ms;
+
+            is_late && ids.has_expired(time_ms)
+                || ids.is_untidy(jobs)
+                || ids.len() > 0 && !has_policy(ids, policy)
+        })?;
+        is_due.then(|| policy.command(time_ms))
+    }
+
+    /// The records of a named batch whose ids are committed already. `None` if there are none. `schedule` is that of a
+    /// topic that delays jobs. Only the group's leader knows the locks, so a running job counts as waiting.
+    pub fn repeats(&self, batch: &BatchIds, schedule: Option<Schedule>) -> Option<Repeats> {
+        let repeats: Box<[_]> = self.with_ids(|ids, jobs| {
+            let repeats = batch.iter().enumerate().filter_map(|(position, new)| {
+                let first = ids.get(new.id, jobs)?;
+                let (state, due_ms) = status(ids, jobs, first, schedule);
+
+                Some(Repeat {
+                    position,
+                    offset: first.offset.as_i64(),
+                    is_same: first.content == new.content,
+                    has_other_time: has_other_time(first, new.timestamp_ms, schedule),
+                    state,
+                    due_ms,
+                })
+            });
+            repeats.collect()
+        })?;
+        (!repeats.is_empty()).then_some(Repeats(repeats))
+    }
+
+    /// The offset of the job that has an id.
+    pub fn find_id(&self, id: &DeduplicationId) -> Option<Offset> {
+        self.offset_of(IdHash::of(id.as_str()))
+    }
+
+    /// Whether the job that has the id of this replacement was stored by the same request.
+    pub fn has_replacement(&self, batch: &BatchIds) -> bool {
+        let is_stored = self.with_ids(|ids, jobs| {
+            let new = batch.replacement()?;
+            let stored = ids.get(new.id, jobs).filter(|stored| stored.is_replacement)?;
+            Some((stored.content, stored.timestamp_ms) == (new.content, new.timestamp_ms))
+        });
+        is_stored.flatten() == Some(true)
+    }
+
+    /// Lets the leader of `epoch` append a replacement. `None` if the batch is no replacement, if the ids do not follow the
+    /// jobs of `group`, or if the leader has another permit for the id.
+    pub fn permit_replacement(
+        &self,
+        batch: &BatchIds,
+        group: u64,
+        epoch: LeaderEpoch,
+    ) -> Option<Arc<ReplacementPermit>> {
+        let new = batch.replacement()?;
+        self.with_ids(|ids, _| ids.queue()).filter(|queue| *queue == FollowedQueue::Group(group))?;
+        self.permits.issue(epoch, *new, self.offset_of(new.id))
+    }
+
+    /// `None` if the partition remembers no id.
+    pub fn deduplication_usage(&self, time_ms: i64) -> Option<DeduplicationUsage> {
+        let usage = self.with_ids(|ids, _| {
+            let configured_ms = ids.last.window.window_ms;
+            let since_eviction_ms =
+                ids.evicted_ms.map(|evicted_ms| time_ms.saturating_sub(evicted_ms).max(0));
+            let window_ms = since_eviction_ms.unwrap_or(i64::MAX).min(configured_ms);
+            let unfinished = ids.outlived() as u64;
+
+            DeduplicationUsage {
+                count: ids.len() as u64,
+                window_ms,
+                is_shortened: window_ms < configured_ms,
+                unfinished,
+                is_at_unfinished_limit: ids.follow.is_some_and(|follow| unfinished >= follow.max_unfinished),
+            }
+        });
+        usage.filter(|usage| usage.count > 0)
+    }
+
+    pub(super) fn offset_of(&self, id: IdHash) -> Option<Offset> {
+        self.with_ids(|ids, jobs| ids.get(id, jobs).map(|entry| entry.offset))?
+    }
+
+    pub(super) fn remembers_any(&self, batch: &BatchIds) -> bool {
+        self.with_ids(|ids, jobs| batch.iter().any(|new| ids.get(new.id, jobs).is_some())) == Some(true)
+    }
+
+    fn with_ids<T>(&self, look: impl FnOnce(&DeduplicationIds, &Jobs<'_>) -> T) -> Option<T> {
+        self.lock().ids().map(|(ids, jobs)| look(ids, &jobs))
+    }
+}
+
+/// A leader that has not learnt of feature level 14 yet cannot change which jobs the table follows.
+fn has_policy(ids: &DeduplicationIds, policy: DeduplicationPolicy) -> bool {
+    ids.last.window == policy.window && (policy.follow.is_none() || ids.follow == policy.follow)
+}
+
+/// What has become of a job, and when it is due if it is scheduled.
+fn status(
+    ids: &DeduplicationIds,
+    jobs: &Jobs<'_>,
+    entry: &Entry,
+    schedule: Option<Schedule>,
+) -> (Option<JobStatus>, Option<i64>) {
+    if ids.queue() == FollowedQueue::None {
+        return (None, None);
+    }
+
+    let due_ms = match jobs.state(entry.offset) {
+        RecordState::Cancelled => return (Some(JobStatus::Cancelled), None),
+        RecordState::Settled => {
+            // The table has not seen the end of a job that a link or a reset has skipped.
+            let assumed = (entry.timestamp_ms != NO_TIMESTAMP).then_some(Ending::Finished);
+            return (ids.ending(entry).or(assumed).map(Ending::status), None);
+        }
+        _ if entry.offset < jobs.start => return (Some(JobStatus::Failed), None),
+        RecordState::Available(0) => schedule.map(|schedule| due_ms(entry.timestamp_ms, schedule)),
+        RecordState::Available(_) => None,
+        RecordState::Delayed(delay) | RecordState::Deferred(delay) => Some(delay.due_ms),
+        RecordState::Archiving(_) | RecordState::Held(_) => return (Some(JobStatus::Failed), None),
+    };
+
+    let due_ms = due_ms.filter(|due_ms| schedule.is_some_and(|schedule| *due_ms > schedule.wall_ms));
+    (Some(if due_ms.is_some() { JobStatus::Scheduled } else { JobStatus::Waiting }), due_ms)
+}
+
+/// Whether a repeat asks for another time than the first job did. Two times in the past both mean "at once".
+fn has_other_time(first: &Entry, timestamp_ms: i64, schedule: Option<Schedule>) -> bool {
+    let latest_ms = first.timestamp_ms.max(timestamp_ms);
+    let is_scheduled =
+        schedule.is_some_and(|schedule| latest_ms > schedule.wall_ms.saturating_add(CLOCK_SKEW_MS));
+
+    is_scheduled && ![NO_TIMESTAMP, timestamp_ms].contains(&first.timestamp_ms)
+}
+
+fn due_ms(timestamp_ms: i64, schedule: Schedule) -> i64 {
+    timestamp_ms.saturating_add(schedule.delay.as_millis().try_into().unwrap_or(i64::MAX))
+}

@@ -1,0 +1,110 @@
+//! What a sender learns about the jobs that already have the ids of its records.
+
+use std::fmt;
+
+use serde::{Deserialize, Serialize};
+
+/// What has become of the job that has an id.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "lowercase")]
+pub enum JobStatus {
+    /// It waits for a worker, or for an earlier job with its key.
+    Waiting,
+    /// It waits for its time, or for its next attempt.
+    Scheduled,
+    /// A worker holds its lock.
+    Running,
+    /// A worker has completed it.
+    Finished,
+    /// It is a dead letter, holds its key, or was dropped before it was finished.
+    Failed,
+    /// It was cancelled or purged.
+    Cancelled,
+}
+
+impl JobStatus {
+    /// The words that follow "the job".
+    pub fn predicate(self) -> &'static str {
+        match self {
+            Self::Waiting => "is waiting",
+            Self::Scheduled => "is scheduled",
+            Self::Running => "is running",
+            Self::Finished => "has finished",
+            Self::Failed => "has failed",
+            Self::Cancelled => "was cancelled",
+        }
+    }
+
+    /// Whether the job has ended without being completed.
+    pub fn is_abandoned(self) -> bool {
+        matches!(self, Self::Failed | Self::Cancelled)
+    }
+}
+
+/// A record of a named batch whose id the partition remembers.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct Repeat {
+    /// The record's position in the batch, from 0.
+    pub position: usize,
+    /// The offset of the first job, which has this id.
+    pub offset: i64,
+    /// Whether both records have the same key and value. Otherwise the sender has used one id for two jobs.
+    pub is_same: bool,
+    /// Whether the two records ask for different due times, of which one is in the future.
+    pub has_other_time: bool,
+    /// `None` if the topic is no queue, or if the job was sent below feature level 14.
+    pub state: Option<JobStatus>,
+    /// When the first job is due if it is scheduled, in milliseconds since 1970.
+    pub due_ms: Option<i64>,
+}
+
+/// Why a named batch was refused. A Produce response has the error DUPLICATE_RESOURCE, and these in its
+/// [`REPEATS_TAG`](crate::protocol::tags::REPEATS_TAG). Its message has the fields that feature level 13 knows.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Repeats(pub Box<[Repeat]>);
+
+/// Clients parse the message, so never change it.
+const MESSAGE_START: &str = "repeated job ids:";
+
+impl fmt::Display for Repeats {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(MESSAGE_START)?;
+        self.0.iter().try_for_each(|it| write!(f, " {},{},{}", it.position, it.offset, it.is_same))
+    }
+}
+
+impl Repeats {
+    /// Reads the error message of a Produce response.
+    pub fn parse(message: &str) -> Option<Self> {
+        let parse = |repeat: &str| {
+            let (position, rest) = repeat.split_once(',')?;
+            let (offset, is_same) = rest.split_once(',')?;
+            Some(Repeat {
+                position: position.parse().ok()?,
+                offset: offset.parse().ok()?,
+                is_same: is_same.parse().ok()?,
+                ..Repeat::default()
+            })
+        };
+
+        let list = message.strip_prefix(MESSAGE_START)?.strip_prefix(' ')?;
+        list.split(' ').map(parse).collect::<Option<_>>().map(Self)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_message_has_only_the_fields_that_older_clients_parse() {
+        let old = |position, is_same| Repeat { position, offset: 17, is_same, ..Repeat::default() };
+        let new = Repeat { state: Some(JobStatus::Scheduled), due_ms: Some(5), ..old(0, true) };
+        let message = Repeats([new, old(3, false)].into()).to_string();
+
+        assert_eq!(message, "repeated job ids: 0,17,true 3,17,false");
+        assert_eq!(Repeats::parse(&message), Some(Repeats([old(0, true), old(3, false)].into())));
+        assert_eq!(Repeats::parse("repeated job ids:"), None);
+    }
+}
