@@ -547,14 +547,16 @@ paths:
     parameters: [{$ref: '#/components/parameters/topic'}]
     get:
       operationId: listJobs
-      summary: Lists the unfinished jobs of a share group by partition and offset, without locking them
+      summary: Lists the unfinished and held jobs of a share group by partition and offset, without locking them
       x-access: '`read` on the topic and the group'
       parameters:
         - {name: consumer, in: query, required: true, schema: {type: string}, description: The consumer's name}
         - name: state
           in: query
-          schema: {type: string, enum: [waiting, blocked, scheduled, retrying, running, failing]}
+          schema: {type: string, enum: [waiting, blocked, scheduled, retrying, running, failing, held]}
           description: Lists only the jobs in this state
+        - {name: key, in: query, schema: {type: string}, description: 'Lists only the jobs with this key'}
+        - {name: key_base64, in: query, schema: {type: string}, description: The same for a key in base64}
         - name: max
           in: query
           schema: {type: integer, minimum: 1, maximum: 1000, default: 100}
@@ -571,12 +573,20 @@ paths:
                   more: {type: boolean, description: 'Whether the list was cut short, at `max` or after 10 seconds'}
                   keys:
                     type: array
-                    description: In an ordered group, the ten keys with the most blocked jobs
+                    description: 'In an ordered group, up to ten keys: the held keys, and those with the most blocked jobs'
                     items:
                       type: object
                       properties:
                         key: {type: string, description: The first 100 bytes as text}
                         blocked: {type: integer}
+                        first:
+                          type: [object, 'null']
+                          description: The key's first job, which blocks the others
+                          properties:
+                            id: {type: string}
+                            state: {type: string}
+                            attempts: {type: integer}
+                            due_ms: {type: [integer, 'null']}
                   jobs:
                     type: array
                     items:
@@ -595,6 +605,10 @@ paths:
                         key: {description: 'Text, or null. After 200 bytes, an ellipsis replaces the rest'}
                         value: {description: As `key`}
                         truncated: {type: boolean, description: Whether the key or the value is shortened}
+                        blocked_by:
+                          type: [string, 'null']
+                          description: The id of the key's first unfinished job, if that is an earlier job
+                        behind_transaction: {type: boolean, description: Whether the job waits for an open transaction}
         '400': {$ref: '#/components/responses/Invalid'}
         '401': {$ref: '#/components/responses/Unauthenticated'}
         '403': {$ref: '#/components/responses/Forbidden'}
@@ -606,17 +620,29 @@ paths:
     parameters: [{$ref: '#/components/parameters/topic'}]
     post:
       operationId: cancelJob
-      summary: Cancels jobs that are waiting, scheduled or retrying. 409 if a job is running or finished
+      summary: Cancels jobs that are waiting, blocked, scheduled, retrying or held. 409 if a job is running or finished
       x-access: '`read` on the topic and the group'
       parameters:
         - {name: consumer, in: query, required: true, schema: {type: string}, description: The consumer's name}
         - {name: job, in: query, schema: {type: string}, description: 'Up to 100 job ids, such as `0:17,0:18`'}
         - {name: partition, in: query, schema: {type: integer}, description: 'With `offset`, replaces `job`'}
         - {name: offset, in: query, schema: {type: integer}, description: The job's offset}
+        - name: key
+          in: query
+          schema: {type: string}
+          description: Instead of `job`, cancels all unfinished jobs with this key. Repeat the request while `more` is true
+        - {name: key_base64, in: query, schema: {type: string}, description: The same for a key in base64}
       responses:
         '200':
           description: OK
-          content: {application/json: {schema: {type: object, properties: {cancelled: {type: boolean}}}}}
+          content:
+            application/json:
+              schema:
+                type: object
+                properties:
+                  cancelled: {type: boolean, description: False if the key has no unfinished job}
+                  jobs: {type: array, items: {type: string}, description: The ids of the cancelled jobs}
+                  more: {type: boolean, description: Whether the request ran out of time before the key's earliest jobs}
         '400': {$ref: '#/components/responses/Invalid'}
         '401': {$ref: '#/components/responses/Unauthenticated'}
         '403': {$ref: '#/components/responses/Forbidden'}
@@ -653,13 +679,18 @@ paths:
                         delayed: {$ref: '#/components/schemas/JobCounts/properties/delayed'}
                         running: {$ref: '#/components/schemas/JobCounts/properties/running'}
                         failed: {$ref: '#/components/schemas/JobCounts/properties/failed'}
+                        held: {$ref: '#/components/schemas/JobCounts/properties/held'}
                         oldest_waiting_ms: {$ref: '#/components/schemas/JobCounts/properties/oldest_waiting_ms'}
+                        oldest_blocked_ms: {$ref: '#/components/schemas/JobCounts/properties/oldest_blocked_ms'}
+                        behind_transaction: {$ref: '#/components/schemas/JobCounts/properties/behind_transaction'}
                         dropped: {$ref: '#/components/schemas/JobCounts/properties/dropped'}
                         held_back: {$ref: '#/components/schemas/JobCounts/properties/held_back'}
                         stalled: {$ref: '#/components/schemas/JobCounts/properties/stalled'}
                         paused: {$ref: '#/components/schemas/JobCounts/properties/paused'}
                         ordered: {$ref: '#/components/schemas/JobCounts/properties/ordered'}
                         at_blocked_limit: {$ref: '#/components/schemas/JobCounts/properties/at_blocked_limit'}
+                        at_backoff_limit: {$ref: '#/components/schemas/JobCounts/properties/at_backoff_limit'}
+                        at_memory_limit: {$ref: '#/components/schemas/JobCounts/properties/at_memory_limit'}
                         awaits_promotion: {$ref: '#/components/schemas/JobCounts/properties/awaits_promotion'}
         '400': {$ref: '#/components/responses/Invalid'}
         '401': {$ref: '#/components/responses/Unauthenticated'}
@@ -707,12 +738,17 @@ paths:
                   id: {type: string}
                   state:
                     type: string
-                    enum: [waiting, blocked, scheduled, retrying, running, failing, failed, finished, deleted]
+                    enum: [waiting, blocked, scheduled, retrying, running, failing, held, failed, finished, deleted]
                     description: A finished job was accepted or cancelled. Of a deleted job, only the id is left
                   attempts: {type: [integer, 'null']}
                   due_ms: {type: [integer, 'null']}
                   failed_ms: {type: [integer, 'null']}
                   awaits_redrive: {type: boolean, description: False once a failed job is redriven or discarded}
+                  blocked_by:
+                    type: [string, 'null']
+                    description: The id of the key's first unfinished job, if that is an earlier job
+                  blocker_state: {type: [string, 'null'], description: The state of that job}
+                  behind_transaction: {type: boolean, description: Whether the job waits for an open transaction}
                   reason: {type: [string, 'null']}
                   identity: {type: [string, 'null']}
                   timestamp_ms: {$ref: '#/components/schemas/Message/properties/timestamp_ms'}
@@ -732,7 +768,7 @@ paths:
     parameters: [{$ref: '#/components/parameters/queue'}]
     post:
       operationId: retryJobs
-      summary: Makes delayed jobs due now. By default, these are the jobs that wait after a failure
+      summary: Makes delayed or held jobs due now. By default, these are the jobs that are held or wait after a failure
       x-access: '`read` on the topic and the group'
       parameters:
         - {name: job, in: query, schema: {type: string}, description: 'Up to 100 job ids, such as `0:17,0:18`'}
@@ -742,7 +778,22 @@ paths:
           description: OK
           content:
             application/json:
-              schema: {type: object, properties: {queue: {type: string}, retried: {type: integer}}}
+              schema:
+                type: object
+                properties:
+                  queue: {type: string}
+                  retried: {type: integer}
+                  not_ready:
+                    type: array
+                    description: The jobs among those in `job` that are due, but that no worker can get yet
+                    items:
+                      type: object
+                      required: [id, cause]
+                      properties:
+                        id: {type: string}
+                        cause: {type: string, enum: [blocked, held_back, transaction]}
+                        blocked_by: {type: [string, 'null'], description: The id of the key's first unfinished job}
+                        blocker_state: {type: [string, 'null'], description: The state of that job}
         '400': {$ref: '#/components/responses/Invalid'}
         '401': {$ref: '#/components/responses/Unauthenticated'}
         '403': {$ref: '#/components/responses/Forbidden'}
@@ -906,7 +957,7 @@ paths:
     parameters: [{$ref: '#/components/parameters/topic'}]
     post:
       operationId: discardFailedJob
-      summary: Discards failed jobs, so that no redrive sends them
+      summary: Discards failed jobs, so that no redrive sends them. `job` can also name held jobs
       x-access: '`read` on the topic, the dead-letter topic, the group and the group `GROUP.redrive.TOPIC`'
       parameters:
         - {name: consumer, in: query, required: true, schema: {type: string}, description: The consumer's name}
@@ -1785,8 +1836,15 @@ components:
         blocked: {type: integer, description: Jobs that wait for an earlier job with the same key}
         delayed: {type: integer, description: Jobs that are not due yet}
         running: {type: integer, description: Jobs that a worker has locked}
-        failed: {type: [integer, 'null'], description: Failed jobs that were not redriven or discarded. Null if unknown}
+        failed:
+          type: [integer, 'null']
+          description: Failed jobs that were not redriven or discarded, including held jobs. Null if unknown
+        held: {type: integer, description: Failed jobs that block their keys until they are retried or discarded}
         oldest_waiting_ms: {type: integer, description: How long the first waiting job has been due}
+        oldest_blocked_ms: {type: integer, description: How long the oldest blocked job has been due}
+        behind_transaction:
+          type: integer
+          description: The offsets from the first open transaction on, which no other count includes
         dropped:
           type: integer
           description: Jobs that were deleted unfinished or that failed without a dead letter, since the last reset
@@ -1795,6 +1853,8 @@ components:
         paused: {type: boolean, description: Whether the delivery of jobs is paused}
         ordered: {type: boolean, description: Whether the jobs of a key run one after the other}
         at_blocked_limit: {type: boolean, description: Whether a partition has reached the limit on blocked jobs}
+        at_backoff_limit: {type: boolean, description: The same for the limit on jobs that are in backoff or held}
+        at_memory_limit: {type: boolean, description: The same for the leader's memory limit for delayed jobs}
         awaits_promotion: {type: boolean, description: Whether a restore or a link keeps the jobs from workers}
     Records:
       description: The records of a share group. Null for other groups, and if a leader does not respond
@@ -1803,6 +1863,7 @@ components:
       properties:
         waiting: {type: integer, description: Records that are waiting for a worker}
         blocked: {type: integer, description: Records that wait for an earlier record with the same key}
+        held: {type: integer, description: Failed records that block their keys}
         delayed: {type: integer, description: Records that are not due yet}
         locked: {type: integer, description: Records that a worker has locked}
         retried: {type: integer, description: Unsettled records with at least one failed delivery}
@@ -1849,6 +1910,12 @@ components:
           description: 'The maximum wait after a failure. The wait doubles up to this limit. Default: 15 minutes'
         max_fetch: {type: integer, description: 'How many jobs one lease locks at most, or 0 for no limit. Default: 1'}
         ordered: {type: boolean, description: 'Whether the jobs of a key run one after the other. Default: false'}
+        on_failure:
+          type: string
+          enum: [continue, hold]
+          description: >-
+            With `hold`, a job that is rejected or out of attempts blocks its key until it is retried or discarded.
+            Needs `ordered`. Default: `continue`
         repeat_finished: {type: boolean, writeOnly: true, description: Runs finished jobs again if the group was deleted}
         replicas: {type: integer, writeOnly: true, description: The replication factor}
         dead_letter_topic: {type: string, readOnly: true}

@@ -63,11 +63,7 @@ impl Options {
                 return Err(HttpError::invalid("use both producer and sequence, or neither"));
             }
         };
-        let key = match (query.bytes("key"), query.bytes("key_base64")) {
-            (Some(_), Some(_)) => return Err(HttpError::invalid("use key or key_base64, not both")),
-            (None, Some(encoded)) => Some(from_base64(encoded)?.into()),
-            (key, None) => key.map(Bytes::copy_from_slice),
-        };
+        let key = query.key()?;
         let headers = query.iter().filter(|(name, _)| matches!(*name, "header" | "header_base64"));
         let headers =
             headers.map(|(name, pair)| header(pair, name == "header_base64")).collect::<Result<_, _>>()?;

@@ -4,9 +4,11 @@ use std::ops::RangeInclusive;
 use std::str::FromStr;
 
 use axum::http::Uri;
+use bytes::Bytes;
 use flotilla_ops::http::query::{decode, pairs};
 
 use crate::error::HttpError;
+use crate::message::from_base64;
 
 /// The parameters whose values may be any bytes. All others are UTF-8.
 const BINARY: [&str; 2] = ["key", "header"];
@@ -50,6 +52,18 @@ impl Query {
     /// The value of a parameter that may be any bytes.
     pub(crate) fn bytes(&self, name: &str) -> Option<&[u8]> {
         self.iter().find(|(found, _)| *found == name).map(|(_, value)| value)
+    }
+
+    /// A record's key, from the parameter `key` or `key_base64`.
+    ///
+    /// # Errors
+    /// [`HttpError`] if the client sent both, or invalid base64.
+    pub fn key(&self) -> Result<Option<Bytes>, HttpError> {
+        match (self.bytes("key"), self.bytes("key_base64")) {
+            (Some(_), Some(_)) => Err(HttpError::invalid("use key or key_base64, not both")),
+            (None, Some(encoded)) => Ok(Some(from_base64(encoded)?.into())),
+            (key, None) => Ok(key.map(Bytes::copy_from_slice)),
+        }
     }
 
     /// The value of a parameter.

@@ -1,22 +1,23 @@
-// The failed jobs that await a redrive: those of all queues on a page, and those of one queue in its tab.
+// The failed jobs that are held or await a redrive: those of all queues on a page, and those of one queue in its tab.
 
 import { href } from "./address.js";
 import { data, isTransient, path, poll } from "./api.js";
 import { openDialog, warning } from "./dialog.js";
 import { moment, number, printable, sentence } from "./format.js";
 import { jobSummary, reasonText } from "./job.js";
+import { jobButtons } from "./job-actions.js";
 import { make, write } from "./page.js";
 import { redriveOne } from "./redrive.js";
 import { numeric, Table } from "./table.js";
-import { button, card, heading, hint, notice } from "./widgets.js";
+import { badge, button, card, heading, hint, notice } from "./widgets.js";
 
 /** @import { Listed } from "./consumers.js" */
 /** @import { Group } from "./group.js" */
 /** @import { View } from "./tabs.js" */
 
 /**
- * A share group and one of its topics. The list is read again when `awaiting` changes.
- * @typedef {{group: string, topic: string, awaiting: number | null | undefined}} Queue
+ * A share group and one of its topics. The list is read again when `awaiting` or `held` changes.
+ * @typedef {{group: string, topic: string, awaiting: number | null | undefined, held: number}} Queue
  */
 
 /**
@@ -38,6 +39,9 @@ import { button, card, heading, hint, notice } from "./widgets.js";
  * @property {string | null} value
  */
 
+/** @typedef {import("./jobs.js").Job & {status: "held"}} HeldJob */
+/** @typedef {FailedJob | HeldJob} Row */
+
 const INTERVAL_MS = 3000;
 /** An unchanged count can hide that one job was redriven and another has failed. */
 const STALE_MS = 30_000;
@@ -58,12 +62,24 @@ export function reasonOf({ reason, message }) {
 }
 
 /** @param {Queue} queue @param {number} most @param {AbortSignal} signal */
-async function failedJobs({ group, topic }, most, signal) {
+async function heldJobs({ group, topic, held }, most, signal) {
+  if (!held) return { jobs: [], hasMore: false };
+
+  const query = new URLSearchParams({ consumer: group, state: "held", max: String(most) });
+  /** @type {{jobs: HeldJob[], more: boolean}} */
+  const { jobs, more } = await data(`${path`/topics/${topic}/jobs`}?${query}`, { signal });
+  return { jobs: jobs.map((job) => /** @type {Row} */ ({ ...job, group, topic, status: "held" })), hasMore: more };
+}
+
+/** @param {Queue} queue @param {number} most @param {AbortSignal} signal */
+async function deadLetters({ group, topic, awaiting }, most, signal) {
+  if (awaiting === 0) return { jobs: [], hasMore: false };
+
   const query = new URLSearchParams({ consumer: group, max: String(most) });
   const target = `${path`/topics/${topic}/dead-letters`}?${query}`;
   const { dead_letter_topic, dead_letters, next } = await data(target, { signal });
 
-  /** @type {FailedJob[]} */
+  /** @type {Row[]} */
   const jobs = dead_letters.map((/** @type {FailedJob} */ letter) => {
     const id = `${letter.job_partition}:${letter.job_offset}`;
     return { ...letter, id, group, topic, dead_letter_topic };
@@ -71,7 +87,7 @@ async function failedJobs({ group, topic }, most, signal) {
   return { jobs, hasMore: next !== null };
 }
 
-/** @param {FailedJob} job */
+/** @param {Row} job */
 const summary = (job) => jobSummary(job, job.status === "missing" ? "The job was deleted" : undefined);
 
 /** @param {FailedJob} job @param {() => void} reload */
@@ -92,20 +108,32 @@ function discard(job, reload) {
   });
 }
 
-/** @param {boolean} namesGroup @param {() => void} reload @returns {import("./table.js").Column<FailedJob>[]} */
+/** @param {boolean} namesGroup @param {() => void} reload @returns {import("./table.js").Column<Row>[]} */
 function columns(namesGroup, reload) {
-  /** @param {FailedJob} job */
+  /** @param {Row} job */
   function queue({ group, topic }) {
     const target = namesGroup ? href(group === topic ? "queues" : "groups", group, "failed") : href("topics", topic);
     return make("a", { href: target, className: "name clamped" }, printable(namesGroup ? group : topic));
   }
 
-  /** @param {FailedJob} job */
+  /** @param {Row} job */
   function action(job) {
+    if (job.status === "held") return jobButtons(job, reload);
+
     const again = job.status === "missing" ? "" : button("Redrive", () => redriveOne(job, reload));
     const remove = button("Discard", () => discard(job, reload), { className: "danger" });
     return make("span", { className: "badges" }, again, remove);
   }
+
+  /** @param {Row} job */
+  function reason(job) {
+    const text = reasonText(reasonOf(job));
+    if (job.status !== "held") return text;
+    return make("div", { className: "stack" }, make("span", { className: "badges" }, badge("held", "bad")), text);
+  }
+
+  /** The time at which a held job has failed is not stored. @param {Row} job */
+  const failedAt = (job) => (job.status === "held" ? -1 : job.timestamp_ms);
 
   return [
     {
@@ -115,14 +143,9 @@ function columns(namesGroup, reload) {
       className: namesGroup ? "queue" : "queue minor",
     },
     { title: "Job", cell: summary, className: "job" },
-    {
-      title: "Reason",
-      cell: (job) => reasonText(reasonOf(job)),
-      order: reasonOf,
-      className: "reason",
-    },
+    { title: "Reason", cell: reason, order: reasonOf, className: "reason" },
     numeric("Attempts", ({ attempts }) => attempts, number, "attempts"),
-    numeric("Failed at", ({ timestamp_ms }) => timestamp_ms, (time) => moment(time).slice(0, 19), "minor"),
+    numeric("Failed at", failedAt, (time) => moment(time).slice(0, 19), "minor"),
     { title: "", cell: action, className: "controls" },
   ];
 }
@@ -137,12 +160,11 @@ function failedList(signal, namesGroup, findQueues, onChange) {
   let most = FEW;
   let shown = { state: "", at: 0 };
 
-  /** @type {Table<FailedJob>} */
-  const table = new Table(
-    "Failed jobs",
-    (job) => `${job.partition}/${job.offset}/${job.dead_letter_topic}/${job.status}`,
-    columns(namesGroup, refresh),
-  );
+  /** @param {Row} job */
+  const rowKey = (job) =>
+    `${job.partition}/${job.offset}/${job.status}/${job.status === "held" ? job.group : job.dead_letter_topic}`;
+  /** @type {Table<Row>} */
+  const table = new Table("Failed jobs", (job) => `${rowKey(job)}/${job.topic}`, columns(namesGroup, refresh));
   const problem = notice();
   const unreadable = notice();
   const partial = hint("");
@@ -164,7 +186,9 @@ function failedList(signal, namesGroup, findQueues, onChange) {
     const state = JSON.stringify([queues, most]);
     if (state === shown.state && Date.now() < shown.at + STALE_MS) return;
 
-    const results = await Promise.allSettled(queues.slice(0, MAX_QUEUES).map((it) => failedJobs(it, most, signal)));
+    const listed = queues.slice(0, MAX_QUEUES);
+    const requests = [heldJobs, deadLetters].flatMap((list) => listed.map((it) => list(it, most, signal)));
+    const results = await Promise.allSettled(requests);
     signal.throwIfAborted();
     const lists = results.flatMap((result) => (result.status === "fulfilled" ? [result.value] : []));
     const errors = results.flatMap((result) => (result.status === "rejected" ? [result.reason] : []));
@@ -190,14 +214,17 @@ function failedList(signal, namesGroup, findQueues, onChange) {
 
 /** @param {AbortSignal} signal */
 export function failedPage(signal) {
+  /** @param {Listed} group */
+  const failedIn = ({ awaiting_redrive, jobs }) => (awaiting_redrive ?? 0) + (jobs?.held ?? 0);
+
   async function findQueues() {
     /** @type {{groups: Listed[]}} */
     const { groups } = await data("/groups", { signal });
     return groups
-      .filter((it) => it.group_type === "share" && it.awaiting_redrive !== 0)
-      .sort((one, other) => (other.awaiting_redrive ?? 0) - (one.awaiting_redrive ?? 0))
-      .flatMap(({ group, topics, awaiting_redrive }) =>
-        Object.keys(topics).map((topic) => ({ group, topic, awaiting: awaiting_redrive })),
+      .filter((it) => it.group_type === "share" && (it.awaiting_redrive !== 0 || it.jobs?.held))
+      .sort((one, other) => failedIn(other) - failedIn(one))
+      .flatMap(({ group, topics, awaiting_redrive, jobs }) =>
+        Object.keys(topics).map((topic) => ({ group, topic, awaiting: awaiting_redrive, held: jobs?.held ?? 0 })),
       );
   }
 
@@ -207,10 +234,14 @@ export function failedPage(signal) {
 /** @param {AbortSignal} signal @param {Group} group @param {() => void} reload @returns {View<Group>} */
 export function failedTab(signal, group, reload) {
   let latest = group;
-  const findQueues = async () =>
-    Object.entries(latest.awaiting_redrive_by_topic ?? {})
-      .filter(([, awaiting]) => awaiting !== 0)
-      .map(([topic, awaiting]) => ({ group: latest.group, topic, awaiting }));
+
+  async function findQueues() {
+    const { group, partitions, jobs } = latest;
+    const counts = new Map(Object.entries(latest.awaiting_redrive_by_topic ?? {}));
+    return [...new Set([...counts.keys(), ...partitions.map(({ topic }) => topic)])]
+      .map((topic) => ({ group, topic, awaiting: counts.has(topic) ? counts.get(topic) : 0, held: jobs?.held ?? 0 }))
+      .filter(({ awaiting, held }) => awaiting !== 0 || held);
+  }
 
   return { content: failedList(signal, false, findQueues, reload), update: (group) => (latest = group) };
 }

@@ -10,8 +10,9 @@ import { openDialog, warning } from "./dialog.js";
 import { failedTab } from "./failed.js";
 import { contains, duration, number, printable, runs, sentence, total } from "./format.js";
 import { jobsTab } from "./jobs.js";
+import { keysTab } from "./keys.js";
 import { count, make, show, write } from "./page.js";
-import { queueFigures, queueWarnings } from "./queue.js";
+import { ageText, queueFigures, queueWarnings } from "./queue.js";
 import { queueButtons } from "./queue-actions.js";
 import { redrive } from "./redrive.js";
 import { resetOffsets } from "./reset.js";
@@ -63,6 +64,10 @@ const isShare = (group) => typeOf(group) === "share";
 /** @param {Group} group */
 const isQueue = (group) => isShare(group) && group.partitions.some(({ topic }) => topic === group.group);
 
+/** The configs are known even while a leader does not respond. @param {Group} group */
+const isOrdered = ({ jobs, configs }) =>
+  jobs?.ordered ?? Boolean(configs?.some(({ name, value }) => name === "share.delivery.order" && value === "key"));
+
 /** @param {number | null} milliseconds */
 const age = (milliseconds) => (milliseconds ? duration(milliseconds) : "\u2013");
 
@@ -90,6 +95,7 @@ function groupFigures(group, ages) {
     const values = queueFigures(jobs, members.length);
     if (jobs?.failed && !group.awaiting_redrive_complete) values.Failed += "+";
     if (jobs?.ordered) values.Blocked = number(jobs.blocked);
+    if (jobs?.oldest_blocked_ms) values["Oldest blocked"] = ageText(jobs.oldest_blocked_ms);
     if (jobs?.dropped) values.Dropped = number(jobs.dropped);
     return values;
   }
@@ -137,6 +143,7 @@ export function groupPage(signal, name) {
   const views = tabs(signal, [
     { ...partitions, isShown: (it) => !isQueue(it) },
     { name: "jobs", title: "Jobs", isShown: isShare, open: (signal, it) => jobsTab(signal, it, reload) },
+    { name: "keys", title: "Keys", isShown: isOrdered, open: (signal, it) => keysTab(signal, it, reload) },
     { name: "failed", title: "Failed jobs", isShown: isShare, open: (signal, it) => failedTab(signal, it, reload) },
     { ...partitions, isShown: isQueue },
     { name: "members", title: "Members", isShown: (it) => !isShare(it), open: membersTab },

@@ -2,9 +2,9 @@
 
 import { recordHref } from "./address.js";
 import { data, path } from "./api.js";
-import { printable } from "./format.js";
+import { duration, printable } from "./format.js";
 import { make } from "./page.js";
-import { button, notice } from "./widgets.js";
+import { badge, button, notice } from "./widgets.js";
 
 /**
  * @typedef {object} Summary
@@ -12,8 +12,27 @@ import { button, notice } from "./widgets.js";
  * @property {string} topic
  * @property {string} id
  * @property {string | null} key
- * @property {string | null} value
+ * @property {string | null} [value]
  */
+
+/** @typedef {keyof typeof STATES} State */
+
+/** The states of an unfinished job, with the colours of their badges. */
+export const STATES = /** @type {const} */ ({
+  waiting: "",
+  blocked: "",
+  scheduled: "",
+  retrying: "warn",
+  running: "good",
+  failing: "bad",
+  held: "bad",
+});
+
+/** A state, and when a delayed job is due. @param {{state: State, due_ms: number | null}} job */
+export function stateBadge({ state, due_ms }) {
+  const due = due_ms && due_ms > Date.now() ? `in ${duration(due_ms - Date.now())}` : "";
+  return make("span", { className: "badges" }, badge(state, STATES[state]), make("small", {}, due));
+}
 
 /** The whole text of a reason, with its line breaks. @param {string} reason */
 export const reasonText = (reason) => make("span", { className: "whole" }, reason.replaceAll(" | ", "\n"));
@@ -40,7 +59,8 @@ async function showJob(queue, id) {
   try {
     const job = await data(path`/queues/${queue}/jobs/${id}`);
     details.append(
-      ...entry("State", job.state),
+      ...entry("State", job.state + (job.behind_transaction ? ", behind an open transaction" : "")),
+      ...entry("Blocked by", job.blocked_by && `job ${job.blocked_by}, which is ${job.blocker_state ?? "finished"}`),
       ...entry("Attempts", job.attempts?.toString()),
       ...entry("Reason", job.reason?.replaceAll(" | ", "\n")),
       ...entry("Identity", job.identity),
@@ -55,8 +75,11 @@ async function showJob(queue, id) {
   }
 }
 
-/** A queue's id opens the whole job, and the id of another share group's job opens its record. @param {Summary} job */
-function idLink({ group, topic, id }) {
+/**
+ * A queue's id opens the whole job, and the id of another share group's job opens its record.
+ * @param {Pick<Summary, "group" | "topic" | "id">} job
+ */
+export function idLink({ group, topic, id }) {
   if (group === topic) return button(`job ${id}`, () => showJob(group, id), { className: "job-id" });
 
   const [partition, offset] = id.split(":");

@@ -1,12 +1,12 @@
-// The tab with the unfinished jobs of a share group, and the dialogs that cancel and retry a job.
+// The tab with the unfinished and held jobs of a share group.
 
 import { data, path, poll } from "./api.js";
-import { openDialog, warning } from "./dialog.js";
-import { duration, moment, number, printable } from "./format.js";
-import { jobSummary, reasonText } from "./job.js";
+import { moment, number, printable } from "./format.js";
+import { jobSummary, reasonText, STATES, stateBadge } from "./job.js";
+import { jobButtons } from "./job-actions.js";
 import { make, write } from "./page.js";
 import { numeric, Table } from "./table.js";
-import { badge, bar, button, hint, notice, select } from "./widgets.js";
+import { bar, finder, hint, notice, select } from "./widgets.js";
 
 /** @import { Group } from "./group.js" */
 /** @import { View } from "./tabs.js" */
@@ -18,105 +18,37 @@ import { badge, bar, button, hint, notice, select } from "./widgets.js";
  * @property {string} id
  * @property {number} partition
  * @property {number} offset
- * @property {keyof typeof STATES} state
+ * @property {import("./job.js").State} state
  * @property {number} attempts
  * @property {number | null} due_ms
  * @property {number | null} timestamp_ms
  * @property {string | null} [reason]
+ * @property {string | null} [blocked_by]
+ * @property {boolean} [behind_transaction]
  * @property {string | null} key
  * @property {string | null} value
  */
 
-/** @typedef {{key: string, blocked: number}} Backlog */
-
 const INTERVAL_MS = 3000;
 const MAX_JOBS = 200;
-/** The states of a job, with the colours of their badges. */
-const STATES = /** @type {const} */ ({
-  waiting: "",
-  blocked: "",
-  scheduled: "",
-  retrying: "warn",
-  running: "good",
-  failing: "bad",
-});
 
-/** @param {string} group @param {Job} job @param {() => void} reload */
-function cancel(group, job, reload) {
-  const { topic, id, partition, offset } = job;
-  openDialog({
-    title: `Cancel job ${id} of ${topic}?`,
-    content: [
-      jobSummary(job),
-      warning(`The job will not be delivered to ${group} again or dead-lettered. Other groups can still read it.`),
-    ],
-    action: "Cancel the job",
-    dismiss: "Keep the job",
-    destroys: true,
-    async submit() {
-      const query = new URLSearchParams({ consumer: group, partition: String(partition), offset: String(offset) });
-      await data(`${path`/topics/${topic}/cancel`}?${query}`, { method: "POST" });
-      reload();
-      return `Job ${id} was cancelled.`;
-    },
-  });
+/** @param {Job} job */
+function state(job) {
+  const { blocked_by, behind_transaction, reason } = job;
+  const notes = [blocked_by && `behind job ${blocked_by}`, behind_transaction && "behind an open transaction"];
+  const below = notes.flatMap((note) => (note ? [make("small", {}, note)] : []));
+  return make("div", { className: "stack" }, stateBadge(job), ...below, reason ? reasonText(printable(reason)) : "");
 }
 
-/** @param {Job} job @param {() => void} reload */
-function retry(job, reload) {
-  const { group, id } = job;
-  openDialog({
-    title: `Run job ${id} of ${group} now?`,
-    content: [jobSummary(job)],
-    action: "Run now",
-    async submit() {
-      await data(`${path`/queues/${group}/retry`}?${new URLSearchParams({ job: id })}`, { method: "POST" });
-      reload();
-      return `Job ${id} is due now.`;
-    },
-  });
-}
-
-/** @param {number | null} time */
-const dueIn = (time) => (time && time > Date.now() ? `in ${duration(time - Date.now())}` : "");
-
-/** @param {string} group @param {() => void} reload @returns {import("./table.js").Column<Job>[]} */
-function columns(group, reload) {
-  /** @param {Job} job */
-  function state({ state, due_ms, reason }) {
-    const label = make("span", { className: "badges" }, badge(state, STATES[state]), make("small", {}, dueIn(due_ms)));
-    return make("div", { className: "stack" }, label, reason ? reasonText(printable(reason)) : "");
-  }
-
-  /** @param {Job} job */
-  function action(job) {
-    if (["running", "failing"].includes(job.state)) return "";
-
-    const isDelayed = job.topic === group && ["scheduled", "retrying"].includes(job.state);
-    const now = isDelayed ? button("Run now", () => retry(job, reload)) : "";
-    const remove = button("Cancel job", () => cancel(group, job, reload), { className: "danger" });
-    return make("span", { className: "badges" }, now, remove);
-  }
-
+/** @param {() => void} reload @returns {import("./table.js").Column<Job>[]} */
+function columns(reload) {
   return [
     { title: "Job", cell: (job) => jobSummary(job), order: ({ offset }) => offset, className: "job" },
     { title: "State", cell: state, order: ({ state }) => state, className: "reason" },
     numeric("Attempts", ({ attempts }) => attempts, number, "attempts"),
     numeric("Timestamp", ({ timestamp_ms }) => timestamp_ms, (time) => moment(time ?? -1).slice(0, 19), "minor"),
-    { title: "", cell: action, className: "controls" },
+    { title: "", cell: (job) => jobButtons(job, reload), className: "controls" },
   ];
-}
-
-/** The keys with the most blocked jobs. @returns {Table<Backlog>} */
-function backlogTable() {
-  /** @type {Table<Backlog>} */
-  const table = new Table("Keys with the largest backlogs", ({ key }) => key, [
-    { title: "Key", cell: ({ key }) => make("code", { className: "clamped" }, printable(key)), className: "long" },
-    numeric("Blocked jobs", ({ blocked }) => blocked, number),
-  ]);
-  table.element.classList.add("backlogs");
-  table.element.hidden = true;
-  return table;
 }
 
 /** @param {AbortSignal} signal @param {Group} group @param {() => void} onChange @returns {View<Group>} */
@@ -130,6 +62,8 @@ export function jobsTab(signal, { group, partitions }, onChange) {
   const state = select("state", [["", "All states"], ...Object.keys(STATES).map(option)]);
   Object.assign(topic, { ariaLabel: "Topic", hidden: topics.length === 1, onchange: () => reload() });
   Object.assign(state, { ariaLabel: "State", onchange: () => reload() });
+  // A search may read every unfinished job, so it does not start with each keystroke.
+  const key = Object.assign(finder("Jobs with this key", () => {}), { onchange: () => reload() });
 
   function refresh() {
     reload();
@@ -137,8 +71,7 @@ export function jobsTab(signal, { group, partitions }, onChange) {
   }
 
   /** @type {Table<Job>} */
-  const table = new Table("Jobs", (job) => `${job.partition}/${job.offset}/${job.topic}`, columns(group, refresh));
-  const backlogs = backlogTable();
+  const table = new Table("Jobs", (job) => `${job.partition}/${job.offset}/${job.topic}`, columns(refresh));
   const problem = notice();
   const partial = hint("");
 
@@ -146,17 +79,16 @@ export function jobsTab(signal, { group, partitions }, onChange) {
     const chosen = topic.value;
     const query = new URLSearchParams({ consumer: group, max: String(MAX_JOBS) });
     if (state.value) query.set("state", state.value);
+    if (key.value) query.set("key", key.value);
 
-    /** @type {{jobs: Job[], more: boolean, keys?: Backlog[]}} */
-    const { jobs, more, keys = [] } = await data(`${path`/topics/${chosen}/jobs`}?${query}`, { signal });
+    /** @type {{jobs: Job[], more: boolean}} */
+    const { jobs, more } = await data(`${path`/topics/${chosen}/jobs`}?${query}`, { signal });
     const rows = jobs.map((job) => ({ ...job, group, topic: chosen, id: `${job.partition}:${job.offset}` }));
-    table.update(rows, more ? "" : `There are no ${query.get("state") ?? "unfinished"} jobs.`);
+    const none = `There are no ${query.get("state") ?? "unfinished"} jobs${query.has("key") ? " with this key" : ""}.`;
+    table.update(rows, more ? "" : none);
     write(partial, more ? "The queue has more jobs than this list shows." : "");
-
-    backlogs.update(keys, "");
-    backlogs.element.hidden = !keys.length;
   });
 
   table.element.classList.add("jobs");
-  return { content: [problem.element, backlogs.element, bar("", topic, state), table.element, partial] };
+  return { content: [problem.element, bar("", topic, state, key), table.element, partial] };
 }

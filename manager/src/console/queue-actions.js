@@ -33,12 +33,12 @@ function setPaused(queue, pauses, reload) {
 /** @param {string} queue @param {() => void} reload */
 function retry(queue, reload) {
   const all = select("all", [
-    ["false", "Jobs that wait after a failed attempt"],
+    ["false", "Jobs that are held, or wait after a failed attempt"],
     ["true", "Scheduled jobs too"],
   ]);
 
   openDialog({
-    title: `Retry the delayed jobs of ${queue} now?`,
+    title: `Retry the delayed and held jobs of ${queue} now?`,
     content: [warning("The jobs become due now, and keep their attempts."), field("Which jobs", all)],
     action: "Retry now",
     async submit() {
@@ -74,7 +74,7 @@ export function queueButtons(queue, jobs, reload) {
   const pauses = !jobs?.paused;
   return [
     button(pauses ? "Pause" : "Resume", () => setPaused(queue, pauses, reload)),
-    button("Retry", () => retry(queue, reload), { title: "Make delayed jobs due now" }),
+    button("Retry", () => retry(queue, reload), { title: "Make delayed and held jobs due now" }),
     button("Redrive", () => redrive(queue, [{ topic: queue }], reload), { title: "Send the failed jobs again" }),
     button("Purge", () => purge(queue, reload), { className: "danger", title: "Cancel all unfinished jobs" }),
   ];

@@ -13,18 +13,26 @@ import { badge, link } from "./widgets.js";
  * @property {number} delayed
  * @property {number} running
  * @property {number | null} failed
+ * @property {number} [held] The failed jobs that block their keys.
  * @property {number} oldest_waiting_ms
+ * @property {number} [oldest_blocked_ms]
+ * @property {number} [behind_transaction] Offsets from the first open transaction on, which no other figure includes.
  * @property {number} dropped Jobs that were deleted unfinished, or that failed without a dead letter.
  * @property {number} held_back Unread jobs behind the limit on delayed or blocked jobs.
  * @property {boolean} stalled Whether a job that is held back could run.
  * @property {boolean} paused
  * @property {boolean} [ordered]
  * @property {boolean} [at_blocked_limit]
+ * @property {boolean} [at_backoff_limit]
+ * @property {boolean} [at_memory_limit]
  * @property {boolean} [awaits_promotion]
  */
 
 /** @typedef {Jobs | null | undefined} KnownJobs Missing if a leader does not respond, or the broker is older. */
 /** @typedef {{group: string, members: number, topics?: object, jobs?: KnownJobs}} Queue */
+
+/** An age in whole seconds. @param {number} milliseconds */
+export const ageText = (milliseconds) => duration(Math.max(1, Math.ceil(milliseconds / 1000)) * 1000);
 
 /** @param {KnownJobs} jobs @param {number} workers @returns {Record<string, string>} */
 export const queueFigures = (jobs, workers) => ({
@@ -33,33 +41,40 @@ export const queueFigures = (jobs, workers) => ({
   Running: number(jobs?.running),
   Failed: number(jobs?.failed),
   Workers: number(workers),
-  Oldest: jobs?.waiting ? duration(Math.max(1, Math.ceil(jobs.oldest_waiting_ms / 1000)) * 1000) : "\u2013",
+  Oldest: jobs?.waiting ? ageText(jobs.oldest_waiting_ms) : "\u2013",
 });
 
 /** A name that is safe in a command that a person copies into a shell. @param {string} name */
 const argument = (name) => (/^\w[\w.-]*$/.test(name) ? name : "NAME");
 
 /** Why jobs are unread, and what to do. @param {Jobs} jobs */
-function heldBack({ held_back, stalled, at_blocked_limit }) {
+function heldBack({ held_back, stalled, at_blocked_limit, at_backoff_limit, at_memory_limit }) {
+  const unread = `keeps ${count(held_back, "job")} unread`;
   if (at_blocked_limit) {
     return (
-      `The limit on blocked jobs keeps ${count(held_back, "job")} unread. Finish or cancel the jobs of the keys ` +
-      "that are listed under Jobs, or raise share.partition.max.blocked.ranges under Configs."
+      `The limit on blocked jobs ${unread}. Finish or cancel the jobs of the keys that are listed under Keys, or ` +
+      "raise share.partition.max.blocked.ranges under Configs."
+    );
+  }
+  if (at_backoff_limit) {
+    return (
+      `The limit on jobs that are in backoff or held ${unread}. Fix the cause of the failures and choose Retry, or ` +
+      "raise share.partition.max.backoff.records under Configs."
     );
   }
 
-  return (
-    `The limit on delayed jobs keeps ${count(held_back, "job")} unread` +
-    (stalled ? ", and at least one is due. " : ". ") +
-    "Raise share.partition.max.delayed.records under Configs, fix the workers if jobs are failing, " +
-    "or use a separate queue for jobs that are scheduled far ahead."
-  );
+  const effect = `${unread}${stalled ? ", and at least one is due" : ""}`;
+  return at_memory_limit
+    ? `The broker's memory limit for delayed jobs ${effect}. Give the brokers more memory, or cancel scheduled jobs.`
+    : `The limit on delayed jobs ${effect}. Raise share.partition.max.delayed.records under Configs, or cancel ` +
+        "scheduled jobs.";
 }
 
 /** Why jobs do not run or are lost, each as a label and as a longer text. @param {Omit<Queue, "members">} _ */
 export function queueWarnings({ group, jobs }) {
   if (!jobs) return [];
 
+  const { held = 0, behind_transaction = 0 } = jobs;
   const all = [
     {
       applies: jobs.paused,
@@ -70,6 +85,20 @@ export function queueWarnings({ group, jobs }) {
       applies: jobs.awaits_promotion,
       label: "standby",
       text: "Workers get no jobs until the restore ends or the topic is promoted, because jobs may run elsewhere.",
+    },
+    {
+      applies: held > 0,
+      label: `${number(held)} held`,
+      text:
+        `The queue has ${count(held, "held job")}. A held job has failed, and blocks its key until you retry or ` +
+        "discard the job under Keys or Failed jobs.",
+    },
+    {
+      applies: behind_transaction > 0,
+      label: "open transaction",
+      text:
+        `The figures omit up to ${count(behind_transaction, "job")} behind an open transaction. Such jobs wait ` +
+        "until the transaction ends.",
     },
     {
       applies: jobs.held_back > 0,
@@ -126,7 +155,8 @@ export function queueTable(further = []) {
   /** @param {Queue} queue */
   function name(queue) {
     const blocked = queue.jobs?.blocked ? [badge(`${number(queue.jobs.blocked)} blocked`, "")] : [];
-    const labels = [...queueBadges(queue), ...blocked];
+    const ordered = queue.jobs?.ordered ? [badge("ordered", "")] : [];
+    const labels = [...ordered, ...queueBadges(queue), ...blocked];
     return make("span", { className: "badges" }, link(sectionOf(queue), queue.group), ...labels);
   }
 

@@ -32,6 +32,16 @@ impl Table {
         self
     }
 
+    /// Removes the column with this heading, unless `is_kept`. Call it after adding the rows.
+    #[must_use]
+    pub fn keeping_column(mut self, heading: &str, is_kept: bool) -> Self {
+        let column = self.rows.first().and_then(|row| row.iter().position(|cell| cell == heading));
+        if let Some(column) = column.filter(|_| !is_kept) {
+            self.rows.iter_mut().filter(|row| column < row.len()).for_each(|row| drop(row.remove(column)));
+        }
+        self
+    }
+
     /// Adds a row. Clients choose some names, so each cell is made [`printable`].
     pub fn row<const N: usize>(&mut self, cells: [String; N]) {
         self.rows.push(cells.map(|cell| printable(&cell)).to_vec());

@@ -65,6 +65,7 @@ pub fn total(partitions: impl IntoIterator<Item = ShareProgress>) -> ShareProgre
         last_dropped_ms: sum.last_dropped_ms.max(it.last_dropped_ms),
         clock_ms: None,
         is_ordered: sum.is_ordered || it.is_ordered,
+        holds_failed: sum.holds_failed || it.holds_failed,
         blocked: sum.blocked.saturating_add(it.blocked),
         blocked_ranges: sum.blocked_ranges.max(it.blocked_ranges),
         is_at_blocked_limit: sum.is_at_blocked_limit || it.is_at_blocked_limit,
@@ -92,6 +93,7 @@ pub fn counts(progress: &ShareProgress, separator: char) -> BTreeMap<String, u64
     BTreeMap::from([
         ("waiting".to_owned(), progress.waiting()),
         ("blocked".to_owned(), progress.blocked),
+        ("held".to_owned(), progress.held),
         ("delayed".to_owned(), progress.delayed),
         ("locked".to_owned(), progress.locked),
         ("retried".to_owned(), progress.retried),

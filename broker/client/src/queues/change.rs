@@ -1,22 +1,30 @@
 //! Cancels the unfinished jobs of a share group, or makes them due.
 
 use std::collections::BTreeSet;
+use std::ops::ControlFlow;
 
 use broker_core::protocol::tags::{DUE_TAG, PURGE_TAG};
 use broker_core::record::Offset;
 use broker_core::service::share::{CANCEL_TYPE, JobState, NO_SESSION, Remarks};
 use broker_core::share::DelayedJobs;
 use bytes::Bytes;
+use futures_util::future::join_all;
 use kafka_protocol::ResponseError;
 use kafka_protocol::messages::ShareAcknowledgeRequest;
 use kafka_protocol::messages::share_acknowledge_request::{AcknowledgePartition, AcknowledgeTopic};
+use serde::Serialize;
+use tokio::time::Instant;
 use uuid::Uuid;
 
-use super::{JobId, QueueError};
+use super::jobs::Scan;
+use super::{Job, JobId, JobSearch, QueueError};
 use crate::api::text;
 use crate::error::Error;
 use crate::share_consumer::{Holder, is_answered};
 use crate::topic::Topic;
+
+/// How many cancellations are in flight together, so that they share a commit.
+const CANCELS_AT_ONCE: usize = 16;
 
 /// The jobs of a change that names several. Each job is changed or refused by itself.
 #[derive(Debug, Default)]
@@ -27,6 +35,33 @@ pub struct Changed {
     pub refused: Vec<(JobId, QueueError)>,
 }
 
+/// A job that is due after a retry, but that no worker can get yet. The field names are those in JSON.
+#[derive(Clone, Copy, Debug, Serialize)]
+pub struct NotReady {
+    /// The job's id.
+    pub id: JobId,
+    /// What the job still waits for.
+    #[serde(flatten)]
+    pub cause: WaitCause,
+}
+
+/// Why no worker can get a due job.
+#[derive(Clone, Copy, Debug, Serialize)]
+#[serde(tag = "cause", rename_all = "snake_case")]
+pub enum WaitCause {
+    /// An earlier job with the same key is unfinished. An older leader does not say which.
+    Blocked {
+        /// The key's first job.
+        blocked_by: Option<JobId>,
+        /// The state of that job.
+        blocker_state: Option<JobState>,
+    },
+    /// The group does not read the job, because it has reached a limit.
+    HeldBack,
+    /// The job is behind an open transaction.
+    Transaction,
+}
+
 impl Changed {
     fn add(&mut self, job: JobId, outcome: Result<(), QueueError>) {
         match outcome {
@@ -34,41 +69,114 @@ impl Changed {
             Err(error) => self.refused.push((job, error)),
         }
     }
+
+    fn sorted(mut self) -> Self {
+        self.done.sort_unstable();
+        self.refused.sort_by_key(|(job, _)| *job);
+        self
+    }
 }
 
 impl Topic {
-    /// Finishes jobs that wait for a worker or for their time, so that they never run. A job that is running or
-    /// finished is refused with [`QueueError::Conflict`].
+    /// Finishes jobs that are held, or wait for a worker or for their time, so that they never run. A job that is
+    /// running or finished is refused with [`QueueError::Conflict`].
     ///
     /// # Errors
     /// If the group does not read the topic.
     pub async fn cancel_jobs(&self, group: &str, jobs: &[JobId]) -> Result<Changed, QueueError> {
-        let topic_id = self.id_for(group).await?;
-        let holder = Holder { topic: self.clone(), topic_id, group: text(group), member: text("operator") };
+        let holder = self.operator(group).await?;
 
+        // Later jobs go first, because cancelling the first job of a key lets a worker take the next one.
         let mut changed = Changed::default();
-        for &job in BTreeSet::from_iter(jobs) {
+        for &job in BTreeSet::from_iter(jobs).into_iter().rev() {
             changed.add(job, self.cancel_job(&holder, job).await);
         }
-        Ok(changed)
+        Ok(changed.sorted())
     }
 
-    /// Makes these jobs due now. A job that already waits for a worker counts as done.
+    /// Like [`Topic::cancel_jobs`], but faster. Use it for held jobs, which all have different keys.
     ///
     /// # Errors
     /// If the group does not read the topic.
-    pub async fn retry_jobs(&self, group: &str, jobs: &[JobId]) -> Result<Changed, QueueError> {
-        let topic_id = self.id_for(group).await?;
-
+    pub async fn discard_held(&self, group: &str, jobs: &[JobId]) -> Result<Changed, QueueError> {
         let mut changed = Changed::default();
-        for &job in BTreeSet::from_iter(jobs) {
-            changed.add(job, self.retry_job(group, topic_id, job).await);
+        if jobs.is_empty() {
+            return Ok(changed);
+        }
+
+        let holder = self.operator(group).await?;
+        for some in jobs.chunks(CANCELS_AT_ONCE) {
+            self.cancel_together(&holder, some, &mut changed).await;
         }
         Ok(changed)
     }
 
-    /// Makes all jobs due that wait after a failure, and perhaps the scheduled jobs that the group has read. Returns
-    /// their number, which is too low if a leader's response was lost.
+    /// Cancels all unfinished jobs with a key, the latest first. Also returns whether `deadline` has left some.
+    ///
+    /// # Errors
+    /// If the group does not read the topic, or the search for the jobs does not end before `deadline`.
+    pub async fn cancel_key(
+        &self,
+        group: &str,
+        key: &[u8],
+        deadline: Option<Instant>,
+    ) -> Result<(Changed, bool), QueueError> {
+        let holder = self.operator(group).await?;
+
+        let mut jobs = Vec::new();
+        let wanted = &JobSearch { key: Some(key), ..JobSearch::default() };
+        let visit = |job: Job| {
+            jobs.extend((job.state != JobState::Failing).then_some(job.id));
+            ControlFlow::Continue(())
+        };
+        if !self.scan(group, holder.topic_id, Scan { wanted, deadline, visit }).await?.is_complete {
+            let why = "the queue has too many unfinished jobs to be searched in time: use the command line";
+            return Err(QueueError::Conflict(why.to_owned()));
+        }
+
+        // The first job of each partition goes last and alone, so that it blocks the others until they are cancelled.
+        let partitions = jobs.chunk_by(|one, next| one.partition == next.partition);
+        let steps = partitions.flat_map(|jobs| jobs[1..].rchunks(CANCELS_AT_ONCE).chain([&jobs[..1]]));
+        let steps: Vec<_> = steps.collect();
+
+        let mut changed = Changed::default();
+        for (taken, some) in steps.into_iter().enumerate() {
+            if taken > 0 && deadline.is_some_and(|deadline| Instant::now() >= deadline) {
+                return Ok((changed.sorted(), true));
+            }
+            self.cancel_together(&holder, some, &mut changed).await;
+
+            // Without a leader, each further step would wait as long.
+            if changed.refused.last().is_some_and(|(_, error)| !matches!(error, QueueError::Conflict(_))) {
+                break;
+            }
+        }
+        Ok((changed.sorted(), false))
+    }
+
+    /// Makes these delayed or held jobs due now. A job that is already due counts as done. Also returns the jobs among
+    /// those done that still wait for something other than a worker.
+    ///
+    /// # Errors
+    /// If the group does not read the topic.
+    pub async fn retry_jobs(
+        &self,
+        group: &str,
+        jobs: &[JobId],
+    ) -> Result<(Changed, Vec<NotReady>), QueueError> {
+        let topic_id = self.id_for(group).await?;
+
+        let mut changed = Changed::default();
+        let mut not_ready = Vec::new();
+        for &id in BTreeSet::from_iter(jobs) {
+            let outcome = self.retry_job(group, topic_id, id).await;
+            changed.add(id, outcome.map(|cause| not_ready.extend(cause.map(|cause| NotReady { id, cause }))));
+        }
+        Ok((changed, not_ready))
+    }
+
+    /// Makes all jobs due that are held or wait after a failure, and perhaps the scheduled jobs that the group has read.
+    /// Returns their number, which is too low if a leader's response was lost.
     ///
     /// # Errors
     /// [`QueueError::Unknown`] if only some partitions were changed.
@@ -77,13 +185,25 @@ impl Topic {
         self.change_all(group, "retry", DUE_TAG, as_json(&jobs)).await
     }
 
-    /// Cancels all jobs that wait for a worker or for their time. Running jobs continue, and no record is deleted.
-    /// Returns the number of cancelled jobs, which is too low if a leader's response was lost.
+    /// Cancels all jobs that wait for a worker or for their time. Running jobs continue, held jobs are kept, and no
+    /// record is deleted. Returns the number of cancelled jobs, which is too low if a leader's response was lost.
     ///
     /// # Errors
     /// [`QueueError::Unknown`] if only some partitions were purged.
     pub async fn purge_jobs(&self, group: &str) -> Result<u64, QueueError> {
         self.change_all(group, "purge", PURGE_TAG, Bytes::new()).await
+    }
+
+    async fn operator(&self, group: &str) -> Result<Holder, QueueError> {
+        let topic_id = self.id_for(group).await?;
+        Ok(Holder { topic: self.clone(), topic_id, group: text(group), member: text("operator") })
+    }
+
+    async fn cancel_together(&self, holder: &Holder, jobs: &[JobId], changed: &mut Changed) {
+        let cancels: Vec<_> = jobs.iter().map(|job| self.cancel_job(holder, *job)).collect();
+        for (job, outcome) in jobs.iter().zip(join_all(cancels).await) {
+            changed.add(*job, outcome);
+        }
     }
 
     async fn cancel_job(&self, holder: &Holder, job: JobId) -> Result<(), QueueError> {
@@ -105,26 +225,59 @@ impl Topic {
         }
     }
 
-    async fn retry_job(&self, group: &str, topic_id: Uuid, job: JobId) -> Result<(), QueueError> {
-        self.check_partition(job)?;
+    async fn retry_job(
+        &self,
+        group: &str,
+        topic_id: Uuid,
+        id: JobId,
+    ) -> Result<Option<WaitCause>, QueueError> {
+        self.check_partition(id)?;
 
-        let offset = Offset::new(job.offset);
+        let offset = Offset::new(id.offset);
         let jobs = as_json(&DelayedJobs { offsets: offset..offset.plus(1), includes_scheduled: true });
-        if self.count_changes(group, (topic_id, job.partition), DUE_TAG, jobs).await? > 0 {
-            return Ok(());
-        }
+        let is_changed = self.count_changes(group, (topic_id, id.partition), DUE_TAG, jobs).await? > 0;
 
-        let why = match self.unfinished_job(group, topic_id, job).await?.map(|(job, _)| job.state) {
-            Some(JobState::Waiting | JobState::Blocked) => return Ok(()),
-            Some(JobState::Running) => "a worker is running the job",
-            Some(JobState::Retrying) => "the job has just failed again",
-            Some(JobState::Scheduled | JobState::Unread) => {
+        let job = self.unfinished_job(group, topic_id, id).await?.map(|(job, _)| job);
+        let why = match job.as_ref().map(|job| (job, job.state)) {
+            Some((job, JobState::Waiting | JobState::Blocked)) => {
+                return self.wait_cause(group, topic_id, job).await;
+            }
+            _ if is_changed => return Ok(None),
+            Some((_, JobState::Running)) => "a worker is running the job",
+            Some((_, JobState::Retrying | JobState::Held)) => "the job has just failed again",
+            Some((job, _)) if job.behind_transaction => {
+                "the queue cannot read the job until an open transaction ends"
+            }
+            Some((_, JobState::Scheduled | JobState::Unread)) => {
                 "the queue has not read the job yet, because too many earlier jobs are unfinished"
             }
-            Some(JobState::Held) => "the job has just failed again",
-            Some(JobState::Failing) | None => "the job is not delayed. If the job has failed, redrive it",
+            Some((_, JobState::Failing)) | None => {
+                "the job is not delayed. If the job has failed, redrive it"
+            }
         };
-        Err(QueueError::Conflict(format!("cannot retry job {job}: {why}")))
+        Err(QueueError::Conflict(format!("cannot retry job {id}: {why}")))
+    }
+
+    /// `None` if the due job only waits for a worker.
+    async fn wait_cause(
+        &self,
+        group: &str,
+        topic_id: Uuid,
+        job: &Job,
+    ) -> Result<Option<WaitCause>, QueueError> {
+        if job.state == JobState::Blocked {
+            let blocker_state = self.state_of(group, topic_id, job.blocked_by).await?;
+            return Ok(Some(WaitCause::Blocked { blocked_by: job.blocked_by, blocker_state }));
+        }
+        if job.behind_transaction {
+            return Ok(Some(WaitCause::Transaction));
+        }
+        if !job.is_unread {
+            return Ok(None);
+        }
+
+        let counts = self.client.progress_in(group, self.name()).await?.remove(&job.partition).flatten();
+        Ok(counts.filter(|counts| counts.held_back > 0).map(|_| WaitCause::HeldBack))
     }
 
     pub(super) fn check_partition(&self, job: JobId) -> Result<(), QueueError> {

@@ -1,13 +1,15 @@
 //! Creates a queue, completes one, or changes the settings of its group.
 
 use std::collections::BTreeMap;
+use std::str::FromStr;
 
 use broker_core::protocol::ConfigResource;
 use broker_core::service::group::GroupType;
+use broker_core::service::share::ShareProgress;
 use kafka_protocol::ResponseError;
 use manager_metadata::TopicName;
-use manager_metadata::configs::group_table::SHARE_DELIVERY_ORDER;
-use serde::Deserialize;
+use manager_metadata::configs::group_table::{SHARE_DELIVERY_ORDER, SHARE_ON_FAILURE};
+use serde::{Deserialize, Serialize};
 
 use super::{Queue, QueueError, dead_letter_topic, value};
 use crate::admin::{ConfigEntry, NewTopic};
@@ -18,6 +20,7 @@ use crate::groups::configs::is_default;
 use crate::offsets::OffsetSpec;
 
 const ORDER: &str = SHARE_DELIVERY_ORDER.name;
+const ON_FAILURE: &str = SHARE_ON_FAILURE.name;
 /// Group configs, each with its field in [`NewQueue`].
 const LOCK: (&str, &str) = ("share.record.lock.duration.ms", "lock_ms");
 const ATTEMPTS: (&str, &str) = ("share.delivery.count.limit", "attempts");
@@ -53,6 +56,8 @@ pub struct NewQueue {
     pub max_fetch: Option<u64>,
     /// Whether the jobs of a key run one after the other.
     pub ordered: Option<bool>,
+    /// What becomes of a key whose job has failed for good. `hold` needs an ordered queue.
+    pub on_failure: Option<OnFailure>,
     /// Whether to create a queue again that has lost its group, although its finished jobs then run again.
     #[serde(default)]
     pub repeat_finished: bool,
@@ -61,7 +66,61 @@ pub struct NewQueue {
     pub keeps_topic_configs: bool,
 }
 
+/// What an ordered queue does with a key whose job is rejected or out of attempts.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "lowercase")]
+pub enum OnFailure {
+    /// The job becomes a dead letter, and the key's next job runs.
+    Continue,
+    /// The job blocks its key until an operator retries or discards it.
+    Hold,
+}
+
+impl OnFailure {
+    pub(super) fn of(group: &[ConfigEntry]) -> Self {
+        value(group, ON_FAILURE).parse().unwrap_or(Self::Continue)
+    }
+
+    fn as_str(self) -> &'static str {
+        match self {
+            Self::Continue => "continue",
+            Self::Hold => "hold",
+        }
+    }
+}
+
+impl FromStr for OnFailure {
+    type Err = &'static str;
+
+    fn from_str(text: &str) -> Result<Self, Self::Err> {
+        let found =
+            [Self::Continue, Self::Hold].into_iter().find(|it| it.as_str().eq_ignore_ascii_case(text.trim()));
+        found.ok_or("use hold or continue")
+    }
+}
+
 impl NewQueue {
+    /// Refuses a request after which the queue would hold failed jobs without an order.
+    fn check_hold(&self, present: &[ConfigEntry]) -> Result<(), QueueError> {
+        let is_ordered = self.ordered.unwrap_or(value(present, ORDER) == "key");
+        let why = match (self.on_failure, OnFailure::of(present)) {
+            _ if is_ordered => return Ok(()),
+            (Some(OnFailure::Hold), _) => "hold needs an ordered queue, so turn the order on too",
+            (None, OnFailure::Hold) if self.ordered.is_some() => {
+                "the queue has the value hold, which needs an ordered queue. To turn the order off, also choose continue"
+            }
+            _ => return Ok(()),
+        };
+        Err(QueueError::InvalidSetting { field: "on_failure", why: why.to_owned() })
+    }
+
+    /// Whether a leader applies the order and the handling of failures that were chosen.
+    fn is_applied(&self, progress: &ShareProgress) -> bool {
+        let holds = self.on_failure.map(|chosen| chosen == OnFailure::Hold);
+        self.ordered.is_none_or(|is_ordered| is_ordered == progress.is_ordered)
+            && holds.is_none_or(|holds| holds == progress.holds_failed)
+    }
+
     /// The group configs to set: those that were chosen, and the defaults for those that the group has not set.
     fn group_configs(&self, present: &[ConfigEntry]) -> Vec<(&'static str, String)> {
         let dead_letters = dead_letter_topic(&self.name);
@@ -87,7 +146,12 @@ impl NewQueue {
         // Leaving the default in place needs no feature level.
         let order =
             order.filter(|order| *order != value(present, ORDER) && (*order == "key" || is_set(ORDER)));
-        wanted.chain(order.map(|order| (ORDER, order.to_owned()))).collect()
+        let on_failure = self.on_failure.filter(|chosen| *chosen != OnFailure::of(present));
+
+        let choices = [(ORDER, order), (ON_FAILURE, on_failure.map(OnFailure::as_str))];
+        wanted
+            .chain(choices.into_iter().filter_map(|(name, chosen)| Some((name, chosen?.to_owned()))))
+            .collect()
     }
 
     /// Sets every config with which a default of the cluster could delete jobs early.
@@ -144,6 +208,7 @@ impl Client {
             )));
         }
         let present = self.group_configs(name).await?;
+        wanted.check_hold(&present)?;
         let configs = wanted.group_configs(&present);
         let changes: Vec<_> = configs.iter().map(|(name, value)| (*name, Some(value.as_str()))).collect();
         self.validate_configs(ConfigResource::Group, name, &changes).await.map_err(invalid_setting)?;
@@ -167,9 +232,15 @@ impl Client {
         }
         self.alter_configs(ConfigResource::Group, name, &changes).await?;
         self.subscribe_from_start(name).await?;
-        if let Some(is_ordered) = wanted.ordered {
-            // A leader that does not know the order yet would deliver jobs out of order, which cannot be undone.
-            self.wait_for_leaders(name, |progress| progress.is_ordered == is_ordered).await?;
+        if wanted.ordered.is_some() || wanted.on_failure.is_some() {
+            // A leader that does not know these settings yet would deliver jobs out of order, which cannot be undone.
+            self.wait_for_leaders(name, |progress| wanted.is_applied(&progress)).await?;
+        }
+
+        if is_new && wanted.ordered == Some(true) {
+            // A leader reads no keys before the group's first request, and would count blocked jobs as waiting. The
+            // queue is complete even if this request fails.
+            let _ = self.topic(name, IfAbsent::Fail).await?.backlogs(name).await;
         }
 
         Ok((self.describe_queue(name).await?, is_new))

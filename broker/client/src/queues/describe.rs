@@ -9,7 +9,7 @@ use broker_core::service::share::ShareProgress;
 use serde::Serialize;
 use tokio::time::Instant;
 
-use super::{QueueError, number, value};
+use super::{OnFailure, QueueError, number, value};
 use crate::admin::Detail;
 use crate::client::Client;
 use crate::error::Error;
@@ -51,6 +51,7 @@ pub struct QueueSettings {
     pub ordered: bool,
     /// The limit on ranges of blocked jobs in each partition.
     pub max_blocked_ranges: u64,
+    pub on_failure: OnFailure,
 }
 
 impl Client {
@@ -98,6 +99,7 @@ impl Client {
             max_delayed: setting("share.partition.max.delayed.records"),
             ordered: value(&group, "share.delivery.order") == "key",
             max_blocked_ranges: setting("share.partition.max.blocked.ranges"),
+            on_failure: OnFailure::of(&group),
         };
 
         Ok(Queue { settings, progress: self.queue_counts(name).await?, workers: view.members.len() })
@@ -116,7 +118,16 @@ impl Client {
         &self,
         name: &str,
     ) -> Result<BTreeMap<i32, Option<ShareProgress>>, Error> {
-        let GroupOffsets::Shared(all) = self.group_offsets(name, GroupType::Share).await? else {
+        self.progress_in(name, name).await
+    }
+
+    /// The same for any share group and one of its topics.
+    pub(super) async fn progress_in(
+        &self,
+        group: &str,
+        name: &str,
+    ) -> Result<BTreeMap<i32, Option<ShareProgress>>, Error> {
+        let GroupOffsets::Shared(all) = self.group_offsets(group, GroupType::Share).await? else {
             return Ok(BTreeMap::new());
         };
         let own = all.into_iter().filter(|((topic, _), _)| topic == name);

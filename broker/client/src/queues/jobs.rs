@@ -1,12 +1,12 @@
 //! Lists the unfinished jobs of a share group. The leaders know the states, and the topic has the contents.
 
-use std::cmp::Reverse;
-use std::collections::BTreeMap;
+use std::ops::{ControlFlow, Range};
 use std::time::Duration;
 
-use broker_core::protocol::tags::JOBS_TAG;
+use broker_core::protocol::tags::{JOB_QUERY_TAG, JOBS_TAG};
 use broker_core::record::{Content, Isolation};
-use broker_core::service::share::{JobRange, JobState, KeyBacklog, LISTED_KEYS, NO_SESSION, UnfinishedJobs};
+use broker_core::service::share::{JobQuery, JobRange, JobState, NO_SESSION, UnfinishedJobs};
+use broker_core::share::KeyHash;
 use bytes::Bytes;
 use kafka_protocol::messages::ShareFetchRequest;
 use kafka_protocol::messages::share_fetch_request::{FetchPartition, FetchTopic};
@@ -14,7 +14,7 @@ use serde::Serialize;
 use tokio::time::Instant;
 use uuid::Uuid;
 
-use super::{JobId, QueueError, start_of};
+use super::{Backlog, JobId, QueueError, start_of};
 use crate::api::text;
 use crate::consumer::{Consumer, Fetched};
 use crate::error::{Error, ErrorKind};
@@ -53,6 +53,14 @@ pub struct Job {
     pub value: Option<String>,
     /// Whether the key or the value is shortened.
     pub truncated: bool,
+    /// The first unfinished job with the same key, if that is an earlier job of an ordered group.
+    pub blocked_by: Option<JobId>,
+    /// Whether the group cannot read the job until an open transaction ends. If the job is itself part of a
+    /// transaction, it runs only if that transaction commits.
+    pub behind_transaction: bool,
+    /// Whether the group has not read the job yet, and so does not know its key.
+    #[serde(skip)]
+    pub(super) is_unread: bool,
 }
 
 /// The first unfinished jobs, by partition and offset.
@@ -62,8 +70,8 @@ pub struct JobList {
     pub jobs: Vec<Job>,
     /// Whether the list has ended before all jobs were examined.
     pub more: bool,
-    /// In an ordered group, the keys with the most blocked jobs.
-    pub keys: Vec<KeyBacklog>,
+    /// In an ordered group, the held keys and the keys with the most blocked jobs.
+    pub keys: Vec<Backlog>,
 }
 
 impl Job {
@@ -92,90 +100,146 @@ impl Job {
             key: record.key.as_ref().map(shown),
             value: record.value.as_ref().map(shown),
             truncated: record.key.iter().chain(&record.value).any(|bytes| bytes.len() > SHOWN_BYTES),
+            blocked_by: range.blocked_by.map(|offset| JobId { partition, offset }),
+            behind_transaction: is_behind_transaction(known, offset),
+            is_unread: range.state == JobState::Unread,
         }
     }
 }
 
-/// What a list is looking for.
-struct Search {
-    state: Option<JobState>,
-    most: usize,
-    deadline: Instant,
-    found: JobList,
+/// Which unfinished jobs to list. The default selects all.
+#[derive(Clone, Debug)]
+pub struct JobSearch<'a> {
+    /// Only jobs in this state.
+    pub state: Option<JobState>,
+    /// Only jobs with this key. A group without an order knows no keys, so its search reads every unfinished job.
+    pub key: Option<&'a [u8]>,
+    /// Only jobs at these offsets of each partition.
+    pub offsets: Range<i64>,
 }
 
-impl Search {
-    fn may_want(&self, range: &JobRange) -> bool {
-        match (self.state, range.state) {
-            (Some(wanted), JobState::Unread) => matches!(wanted, JobState::Waiting | JobState::Scheduled),
-            (wanted, state) => wanted.is_none_or(|wanted| wanted == state),
-        }
+impl Default for JobSearch<'_> {
+    fn default() -> Self {
+        Self { state: None, key: None, offsets: 0..i64::MAX }
+    }
+}
+
+impl JobSearch<'_> {
+    /// Selects all jobs in one state.
+    pub fn in_state(state: JobState) -> Self {
+        Self { state: Some(state), ..Self::default() }
     }
 
-    fn add(&mut self, job: Job) {
-        if self.state.is_none_or(|wanted| wanted == job.state) {
-            self.found.more = self.found.jobs.len() >= self.most;
-            self.found.jobs.extend((!self.found.more).then_some(job));
-        }
+    pub(super) fn query(&self) -> JobQuery {
+        JobQuery { state: self.state, key: self.key.map(KeyHash::of), includes_unstable: true }
     }
+
+    /// Removes what cannot match from a leader's list, because an older leader ignores the query.
+    pub(super) fn narrow(&self, ranges: &mut Vec<JobRange>) {
+        ranges.retain_mut(|range| {
+            range.offsets.end = range.offsets.end.min(self.offsets.end);
+            let may_match = match (self.state, range.state) {
+                (Some(wanted), JobState::Unread) => matches!(wanted, JobState::Waiting | JobState::Scheduled),
+                (wanted, state) => wanted.is_none_or(|wanted| wanted == state),
+            };
+            may_match && !range.offsets.is_empty()
+        });
+    }
+}
+
+/// A search that passes each matching job to `visit`, by partition and offset.
+pub(super) struct Scan<'a, Visit> {
+    pub(super) wanted: &'a JobSearch<'a>,
+    pub(super) deadline: Option<Instant>,
+    pub(super) visit: Visit,
+}
+
+impl<Visit> Scan<'_, Visit> {
+    fn is_late(&self) -> bool {
+        self.deadline.is_some_and(|deadline| Instant::now() >= deadline)
+    }
+}
+
+/// How far a [`Scan`] has come.
+#[derive(Default)]
+pub(super) struct Scanned {
+    /// False if the deadline or the visitor has ended the scan.
+    pub(super) is_complete: bool,
+    /// Whether a leader has listed keys.
+    has_keys: bool,
+}
+
+pub(super) fn is_behind_transaction(known: &UnfinishedJobs, offset: i64) -> bool {
+    known.transaction_start.is_some_and(|start| offset >= start)
+}
+
+/// How to read the record at an offset. A fetch of committed records ends at the first open transaction.
+pub(super) fn isolation_at(known: &UnfinishedJobs, offset: i64) -> Isolation {
+    Isolation::from_wire((known.reads_committed && !is_behind_transaction(known, offset)).into())
+}
+
+/// Where a leader's list continues.
+pub(super) fn continuation(known: &UnfinishedJobs) -> Option<i64> {
+    known.ranges.last().map(|last| last.offsets.end).filter(|_| known.has_more)
 }
 
 impl Topic {
-    /// Lists up to `most` unfinished jobs of a share group, in one state or in all. It locks nothing.
+    /// Lists up to `most` unfinished jobs of a share group. It locks nothing.
     ///
     /// # Errors
     /// If the group does not read the topic, or a partition has no leader.
     pub async fn jobs(
         &self,
         group: &str,
-        state: Option<JobState>,
+        wanted: &JobSearch<'_>,
         most: usize,
     ) -> Result<JobList, QueueError> {
         let topic_id = self.id_for(group).await?;
-        let mut search =
-            Search { state, most, deadline: Instant::now() + LIST_WITHIN, found: JobList::default() };
-        let mut has_backlogs = false;
 
-        for partition in self.partitions() {
-            let mut from = Some(0);
-            while let Some(offset) = from.filter(|_| !search.found.more) {
-                let mut known = self.clone().unfinished(group, topic_id, JobId { partition, offset }).await?;
-                has_backlogs |= !known.keys.is_empty();
-                from = known.ranges.last().map(|last| last.offsets.end).filter(|_| known.has_more);
-                known.ranges.retain(|range| search.may_want(range));
-                self.read_jobs(partition, &known, &mut search).await?;
+        let mut jobs = Vec::new();
+        let visit = |job| {
+            if jobs.len() >= most {
+                return ControlFlow::Break(());
             }
-        }
+            jobs.push(job);
+            ControlFlow::Continue(())
+        };
+        let deadline = Some(Instant::now() + LIST_WITHIN);
+        let scanned = self.scan(group, topic_id, Scan { wanted, deadline, visit }).await?;
 
-        if has_backlogs || search.found.more {
-            search.found.keys = self.largest_backlogs(group).await?;
-        }
-        Ok(search.found)
+        let more = !scanned.is_complete;
+        let keys = if scanned.has_keys || more { self.backlogs(group).await? } else { Vec::new() };
+        Ok(JobList { jobs, more, keys })
     }
 
-    /// The keys with the most blocked jobs in an ordered group, in descending order.
-    ///
-    /// # Errors
-    /// If a partition has no leader, or if the user may not read the group and the topic.
-    pub async fn largest_backlogs(&self, group: &str) -> Result<Vec<KeyBacklog>, QueueError> {
-        let topic_id = self.current_id().await?;
+    pub(super) async fn scan(
+        &self,
+        group: &str,
+        topic_id: Uuid,
+        mut scan: Scan<'_, impl FnMut(Job) -> ControlFlow<()>>,
+    ) -> Result<Scanned, QueueError> {
+        let wanted = scan.wanted;
+        let mut scanned = Scanned::default();
 
-        // A key can be in several partitions, and two long keys can look the same.
-        let mut sums = BTreeMap::<String, u64>::new();
         for partition in self.partitions() {
-            let known =
-                self.clone().unfinished(group, topic_id, JobId { partition, offset: i64::MAX }).await?;
-            for KeyBacklog { key, blocked, .. } in known.keys {
-                let sum = sums.entry(key).or_default();
-                *sum = sum.saturating_add(blocked);
+            let mut from = Some(wanted.offsets.start);
+            while let Some(offset) = from.filter(|offset| *offset < wanted.offsets.end) {
+                if scan.is_late() {
+                    return Ok(scanned);
+                }
+
+                let start = JobId { partition, offset };
+                let mut known = self.clone().unfinished(group, topic_id, start, &wanted.query()).await?;
+                scanned.has_keys |= !known.keys.is_empty();
+                from = continuation(&known);
+
+                wanted.narrow(&mut known.ranges);
+                if self.read_jobs(partition, &known, &mut scan).await?.is_break() {
+                    return Ok(scanned);
+                }
             }
         }
-
-        let mut keys: Vec<_> =
-            sums.into_iter().map(|(key, blocked)| KeyBacklog { key, blocked, first: None }).collect();
-        keys.sort_by_key(|backlog| Reverse(backlog.blocked));
-        keys.truncate(LISTED_KEYS);
-        Ok(keys)
+        Ok(Scanned { is_complete: true, ..scanned })
     }
 
     /// The id of the topic, if the share group reads it.
@@ -188,7 +252,7 @@ impl Topic {
     }
 
     /// The id that the topic has now.
-    async fn current_id(&self) -> Result<Uuid, QueueError> {
+    pub(super) async fn current_id(&self) -> Result<Uuid, QueueError> {
         let found = self.client.metadata(Some(&[self.name()])).await?.topics.pop();
         Ok(found.ok_or_else(|| Error::from(ErrorKind::Omitted { name: self.name().to_owned() }))?.topic_id)
     }
@@ -199,14 +263,17 @@ impl Topic {
         group: &str,
         topic_id: Uuid,
         from: JobId,
+        query: &JobQuery,
     ) -> Result<UnfinishedJobs, QueueError> {
+        let query = serde_json::to_vec(query).expect("a query contains only a state, a number and a flag");
         let partition = FetchPartition::default().with_partition_index(from.partition);
         let request = ShareFetchRequest::default()
             .with_group_id(Some(text(group).into()))
             .with_member_id(Some(text("operator")))
             .with_share_session_epoch(NO_SESSION)
             .with_topics(vec![FetchTopic::default().with_topic_id(topic_id).with_partitions(vec![partition])])
-            .with_unknown_tagged_field(JOBS_TAG, Bytes::copy_from_slice(&from.offset.to_be_bytes()));
+            .with_unknown_tagged_field(JOBS_TAG, Bytes::copy_from_slice(&from.offset.to_be_bytes()))
+            .with_unknown_tagged_field(JOB_QUERY_TAG, query.into());
 
         let mut failing = None;
         loop {
@@ -231,41 +298,43 @@ impl Topic {
         }
     }
 
-    /// Reads the records of these ranges, until the search ends.
+    /// Reads the records of these ranges, until the scan ends.
     async fn read_jobs(
         &self,
         partition: i32,
         known: &UnfinishedJobs,
-        search: &mut Search,
-    ) -> Result<(), Error> {
-        let isolation = Isolation::from_wire(known.reads_committed.into());
+        scan: &mut Scan<'_, impl FnMut(Job) -> ControlFlow<()>>,
+    ) -> Result<ControlFlow<()>, Error> {
+        let JobSearch { state, key, .. } = *scan.wanted;
         let range_at =
             |offset| known.ranges.get(known.ranges.partition_point(|range| range.offsets.end <= offset));
         let mut next = 0;
 
-        while let Some(range) = range_at(next).filter(|_| !search.found.more) {
-            if Instant::now() >= search.deadline {
-                search.found.more = true;
-                break;
+        while let Some(range) = range_at(next) {
+            if scan.is_late() {
+                return Ok(ControlFlow::Break(()));
             }
 
             let first = next.max(range.offsets.start);
-            let mut consumer =
-                Consumer::new(self.clone(), [(partition, first)].into()).with_isolation(isolation);
+            let mut consumer = Consumer::new(self.clone(), [(partition, first)].into())
+                .with_isolation(isolation_at(known, first));
             for fetched in consumer.poll().await? {
                 let Fetched::Batch(batch) = fetched else { continue };
                 for record in batch.records_within(PLAIN_BYTES)? {
                     let record = record?;
                     let offset = record.offset.as_i64();
-                    let range =
-                        range_at(offset).filter(|range| range.offsets.contains(&offset) && offset >= first);
-                    if let Some(range) = range.filter(|_| !search.found.more) {
-                        search.add(Job::new(partition, &record, range, known));
+                    let has_key = key.is_none_or(|key| record.key.as_deref() == Some(key));
+                    let range = range_at(offset).filter(|range| range.offsets.contains(&offset));
+                    let Some(range) = range.filter(|_| offset >= first && has_key) else { continue };
+
+                    let job = Job::new(partition, &record, range, known);
+                    if state.is_none_or(|state| state == job.state) && (scan.visit)(job).is_break() {
+                        return Ok(ControlFlow::Break(()));
                     }
                 }
             }
             next = consumer.positions().get(&partition).copied().unwrap_or(i64::MAX);
         }
-        Ok(())
+        Ok(ControlFlow::Continue(()))
     }
 }

@@ -4,7 +4,7 @@
 //! - `create`, `delete`: each step can be repeated, so a second attempt completes an interrupted one.
 //! - `describe`: the settings and the numbers of jobs.
 //! - `jobs`: lists the unfinished jobs of any share group. `change` cancels and retries them, and `show` looks up an
-//!   `id`.
+//!   `id`. `keys` finds the jobs that block a key, and `held` the failed jobs that hold a key.
 //! - `adopt`: checks a topic that exists before its queue. `repeats` counts the jobs that would run again.
 //! - `pause`: stops and resumes deliveries.
 //! - `outlook`: what a sender should know about a queue.
@@ -16,18 +16,21 @@ mod create;
 mod dead_letters;
 mod delete;
 mod describe;
+mod held;
 mod id;
 mod jobs;
+mod keys;
 mod outlook;
 mod pause;
 mod repeats;
 mod show;
 
-pub use self::change::Changed;
-pub use self::create::NewQueue;
+pub use self::change::{Changed, NotReady, WaitCause};
+pub use self::create::{NewQueue, OnFailure};
 pub use self::describe::{Queue, QueueSettings};
 pub use self::id::JobId;
-pub use self::jobs::{Job, JobList};
+pub use self::jobs::{Job, JobList, JobSearch};
+pub use self::keys::{Backlog, FirstJob, Obstacle};
 pub use self::outlook::QueueOutlook;
 pub use self::repeats::deletion_warning;
 pub use self::show::JobDetails;

@@ -4,12 +4,14 @@ use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use broker_core::record::named::identity;
 use broker_core::record::{Content, Isolation};
+use broker_core::service::share::{JobState, UnfinishedJobs};
 use serde::ser::SerializeMap;
 use serde::{Serialize, Serializer};
 use tokio::time::Instant;
 use uuid::Uuid;
 
-use super::{Job, JobId, QueueError};
+use super::jobs::{is_behind_transaction, isolation_at};
+use super::{Job, JobId, JobSearch, QueueError};
 use crate::offsets::partitions;
 use crate::redrive::{RedriveError, read};
 use crate::topic::Topic;
@@ -33,6 +35,12 @@ pub struct JobDetails {
     pub reason: Option<String>,
     /// The identity that workers see.
     pub identity: Option<String>,
+    /// The first unfinished job with the same key, if that is an earlier job of an ordered group.
+    pub blocked_by: Option<JobId>,
+    /// The state of that job.
+    pub blocker_state: Option<JobState>,
+    /// See [`Job::behind_transaction`].
+    pub behind_transaction: bool,
     /// The whole job. `None` if the job is deleted, and no dead letter has a copy.
     #[serde(flatten, serialize_with = "whole")]
     pub content: Option<Content>,
@@ -49,6 +57,9 @@ impl JobDetails {
             awaits_redrive: false,
             reason: None,
             identity: content.as_ref().map(|record| identity(topic, id.partition, record)),
+            blocked_by: None,
+            blocker_state: None,
+            behind_transaction: false,
             content,
         }
     }
@@ -75,13 +86,20 @@ impl Topic {
         let bounds =
             self.client.bounds(&partitions(self.name(), [id.partition]), Isolation::ReadCommitted).await;
         let Some(bounds) = bounds.complete()?.into_values().next() else { return Ok(None) };
-        if let Some((job, record)) = self.unfinished_job(group, topic_id, id).await? {
-            let details = JobDetails::new(id, job.state.as_str(), self.name(), Some(record));
-            let attempts = Some(job.attempts.into());
-            return Ok(Some(JobDetails { attempts, due_ms: job.due_ms, reason: job.reason, ..details }));
+        let known = self.unfinished_from(group, topic_id, id).await?;
+        if let Some((job, record)) = self.job_among(&known, id).await? {
+            return Ok(Some(JobDetails {
+                attempts: Some(job.attempts.into()),
+                due_ms: job.due_ms,
+                reason: job.reason,
+                blocked_by: job.blocked_by,
+                blocker_state: self.state_of(group, topic_id, job.blocked_by).await?,
+                behind_transaction: job.behind_transaction,
+                ..JobDetails::new(id, job.state.as_str(), self.name(), Some(record))
+            }));
         }
         if id.offset >= bounds.end {
-            return Ok(None);
+            return self.finished_behind_transaction(&known, id).await;
         }
 
         let record = self.record_at(id, Isolation::ReadCommitted).await?;
@@ -101,13 +119,64 @@ impl Topic {
         topic_id: Uuid,
         id: JobId,
     ) -> Result<Option<(Job, Content)>, QueueError> {
-        let known = self.clone().unfinished(group, topic_id, id).await?;
+        self.job_among(&self.unfinished_from(group, topic_id, id).await?, id).await
+    }
+
+    /// The state of a key's first job. `None` if there is no such job, or it has just finished.
+    pub(super) async fn state_of(
+        &self,
+        group: &str,
+        topic_id: Uuid,
+        first: Option<JobId>,
+    ) -> Result<Option<JobState>, QueueError> {
+        let Some(id) = first else { return Ok(None) };
+        let known = self.unfinished_from(group, topic_id, id).await?;
+        Ok(known.ranges.first().filter(|range| range.offsets.contains(&id.offset)).map(|range| range.state))
+    }
+
+    async fn unfinished_from(
+        &self,
+        group: &str,
+        topic_id: Uuid,
+        id: JobId,
+    ) -> Result<UnfinishedJobs, QueueError> {
+        self.clone().unfinished(group, topic_id, id, &JobSearch::default().query()).await
+    }
+
+    /// `known` lists the unfinished jobs from `id` on.
+    async fn job_among(
+        &self,
+        known: &UnfinishedJobs,
+        id: JobId,
+    ) -> Result<Option<(Job, Content)>, QueueError> {
         let Some(range) = known.ranges.first().filter(|range| range.offsets.contains(&id.offset)) else {
             return Ok(None);
         };
 
-        let record = self.record_at(id, Isolation::from_wire(known.reads_committed.into())).await?;
-        Ok(record.map(|record| (Job::new(id.partition, &record, range, &known), record)))
+        let record = self.record_at(id, isolation_at(known, id.offset)).await?;
+        Ok(record.map(|record| (Job::new(id.partition, &record, range, known), record)))
+    }
+
+    /// Describes a job beyond the committed records, which the leader has not listed as unfinished.
+    async fn finished_behind_transaction(
+        &self,
+        known: &UnfinishedJobs,
+        id: JobId,
+    ) -> Result<Option<JobDetails>, QueueError> {
+        let own = partitions(self.name(), [id.partition]);
+        let bounds = self.client.bounds(&own, Isolation::ReadUncommitted).await.complete()?;
+        if bounds.values().all(|bounds| id.offset >= bounds.end) {
+            return Ok(None);
+        }
+        if known.reads_committed && !is_behind_transaction(known, id.offset) {
+            return Err(QueueError::Conflict(format!(
+                "job {id} has just arrived or is behind an open transaction, and the partition's leader did not report \
+                 its state: try again, and upgrade all brokers"
+            )));
+        }
+
+        let record = self.record_at(id, Isolation::ReadUncommitted).await?;
+        Ok(record.map(|record| JobDetails::new(id, "finished", self.name(), Some(record))))
     }
 
     async fn record_at(&self, id: JobId, isolation: Isolation) -> Result<Option<Content>, QueueError> {

@@ -42,7 +42,7 @@ impl Mailbox {
     /// Finds the letters of jobs that await a redrive. The search ends at `deadline`.
     ///
     /// # Errors
-    /// [`RedriveError::NoSuchJob`] unless each id has such a letter.
+    /// [`RedriveError::NoSuchJob`] or [`RedriveError::JobHeld`] unless each id has such a letter.
     pub async fn find_failed(
         &self,
         jobs: &[JobId],
@@ -64,7 +64,10 @@ impl Mailbox {
 
         let found: BTreeSet<_> = first.keys().map(|(job, _)| *job).collect();
         match wanted.difference(&found).next() {
-            Some(&job) => Err(RedriveError::NoSuchJob { job }),
+            Some(&job) => match self.jobs.split_held(&self.group, &[job]).await {
+                Ok((held, _)) if !held.is_empty() => Err(RedriveError::JobHeld { job }),
+                _ => Err(RedriveError::NoSuchJob { job }),
+            },
             None => Ok(FailedById { letters: first.into_values().collect(), repeats }),
         }
     }

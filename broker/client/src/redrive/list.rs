@@ -69,6 +69,11 @@ pub enum JobStatus {
 }
 
 impl FailedJob {
+    /// Whether the job has this key, as far as [`FailedJob::key`] shows it.
+    pub fn has_key(&self, key: &[u8]) -> bool {
+        self.key.as_ref().is_some_and(|shown| *shown == start_of(key, TEXT_BYTES))
+    }
+
     fn new(partition: i32, letter: &Letter, source: JobSource<'_>) -> Self {
         let (status, job) = match source {
             JobSource::Original(record) => (JobStatus::Ready, record),

@@ -164,6 +164,10 @@ pub enum RedriveError {
     NoSuchLetter { topic: String, letter: LetterId },
     #[error("there is no failed job {job} that awaits a redrive")]
     NoSuchJob { job: JobId },
+    #[error(
+        "job {job} is held, so it has no dead letter and is still in its place in the queue: retry the job instead"
+    )]
+    JobHeld { job: JobId },
     #[error("the dead-letter topic '{topic}' is too large to be searched in time: use the command line")]
     SearchTimedOut { topic: String },
     #[error("the dead letter at {letter} was already redriven or discarded")]

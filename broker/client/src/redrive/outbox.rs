@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 
 use broker_core::record::builder::NewRecord;
+use broker_core::record::partitioner::partition_of;
 
 use super::RedriveError;
 use crate::producer::{Outcome, Producer};
@@ -15,6 +16,8 @@ pub(super) struct Outbox {
     bytes: usize,
     /// The most bytes of records in a batch.
     max_bytes: usize,
+    /// Whether an ordered group reads the topic, so that a job must join the other jobs of its key.
+    pub(super) is_ordered: bool,
     pub(super) may_have_sent: bool,
 }
 
@@ -25,6 +28,7 @@ impl Outbox {
             batches: BTreeMap::new(),
             bytes: 0,
             max_bytes,
+            is_ordered: false,
             may_have_sent: false,
         }
     }
@@ -33,14 +37,23 @@ impl Outbox {
         self.producer.topic().name()
     }
 
-    /// Adds a job for the partition with this number, modulo the number of partitions.
-    pub(super) async fn push(&mut self, partition: i32, job: NewRecord) -> Result<(), RedriveError> {
+    pub(super) fn partitions(&self) -> i32 {
+        self.producer.topic().partitions().last().map_or(1, |last| last + 1)
+    }
+
+    /// Adds a job for the partition of its key in an ordered topic. Any other job keeps the number of its `original`
+    /// partition, modulo the number of partitions.
+    pub(super) async fn push(&mut self, original: i32, job: NewRecord) -> Result<(), RedriveError> {
         if self.bytes + job.size() > self.max_bytes {
             self.flush().await?;
         }
-        let partitions = self.producer.topic().partitions().last().map_or(1, |last| last + 1);
+
+        let partition = match &job.key {
+            Some(key) if self.is_ordered => partition_of(key, self.partitions().unsigned_abs()),
+            _ => original % self.partitions(),
+        };
         self.bytes += job.size();
-        self.batches.entry(partition % partitions).or_default().push(job);
+        self.batches.entry(partition).or_default().push(job);
         Ok(())
     }
 

@@ -5,6 +5,9 @@ use std::time::Duration;
 use broker_core::protocol::ConfigResource;
 use broker_core::record::HEADER_BYTES;
 use broker_core::record::builder::MAX_BATCH_SIZE;
+use broker_core::service::group::GroupType;
+use kafka_protocol::ResponseError;
+use manager_metadata::configs::group_table::SHARE_DELIVERY_ORDER;
 use manager_metadata::configs::table::{CLEANUP_POLICY, MAX_MESSAGE_BYTES, SHARE_DELIVERY_DELAY_MS};
 use tokio::time::Instant;
 
@@ -15,6 +18,7 @@ use super::{LetterId, RedriveError, RedriveRequest};
 use crate::admin::Detail;
 use crate::client::Client;
 use crate::cluster::IfAbsent;
+use crate::groups::{GroupOffsets, GroupSummary};
 
 /// How long the coordinators may take to list their groups.
 const LIST_WITHIN: Duration = Duration::from_secs(10);
@@ -37,11 +41,36 @@ impl Client {
             check_awaits(&mailbox, letter).await?;
         }
 
-        let (outbox, delay_ms) = self.outbox(target).await?;
+        let (mut outbox, delay_ms) = self.outbox(target).await?;
         if target == topic && !force {
             self.check_only_reader(group, topic).await?;
         }
+        outbox.is_ordered = outbox.partitions() > 1 && self.may_be_ordered(wanted).await?;
         Ok(Redrive::new(wanted, mailbox, outbox, delay_ms, turn))
+    }
+
+    /// Whether an ordered group reads the target. In doubt it is true, because only an order depends on the partition.
+    async fn may_be_ordered(&self, wanted: RedriveRequest<'_>) -> Result<bool, RedriveError> {
+        let RedriveRequest { group, topic, target, force, .. } = wanted;
+
+        let reader = if target == topic { group } else { target };
+        match self.group_configs(reader).await {
+            Ok(configs) if value(&configs, &SHARE_DELIVERY_ORDER) == "key" => return Ok(true),
+            Ok(_) if target == topic && !force => return Ok(false),
+            Ok(_) => {}
+            Err(error) if error.code() == Some(ResponseError::GroupAuthorizationFailed) => return Ok(true),
+            Err(error) => return Err(error.into()),
+        }
+
+        let list = self.list_groups(|_| true, usize::MAX, Instant::now() + LIST_WITHIN).await?;
+        let may_order = |group: &GroupSummary| match &group.offsets {
+            Some(GroupOffsets::Shared(partitions)) => partitions
+                .iter()
+                .any(|((read, _), progress)| read == target && progress.is_none_or(|it| it.is_ordered)),
+            Some(GroupOffsets::Committed(_)) => false,
+            None => group.group_type == GroupType::Share,
+        };
+        Ok(!list.gaps.is_empty() || list.groups.iter().any(may_order))
     }
 
     /// Also returns how long the topic delays its jobs, in milliseconds.

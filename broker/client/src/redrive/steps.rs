@@ -1,6 +1,6 @@
 //! Reads some dead letters and their originals, sends the jobs, and commits.
 
-use std::collections::{BTreeMap, HashSet};
+use std::collections::{BTreeMap, HashMap, HashSet};
 use std::ops::Range;
 
 use tokio::sync::OwnedMutexGuard;
@@ -98,7 +98,10 @@ impl Redrive {
         let wanted = pending.into_iter().flatten().take(most as usize).collect();
         let found = self.mailbox.read_letters(partition, wanted).await?;
         counts.skipped += found.others;
-        let uncertain = self.send(found.letters, &mut counts).await?;
+        let mut uncertain = Vec::new();
+        for letters in runs(found.letters, self.outbox.is_ordered) {
+            uncertain.extend(self.send(letters, &mut counts).await?);
+        }
         self.outbox.flush().await?;
 
         if let Some(slot) = self.mailbox.slots.get_mut(&partition) {
@@ -168,6 +171,25 @@ impl Redrive {
         counts.uncertain += uncertain.len() as u64;
         Ok(uncertain)
     }
+}
+
+/// Splits letters where a key has changed its partition, if the order matters. Each run is sent sorted by partition,
+/// which could otherwise reverse two jobs of a key.
+fn runs(letters: Vec<Letter>, is_ordered: bool) -> Vec<Vec<Letter>> {
+    let mut runs = Vec::new();
+    let mut run = Vec::new();
+    let mut partitions = HashMap::new();
+
+    for letter in letters {
+        if let Some(key) = letter.content.key.clone().filter(|_| is_ordered)
+            && partitions.insert(key, letter.partition).is_some_and(|before| before != letter.partition)
+        {
+            runs.push(std::mem::take(&mut run));
+        }
+        run.push(letter);
+    }
+    runs.push(run);
+    runs
 }
 
 fn too_large(topic: &str, letter: &Letter) -> RedriveError {

@@ -3,10 +3,11 @@
 use std::time::Duration;
 
 use broker_core::service::share::JobState;
+use futures_util::future::join_all;
 use tokio::time::Instant;
 
 use super::{Lease, LockedJob, Verdict};
-use futures_util::future::join_all;
+use crate::queues::{JobId, JobSearch};
 
 /// How long a search may withhold earlier jobs from other workers.
 const SEARCH_FOR: Duration = Duration::from_millis(500);
@@ -36,8 +37,16 @@ impl LockedJob {
         let mut topic = self.holder.topic.clone();
         topic.select(&[self.partition]);
 
-        let listed = topic.jobs(&self.holder.group, Some(JobState::Waiting), LISTED_MAX).await;
-        listed.is_ok_and(|list| list.jobs.iter().any(|job| job.id.offset == self.record.offset.as_i64()))
+        let offset = self.record.offset.as_i64();
+        let wanted = JobSearch { offsets: 0..offset + 1, ..JobSearch::in_state(JobState::Waiting) };
+        let listed = topic.jobs(&self.holder.group, &wanted, LISTED_MAX).await;
+        listed.is_ok_and(|list| list.jobs.iter().any(|job| job.id.offset == offset))
+    }
+
+    /// Whether the leader reports that the job has failed, and now holds its key.
+    pub async fn is_held(&self) -> bool {
+        let id = JobId { partition: self.partition, offset: self.record.offset.as_i64() };
+        self.record.key.is_some() && self.holder.topic.is_held(&self.holder.group, id).await.unwrap_or(false)
     }
 
     async fn fetch_first(&mut self) -> Option<Self> {

@@ -8,7 +8,7 @@ type Counts = (Option<i64>, [u64; 6]);
 type Delays = (u64, Option<i64>, bool, u64);
 type Setbacks = (u64, bool, bool, u64, Option<i64>, Option<i64>);
 type Order = (bool, u64, u64, bool, bool);
-type Holds = (u64, u64, u64, bool, bool, u64);
+type Holds = (u64, u64, u64, bool, bool, u64, bool);
 
 pub(super) fn encoded(all: &[Option<ShareProgress>]) -> impl Serialize {
     let counts = |it: ShareProgress| {
@@ -30,6 +30,7 @@ pub(super) fn encoded(all: &[Option<ShareProgress>]) -> impl Serialize {
             it.is_at_backoff_limit,
             it.is_at_memory_limit,
             it.behind_transaction,
+            it.holds_failed,
         )
     };
 
@@ -64,6 +65,7 @@ pub(super) fn decode(bytes: &[u8]) -> Option<Vec<Option<ShareProgress>>> {
             is_at_backoff_limit,
             is_at_memory_limit,
             behind_transaction,
+            holds_failed,
         ) = holds.next().unwrap_or_default();
         Some(ShareProgress {
             start_offset,
@@ -94,6 +96,7 @@ pub(super) fn decode(bytes: &[u8]) -> Option<Vec<Option<ShareProgress>>> {
             is_at_backoff_limit,
             is_at_memory_limit,
             behind_transaction,
+            holds_failed,
         })
     };
     Some(counts.into_iter().map(progress).collect())
@@ -111,7 +114,7 @@ mod tests {
         let (level_9, delays) = ([2, 0, 1, 1, 2, 9, 2, 0, 0, 0, 3], [1, 4, 1, 10, 0, 6]);
         let bytes = postcard::to_allocvec(&encoded(&[None, Some(new)])).unwrap();
         let level_13 = [&level_9[..], &delays, &[1, 0, 0, 0, 0, 0, 0], &[1, 0, 0, 0, 0, 0]].concat();
-        assert_eq!(bytes, [&level_13[..], &[1, 0, 0, 0, 0, 0, 0]].concat());
+        assert_eq!(bytes, [&level_13[..], &[1, 0, 0, 0, 0, 0, 0, 0]].concat());
         assert_eq!(decode(&level_13), Some(vec![None, Some(new)]));
         assert_eq!(decode(&[&level_9[..], &delays].concat()), Some(vec![None, Some(new)]));
         assert_eq!(decode(&bytes), Some(vec![None, Some(new)]));
@@ -127,6 +130,7 @@ mod tests {
             in_backoff: 3,
             is_at_backoff_limit: true,
             behind_transaction: 5,
+            holds_failed: true,
             ..new
         };
         assert_eq!(

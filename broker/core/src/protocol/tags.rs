@@ -43,6 +43,9 @@ pub const MERGED_LEASES_TAG: i32 = 10_009;
 /// [`UnfinishedJobs`](crate::service::share::UnfinishedJobs) from that offset on, in JSON.
 pub const JOBS_TAG: i32 = 10_010;
 
+/// Beside [`JOBS_TAG`] in a request: a [`JobQuery`](crate::service::share::JobQuery) in JSON, which narrows the list.
+pub const JOB_QUERY_TAG: i32 = 10_035;
+
 /// In a ShareAcknowledge without a session, empty. It asks to [purge](crate::service::share::SharePartition::purge) the
 /// request's only partition. The response has the number of cancelled records, in 8 big-endian bytes.
 pub const PURGE_TAG: i32 = 10_011;

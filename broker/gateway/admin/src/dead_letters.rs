@@ -1,4 +1,5 @@
-//! The dead letters that await a redrive: their number, `GET /topics/T/dead-letters` and `POST /topics/T/discard`.
+//! The dead letters that await a redrive: their number, `GET /topics/T/dead-letters` and `POST /topics/T/discard`,
+//! which also discards held jobs.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -7,6 +8,7 @@ use axum::Extension;
 use axum::extract::{Path, State};
 use axum::http::{StatusCode, Uri};
 use axum::response::Response;
+use broker_client::IfAbsent;
 use broker_client::groups::{GroupLag, GroupSummary};
 use broker_client::redrive::{Awaiting, FailedJobs, LetterOwner};
 use broker_core::service::share::REDRIVE_INFIX;
@@ -21,7 +23,8 @@ use serde_json::json;
 use tokio::time::Instant;
 
 use crate::admin::Admin;
-use crate::jobs::job_ids;
+use crate::jobs::{all_done, job_ids};
+use crate::queues;
 use crate::redrive::{letter, refusal};
 
 /// How long one request reads letters to count them. The next request continues there.
@@ -144,12 +147,17 @@ pub(crate) async fn discard(
     gateway.topic(&topic).await?;
 
     let _turn = gateway.reading.acquire(&principal.client(), 1).await;
+    let jobs = gateway.client.topic(&topic, IfAbsent::Fail).await?;
+    let (held, others) = jobs.split_held(group, &ids).await.map_err(queues::refusal)?;
+
     let discarded = if ids.is_empty() {
         let planned = gateway.client.plan_discard(group, &topic, letter).await.map_err(refusal)?;
         planned.commit().await.map(|discarded| discarded.letters)
+    } else if others.is_empty() {
+        Ok(0)
     } else {
-        let jobs = gateway.failed_by_id(&principal, (group, &topic), &ids).await?;
-        gateway.client.discard_jobs(group, &topic, &jobs).await
+        let found = gateway.failed_by_id(&principal, (group, &topic), &others).await?;
+        gateway.client.discard_jobs(group, &topic, &found).await
     };
 
     let discarded = discarded.map_err(|error| match refusal(error) {
@@ -159,5 +167,7 @@ pub(crate) async fn discard(
         }
         error => error,
     })?;
-    Ok(json(StatusCode::OK, &json!({"discarded": discarded})))
+
+    let held = all_done(jobs.discard_held(group, &held).await.map_err(queues::refusal)?, "discarded")?;
+    Ok(json(StatusCode::OK, &json!({"discarded": discarded + held.len() as u64})))
 }

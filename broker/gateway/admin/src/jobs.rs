@@ -7,7 +7,7 @@ use axum::extract::{Path, State};
 use axum::http::{StatusCode, Uri};
 use axum::response::Response;
 use broker_client::IfAbsent;
-use broker_client::queues::{Changed, JobId};
+use broker_client::queues::{Changed, JobId, JobSearch};
 use broker_client::topic::Topic;
 use broker_core::service::share::JobState;
 use broker_gateway::auth::Principal;
@@ -25,7 +25,8 @@ use crate::redrive::flag;
 const JOBS_MAX: usize = 1_000;
 /// The most ids in one request. Each takes a commit.
 const IDS_MAX: usize = 100;
-/// How long a request searches the dead letters for a job. A manager waits 5 s for the response.
+/// How long a request searches the dead letters for a job, or cancels the jobs of a key.
+/// A manager waits 5 s for the response.
 pub(crate) const SEARCH_WITHIN: Duration = Duration::from_secs(4);
 
 pub(crate) async fn list(
@@ -34,15 +35,17 @@ pub(crate) async fn list(
     Path(name): Path<String>,
     uri: Uri,
 ) -> Result<Response, HttpError> {
-    let query = Query::parse(&uri, &["consumer", "state", "max"])?;
+    let query = Query::parse(&uri, &["consumer", "state", "max", "key", "key_base64"])?;
     let group = consumer(query.text("consumer"))?;
     let most = query.number("max", 1..=JOBS_MAX)?.unwrap_or(100);
     let state = query.text("state").map(str::parse::<JobState>).transpose();
     let state = state.map_err(|why| HttpError::invalid(format!("invalid state: {why}")))?;
+    let key = query.key()?;
+    let wanted = JobSearch { state, key: key.as_deref(), ..JobSearch::default() };
 
     let topic = gateway.job_topic(&principal, &name, group).await?;
     let _turn = gateway.reading.acquire(&principal.client(), 1).await;
-    Ok(json(StatusCode::OK, &topic.jobs(group, state, most).await.map_err(refusal)?))
+    Ok(json(StatusCode::OK, &topic.jobs(group, &wanted, most).await.map_err(refusal)?))
 }
 
 pub(crate) async fn show(
@@ -68,18 +71,29 @@ pub(crate) async fn cancel(
     Path(name): Path<String>,
     uri: Uri,
 ) -> Result<Response, HttpError> {
-    let query = Query::parse(&uri, &["consumer", "job", "partition", "offset"])?;
+    let query = Query::parse(&uri, &["consumer", "job", "partition", "offset", "key", "key_base64"])?;
     let group = consumer(query.text("consumer"))?;
     let mut jobs = job_ids(&query)?;
     let place = query.number("partition", 0..=i32::MAX)?.zip(query.number("offset", 0..=i64::MAX)?);
     jobs.extend(place.map(|(partition, offset)| JobId { partition, offset }));
-    if jobs.is_empty() {
-        return Err(HttpError::invalid("specify the job's id, as in job=0:17, or its partition and offset"));
+    let key = query.key()?;
+    if jobs.is_empty() == key.is_none() {
+        return Err(HttpError::invalid(
+            "specify the job's id, as in job=0:17, or its partition and offset, or a key",
+        ));
     }
 
     let topic = gateway.job_topic(&principal, &name, group).await?;
-    all_done(topic.cancel_jobs(group, &jobs).await.map_err(refusal)?, "cancelled")?;
-    Ok(json(StatusCode::OK, &json!({"cancelled": true})))
+    let (changed, more) = match key {
+        Some(key) => {
+            let _turn = gateway.reading.acquire(&principal.client(), 1).await;
+            topic.cancel_key(group, &key, Some(Instant::now() + SEARCH_WITHIN)).await.map_err(refusal)?
+        }
+        None => (topic.cancel_jobs(group, &jobs).await.map_err(refusal)?, false),
+    };
+
+    let jobs = all_done(changed, "cancelled")?;
+    Ok(json(StatusCode::OK, &json!({"cancelled": !jobs.is_empty(), "jobs": jobs, "more": more})))
 }
 
 pub(crate) async fn retry(
@@ -96,11 +110,13 @@ pub(crate) async fn retry(
     }
 
     let topic = gateway.queue_topic(&principal, &name).await?;
-    let retried = match jobs.is_empty() {
-        true => topic.retry_all(&name, includes_scheduled).await.map_err(refusal)?,
-        false => all_done(topic.retry_jobs(&name, &jobs).await.map_err(refusal)?, "made due")?,
+    let (retried, not_ready) = if jobs.is_empty() {
+        (topic.retry_all(&name, includes_scheduled).await.map_err(refusal)?, Vec::new())
+    } else {
+        let (changed, not_ready) = topic.retry_jobs(&name, &jobs).await.map_err(refusal)?;
+        (all_done(changed, "made due")?.len() as u64, not_ready)
     };
-    Ok(json(StatusCode::OK, &json!({"queue": name, "retried": retried})))
+    Ok(json(StatusCode::OK, &json!({"queue": name, "retried": retried, "not_ready": not_ready})))
 }
 
 pub(crate) async fn purge(
@@ -130,13 +146,15 @@ fn job_id(text: &str) -> Result<JobId, HttpError> {
     text.parse().map_err(|why| HttpError::invalid(format!("invalid job '{text:.40}': {why}")))
 }
 
-/// The number of changed jobs. If any job was refused, the error has the status of the first, and names the others.
-fn all_done(Changed { done, refused }: Changed, verb: &str) -> Result<u64, HttpError> {
-    let mut errors = refused.into_iter().map(|(_, error)| refusal(error));
-    let Some(first) = errors.next() else { return Ok(done.len() as u64) };
+/// The changed jobs. If any job was refused, the error has the status of the first, and names the others.
+pub(crate) fn all_done(Changed { done, refused }: Changed, verb: &str) -> Result<Vec<JobId>, HttpError> {
+    let mut errors = refused.into_iter().take(IDS_MAX).map(|(_, error)| refusal(error));
+    let Some(first) = errors.next() else { return Ok(done) };
 
     let mut parts: Vec<_> = [first.message].into_iter().chain(errors.map(|error| error.message)).collect();
-    if !done.is_empty() {
+    if done.len() > IDS_MAX {
+        parts.push(format!("{} other jobs were {verb}", done.len()));
+    } else if !done.is_empty() {
         let ids: Vec<_> = done.iter().map(JobId::to_string).collect();
         parts.push(format!("these jobs were {verb}: {}", ids.join(", ")));
     }

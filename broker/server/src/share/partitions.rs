@@ -7,13 +7,13 @@ use std::time::Duration;
 use async_trait::async_trait;
 use broker_core::clock::{Clock, TokioClock};
 use broker_core::partition::PartitionReader;
-use broker_core::record::{Offset, now_ms};
+use broker_core::record::{CheckedBatch, Offset, now_ms};
 use broker_core::service::share::{
     LockOwner, SessionEnd, ShareError, SharePartition, SharePartitions, ShareProgress,
 };
 use broker_core::service::{PartitionError, PartitionRead, TopicKey};
 use broker_core::share::{
-    GroupLedger, Moment, QueueState, ShareLeader, SharePolicy, ShareRuntime, Subscription,
+    GroupLedger, Ledger, Moment, QueueState, ShareLeader, SharePolicy, ShareRuntime, Subscription,
 };
 use manager_metadata::groups::{ShareStart, StartAt};
 use manager_metadata::{Metadata, PartitionId, TopicId};
@@ -32,18 +32,28 @@ impl ClusterBackend {
         group: GroupId,
         reader: &PartitionReader,
     ) -> Result<Arc<ShareRuntime>, PartitionError> {
-        let mut running = self.shares.runtimes();
-        // Read under the lock, so that an epoch never gets a second runtime.
         let epoch = reader.watch().borrow().serving()?;
-        if let Some(runtime) = running.get(&group).filter(|runtime| runtime.epoch() >= epoch) {
+        let is_current = |runtime: &&Arc<ShareRuntime>| runtime.epoch() >= epoch;
+        if let Some(runtime) = self.shares.runtimes().get(&group).filter(is_current) {
             return Ok(runtime.clone());
         }
+
+        // Loading a large state takes a while, so it holds no lock. Only the epoch's runtime changes the ledger.
         let metadata = self.metadata();
+        let ledger = reader.state().ledger(Ledger::clone);
         let host = Box::new(Host { backend: self.this.clone(), group, clock: TokioClock::default() });
         let now = Moment { time: host.clock.now(), wall_ms: now_ms() };
-        let leader = reader.state().ledger(|ledger| {
-            ShareLeader::load(epoch, ledger, now, |number| policy(&metadata, number, group))
-        });
+        let leader = ShareLeader::load(epoch, &ledger, now, |number| policy(&metadata, number, group));
+
+        // Checked again under the lock, so that an epoch never gets a second runtime.
+        let mut running = self.shares.runtimes();
+        if reader.watch().borrow().serving()? != epoch {
+            return Err(PartitionError::NotReady);
+        }
+        if let Some(runtime) = running.get(&group).filter(is_current) {
+            return Ok(runtime.clone());
+        }
+
         let runtime = ShareRuntime::new(
             leader,
             epoch,
@@ -97,6 +107,7 @@ impl ClusterBackend {
             is_paused: policy.local.is_paused,
             awaits_promotion: policy.local.awaits_promotion,
             is_ordered: policy.local.is_ordered,
+            holds_failed: policy.local.holds_failed,
             clock_ms: Some(now_ms()),
             ..progress
         })
@@ -142,7 +153,17 @@ impl SharePartitions for ClusterBackend {
 
         let partition = PartitionId::from_kafka(partition).ok_or(PartitionError::Absent)?;
         let chosen = start_of(&self.metadata(), group, topic, partition);
-        Ok(chosen.and_then(|(number, start)| reader.state().ledger(|it| it.queue_state(number, start))))
+        Ok(chosen.and_then(|(number, start)| reader.state().ledger(Ledger::clone).queue_state(number, start)))
+    }
+
+    async fn admit_jobs(
+        &self,
+        topic: &str,
+        partition: i32,
+        batch: &CheckedBatch,
+        timeout: Duration,
+    ) -> Result<(), PartitionError> {
+        self.admit(topic, partition, batch, timeout).await
     }
 
     fn lock_duration(&self, group: &str) -> Duration {

@@ -1,8 +1,9 @@
 //! The commands about job queues.
 
+use std::ffi::OsString;
 use std::time::Duration;
 
-use broker_client::queues::JobId;
+use broker_client::queues::{JobId, OnFailure};
 use broker_core::record::named::DeduplicationId;
 use broker_core::service::share::JobState;
 use clap::{Args, Subcommand, value_parser};
@@ -35,7 +36,7 @@ pub enum JobQueueCommand {
         at: Bootstrap,
     },
     /// Show the settings of a queue, and how many jobs are waiting, delayed, running and failed. For an ordered
-    /// queue, also list the keys with the most blocked jobs.
+    /// queue, also list the held keys and the keys with the most blocked jobs, each with its first job.
     Describe {
         /// The queue's name.
         name: String,
@@ -48,9 +49,13 @@ pub enum JobQueueCommand {
         /// The queue's name.
         name: String,
         /// List only the jobs in this state: waiting, blocked, delayed, running or failed. A delayed job is either
-        /// scheduled or retrying. A job is failing until its dead letter is written.
+        /// scheduled or retrying. A job is failing until its dead letter is written. The failed jobs include the held
+        /// jobs, which block their keys.
         #[arg(long, value_parser = job_filter)]
         state: Option<JobFilter>,
+        /// List only the jobs with this key.
+        #[arg(long, short)]
+        key: Option<OsString>,
         /// List at most this many jobs.
         #[arg(long, short = 'n', value_name = "N", default_value_t = 100, value_parser = value_parser!(u32).range(1..=100_000))]
         max: u32,
@@ -72,11 +77,12 @@ pub enum JobQueueCommand {
         #[command(flatten)]
         at: Bootstrap,
     },
-    /// Make delayed jobs due now. Without ids, this applies to all jobs that wait after a failed attempt.
+    /// Make delayed or held jobs due now. Without ids, this applies to all jobs that are held, or wait after a failed
+    /// attempt.
     Retry {
         /// The queue's name.
         name: String,
-        /// The ids of scheduled or retrying jobs.
+        /// The ids of scheduled, retrying or held jobs.
         #[arg(value_name = "JOB")]
         jobs: Vec<JobId>,
         /// Make the scheduled jobs due too.
@@ -86,18 +92,22 @@ pub enum JobQueueCommand {
         #[command(flatten)]
         at: Bootstrap,
     },
-    /// Cancel jobs that are waiting, blocked, scheduled or retrying, so that they never run.
+    /// Cancel jobs that are waiting, blocked, scheduled, retrying or held, so that they never run.
     Cancel {
         /// The queue's name.
         name: String,
         /// The ids of the jobs, such as 0:17.
-        #[arg(required = true, value_name = "JOB")]
+        #[arg(required_unless_present = "key", value_name = "JOB")]
         jobs: Vec<JobId>,
+        /// Cancel all unfinished jobs with this key.
+        #[arg(long, short, conflicts_with = "jobs")]
+        key: Option<OsString>,
         /// The broker to connect to.
         #[command(flatten)]
         at: Bootstrap,
     },
-    /// Send the failed jobs of a queue again. Each redrive continues where the last redrive stopped.
+    /// Send the failed jobs of a queue again. Each redrive continues where the last redrive stopped. For a held job, use
+    /// `queue retry` instead.
     Redrive {
         /// The queue's name.
         name: String,
@@ -108,7 +118,8 @@ pub enum JobQueueCommand {
         #[command(flatten)]
         at: Bootstrap,
     },
-    /// Discard failed jobs, so that no redrive sends them again. Asks for confirmation in a terminal.
+    /// Discard failed jobs, so that they never run again. Discarding a held job lets the next job of its key run. Asks
+    /// for confirmation in a terminal.
     Discard {
         /// The queue's name.
         name: String,
@@ -187,7 +198,12 @@ pub struct CreateQueueArgs {
     /// parallel. --ordered=false turns the order off again.
     #[arg(long, value_name = "BOOL", num_args = 0..=1, require_equals = true, default_missing_value = "true")]
     pub ordered: Option<bool>,
-    /// How many attempts a job gets before it becomes a dead letter, from 1 to 25. Default: 5.
+    /// What an ordered queue does when a job is rejected or out of attempts. With hold, the job blocks its key until you
+    /// retry or discard the job. With continue, the job becomes a dead letter, and the key's next job runs. Default:
+    /// continue.
+    #[arg(long, value_name = "hold|continue")]
+    pub on_failure: Option<OnFailure>,
+    /// How many attempts a job gets before it has failed for good, from 1 to 25. Default: 5.
     #[arg(long, value_name = "N")]
     pub attempts: Option<u64>,
     /// How long a job waits after its first failure. The wait doubles with each further failure. Default: 5s.
@@ -229,7 +245,7 @@ pub enum JobFilter {
     State(JobState),
     /// The jobs that are scheduled or retrying.
     Delayed,
-    /// The jobs whose dead letters await a redrive.
+    /// The held jobs, and the jobs whose dead letters await a redrive.
     Failed,
 }
 
@@ -240,7 +256,7 @@ fn job_filter(text: &str) -> Result<JobFilter, &'static str> {
         state => state
             .parse()
             .map(JobFilter::State)
-            .or(Err("use waiting, blocked, delayed, running, failed, scheduled, retrying or failing")),
+            .or(Err("use waiting, blocked, delayed, running, failed, scheduled, retrying, failing or held")),
     }
 }
 

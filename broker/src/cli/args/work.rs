@@ -17,8 +17,8 @@ pub struct WorkArgs {
     #[arg(required = true, value_name = "NAME")]
     pub names: Vec<String>,
     /// The program and its arguments, after `--`. The program gets the environment variables JOB_QUEUE, JOB_ID,
-    /// JOB_IDENTITY, JOB_ATTEMPT, JOB_KEY and JOB_HEADER_NAME. No newline is added to the job, so in a shell use
-    /// `job=$(cat)` instead of `read`.
+    /// JOB_IDENTITY, JOB_ATTEMPT, JOB_KEY, JOB_KEY_BASE64 and JOB_HEADER_NAME. No newline is added to the job, so in a
+    /// shell use `job=$(cat)` instead of `read`.
     #[arg(last = true, required = true, value_name = "COMMAND")]
     pub command: Vec<OsString>,
     /// How many jobs run at the same time.
@@ -38,7 +38,8 @@ pub struct WorkArgs {
     /// --timeout, after a lost lock, and when the worker ends.
     #[arg(long, value_name = "DURATION", default_value = "5s", value_parser = units::seconds)]
     pub grace: Duration,
-    /// The exit status that sends the job to the dead-letter topic immediately, without further attempts.
+    /// The exit status that fails the job for good, without further attempts. The job becomes a dead letter, or is held
+    /// if the queue has --on-failure hold.
     #[arg(long, value_name = "STATUS", value_parser = value_parser!(i32).range(1..=255))]
     pub reject_status: Option<i32>,
     /// The exit status that postpones the job without using up an attempt.

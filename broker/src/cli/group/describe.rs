@@ -41,7 +41,7 @@ struct Progress {
     /// How long its first waiting record has been due, and when its next delayed one will be, in milliseconds since 1970.
     oldest_waiting_ms: Option<u64>,
     next_due_ms: Option<i64>,
-    /// Whether it reads no new record, because too many are delayed.
+    /// Whether it may leave new records unread, because too many are delayed.
     at_delay_bound: Option<bool>,
 }
 
@@ -94,25 +94,31 @@ pub(super) fn run(name: &str, at: &Bootstrap, out: &mut impl Write) -> Result<()
             count(uncommitted, "partition")
         );
     }
-    let ShareProgress { archiving, next_due_ms, is_at_delay_bound, is_at_blocked_limit, .. } =
-        share::total(partitions.iter().filter_map(|it| it.records));
+    let total = share::total(partitions.iter().filter_map(|it| it.records));
+    let ShareProgress { archiving, held, behind_transaction, next_due_ms, .. } = total;
     if let Some(due_ms) = next_due_ms {
         note!(
             "The next delayed record is due in {}.",
             seconds(due_ms.saturating_sub(now_ms()).max(0).unsigned_abs())
         );
     }
-    if is_at_delay_bound {
+    if total.is_at_delay_bound || total.is_at_blocked_limit {
+        let limit = total.limit();
         note!(
-            "Hint: a partition has reached share.partition.max.delayed.records, so the group reads no new records from that \
-             partition until some delayed records are due"
+            "Hint: a partition has reached {}, so the group may leave new records of that partition unread. To deliver \
+             them, {}",
+            limit.name(),
+            limit.remedy()
         );
     }
-    if is_at_blocked_limit {
+    if held > 0 {
         note!(
-            "Hint: a partition has reached share.partition.max.blocked.ranges, so the group reads no new records from \
-             that partition until some blocked records are finished"
+            "Hint: the group has {}. A held record has failed, and blocks its key",
+            count(held, "held record")
         );
+    }
+    if behind_transaction > 0 {
+        note!("The lag omits up to {} behind an open transaction.", count(behind_transaction, "record"));
     }
     if archiving > 0 {
         note!(

@@ -32,12 +32,13 @@ pub(crate) struct Listed {
     pub(crate) has_more: bool,
 }
 
-/// Reads up to `most` jobs, or only that of `letter`.
+/// Reads up to `most` jobs, or only that of `letter`. With a `key`, it leaves out the jobs of other keys.
 pub(crate) fn find(
     client: &Client,
     group: &str,
     topic: &str,
     letter: Option<LetterId>,
+    key: Option<&[u8]>,
     most: Option<u64>,
 ) -> Result<Listed, RedriveError> {
     let mailbox = client.mailbox(group, topic).wait()?;
@@ -47,16 +48,16 @@ pub(crate) fn find(
     let mut jobs = Vec::new();
     let mut next = Some(letter.unwrap_or_default());
     while let Some(from) = next.filter(|_| jobs.len() as u64 <= most) {
-        let room = (most - jobs.len() as u64).saturating_add(1).min(PAGE);
+        let room = if key.is_some() { PAGE } else { (most - jobs.len() as u64).saturating_add(1).min(PAGE) };
         let page = mailbox.list(from, room as usize, Instant::now() + PAGE_WITHIN).wait()?;
-        jobs.extend(page.dead_letters);
+        jobs.extend(page.dead_letters.into_iter().filter(|job| key.is_none_or(|key| job.has_key(key))));
         next = page.next;
     }
     jobs.retain(|job| letter.is_none_or(|letter| job.letter == letter));
 
     let has_more = jobs.len() as u64 > most;
     if has_more {
-        jobs.pop();
+        jobs.truncate(most as usize);
     }
     Ok(Listed {
         topic: topic.to_owned(),

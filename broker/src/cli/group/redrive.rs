@@ -91,7 +91,7 @@ fn list(
     let mut listed = Vec::new();
     for topic in topics {
         let found = match &args.options.jobs[..] {
-            [] => failed_jobs::find(client, &args.name, topic, args.options.letter(), args.options.max),
+            [] => failed_jobs::find(client, &args.name, topic, args.options.letter(), None, args.options.max),
             ids => failed_jobs::find_by_id(client, &args.name, topic, ids),
         };
         listed.push(found.map_err(|error| failure(request(args, topic), error))?);
@@ -195,6 +195,9 @@ fn failure(wanted: RedriveRequest<'_>, error: RedriveError) -> Failure {
             ))
         }
         RedriveError::OtherReaders { .. } => what.hint("add --to TOPIC, or --force"),
+        RedriveError::JobHeld { job } if wanted.group == wanted.topic => {
+            what.hint(format!("run `flotilla queue retry {} {job}`", wanted.topic))
+        }
         RedriveError::JobUncertain { .. } => {
             what.hint("check the record with --dry-run, and send it with --include-uncertain")
         }

@@ -3,31 +3,45 @@
 use std::io::Write;
 
 use broker_client::IfAbsent;
-use broker_client::queues::{Changed, JobId, QueueError};
+use broker_client::queues::{Changed, JobId, JobSearch, NotReady, QueueError, WaitCause};
 use broker_core::service::share::JobState;
 use flotilla_ops::note;
 use flotilla_ops::table::count;
 use serde_json::json;
 
+use super::keys::blocker;
 use super::{check_exists, failure};
 use crate::cli::args::Bootstrap;
 use crate::cli::connect::{Wait, find_topic};
 use crate::cli::failure::Failure;
 
+/// Cancels these jobs, or all jobs with a key.
 pub(super) fn cancel(
     name: &str,
     jobs: &[JobId],
+    key: Option<&[u8]>,
     at: &Bootstrap,
     out: &mut impl Write,
 ) -> Result<(), Failure> {
     check_exists(name, at)?;
-    let changed = find_topic(name, IfAbsent::Fail, at)?.cancel_jobs(name, jobs).wait();
+    let topic = find_topic(name, IfAbsent::Fail, at)?;
+    let changed = match key {
+        Some(key) => topic.cancel_key(name, key, None).wait().map(|(changed, _)| changed),
+        None => topic.cancel_jobs(name, jobs).wait(),
+    };
     let Changed { done, refused } = changed.map_err(|error| failure("change", name, error))?;
 
-    if !at.json {
+    let has_none = done.is_empty() && refused.is_empty();
+    if at.json && (has_none || !done.is_empty()) {
+        writeln!(
+            out,
+            "{}",
+            json!({"queue": name, "job": done.first(), "jobs": done, "cancelled": !has_none})
+        )?;
+    } else if has_none {
+        note!("Queue {name} has no unfinished jobs with this key.");
+    } else {
         done.iter().try_for_each(|job| writeln!(out, "cancelled job {job} of queue {name}"))?;
-    } else if let Some(first) = done.first() {
-        writeln!(out, "{}", json!({"queue": name, "job": first, "jobs": done, "cancelled": true}))?;
     }
     check_none(name, refused)
 }
@@ -43,21 +57,27 @@ pub(super) fn retry(
     let topic = find_topic(name, IfAbsent::Fail, at)?;
     let failed = |error| failure("change", name, error);
 
-    let (retried, refused) = if jobs.is_empty() {
-        (topic.retry_all(name, includes_scheduled).wait().map_err(failed)?, Vec::new())
+    let (retried, refused, not_ready) = if jobs.is_empty() {
+        (topic.retry_all(name, includes_scheduled).wait().map_err(failed)?, Vec::new(), Vec::new())
     } else {
-        let Changed { done, refused } = topic.retry_jobs(name, jobs).wait().map_err(failed)?;
-        (done.len() as u64, refused)
+        let (Changed { done, refused }, not_ready) = topic.retry_jobs(name, jobs).wait().map_err(failed)?;
+        (done.len() as u64, refused, not_ready)
     };
 
     if at.json {
-        writeln!(out, "{}", json!({"queue": name, "retried": retried}))?;
-    } else if retried > 0 || refused.is_empty() {
-        writeln!(out, "made {} of queue {name} due now", count(retried, "job"))?;
+        writeln!(out, "{}", json!({"queue": name, "retried": retried, "not_ready": not_ready}))?;
+    } else {
+        let ready = retried - not_ready.len() as u64;
+        if ready > 0 || jobs.is_empty() {
+            writeln!(out, "made {} of queue {name} due now", count(ready, "job"))?;
+        }
+        for NotReady { id, cause } in not_ready {
+            writeln!(out, "job {id} of queue {name} is due, but {}", in_words(name, cause))?;
+        }
     }
 
-    let has_scheduled =
-        || topic.jobs(name, Some(JobState::Scheduled), 1).wait().is_ok_and(|it| !it.jobs.is_empty());
+    let scheduled = JobSearch::in_state(JobState::Scheduled);
+    let has_scheduled = || topic.jobs(name, &scheduled, 1).wait().is_ok_and(|it| !it.jobs.is_empty());
     match includes_scheduled {
         _ if !jobs.is_empty() || !has_scheduled() => {}
         true => note!(
@@ -70,8 +90,21 @@ pub(super) fn retry(
     check_none(name, refused)
 }
 
+fn in_words(name: &str, cause: WaitCause) -> String {
+    match cause {
+        WaitCause::Blocked { blocked_by: Some(first), blocker_state } => {
+            format!("stays blocked by job {}", blocker(first, blocker_state))
+        }
+        WaitCause::Blocked { .. } => "stays blocked by an earlier job with the same key".to_owned(),
+        WaitCause::HeldBack => {
+            format!("stays held back by a limit, which `flotilla queue describe {name}` names")
+        }
+        WaitCause::Transaction => "waits until an open transaction ends".to_owned(),
+    }
+}
+
 /// Fails with the cause for each job that was not changed.
-fn check_none(name: &str, mut refused: Vec<(JobId, QueueError)>) -> Result<(), Failure> {
+pub(super) fn check_none(name: &str, mut refused: Vec<(JobId, QueueError)>) -> Result<(), Failure> {
     let Some((_, last)) = refused.pop() else { return Ok(()) };
     for (_, error) in refused {
         failure("change", name, error).report();

@@ -2,12 +2,10 @@
 
 use std::io::Write;
 
-use broker_client::queues::{Queue, QueueError, QueueSettings};
+use broker_client::queues::{Backlog, OnFailure, Queue, QueueError, QueueSettings};
 use broker_client::redrive::RedriveError;
 use broker_client::{Client, IfAbsent};
-use broker_core::service::share::{
-    BLOCKED_LIMIT_REMEDY, DELAY_LIMIT_REMEDY, KeyBacklog, PROMOTION_REMEDY, ShareProgress,
-};
+use broker_core::service::share::{PROMOTION_REMEDY, ReadingLimit, ShareProgress};
 use flotilla_ops::input::time;
 use flotilla_ops::input::units::config_in_words;
 use flotilla_ops::note;
@@ -16,10 +14,13 @@ use serde::Serialize;
 use serde_json::json;
 
 use super::retention::limits_of;
-use super::{failure, is_denied, permissions};
+use super::{failure, is_denied, keys, permissions};
 use crate::cli::args::Bootstrap;
 use crate::cli::connect::{Wait, connect, find_topic};
 use crate::cli::failure::Failure;
+
+pub(super) const TRANSACTION_HINT: &str =
+    "Such jobs wait until the transaction ends: see `flotilla transaction list --open`";
 
 /// A queue in JSON. A number is `None` if a leader has not answered, or the user may not read it.
 #[derive(Serialize)]
@@ -31,15 +32,24 @@ struct Summary {
     blocked: Option<u64>,
     delayed: Option<u64>,
     running: Option<u64>,
-    /// The dead letters that await a redrive, and the jobs that are about to become one.
+    /// The dead letters that await a redrive, the jobs that are about to become one, and the held jobs.
     failed: Option<u64>,
+    /// The failed jobs that hold their keys.
+    held: Option<u64>,
     oldest_waiting_ms: Option<u64>,
+    oldest_blocked_ms: Option<u64>,
+    /// The offsets from the first open transaction on, which no other number includes.
+    behind_transaction: Option<u64>,
     workers: usize,
-    /// The unread jobs behind the limit on delayed jobs or on blocked ranges.
+    /// The unread jobs behind a [`ReadingLimit`].
     held_back: Option<u64>,
     /// Whether one of those jobs is due.
     stalled: Option<bool>,
     at_blocked_limit: Option<bool>,
+    at_backoff_limit: Option<bool>,
+    at_memory_limit: Option<bool>,
+    #[serde(skip)]
+    limit: Option<ReadingLimit>,
     dropped: Option<u64>,
     last_dropped_ms: Option<i64>,
     awaits_promotion: Option<bool>,
@@ -79,12 +89,21 @@ impl Summary {
             blocked: progress.map(|it| it.blocked),
             delayed: progress.map(|it| it.delayed),
             running: progress.map(|it| it.locked),
-            failed: letters.ok().zip(progress).map(|(letters, progress)| letters + progress.archiving),
+            failed: letters
+                .ok()
+                .zip(progress)
+                .map(|(letters, progress)| letters + progress.archiving + progress.held),
+            held: progress.map(|it| it.held),
             oldest_waiting_ms: progress.map(|it| it.oldest_waiting_ms),
+            oldest_blocked_ms: progress.map(|it| it.oldest_blocked_ms),
+            behind_transaction: progress.map(|it| it.behind_transaction),
             workers,
             held_back: progress.map(|it| it.held_back),
             stalled: progress.map(|it| it.is_stalled),
             at_blocked_limit: progress.map(|it| it.is_at_blocked_limit),
+            at_backoff_limit: progress.map(|it| it.is_at_backoff_limit),
+            at_memory_limit: progress.map(|it| it.is_at_memory_limit),
+            limit: progress.map(|it| it.limit()),
             dropped: progress.map(|it| it.dropped),
             last_dropped_ms: progress.and_then(|it| it.last_dropped_ms),
             awaits_promotion: progress.map(|it| it.awaits_promotion),
@@ -109,6 +128,21 @@ impl Summary {
         if self.awaits_promotion == Some(true) {
             note!("Warning: {}", promotion_notice(self.name()));
         }
+        if let Some(jobs) = self.held.filter(|jobs| *jobs > 0) {
+            let name = self.name();
+            note!(
+                "Warning: queue {name} has {}. A held job has failed, and blocks its key until you {}.",
+                count(jobs, "held job"),
+                keys::held_remedy(name, "ID")
+            );
+        }
+        if let Some(offsets) = self.behind_transaction.filter(|offsets| *offsets > 0) {
+            note!(
+                "Note: the counts of queue {} omit up to {} behind an open transaction. {TRANSACTION_HINT}.",
+                self.name(),
+                count(offsets, "job")
+            );
+        }
 
         let Settings::Known(QueueSettings { name, paused, max_delayed, max_blocked_ranges, .. }) =
             &self.settings
@@ -119,15 +153,18 @@ impl Summary {
             note!("Warning: {}", pause_notice(name));
         }
 
-        if let Some(jobs) = self.held_back.filter(|jobs| *jobs > 0) {
+        if let Some((jobs, limit)) = self.held_back.filter(|jobs| *jobs > 0).zip(self.limit) {
             let state = if self.stalled == Some(true) { "is stalled" } else { "reads no new jobs" };
-            let (limit, remedy) = match self.at_blocked_limit {
-                Some(true) => (format!("{max_blocked_ranges} ranges of blocked jobs"), BLOCKED_LIMIT_REMEDY),
-                _ => (format!("{max_delayed} delayed jobs"), DELAY_LIMIT_REMEDY),
+            let remedy = limit.remedy();
+            let limit = match limit {
+                ReadingLimit::Blocked => {
+                    format!("the limit of {max_blocked_ranges} ranges of blocked jobs in a partition")
+                }
+                ReadingLimit::Delayed => format!("the limit of {max_delayed} delayed jobs in a partition"),
+                ReadingLimit::Backoff | ReadingLimit::Memory => limit.name().to_owned(),
             };
             note!(
-                "Warning: queue {name} {state}: the limit of {limit} in a partition holds back {}. To deliver such \
-                 jobs, {remedy}.",
+                "Warning: queue {name} {state}: {limit} holds back {}. To deliver such jobs, {remedy}.",
                 count(jobs, "job")
             );
         }
@@ -153,9 +190,14 @@ pub(super) fn promotion_notice(name: &str) -> String {
     format!("queue {name} delivers no jobs, because {PROMOTION_REMEDY}.")
 }
 
-/// The jobs that are waiting, delayed or running.
+/// The jobs that have neither finished nor failed.
 pub(super) fn unfinished(progress: &ShareProgress) -> u64 {
-    progress.lag.saturating_sub(progress.archiving)
+    progress.lag.saturating_sub(progress.archiving + progress.held) + progress.behind_transaction
+}
+
+/// An age in whole seconds.
+fn age(millis: u64) -> String {
+    in_words(millis.div_ceil(1_000).max(1) * 1_000)
 }
 
 pub(super) fn in_words(millis: u64) -> String {
@@ -172,7 +214,7 @@ fn counts_table(queues: &[Summary]) -> Table {
         let oldest = match queue.oldest_waiting_ms {
             None => "?".to_owned(),
             Some(_) if queue.waiting == Some(0) => "-".to_owned(),
-            Some(millis) => in_words(millis.div_ceil(1_000).max(1) * 1_000),
+            Some(millis) => age(millis),
         };
         table.row([
             queue.name().to_owned(),
@@ -188,25 +230,18 @@ fn counts_table(queues: &[Summary]) -> Table {
     table.keeping_last_column(queues.iter().any(Summary::is_ordered))
 }
 
-/// The keys with the most blocked jobs. Keys are a part of the records, so the user must be allowed to read the queue.
-fn largest_backlogs(summary: &Summary, at: &Bootstrap) -> Result<Vec<KeyBacklog>, Failure> {
+/// The held keys, and those with the most blocked jobs. Keys are a part of the records, so the user must be allowed to
+/// read the queue.
+fn backlogs(summary: &Summary, at: &Bootstrap) -> Result<Vec<Backlog>, Failure> {
     let name = summary.name();
-    if summary.blocked.is_none_or(|jobs| jobs == 0) {
+    if summary.blocked.max(summary.held).is_none_or(|jobs| jobs == 0) {
         return Ok(Vec::new());
     }
 
-    let keys = find_topic(name, IfAbsent::Fail, at)?.largest_backlogs(name).wait();
+    let keys = find_topic(name, IfAbsent::Fail, at)?.backlogs(name).wait();
     Ok(keys
         .inspect_err(|why| note!("Warning: cannot list the keys of queue {name}: {why}"))
         .unwrap_or_default())
-}
-
-fn keys_table(keys: &[KeyBacklog]) -> Table {
-    let mut table = Table::new(["KEY", "BLOCKED"]).aligned_by_column();
-    for KeyBacklog { key, blocked, .. } in keys {
-        table.row([key.clone(), blocked.to_string()]);
-    }
-    table
 }
 
 fn backoff_in_words(settings: &QueueSettings) -> String {
@@ -249,7 +284,8 @@ pub(super) fn settings_table(client: &Client, settings: &QueueSettings) -> Table
 
     let mut table = Table::new(["SETTING", "VALUE"]).aligned_by_column();
     let order = settings.ordered.then(|| ("order", "by key".to_owned()));
-    order.into_iter().chain(rows).for_each(|(name, value)| table.row([name.to_owned(), value]));
+    let hold = (settings.on_failure == OnFailure::Hold).then(|| ("on-failure", "hold".to_owned()));
+    order.into_iter().chain(hold).chain(rows).for_each(|(name, value)| table.row([name.to_owned(), value]));
     table
 }
 
@@ -288,7 +324,7 @@ pub(super) fn describe(name: &str, at: &Bootstrap, out: &mut impl Write) -> Resu
         return Err(Failure::new(what).hint(permissions("describe", name)));
     };
 
-    let keys = largest_backlogs(&summary, at)?;
+    let keys = backlogs(&summary, at)?;
     if at.json {
         let mut shown = json!(summary);
         shown["keys"] = json!(keys);
@@ -298,7 +334,10 @@ pub(super) fn describe(name: &str, at: &Bootstrap, out: &mut impl Write) -> Resu
     let settings = settings_table(&client, settings);
     write!(out, "{}\n{settings}", counts_table(std::slice::from_ref(&summary)))?;
     if !keys.is_empty() {
-        write!(out, "\n{}", keys_table(&keys))?;
+        write!(out, "\n{}", keys::table(&keys))?;
+    }
+    if let Some(millis) = summary.oldest_blocked_ms.filter(|millis| *millis > 0) {
+        writeln!(out, "\nThe oldest blocked job has been due for {}.", age(millis))?;
     }
     summary.warn();
     if summary.failed.is_some_and(|failed| failed > 0) {

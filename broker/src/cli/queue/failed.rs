@@ -1,34 +1,120 @@
-//! `queue jobs --state failed` and `queue discard`. A failed job keeps the id that it had in its queue.
+//! `queue jobs --state failed` and `queue discard`. A failed job keeps the id that it had in its queue. It is either
+//! held, and so still in the queue, or has a dead letter.
 
 use std::io::Write;
 
-use broker_client::queues::JobId;
-use broker_client::redrive::{Awaiting, FailedJob, RedriveError};
+use broker_client::IfAbsent;
+use broker_client::queues::{Changed, Job, JobId, JobList, JobSearch, QueueError};
+use broker_client::redrive::{Awaiting, Discard, FailedJob, LetterId, RedriveError};
+use broker_client::topic::Topic;
+use broker_core::service::share::JobState;
 use flotilla_ops::input::time;
 use flotilla_ops::note;
 use flotilla_ops::table::{Table, count};
-use serde_json::{Value, json};
+use serde::Serialize;
+use serde_json::json;
 
+use super::change::check_none;
 use super::{check_exists, confirm};
 use crate::cli::args::Bootstrap;
-use crate::cli::connect::{Wait, connect};
+use crate::cli::connect::{Wait, find_topic};
 use crate::cli::failure::Failure;
 use crate::cli::group::failed_jobs::{cell, find, reason_cell};
 
-fn reason_of(job: &FailedJob) -> Option<&str> {
-    job.reason.as_deref().or(job.message.as_deref())
+/// A failed job in the list. The field names are those in JSON.
+#[derive(Serialize)]
+struct Row {
+    id: JobId,
+    partition: i32,
+    offset: i64,
+    /// `failed` or `held`.
+    state: &'static str,
+    attempts: Option<u64>,
+    /// `None` for a held job, like `dead_letter`.
+    failed_ms: Option<i64>,
+    reason: Option<String>,
+    key: Option<String>,
+    value: Option<String>,
+    truncated: bool,
+    dead_letter: Option<LetterId>,
 }
 
-fn is_shortened(job: &FailedJob) -> bool {
-    cell(job.value.as_deref()).ends_with('…') || reason_cell(reason_of(job)).contains('…')
+impl Row {
+    fn of_letter(job: FailedJob) -> Self {
+        Self {
+            id: job.id,
+            partition: job.job_partition,
+            offset: job.job_offset,
+            state: "failed",
+            attempts: job.attempts,
+            failed_ms: Some(job.timestamp_ms),
+            reason: job.reason.or(job.message),
+            key: job.key,
+            value: job.value,
+            truncated: job.truncated,
+            dead_letter: Some(job.letter),
+        }
+    }
+
+    fn of_held(job: Job) -> Self {
+        Self {
+            id: job.id,
+            partition: job.partition,
+            offset: job.offset,
+            state: job.state.as_str(),
+            attempts: Some(job.attempts.into()),
+            failed_ms: None,
+            reason: job.reason,
+            key: job.key,
+            value: job.value,
+            truncated: job.truncated,
+            dead_letter: None,
+        }
+    }
+
+    fn is_shortened(&self) -> bool {
+        cell(self.value.as_deref()).ends_with('…') || reason_cell(self.reason.as_deref()).contains('…')
+    }
 }
 
-pub(super) fn list(name: &str, most: usize, at: &Bootstrap, out: &mut impl Write) -> Result<(), Failure> {
-    let client = connect(at)?;
-    let listed =
-        find(&client, name, name, None, Some(most as u64)).map_err(|error| failure("list", name, error))?;
+/// Lists the held jobs first, because they stop other jobs.
+pub(super) fn list(
+    name: &str,
+    key: Option<&[u8]>,
+    most: usize,
+    at: &Bootstrap,
+    out: &mut impl Write,
+) -> Result<(), Failure> {
+    let topic = find_topic(name, IfAbsent::Fail, at)?;
+    let progress = topic.client().queue_counts(name).wait().ok().flatten();
 
-    let progress = client.describe_queue(name).wait().ok().and_then(|queue| queue.progress);
+    // Dead letters can be listed even while a leader does not respond.
+    let wanted = JobSearch { key, ..JobSearch::in_state(JobState::Held) };
+    let held = match progress {
+        Some(progress) if progress.held > 0 => topic
+            .jobs(name, &wanted, most)
+            .wait()
+            .map_err(|error| super::failure("list the jobs of", name, error))?,
+        Some(_) => JobList::default(),
+        None => {
+            note!(
+                "Warning: the list omits any held jobs, because a leader of queue {name} does not respond."
+            );
+            JobList::default()
+        }
+    };
+    let mut more = held.more;
+    let mut rows: Vec<_> = held.jobs.into_iter().map(Row::of_held).collect();
+
+    match find(topic.client(), name, name, None, key, Some((most - rows.len()) as u64)) {
+        Ok(letters) => {
+            more |= letters.has_more;
+            rows.extend(letters.jobs.into_iter().map(Row::of_letter));
+        }
+        Err(RedriveError::NoDeadLetters { .. }) if !rows.is_empty() => {}
+        Err(error) => return Err(failure("list", name, error)),
+    }
+
     if let Some(failing) = progress.map(|it| it.archiving).filter(|failing| *failing > 0) {
         note!(
             "The list omits {} without a dead letter so far: see --state failing.",
@@ -37,38 +123,37 @@ pub(super) fn list(name: &str, most: usize, at: &Bootstrap, out: &mut impl Write
     }
 
     if at.json {
-        let shown = |job: &FailedJob| {
-            json!({"id": job.id, "partition": job.job_partition, "offset": job.job_offset,
-                   "state": "failed", "attempts": job.attempts, "failed_ms": job.timestamp_ms, "reason": reason_of(job),
-                   "key": job.key, "value": job.value, "truncated": job.truncated, "dead_letter": job.letter})
-        };
-        let jobs: Value = listed.jobs.iter().map(shown).collect();
-        return Ok(writeln!(out, "{}", json!({"jobs": jobs, "more": listed.has_more}))?);
+        return Ok(writeln!(out, "{}", json!({"jobs": rows, "more": more}))?);
     }
-    if listed.jobs.is_empty() {
-        note!("Queue {name} has no failed jobs to redrive or discard.");
+    if rows.is_empty() {
+        let with_key = if key.is_some() { " with this key" } else { "" };
+        note!("Queue {name} has no failed jobs{with_key} to redrive or discard.");
         return Ok(());
     }
 
-    let mut table = Table::new(["ID", "FAILED", "ATTEMPTS", "REASON", "JOB"]).aligned_by_column();
-    for job in &listed.jobs {
-        table.row([
-            job.id.to_string(),
-            time::show(job.timestamp_ms - job.timestamp_ms % 1_000),
-            job.attempts.map_or_else(|| "-".to_owned(), |attempts| attempts.to_string()),
-            reason_cell(reason_of(job)),
-            cell(job.value.as_deref()),
-        ]);
-    }
-    write!(out, "{table}")?;
-
-    if listed.jobs.iter().any(is_shortened) {
+    write!(out, "{}", table(&rows).keeping_column("KEY", progress.is_some_and(|it| it.is_ordered)))?;
+    if rows.iter().any(Row::is_shortened) {
         note!("Hint: `flotilla queue show {name} ID` prints a whole job with its whole reason");
     }
-    if listed.has_more {
+    if more {
         note!("The list is incomplete: it ends after {} (--max).", count(most, "job"));
     }
     Ok(())
+}
+
+fn table(rows: &[Row]) -> Table {
+    let mut table = Table::new(["ID", "FAILED", "ATTEMPTS", "REASON", "KEY", "JOB"]).aligned_by_column();
+    for job in rows {
+        table.row([
+            job.id.to_string(),
+            job.failed_ms.map_or_else(|| job.state.to_owned(), |ms| time::show(ms - ms % 1_000)),
+            job.attempts.map_or_else(|| "-".to_owned(), |attempts| attempts.to_string()),
+            reason_cell(job.reason.as_deref()),
+            cell(job.key.as_deref()),
+            cell(job.value.as_deref()),
+        ]);
+    }
+    table
 }
 
 /// Discards these failed jobs, or all if there are no ids.
@@ -80,34 +165,73 @@ pub(super) fn discard(
     out: &mut impl Write,
 ) -> Result<(), Failure> {
     check_exists(name, at)?;
-    let client = connect(at)?;
-    let refused = |error| failure("discard", name, error);
+    let topic = find_topic(name, IfAbsent::Fail, at)?;
 
-    let discarded = if jobs.is_empty() {
-        let planned = client.plan_discard(name, name, None).wait().map_err(refused)?;
-        confirm(
-            yes || planned.jobs() == Awaiting::NONE,
-            &format!("{} of queue {name}", in_words(planned.jobs())),
-        )?;
-        planned.commit().wait().map_err(refused)?
-    } else {
-        let mailbox = client.mailbox(name, name).wait().map_err(refused)?;
-        let found = mailbox.find_failed(jobs, None).wait().map_err(refused)?;
-
-        let ids: Vec<_> = jobs.iter().map(JobId::to_string).collect();
-        let noun = if ids.len() == 1 { "job" } else { "jobs" };
-        confirm(yes, &format!("the failed {noun} {} of queue {name}", ids.join(" ")))?;
-        Awaiting {
-            letters: client.discard_jobs(name, name, &found).wait().map_err(refused)?,
-            is_complete: true,
-        }
+    let (held, letters) = match jobs {
+        [] => discard_all_letters(&topic, yes)?,
+        jobs => discard_some_letters(&topic, jobs, yes)?,
     };
+    let Changed { done, refused } =
+        topic.discard_held(name, &held).wait().map_err(|error| held_failure(name, error))?;
+    let discarded = Awaiting { letters: letters.letters + done.len() as u64, ..letters };
 
     if at.json {
         let shown = json!({"queue": name, "discarded": discarded.letters, "exact": discarded.is_complete});
-        return Ok(writeln!(out, "{shown}")?);
+        writeln!(out, "{shown}")?;
+    } else {
+        writeln!(out, "discarded {} of queue {name}", in_words(discarded))?;
     }
-    Ok(writeln!(out, "discarded {} of queue {name}", in_words(discarded))?)
+    check_none(name, refused)
+}
+
+/// Confirms the loss of all failed jobs, and discards the dead letters. Returns the held jobs and the letters' number.
+fn discard_all_letters(topic: &Topic, yes: bool) -> Result<(Vec<JobId>, Awaiting), Failure> {
+    let name = topic.name();
+    let refused = |error| failure("discard", name, error);
+
+    let held = topic.held_jobs(name).wait().map_err(|error| held_failure(name, error))?;
+    let planned = match topic.client().plan_discard(name, name, None).wait() {
+        Err(RedriveError::NoDeadLetters { .. }) if !held.is_empty() => None,
+        planned => Some(planned.map_err(refused)?),
+    };
+
+    let letters = planned.as_ref().map_or(Awaiting::NONE, Discard::jobs);
+    let all = Awaiting { letters: letters.letters + held.len() as u64, ..letters };
+    confirm(yes || all == Awaiting::NONE, &format!("{} of queue {name}", in_words(all)))?;
+
+    if let Some(planned) = planned {
+        planned.commit().wait().map_err(refused)?;
+    }
+    Ok((held, letters))
+}
+
+/// The same for the jobs with these ids. Discards nothing unless each id belongs to a failed job.
+fn discard_some_letters(topic: &Topic, jobs: &[JobId], yes: bool) -> Result<(Vec<JobId>, Awaiting), Failure> {
+    let name = topic.name();
+    let client = topic.client();
+    let refused = |error| failure("discard", name, error);
+
+    let (held, others) = topic.split_held(name, jobs).wait().map_err(|error| held_failure(name, error))?;
+    let found = if others.is_empty() {
+        None
+    } else {
+        let mailbox = client.mailbox(name, name).wait().map_err(refused)?;
+        Some(mailbox.find_failed(&others, None).wait().map_err(refused)?)
+    };
+
+    let ids: Vec<_> = jobs.iter().map(JobId::to_string).collect();
+    let noun = if ids.len() == 1 { "job" } else { "jobs" };
+    confirm(yes, &format!("the failed {noun} {} of queue {name}", ids.join(" ")))?;
+
+    let letters = match found {
+        Some(found) => client.discard_jobs(name, name, &found).wait().map_err(refused)?,
+        None => 0,
+    };
+    Ok((held, Awaiting { letters, is_complete: true }))
+}
+
+fn held_failure(name: &str, error: QueueError) -> Failure {
+    super::failure("discard the failed jobs of", name, error)
 }
 
 fn in_words(jobs: Awaiting) -> String {

@@ -3,13 +3,15 @@
 use std::io::Write;
 
 use broker_client::IfAbsent;
-use broker_client::queues::{JobDetails, JobId, JobList};
+use broker_client::queues::{JobDetails, JobId, JobList, JobSearch};
 use broker_core::service::share::JobState;
 use flotilla_ops::input::time;
 use flotilla_ops::note;
 use flotilla_ops::table::{Table, is_hidden};
 use serde_json::json;
 
+use super::describe::TRANSACTION_HINT;
+use super::keys::blocker;
 use super::{check_exists, failure};
 use crate::cli::args::{Bootstrap, JobFilter};
 use crate::cli::connect::{Wait, find_topic};
@@ -19,6 +21,7 @@ use crate::cli::group::failed_jobs::{cell, reason_cell};
 pub(super) fn list(
     name: &str,
     filter: Option<JobFilter>,
+    key: Option<&[u8]>,
     most: usize,
     at: &Bootstrap,
     out: &mut impl Write,
@@ -28,14 +31,17 @@ pub(super) fn list(
         None => ("unfinished", vec![None]),
         Some(JobFilter::State(state)) => (state.as_str(), vec![Some(state)]),
         Some(JobFilter::Delayed) => ("delayed", vec![Some(JobState::Scheduled), Some(JobState::Retrying)]),
-        Some(JobFilter::Failed) => return super::failed::list(name, most, at, out),
+        Some(JobFilter::Failed) => return super::failed::list(name, key, most, at, out),
     };
 
     let topic = find_topic(name, IfAbsent::Fail, at)?;
     let mut list = JobList::default();
     for state in states {
-        let part =
-            topic.jobs(name, state, most).wait().map_err(|error| failure("list the jobs of", name, error))?;
+        let wanted = JobSearch { state, key, ..JobSearch::default() };
+        let part = topic
+            .jobs(name, &wanted, most)
+            .wait()
+            .map_err(|error| failure("list the jobs of", name, error))?;
         list.jobs.extend(part.jobs);
         list.keys = part.keys;
         list.more |= part.more || list.jobs.len() > most;
@@ -47,22 +53,32 @@ pub(super) fn list(
         return Ok(writeln!(out, "{}", json!(list))?);
     }
 
-    let mut table = Table::new(["ID", "STATE", "ATTEMPTS", "DUE", "JOB", "REASON"]).aligned_by_column();
+    let mut table =
+        Table::new(["ID", "STATE", "ATTEMPTS", "DUE", "KEY", "JOB", "REASON"]).aligned_by_column();
     for job in &list.jobs {
         table.row([
             job.id.to_string(),
             job.state.as_str().to_owned(),
             job.attempts.to_string(),
             job.due_ms.map_or("-".to_owned(), time::show),
+            cell(job.key.as_deref()),
             cell(job.value.as_deref()),
             reason_cell(job.reason.as_deref()),
         ]);
     }
 
     if !list.jobs.is_empty() {
-        write!(out, "{}", table.keeping_last_column(list.jobs.iter().any(|job| job.reason.is_some())))?;
+        let is_ordered = topic.client().queue_outlook(name).wait().progress.values().any(|it| it.is_ordered);
+        let has_reasons = list.jobs.iter().any(|job| job.reason.is_some());
+        write!(out, "{}", table.keeping_column("KEY", is_ordered).keeping_last_column(has_reasons))?;
     } else if !list.more {
-        note!("Queue {name} has no {adjective} jobs.");
+        note!("Queue {name} has no {adjective} jobs{}.", if key.is_some() { " with this key" } else { "" });
+    }
+
+    for jobs in list.jobs.chunk_by(|one, next| one.partition == next.partition) {
+        if let Some(first) = jobs.iter().find(|job| job.behind_transaction) {
+            note!("Note: the jobs from {} on are behind an open transaction. {TRANSACTION_HINT}.", first.id);
+        }
     }
     if list.more {
         note!("The list is incomplete: it ends after {most} jobs (--max), or after 10 seconds of searching.");
@@ -104,13 +120,16 @@ fn described(job: &JobDetails) -> String {
         "failed" if !job.awaits_redrive => "failed, and since redriven or discarded",
         "finished" => "finished: accepted or cancelled",
         "deleted" => "deleted by retention or a trim",
+        "held" => "held: the job has failed, and blocks its key until it is retried or discarded",
         state => state,
     };
+    let transaction = if job.behind_transaction { ", behind an open transaction" } else { "" };
     let content = job.content.as_ref();
 
     let mut rows = vec![
         ("id", Some(job.id.to_string())),
-        ("state", Some(state.to_owned())),
+        ("state", Some(format!("{state}{transaction}"))),
+        ("blocked by", job.blocked_by.map(|first| blocker(first, job.blocker_state))),
         ("attempts", job.attempts.map(|attempts| attempts.to_string())),
         ("timestamp", content.map(|content| time::show(content.timestamp_ms))),
         ("due", job.due_ms.map(time::show)),

@@ -47,6 +47,7 @@ pub(super) fn create(args: CreateQueueArgs, out: &mut impl Write) -> Result<(), 
         max_backoff_ms: args.max_backoff,
         max_fetch: args.max_fetch,
         ordered: args.ordered,
+        on_failure: args.on_failure,
         repeat_finished: args.repeat_finished,
         keeps_topic_configs: false,
     };
@@ -96,7 +97,8 @@ pub(super) fn purge(name: &str, yes: bool, at: &Bootstrap, out: &mut impl Write)
     let topic = find_topic(name, IfAbsent::Fail, at)?;
     let progress = topic.client().queue_outlook(name).wait().progress;
 
-    let jobs: u64 = progress.values().map(|it| it.waiting() + it.delayed).sum();
+    let jobs: u64 =
+        progress.values().map(|it| it.waiting() + it.blocked + it.delayed + it.behind_transaction).sum();
     let at_least = if progress.len() < topic.partitions().count() { "at least " } else { "" };
     confirm(
         yes,
@@ -116,10 +118,11 @@ pub(super) fn delete(name: &str, yes: bool, at: &Bootstrap, out: &mut impl Write
     let topics = client.plan_queue_deletion(name).wait().map_err(refused)?;
     let listed = if topics.is_empty() { String::new() } else { format!(" (topics: {})", topics.join(", ")) };
 
-    let jobs =
-        client.describe_queue(name).wait().ok().and_then(|queue| queue.progress).map(|it| unfinished(&it));
-    let letters = client.awaiting_redrive(name, name).wait().ok();
-    let contents = [(jobs, "unfinished job"), (letters, "failed job")]
+    let progress = client.describe_queue(name).wait().ok().and_then(|queue| queue.progress);
+    let jobs = progress.map(|it| unfinished(&it));
+    let held = progress.map_or(0, |it| it.held);
+    let failed = client.awaiting_redrive(name, name).wait().ok().map(|letters| letters + held);
+    let contents = [(jobs, "unfinished job"), (failed, "failed job")]
         .map(|(number, noun)| number.map_or_else(|| format!("all {noun}s"), |number| count(number, noun)))
         .join(" and ");
     confirm(yes, &format!("queue {name}{listed} with {contents}"))?;
@@ -129,7 +132,7 @@ pub(super) fn delete(name: &str, yes: bool, at: &Bootstrap, out: &mut impl Write
         .map_err(|error| refused(error).hint("the queue may be partially deleted: run the command again"))?;
     if at.json {
         let shown =
-            json!({"queue": name, "deleted": true, "topics": topics, "unfinished": jobs, "failed": letters});
+            json!({"queue": name, "deleted": true, "topics": topics, "unfinished": jobs, "failed": failed});
         return Ok(writeln!(out, "{shown}")?);
     }
     writeln!(out, "deleted queue {name}{listed}")?;

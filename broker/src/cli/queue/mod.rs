@@ -3,18 +3,21 @@
 //! - `manage`: creates, pauses, purges and deletes a queue. `retention` changes both its topics.
 //! - `send`: sends jobs. `change` cancels and retries them.
 //! - `describe`: lists and describes queues. `jobs` lists and shows jobs, and `failed` lists and discards failed jobs.
+//! - `keys`: says which job blocks a key.
 //! - `work`: takes jobs, and runs a command for each.
 
 mod change;
 mod describe;
 mod failed;
 mod jobs;
+mod keys;
 mod manage;
 mod retention;
 mod send;
 pub(super) mod work;
 
 use std::io::IsTerminal;
+use std::os::unix::ffi::OsStrExt;
 
 use broker_client::Error;
 use broker_client::queues::QueueError;
@@ -44,13 +47,22 @@ pub(super) fn run(command: JobQueueCommand) -> Result<(), Failure> {
         }
         JobQueueCommand::List { at } => describe::list(&at, out),
         JobQueueCommand::Describe { name, at } => describe::describe(&name, &at, out),
-        JobQueueCommand::Jobs { name, state, max, at } => jobs::list(&name, state, max as usize, &at, out),
+        JobQueueCommand::Jobs { name, state, key, max, at } => {
+            jobs::list(&name, state, key.as_deref().map(OsStrExt::as_bytes), max as usize, &at, out)
+        }
         JobQueueCommand::Show { name, jobs, raw, at } => jobs::show(&name, &jobs, raw, &at, out),
         JobQueueCommand::Retry { name, jobs, all, at } => change::retry(&name, &jobs, all, &at, out),
-        JobQueueCommand::Cancel { name, jobs, at } => change::cancel(&name, &jobs, &at, out),
+        JobQueueCommand::Cancel { name, jobs, key, at } => {
+            change::cancel(&name, &jobs, key.as_deref().map(OsStrExt::as_bytes), &at, out)
+        }
         JobQueueCommand::Redrive { name, options, at } => {
             check_exists(&name, &at)?;
-            group::redrive::run(&RedriveArgs { topic: Some(name.clone()), name, options, at }, out)
+            let args = RedriveArgs { topic: Some(name.clone()), name, options, at };
+            group::redrive::run(&args, out)?;
+            if args.options.jobs.is_empty() {
+                keys::hint_at_held(&args.name, &args.at);
+            }
+            Ok(())
         }
         JobQueueCommand::Discard { name, jobs, yes, at, .. } => failed::discard(&name, &jobs, yes, &at, out),
         JobQueueCommand::Pause { name, at } => manage::set_paused(&name, true, &at, out),

@@ -39,6 +39,7 @@ pub(super) fn run(SendArgs { records: args, id }: SendArgs, out: &mut impl Write
     }
 
     let outlook = client.queue_outlook(&name).wait();
+    super::keys::warn_if_blocked(&client, &name, &outlook, &ids);
     if outlook.is_paused() {
         note!("Warning: {}", pause_notice(&name));
     }

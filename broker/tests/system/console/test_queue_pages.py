@@ -33,6 +33,7 @@ def test_the_console_shows_queues_as_the_commands_do(stage: Stage, start_node, r
     _discard(visitor, node)
     _warnings(visitor, node)
     _blocked_jobs(visitor, node)
+    _held_jobs(visitor, node)
     _controls(visitor, node)
     visitor.check_no_complaints()
 
@@ -109,10 +110,40 @@ def _blocked_jobs(visitor: Visitor, node: Node) -> None:
     node.run("queue", "send", "orders", "--key", "ann", "d", "e")
 
     visitor.visit("")
-    visitor.sees("the blocked jobs in the overview", lambda: "orders3 blocked" in _names(visitor), True)
+    visitor.sees("the order and the blocked jobs", lambda: "ordersordered3 blocked" in _names(visitor), True)
     visitor.visit("#/groups/orders/jobs")
     visitor.sees("them apart from the waiting jobs", lambda: [*map(visitor.figure, ("Waiting", "Blocked"))], ["2", "3"])
-    visitor.sees("the keys as text", lambda: visitor.rows(0, 1, within=".backlogs"), [[key, "2"], ["ann", "1"]])
+    visitor.sees("their age", lambda: bool(visitor.figure("Oldest blocked")), True)
+    visitor.reads("which job blocks a job", ".reason", "behind job 0:3")
+
+    visitor.click("Keys", ".tabs a")
+    keys = [[key, "job 0:0waiting", "2"], ["ann", "job 0:3waiting", "1"]]
+    visitor.sees("the keys as text, with their first jobs", lambda: visitor.rows(0, 1, 2, within=".backlogs"), keys)
+    visitor.check_no_markup("the keys")
+    visitor.click("ann", ".backlogs a")
+    visitor.sees("the jobs of one key", lambda: visitor.browser.texts(".job-id"), ["job 0:3", "job 0:4"])
+
+
+def _held_jobs(visitor: Visitor, node: Node) -> None:
+    node.run("queue", "create", "payments", "--ordered", "--on-failure=hold", "--attempts=1")
+    node.run("queue", "send", "payments", "--key", "ann", "pay", "ship")
+    node.run("queue", "send", "payments", "--key", "bob", "pay")
+    node.run("queue", "work", "payments", "--count=2", "--", "sh", "-c", "echo card declined >&2; exit 1")
+
+    visitor.visit("#/failed")
+    visitor.reads("held jobs among the failed jobs of all queues", ".reason", "heldexit status 1: card declined")
+    visitor.visit("#/queues/payments/keys")
+    visitor.reads("what a held job is", ".warnings", "2 held jobs")
+    visitor.sees("that held jobs count as failed", lambda: visitor.figure("Failed"), "2")
+    visitor.sees("the held keys", lambda: visitor.rows(0, 1), [["ann", "job 0:0held"], ["bob", "job 0:2held"]])
+    visitor.click("Retry", ".backlogs button")
+    visitor.completes("that the held job is due", "Job 0:0 is due now.")
+
+    visitor.click("Failed jobs", ".tabs a")
+    visitor.sees("the other held job", lambda: visitor.browser.texts(".job-id"), ["job 0:2"])
+    visitor.click("Discard")
+    visitor.completes("that the held job is discarded", "Job 0:2 was discarded.")
+    assert [*map(_listed(node, "payments").get, ("failed", "waiting", "blocked"))] == [0, 1, 1]
 
 
 def _controls(visitor: Visitor, node: Node) -> None:

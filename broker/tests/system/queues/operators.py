@@ -77,7 +77,7 @@ def _share_group(report, operator, queue):
     same(report, "a reset creates a share group", leased[0]["value"], "job 1")
     queue.ack(accept=leased[:1], reject=leased[1:2], release=leased[2:3])
     records = {"waiting": 5, "delayed": 0, "locked": 2, "retried": 1, "archiving": 0, "archived": 1, "dead-lettered": 0}
-    records["blocked"] = 0
+    records |= {"blocked": 0, "held": 0}
     (partition,) = operator.json("describe", "shared")["partitions"]
     same(report, "`group describe` counts its records", partition["records"], records)
     printed = operator.group("describe", "shared").stdout.splitlines()

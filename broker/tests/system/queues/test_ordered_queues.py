@@ -84,7 +84,7 @@ def test_the_limit_on_blocked_jobs_is_reported_with_the_keys_as_text(start_node)
     described = node.run("queue", "describe", "mail")
     assert "is stalled" in described.stderr and "\x1b" not in described.stdout and "<b>" in described.stdout
     summary = node.json("queue", "describe", "mail")
-    assert summary["keys"] == [{"key": HOSTILE_KEY, "blocked": 3}, {"key": "b", "blocked": 2}]
+    assert [(key["key"], key["blocked"]) for key in summary["keys"]] == [(HOSTILE_KEY, 3), ("b", 2)]
     assert [summary[name] for name in ("waiting", "blocked", "held_back", "stalled")] == [0, 6, 1, True]
 
     labels = 'group="mail",topic="mail"'

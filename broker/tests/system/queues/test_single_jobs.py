@@ -107,7 +107,7 @@ def test_a_retry_makes_only_the_chosen_jobs_due_and_outlasts_a_restart(mail: Mai
 
     assert "scheduled jobs keep their times" in mail.run("retry")
     assert mail.jobs("scheduled") == ["x", "z"]
-    assert _http(mail, "POST", "/queues/mail/retry?all=true") == (200, {"queue": "mail", "retried": 2})
+    assert _http(mail, "POST", "/queues/mail/retry?all=true") == (200, {"queue": "mail", "retried": 2, "not_ready": []})
     ran = mail.run("work", "--count=7", "--", "sh", "-c", 'echo "$(cat)$JOB_ATTEMPT"')
     assert ran.split() == ["a2", "b2", "c2", "due1", "x1", "y1", "z1"]
 

@@ -202,6 +202,16 @@ def test_a_command_gets_the_headers_of_its_own_job(shop: Shop) -> None:
     assert variables == ["JOB_HEADERS_OMITTED=1", "JOB_HEADER_TENANT=acme", "JOB_HEADER_TRACE_ID=a b"]
 
 
+def test_a_command_can_tell_a_binary_key_from_no_key(shop: Shop) -> None:
+    def variables() -> list[str]:
+        done = run(shop.argv("work", "--count=1", "--", "env"), env={"JOB_KEY_BASE64": "", "JOB_KEY_OMITTED": "1"})
+        return sorted(line for line in done.stdout.splitlines() if line.startswith("JOB_KEY"))
+
+    shop.queue("send", "--json-lines", '{"key_base64": "AAAAAAAAABE=", "value": "a"}', '{"value": "b"}')
+    assert variables() == ["JOB_KEY=", "JOB_KEY_BASE64=AAAAAAAAABE=", "JOB_KEY_OMITTED=1"]
+    assert variables() == ["JOB_KEY="]
+
+
 def _signal_all(shop: Shop) -> None:
     """Signals the worker first, and then its other processes, as systemd does by default."""
     commands = set(shop.processes("JOB_QUEUE=jobs"))

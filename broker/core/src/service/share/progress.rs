@@ -97,6 +97,8 @@ pub struct ShareProgress {
     pub clock_ms: Option<i64>,
     /// Whether the leader applies `share.delivery.order=key`.
     pub is_ordered: bool,
+    /// Whether the leader applies `share.delivery.on.failure=hold`.
+    pub holds_failed: bool,
     /// The records that wait for an earlier record with the same key. While the group is stalled at the limit on
     /// blocked ranges, the unread records count too. Part of `lag`.
     pub blocked: u64,

@@ -9,7 +9,7 @@ mod acquiring;
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use broker_core::protocol::tags::{JOBS_TAG, MERGED_LEASES_TAG};
+use broker_core::protocol::tags::{JOB_QUERY_TAG, JOBS_TAG, MERGED_LEASES_TAG};
 use broker_core::record::Offset;
 use broker_core::service::share::{AcquireLimit, Acquired};
 use bytes::Bytes;
@@ -162,7 +162,11 @@ fn listed_jobs(request: &ShareFetchRequest, slots: &[Slot]) -> Option<Bytes> {
     let from = Offset::new(i64::from_be_bytes(from[..].try_into().ok()?));
     let [Slot { partition: Ok(partition), .. }] = slots else { return None };
 
-    serde_json::to_vec(&partition.unfinished(from, &Default::default()).ok()?).ok().map(Bytes::from)
+    // The client checks each record anyway, so a query that this broker cannot read only makes the list longer.
+    let query = request.unknown_tagged_fields.get(&JOB_QUERY_TAG);
+    let query = query.and_then(|json| serde_json::from_slice(json).ok()).unwrap_or_default();
+
+    serde_json::to_vec(&partition.unfinished(from, &query).ok()?).ok().map(Bytes::from)
 }
 
 fn named(request: &ShareFetchRequest) -> Vec<Named<'_>> {

@@ -39,9 +39,11 @@ pub(super) async fn run(worker: &Worker, queue: &Source, job: &LockedJob) -> Res
     };
     let report = Report { args: &worker.args, queue: &queue.name, job };
     match finished {
-        Ok(End::Itself(verdict)) => report.result(&verdict, acknowledge(worker, queue, job, &verdict).await),
+        Ok(End::Itself(verdict)) => {
+            report.result(&verdict, acknowledge(worker, queue, job, &verdict).await).await
+        }
         Ok(End::Interrupted) => {
-            report.result(&Verdict::Return, acknowledge(worker, queue, job, &Verdict::Return).await)
+            report.result(&Verdict::Return, acknowledge(worker, queue, job, &Verdict::Return).await).await
         }
         Ok(End::OutputClosed) => {
             let failure = Failure::new("the worker has stopped, because its standard output is closed")

@@ -1,11 +1,18 @@
 //! Says how an attempt has ended. It uses standard error, because standard output belongs to the command.
 
+use std::time::Duration;
+
 use broker_client::share_consumer::{LockedJob, Verdict};
 use flotilla_ops::note;
 use flotilla_ops::table::{count, printable};
 use serde_json::json;
+use tokio::time::timeout;
 
 use crate::cli::args::WorkArgs;
+use crate::cli::queue::keys::held_remedy;
+
+/// How long a worker waits to learn whether a failed job is held.
+const ASK_WITHIN: Duration = Duration::from_secs(1);
 
 pub(super) struct Report<'a> {
     pub(super) args: &'a WorkArgs,
@@ -14,7 +21,13 @@ pub(super) struct Report<'a> {
 }
 
 impl Report<'_> {
-    pub(super) fn result(&self, verdict: &Verdict, acknowledged: Result<(), String>) {
+    pub(super) async fn result(&self, verdict: &Verdict, acknowledged: Result<(), String>) {
+        let has_failed = matches!(verdict, Verdict::Release(_) | Verdict::Reject(_)) && acknowledged.is_ok();
+        let is_held = has_failed && timeout(ASK_WITHIN, self.job.is_held()).await.unwrap_or(false);
+        self.print(verdict, acknowledged, is_held);
+    }
+
+    fn print(&self, verdict: &Verdict, acknowledged: Result<(), String>, is_held: bool) {
         let job = self.name();
         let attempt = self.job.attempt;
         let (result, reason) = match verdict {
@@ -27,7 +40,7 @@ impl Report<'_> {
 
         if self.args.at.json {
             let shown = json!({"queue": self.queue, "job": self.job.id(), "attempt": attempt, "result": result,
-                               "reason": reason, "error": acknowledged.err()});
+                               "reason": reason, "error": acknowledged.err(), "held": is_held});
             note!("{shown}");
         } else if let Err(why) = acknowledged {
             note!(
@@ -35,6 +48,12 @@ impl Report<'_> {
             );
         } else if let Some(reason) = reason {
             note!("{job} {result} after {}: {}", count(attempt, "attempt"), printable(reason));
+            if is_held {
+                note!(
+                    "{job} is held, and blocks its key until you {}",
+                    held_remedy(self.queue, self.job.id())
+                );
+            }
         } else if *verdict == Verdict::Return {
             note!(
                 "{job} was interrupted by the worker's stop. The job will run again, and this attempt does not count"
@@ -44,7 +63,7 @@ impl Report<'_> {
 
     pub(super) fn lost(&self, why: String) {
         if self.args.at.json {
-            self.result(&Verdict::Release("stopped because the lock was lost".to_owned()), Err(why));
+            self.print(&Verdict::Release("stopped because the lock was lost".to_owned()), Err(why), false);
         } else {
             note!(
                 "Warning: lost the lock of {}, so its command is stopped: {}",

@@ -5,11 +5,15 @@ use std::ffi::OsStr;
 use std::os::unix::ffi::OsStrExt;
 use std::process::Command;
 
+use base64::Engine;
+use base64::engine::general_purpose::STANDARD;
 use broker_client::share_consumer::LockedJob;
 use broker_core::record::named::identity;
 
-/// The longest key or header that goes into the environment.
+/// The longest key or header that goes into the environment as it is.
 const VALUE_BYTES_MAX: usize = 4_096;
+/// The longest key that goes there in base64. Linux limits a variable to 128 KiB.
+const ENCODED_KEY_BYTES_MAX: usize = 64 << 10;
 /// The limit for all headers together. A command with too large an environment cannot be started.
 const HEADERS_BYTES_MAX: usize = 64 << 10;
 const HEADER_PREFIX: &str = "JOB_HEADER_";
@@ -17,13 +21,18 @@ const HEADER_PREFIX: &str = "JOB_HEADER_";
 const OMITTED: &str = "JOB_HEADERS_OMITTED";
 
 pub(super) fn set(command: &mut Command, queue: &str, job: &LockedJob) {
-    let key = job.record.key.as_deref().filter(|key| fits(key)).and_then(|key| str::from_utf8(key).ok());
     command
         .env("JOB_QUEUE", queue)
         .env("JOB_ID", job.id())
         .env("JOB_IDENTITY", identity(queue, job.partition, &job.record))
-        .env("JOB_ATTEMPT", job.attempt.to_string())
-        .env("JOB_KEY", key.unwrap_or_default());
+        .env("JOB_ATTEMPT", job.attempt.to_string());
+
+    for (name, value) in of_key(job.record.key.as_deref()) {
+        match value {
+            Some(value) => command.env(name, value),
+            None => command.env_remove(name),
+        };
+    }
 
     // A worker that another job has started must not pass on the headers of that job.
     let inherited = std::env::vars_os().map(|(name, _)| name);
@@ -42,6 +51,19 @@ pub(super) fn set(command: &mut Command, queue: &str, job: &LockedJob) {
 
 fn fits(value: &[u8]) -> bool {
     value.len() <= VALUE_BYTES_MAX && !value.contains(&0)
+}
+
+/// The variables for a key. A variable without a value must not be inherited.
+fn of_key(key: Option<&[u8]>) -> [(&'static str, Option<String>); 3] {
+    let text = key.filter(|key| fits(key)).and_then(|key| str::from_utf8(key).ok());
+    let encoded = key.filter(|key| key.len() <= ENCODED_KEY_BYTES_MAX).map(|key| STANDARD.encode(key));
+    let is_omitted = key.is_some() && text.is_none();
+
+    [
+        ("JOB_KEY", Some(text.unwrap_or_default().to_owned())),
+        ("JOB_KEY_BASE64", encoded),
+        ("JOB_KEY_OMITTED", is_omitted.then(|| "1".to_owned())),
+    ]
 }
 
 /// The variables, and the number of headers that do not fit. Of several headers with one variable, the last counts.
@@ -74,6 +96,20 @@ fn of_headers<'a>(
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn no_key_looks_like_the_absence_of_a_key() {
+        let values =
+            |key: Option<&[u8]>| of_key(key).map(|(_, value)| value.unwrap_or_else(|| "unset".to_owned()));
+
+        assert_eq!(values(None), ["", "unset", "unset"]);
+        assert_eq!(values(Some(b"")), ["", "", "unset"]);
+        assert_eq!(values(Some(b"ann")), ["ann", "YW5u", "unset"]);
+        assert_eq!(values(Some(&17u64.to_be_bytes())), ["", "AAAAAAAAABE=", "1"]);
+        assert_eq!(values(Some(b"\xff")), ["", "/w==", "1"]);
+        assert_eq!(values(Some(&[b'x'; 6_000])), ["", &"eHh4".repeat(2_000), "1"]);
+        assert_eq!(values(Some(&vec![b'x'; ENCODED_KEY_BYTES_MAX + 1])), ["", "unset", "1"]);
+    }
 
     #[test]
     fn each_header_gets_a_variable_that_a_shell_can_read_or_is_counted() {
