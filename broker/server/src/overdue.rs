@@ -25,8 +25,8 @@ pub(crate) struct Overdue {
     pub(crate) markers: Waiting<TransactionalId>,
     /// By partition and number of the share group.
     pub(crate) letters: Waiting<(GroupId, u64)>,
-    /// The partitions whose share groups have a question for the managers.
-    pub(crate) questions: Waiting<GroupId>,
+    /// The partitions whose share groups wait for a config check with the managers.
+    pub(crate) config_checks: Waiting<GroupId>,
 }
 
 impl Default for Overdue {
@@ -34,7 +34,7 @@ impl Default for Overdue {
         Self {
             markers: Waiting::new("markers: not written yet", "transaction markers"),
             letters: Waiting::new("dead letters: not written yet", "dead letters"),
-            questions: Waiting::new("group configs: not confirmed yet", "share group decisions"),
+            config_checks: Waiting::new("group configs: not confirmed yet", "share group decisions"),
         }
     }
 }
@@ -42,14 +42,14 @@ impl Default for Overdue {
 impl Overdue {
     /// A text for each kind of overdue work. It continues "broker 1 ".
     pub(crate) fn problems(&self) -> impl Iterator<Item = String> {
-        [self.markers.problem(), self.letters.problem(), self.questions.problem()].into_iter().flatten()
+        [self.markers.problem(), self.letters.problem(), self.config_checks.problem()].into_iter().flatten()
     }
 
     pub(crate) fn add_metrics(&self, page: &mut MetricsText) {
         let counts = [
             ("markers", self.markers.count()),
             ("dead_letters", self.letters.count()),
-            ("group_configs", self.questions.count()),
+            ("group_configs", self.config_checks.count()),
         ];
         page.labelled_gauges(
             "flotilla_overdue",

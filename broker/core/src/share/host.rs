@@ -26,8 +26,8 @@ pub struct ShareConfigs {
 /// Work that is tried without end.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Work {
-    /// A question for the managers.
-    Question,
+    /// A config check with the managers.
+    ConfigCheck,
     /// The dead letters of the group with this number.
     DeadLetters(u64),
 }

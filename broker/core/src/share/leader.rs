@@ -2,7 +2,7 @@
 //!
 //! The host creates it once the replica has applied an entry of its own term. It replicates one [`Settle`] at a time, and repeats
 //! that until it is applied or the leadership ends. Changes are numbered in their order, and an answer waits until
-//! [`ShareLeader::committed`] has reached its number. Beside that, the host asks the managers one [`Question`] at a time.
+//! [`ShareLeader::committed`] has reached its number. Beside that, the host makes one [`ConfigCheck`] with the managers at a time.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::ops::Range;
@@ -37,21 +37,21 @@ pub struct ShareLeader {
     committed: u64,
     /// The positions of the changes that wait for the managers, among all of this epoch. Later changes wait behind them.
     undecided: VecDeque<u64>,
-    /// The groups of the next question.
-    asking: BTreeSet<u64>,
-    /// How many questions have begun.
-    questions: u64,
-    /// Whether the last question got no answer.
-    is_in_doubt: bool,
+    /// The groups of the next config check.
+    to_check: BTreeSet<u64>,
+    /// How many config checks have begun.
+    config_checks: u64,
+    /// Whether the last config check got no answer.
+    is_unconfirmed: bool,
     /// How many locks of each group have expired since the host has last asked.
     expired_locks: BTreeMap<u64, u64>,
     /// How many transfers of the leadership are under way. No record is acquired meanwhile.
     handovers: usize,
 }
 
-/// Asks the managers for the current configs of groups. One question covers all decisions that were due when it began.
+/// Asks the managers for the current configs of groups. One config check covers all decisions that were due when it began.
 #[derive(Debug)]
-pub struct Question {
+pub struct ConfigCheck {
     /// Counts from 1.
     pub number: u64,
     /// The numbers of the groups.
@@ -82,18 +82,18 @@ impl ShareLeader {
         let groups: BTreeMap<_, _> = ledger.groups().map(load).collect();
 
         let busy = groups.iter().filter(|(_, group)| group.queue.is_busy());
-        let asking = groups.iter().filter(|(_, group)| group.queue.has_exhausted());
+        let to_check = groups.iter().filter(|(_, group)| group.queue.has_exhausted());
 
         Self {
             epoch,
             busy: busy.map(|(id, _)| *id).collect(),
-            asking: asking.map(|(id, _)| *id).collect(),
+            to_check: to_check.map(|(id, _)| *id).collect(),
             groups,
             changes: VecDeque::new(),
             committed: 0,
             undecided: VecDeque::new(),
-            questions: 0,
-            is_in_doubt: false,
+            config_checks: 0,
+            is_unconfirmed: false,
             expired_locks: BTreeMap::new(),
             handovers: 0,
         }
@@ -134,53 +134,53 @@ impl ShareLeader {
         self.groups.get(&group).map(|group| group.queue.policy)
     }
 
-    /// Has the configs of a group confirmed. Returns the number of the question that does so.
-    pub fn ask(&mut self, group: u64) -> u64 {
-        self.asking.insert(group);
-        self.questions + 1
+    /// Has the configs of a group confirmed. Returns the number of the config check that does so.
+    pub fn request_config_check(&mut self, group: u64) -> u64 {
+        self.to_check.insert(group);
+        self.config_checks + 1
     }
 
     /// Whether [`next_config_check`](Self::next_config_check) has one.
     pub fn needs_config_check(&self) -> bool {
-        !self.asking.is_empty()
+        !self.to_check.is_empty()
     }
 
-    /// Begins a question. Report its end to [`answered`](Self::answered), after a bounded time.
-    pub fn next_config_check(&mut self) -> Option<Question> {
+    /// Begins a config check. Report its end to [`end_config_check`](Self::end_config_check), after a bounded time.
+    pub fn next_config_check(&mut self) -> Option<ConfigCheck> {
         self.needs_config_check().then(|| {
-            self.questions += 1;
-            let groups = std::mem::take(&mut self.asking).into_iter().collect();
-            Question { number: self.questions, groups, issued: self.issued() }
+            self.config_checks += 1;
+            let groups = std::mem::take(&mut self.to_check).into_iter().collect();
+            ConfigCheck { number: self.config_checks, groups, issued: self.issued() }
         })
     }
 
-    /// Takes the configs that were current at some moment after the question began, and decides by them. Without an answer,
-    /// the leader is in doubt: it commits outcomes that are not final, and asks again.
-    pub fn answered(&mut self, question: Question, policies: Option<Vec<(u64, SharePolicy)>>) {
-        self.is_in_doubt = policies.is_none();
+    /// Takes the configs that were current at some moment after the config check began, and decides by them. Without an answer,
+    /// the leader is unconfirmed: it commits outcomes that are not final, and asks again.
+    pub fn end_config_check(&mut self, check: ConfigCheck, policies: Option<Vec<(u64, SharePolicy)>>) {
+        self.is_unconfirmed = policies.is_none();
         let Some(policies) = policies else {
-            self.asking.extend(question.groups);
+            self.to_check.extend(check.groups);
             return self.decide(self.issued());
         };
         for (group, policy) in policies {
             self.change(group, |queue| queue.configure(SharePolicy { local: queue.policy.local, ..policy }));
         }
-        self.decide(question.issued);
-        // Their outcomes wait for the next question, because some may have failed after this one began.
-        for group in question.groups {
+        self.decide(check.issued);
+        // Their outcomes wait for the next config check, because some may have failed after this one began.
+        for group in check.groups {
             self.change(group, Queue::reconsider);
         }
     }
 
-    /// Whether the last question got no answer.
-    pub fn is_in_doubt(&self) -> bool {
-        self.is_in_doubt
+    /// Whether the last config check got no answer.
+    pub fn is_unconfirmed(&self) -> bool {
+        self.is_unconfirmed
     }
 
-    /// While the leader is in doubt, a group acquires no record from this aborted one on.
+    /// While the leader is unconfirmed, a group acquires no record from this aborted one on.
     pub fn dispute(&mut self, group: u64, aborted: Offset) {
         self.change(group, |queue| queue.disputed_from = aborted);
-        self.ask(group);
+        self.request_config_check(group);
     }
 
     /// The offsets among which a group's next records are, and how many it may lock. `None` if it can acquire nothing now.
@@ -207,7 +207,7 @@ impl ShareLeader {
     ) -> Option<(Range<Offset>, usize)> {
         let queue = self.begun_queue(group)?;
         let (from, most) = queue.next_scan(purpose)?;
-        let offsets = from.max(view.log_start)..queue.end(view, self.is_in_doubt);
+        let offsets = from.max(view.log_start)..queue.end(view, self.is_unconfirmed);
 
         let is_wanted = purpose == Purpose::Count || self.delivers(group) && queue.room() > 0;
         (is_wanted && !offsets.is_empty()).then_some((offsets, most))
@@ -244,7 +244,7 @@ impl ShareLeader {
     /// Like [`wanted`](Self::wanted), but also for a paused group, whose scheduled records must still be counted.
     pub(super) fn readable(&self, group: u64, view: &PartitionView) -> Option<(Range<Offset>, u64)> {
         let queue = self.begun_queue(group)?;
-        let offsets = queue.next_wanted()?.max(view.log_start)..queue.end(view, self.is_in_doubt);
+        let offsets = queue.next_wanted()?.max(view.log_start)..queue.end(view, self.is_unconfirmed);
         (!offsets.is_empty() && queue.room() > 0).then(|| (offsets, queue.room()))
     }
 
@@ -456,7 +456,7 @@ impl ShareLeader {
                 _ => continue,
             }
             self.busy.extend(queue.is_busy().then_some(of.group));
-            self.asking.extend(queue.has_exhausted().then_some(of.group));
+            self.to_check.extend(queue.has_exhausted().then_some(of.group));
         }
     }
 
@@ -482,7 +482,7 @@ impl ShareLeader {
             if let (Some(group), Transition::Records(_, outcome)) = (self.groups.get(&of.group), transition)
                 && let Outcome::Archiving(cause) = outcome.clone()
             {
-                *outcome = match self.is_in_doubt {
+                *outcome = match self.is_unconfirmed {
                     false => group.queue.policy.verdict(cause),
                     true if cause.is_exhausted() => Outcome::Failed(cause.deliveries()),
                     // The host asks the managers again before it gives the letter up.
@@ -512,7 +512,7 @@ impl ShareLeader {
                 *self.expired_locks.entry(*number).or_default() +=
                     std::mem::take(&mut group.queue.expired_locks);
             }
-            self.asking.extend(group.queue.has_exhausted().then_some(*number));
+            self.to_check.extend(group.queue.has_exhausted().then_some(*number));
             group.queue.is_busy()
         });
         self.hold_back(known);
@@ -531,10 +531,10 @@ impl ShareLeader {
             let gets_letter = self.policy(of.group).is_some_and(|policy| policy.has_dead_letters);
             if cause.is_exhausted() || !gets_letter {
                 self.undecided.push_back(position);
-                self.asking.insert(of.group);
+                self.to_check.insert(of.group);
             }
         }
-        if self.is_in_doubt {
+        if self.is_unconfirmed {
             self.decide(self.issued());
         }
     }

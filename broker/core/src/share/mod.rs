@@ -23,7 +23,7 @@
 //! A backoff, a release with a delay and a timestamp in the future all give a record a [`Delay`], which is a change like the others.
 //! So a new leader knows all times without reading a record. Coming due writes nothing.
 //!
-//! A broker's copy of the group configs may be old. So the leader asks the managers a [`Question`] before it takes a decision that
+//! A broker's copy of the group configs may be old. So the leader makes a [`ConfigCheck`] with the managers before it takes a decision that
 //! a newer config would change, and that cannot be undone: it archives a record without a letter or for its delivery count, or
 //! delivers one that `read_committed` would hide. While it gets no answer, only such records wait.
 //!
@@ -64,7 +64,7 @@ pub use admission::LateJob;
 pub use handover::Handover;
 pub use host::{DelayMemory, Dropped, ShareConfigs, ShareHost, Work};
 pub use keys::KeyHash;
-pub use leader::{Question, ShareLeader};
+pub use leader::{ConfigCheck, ShareLeader};
 pub use ledger::{DropCount, DropsByGroup, GroupLedger, Ledger, LocksByGroup};
 pub use letter::{Archiving, DeadLetters, LETTER_HEADERS};
 pub use moment::Moment;

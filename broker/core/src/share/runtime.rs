@@ -1,4 +1,4 @@
-//! Runs a [`ShareLeader`] for one epoch: gives it the time, replicates its changes, asks its questions, and wakes the requests that wait.
+//! Runs a [`ShareLeader`] for one epoch: gives it the time, replicates its changes, makes its config checks, and wakes the requests that wait.
 
 use std::future::pending;
 use std::pin::Pin;
@@ -19,8 +19,8 @@ use crate::service::{Leadership, PartitionError, PartitionRead, PartitionView};
 
 /// The pause before a command is repeated.
 const SETTLE_BACKOFF: Duration = Duration::from_millis(50);
-/// The pause before a question is repeated.
-const ASK_AGAIN: Duration = Duration::from_millis(500);
+/// The pause before a config check is repeated.
+const CHECK_AGAIN: Duration = Duration::from_millis(500);
 
 /// The longest sleep while records are delayed. The wall clock may jump, and retention may delete them.
 const LOOK_AGAIN_MS: i64 = 1_000;
@@ -42,7 +42,7 @@ pub struct ShareRuntime {
     pub(super) has_records: Notify,
     pub(super) has_dead_letters: Notify,
     needs_config_check: Notify,
-    /// The number of the last question that has ended.
+    /// The number of the last config check that has ended.
     answered: watch::Sender<u64>,
 }
 
@@ -78,7 +78,7 @@ impl ShareRuntime {
             tokio::select! {
                 biased;
                 () = self.replicate() => {}
-                () = self.ask() => {}
+                () = self.check_configs() => {}
                 () = self.send_dead_letters() => {}
                 _ = view.wait_for(|view| view.leadership != Leadership::Serving(self.epoch)) => {}
             }
@@ -100,7 +100,7 @@ impl ShareRuntime {
         let before = work(&leader);
         let result = call(&mut leader, self.now());
         let has_work = work(&leader) != before;
-        self.wake_for_question(&leader);
+        self.wake_for_config_check(&leader);
         drop(leader);
         if has_work {
             self.has_work.notify_one();
@@ -149,9 +149,11 @@ impl ShareRuntime {
         if self.lock().committed() >= number { Ok(()) } else { Err(PartitionError::Unknown) }
     }
 
-    /// Has the managers confirm the configs of a group. Returns whether they have, and does not wait while the leader is in doubt.
+    /// Has the managers confirm the configs of a group. Returns whether they have, and does not wait while the leader is unconfirmed.
     pub(super) async fn confirm(&self, group: u64) -> bool {
-        let Some(number) = self.with(|leader, _| (!leader.is_in_doubt()).then(|| leader.ask(group))) else {
+        let Some(number) =
+            self.with(|leader, _| (!leader.is_unconfirmed()).then(|| leader.request_config_check(group)))
+        else {
             return false;
         };
         let mut answered = self.answered.subscribe();
@@ -160,7 +162,7 @@ impl ShareRuntime {
             _ = answered.wait_for(|answered| *answered >= number) => {}
             () = self.ended() => return false,
         }
-        !self.lock().is_in_doubt()
+        !self.lock().is_unconfirmed()
     }
 
     pub(super) fn lock(&self) -> MutexGuard<'_, ShareLeader> {
@@ -184,7 +186,7 @@ impl ShareRuntime {
                 let mut leader = self.lock();
                 leader.note_memory(memory);
                 let has_due = leader.tick(now, log_start);
-                self.wake_for_question(&leader);
+                self.wake_for_config_check(&leader);
                 let settle =
                     leader.next_settle().map(|settle| (leader.with_drop_times(&settle, now.wall_ms), settle));
                 (has_due, leader.take_expired_locks(), settle, pause(&leader, now))
@@ -211,37 +213,36 @@ impl ShareRuntime {
         }
     }
 
-    async fn ask(&self) {
+    async fn check_configs(&self) {
         loop {
-            let question = self.lock().next_config_check();
-            let Some(question) = question else {
+            let check = self.lock().next_config_check();
+            let Some(check) = check else {
                 self.needs_config_check.notified().await;
                 continue;
             };
-            let (number, confirmed) = (question.number, self.host.confirm(&question.groups).await);
+            let (number, confirmed) = (check.number, self.host.confirm(&check.groups).await);
             let is_answered = confirmed.is_some();
             let outcome =
                 if is_answered { Ok(()) } else { Err("the managers have not confirmed the group configs") };
-            self.host.report(Work::Question, outcome);
-            let policies = confirmed.map(|all| {
-                question.groups.iter().copied().zip(all.iter().map(|group| group.policy)).collect()
-            });
-            let was_in_doubt = self.with(|leader, _| {
-                let was_in_doubt = leader.is_in_doubt();
-                leader.answered(question, policies);
-                was_in_doubt
+            self.host.report(Work::ConfigCheck, outcome);
+            let policies = confirmed
+                .map(|all| check.groups.iter().copied().zip(all.iter().map(|group| group.policy)).collect());
+            let was_unconfirmed = self.with(|leader, _| {
+                let was_unconfirmed = leader.is_unconfirmed();
+                leader.end_config_check(check, policies);
+                was_unconfirmed
             });
             self.answered.send_replace(number);
-            if was_in_doubt && is_answered {
+            if was_unconfirmed && is_answered {
                 self.has_records.notify_waiters();
             }
             if !is_answered {
-                self.host.clock().sleep(ASK_AGAIN).await;
+                self.host.clock().sleep(CHECK_AGAIN).await;
             }
         }
     }
 
-    fn wake_for_question(&self, leader: &ShareLeader) {
+    fn wake_for_config_check(&self, leader: &ShareLeader) {
         if leader.needs_config_check() {
             self.needs_config_check.notify_one();
         }

@@ -95,8 +95,8 @@ impl ShareHost for Host {
         let Some(backend) = self.backend.upgrade() else { return };
         let overdue = &backend.registry().overdue;
         match (work, outcome) {
-            (Work::Question, Ok(())) => overdue.questions.done(&self.group),
-            (Work::Question, Err(why)) => overdue.questions.failed(self.group, || {
+            (Work::ConfigCheck, Ok(())) => overdue.config_checks.done(&self.group),
+            (Work::ConfigCheck, Err(why)) => overdue.config_checks.failed(self.group, || {
                 let partition = describe_partition(&backend.metadata(), backend.handle(), self.group);
                 format!("{why} for {partition}. Check the managers and the network")
             }),

@@ -208,9 +208,9 @@ impl Queue {
         seen.take_while(is_wanted).collect()
     }
 
-    /// The offset at which deliveries end. In doubt, that is where the isolation levels begin to differ.
-    pub(super) fn end(&self, view: &PartitionView, is_in_doubt: bool) -> Offset {
-        let end = if is_in_doubt && self.policy.isolation == Isolation::ReadUncommitted {
+    /// The offset at which deliveries end. For an unconfirmed leader, that is where the isolation levels begin to differ.
+    pub(super) fn end(&self, view: &PartitionView, is_unconfirmed: bool) -> Offset {
+        let end = if is_unconfirmed && self.policy.isolation == Isolation::ReadUncommitted {
             view.last_stable.min(self.disputed_from)
         } else {
             view.end(self.policy.isolation)

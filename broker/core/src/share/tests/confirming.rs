@@ -18,7 +18,7 @@ fn a_rejected_record_gets_its_letter_if_only_the_managers_know_the_dead_letter_t
 }
 
 #[test]
-fn one_question_covers_all_earlier_rejections_and_no_later_one() {
+fn one_config_check_covers_all_earlier_rejections_and_no_later_one() {
     let mut bench = Bench::new(&[4], POLICY);
     bench.acquire(ANN, 4);
     for (offset, kind) in [(0, Accept), (1, Reject), (2, Reject)] {
@@ -26,9 +26,9 @@ fn one_question_covers_all_earlier_rejections_and_no_later_one() {
     }
     let ready = |bench: &Bench| bench.leader.next_settle().map_or(0, |settle| settle.changes.len());
     assert_eq!(ready(&bench), 1);
-    let question = bench.leader.next_config_check().expect("a question");
+    let check = bench.leader.next_config_check().expect("a check");
     bench.acknowledge(ANN, 3..4, Reject).expect("locked");
-    bench.leader.answered(question, Some(vec![(7, NEWER)]));
+    bench.leader.end_config_check(check, Some(vec![(7, NEWER)]));
     assert_eq!(ready(&bench), 3);
     bench.commit();
     assert_eq!((bench.start(), bench.progress().archived), (4, 3));
@@ -54,7 +54,7 @@ fn without_the_managers_workers_go_on_and_nothing_is_final_even_for_the_next_lea
         bench.acquire(ANN, 2);
         bench.settle(ANN, 0..1, Reject);
         let number = bench.acknowledge(ANN, 1..2, Release).expect("locked");
-        assert!(bench.leader.has_changes(), "a leader in doubt does not wait for each question");
+        assert!(bench.leader.has_changes(), "an unconfirmed leader does not wait for each check");
         bench.commit();
         assert!(bench.leader.committed() >= number);
         bench.elect();

@@ -141,7 +141,7 @@ fn jitter_spreads_the_retries_of_a_batch_and_survives_the_managers_answer() {
     let local = LocalPolicy { jitter_percent: 50, ..POLICY.local };
     let mut bench = Bench::new(&[500], SharePolicy { retry_backoff: 10 * SECOND, local, ..POLICY });
     bench.confirmed = Some(SharePolicy { local: LocalPolicy::default(), ..bench.policy });
-    bench.leader.ask(7);
+    bench.leader.request_config_check(7);
     bench.commit();
 
     bench.acquire(ANN, 500);

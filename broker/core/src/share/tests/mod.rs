@@ -189,15 +189,16 @@ impl Bench {
 
     fn commit(&mut self) {
         loop {
-            if let Some(question) = self.leader.next_config_check() {
-                self.leader.answered(question, self.confirmed.map(|policy| vec![(self.of.group, policy)]));
+            if let Some(check) = self.leader.next_config_check() {
+                self.leader
+                    .end_config_check(check, self.confirmed.map(|policy| vec![(self.of.group, policy)]));
             }
             while let Some(settle) = self.leader.next_settle() {
                 self.apply(&settle);
                 self.leader.settled(&settle);
             }
             self.leader.check_invariants();
-            if !self.leader.needs_config_check() || self.leader.is_in_doubt() {
+            if !self.leader.needs_config_check() || self.leader.is_unconfirmed() {
                 return;
             }
         }
