@@ -236,13 +236,49 @@ groups:
         annotations:
           summary: "A job of {{ $labels.topic }} has waited {{ $value | humanizeDuration }} for a worker of the share group {{ $labels.group }}. Start or add workers, or resume the queue if it is paused."
 
+      - alert: FlotillaKeysHeld
+        expr: max by (job, group, topic) (flotilla_share_group_held_records) > 0
+        for: 1m
+        labels: { severity: warning }
+        annotations:
+          summary: "{{ $value | humanize }} failed jobs of {{ $labels.topic }} hold their keys in the share group {{ $labels.group }}, so later jobs with those keys do not run. `flotilla queue jobs NAME --state held` lists the failed jobs. Fix the cause, and then run `flotilla queue retry` or `flotilla queue discard`."
+          manual: docs/ordered-jobs.md
+
+      # The age grows as fast as the time only if the key does not advance. A held key has its own alert.
+      - alert: FlotillaJobBlockedLong
+        expr: |
+          max by (job, group, topic) (flotilla_share_group_oldest_blocked_seconds) > 3600
+            and max by (job, group, topic) (flotilla_share_group_oldest_blocked_seconds)
+              - max by (job, group, topic) (flotilla_share_group_oldest_blocked_seconds offset 30m) > 1700
+            unless max by (job, group, topic) (flotilla_share_group_held_records) > 0
+        for: 5m
+        labels: { severity: warning }
+        annotations:
+          summary: "A due job of {{ $labels.topic }} has waited {{ $value | humanizeDuration }} for an earlier job with the same key in the share group {{ $labels.group }}. `flotilla queue describe NAME` shows the first job of each blocked key. Finish, retry or cancel that job."
+          manual: docs/ordered-jobs.md
+
+      - alert: FlotillaJobsRefused
+        expr: increase(flotilla_share_refused_records_total[15m]) > 0
+        labels: { severity: warning }
+        annotations:
+          summary: "{{ $labels.instance }} refused about {{ $value | humanize }} jobs, because a limit on delayed jobs would have made them late. `flotilla cluster status` shows the topic, the limit and the remedy."
+          manual: docs/job-queue.md#the-limit-on-delayed-jobs
+
+      - alert: FlotillaDelayedJobsFillMemory
+        expr: flotilla_share_delayed_bytes / flotilla_share_delayed_limit_bytes > 0.8
+        for: 5m
+        labels: { severity: warning }
+        annotations:
+          summary: "Delayed jobs use {{ $value | humanizePercentage }} of their memory limit on {{ $labels.instance }}. At the limit, the broker refuses jobs that could not run on time. Give the brokers more memory, or cancel scheduled jobs."
+          manual: docs/reference/limits.md#delayed-jobs
+
       # Retries free the limit for a moment, which must not restart the wait.
       - alert: FlotillaJobsHeldBack
         expr: max_over_time(flotilla_share_held_back_records[2m]) > 0
         for: 5m
         labels: { severity: warning }
         annotations:
-          summary: "{{ $value | humanize }} jobs on {{ $labels.instance }} wait behind the limit on delayed or blocked jobs, even if they are due. `flotilla cluster status` lists the groups, the limit and the remedy."
+          summary: "{{ $value | humanize }} jobs on {{ $labels.instance }} wait behind a limit on delayed or blocked jobs, and may run late. `flotilla cluster status` lists the groups, the limit and the remedy."
           manual: docs/job-queue.md#the-limit-on-delayed-jobs
 
       - alert: FlotillaJobsFailed

@@ -105,6 +105,7 @@ impl Broker {
             config.defaults,
             config.described(&listeners),
             &config.managers,
+            capacity.delay_bytes(),
             Reach {
                 listeners: listeners.clone(),
                 is_protected,

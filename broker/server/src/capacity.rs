@@ -114,6 +114,11 @@ impl Capacity {
         self.part(32, 128 * MIB)
     }
 
+    /// The memory for the delayed records of share groups, in all replicas.
+    pub(crate) fn delay_bytes(&self) -> u64 {
+        self.part(4, usize::MAX) as u64
+    }
+
     /// Logs what counts.
     pub(crate) fn announce(&self) {
         let (Memory { bytes, source }, available) = (self.memory, Memory::detect());

@@ -60,7 +60,7 @@ impl Findings {
         findings.notices.extend(registry.stalls.notice(&metadata));
         findings.notices.extend(groups.notice());
         findings.notices.extend(port.offsets_reader_notice());
-        findings.notices.extend(backend.shares.setbacks.notices());
+        findings.notices.extend(backend.shares.notices());
         findings.notices.extend(registry.job_ids.lock().notice());
         findings.notices.extend(registry.future_records.lock().clone());
         let linked = Linked::of(&metadata, registry);

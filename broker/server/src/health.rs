@@ -237,7 +237,7 @@ impl Monitor {
         );
         registry.elections.add_metrics(&mut page);
         transactions::metrics::add(registry, &mut page);
-        self.backend.shares.setbacks.add_metrics(&mut page);
+        self.backend.shares.add_metrics(&mut page);
         registry.job_ids.lock().add_metrics(&mut page);
         Linked::of(&self.backend.metadata(), registry).add_metrics(&mut page);
         registry.backups.add_metrics(&mut page, &self.backend.metadata());

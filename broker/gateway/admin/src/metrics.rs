@@ -41,7 +41,7 @@ const FRESH: Duration = Duration::from_millis(500);
 /// The name, the help text and the value of a metric.
 type ShareGauge = (&'static str, &'static str, fn(&ShareProgress) -> u64);
 
-const SHARE_GAUGES: [ShareGauge; 12] = [
+const SHARE_GAUGES: [ShareGauge; 16] = [
     (
         "flotilla_share_group_waiting_records",
         "Records of a topic that are waiting for a worker of a share group. Only the group's coordinator reports this metric.",
@@ -58,6 +58,17 @@ const SHARE_GAUGES: [ShareGauge; 12] = [
         "Records of an ordered share group that wait for an earlier record with the same key. More workers do not \
          reduce this number.",
         |it| it.blocked,
+    ),
+    (
+        "flotilla_share_group_oldest_blocked_seconds",
+        "Longest time that a blocked record of an ordered share group has been due, based on the record's timestamp. 0 \
+         if no due record is blocked.",
+        |it| it.oldest_blocked_ms / 1_000,
+    ),
+    (
+        "flotilla_share_group_held_records",
+        "Failed records of an ordered share group that hold their keys until an operator retries or discards them.",
+        |it| it.held,
     ),
     (
         "flotilla_share_group_blocked_ranges",
@@ -78,9 +89,20 @@ const SHARE_GAUGES: [ShareGauge; 12] = [
     ),
     (
         "flotilla_share_group_at_delay_bound",
-        "1 if a share group has reached share.partition.max.delayed.records in a partition, and so reads no new records \
-         from that partition.",
+        "1 if a share group has reached a limit on delayed records in a partition, and so may leave new records unread: \
+         share.partition.max.delayed.records, share.partition.max.backoff.records, or the leader's memory limit.",
         |it| it.is_at_delay_bound.into(),
+    ),
+    (
+        "flotilla_share_group_backoff_records",
+        "Delayed records of a share group that wait for a retry after a failed delivery.",
+        |it| it.in_backoff,
+    ),
+    (
+        "flotilla_share_group_at_backoff_limit",
+        "1 if a share group has reached share.partition.max.backoff.records in a partition, and so reads no new records \
+         from that partition.",
+        |it| it.is_at_backoff_limit.into(),
     ),
     (
         "flotilla_share_group_locked_records",

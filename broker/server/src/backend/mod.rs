@@ -98,13 +98,15 @@ pub(crate) struct Reach {
 }
 
 impl ClusterBackend {
-    /// The services of the node behind `client`, whose partitions are in `registry`.
+    /// The services of the node behind `client`, whose partitions are in `registry`. Their delayed records may
+    /// use `delay_bytes` of memory.
     pub(crate) fn new(
         client: ManagerClient,
         registry: Arc<Registry>,
         defaults: TopicDefaults,
         settings: BrokerSettings,
         managers: &Founders,
+        delay_bytes: u64,
         Reach { listeners, is_protected, kafka_certificates }: Reach,
     ) -> Arc<Self> {
         Arc::new_cyclic(|this: &Weak<Self>| Self {
@@ -119,7 +121,7 @@ impl ClusterBackend {
             producer_ids: ProducerIdPool::default(),
             topic_changes: TopicChanges::new(client.clone(), defaults),
             address_notices: watch::Sender::new(Vec::new()),
-            shares: Arc::new(Shares::new()),
+            shares: Arc::new(Shares::new(delay_bytes)),
             settings,
             managers: managers.iter().map(|(id, address)| (id, address.clone())).collect(),
             listeners,

@@ -1,5 +1,5 @@
 //! Finds the unfinished jobs that retention or a trim has deleted, or is about to delete, also while a group has no workers.
-//! The same round finds the paused groups.
+//! The same round finds the paused groups and the held keys, and reads the scheduled jobs of groups without workers.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -8,7 +8,8 @@ use std::time::Duration;
 use broker_core::partition::{PartitionReader, Retention};
 use broker_core::record::{Offset, now_ms};
 use broker_core::service::PartitionRead;
-use broker_core::share::{ShareRuntime, Subscription};
+use broker_core::service::share::ShareProgress;
+use broker_core::share::{GroupLedger, ShareRuntime, Subscription};
 use flotilla_ops::rounds;
 use manager_metadata::groups::StartAt;
 use manager_metadata::{Metadata, PartitionId, Topic};
@@ -25,11 +26,11 @@ const INTERVAL: Duration = Duration::from_secs(2);
 const WARN_AT_PERCENT: u64 = 80;
 
 /// A partition that this broker leads, and that share groups read.
-struct SharedPartition<'a> {
-    topic: &'a Topic,
-    partition: PartitionId,
-    reader: PartitionReader,
-    runtime: Arc<ShareRuntime>,
+pub(super) struct SharedPartition<'a> {
+    pub(super) topic: &'a Topic,
+    pub(super) partition: PartitionId,
+    pub(super) reader: PartitionReader,
+    pub(super) runtime: Arc<ShareRuntime>,
 }
 
 impl ClusterBackend {
@@ -38,6 +39,8 @@ impl ClusterBackend {
         let mut ticks = rounds::every(INTERVAL);
         // The partitions in which all groups have begun, with the version of the metadata and the epoch then.
         let mut begun = BTreeMap::new();
+        // The partitions whose scheduled jobs have been read, with the high watermark then.
+        let mut read = BTreeMap::new();
         let mut pace = Pace::default();
 
         loop {
@@ -52,7 +55,8 @@ impl ClusterBackend {
             let mut endangered = BTreeMap::new();
             let mut standing = Standing::default();
 
-            for led in self.led_for_share_groups(&metadata) {
+            let all_led = self.led_for_share_groups(&metadata);
+            for led in &all_led {
                 let key = (led.topic.id, led.partition);
                 let version = (metadata.changed_at(), led.runtime.epoch());
                 if before.get(&key) == Some(&version) || led.begin_reset_groups(&metadata) {
@@ -72,6 +76,18 @@ impl ClusterBackend {
             });
             self.shares.setbacks.set_endangered(named.collect());
             self.shares.setbacks.set_standing(standing);
+
+            let deadline = Instant::now() + READ_TIME;
+            let before = std::mem::take(&mut read);
+            for led in &all_led {
+                let key = (led.topic.id, led.partition);
+                let end = led.reader.watch().borrow().high_watermark;
+                if before.get(&key) == Some(&end)
+                    || led.read_scheduled(&metadata, end, deadline).await.is_some()
+                {
+                    read.insert(key, end);
+                }
+            }
         }
     }
 
@@ -94,7 +110,7 @@ impl ClusterBackend {
 impl SharedPartition<'_> {
     /// Commits the start of each group that was reset and has not fetched since. Otherwise its jobs could not be told from records
     /// that were deleted before the reset. Returns whether all groups have begun.
-    fn begin_reset_groups(&self, metadata: &Metadata) -> bool {
+    pub(super) fn begin_reset_groups(&self, metadata: &Metadata) -> bool {
         let log_start = self.reader.watch().borrow().log_start;
         let mut is_complete = true;
 
@@ -120,7 +136,7 @@ impl SharedPartition<'_> {
         is_complete
     }
 
-    /// Adds the dropped records in the ledger. A topic's first partition also adds the paused groups.
+    /// Adds the dropped and the held records. A topic's first partition also adds the paused groups.
     fn report(&self, metadata: &Metadata, standing: &mut Standing) {
         for (number, drops) in self.reader.state().ledger(|ledger| ledger.drops()) {
             let Some(group) = metadata.share_group_by_number(number) else { continue };
@@ -129,10 +145,32 @@ impl SharedPartition<'_> {
             }
         }
 
+        for of in self.groups_where(|_| true) {
+            let held = self.runtime.count(of, ShareProgress::default()).held;
+            // The held jobs of a standby are retried in the source cluster.
+            if held > 0
+                && let Some(group) = metadata.share_group_by_number(of.group)
+                && !metadata.awaits_promotion(&group.name, self.topic)
+            {
+                *standing.held.entry(group.name.clone()).or_default() += held;
+            }
+        }
+
         if self.partition.as_u32() == 0 {
             let names = metadata.share_groups_of(self.topic.id).map(|group| &group.name);
             standing.paused.extend(names.filter(|name| metadata.group_configs(name).is_paused).cloned());
         }
+    }
+
+    /// Has each group delay its next scheduled records. Otherwise a queue without workers would accept jobs that do not
+    /// fit into the broker's memory, and nothing would report a limit. `None` if the deadline has passed.
+    async fn read_scheduled(&self, metadata: &Metadata, end: Offset, deadline: Instant) -> Option<()> {
+        if metadata.topic_configs(self.topic).delivery_delay().is_some() {
+            for of in self.groups_where(|group| group.end() < end) {
+                until(deadline, self.runtime.look_ahead(of)).await?;
+            }
+        }
+        Some(())
     }
 
     /// Has the leader give up the records before the start of the log, which reports them.
@@ -168,8 +206,12 @@ impl SharedPartition<'_> {
 
     /// The groups that have an unfinished record before this offset.
     fn groups_before(&self, offset: Offset) -> Vec<Subscription> {
-        self.reader.state().ledger(|ledger| {
-            ledger.groups().filter(|(_, group)| group.start() < offset).map(|(of, _)| of).collect()
-        })
+        self.groups_where(|group| group.start() < offset)
+    }
+
+    fn groups_where(&self, matches: impl Fn(&GroupLedger) -> bool) -> Vec<Subscription> {
+        self.reader
+            .state()
+            .ledger(|ledger| ledger.groups().filter(|(_, group)| matches(group)).map(|(of, _)| of).collect())
     }
 }

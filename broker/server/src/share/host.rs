@@ -7,7 +7,9 @@ use async_trait::async_trait;
 use broker_coordinators::calls::Way;
 use broker_core::clock::{Clock, TokioClock};
 use broker_core::service::{PartitionError, PartitionRead, Partitions, TopicKey};
-use broker_core::share::{Archiving, DeadLetters, Dropped, Settle, ShareConfigs, ShareHost, Work};
+use broker_core::share::{
+    Archiving, DeadLetters, DelayMemory, Dropped, Settle, ShareConfigs, ShareHost, Work,
+};
 use manager_metadata::{Metadata, Topic};
 use raft_core::GroupId;
 use raft_net::Outcome;
@@ -44,9 +46,16 @@ impl ShareHost for Host {
         metadata.partition_of(self.group).is_some_and(|(topic, _)| metadata.topic_configs(topic).compacts())
     }
 
+    fn delay_memory(&self) -> DelayMemory {
+        self.backend.upgrade().map_or(DelayMemory::Free, |backend| backend.shares.delays.state())
+    }
+
     async fn settle(&self, settle: &Settle) -> bool {
         let Some(backend) = self.backend.upgrade() else { return false };
         let outcome = backend.handle().submit(self.group, settle.to_bytes(), SETTLE_TIMEOUT).await;
+
+        // A leader can delay a million records between two rounds of the upkeep.
+        backend.count_delays_of(self.group);
         matches!(outcome, Outcome::Done(answer) if answer == Settle::APPLIED)
     }
 

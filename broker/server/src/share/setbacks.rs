@@ -1,11 +1,11 @@
-//! Tells the operator of jobs that share groups have dropped, that have outlasted their locks, that retention is about to delete,
-//! or that wait behind too many delayed or blocked ones, in a paused group, or for a promotion.
+//! Tells the operator of jobs that share groups have dropped, that have outlasted their locks, that retention is about
+//! to delete, that hold their keys, or that wait behind a limit, in a paused group, or for a promotion.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use broker_core::record::now_ms;
-use broker_core::service::share::{BLOCKED_LIMIT_REMEDY, DELAY_LIMIT_REMEDY, PROMOTION_REMEDY};
+use broker_core::service::share::{PROMOTION_REMEDY, ReadingLimit};
 use broker_core::share::{DropCount, Dropped};
 use flotilla_ops::metrics::MetricsText;
 use flotilla_ops::table::{count, printable};
@@ -41,20 +41,22 @@ pub(super) struct Endangered {
     pub(super) records: u64,
 }
 
-/// The records of a partition that the limit on delayed records or on blocked ranges keeps unread.
+/// The records of a partition that a limit keeps unread.
 pub(super) struct HeldBack {
     pub(super) group: String,
     pub(super) partition: String,
     pub(super) records: u64,
     /// Whether one of the records would be delivered without that limit.
     pub(super) is_stalled: bool,
-    pub(super) is_at_blocked_limit: bool,
+    pub(super) limit: ReadingLimit,
 }
 
 /// What the replicated state says, so that a restart does not erase it.
 #[derive(Default)]
 pub(super) struct Standing {
     pub(super) paused: BTreeSet<String>,
+    /// The number of held records of each group that has any.
+    pub(super) held: BTreeMap<String, u64>,
     /// By group and reason: the number of records, and a topic.
     dropped: BTreeMap<(String, Setback), (u64, String)>,
 }
@@ -125,26 +127,21 @@ impl State {
 
     /// Describes one partition of each group that is stalled, or of each group that is not.
     fn describe_held_back(&self, is_stalled: bool) -> Vec<String> {
-        let due = if is_stalled {
-            "at least one of them due"
-        } else {
-            "and will hold back new jobs even if they are due"
-        };
         let mut seen = BTreeSet::new();
         let texts = self.held_back(is_stalled).filter(|it| seen.insert(it.group.as_str())).map(|held| {
-            let HeldBack { group, partition, records, is_at_blocked_limit, .. } = held;
-            let jobs = count(records, "job");
-            let group = quoted(group);
+            let HeldBack { group, partition, records, limit, .. } = held;
+            let due = match limit {
+                ReadingLimit::Blocked => "",
+                _ if is_stalled => ", at least one of them due",
+                _ => ", and will hold back new jobs even if they are due",
+            };
 
-            if *is_at_blocked_limit {
-                return format!(
-                    "holds back {jobs} in {partition}, because share group {group} has reached its limit on blocked \
-                     jobs: {BLOCKED_LIMIT_REMEDY}"
-                );
-            }
             format!(
-                "holds back {jobs} in {partition}, {due}, because share group {group} has reached its limit on delayed \
-                 jobs: {DELAY_LIMIT_REMEDY}"
+                "holds back {} in {partition}{due}, because share group {} has reached {}: {}",
+                count(records, "job"),
+                quoted(group),
+                limit.name(),
+                limit.remedy()
             )
         });
         first_of(texts, |others| format!("holds back jobs of {others}: see flotilla queue list"))
@@ -218,9 +215,21 @@ impl Setbacks {
         self.0.lock().standing = standing;
     }
 
-    /// The stalled groups. Each text continues "broker 1 ".
+    /// The stalled groups, and those with held keys. Each text continues "broker 1 ".
     pub(crate) fn problems(&self) -> Vec<String> {
-        self.0.lock().describe_held_back(true)
+        let state = self.0.lock();
+        let held = state.standing.held.iter().map(|(group, records)| {
+            format!(
+                "holds {} of share group {} after a failure, so later jobs with the same key do not run. List the \
+                 failed jobs with `flotilla queue jobs --state held`, and then run `flotilla queue retry` or \
+                 `flotilla queue discard`",
+                count(records, "key"),
+                quoted(group)
+            )
+        });
+
+        let held = first_of(held, |others| format!("holds keys of {others}: see flotilla queue list"));
+        [state.describe_held_back(true), held].concat()
     }
 
     /// Each text continues "broker 1 ".
@@ -296,8 +305,8 @@ impl Setbacks {
         );
         page.gauge(
             "flotilla_share_held_back_records",
-            "Records that share groups do not read because they have reached share.partition.max.delayed.records or \
-             share.partition.max.blocked.ranges, in the partitions that this broker leads.",
+            "Records that share groups do not read because they have reached a limit on delayed records, on records in \
+             backoff or on blocked ranges, in the partitions that this broker leads.",
             state.held_back.iter().map(|it| it.records).sum::<u64>(),
         );
         page.gauge(

@@ -6,12 +6,15 @@ use std::time::Duration;
 
 use broker_coordinators::share::{RecentUses, ShareCoordinator};
 use broker_core::share::{Handover, ShareRuntime};
+use flotilla_ops::metrics::MetricsText;
 use futures_util::future::join_all;
 use parking_lot::{Mutex, MutexGuard};
 use raft_core::GroupId;
 use tokio::sync::Semaphore;
 use tokio::time::timeout;
 
+use super::admission::Refusals;
+use super::delay_memory::DelayBudget;
 use super::setbacks::Setbacks;
 
 /// How long a change of the leader waits until the locks are stored.
@@ -21,6 +24,8 @@ pub(crate) struct Shares {
     /// The members of the groups that this broker coordinates.
     pub(crate) coordinator: ShareCoordinator,
     pub(crate) setbacks: Setbacks,
+    pub(super) delays: DelayBudget,
+    pub(super) refusals: Refusals,
     runtimes: Mutex<HashMap<GroupId, Arc<ShareRuntime>>>,
     recent_uses: Mutex<RecentUses>,
     /// One permit for each batch that may be decompressed at the same time.
@@ -28,15 +33,32 @@ pub(crate) struct Shares {
 }
 
 impl Shares {
-    pub(crate) fn new() -> Self {
+    /// The delayed records of all replicas may use `delay_bytes` of memory.
+    pub(crate) fn new(delay_bytes: u64) -> Self {
         let cores = std::thread::available_parallelism().map_or(1, usize::from);
         Self {
             coordinator: ShareCoordinator::default(),
             setbacks: Setbacks::default(),
+            delays: DelayBudget::new(delay_bytes),
+            refusals: Refusals::default(),
             runtimes: Mutex::default(),
             recent_uses: Mutex::default(),
             decompressions: Arc::new(Semaphore::new(cores)),
         }
+    }
+
+    /// Each text continues "broker 1 ".
+    pub(crate) fn notices(&self) -> Vec<String> {
+        let mut notices = self.setbacks.notices();
+        notices.extend(self.delays.notice());
+        notices.extend(self.refusals.notice());
+        notices
+    }
+
+    pub(crate) fn add_metrics(&self, page: &mut MetricsText) {
+        self.setbacks.add_metrics(page);
+        self.delays.add_metrics(page);
+        self.refusals.add_metrics(page);
     }
 
     /// The runtime of each partition that a share group has used. Some may have ended.

@@ -40,7 +40,9 @@ impl ClusterBackend {
             loop {
                 for _ in 0..ROUNDS_TO_REST {
                     ticks.tick().await;
-                    if pace.is_due(&self.client) {
+                    let walks_all = pace.is_due(&self.client);
+                    self.count_delays(walks_all);
+                    if walks_all {
                         self.forget_deleted(self.refresh_share_partitions(&mut checked)).await;
                     }
                     self.review_setbacks().await;
@@ -79,7 +81,7 @@ impl ClusterBackend {
                     partition: format!("partition {} of '{}'", id.as_u32(), topic.name),
                     records: progress.held_back,
                     is_stalled: progress.is_stalled && !progress.is_paused && !progress.awaits_promotion,
-                    is_at_blocked_limit: progress.is_at_blocked_limit,
+                    limit: progress.limit(),
                 });
             }
         }

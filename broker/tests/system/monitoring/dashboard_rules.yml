@@ -103,6 +103,39 @@ tests:
           - { labels: '{alertname="FlotillaJobsHeldBack", instance="scheduled"}', value: 1 }
           - { labels: '{alertname="FlotillaJobsHeldBack", instance="failing"}', value: 1 }
 
+  - name: ordered queues whose keys advance, fall behind slowly, are stuck, or are held
+    interval: 1m
+    input_series:
+      - { series: 'flotilla_share_group_oldest_blocked_seconds{group="quick", topic="t"}', values: 30x90 }
+      - { series: 'flotilla_share_group_oldest_blocked_seconds{group="busy", topic="t"}', values: 4000+20x90 }
+      - { series: 'flotilla_share_group_oldest_blocked_seconds{group="stuck", topic="t"}', values: 0+60x90 }
+      - { series: 'flotilla_share_group_oldest_blocked_seconds{group="held", topic="t"}', values: 0+60x90 }
+      - { series: 'flotilla_share_group_held_records{group="stuck", topic="t"}', values: 0x90 }
+      - { series: 'flotilla_share_group_held_records{group="held", topic="t"}', values: 1x90 }
+      - { series: 'flotilla_share_group_held_records{group="retried", topic="t"}', values: 1x80 0x9 }
+    promql_expr_test:
+      - expr: count by (alertname, group) (ALERTS{alertstate="firing"})
+        eval_time: 90m
+        exp_samples:
+          - { labels: '{alertname="FlotillaJobBlockedLong", group="stuck"}', value: 1 }
+          - { labels: '{alertname="FlotillaKeysHeld", group="held"}', value: 1 }
+
+  - name: delayed jobs fill the memory of one broker, which refuses jobs
+    interval: 1m
+    input_series:
+      - { series: 'flotilla_share_delayed_bytes{instance="full"}', values: 99x20 }
+      - { series: 'flotilla_share_delayed_bytes{instance="half"}', values: 50x20 }
+      - { series: 'flotilla_share_delayed_limit_bytes{instance="full"}', values: 100x20 }
+      - { series: 'flotilla_share_delayed_limit_bytes{instance="half"}', values: 100x20 }
+      - { series: 'flotilla_share_refused_records_total{instance="full"}', values: 0x15 7x4 }
+      - { series: 'flotilla_share_refused_records_total{instance="half"}', values: 7x20 }
+    promql_expr_test:
+      - expr: count by (alertname, instance) (ALERTS{alertstate="firing"})
+        eval_time: 20m
+        exp_samples:
+          - { labels: '{alertname="FlotillaDelayedJobsFillMemory", instance="full"}', value: 1 }
+          - { labels: '{alertname="FlotillaJobsRefused", instance="full"}', value: 1 }
+
   - name: backups and links that keep up, fall behind and stop
     interval: 1m
     input_series:

@@ -1,0 +1,137 @@
+//! Refuses a batch if a limit on delayed records would keep one of its jobs from running on time, and tells the
+//! operator. Only senders that ask for the check get it: HTTP and `flotilla queue send`.
+
+use std::time::Duration;
+
+use broker_core::record::{Batches, CheckedBatch, DecodedBatch};
+use broker_core::search::{examine, is_quick};
+use broker_core::service::{PartitionError, TopicKey};
+use flotilla_ops::metrics::MetricsText;
+use flotilla_ops::table::count;
+use parking_lot::Mutex;
+use tokio::time::Instant;
+
+use super::deletions::SharedPartition;
+use super::partitions::policy;
+use crate::backend::ClusterBackend;
+use crate::backend::partitions::Usage;
+
+/// How long the status mentions a refusal.
+const REMEMBERED: Duration = Duration::from_secs(15 * 60);
+
+/// The jobs that this broker has refused.
+#[derive(Default)]
+pub(super) struct Refusals(Mutex<Option<Refused>>);
+
+struct Refused {
+    /// Since the broker has started.
+    records: u64,
+    /// The topic, the reason and the time of the last refusal.
+    topic: String,
+    why: String,
+    at: Instant,
+}
+
+impl Refusals {
+    fn note(&self, topic: &str, records: u64, why: &str) {
+        let mut last = self.0.lock();
+        let records = records + last.as_ref().map_or(0, |last| last.records);
+
+        *last = Some(Refused { records, topic: topic.to_owned(), why: why.to_owned(), at: Instant::now() });
+    }
+
+    /// The text continues "broker 1 ".
+    pub(super) fn notice(&self) -> Option<String> {
+        let last = self.0.lock();
+        let Refused { records, topic, why, .. } = last.as_ref().filter(|it| it.at.elapsed() < REMEMBERED)?;
+
+        Some(format!("has refused {}, the last for topic '{topic}': {why}", count(records, "job")))
+    }
+
+    pub(super) fn add_metrics(&self, page: &mut MetricsText) {
+        page.counter(
+            "flotilla_share_refused_records_total",
+            "Records that this broker refused over HTTP or from `flotilla queue send`, because a limit on delayed \
+             records would have made them late.",
+            self.0.lock().as_ref().map_or(0, |last| last.records),
+        );
+    }
+}
+
+impl ClusterBackend {
+    /// See [`SharePartitions::admit_jobs`](broker_core::service::share::SharePartitions::admit_jobs).
+    pub(super) async fn admit(
+        &self,
+        name: &str,
+        partition: i32,
+        batch: &CheckedBatch,
+        timeout: Duration,
+    ) -> Result<(), PartitionError> {
+        let metadata = self.metadata();
+        let topic = metadata.topic(name).ok_or(PartitionError::Absent)?;
+        let is_shared = metadata.share_groups_of(topic.id).next().is_some();
+        if !is_shared || metadata.topic_configs(topic).delivery_delay().is_none() {
+            return Ok(());
+        }
+
+        let (group, reader) = self.hosted(TopicKey::Id(topic.id), partition, Usage::Write)?;
+        let runtime = self.share_runtime(group, &reader)?;
+        let (_, partition) = metadata.partition_of(group).ok_or(PartitionError::Absent)?;
+        let led = SharedPartition { topic, partition, reader, runtime };
+        // The runtime knows only the groups that have begun, and a new queue has had no worker.
+        led.begin_reset_groups(&metadata);
+
+        let records = batch.header().record_count.unsigned_abs().into();
+        if !led.runtime.may_refuse(records) || led.reader.state().has_sequence(batch.header()) {
+            return Ok(());
+        }
+
+        // An operator may have just raised the limit.
+        for share_group in metadata.share_groups_of(topic.id) {
+            led.runtime.configure(share_group.number, policy(&metadata, share_group.number, group));
+        }
+
+        // Boxed, so that this rare path does not enlarge the future of every batch.
+        let check = Box::pin(async {
+            let timestamps = self.timestamps_of(batch).await?;
+            led.runtime.admit(&timestamps).await.map_err(|late| {
+                let why = late.to_string();
+                self.shares.refusals.note(name, records, &why);
+                PartitionError::LateJob(why)
+            })
+        });
+        tokio::time::timeout(timeout, check).await.unwrap_or(Err(PartitionError::Overloaded))
+    }
+
+    async fn timestamps_of(&self, batch: &CheckedBatch) -> Result<Vec<i64>, PartitionError> {
+        let Some(Ok(batch)) = Batches::new(batch.bytes().clone()).next() else { return Ok(Vec::new()) };
+
+        examine(&self.shares.decompressions, is_quick(&batch), move || {
+            let mut timestamps = Vec::new();
+            // The records have been validated.
+            let _ = DecodedBatch::new(&batch)
+                .and_then(|records| records.for_each(|record| timestamps.push(record.timestamp_ms)));
+            timestamps
+        })
+        .await
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[tokio::test(start_paused = true)]
+    async fn the_last_refusal_is_a_notice_for_a_while() {
+        let refusals = Refusals::default();
+        refusals.note("mail", 2, "too many");
+        refusals.note("reminders", 1, "no memory");
+        assert_eq!(
+            refusals.notice().unwrap(),
+            "has refused 3 jobs, the last for topic 'reminders': no memory"
+        );
+
+        tokio::time::advance(REMEMBERED).await;
+        assert_eq!(refusals.notice(), None);
+    }
+}

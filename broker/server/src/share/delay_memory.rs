@@ -1,0 +1,160 @@
+//! Keeps the delayed records of all replicas on this broker within their share of `memory`.
+//!
+//! A follower's records count as much as a leader's, because the follower may become the leader. Only a leader can stop
+//! reading, so a broker with less memory than the leaders of its partitions can exceed its limit.
+
+use std::collections::HashMap;
+use std::sync::atomic::{AtomicU64, Ordering};
+
+use broker_core::share::{DelayMemory, Ledger};
+use flotilla_ops::metrics::MetricsText;
+use manager_metadata::Metadata;
+use manager_metadata::configs::group_table::SHARE_DELIVERY_ORDER;
+use parking_lot::Mutex;
+use raft_core::GroupId;
+
+use crate::backend::ClusterBackend;
+
+/// The estimated memory of a range of delayed records on a leader.
+const RANGE_BYTES: u64 = 100;
+/// The same in an ordered group, which also tracks the key.
+const ORDERED_RANGE_BYTES: u64 = 300;
+/// A replica with at least so many bytes is counted each second, even while the broker walks its partitions less often.
+const LARGE_BYTES: u64 = 100_000;
+/// From this share of the limit on, the status has a notice.
+const NOTICE_PERCENT: u64 = 80;
+/// See [`DelayMemory::Low`].
+const LOW_PERCENT: u64 = 99;
+
+/// The estimated memory of the delayed records on this broker.
+pub(super) struct DelayBudget {
+    limit_bytes: u64,
+    /// The sum of `by_replica`, for readers that must not wait. Changed only under that lock.
+    used_bytes: AtomicU64,
+    /// Only the replicas with delayed records.
+    by_replica: Mutex<HashMap<GroupId, u64>>,
+}
+
+impl DelayBudget {
+    pub(super) fn new(limit_bytes: u64) -> Self {
+        Self { limit_bytes, used_bytes: AtomicU64::new(0), by_replica: Mutex::default() }
+    }
+
+    pub(super) fn state(&self) -> DelayMemory {
+        if self.has_reached(100) {
+            DelayMemory::Full
+        } else if self.has_reached(LOW_PERCENT) {
+            DelayMemory::Low
+        } else {
+            DelayMemory::Free
+        }
+    }
+
+    /// The text continues "broker 1 ".
+    pub(super) fn notice(&self) -> Option<String> {
+        let effect = match self.state() {
+            DelayMemory::Free if !self.has_reached(NOTICE_PERCENT) => return None,
+            DelayMemory::Free => "will refuse jobs at that limit if they could not run on time",
+            DelayMemory::Low | DelayMemory::Full => "refuses jobs that could not run on time",
+        };
+
+        Some(format!(
+            "uses {} MiB of at most {} MiB for delayed jobs, and {effect}: give the broker more memory, or cancel \
+             scheduled jobs",
+            self.used_bytes() >> 20,
+            self.limit_bytes >> 20
+        ))
+    }
+
+    pub(super) fn add_metrics(&self, page: &mut MetricsText) {
+        page.gauge(
+            "flotilla_share_delayed_bytes",
+            "Estimated memory that the delayed records of share groups need if this broker leads all its replicas.",
+            self.used_bytes(),
+        );
+        page.gauge(
+            "flotilla_share_delayed_limit_bytes",
+            "The limit on flotilla_share_delayed_bytes: a quarter of the broker's memory.",
+            self.limit_bytes,
+        );
+    }
+
+    fn used_bytes(&self) -> u64 {
+        self.used_bytes.load(Ordering::Relaxed)
+    }
+
+    fn has_reached(&self, percent: u64) -> bool {
+        u128::from(self.used_bytes()) * 100 >= u128::from(self.limit_bytes) * u128::from(percent)
+    }
+
+    fn set(&self, replica: GroupId, bytes: u64) {
+        let mut by_replica = self.by_replica.lock();
+        let before = if bytes == 0 { by_replica.remove(&replica) } else { by_replica.insert(replica, bytes) };
+
+        self.used_bytes.store(self.used_bytes() - before.unwrap_or(0) + bytes, Ordering::Relaxed);
+    }
+
+    fn replicas_from(&self, least_bytes: u64) -> Vec<GroupId> {
+        let by_replica = self.by_replica.lock();
+        by_replica.iter().filter(|(_, bytes)| **bytes >= least_bytes).map(|(replica, _)| *replica).collect()
+    }
+}
+
+impl ClusterBackend {
+    /// Counts the replicas with many delayed records, or with `walks_all` every replica.
+    pub(super) fn count_delays(&self, walks_all: bool) {
+        let mut replicas = self.shares.delays.replicas_from(if walks_all { 0 } else { LARGE_BYTES });
+        if walks_all {
+            let has_delays = |ledger: &Ledger| ledger.groups().any(|(_, group)| group.delay_ranges() > 0);
+            replicas.extend(self.registry().groups_where(|reader| reader.state().ledger(has_delays)));
+            replicas.sort_unstable();
+            replicas.dedup();
+        }
+
+        for replica in replicas {
+            self.count_delays_of(replica);
+        }
+    }
+
+    /// Counts one replica, which may have been removed.
+    pub(super) fn count_delays_of(&self, replica: GroupId) {
+        let metadata = self.metadata();
+        let reader = self.registry().get(replica);
+        let bytes = reader.map_or(0, |reader| reader.state().ledger(|ledger| weigh(ledger, &metadata)));
+
+        self.shares.delays.set(replica, bytes);
+    }
+}
+
+fn weigh(ledger: &Ledger, metadata: &Metadata) -> u64 {
+    let range_bytes = |number| {
+        let settings =
+            metadata.share_group_by_number(number).and_then(|it| metadata.group_settings(&it.name));
+        let is_ordered = settings.is_some_and(|it| it.get(&SHARE_DELIVERY_ORDER) == Some("key"));
+        if is_ordered { ORDERED_RANGE_BYTES } else { RANGE_BYTES }
+    };
+
+    let delaying = ledger.groups().filter(|(_, group)| group.delay_ranges() > 0);
+    delaying.map(|(of, group)| group.delay_ranges() * range_bytes(of.group)).sum()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_state_follows_the_sum_of_the_replicas() {
+        let budget = DelayBudget::new(100 << 20);
+        let after = |replica, mib: u64| {
+            budget.set(GroupId::from_u64(replica), mib << 20);
+            (budget.state(), budget.notice().is_some())
+        };
+
+        assert_eq!(after(1, 79), (DelayMemory::Free, false));
+        assert_eq!(after(2, 1), (DelayMemory::Free, true));
+        assert_eq!(after(2, 20), (DelayMemory::Low, true));
+        assert_eq!(after(1, 80), (DelayMemory::Full, true));
+        assert_eq!(after(1, 0), (DelayMemory::Free, false));
+        assert_eq!(budget.replicas_from(0), [GroupId::from_u64(2)]);
+    }
+}
