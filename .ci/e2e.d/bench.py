@@ -24,6 +24,7 @@ import bench_links  # noqa: E402
 import bench_moves  # noqa: E402
 import bench_network  # noqa: E402
 import bench_queue  # noqa: E402
+import bench_scheduled  # noqa: E402
 import bench_schemas  # noqa: E402
 import bench_start  # noqa: E402
 import bench_topics  # noqa: E402
@@ -50,6 +51,7 @@ PARTS = {
     "kafka": beside_kafka.PARTS,
     "floor": beside_kafka.PARTS,
     "queue": bench_queue.PARTS,
+    "scheduled": bench_scheduled.PARTS,
     "compaction": bench_compaction.PARTS,
     "links": bench_links.PARTS,
     "bucket": bench_bucket.PARTS,
@@ -64,7 +66,7 @@ def main():
         prog=".ci/bench", description=__doc__, epilog=bench_at_scale.HELP, formatter_class=argparse.RawDescriptionHelpFormatter
     )
     words.add_argument("--no-build", action="store_true", help="use the programs that are already built")
-    words.add_argument("--seconds", type=float, help="of each load (default: 10; with --kafka, --floor, --transactions or --queue 4; with --sustained 60; with --against 0.25; with --at-scale 2; with --network 8)")
+    words.add_argument("--seconds", type=float, help="of each load (default: 10; with --kafka, --floor, --transactions or --queue 4; with --sustained 60; with --against 0.25; with --at-scale or --scheduled 2; with --network 8)")
     words.add_argument("--partitions", type=int, default=6, help="of the topic for throughput (default: 6)")
     words.add_argument("--failovers", type=int, default=5, help="how often a leader is killed (default: 5)")
     words.add_argument(
@@ -99,7 +101,7 @@ def main():
         "--bucket", type=int, metavar="N", help="only measure backups and tiered storage, in N rounds; needs micromamba and 20 GB"
     )
     words.add_argument(
-        "--scale", type=float, default=1, metavar="F", help="with --compaction: a factor for the records and keys; with --kafka-tools: for the records; with --queue: for the backlogs; with --links: for the first copy; with --bucket: for the gigabytes; with --at-scale: for the partitions, the data and the volumes (default: 1)"
+        "--scale", type=float, default=1, metavar="F", help="with --compaction: a factor for the records and keys; with --kafka-tools: for the records; with --queue: for the backlogs; with --scheduled: for the jobs; with --links: for the first copy; with --bucket: for the gigabytes; with --at-scale: for the partitions, the data and the volumes (default: 1)"
     )
     words.add_argument(
         "--transactions", type=int, metavar="N", help="only measure transactions beside Apache Kafka, in N rounds; needs Java and Maven"
@@ -107,11 +109,14 @@ def main():
     words.add_argument(
         "--queue", type=int, metavar="N", help="only measure share groups beside Apache Kafka and RabbitMQ, in N rounds; needs Go, Java and Maven"
     )
+    words.add_argument(
+        "--scheduled", type=int, metavar="N", help="only measure a queue with a million scheduled jobs, in N rounds; needs Go"
+    )
     choices = "; ".join(f"with --{option}: {', '.join(parts)}" for option, parts in PARTS.items())
     words.add_argument("--parts", nargs="+", metavar="PART", help=f"what to measure (default: all); {choices}")
     words.add_argument("--no-mirror", action="store_true", help="with --links: do not run MirrorMaker 2")
     words.add_argument("--at-scale", type=int, metavar="N", help="only measure the loads of a large deployment, in N rounds; see below")
-    words.add_argument("--baseline", metavar="DIR", help="with --kafka, --floor, --start, --topics, --moves or --at-scale: also measure the program flotilla in DIR")
+    words.add_argument("--baseline", metavar="DIR", help="with --kafka, --floor, --start, --topics, --moves, --scheduled or --at-scale: also measure the program flotilla in DIR")
     words.add_argument("--slow-disk", type=int, metavar="N", help="only compare a disk with the latency of a network volume with the local one, in N rounds")
     words.add_argument(
         "--network", type=int, metavar="N", help="only produce over limited links, beside Apache Kafka and plain TCP, in N rounds; needs root, Java and Maven"
@@ -140,9 +145,9 @@ def main():
         words.error(f"{given.against[0]} lacks the program broker or manager")
     if (given.network or given.moves) and (os.geteuid() != 0 or not shutil.which("tc")):
         words.error("--network and --moves need root, and the program tc from iproute2")
-    accepts_baseline = given.kafka or given.floor or given.start or given.topics or given.moves or given.at_scale
+    accepts_baseline = given.kafka or given.floor or given.start or given.topics or given.moves or given.scheduled or given.at_scale
     if given.baseline and not (accepts_baseline and shutil.which("flotilla", path=given.baseline)):
-        words.error("--baseline needs --kafka, --floor, --start, --topics, --moves or --at-scale, and a directory with the program flotilla")
+        words.error("--baseline needs --kafka, --floor, --start, --topics, --moves, --scheduled or --at-scale, and a directory with the program flotilla")
     known_parts = next((parts for option, parts in PARTS.items() if getattr(given, option.replace("-", "_"))), ())
     if given.parts and not known_parts:
         words.error(f"--parts needs one of --{', --'.join(PARTS)}")
@@ -150,7 +155,7 @@ def main():
     if unknown := [part for part in given.parts if part not in known_parts]:
         words.error(f"there is no part {unknown[0]}; choose from {', '.join(known_parts)}")
     given.seconds = given.seconds or (
-        4 if given.kafka or given.floor or given.transactions or given.queue else 60 if given.sustained else 0.25 if given.against else 2 if given.at_scale else 8 if given.network else 10
+        4 if given.kafka or given.floor or given.transactions or given.queue else 60 if given.sustained else 0.25 if given.against else 2 if given.at_scale or given.scheduled else 8 if given.network else 10
     )
     signal.signal(signal.SIGTERM, lambda *_: sys.exit("stopped by SIGTERM"))
 
@@ -188,6 +193,8 @@ def main():
         return print(beside_etcd.measure(round(given.seconds), given.etcd))
     if given.queue:
         return print(bench_queue.measure(given.seconds, given.queue, given.warm, given.scale, given.parts))
+    if given.scheduled:
+        return print(bench_scheduled.measure(given.seconds, given.scheduled, given.scale, given.parts, given.baseline))
     say(f"records of {RECORD_BYTES} bytes, acks=all, {REPLICAS} replicas")
     if given.kafka or given.floor:
         return print(beside_kafka.measure(given.seconds, given.kafka or given.floor, given.warm, given.parts, bool(given.kafka), given.baseline))

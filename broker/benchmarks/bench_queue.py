@@ -13,8 +13,8 @@ from job_queue.queue import Queue
 from jobs.program import program
 from paired import side, warmup
 from paired.side import WITHIN, Servers, Side
-from queue_loads import blocked, scheduled, second_consumer
-from queue_loads.crew import Crew, share_crew
+from queue_loads import blocked, second_consumer
+from queue_loads.crew import Crew, alternate, share_crew, warm_briefly
 from queue_loads.rabbitmq import RabbitMq
 from stage import Stage
 
@@ -33,6 +33,7 @@ PARTS = (
 BACKLOGS = (1_000_000, 10_000_000)
 # The delay of such backlogs. It is longer than the time to fill them.
 BACKLOG_DELAY_SECONDS = 60
+DELAY = "share.delivery.delay.ms"
 IN_FLIGHT = 100
 KEYS = 10_000
 # The locks of prefetched jobs must outlast the other side's turn.
@@ -46,8 +47,6 @@ ZIPF_BACKLOGS = (10_000, 1_000_000)
 ZIPF_SAMPLES = 4
 # The first load makes Java compile most of what the second needs, which gets this share of its warm-up.
 LATER_WARM_UP = 0.25
-# Flotilla and RabbitMQ compile nothing while they run. Their samples only open files and find the rate.
-SHORT_WARM_UP = (0.5, 1)
 KILLS = {"eager": "backoffs of 20 to 100 ms", "default": "franz-go's default backoffs"}
 KILLS_PER_ROUND = {"eager": 3, "default": 1}
 HEAD = ["| | Flotilla | beside | its figure | ratio | target |", "|---|---|---|---|---|---|"]
@@ -78,8 +77,6 @@ def measure(seconds: float, rounds: int, warm: float, scale: float, parts: Colle
         if "backlog" in parts:
             bench.backlog([round(jobs * scale) for jobs in BACKLOGS])
         if "delays" in parts:
-            with Stage("bench") as stage:
-                bench.scheduled(Cluster(stage, over_http=True).start().wait_ready())
             bench.one_delay([round(jobs * scale) for jobs in BACKLOGS], BACKLOG_DELAY_SECONDS * scale)
         _measure_order(bench, warm, scale, parts)
     return "\n\n".join(["\n".join(HEAD + bench.rows), *bench.notes])
@@ -114,7 +111,7 @@ class Bench:
         ):
             theirs.join()
             warmup.warm_up(theirs, warm, self.notes)
-            _warm_briefly(crew)
+            warm_briefly(crew)
             self._compare(crew, theirs, "Kafka", "at least 1.5")
 
     def in_flight(self, ours: Side, rabbitmq: RabbitMq, workers: int, client: str = "default") -> None:
@@ -123,8 +120,8 @@ class Bench:
             closing(Crew(self._clients, rabbitmq, "rabbitmq", f"jobs-{workers}-{client}", *shape)) as theirs,
             closing(share_crew(self._clients, ours, *shape, client)) as crew,
         ):
-            _warm_briefly(theirs)
-            _warm_briefly(crew)
+            warm_briefly(theirs)
+            warm_briefly(crew)
             self._compare(crew, theirs, f"RabbitMQ {rabbitmq.version}", "at least 2")
             rabbitmq.check_replicated(theirs.queue)
 
@@ -153,7 +150,7 @@ class Bench:
             rates: dict[Crew, list[float]] = {crew: [] for crew in crews}
             memory: dict[Crew, list[float]] = {crew: [] for crew in crews}
             for crew in crews:
-                _warm_briefly(crew)
+                warm_briefly(crew)
             for turn in range(self._rounds):
                 for crew, size in zip(crews, sizes, strict=True):
                     crew.fill(size)
@@ -166,14 +163,6 @@ class Bench:
         self._add(f"{what}, {large.name}: jobs/s", rates[large], beside, rates[small], "1")
         self._add(f"{what}: MB of the largest broker", memory[large], beside, memory[small], "1")
 
-    def scheduled(self, cluster: Cluster) -> None:
-        late = [scheduled.lateness(cluster, f"scattered-{turn}") for turn in range(self._rounds)]
-        self._add(f"{scheduled.BOUND:,} jobs with scattered times: ms late, p99", late, "", [], "under 250")
-        times = [scheduled.failover(cluster, f"bounded-{turn}") for turn in range(self._rounds)]
-        self._add(
-            "SIGKILL of the leader at the bound of delayed jobs, until deliveries go on: s", times, "", [], "under 1 s"
-        )
-
     def one_delay(self, sizes: list[int], delay: float) -> None:
         """Each size has a cluster of its own. The larger one also has a queue without a delay."""
         with ExitStack() as stack:
@@ -185,7 +174,7 @@ class Bench:
             memory = []
             for cluster, crew, size in zip(clusters, crews, sizes, strict=True):
                 waiting = Queue(cluster, crew.queue, crew.queue)
-                waiting.send("PATCH", f"/topics/{crew.queue}", configs={scheduled.DELAY: round(delay * 1000)})
+                waiting.send("PATCH", f"/topics/{crew.queue}", configs={DELAY: round(delay * 1000)})
                 waiting.register()
                 crew.fill(size)
                 self.notes.append(f"Of {size:,} jobs with one delay: {waiting.records()}.")
@@ -193,7 +182,7 @@ class Bench:
             what = f"{sizes[1]:,} jobs with one delay"
             self._add(f"{what}: MB of the largest broker", memory[1], f"{sizes[0]:,} jobs", memory[0], "1")
             plain = stack.enter_context(closing(share_crew(self._clients, sides[1], 1, IN_FLIGHT)))
-            _warm_briefly(plain)
+            warm_briefly(plain)
             crews[1].join()
             crews[1].name = f"{what}, once they are due"
             self._compare(crews[1], plain, "no delay", "at least 0.7")
@@ -207,7 +196,7 @@ class Bench:
                 ]
                 for crew in crews:
                     crew.shape(KEYS)
-                    _warm_briefly(crew)
+                    warm_briefly(crew)
                 crews[0].name += ", ordered"
                 self._compare(*crews, "unordered", "at least 0.7")
 
@@ -217,7 +206,7 @@ class Bench:
             group.shape(KEYS, job_ms=SLOW_JOB_MS)
             # Each member needs jobs in its own partition.
             group.fill(50_000)
-            _warm_briefly(group)
+            warm_briefly(group)
             with closing(self._slow_ordered(ours)) as crew:
                 self._compare(crew, group, "a consumer group", "at least 10")
 
@@ -276,18 +265,13 @@ class Bench:
         crew.shape(KEYS, job_ms=SLOW_JOB_MS)
         # Each worker needs jobs in its own partition.
         crew.fill(50_000)
-        _warm_briefly(crew)
+        warm_briefly(crew)
         return crew
 
     def _compare(self, ours: Crew, theirs: Crew, beside: str, target: str) -> None:
-        samples = {ours: [], theirs: []}
-        for turn in range(self._rounds):
-            for crew in (theirs, ours) if turn % 2 else (ours, theirs):
-                crew.prepare(self._seconds)
-                side.settle([ours.side, theirs.side])
-                samples[crew].append(crew.drain(self._seconds))
-        rates = [[sample.rate for sample in taken] for taken in samples.values()]
-        costs = [[sample.server_us for sample in taken] for taken in samples.values()]
+        samples = alternate([ours, theirs], self._seconds, self._rounds)
+        rates = [[sample.rate for sample in taken] for taken in samples]
+        costs = [[sample.server_us for sample in taken] for taken in samples]
         self._add(f"{ours.name}: jobs/s", rates[0], beside, rates[1], target)
         self._add(f"{ours.name}: us of the servers' CPU for each job", costs[0], beside, costs[1], "")
         self._note_failures([ours, theirs])
@@ -299,12 +283,6 @@ class Bench:
 
     def _note_failures(self, crews: list[Crew]) -> None:
         self.notes += [f"FAILED: {crew}: {crew.failures} fetches or acceptances." for crew in crews if crew.failures]
-
-
-def _warm_briefly(crew: Crew) -> None:
-    crew.join()
-    for seconds in SHORT_WARM_UP:
-        crew.sample(seconds)
 
 
 def _kill_leader(cluster: Cluster, crew: Crew) -> float:

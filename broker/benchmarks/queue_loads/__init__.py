@@ -1,1 +1,1 @@
-"""The workers, the loads and the peer RabbitMQ that bench_queue.py measures."""
+"""The workers, the loads and the peer RabbitMQ that bench_queue.py and bench_scheduled.py measure."""

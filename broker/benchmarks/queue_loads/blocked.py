@@ -1,10 +1,11 @@
 """An ordered queue whose leader has read as far ahead as it may, as a load of a benchmark."""
 
+import time
+
 from confluent_kafka import Producer
 
 from cluster import Cluster
 from job_queue.queue import WITHIN, Queue
-from queue_loads.scheduled import next_lease_after_kill
 from until import until
 
 # The default of share.partition.max.blocked.ranges, without the 1 % within which the leader does not continue to read.
@@ -27,6 +28,14 @@ def failover(cluster: Cluster, name: str) -> float:
     queue.ack({"delay_ms": 0}, postpone=queue.lease(wait_ms=20_000))
     until("the queue is at its limit", lambda: queue.group()["jobs"]["at_blocked_limit"], WITHIN)
 
-    taken, jobs = next_lease_after_kill(cluster, queue)
+    leader = cluster.brokers[cluster.wait_led(name, 1)[0]]
+    begin = time.monotonic()
+    leader.kill()
+    jobs = until("a job is delivered", lambda: queue.try_lease(1, wait_ms=1000)[1].get("messages"), WITHIN, every=0)
+    taken = time.monotonic() - begin
     assert jobs[0]["key"] == "free", jobs
+
+    queue.ack(accept=jobs)
+    leader.start()
+    cluster.wait_ready().wait_no_problems("after the kill")
     return taken

@@ -8,7 +8,7 @@ import flow
 from jobs import groups
 from jobs.program import program
 from paired import loads
-from paired.side import WITHIN, Servers, Side
+from paired.side import WITHIN, Servers, Side, settle
 from stage import Stage
 from until import until
 
@@ -16,6 +16,8 @@ from until import until
 HEADROOM = 1.3
 # The slowest rate, in jobs a second, at which a queue may be filled.
 SLOWEST_FILL = 1000
+# Flotilla and RabbitMQ compile nothing while they run. Their samples only open files and find the rate.
+SHORT_WARM_UP = (0.5, 1)
 
 
 class Crew:
@@ -128,3 +130,20 @@ def share_crew(
         (leader,) = topic.leaders
         client = f"http://{side.http[leader]}"
     return Crew(stage, side, client, topic.name, workers, held)
+
+
+def warm_briefly(crew: Crew) -> None:
+    crew.join()
+    for seconds in SHORT_WARM_UP:
+        crew.sample(seconds)
+
+
+def alternate(crews: Sequence[Crew], seconds: float, rounds: int) -> list[list[loads.Sample]]:
+    """Returns the samples of each crew. The crews take turns, and each round reverses their order."""
+    samples: dict[Crew, list[loads.Sample]] = {crew: [] for crew in crews}
+    for turn in range(rounds):
+        for crew in crews[::-1] if turn % 2 else crews:
+            crew.prepare(seconds)
+            settle([one.side for one in crews])
+            samples[crew].append(crew.drain(seconds))
+    return list(samples.values())
