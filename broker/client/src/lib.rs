@@ -29,6 +29,7 @@ mod cluster;
 mod compaction;
 mod connection;
 pub mod consumer;
+pub mod deduplication;
 mod error;
 pub mod groups;
 mod large_requests;

@@ -3,8 +3,9 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use broker_core::link::LinkState;
-use broker_core::protocol::tags::{KEEP_BYTES_TAG, LINK_TAG};
+use broker_core::protocol::tags::{FIND_ID_TAG, KEEP_BYTES_TAG, LINK_TAG};
 use broker_core::record::Isolation;
+use broker_core::record::named::IdHash;
 use bytes::Bytes;
 use futures_util::future::{join, join_all};
 use kafka_protocol::ResponseError;
@@ -38,6 +39,8 @@ pub enum OffsetSpec {
     KeepingBytes(u64),
     /// The end, with the state of the partition's link: see [`Client::link_states`].
     Link,
+    /// The end, with the job that has a deduplication id.
+    Id(IdHash),
 }
 
 impl OffsetSpec {
@@ -53,6 +56,9 @@ impl OffsetSpec {
             Self::LocalStart => wanted.with_timestamp(-4),
             Self::End | Self::LastStable => wanted.with_timestamp(-1),
             Self::Link => wanted.with_timestamp(-1).with_unknown_tagged_field(LINK_TAG, Bytes::new()),
+            Self::Id(id) => wanted
+                .with_timestamp(-1)
+                .with_unknown_tagged_field(FIND_ID_TAG, Bytes::copy_from_slice(&id.0)),
             Self::Time(time) => wanted.with_timestamp(time),
             // A broker that does not know the tag refuses this timestamp.
             Self::KeepingBytes(bytes) => wanted
@@ -196,7 +202,7 @@ impl Client {
         answers.map(|answer| serde_json::from_slice(answer.unknown_tagged_fields.get(&LINK_TAG)?).ok())
     }
 
-    async fn answers(&self, partitions: &[TopicPartition], spec: OffsetSpec) -> Found<Answer> {
+    pub(crate) async fn answers(&self, partitions: &[TopicPartition], spec: OffsetSpec) -> Found<Answer> {
         let (mut found, mut attempts) = (Found { known: BTreeMap::new(), failure: None }, self.retry.begin());
         let mut missing: Vec<&TopicPartition> = partitions.iter().collect();
         loop {

@@ -7,13 +7,15 @@
 use std::collections::BTreeMap;
 
 use broker_core::protocol::tags::ON_TIME_TAG;
+use broker_core::record::Repacked;
 use broker_core::record::builder::{NewRecord, Sequence, encode};
-use broker_core::record::{Repacked, named};
+use broker_core::record::named::{self, Repeats};
 use bytes::Bytes;
 use kafka_protocol::ResponseError;
 use kafka_protocol::messages::produce_request::{PartitionProduceData, TopicProduceData};
 use kafka_protocol::messages::{InitProducerIdRequest, ProduceRequest};
 
+use crate::deduplication::repeats_in;
 use crate::error::Error;
 use crate::large_requests::with_replication_time;
 use crate::retry::{Retriable, Retry};
@@ -54,6 +56,8 @@ pub struct Producer {
     identity: Option<Identity>,
     /// The message that came with the last refusal of a batch.
     refusal: Option<String>,
+    /// The jobs that had the ids of the last named batch.
+    repeats: Option<Repeats>,
     refuses_late_jobs: bool,
 }
 
@@ -73,7 +77,7 @@ struct InFlight {
 impl Producer {
     /// A producer for a topic. It gives up as the topic's client does.
     pub fn new(topic: Topic) -> Self {
-        Self { topic, identity: None, refusal: None, refuses_late_jobs: false }
+        Self { topic, identity: None, refusal: None, repeats: None, refuses_late_jobs: false }
     }
 
     /// Chooses whether the brokers refuse a batch with a job that could not run on time, with
@@ -103,6 +107,11 @@ impl Producer {
         self.refusal.as_deref()
     }
 
+    /// The jobs for whose ids the last named batch was refused, or the job that the last replacement has replaced.
+    pub fn repeats(&self) -> Option<&Repeats> {
+        self.repeats.as_ref()
+    }
+
     /// Sends at most one batch to each partition, and returns when the outcome of each is known or it is time to give
     /// up. A batch must fit the topic's `max.message.bytes`: see [`broker_core::record::builder::MAX_BATCH_SIZE`] for the default.
     pub async fn send(&mut self, batches: BTreeMap<i32, Vec<NewRecord>>) -> Vec<Delivery> {
@@ -112,6 +121,11 @@ impl Producer {
     /// The same for [named batches](named). A batch with a repeated id is refused with `DUPLICATE_RESOURCE`.
     pub async fn send_named(&mut self, batches: BTreeMap<i32, Vec<NewRecord>>) -> Vec<Delivery> {
         self.send_batches(batches, Vec::len, |records, _| named::encode(records)).await
+    }
+
+    /// The same for [replacements](named).
+    pub async fn send_replacement(&mut self, records: BTreeMap<i32, NewRecord>) -> Vec<Delivery> {
+        self.send_batches(records, |_| 1, |record, _| named::encode_replacement(record)).await
     }
 
     /// The same for records that were read from another cluster.
@@ -127,6 +141,7 @@ impl Producer {
     ) -> Vec<Delivery> {
         let mut deliveries = Vec::new();
         self.refusal = None;
+        self.repeats = None;
         let identity = match self.identity().await {
             Ok(identity) => identity,
             Err(why) => {
@@ -210,6 +225,7 @@ impl Producer {
             if matches!(outcome, Outcome::Refused(_)) {
                 self.refusal = answer.error_message.as_ref().map(ToString::to_string);
             }
+            self.repeats = repeats_in(answer).or(self.repeats.take());
             outcomes.push((answer.index, outcome));
         }
         outcomes

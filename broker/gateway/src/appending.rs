@@ -12,6 +12,7 @@ use broker_core::record::timestamp::with_topic_name;
 use broker_core::service::TopicInfo;
 use futures_util::future::BoxFuture;
 use kafka_protocol::messages::produce_request::{PartitionProduceData, ProduceRequest, TopicProduceData};
+use kafka_protocol::messages::produce_response::PartitionProduceResponse;
 use kafka_protocol::protocol::StrBytes;
 use manager_metadata::access::{Operation, Resource};
 use raft_core::NodeId;
@@ -172,6 +173,16 @@ impl Gateway {
 
     /// Appends a batch to a partition. Returns its offset once it is committed.
     pub(crate) async fn append(&self, topic: &str, partition: i32, batch: Bytes) -> Result<i64, Failed> {
+        offset_in(&self.send_batch(topic, partition, batch).await?, topic)
+    }
+
+    /// Sends a batch to the leader of its partition, and returns the leader's response.
+    pub(crate) async fn send_batch(
+        &self,
+        topic: &str,
+        partition: i32,
+        batch: Bytes,
+    ) -> Result<PartitionProduceResponse, Failed> {
         let leader = self.leader(topic, partition)?;
         let data = PartitionProduceData::default().with_index(partition).with_records(Some(batch));
         let data = TopicProduceData::default()
@@ -188,19 +199,22 @@ impl Gateway {
 
         let response = self.call(leader, &request, 2 * RETRY_TIMEOUT).await?;
         let answered = response.responses.into_iter().flat_map(|topic| topic.partition_responses).next();
-        let answered =
-            answered.ok_or_else(|| Failed::Unknown("the leader's response is empty".to_owned()))?;
-        let message = answered.error_message.map(|message| with_topic_name(&message, topic));
-        if answered.error_code == LATE_JOB {
-            // Client libraries repeat a request after 429 or 5xx, and the limit may last for days.
-            let error = HttpError::new(StatusCode::UNPROCESSABLE_ENTITY, message.unwrap_or_default());
-            return Err(Failed::Refused(error));
-        }
+        answered.ok_or_else(|| Failed::Unknown("the leader's response is empty".to_owned()))
+    }
+}
 
-        match Failed::from_code(answered.error_code, message.as_deref()) {
-            Some(failed) => Err(failed),
-            None => Ok(answered.base_offset),
-        }
+/// The offset of a committed batch.
+pub(crate) fn offset_in(answered: &PartitionProduceResponse, topic: &str) -> Result<i64, Failed> {
+    let message = answered.error_message.as_ref().map(|message| with_topic_name(message, topic));
+    if answered.error_code == LATE_JOB {
+        // Client libraries repeat a request after 429 or 5xx, and the limit may last for days.
+        let error = HttpError::new(StatusCode::UNPROCESSABLE_ENTITY, message.unwrap_or_default());
+        return Err(Failed::Refused(error));
+    }
+
+    match Failed::from_code(answered.error_code, message.as_deref()) {
+        Some(failed) => Err(failed),
+        None => Ok(answered.base_offset),
     }
 }
 

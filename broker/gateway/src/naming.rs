@@ -1,31 +1,121 @@
-//! Appends messages that have an id. A partition stores each id once within the topic's window, so every attempt is
-//! safe.
+//! Appends messages that have a deduplication id. A partition stores each id once, so every attempt is safe.
 
+use axum::body::Bytes;
 use axum::http::{HeaderMap, StatusCode};
+use broker_client::deduplication::repeats_in;
+use broker_client::queues::JobId;
 use broker_core::record::builder::NewRecord;
-use broker_core::record::named::{self, DeduplicationId, Repeat, Repeats};
+use broker_core::record::named::{self, DeduplicationId, JobStatus, Repeat, Repeats};
 use broker_core::service::PartitionError;
+use kafka_protocol::ResponseError;
 use manager_metadata::FeatureLevel;
+use serde::Serialize;
 
+use crate::appending::offset_in;
+use crate::auth::Principal;
 use crate::error::HttpError;
 use crate::failed::{Failed, RETRY};
 use crate::gateway::Gateway;
+use crate::scheduling::Time;
 
 const IDEMPOTENCY_KEY: &str = "idempotency-key";
 
-/// Where a message is stored.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+/// The deduplication id of a message, and what to do if a job has that id.
+#[derive(Clone, Debug)]
+pub(crate) struct Naming {
+    pub(crate) id: DeduplicationId,
+    pub(crate) replaces: bool,
+    /// Whether the sender gave a timestamp. The time of any other message moves with each repeat.
+    has_fixed_time: bool,
+}
+
+impl Naming {
+    /// `None` for a message without an id. `id_source` says where a request has the id.
+    pub(crate) fn of(
+        id: Option<DeduplicationId>,
+        replaces: bool,
+        time: Option<Time>,
+        id_source: &str,
+    ) -> Result<Option<Self>, HttpError> {
+        if replaces && id.is_none() {
+            return Err(HttpError::invalid(format!(
+                "replace needs the deduplication id of the earlier job: add {id_source}"
+            )));
+        }
+        Ok(id.map(|id| Self { id, replaces, has_fixed_time: matches!(time, Some(Time::At(_))) }))
+    }
+
+    /// The result for a message whose id the partition remembers.
+    fn repeated(&self, first: Repeat, partition: i32) -> Result<Stored, HttpError> {
+        let (difference, remedy) = if !first.is_same {
+            ("key or value", "use a new id for a different message")
+        } else if first.has_other_time && self.has_fixed_time {
+            ("due time", "to reschedule the job, send it with replace")
+        } else {
+            return Ok(Stored::duplicate(first));
+        };
+
+        let state = first.state.map(|state| format!(" and {}", state.predicate())).unwrap_or_default();
+        let why = format!(
+            "the deduplication id '{}' belongs to the message at offset {} of partition {partition}, which has another \
+             {difference}{state}: {remedy}",
+            self.id.as_str(),
+            first.offset
+        );
+        Err(HttpError::new(StatusCode::CONFLICT, why))
+    }
+}
+
+/// Where a message is stored. The field names are those in JSON.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize)]
 pub(crate) struct Stored {
-    pub(crate) offset: i64,
+    offset: i64,
     /// Whether an earlier send has stored it. `None` for a message without an id.
-    pub(crate) is_duplicate: Option<bool>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    duplicate: Option<bool>,
+    /// What has become of the job that the earlier send has stored.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    state: Option<JobStatus>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    due_ms: Option<i64>,
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    due_differs: bool,
+    /// The job that had the id of a replacement.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    replaced: Option<JobId>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    replaced_state: Option<JobStatus>,
 }
 
 impl Stored {
     /// A message without an id.
     pub(crate) fn at(offset: i64) -> Self {
-        Self { offset, is_duplicate: None }
+        Self { offset, ..Self::default() }
     }
+
+    pub(crate) fn is_duplicate(&self) -> bool {
+        self.duplicate == Some(true)
+    }
+
+    fn new(offset: i64, replaced: Option<Repeat>, partition: i32) -> Self {
+        Self {
+            duplicate: Some(false),
+            replaced: replaced.map(|earlier| JobId { partition, offset: earlier.offset }),
+            replaced_state: replaced.and_then(|earlier| earlier.state),
+            ..Self::at(offset)
+        }
+    }
+
+    fn duplicate(Repeat { offset, state, due_ms, has_other_time, .. }: Repeat) -> Self {
+        Self { duplicate: Some(true), state, due_ms, due_differs: has_other_time, ..Self::at(offset) }
+    }
+}
+
+/// What a leader has done with a named batch.
+enum Answer {
+    /// The offset of the batch, and the job that it has replaced.
+    Appended(i64, Option<Repeat>),
+    Repeated(Repeats),
 }
 
 /// The id in a request's `Idempotency-Key`. The IETF's draft puts the id in quotes, and most clients do not.
@@ -44,69 +134,93 @@ pub(crate) fn idempotency_key(headers: &HeaderMap) -> Result<Option<Deduplicatio
 }
 
 impl Gateway {
-    /// Fails while some replicas would not remember ids.
-    pub(crate) fn check_deduplication(&self) -> Result<(), HttpError> {
-        if self.backend.feature_level() >= FeatureLevel::ORDERED_JOBS {
-            return Ok(());
+    /// Fails while some replicas would not understand the message. A replacement cancels a job, so it also needs the
+    /// permissions for that.
+    pub(crate) fn check_naming(
+        &self,
+        principal: &Principal,
+        topic: &str,
+        naming: &Naming,
+    ) -> Result<(), HttpError> {
+        if naming.replaces {
+            self.check_reader(principal, topic, topic)?;
         }
-        Err(HttpError::new(StatusCode::SERVICE_UNAVAILABLE, PartitionError::NoDeduplication))
+
+        let level = self.backend.feature_level();
+        if level < FeatureLevel::ORDERED_JOBS {
+            return Err(HttpError::new(StatusCode::SERVICE_UNAVAILABLE, PartitionError::NoDeduplication));
+        }
+        if naming.replaces && level < FeatureLevel::HELD_JOBS {
+            let why = "replacing a job needs feature level 14: upgrade all managers and brokers";
+            return Err(HttpError::new(StatusCode::SERVICE_UNAVAILABLE, why));
+        }
+        Ok(())
     }
 
-    /// Appends those of the records whose ids are new, in one batch. `ids` are the records' ids, which all differ.
+    /// Appends those of the records whose ids are new, in one batch, and returns a result for each record. The ids all
+    /// differ, and a replacement comes alone. If one id conflicts, no record is appended.
     pub(crate) async fn append_named(
         &self,
         topic: &str,
         partition: i32,
-        ids: &[DeduplicationId],
+        namings: &[Naming],
         records: &[NewRecord],
-    ) -> Result<Vec<Stored>, HttpError> {
-        let mut stored = vec![None; records.len()];
+    ) -> Result<Vec<Result<Stored, HttpError>>, HttpError> {
+        let mut results: Vec<Option<Result<Stored, HttpError>>> = vec![None; records.len()];
 
         // A refusal lists the repeated ids, so each round has fewer records.
         loop {
-            let unsent: Vec<_> = (0..records.len()).filter(|index| stored[*index].is_none()).collect();
-            if unsent.is_empty() {
-                return Ok(stored.into_iter().flatten().collect());
+            let unsent: Vec<_> = (0..records.len()).filter(|index| results[*index].is_none()).collect();
+            if unsent.is_empty() || results.iter().flatten().any(Result::is_err) {
+                return Ok(results
+                    .into_iter()
+                    .map(|result| result.unwrap_or_else(beside_conflict))
+                    .collect());
             }
 
-            let batch =
-                named::encode(&unsent.iter().map(|index| records[*index].clone()).collect::<Vec<_>>());
-            let append = || async { checked(self.append(topic, partition, batch.clone()).await) };
-            match RETRY.run_idempotent(append).await? {
-                Ok(first) => {
+            let batch = match unsent[..] {
+                [only] if namings[only].replaces => named::encode_replacement(&records[only]),
+                _ => named::encode(&unsent.iter().map(|index| records[*index].clone()).collect::<Vec<_>>()),
+            };
+            match RETRY.run_idempotent(|| self.append_named_once(topic, partition, batch.clone())).await? {
+                Answer::Appended(first, replaced) => {
                     for (offset, index) in (first..).zip(unsent) {
-                        stored[index] = Some(Stored { offset, is_duplicate: Some(false) });
+                        results[index] = Some(Ok(Stored::new(offset, replaced, partition)));
                     }
                 }
-                Err(Repeats(repeats)) => {
-                    for Repeat { position, offset, is_same, .. } in repeats {
-                        let index = *unsent.get(position).ok_or_else(|| {
+                Answer::Repeated(Repeats(repeats)) => {
+                    for first in repeats {
+                        let index = *unsent.get(first.position).ok_or_else(|| {
                             HttpError::new(StatusCode::BAD_GATEWAY, "the leader's response is invalid")
                         })?;
-                        if !is_same {
-                            return Err(conflict(&ids[index], partition, offset));
-                        }
-                        stored[index] = Some(Stored { offset, is_duplicate: Some(true) });
+                        results[index] = Some(namings[index].repeated(first, partition));
                     }
                 }
             }
         }
     }
-}
 
-/// Separates a refusal for repeated ids from the other failures.
-fn checked(appended: Result<i64, Failed>) -> Result<Result<i64, Repeats>, Failed> {
-    match appended {
-        Err(Failed::Refused(error)) => Repeats::parse(&error.message).map(Err).ok_or(Failed::Refused(error)),
-        other => other.map(Ok),
+    async fn append_named_once(&self, topic: &str, partition: i32, batch: Bytes) -> Result<Answer, Failed> {
+        let response = self.send_batch(topic, partition, batch).await?;
+        let repeats = repeats_in(&response).filter(|repeats| !repeats.0.is_empty());
+
+        match (offset_in(&response, topic), repeats) {
+            (Ok(offset), repeats) => Ok(Answer::Appended(offset, repeats.map(|repeats| repeats.0[0]))),
+            (Err(_), Some(repeats)) => Ok(Answer::Repeated(repeats)),
+            (Err(Failed::Refused(error)), None)
+                if response.error_code == ResponseError::InvalidRecordState.code() =>
+            {
+                let why = format!("the job was not replaced: {}", error.message);
+                Err(Failed::Refused(HttpError::new(StatusCode::CONFLICT, why)))
+            }
+            (Err(failed), None) => Err(failed),
+        }
     }
 }
 
-fn conflict(id: &DeduplicationId, partition: i32, offset: i64) -> HttpError {
-    let id = id.as_str();
-    let why = format!(
-        "the id '{id}' belongs to the message at offset {offset} of partition {partition}, which has another key or \
-         value: use a new id for a different message"
-    );
-    HttpError::new(StatusCode::CONFLICT, why)
+/// The result for a new message whose record batch also had a conflicting id.
+fn beside_conflict() -> Result<Stored, HttpError> {
+    let why = "the message was not written, because another message for its partition has a conflicting deduplication \
+               id: send this message again unchanged";
+    Err(HttpError::new(StatusCode::FAILED_DEPENDENCY, why))
 }

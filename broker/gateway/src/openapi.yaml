@@ -259,7 +259,14 @@ paths:
           in: header
           schema: {type: string, minLength: 1, maxLength: 257}
           description: >-
-            The message's id. Within the topic's `job.id.window.ms`, a repeat stores nothing and gets status 200
+            The message's deduplication id. While the partition remembers the id, a repeat stores nothing and gets
+            status 200. A repeat with another key, value or due time gets status 409
+        - name: replace
+          in: query
+          schema: {type: boolean}
+          description: >-
+            Cancels the queue's job with this `Idempotency-Key`, and stores the new job in the same step. 409 if the job
+            is running. Also needs `read` on the topic and the group
         - name: delay_ms
           in: query
           schema: {type: integer, minimum: 0}
@@ -362,7 +369,8 @@ paths:
                       value_base64: {type: string}
                       key: {type: [string, 'null']}
                       key_base64: {type: string}
-                      id: {type: string, description: Like `Idempotency-Key` for a single message}
+                      id: {type: string, description: 'The deduplication id, like `Idempotency-Key`'}
+                      replace: {type: boolean, description: Like the parameter `replace` for a single message}
                       headers:
                         type: array
                         items:
@@ -392,7 +400,9 @@ paths:
         '403': {$ref: '#/components/responses/Forbidden'}
         '404': {$ref: '#/components/responses/NotFound'}
         '409':
-          description: An id belongs to a message with another key or value. No message was written
+          description: >-
+            A deduplication id belongs to a message with another key, value or due time, or a job was not replaced. No
+            message was written
           content: {application/json: {schema: {$ref: '#/components/schemas/BatchResults'}}}
         '413':
           description: The body or one message is too large. No message was written
@@ -573,7 +583,7 @@ paths:
                   more: {type: boolean, description: 'Whether the list was cut short, at `max` or after 10 seconds'}
                   keys:
                     type: array
-                    description: 'In an ordered group, up to ten keys: the held keys, and those with the most blocked jobs'
+                    description: Up to ten keys of an ordered group that are held, or have the most blocked jobs
                     items:
                       type: object
                       properties:
@@ -625,12 +635,13 @@ paths:
       parameters:
         - {name: consumer, in: query, required: true, schema: {type: string}, description: The consumer's name}
         - {name: job, in: query, schema: {type: string}, description: 'Up to 100 job ids, such as `0:17,0:18`'}
+        - {name: id, in: query, schema: {type: string}, description: 'Instead of `job`, the job''s deduplication id'}
         - {name: partition, in: query, schema: {type: integer}, description: 'With `offset`, replaces `job`'}
         - {name: offset, in: query, schema: {type: integer}, description: The job's offset}
         - name: key
           in: query
           schema: {type: string}
-          description: Instead of `job`, cancels all unfinished jobs with this key. Repeat the request while `more` is true
+          description: Instead of `job`, cancels all unfinished jobs with this key. Repeat while `more` is true
         - {name: key_base64, in: query, schema: {type: string}, description: The same for a key in base64}
       responses:
         '200':
@@ -718,6 +729,25 @@ paths:
         '413': {$ref: '#/components/responses/TooLarge'}
         '503': {$ref: '#/components/responses/Unavailable'}
         '504': {$ref: '#/components/responses/OutcomeUnknown'}
+  /queues/{queue}/jobs:
+    parameters: [{$ref: '#/components/parameters/queue'}]
+    get:
+      operationId: findJob
+      summary: Returns the job with a deduplication id. 409 if several partitions have such a job
+      x-access: '`read` on the topic, the dead-letter topic and the group'
+      parameters:
+        - {name: id, in: query, required: true, schema: {type: string}, description: The deduplication id}
+      responses:
+        '200':
+          description: OK
+          content: {application/json: {schema: {$ref: '#/components/schemas/JobDetails'}}}
+        '400': {$ref: '#/components/responses/Invalid'}
+        '401': {$ref: '#/components/responses/Unauthenticated'}
+        '403': {$ref: '#/components/responses/Forbidden'}
+        '404': {$ref: '#/components/responses/NotFound'}
+        '409': {$ref: '#/components/responses/Conflict'}
+        '503': {$ref: '#/components/responses/Unavailable'}
+        '504': {$ref: '#/components/responses/OutcomeUnknown'}
   /queues/{queue}/jobs/{job}:
     parameters:
       - {$ref: '#/components/parameters/queue'}
@@ -729,34 +759,7 @@ paths:
       responses:
         '200':
           description: OK
-          content:
-            application/json:
-              schema:
-                type: object
-                required: [id, state, attempts, due_ms, failed_ms, awaits_redrive, reason, identity]
-                properties:
-                  id: {type: string}
-                  state:
-                    type: string
-                    enum: [waiting, blocked, scheduled, retrying, running, failing, held, failed, finished, deleted]
-                    description: A finished job was accepted or cancelled. Of a deleted job, only the id is left
-                  attempts: {type: [integer, 'null']}
-                  due_ms: {type: [integer, 'null']}
-                  failed_ms: {type: [integer, 'null']}
-                  awaits_redrive: {type: boolean, description: False once a failed job is redriven or discarded}
-                  blocked_by:
-                    type: [string, 'null']
-                    description: The id of the key's first unfinished job, if that is an earlier job
-                  blocker_state: {type: [string, 'null'], description: The state of that job}
-                  behind_transaction: {type: boolean, description: Whether the job waits for an open transaction}
-                  reason: {type: [string, 'null']}
-                  identity: {type: [string, 'null']}
-                  timestamp_ms: {$ref: '#/components/schemas/Message/properties/timestamp_ms'}
-                  key: {$ref: '#/components/schemas/Message/properties/key'}
-                  key_base64: {$ref: '#/components/schemas/Message/properties/key_base64'}
-                  value: {$ref: '#/components/schemas/Message/properties/value'}
-                  value_base64: {$ref: '#/components/schemas/Message/properties/value_base64'}
-                  headers: {$ref: '#/components/schemas/Message/properties/headers'}
+          content: {application/json: {schema: {$ref: '#/components/schemas/JobDetails'}}}
         '400': {$ref: '#/components/responses/Invalid'}
         '401': {$ref: '#/components/responses/Unauthenticated'}
         '403': {$ref: '#/components/responses/Forbidden'}
@@ -1788,6 +1791,34 @@ components:
         name: {type: string}
         partitions: {type: integer}
         replicas: {type: integer}
+    JobDetails:
+      type: object
+      required: [id, state, attempts, due_ms, failed_ms, awaits_redrive, reason, identity]
+      properties:
+        id: {type: string}
+        state:
+          type: string
+          enum: [waiting, blocked, scheduled, retrying, running, failing, held, failed, finished, cancelled, deleted]
+          description: >-
+            Only a lookup by deduplication id tells a cancelled job from a finished job. Of a deleted job, only the job
+            id is left
+        attempts: {type: [integer, 'null']}
+        due_ms: {type: [integer, 'null']}
+        failed_ms: {type: [integer, 'null']}
+        awaits_redrive: {type: boolean, description: False once a failed job is redriven or discarded}
+        blocked_by:
+          type: [string, 'null']
+          description: The id of the key's first unfinished job, if that is an earlier job
+        blocker_state: {type: [string, 'null'], description: The state of that job}
+        behind_transaction: {type: boolean, description: Whether the job waits for an open transaction}
+        reason: {type: [string, 'null']}
+        identity: {type: [string, 'null']}
+        timestamp_ms: {$ref: '#/components/schemas/Message/properties/timestamp_ms'}
+        key: {$ref: '#/components/schemas/Message/properties/key'}
+        key_base64: {$ref: '#/components/schemas/Message/properties/key_base64'}
+        value: {$ref: '#/components/schemas/Message/properties/value'}
+        value_base64: {$ref: '#/components/schemas/Message/properties/value_base64'}
+        headers: {$ref: '#/components/schemas/Message/properties/headers'}
     Written:
       type: object
       required: [partition, offset]
@@ -1795,6 +1826,14 @@ components:
         partition: {type: integer}
         offset: {type: integer}
         duplicate: {type: boolean, description: Whether an earlier request has stored the message. Only with an id}
+        state:
+          type: string
+          enum: [waiting, scheduled, running, finished, failed, cancelled]
+          description: For a duplicate in a queue, what has become of the first job
+        due_ms: {type: integer, description: 'When the first job is due, if it is scheduled'}
+        due_differs: {type: boolean, description: Present if the duplicate asked for another time than the first job}
+        replaced: {type: string, description: 'With `replace`, the job id of the earlier job, if there was one'}
+        replaced_state: {$ref: '#/components/schemas/Written/properties/state'}
     BatchResults:
       type: object
       properties:
@@ -1809,6 +1848,11 @@ components:
               partition: {type: integer}
               offset: {type: integer, description: Present if the result is `done`}
               duplicate: {type: boolean, description: Whether an earlier send has stored the message. Only with an id}
+              state: {$ref: '#/components/schemas/Written/properties/state'}
+              due_ms: {$ref: '#/components/schemas/Written/properties/due_ms'}
+              due_differs: {$ref: '#/components/schemas/Written/properties/due_differs'}
+              replaced: {$ref: '#/components/schemas/Written/properties/replaced'}
+              replaced_state: {$ref: '#/components/schemas/Written/properties/replaced_state'}
               error: {type: string, description: Present for any other result}
         error: {type: string, description: Present unless all messages were written}
     Configs: {type: object, additionalProperties: {type: [string, number, boolean, 'null']}}

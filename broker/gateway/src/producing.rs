@@ -21,7 +21,7 @@ use crate::error::{HttpError, json};
 use crate::failed::retry_idempotent;
 use crate::gateway::Gateway;
 use crate::message::from_base64;
-use crate::naming::{Stored, idempotency_key};
+use crate::naming::{Naming, Stored, idempotency_key};
 use crate::query::Query;
 use crate::scheduling::{Scheduling, Time};
 
@@ -53,6 +53,7 @@ impl Options {
             "header_base64",
             "delay_ms",
             "timestamp_ms",
+            "replace",
         ];
         let query = Query::parse(uri, &known)?;
         let producer = query.number("producer", 0..=i64::MAX)?;
@@ -111,18 +112,22 @@ pub(crate) async fn produce(
     #[derive(Serialize)]
     struct Written {
         partition: i32,
-        offset: i64,
-        #[serde(skip_serializing_if = "Option::is_none")]
-        duplicate: Option<bool>,
+        #[serde(flatten)]
+        stored: Stored,
     }
-    let authorize = || gateway.check(&principal, Operation::Write, Resource::Topic(&name));
     let Options { query, numbered, key, headers, time } = Options::parse(&uri)?;
     let id = idempotency_key(request.headers())?;
+    let naming = Naming::of(id, query.flag("replace")?, time, "the header Idempotency-Key")?;
+    let id = naming.as_ref().map(|naming| &naming.id);
     if id.is_some() && numbered.is_some() {
         return Err(HttpError::invalid("use Idempotency-Key, or producer and sequence, not both"));
     }
+
+    let authorize = || {
+        gateway.check(&principal, Operation::Write, Resource::Topic(&name))?;
+        naming.iter().try_for_each(|naming| gateway.check_naming(&principal, &name, naming))
+    };
     authorize()?;
-    id.as_ref().map_or(Ok(()), |_| gateway.check_deduplication())?;
 
     let limit = gateway.backend.batch_rules(name.as_str().into()).max_bytes;
     let (value, _permit) = gateway
@@ -135,7 +140,7 @@ pub(crate) async fn produce(
     let topic = gateway.topic_to_write(&principal, &name).await?;
     let count = topic.partitions.len().max(1) as i32;
     // Only the partition that has stored an id recognises it.
-    let by = key.as_deref().or(id.as_ref().map(|id| id.as_str().as_bytes()));
+    let by = key.as_deref().or(id.map(|id| id.as_str().as_bytes()));
     let partition = match (query.number("partition", 0..=count - 1)?, numbered, by) {
         (Some(partition), ..) => partition,
         // Only the partition that has a message knows its sequence. A default could change when the topic grows.
@@ -152,13 +157,13 @@ pub(crate) async fn produce(
     id.iter().for_each(|id| id.add_to(&mut record));
     check_size(&record, &name, limit)?;
 
-    let written = |Stored { offset, is_duplicate }| {
-        let status = if is_duplicate == Some(true) { StatusCode::OK } else { StatusCode::CREATED };
-        json(status, &Written { partition, offset, duplicate: is_duplicate })
+    let written = |stored: Stored| {
+        let status = if stored.is_duplicate() { StatusCode::OK } else { StatusCode::CREATED };
+        json(status, &Written { partition, stored })
     };
-    if let Some(id) = id {
-        let stored = gateway.append_named(&name, partition, &[id], &[record]).await;
-        return Ok(written(stored.map_err(explained_with_id)?[0]));
+    if let Some(naming) = naming {
+        let results = gateway.append_named(&name, partition, &[naming], &[record]).await;
+        return results.map_err(explained_with_id)?.swap_remove(0).map(written);
     }
 
     let appended = match numbered {

@@ -71,6 +71,18 @@ impl Query {
         std::str::from_utf8(self.bytes(name)?).ok()
     }
 
+    /// A parameter that is false unless it is given.
+    ///
+    /// # Errors
+    /// If its value is neither true nor false.
+    pub fn flag(&self, name: &str) -> Result<bool, HttpError> {
+        match self.text(name).map(str::to_ascii_lowercase).as_deref() {
+            None | Some("false" | "0") => Ok(false),
+            Some("" | "true" | "1") => Ok(true),
+            Some(_) => Err(HttpError::invalid(format!("invalid {name}: use true or false"))),
+        }
+    }
+
     /// The value of a parameter that is a number.
     ///
     /// # Errors

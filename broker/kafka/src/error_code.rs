@@ -78,6 +78,7 @@ pub(crate) fn of_partition(error: &PartitionError) -> ResponseError {
             ResponseError::NotEnoughReplicas
         }
         PartitionError::RepeatedIds(_) => ResponseError::DuplicateResource,
+        PartitionError::NotReplaced(_) => ResponseError::InvalidRecordState,
         PartitionError::NoDeduplication => ResponseError::InvalidRequest,
         PartitionError::LateJob(_) => ResponseError::GroupMaxSizeReached,
         PartitionError::Unknown => ResponseError::RequestTimedOut,

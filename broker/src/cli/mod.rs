@@ -12,6 +12,7 @@ mod compaction;
 mod connect;
 mod consume;
 mod consume_shared;
+mod deduplication;
 mod describe;
 mod dev;
 mod dump;

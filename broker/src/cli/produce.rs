@@ -17,7 +17,6 @@ use broker_client::queues::{JobId, QueueOutlook};
 use broker_client::{ErrorKind, IfAbsent};
 use broker_core::record::MAX_BATCH_BYTES;
 use broker_core::record::builder::{MAX_BATCH_SIZE, NewRecord};
-use broker_core::record::named::{DeduplicationId, Repeats};
 use broker_core::record::partitioner::partition_of;
 use broker_core::record::timestamp::{unit_mistake, with_topic_name};
 use flotilla_ops::input::time;
@@ -28,6 +27,7 @@ use serde_json::{Value, json};
 
 use super::args::ProduceArgs;
 use super::connect::{Wait, check_partition, check_topic_name, client, find_topic, reason};
+use super::deduplication::{EarlierJob, Naming};
 use super::failure::Failure;
 use super::lines::{Line, LineError, Lines, Syntax};
 use super::schedule::{Schedule, delays_delivery};
@@ -47,8 +47,8 @@ pub(super) struct SendOptions {
     pub(super) clock: QueueOutlook,
     /// How many ids to keep. The input may be endless.
     pub(super) most_ids: usize,
-    /// The name of the only record.
-    pub(super) id: Option<DeduplicationId>,
+    /// The deduplication id of the only record.
+    pub(super) naming: Option<Naming>,
     /// Whether the brokers refuse a job that could not run on time.
     pub(super) refuses_late_jobs: bool,
 }
@@ -94,7 +94,7 @@ pub(super) fn send(mut args: ProduceArgs, options: SendOptions) -> Result<Sent, 
     let schedule = Schedule::of(&args, topic.client(), options.now_ms())?;
     args.partition.map_or(Ok(()), |partition| check_partition(&topic, partition))?;
     let mut chunks = read(take(&mut args.records), args.file.clone(), syntax);
-    if options.id.is_some() {
+    if options.naming.is_some() {
         chunks.check_single()?;
     }
 
@@ -113,7 +113,8 @@ pub(super) fn send(mut args: ProduceArgs, options: SendOptions) -> Result<Sent, 
         stored: BTreeMap::new(),
         options,
         ids: Vec::new(),
-        is_duplicate: false,
+        has_fixed_time: false,
+        repeated: None,
     };
     while let Some(chunk) = chunks.next() {
         let sent = match chunk {
@@ -126,7 +127,10 @@ pub(super) fn send(mut args: ProduceArgs, options: SendOptions) -> Result<Sent, 
                 Err(Failure::new(format!("cannot read {}: {why}", origin(line, &args))))
             }
         };
-        sent.map_err(|failure| failure.hint(sender.progress()))?;
+        // A count of stored records says nothing about a single job.
+        sent.map_err(|failure| {
+            if sender.options.naming.is_some() { failure } else { failure.hint(sender.progress()) }
+        })?;
     }
     let records: usize = sender.stored.values().sum();
     let first = || sender.partition_of(args.key.as_deref().map(str::as_bytes), None);
@@ -136,19 +140,16 @@ pub(super) fn send(mut args: ProduceArgs, options: SendOptions) -> Result<Sent, 
     let place =
         only.map_or_else(|| count(sender.stored.len(), "partition"), |only| format!("partition {only}"));
     let mut text = format!("sent {} to {}, {place}", count(records, "record"), args.topic);
-    if let Some(id) = &sender.options.id {
-        json["duplicate"] = sender.is_duplicate.into();
-        if sender.is_duplicate {
-            text = format!(
-                "sent no record, because {} already has a job with the id '{}'",
-                args.topic,
-                id.as_str()
-            );
-        }
-    }
-    if let Some(due_ms) = sender.due_ms.filter(|_| !sender.is_duplicate) {
+    if let Some(due_ms) = sender.due_ms.filter(|_| sender.repeated.is_none()) {
         json["due-ms"] = due_ms.into();
         text = format!("{text}, due at {}", time::show(due_ms - due_ms % 1000));
+    }
+    if let Some(naming) = &sender.options.naming {
+        json["duplicate"] = sender.repeated.is_some().into();
+        match sender.repeated {
+            Some(first) => text = naming.report_repeat(&args.topic, first, &mut json),
+            None => text += &naming.report_stored(only.and_then(|only| sender.earlier_job(only)), &mut json),
+        }
     }
 
     let ids = sender.ids.into_iter().map(|(_, id)| id).collect();
@@ -185,14 +186,16 @@ struct Sender<'a> {
     options: SendOptions,
     /// The line numbers and the ids of the first records.
     ids: Vec<(u64, Option<JobId>)>,
-    /// Whether an earlier send has stored the named record.
-    is_duplicate: bool,
+    /// Whether the input or `--at` gives the time of the named record.
+    has_fixed_time: bool,
+    /// The job that an earlier send of the named record has stored.
+    repeated: Option<EarlierJob>,
 }
 
 impl Sender<'_> {
     fn partition_of(&self, key: Option<&[u8]>, named: Option<i32>) -> i32 {
         // Only the partition that has stored an id recognises it.
-        let key = key.or(self.options.id.as_ref().map(|id| id.as_str().as_bytes()));
+        let key = key.or(self.options.naming.as_ref().map(|naming| naming.id.as_str().as_bytes()));
         let usual =
             || key.map_or((self.random % self.partitions) as i32, |key| partition_of(key, self.partitions));
         self.args.partition.or(named.filter(|_| !self.args.by_key)).unwrap_or_else(usual)
@@ -258,7 +261,9 @@ impl Sender<'_> {
     /// Sends lines, with one batch in flight for each partition.
     fn send(&mut self, mut lines: Vec<Line>) -> Result<(), Failure> {
         self.apply_schedule(&mut lines);
-        if let Some(id) = &self.options.id {
+        if let Some(Naming { id, .. }) = &self.options.naming {
+            let has_timestamp = lines.iter().any(|line| line.record.timestamp_ms.is_some());
+            self.has_fixed_time = self.schedule.map_or(has_timestamp, |schedule| schedule.is_fixed());
             lines.iter_mut().for_each(|line| id.add_to(&mut line.record));
         }
         if let Some((index, failure)) = self.find_misscheduled(&lines) {
@@ -298,7 +303,11 @@ impl Sender<'_> {
 
     fn send_once(&mut self, unsent: &mut BTreeMap<i32, VecDeque<Line>>) -> Result<(), Failure> {
         let batches = unsent.iter().map(|(partition, lines)| (*partition, fitting(lines, self.most)));
-        let deliveries = match self.options.id {
+        let deliveries = match &self.options.naming {
+            Some(Naming { replaces: true, .. }) => {
+                let records = batches.map(|(partition, mut records)| (partition, records.swap_remove(0)));
+                self.producer.send_replacement(records.collect()).wait()
+            }
             Some(_) => self.producer.send_named(batches.collect()).wait(),
             None => self.producer.send(batches.collect()).wait(),
         };
@@ -325,7 +334,12 @@ impl Sender<'_> {
                     self.note_repeat(delivery.partition)?;
                 }
                 Outcome::Refused(why) => {
-                    failure.get_or_insert_with(|| refusal(why, self.producer.refusal(), first, self.args));
+                    let message = self.producer.refusal();
+                    let naming = self.options.naming.as_ref();
+                    let of_naming = naming.and_then(|naming| naming.refusal(why, message, &self.args.topic));
+                    failure.get_or_insert_with(|| {
+                        of_naming.unwrap_or_else(|| refusal(why, message, first, self.args))
+                    });
                 }
                 Outcome::Unknown => {
                     let records = count(delivery.records, "record");
@@ -344,22 +358,20 @@ impl Sender<'_> {
 
     /// The partition has refused the named record, because it has stored a record with that id.
     fn note_repeat(&mut self, partition: i32) -> Result<(), Failure> {
-        let repeats = self.producer.refusal().and_then(Repeats::parse);
-        let repeat = repeats.and_then(|Repeats(all)| all.first().copied());
-        let repeat =
-            repeat.ok_or_else(|| Failure::new("the leader refused the job's id, but did not say why"))?;
+        let first = self.earlier_job(partition);
+        let first = first
+            .ok_or_else(|| Failure::new("the leader refused the deduplication id, but did not say why"))?;
+        first.check_repeat(self.has_fixed_time)?;
 
-        let first = JobId { partition, offset: repeat.offset };
-        if !repeat.is_same {
-            let failure =
-                Failure::new(format!("the id belongs to job {first}, which has another key or value"));
-            return Err(failure.hint("use a new id for a different job"));
-        }
-
-        self.is_duplicate = true;
+        self.repeated = Some(first);
         self.stored.entry(partition).or_default();
-        self.ids.push((1, Some(first)));
+        self.ids.push((1, Some(first.id())));
         Ok(())
+    }
+
+    /// The job that had the id of the named record.
+    fn earlier_job(&self, partition: i32) -> Option<EarlierJob> {
+        Some(EarlierJob { partition, known: *self.producer.repeats()?.0.first()? })
     }
 
     /// What is stored after a failure.

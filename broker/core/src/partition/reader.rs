@@ -21,6 +21,7 @@ use super::read_ahead::{Entries, LastRead, PIECE_BYTES, ReadAhead};
 use super::remote::chunk::{RemoteTier, read_tier};
 use super::state::PartitionState;
 use crate::link::LinkState;
+use crate::record::named::{FoundJob, IdHash};
 use crate::record::{Isolation, LeaderEpoch, Offset};
 use crate::service::{
     CommittedRead, CompactionStatus, Fetched, Leadership, Loading, PartitionError, PartitionRead,
@@ -331,6 +332,10 @@ impl PartitionRead for PartitionReader {
 
     fn compaction(&self) -> Option<CompactionStatus> {
         self.log.as_ref().map(|_| self.state.compaction())
+    }
+
+    fn find_id(&self, id: IdHash) -> Option<FoundJob> {
+        self.state.find_id(id)
     }
 
     fn link(&self) -> Option<LinkState> {

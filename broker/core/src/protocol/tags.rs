@@ -71,3 +71,11 @@ pub const PIN_TAG: i32 = 10_015;
 /// In Produce, empty: the leader [refuses](crate::service::share::SharePartitions::admit_jobs) a batch with a job that
 /// could not run on time. The error code is then [`LATE_JOB`](super::LATE_JOB).
 pub const ON_TIME_TAG: i32 = 10_030;
+
+/// In a partition of a Produce response: the [`Repeats`](crate::record::named::Repeats) in JSON, if a named batch was
+/// refused for them, or if a replacement has replaced a job.
+pub const REPEATS_TAG: i32 = 10_040;
+
+/// In a partition of ListOffsets: the [hash](crate::record::named::IdHash) of a deduplication id. The response has the
+/// [`FoundJob`](crate::record::named::FoundJob) in JSON, or null.
+pub const FIND_ID_TAG: i32 = 10_041;

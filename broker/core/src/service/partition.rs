@@ -13,7 +13,7 @@ use super::fetched::{Fetched, Sending};
 use super::security::Denied;
 use super::transaction::{AbortedTxn, TransactionError};
 use crate::link::LinkState;
-use crate::record::named::Repeats;
+use crate::record::named::{FoundJob, IdHash, Repeats};
 use crate::record::{Isolation, LeaderEpoch, Offset};
 
 /// Whether this replica may serve clients, and under which epoch.
@@ -197,6 +197,11 @@ pub trait PartitionRead: Send + Sync + 'static {
         None
     }
 
+    /// The job that has a deduplication id.
+    fn find_id(&self, _id: IdHash) -> Option<FoundJob> {
+        None
+    }
+
     /// How far a link has come. `None` if none has written to the partition.
     fn link(&self) -> Option<LinkState> {
         None
@@ -244,6 +249,9 @@ pub enum PartitionError {
     /// must wait until a change of the earlier job is committed.
     #[error("the job with this deduplication id is being stored or is changing state; try again")]
     IdInFlight,
+    /// A replacement was refused. The text has the cause and the remedy.
+    #[error("{0}")]
+    NotReplaced(String),
     /// Some replicas would not remember the ids of a named batch.
     #[error("deduplication ids need feature level 13: upgrade all managers and brokers")]
     NoDeduplication,

@@ -11,7 +11,7 @@ use serde::{Deserialize, Serialize};
 
 use super::partition::{PartitionError, PartitionRead};
 use crate::link::CheckedCopy;
-use crate::record::named::BatchIds;
+use crate::record::named::{BatchIds, Repeat};
 use crate::record::{CheckedBatch, DEFAULT_MAX_BATCH_BYTES, LeaderEpoch, Offset, RecordRules};
 
 /// A committed batch.
@@ -155,6 +155,21 @@ pub trait Partitions: Send + Sync + 'static {
         batch: (CheckedBatch, BatchIds),
         timeout: Duration,
     ) -> Result<Pending, PartitionError> {
+        let _ = (topic, partition, batch, timeout);
+        Err(PartitionError::NoDeduplication)
+    }
+
+    /// Commits a [replacement](crate::record::named). Also returns the job that had its id.
+    ///
+    /// # Errors
+    /// Those of [`start_named`](Self::start_named), and [`PartitionError::NotReplaced`].
+    async fn replace_job(
+        &self,
+        topic: &str,
+        partition: i32,
+        batch: (CheckedBatch, BatchIds),
+        timeout: Duration,
+    ) -> Result<(Produced, Option<Repeat>), PartitionError> {
         let _ = (topic, partition, batch, timeout);
         Err(PartitionError::NoDeduplication)
     }

@@ -2,7 +2,8 @@
 //!
 //! The host creates it once the replica has applied an entry of its own term. It replicates one [`Settle`] at a time, and repeats
 //! that until it is applied or the leadership ends. Changes are numbered in their order, and an answer waits until
-//! [`ShareLeader::committed`] has reached its number. Beside that, the host makes one [`ConfigCheck`] with the managers at a time.
+//! [`ShareLeader::committed`] has reached its number. Beside that, the host makes one [`ConfigCheck`] with the
+//! managers at a time.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::ops::Range;
@@ -49,7 +50,8 @@ pub struct ShareLeader {
     handovers: usize,
 }
 
-/// Asks the managers for the current configs of groups. One config check covers all decisions that were due when it began.
+/// Asks the managers for the current configs of groups. One config check covers all decisions that were due when it
+/// began.
 #[derive(Debug)]
 pub struct ConfigCheck {
     /// Counts from 1.
@@ -108,8 +110,12 @@ impl ShareLeader {
     pub fn begin(&mut self, of: Subscription, start: Offset, policy: SharePolicy) -> u64 {
         self.begun(of).unwrap_or_else(|| {
             self.changes.push_back(Change { of, transition: Transition::Begin(start) });
-            let (begun, queue) =
-                (self.issued(), Queue::load(&GroupLedger::new(of.reset, start), policy, Moment::ZERO));
+            let begun = self.issued();
+            let mut queue = Queue::load(&GroupLedger::new(of.reset, start), policy, Moment::ZERO);
+            if let Some(earlier) = self.groups.remove(&of.group) {
+                queue.inherit_withheld(earlier.queue);
+            }
+
             self.groups.insert(of.group, Group { reset: of.reset, begun, queue });
             begun
         })
@@ -154,8 +160,8 @@ impl ShareLeader {
         })
     }
 
-    /// Takes the configs that were current at some moment after the config check began, and decides by them. Without an answer,
-    /// the leader is unconfirmed: it commits outcomes that are not final, and asks again.
+    /// Takes the configs that were current at some moment after the config check began, and decides by them.
+    /// Without an answer, the leader is unconfirmed: it commits outcomes that are not final, and asks again.
     pub fn end_config_check(&mut self, check: ConfigCheck, policies: Option<Vec<(u64, SharePolicy)>>) {
         self.is_unconfirmed = policies.is_none();
         let Some(policies) = policies else {
@@ -457,6 +463,11 @@ impl ShareLeader {
             }
             self.busy.extend(queue.is_busy().then_some(of.group));
             self.to_check.extend(queue.has_exhausted().then_some(of.group));
+        }
+
+        let committed = self.committed;
+        for changes in settle.changes.chunk_by(|one, next| one.of == next.of) {
+            self.change(changes[0].of.group, |queue| queue.release_withheld(committed));
         }
     }
 

@@ -23,9 +23,10 @@
 //! A backoff, a release with a delay and a timestamp in the future all give a record a [`Delay`], which is a change like the others.
 //! So a new leader knows all times without reading a record. Coming due writes nothing.
 //!
-//! A broker's copy of the group configs may be old. So the leader makes a [`ConfigCheck`] with the managers before it takes a decision that
-//! a newer config would change, and that cannot be undone: it archives a record without a letter or for its delivery count, or
-//! delivers one that `read_committed` would hide. While it gets no answer, only such records wait.
+//! A broker's copy of the group configs may be old. So the leader makes a [`ConfigCheck`] with the managers before it
+//! takes a decision that a newer config would change, and that cannot be undone: it archives a record without a letter
+//! or for its delivery count, or delivers one that `read_committed` would hide. While it gets no answer, only such
+//! records wait.
 //!
 //! [`ShareRuntime`] runs a [`ShareLeader`], and leaves all I/O and time to a [`ShareHost`]: the broker, or the simulator.
 //! Decisions 47, 49 and 55 explain the design.
@@ -50,6 +51,7 @@ mod ordered;
 mod policy;
 mod portable;
 mod queue;
+mod replacing;
 mod runtime;
 mod scan;
 mod settle;
@@ -72,6 +74,7 @@ pub use offer::{Offer, Schedule};
 pub use policy::{LocalPolicy, SharePolicy};
 pub use portable::QueueState;
 pub use queue::ARCHIVING_RANGES_MAX;
+pub use replacing::Replacement;
 pub use runtime::ShareRuntime;
 pub use settle::{Cause, Change, Delay, DelayedJobs, Outcome, Settle, Subscription, Transition};
 pub use states::RecordState;

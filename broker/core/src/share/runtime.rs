@@ -1,4 +1,5 @@
-//! Runs a [`ShareLeader`] for one epoch: gives it the time, replicates its changes, makes its config checks, and wakes the requests that wait.
+//! Runs a [`ShareLeader`] for one epoch: gives it the time, replicates its changes, makes its config checks, and
+//! wakes the requests that wait.
 
 use std::future::pending;
 use std::pin::Pin;
@@ -149,7 +150,8 @@ impl ShareRuntime {
         if self.lock().committed() >= number { Ok(()) } else { Err(PartitionError::Unknown) }
     }
 
-    /// Has the managers confirm the configs of a group. Returns whether they have, and does not wait while the leader is unconfirmed.
+    /// Has the managers confirm the configs of a group. Returns whether they have, and does not wait while the leader
+    /// is unconfirmed.
     pub(super) async fn confirm(&self, group: u64) -> bool {
         let Some(number) =
             self.with(|leader, _| (!leader.is_unconfirmed()).then(|| leader.request_config_check(group)))

@@ -26,7 +26,6 @@ use serde_json::{Value, json};
 
 use crate::admin::Admin;
 use crate::job_counts::JobCounts;
-use crate::redrive::flag;
 
 impl Admin {
     /// The group with this name, of whichever type.
@@ -149,7 +148,7 @@ pub(crate) async fn delete(
     Path(name): Path<String>,
     uri: Uri,
 ) -> Result<Response, HttpError> {
-    let is_dry_run = flag(&Query::parse(&uri, &["dry_run"])?, "dry_run")?;
+    let is_dry_run = Query::parse(&uri, &["dry_run"])?.flag("dry_run")?;
     gateway.check(&principal, Operation::Delete, Resource::Group(&name))?;
     let (group, client) = (consumer(Some(&name))?, gateway.once.with_timeout(RETRY_TIMEOUT));
     let mut deleted = json!({"group": name});

@@ -18,8 +18,8 @@ use serde_json::json;
 use tokio::time::Instant;
 
 use crate::admin::Admin;
+use crate::deduplication::{deduplication_id, find_job};
 use crate::queues::refusal;
-use crate::redrive::flag;
 
 /// The most jobs in one list.
 const JOBS_MAX: usize = 1_000;
@@ -55,7 +55,9 @@ pub(crate) async fn show(
     uri: Uri,
 ) -> Result<Response, HttpError> {
     Query::parse(&uri, &[])?;
-    let id = job_id(&id)?;
+    let id = job_id(&id).map_err(|error| {
+        HttpError::invalid(format!("{}. For a deduplication id, use /queues/QUEUE/jobs?id=ID", error.message))
+    })?;
     let topic = gateway.queue_topic(&principal, &name).await?;
     gateway.check_letter_reader(&principal, &name)?;
 
@@ -71,19 +73,24 @@ pub(crate) async fn cancel(
     Path(name): Path<String>,
     uri: Uri,
 ) -> Result<Response, HttpError> {
-    let query = Query::parse(&uri, &["consumer", "job", "partition", "offset", "key", "key_base64"])?;
+    let query = Query::parse(&uri, &["consumer", "job", "id", "partition", "offset", "key", "key_base64"])?;
     let group = consumer(query.text("consumer"))?;
     let mut jobs = job_ids(&query)?;
     let place = query.number("partition", 0..=i32::MAX)?.zip(query.number("offset", 0..=i64::MAX)?);
     jobs.extend(place.map(|(partition, offset)| JobId { partition, offset }));
     let key = query.key()?;
-    if jobs.is_empty() == key.is_none() {
+    let id = deduplication_id(&query)?;
+    if [!jobs.is_empty(), key.is_some(), id.is_some()].iter().filter(|is_given| **is_given).count() != 1 {
         return Err(HttpError::invalid(
-            "specify the job's id, as in job=0:17, or its partition and offset, or a key",
+            "specify the job's id, as in job=0:17, or its partition and offset, or its deduplication id, or a key",
         ));
     }
 
     let topic = gateway.job_topic(&principal, &name, group).await?;
+    if let Some(id) = id {
+        jobs.push(find_job(&topic, &id).await?.id);
+    }
+
     let (changed, more) = match key {
         Some(key) => {
             let _turn = gateway.reading.acquire(&principal.client(), 1).await;
@@ -104,7 +111,7 @@ pub(crate) async fn retry(
 ) -> Result<Response, HttpError> {
     let query = Query::parse(&uri, &["job", "all"])?;
     let jobs = job_ids(&query)?;
-    let includes_scheduled = flag(&query, "all")?;
+    let includes_scheduled = query.flag("all")?;
     if includes_scheduled && !jobs.is_empty() {
         return Err(HttpError::invalid("specify either job or all"));
     }
@@ -168,7 +175,7 @@ impl Admin {
         Ok(self.client.topic(name, IfAbsent::Fail).await?)
     }
 
-    async fn queue_topic(&self, principal: &Principal, name: &str) -> Result<Topic, HttpError> {
+    pub(crate) async fn queue_topic(&self, principal: &Principal, name: &str) -> Result<Topic, HttpError> {
         let topic = self.job_topic(principal, name, consumer(Some(name))?).await?;
         self.client.queue_group(name).await.map_err(refusal)?;
         Ok(topic)

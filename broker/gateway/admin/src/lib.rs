@@ -13,6 +13,7 @@ mod admin;
 mod cluster;
 mod consumers;
 mod dead_letters;
+mod deduplication;
 mod group;
 mod group_configs;
 mod groups;
@@ -48,6 +49,7 @@ pub fn routes(gateway: Arc<Gateway>) -> Router {
         .route("/topics/{topic}/jobs", get(jobs::list))
         .route("/topics/{topic}/cancel", post(jobs::cancel))
         .route("/queues", get(queues::list).post(queues::create))
+        .route("/queues/{queue}/jobs", get(deduplication::show))
         .route("/queues/{queue}/jobs/{job}", get(jobs::show))
         .route("/queues/{queue}/retry", post(jobs::retry))
         .route("/queues/{queue}/purge", post(jobs::purge))

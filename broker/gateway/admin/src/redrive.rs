@@ -42,9 +42,9 @@ pub(crate) async fn redrive(
         group,
         topic: &topic,
         target,
-        force: flag(&query, "force")?,
+        force: query.flag("force")?,
         letter: letter(&query)?,
-        includes_uncertain: flag(&query, "include_uncertain")?,
+        includes_uncertain: query.flag("include_uncertain")?,
     };
 
     gateway.check_reader(&principal, &topic, group)?;
@@ -109,14 +109,6 @@ impl Admin {
         let mailbox = self.client.mailbox(group, topic).await.map_err(refusal)?;
         self.check(principal, Operation::Read, Resource::Topic(mailbox.dead_letter_topic()))?;
         mailbox.find_failed(ids, Some(Instant::now() + SEARCH_WITHIN)).await.map_err(refusal)
-    }
-}
-
-pub(crate) fn flag(query: &Query, name: &str) -> Result<bool, HttpError> {
-    match query.text(name).map(str::to_ascii_lowercase).as_deref() {
-        None | Some("false" | "0") => Ok(false),
-        Some("" | "true" | "1") => Ok(true),
-        Some(_) => Err(HttpError::invalid(format!("invalid {name}: use true or false"))),
     }
 }
 

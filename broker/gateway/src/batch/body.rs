@@ -12,6 +12,7 @@ use serde_json::value::RawValue;
 use crate::consuming::MESSAGES_MAX;
 use crate::error::HttpError;
 use crate::message::from_base64;
+use crate::naming::Naming;
 use crate::scheduling::Time;
 
 pub(super) const BODY_BYTES_MAX: usize = 4 << 20;
@@ -22,7 +23,7 @@ pub(super) struct NewMessage {
     pub(super) record: NewRecord,
     pub(super) partition: Option<i32>,
     pub(super) time: Option<Time>,
-    pub(super) id: Option<DeduplicationId>,
+    pub(super) naming: Option<Naming>,
 }
 
 #[derive(Deserialize)]
@@ -47,6 +48,8 @@ struct JsonMessage<'a> {
     timestamp_ms: Option<i64>,
     delay_ms: Option<i64>,
     id: Option<String>,
+    #[serde(default)]
+    replace: bool,
 }
 
 #[derive(Deserialize)]
@@ -96,8 +99,9 @@ fn parse_message(json: &RawValue) -> Result<NewMessage, HttpError> {
     let id = message.id.map(|id| id.parse::<DeduplicationId>()).transpose();
     let id = id.map_err(|why| HttpError::invalid(format!("invalid id: {why}")))?;
     id.iter().for_each(|id| id.add_to(&mut record));
+    let naming = Naming::of(id, message.replace, time, "the field `id`")?;
 
-    Ok(NewMessage { record, partition: message.partition, time, id })
+    Ok(NewMessage { record, partition: message.partition, time, naming })
 }
 
 /// A string is stored as its text, and any other JSON except null as it was written.

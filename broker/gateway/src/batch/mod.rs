@@ -25,7 +25,7 @@ use crate::appending::check_size;
 use crate::auth::Principal;
 use crate::error::{HttpError, json};
 use crate::gateway::Gateway;
-use crate::naming::{Stored, idempotency_key};
+use crate::naming::{Naming, Stored, idempotency_key};
 use crate::query::Query;
 use crate::scheduling::Scheduling;
 
@@ -41,9 +41,8 @@ struct Results<'a> {
 enum MessageResult<'a> {
     Done {
         partition: i32,
-        offset: i64,
-        #[serde(skip_serializing_if = "Option::is_none")]
-        duplicate: Option<bool>,
+        #[serde(flatten)]
+        stored: Stored,
     },
     Refused {
         partition: i32,
@@ -78,8 +77,10 @@ pub(crate) async fn produce(
 
     let messages = body::parse(&bytes)?;
     drop(bytes);
-    if messages.iter().any(|message| message.id.is_some()) {
-        gateway.check_deduplication()?;
+    // A replacement needs all that another message with an id needs.
+    let namings = messages.iter().filter_map(|message| message.naming.as_ref());
+    if let Some(naming) = namings.max_by_key(|naming| naming.replaces) {
+        gateway.check_naming(&principal, &name, naming)?;
     }
 
     let topic = gateway.topic_to_write(&principal, &name).await?;
@@ -102,7 +103,7 @@ fn place(
     // Messages without a key share one partition, so they keep their order.
     let keyless_partition = gateway.next_partition(topic);
 
-    let check = |NewMessage { mut record, partition, time, id }| {
+    let check = |NewMessage { mut record, partition, time, naming }| {
         record.timestamp_ms = time.map(|time| scheduling.timestamp(time)).transpose()?;
         check_size(&record, name, size_limit)?;
         if needs_key && record.key.is_none() {
@@ -110,20 +111,20 @@ fn place(
         }
 
         // Only the partition that has stored an id recognises it.
-        let by = record.key.as_deref().or(id.as_ref().map(|id| id.as_str().as_bytes()));
+        let by = record.key.as_deref().or(naming.as_ref().map(|Naming { id, .. }| id.as_str().as_bytes()));
         let by_key = || by.map(|by| partition_of(by, partitions as u32));
         let partition = partition.or_else(by_key).unwrap_or(keyless_partition);
         if !(0..partitions).contains(&partition) {
             let last = partitions - 1;
             return Err(HttpError::invalid(format!("invalid partition {partition}: use 0 to {last}")));
         }
-        Ok((partition, record, id))
+        Ok((partition, record, naming))
     };
 
     let mut placed = BTreeMap::<_, Vec<_>>::new();
     for (index, message) in messages.into_iter().enumerate() {
-        let (partition, record, id) = check(message).map_err(|error| in_message(index, error))?;
-        placed.entry(partition).or_default().push(Placed { index, record, id });
+        let (partition, record, naming) = check(message).map_err(|error| in_message(index, error))?;
+        placed.entry(partition).or_default().push(Placed { index, record, naming });
     }
     Ok(placed)
 }
@@ -131,19 +132,24 @@ fn place(
 /// As everywhere in this API, an error status other than 504 promises that nothing was written.
 fn respond(outcomes: &[Outcome]) -> Response {
     let results: Vec<_> = outcomes.iter().map(result_of).collect();
-    let mut errors = outcomes.iter().filter_map(|outcome| outcome.stored.as_ref().err());
-    let Some(first) = errors.next() else {
+    let errors = outcomes.iter().filter_map(|outcome| outcome.stored.as_ref().err());
+    // The neighbours of a conflicting id have no fault of their own.
+    let Some(first) = errors.clone().find(|error| error.status != StatusCode::FAILED_DEPENDENCY) else {
         return json(StatusCode::CREATED, &Results { results, error: None });
     };
 
-    let is_unchanged = results.iter().all(|result| matches!(result, MessageResult::Refused { .. }));
+    let is_unchanged = results.iter().all(|result| match result {
+        MessageResult::Done { stored, .. } => stored.is_duplicate() && first.status == StatusCode::CONFLICT,
+        MessageResult::Refused { .. } => true,
+        MessageResult::Unknown { .. } => false,
+    });
     let (status, error) = if is_unchanged {
         (first.status, format!("no message was written: {}", first.message))
     } else {
         let error = format!(
             "{} of {} messages were refused or have an unknown outcome, so check each result before you send a message \
              again. The first error is: {}",
-            1 + errors.count(),
+            errors.count(),
             results.len(),
             first.message
         );
@@ -156,9 +162,7 @@ fn respond(outcomes: &[Outcome]) -> Response {
 fn result_of(outcome: &Outcome) -> MessageResult<'_> {
     let partition = outcome.partition;
     match &outcome.stored {
-        Ok(Stored { offset, is_duplicate }) => {
-            MessageResult::Done { partition, offset: *offset, duplicate: *is_duplicate }
-        }
+        Ok(stored) => MessageResult::Done { partition, stored: *stored },
         Err(error) if error.status == StatusCode::GATEWAY_TIMEOUT => {
             MessageResult::Unknown { partition, error: &error.message }
         }

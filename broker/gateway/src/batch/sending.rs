@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use axum::http::StatusCode;
 use broker_core::record::builder::{self, NewRecord};
-use broker_core::record::named::{DeduplicationId, NAMED_RECORDS_MAX};
+use broker_core::record::named::NAMED_RECORDS_MAX;
 use broker_core::record::rejection_reason;
 use futures_util::{StreamExt, stream};
 use tokio::time::Instant;
@@ -15,7 +15,7 @@ use crate::appending::UNNUMBERED;
 use crate::error::HttpError;
 use crate::failed::{retry, unavailable};
 use crate::gateway::Gateway;
-use crate::naming::Stored;
+use crate::naming::{Naming, Stored};
 
 const PARTITIONS_AT_ONCE: usize = 32;
 /// No record batch is started after this time. The last one can take 30 s, and the connection closes after 60 s.
@@ -31,42 +31,50 @@ pub(super) struct Outcome {
 pub(super) struct Placed {
     pub(super) index: usize,
     pub(super) record: NewRecord,
-    pub(super) id: Option<DeduplicationId>,
+    pub(super) naming: Option<Naming>,
 }
 
-/// The messages of one record batch. Either all have ids, which differ, or none has.
+/// The messages of one record batch. Either all have ids, which differ, or none has. A replacement is alone.
 #[derive(Default)]
 struct Packed {
     indexes: Vec<usize>,
     records: Vec<NewRecord>,
-    ids: Vec<DeduplicationId>,
+    namings: Vec<Naming>,
     size: usize,
 }
 
 impl Packed {
     fn has_room(&self, message: &Placed, room: usize) -> bool {
-        let is_alike = match &message.id {
-            Some(id) => (1..NAMED_RECORDS_MAX).contains(&self.ids.len()) && !self.ids.contains(id),
-            None => self.ids.is_empty(),
+        let is_alike = match &message.naming {
+            Some(new) => {
+                let can_share = |known: &Naming| known.id != new.id && !known.replaces && !new.replaces;
+                (1..NAMED_RECORDS_MAX).contains(&self.namings.len()) && self.namings.iter().all(can_share)
+            }
+            None => self.namings.is_empty(),
         };
         is_alike && self.size + message.record.size() <= room
     }
 
-    fn add(&mut self, Placed { index, record, id }: Placed) {
+    fn add(&mut self, Placed { index, record, naming }: Placed) {
         self.size += record.size();
         self.indexes.push(index);
         self.records.push(record);
-        self.ids.extend(id);
+        self.namings.extend(naming);
     }
 
-    async fn append(&self, gateway: &Gateway, topic: &str, partition: i32) -> Result<Vec<Stored>, HttpError> {
-        if !self.ids.is_empty() {
-            return gateway.append_named(topic, partition, &self.ids, &self.records).await;
+    async fn append(
+        &self,
+        gateway: &Gateway,
+        topic: &str,
+        partition: i32,
+    ) -> Result<Vec<Result<Stored, HttpError>>, HttpError> {
+        if !self.namings.is_empty() {
+            return gateway.append_named(topic, partition, &self.namings, &self.records).await;
         }
 
         let bytes = builder::encode(UNNUMBERED, &self.records);
         let first = retry(|| gateway.append(topic, partition, bytes.clone())).await?;
-        Ok((first..).take(self.records.len()).map(Stored::at).collect())
+        Ok((first..).take(self.records.len()).map(|offset| Ok(Stored::at(offset))).collect())
     }
 }
 
@@ -126,10 +134,10 @@ async fn send_in_order(
         } else {
             batch.append(gateway, topic, partition).await.map_err(without_position)
         };
-        has_failed = stored.is_err();
+        has_failed = !stored.as_ref().is_ok_and(|all| all.iter().all(Result::is_ok));
 
         for (position, index) in batch.indexes.into_iter().enumerate() {
-            let stored = stored.as_ref().map(|all| all[position]).map_err(Clone::clone);
+            let stored = stored.as_ref().map_err(Clone::clone).and_then(|all| all[position].clone());
             outcomes.push((index, Outcome { partition, stored }));
         }
     }

@@ -10,7 +10,8 @@
 use std::collections::HashMap;
 use std::time::Duration;
 
-use broker_core::protocol::tags::{KEEP_BYTES_TAG, LINK_TAG};
+use broker_core::protocol::tags::{FIND_ID_TAG, KEEP_BYTES_TAG, LINK_TAG};
+use broker_core::record::named::IdHash;
 use broker_core::record::{Isolation, LeaderEpoch, Located, Offset};
 use broker_core::search::{Search, first_batch};
 use broker_core::service::start_keeping;
@@ -36,7 +37,7 @@ use crate::wire::{Api, Field, Shape};
 pub(super) const API: Api = Api {
     key: ApiKey::ListOffsets,
     versions: 1..=10,
-    needs: &[Need::topic(Operation::Describe)],
+    needs: &[Need::topic(Operation::Describe), Need::topic(Operation::Read)],
     fields: &[
         Field::new("replica id", Shape::Fixed(4)),
         Field::new("isolation level", Shape::Fixed(1)).since(2),
@@ -125,6 +126,11 @@ pub(super) async fn answer(mut call: Call<'_>) -> Result<Response, CallError> {
         for partition in &topic.partitions {
             let count = searches.entry(partition.partition_index).or_default();
             *count += 1;
+            // A deduplication id is content of a record.
+            let allowed = match wanted_id(partition) {
+                Some(_) => call.authorizer().topic(Operation::Read, &topic.name),
+                None => allowed,
+            };
             let admission = match allowed {
                 Ok(()) if *count > SEARCHES_MAX => Err(ResponseError::InvalidRequest),
                 Ok(()) => Wanted::from_tag(partition)
@@ -159,7 +165,11 @@ pub(super) async fn answer(mut call: Call<'_>) -> Result<Response, CallError> {
             };
 
             let is_link_wanted = found.is_ok() && partition.unknown_tagged_fields.contains_key(&LINK_TAG);
+            let id = wanted_id(partition).filter(|_| found.is_ok());
             let mut response = response(partition, found, version);
+            if let Some(job) = id.and_then(|id| job_with_id(call.backend(), &topic.name, partition, id)) {
+                response.unknown_tagged_fields.insert(FIND_ID_TAG, job.into());
+            }
             if is_link_wanted && let Some(state) = link_state(call.backend(), &topic.name, partition) {
                 response.unknown_tagged_fields.insert(LINK_TAG, state.into());
             }
@@ -171,6 +181,20 @@ pub(super) async fn answer(mut call: Call<'_>) -> Result<Response, CallError> {
     }
 
     call.answer(&ListOffsetsResponse::default().with_topics(topics))
+}
+
+fn wanted_id(partition: &ListOffsetsPartition) -> Option<IdHash> {
+    partition.unknown_tagged_fields.get(&FIND_ID_TAG)?[..].try_into().ok().map(IdHash)
+}
+
+/// The content of [`FIND_ID_TAG`] in a response.
+fn job_with_id(
+    backend: &dyn Backend,
+    topic: &str,
+    requested: &ListOffsetsPartition,
+    id: IdHash,
+) -> Option<Vec<u8>> {
+    serde_json::to_vec(&backend.partition(topic.into(), requested.partition_index).ok()?.find_id(id)).ok()
 }
 
 /// The content of [`LINK_TAG`].

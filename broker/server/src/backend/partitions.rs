@@ -5,11 +5,10 @@ use std::time::Duration;
 use async_trait::async_trait;
 use broker_core::link::CheckedCopy;
 use broker_core::partition::{Aging, Command, PartitionReader, producers_of};
-use broker_core::record::named::BatchIds;
+use broker_core::record::named::{BatchIds, Repeat};
 use broker_core::record::{
     CheckedBatch, Compression, LeaderEpoch, MAX_BATCH_BYTES, Offset, RecordRules, now_ms,
 };
-use broker_core::service::share::SharePartitions;
 use broker_core::service::{
     ActiveProducer, BatchRules, Leadership, PartitionError, PartitionRead, PartitionView, Partitions,
     Pending, Produced, RackBrokers, TopicKey,
@@ -117,7 +116,7 @@ impl ClusterBackend {
     }
 
     /// See [`Partitions::start_produce`].
-    async fn append(
+    pub(super) async fn append(
         &self,
         topic: &str,
         partition: i32,
@@ -269,22 +268,20 @@ impl Partitions for ClusterBackend {
         &self,
         topic: &str,
         partition: i32,
-        (batch, claims): (CheckedBatch, BatchIds),
+        batch: (CheckedBatch, BatchIds),
         timeout: Duration,
     ) -> Result<Pending, PartitionError> {
-        let begun = Instant::now();
-        self.check_deduplication(topic, partition, &claims, timeout).await?;
-        // This comes second, so that a repeat is reported as a repeat. No Kafka client sends a named batch.
-        self.admit_jobs(topic, partition, &batch, timeout.saturating_sub(begun.elapsed())).await?;
+        self.append_named(topic, partition, batch, timeout).await
+    }
 
-        self.append(
-            topic,
-            partition,
-            batch,
-            timeout.saturating_sub(begun.elapsed()),
-            ProposeOptions::default(),
-        )
-        .await
+    async fn replace_job(
+        &self,
+        topic: &str,
+        partition: i32,
+        batch: (CheckedBatch, BatchIds),
+        timeout: Duration,
+    ) -> Result<(Produced, Option<Repeat>), PartitionError> {
+        self.append_replacement(topic, partition, batch, timeout).await
     }
 
     async fn start_copy(

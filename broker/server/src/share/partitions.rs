@@ -27,7 +27,7 @@ use crate::backend::partitions::Usage;
 
 impl ClusterBackend {
     /// The runtime of a partition, which starts if it has none in this epoch.
-    pub(super) fn share_runtime(
+    pub(crate) fn share_runtime(
         &self,
         group: GroupId,
         reader: &PartitionReader,

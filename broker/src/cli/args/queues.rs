@@ -68,8 +68,11 @@ pub enum JobQueueCommand {
         /// The queue's name.
         name: String,
         /// The ids of the jobs, such as 0:17.
-        #[arg(required = true, value_name = "JOB")]
+        #[arg(required_unless_present = "id", value_name = "JOB", value_parser = job_id)]
         jobs: Vec<JobId>,
+        /// Show the job with this deduplication id.
+        #[arg(long, value_name = "ID", conflicts_with = "jobs")]
+        id: Option<DeduplicationId>,
         /// Print only the value of each job, byte for byte.
         #[arg(long, conflicts_with = "json")]
         raw: bool,
@@ -97,8 +100,11 @@ pub enum JobQueueCommand {
         /// The queue's name.
         name: String,
         /// The ids of the jobs, such as 0:17.
-        #[arg(required_unless_present = "key", value_name = "JOB")]
+        #[arg(required_unless_present_any = ["key", "id"], value_name = "JOB", value_parser = job_id)]
         jobs: Vec<JobId>,
+        /// Cancel the job with this deduplication id.
+        #[arg(long, value_name = "ID", conflicts_with_all = ["jobs", "key"])]
+        id: Option<DeduplicationId>,
         /// Cancel all unfinished jobs with this key.
         #[arg(long, short, conflicts_with = "jobs")]
         key: Option<OsString>,
@@ -106,8 +112,8 @@ pub enum JobQueueCommand {
         #[command(flatten)]
         at: Bootstrap,
     },
-    /// Send the failed jobs of a queue again. Each redrive continues where the last redrive stopped. For a held job, use
-    /// `queue retry` instead.
+    /// Send the failed jobs of a queue again. Each redrive continues where the last redrive stopped. For a held job,
+    /// use `queue retry` instead.
     Redrive {
         /// The queue's name.
         name: String,
@@ -183,10 +189,15 @@ pub struct SendArgs {
     /// The jobs, and where they go.
     #[command(flatten)]
     pub records: ProduceArgs,
-    /// Name the job, so that the queue stores it only once. For 24 hours (job.id.window.ms), a repeat with this id
-    /// stores nothing, and prints where the first job is. Needs exactly one job.
+    /// The job's deduplication id, with which the queue stores the job only once. A repeat stores nothing, and prints
+    /// what has become of the first job. The queue remembers the id while the job is unfinished, and otherwise for 24
+    /// hours after the send (job.id.window.ms), unless the partition exceeds job.id.max.count. Needs exactly one job.
     #[arg(long, value_name = "ID")]
     pub id: Option<DeduplicationId>,
+    /// Cancel the earlier job with this --id, and store the new job in the same step. This reschedules a job, or sends
+    /// a job again that has ended. A running job is not replaced. Use the same key as for the earlier job.
+    #[arg(long, requires = "id")]
+    pub replace: bool,
 }
 
 /// The flags of `flotilla queue create`.
@@ -198,9 +209,9 @@ pub struct CreateQueueArgs {
     /// parallel. --ordered=false turns the order off again.
     #[arg(long, value_name = "BOOL", num_args = 0..=1, require_equals = true, default_missing_value = "true")]
     pub ordered: Option<bool>,
-    /// What an ordered queue does when a job is rejected or out of attempts. With hold, the job blocks its key until you
-    /// retry or discard the job. With continue, the job becomes a dead letter, and the key's next job runs. Default:
-    /// continue.
+    /// What an ordered queue does when a job is rejected or out of attempts. With hold, the job blocks its key until
+    /// you retry or discard the job. With continue, the job becomes a dead letter, and the key's next job runs.
+    /// Default: continue.
     #[arg(long, value_name = "hold|continue")]
     pub on_failure: Option<OnFailure>,
     /// How many attempts a job gets before it has failed for good, from 1 to 25. Default: 5.
@@ -247,6 +258,10 @@ pub enum JobFilter {
     Delayed,
     /// The held jobs, and the jobs whose dead letters await a redrive.
     Failed,
+}
+
+fn job_id(text: &str) -> Result<JobId, String> {
+    text.parse().map_err(|why| format!("{why}. For a deduplication id, use --id"))
 }
 
 fn job_filter(text: &str) -> Result<JobFilter, &'static str> {

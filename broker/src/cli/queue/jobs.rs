@@ -90,6 +90,7 @@ pub(super) fn list(
 pub(super) fn show(
     name: &str,
     ids: &[JobId],
+    is_cancelled: bool,
     is_raw: bool,
     at: &Bootstrap,
     out: &mut impl Write,
@@ -101,6 +102,7 @@ pub(super) fn show(
         let job =
             topic.show_job(name, id, None).wait().map_err(|error| failure("show a job of", name, error))?;
         let job = job.ok_or_else(|| Failure::new(format!("queue '{name}' has no job {id}")))?;
+        let job = job.with_cancellation(is_cancelled);
 
         if at.json {
             writeln!(out, "{}", json!(job))?;

@@ -3,9 +3,10 @@
 //! - `manage`: creates, pauses, purges and deletes a queue. `retention` changes both its topics.
 //! - `send`: sends jobs. `change` cancels and retries them.
 //! - `describe`: lists and describes queues. `jobs` lists and shows jobs, and `failed` lists and discards failed jobs.
-//! - `keys`: says which job blocks a key.
+//! - `keys`: says which job blocks a key. `by_id` finds the job with a deduplication id.
 //! - `work`: takes jobs, and runs a command for each.
 
+mod by_id;
 mod change;
 mod describe;
 mod failed;
@@ -27,6 +28,7 @@ use flotilla_ops::confirm::confirmed;
 use flotilla_ops::note;
 use kafka_protocol::ResponseError;
 
+use self::by_id::selected;
 use super::args::{Bootstrap, JobQueueCommand, RedriveArgs};
 use super::connect::{Wait, client, failed};
 use super::failure::Failure;
@@ -50,9 +52,13 @@ pub(super) fn run(command: JobQueueCommand) -> Result<(), Failure> {
         JobQueueCommand::Jobs { name, state, key, max, at } => {
             jobs::list(&name, state, key.as_deref().map(OsStrExt::as_bytes), max as usize, &at, out)
         }
-        JobQueueCommand::Show { name, jobs, raw, at } => jobs::show(&name, &jobs, raw, &at, out),
+        JobQueueCommand::Show { name, jobs, id, raw, at } => {
+            let (jobs, is_cancelled) = selected(&name, jobs, id.as_ref(), &at)?;
+            jobs::show(&name, &jobs, is_cancelled, raw, &at, out)
+        }
         JobQueueCommand::Retry { name, jobs, all, at } => change::retry(&name, &jobs, all, &at, out),
-        JobQueueCommand::Cancel { name, jobs, key, at } => {
+        JobQueueCommand::Cancel { name, jobs, id, key, at } => {
+            let (jobs, _) = selected(&name, jobs, id.as_ref(), &at)?;
             change::cancel(&name, &jobs, key.as_deref().map(OsStrExt::as_bytes), &at, out)
         }
         JobQueueCommand::Redrive { name, options, at } => {

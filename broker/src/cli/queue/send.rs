@@ -9,13 +9,17 @@ use super::check_exists;
 use super::describe::pause_notice;
 use crate::cli::args::SendArgs;
 use crate::cli::connect::{Wait, client};
+use crate::cli::deduplication::Naming;
 use crate::cli::failure::Failure;
 use crate::cli::produce::{self, SendOptions, Sent};
 
 /// How many ids are printed without `--json`.
 const SHOWN_IDS: usize = 100;
 
-pub(super) fn run(SendArgs { records: args, id }: SendArgs, out: &mut impl Write) -> Result<(), Failure> {
+pub(super) fn run(
+    SendArgs { records: args, id, replace }: SendArgs,
+    out: &mut impl Write,
+) -> Result<(), Failure> {
     let name = args.topic.clone();
     let is_json = args.at.json;
     let client = client(&args.at);
@@ -25,7 +29,7 @@ pub(super) fn run(SendArgs { records: args, id }: SendArgs, out: &mut impl Write
     let options = SendOptions {
         clock: client.queue_outlook(&name).wait(),
         most_ids: if is_json { usize::MAX } else { SHOWN_IDS },
-        id,
+        naming: id.map(|id| Naming { id, replaces: replace }),
         refuses_late_jobs: true,
     };
     let Sent { text, mut json, ids, stored } = produce::send(args, options)?;

@@ -43,7 +43,7 @@ def test_whole_queue(case: Case) -> None:
 def test_ordered_queue(case: Case) -> None:
     site = case.start()
     site.command("queue", "create", "mail", "--ordered")
-    site.command("queue", "send", "mail", "--key=a", "--delay=7d", "a1")
+    site.command("queue", "send", "mail", "--key=a", "--delay=7d", "--id=reminder", "a1")
     site.command("queue", "send", "mail", "--key-separator=:", "a:a2", "b:b1", "b:b2")
     site.command("queue", "work", "mail", "--count=1", "--", "true")
     site.wait_backed_up(POSITIONS_MS)
@@ -54,6 +54,9 @@ def test_ordered_queue(case: Case) -> None:
     ran = [target.command("queue", "work", "mail", *show) for target in (site, spare)]
     case.check("the same job runs next, with the same identity", ran[0] == ran[1] and ran[0].startswith("b2 "), ran)
     case.check("its key blocks a job", "a2" in spare.command("queue", "jobs", "mail", "--state=blocked"))
+
+    repeat = spare.command("queue", "send", "mail", "--key=a", "--delay=7d", "--id=reminder", "a1")
+    case.check("the id of a restored job is remembered", "That job is scheduled" in repeat, repeat)
 
     site.command("queue", "send", "mail", "--id=lost", "password reset")
     sent = spare.command("queue", "send", "mail", "--id=lost", "password reset")

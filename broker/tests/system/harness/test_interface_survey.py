@@ -59,6 +59,21 @@ class Interface(unittest.TestCase):
         self.assertEqual(recording.read(self.folder), {OLD})
         self.assertFalse((self.folder / "page.md").exists())
 
+    def test_a_new_key_may_have_a_hyphen_only_beside_such_keys(self) -> None:
+        with self.assertRaisesRegex(recording.HyphenatedKeys, r"\.leader-id$"):
+            recording.write({OLD, OLD._replace(text=".leader-id")}, {}, self.folder)
+        self.assertEqual(recording.read(self.folder), {OLD})
+
+        recorded = {Name("json", "queue send", ".due-ms"), Name("json", "queue send", ".old-jobs[].id")}
+        for subject, path, is_refused in (
+            ("queue send", ".sent-ms", False),
+            ("queue send (repeated)", ".due-ms", False),
+            ("queue send", ".old-jobs[].due_ms", False),
+            ("queue send", ".old-jobs[].due-ms", True),
+            ("queue show", ".due-ms", True),
+        ):
+            self.assertEqual(bool(recording.hyphenated({Name("json", subject, path)}, recorded)), is_refused, path)
+
     def test_a_missing_or_different_page_is_stale(self) -> None:
         page = self.folder / "page.md"
         self.assertTrue(recording.stale({page: "old\n"}))

@@ -24,6 +24,8 @@ def main() -> None:
         added = recording.write(found.names, found.texts)
     except recording.BrokenPromise as gone:
         sys.exit("\n  ".join(["nothing was recorded, because programs rely on these missing names:", *gone.args]))
+    except recording.HyphenatedKeys as keys:
+        sys.exit("\n  ".join(["nothing was recorded, because these new JSON keys must use underscores:", *keys.args]))
     print(*added, f"recorded {len(found.names)} names, of which {len(added)} are new", sep="\n")
 
 

@@ -20,6 +20,10 @@ class BrokenPromise(Exception):
     """Recorded names are gone. The arguments list them."""
 
 
+class HyphenatedKeys(Exception):
+    """New JSON keys have hyphens where underscores belong. The arguments list them."""
+
+
 def read(folder: Path = FOLDER) -> set[Name]:
     names = set()
     for file in folder.glob("*.txt"):
@@ -33,10 +37,13 @@ def read(folder: Path = FOLDER) -> set[Name]:
 
 
 def write(names: set[Name], texts: dict[Path, str], folder: Path = FOLDER) -> list[str]:
-    """Writes the names and the generated texts, unless that would drop a name. Returns the new names."""
+    """Writes the names and the generated texts, and returns the new names. Refuses to drop or misspell a name."""
     recorded = read(folder)
     if gone := missing(recorded, names):
         raise BrokenPromise(*gone)
+    if keys := hyphenated(names, recorded):
+        raise HyphenatedKeys(*keys)
+
     files = dict(texts)
     for (kind, subject), group in groupby(sorted(names), lambda name: name[:2]):
         file = folder / f"{kind}.txt"
@@ -49,6 +56,20 @@ def write(names: set[Name], texts: dict[Path, str], folder: Path = FOLDER) -> li
 
 def missing(expected: set[Name], present: set[Name]) -> list[str]:
     return [": ".join(name) for name in sorted(expected - present)]
+
+
+def hyphenated(names: set[Name], recorded: set[Name]) -> list[str]:
+    """The new JSON keys with a hyphen whose object has no recorded key with a hyphen."""
+
+    def has_hyphen(name: Name) -> bool:
+        return name.kind == "json" and "-" in name.text.rpartition(".")[2]
+
+    def object_of(name: Name) -> tuple[str, str]:
+        """All cases of a command or a request share their objects."""
+        return name.subject.partition(" (")[0], name.text.rpartition(".")[0]
+
+    allowed = {object_of(name) for name in recorded if has_hyphen(name)}
+    return [": ".join(name) for name in sorted(names - recorded) if has_hyphen(name) and object_of(name) not in allowed]
 
 
 def stale(texts: dict[Path, str]) -> list[str]:

@@ -1,8 +1,11 @@
-"""A job with an id is stored once, and every job has an identity that a retry or a redrive keeps."""
+"""A job with a deduplication id is stored once, and every job has an identity that a retry or a redrive keeps."""
 
 import zlib
 from concurrent.futures import ThreadPoolExecutor
+from datetime import UTC, datetime
 
+from linked import Link
+from system.security.https import HttpsClient, require_logins
 from until import until
 
 from .http_queue import WITHIN, HttpQueue
@@ -22,7 +25,7 @@ def test_senders_at_all_brokers_store_one_job_through_a_kill_and_a_restart(start
     with ThreadPoolExecutor(12) as senders:
         answers = list(senders.map(lambda _: _post(queue, "daily"), range(12)))
     (first,) = [answer for status, answer in answers if status == 201]
-    repeat = (200, first | {"duplicate": True})
+    repeat = (200, first | {"duplicate": True, "state": "waiting"})
     assert not first["duplicate"] and answers.count(repeat) == 11
 
     leader = nodes.json("topic", "describe", "mail")["partitions"][first["partition"]]["leader"]
@@ -85,19 +88,207 @@ def test_a_reused_or_invalid_id_is_refused_and_stores_nothing(start_node):
     assert queue.counts()["waiting"] == 1
 
 
-def test_ids_expire_and_a_shortened_window_is_reported(start_node):
+def test_a_conflicting_id_does_not_blame_its_neighbours(start_node):
     node = start_node()
     node.run("queue", "create", "mail")
-    node.run("topic", "alter", "mail", "--config=job.id.max.count=2")
     queue = HttpQueue([node], "mail")
-    assert [_post(queue, job_id)[0] for job_id in "abcca"] == [201, 201, 201, 200, 201]
+    queue.send({"id": "stored", "value": "job"}, {"id": "taken", "value": "first"})
+
+    messages = [{"id": name, "value": "job"} for name in ("new", "stored", "taken")]
+    status, answer = queue.call("POST", "/topics/mail/batch", {"messages": messages})
+    new, stored, taken = answer["results"]
+    assert status == 409 and "'taken'" in answer["error"] and "use a new id" in taken["error"]
+    assert new["result"] == "refused" and "again unchanged" in new["error"]
+    assert (stored["result"], stored["duplicate"], stored["offset"]) == ("done", True, 0)
+    assert queue.counts()["waiting"] == 2
+
+
+def test_ids_expire_and_a_shortened_window_is_reported(start_node):
+    node = start_node()
+    node.run("topic", "create", "mail", "--partitions=1", "--config=job.id.max.count=2")
+    topic = HttpQueue([node], "mail")
+    assert [_post(topic, job_id)[0] for job_id in "abcca"] == [201, 201, 201, 200, 201]
 
     node.wait_notice("remembers the deduplication ids of topic 'mail' for only", "limit of 2 ids")
     assert node.metric("flotilla_job_ids") == 2 and 0 < node.metric("flotilla_job_id_window_seconds") < 86_400
 
     node.run("topic", "alter", "mail", "--config=job.id.window.ms=1000")
     until("an idle partition forgets its ids", lambda: node.metric("flotilla_job_ids") == 0, WITHIN, every=0.5)
-    assert _post(queue, "a", b"another job")[0] == 201
+    assert _post(topic, "a", b"another job")[0] == 201
+
+
+def test_an_id_outlives_its_window_while_its_job_is_unfinished(start_node):
+    node = start_node()
+    node.run("queue", "create", "mail")
+    node.run("topic", "alter", "mail", "--config=job.id.window.ms=1000", "--config=job.id.max.count=1")
+    queue = HttpQueue([node], "mail")
+    assert [_post(queue, job_id)[0] for job_id in "abc"] == [201] * 3
+
+    until("the window has passed", lambda: node.metric("flotilla_job_ids_unfinished") == 3, WITHIN, every=0.5)
+    assert [_post(queue, job_id)[0] for job_id in "abc"] == [200] * 3
+
+    node.run("topic", "alter", "mail", "--config=job.id.max.unfinished=2")
+    node.wait_notice("forgets the deduplication ids of the oldest unfinished jobs in queue 'mail'", "limit of 2 ids")
+    node.run("queue", "cancel", "mail", "--id=b")
+    assert [_post(queue, job_id)[0] for job_id in "cab"] == [200, 201, 201]
+
+
+def test_a_repeat_says_what_has_become_of_the_first_job(start_node):
+    node = start_node()
+    node.run("queue", "create", "mail", "--max-fetch=0", "--lock=5m")
+    queue = HttpQueue([node], "mail")
+    queue.send(*({"id": state, "value": state} for state in ("finished", "failed", "running")))
+    finished, failed, _ = queue.take("finished", "failed", "running")
+    queue.accept(finished)
+    queue.ack("reject", failed)
+    queue.send({"id": "waiting", "value": "waiting"}, {"id": "cancelled", "value": "cancelled"})
+    assert queue.call("POST", "/topics/mail/cancel?consumer=mail&id=cancelled")[0] == 200
+    due_ms = node.json("queue", "send", "mail", "--id=scheduled", "--delay=1h", "scheduled")["due-ms"]
+
+    for state in ("waiting", "scheduled", "running", "finished", "failed", "cancelled"):
+        assert _post(queue, state, state.encode())[1]["state"] == state
+        assert node.json("queue", "send", "mail", f"--id={state}", state)["state"] == state
+        if state != "failed":
+            assert node.json("queue", "show", "mail", f"--id={state}")["state"] == state
+            assert queue.call("GET", f"/queues/mail/jobs?id={state}")[1]["state"] == state
+
+    again = node.run("queue", "send", "mail", "--id=cancelled", "cancelled")
+    assert "was cancelled" in again.stdout and "--replace" in again.stderr
+
+    assert _post(queue, "scheduled", b"scheduled", f"timestamp_ms={due_ms}")[0] == 200
+    status, answer = _post(queue, "scheduled", b"scheduled", f"timestamp_ms={due_ms + 1}")
+    assert status == 409 and "another due time" in answer["error"]
+    _, answer = _post(queue, "scheduled", b"scheduled", "delay_ms=7200000")
+    assert answer["due_differs"] and due_ms <= answer["due_ms"] <= due_ms + 100, "the leader rounds due times up"
+
+    later = datetime.fromtimestamp(due_ms // 1000 + 60, UTC).isoformat()
+    for words, code, cause in (
+        (("send", "mail", "--id=scheduled", f"--at={later}", "scheduled"), 1, "another due time"),
+        (("show", "mail", "invoice-17"), 2, "--id"),
+        (("cancel", "mail", "--id=unknown"), 1, "no job with the deduplication id 'unknown'"),
+    ):
+        refused = node.run("queue", *words, check=False)
+        assert refused.returncode == code and cause in refused.stderr, refused
+
+
+def test_a_replacement_takes_the_place_of_any_job_that_is_not_running(start_node):
+    node = start_node()
+    node.run("queue", "create", "mail", "--ordered", "--on-failure=hold", "--max-fetch=0", "--lock=5m")
+    queue = HttpQueue([node], "mail")
+
+    def replace(value: str, *flags: str) -> tuple[str | None, str | None]:
+        sent = node.json("queue", "send", "mail", "--id=visit", "--key=ann", "--replace", *flags, value)
+        return sent["replaced"], sent["replaced_state"]
+
+    assert replace("first", "--delay=1h") == (None, None)
+    assert replace("second") == ("0:0", "scheduled")
+    assert replace("third") == ("0:1", "waiting")
+    (running,) = queue.take("third")
+
+    refused = node.run("queue", "send", "mail", "--id=visit", "--key=ann", "--replace", "job", check=False)
+    assert refused.returncode == 1 and "a worker is running" in refused.stderr
+    assert _post(queue, "visit", query="key=ann&replace=true")[0] == 409
+
+    queue.ack("reject", running)
+    queue.wait_counts(held=1)
+    assert replace("fourth") == ("0:2", "failed")
+    queue.accept(*queue.take("fourth"))
+    assert replace("fifth") == ("0:3", "finished")
+    node.run("queue", "cancel", "mail", "--id=visit")
+
+    # The same request again, as after an unknown outcome.
+    query = f"key=ann&replace=true&timestamp_ms={running['timestamp_ms']}"
+    status, answer = _post(queue, "visit", b"sixth", query)
+    assert (status, answer["replaced"], answer["replaced_state"]) == (201, "0:4", "cancelled")
+    queue.accept(*queue.take("sixth"))
+    status, answer = _post(queue, "visit", b"sixth", query)
+    assert (status, answer["offset"], answer["state"]) == (200, 5, "finished")
+
+    node.run("topic", "create", "events")
+    status, answer = _post(HttpQueue([node], "events"), "visit", query="replace=true")
+    assert status == 409 and "no queue" in answer["error"]
+
+
+def test_replacements_leave_one_job_for_each_id_through_a_kill(start_nodes):
+    nodes = start_nodes(3, restore_after=600)
+    nodes.run("queue", "create", "mail", "--max-fetch=0")
+    queue = HttpQueue(list(nodes.members.values()), "mail")
+    leader = nodes.json("topic", "describe", "mail")["partitions"][0]["leader"]
+
+    def reschedule(name: str) -> None:
+        for number in range(20):
+            if (name, number) == ("a", 10):
+                nodes[leader].process.kill()
+            queue.send({"id": name, "value": f"{name}{number}", "delay_ms": 3_600_000, "replace": True})
+            queue.lease()
+
+    with ThreadPoolExecutor(4) as senders:
+        list(senders.map(reschedule, "abcd"))
+    nodes.run("queue", "retry", "mail", "--all")
+    queue.take("a19", "b19", "c19", "d19")
+
+
+def test_a_replacement_needs_the_permissions_for_cancelling(start_nodes):
+    nodes = start_nodes(1, with_tls=True)
+    ann = HttpsClient(nodes, "ann")
+    root = HttpsClient(nodes, "root")
+    nodes.run("queue", "create", "mail")
+    nodes.run("acl", "allow", "ann", "write", "--topic", "mail")
+    require_logins(nodes)
+    as_ann = ("--client-cert", ann.certificate, "--client-key", ann.certificate)
+    as_root = ("--client-cert", root.certificate, "--client-key", root.certificate)
+    nodes.run("queue", "send", "mail", "--id=visit", "job", *as_ann)
+
+    def attempts() -> tuple[int, int]:
+        body = {"messages": [{"id": "visit", "value": "job", "replace": True}]}
+        sent = nodes.run("queue", "send", "mail", "--id=visit", "--replace", "job", *as_ann, check=False)
+        assert sent.returncode == 0 or "read on group 'mail'" in sent.stderr, sent
+        return ann.send("POST", "/topics/mail/batch", body)[0], sent.returncode
+
+    assert attempts() == (403, 1)
+    nodes.run("acl", "allow", "ann", "read", "--topic", "mail", "--group", "other", *as_root)
+    assert attempts() == (403, 1)
+    nodes.run("acl", "allow", "ann", "read", "--topic", "mail", "--group", "mail", *as_root)
+    assert attempts() == (201, 0)
+
+
+def test_a_cluster_below_level_14_has_ids_but_no_replacements(start_node):
+    node = start_node("--max-feature-level", 13)
+    node.run("queue", "create", "mail")
+    node.run("queue", "send", "mail", "--id=visit", "job")
+    repeat = node.json("queue", "send", "mail", "--id=visit", "job")
+    assert (repeat["duplicate"], repeat["state"]) == (True, None)
+
+    for command in (
+        ("queue", "send", "mail", "--id=visit", "--replace", "job"),
+        ("topic", "alter", "mail", "--config=job.id.max.unfinished=5"),
+    ):
+        refused = node.run(*command, check=False)
+        assert refused.returncode == 1 and "upgrade" in refused.stderr, refused
+    node.run("queue", "cancel", "mail", "--id=visit")
+
+
+def test_a_standby_remembers_the_ids(stage, start_node):
+    source = start_node(name="source")
+    destination = start_node()
+    source.run("queue", "create", "mail")
+    queue = HttpQueue([source], "mail")
+    queue.send({"id": "done", "value": "job"}, {"id": "visit", "value": "old", "delay_ms": 3_600_000})
+    queue.accept(*queue.take("job"))
+    queue.send({"id": "visit", "value": "job", "delay_ms": 7_200_000, "replace": True})
+
+    link = Link(stage, source.bootstrap, destination.bootstrap)
+    link.start()
+    until("the standby has caught up", lambda: link.command("verify").returncode == 0, WITHIN, every=0.5)
+    promoted = link.command("promote")
+    assert promoted.returncode == 0, promoted.stderr
+
+    queue = HttpQueue([destination], "mail")
+    repeats = [_post(queue, job_id)[1] for job_id in ("done", "visit")]
+    assert [(repeat["offset"], repeat["state"]) for repeat in repeats] == [(0, "finished"), (2, "scheduled")]
+    assert _post(queue, "visit", b"new", "replace=true")[1]["replaced"] == "0:2"
+    queue.take("new")
+    assert [job["id"] for job in destination.json("queue", "jobs", "mail")["jobs"]] == ["0:3"]
 
 
 def test_an_identity_outlasts_retries_and_redrives_but_not_its_queue(start_node):

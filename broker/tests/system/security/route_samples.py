@@ -96,6 +96,7 @@ BROKER = [
     Sample("GET /topics/{topic}/dead-letters", WORKER, CONSUMER),
     Sample("POST /topics/{topic}/discard", WORKER, ONE_JOB),
     Sample("POST /topics/{topic}/redrive", WORKER, CONSUMER),
+    Sample("GET /queues/{queue}/jobs", WORKER, "id=first"),
     Sample("GET /queues/{queue}/jobs/{job}", WORKER),
     Sample("POST /queues/{queue}/retry", WORKER, "all=true"),
     Sample("POST /queues/{queue}/purge", WORKER),

@@ -16,6 +16,7 @@ def test_the_interface_is_as_recorded(stage, report):
     report.check_none(
         "no name is new; else record it with `.ci/interface record`", recording.missing(found.names, recorded), shown=50
     )
+    report.check_none("each new JSON key uses underscores", recording.hyphenated(found.names, recorded))
     report.check_none("the survey, the source and the OpenAPI documents agree", coverage.gaps(found.names))
     served = {exchange.program: exchange.text for exchange in found.exchanges if exchange.target == "/openapi.yaml"}
     for program, file in openapi.FILES.items():

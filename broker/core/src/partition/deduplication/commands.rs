@@ -35,7 +35,7 @@ pub struct FollowJobs {
     pub max_unfinished: u64,
 }
 
-/// The share group that has the name of the topic.
+/// The share group that reads the topic, and has its name.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum FollowedQueue {
     /// The topic is no queue, so only the window applies.
@@ -65,10 +65,11 @@ impl DeduplicationPolicy {
         };
 
         let is_copied_queue = configs.link_source().is_some() && configs.delivery_delay().is_some();
-        let queue = match metadata.share_group(topic.name.as_str()) {
-            Some(group) if configs.delivery_delay().is_some() => FollowedQueue::Group(group.number),
+        let queue = match metadata.share_groups_of(topic.id).find(|group| *group.name == *topic.name.as_str())
+        {
+            Some(group) => FollowedQueue::Group(group.number),
             None if is_copied_queue => FollowedQueue::Awaited,
-            _ => FollowedQueue::None,
+            None => FollowedQueue::None,
         };
         let follow = FollowJobs { queue, max_unfinished: configs.deduplication_max_unfinished() };
 

@@ -19,8 +19,8 @@ pub(in crate::partition) struct PendingIds {
 }
 
 impl PendingIds {
-    /// Whether the leader must refuse a batch at `at`: it repeats an id of the appended state, or is a replacement without a
-    /// permit.
+    /// Whether the leader must refuse a batch at `at`: it repeats an id of the appended state, or is a replacement
+    /// without a permit.
     pub(in crate::partition) fn refuse(&self, at: LogId, batch: &Bytes, state: &PartitionState) -> bool {
         let Some(ids) = BatchIds::of(batch) else { return false };
         if ids.iter().any(|hashed| self.counts.contains_key(&hashed.id)) {

@@ -14,13 +14,13 @@ use parking_lot::Mutex;
 use crate::record::named::{HashedId, IdHash};
 use crate::record::{LeaderEpoch, Offset};
 
-/// Allows the leader of one epoch to replace one job by one other job, until the permit is revoked or dropped.
+/// Allows the leader of one epoch to replace one job by one other job, while the permit is open.
 #[derive(Debug)]
 pub struct ReplacementPermit {
     epoch: LeaderEpoch,
     new: HashedId,
     earlier: Option<Offset>,
-    is_revoked: AtomicBool,
+    is_open: AtomicBool,
     is_used: AtomicBool,
 }
 
@@ -30,10 +30,16 @@ impl ReplacementPermit {
         self.earlier
     }
 
+    /// Allows the replacement. Call it once the earlier job is withheld, because an earlier attempt of the same request
+    /// may still be on its way to the log.
+    pub fn open(&self) {
+        self.is_open.store(true, Ordering::SeqCst);
+    }
+
     /// Refuses the replacement from now on. The node may be appending it at this moment, so
     /// [`is_used`](Self::is_used) is final only once a later proposal is applied.
     pub fn revoke(&self) {
-        self.is_revoked.store(true, Ordering::SeqCst);
+        self.is_open.store(false, Ordering::SeqCst);
     }
 
     /// Whether the replacement is in the log. It is then committed before any later entry of this leader.
@@ -64,7 +70,7 @@ impl Permits {
             epoch,
             new,
             earlier,
-            is_revoked: AtomicBool::new(false),
+            is_open: AtomicBool::new(false),
             is_used: AtomicBool::new(false),
         });
         permits.insert(new.id, Arc::downgrade(&permit));
@@ -74,7 +80,7 @@ impl Permits {
     /// Whether the leader of `epoch` may append a replacement for the job that has the id now.
     pub(super) fn allow(&self, epoch: LeaderEpoch, new: &HashedId, earlier: Option<Offset>) -> bool {
         self.find(epoch, new).is_some_and(|permit| {
-            let is_open = !permit.is_revoked.load(Ordering::SeqCst) && !permit.is_used();
+            let is_open = permit.is_open.load(Ordering::SeqCst) && !permit.is_used();
             is_open && (earlier.is_none() || earlier == permit.earlier)
         })
     }

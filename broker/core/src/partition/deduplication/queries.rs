@@ -8,7 +8,7 @@ use super::permit::ReplacementPermit;
 use super::table::{DeduplicationIds, Entry, NO_TIMESTAMP, SLACK_MS};
 use crate::partition::Command;
 use crate::partition::state::PartitionState;
-use crate::record::named::{BatchIds, DeduplicationId, IdHash, JobStatus, Repeat, Repeats};
+use crate::record::named::{BatchIds, FoundJob, IdHash, JobStatus, Repeat, Repeats};
 use crate::record::{LeaderEpoch, Offset};
 use crate::share::{RecordState, Schedule};
 
@@ -76,9 +76,13 @@ impl PartitionState {
         (!repeats.is_empty()).then_some(Repeats(repeats))
     }
 
-    /// The offset of the job that has an id.
-    pub fn find_id(&self, id: &DeduplicationId) -> Option<Offset> {
-        self.offset_of(IdHash::of(id.as_str()))
+    /// The job that has an id.
+    pub fn find_id(&self, id: IdHash) -> Option<FoundJob> {
+        self.with_ids(|ids, jobs| {
+            let entry = ids.get(id, jobs)?;
+            let is_cancelled = status(ids, jobs, entry, None).0 == Some(JobStatus::Cancelled);
+            Some(FoundJob { offset: entry.offset.as_i64(), is_cancelled })
+        })?
     }
 
     /// Whether the job that has the id of this replacement was stored by the same request.
@@ -91,7 +95,7 @@ impl PartitionState {
         is_stored.flatten() == Some(true)
     }
 
-    /// Lets the leader of `epoch` append a replacement. `None` if the batch is no replacement, if the ids do not follow the
+    /// A closed permit for the leader of `epoch`. `None` if the batch is no replacement, if the ids do not follow the
     /// jobs of `group`, or if the leader has another permit for the id.
     pub fn permit_replacement(
         &self,

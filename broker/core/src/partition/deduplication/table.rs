@@ -1,7 +1,7 @@
 //! The committed deduplication ids of a partition, in the order of their offsets.
 //!
-//! The newest ids are *recent*: their window lasts, and they fit into `job.id.max.count`. An older id is *outlived*, and
-//! is kept only while its job is unfinished. Only a table that [follows jobs](FollowJobs) has outlived ids.
+//! The newest ids are *recent*: their window lasts, and they fit into `job.id.max.count`. An older id is *outlived*,
+//! and is kept only while its job is unfinished. Only a table that [follows jobs](FollowJobs) has outlived ids.
 //!
 //! Such a table also limits the work for each log entry, so that a purge of a million jobs does not stall the node. It
 //! may therefore still contain ids that it has forgotten, which [`DeduplicationIds::get`] ignores.

@@ -13,7 +13,7 @@ use crate::record::{Batch, Batches, Compression, Content, Offset, contents};
 
 /// Stands for an id. A collision would lose a job, so it has 128 bits.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
-pub(crate) struct IdHash([u8; 16]);
+pub struct IdHash(pub [u8; 16]);
 
 /// The id of one record, with all that a repeat is compared by.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -17,9 +17,9 @@ use std::str::FromStr;
 
 use bytes::Bytes;
 
-pub use self::ids::BatchIds;
-pub(crate) use self::ids::{HashedId, IdHash};
-pub use self::repeats::{JobStatus, Repeat, Repeats};
+pub(crate) use self::ids::HashedId;
+pub use self::ids::{BatchIds, IdHash};
+pub use self::repeats::{FoundJob, JobStatus, Repeat, Repeats};
 use super::builder::{self, NewRecord, Sequence};
 use super::content::Content;
 use super::header::HEADER_BYTES;
@@ -61,6 +61,11 @@ impl DeduplicationId {
     /// The id.
     pub fn as_str(&self) -> &str {
         &self.0
+    }
+
+    /// What a partition knows the id by.
+    pub fn hashed(&self) -> IdHash {
+        IdHash::of(&self.0)
     }
 
     /// Gives a record this id.

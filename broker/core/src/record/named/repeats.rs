@@ -41,6 +41,15 @@ impl JobStatus {
     }
 }
 
+/// The job that has an id in one partition.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct FoundJob {
+    /// Its offset.
+    pub offset: i64,
+    /// Whether it was cancelled or purged.
+    pub is_cancelled: bool,
+}
+
 /// A record of a named batch whose id the partition remembers.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
@@ -59,8 +68,9 @@ pub struct Repeat {
     pub due_ms: Option<i64>,
 }
 
-/// Why a named batch was refused. A Produce response has the error DUPLICATE_RESOURCE, and these in its
-/// [`REPEATS_TAG`](crate::protocol::tags::REPEATS_TAG). Its message has the fields that feature level 13 knows.
+/// Why a named batch was refused, or which job a replacement has replaced. A refusing Produce response has the error
+/// DUPLICATE_RESOURCE, and a message with the fields that feature level 13 knows. All fields are in its
+/// [`REPEATS_TAG`](crate::protocol::tags::REPEATS_TAG).
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Repeats(pub Box<[Repeat]>);
 

@@ -10,6 +10,8 @@ use crate::share::settle::Outcome;
 
 /// Into how many ranges cancellations may split the records that the group has not read. Each range is replicated state.
 const UNREAD_RANGES_MAX: usize = 10_000;
+pub(super) const TOO_MANY_CANCELLED: &str =
+    "too many cancelled jobs lie ahead of the workers' position: run a worker first";
 
 impl Queue {
     /// Whether a change of the record is not committed yet.
@@ -56,7 +58,6 @@ impl Queue {
 
     /// Finishes a record that is held, or waits for a worker or for its time.
     pub(in crate::share) fn cancel(&mut self, offset: Offset) -> Result<(), ShareError> {
-        let offsets = offset..offset.plus(1);
         let refusal = |why| Err(ShareError::NotCancelled { offset, why });
 
         if self.locks.contains_key(&offset) {
@@ -68,20 +69,30 @@ impl Queue {
         if self.exhausted.contains_key(&offset) || self.archiving.contains_key(&offset) {
             return refusal("the job has failed, and is being moved to the dead-letter topic");
         }
-        if offset >= self.unseen
-            && self.available.overlapping(&(self.unseen..END)).count() >= UNREAD_RANGES_MAX
-        {
-            return refusal("too many cancelled jobs lie ahead of the workers' position: run a worker first");
+        if self.has_too_many_cancelled(offset) {
+            return refusal(TOO_MANY_CANCELLED);
         }
 
+        if self.cancel_idle(offset) { Ok(()) } else { refusal("the job is already finished or cancelled") }
+    }
+
+    /// Whether cancelling this record would split the unread records into too many ranges.
+    pub(super) fn has_too_many_cancelled(&self, offset: Offset) -> bool {
+        offset >= self.unseen && self.available.overlapping(&(self.unseen..END)).count() >= UNREAD_RANGES_MAX
+    }
+
+    /// Cancels a record if it is available, delayed or held. Returns whether it was.
+    pub(super) fn cancel_idle(&mut self, offset: Offset) -> bool {
+        let offsets = offset..offset.plus(1);
         if self.available.contains_key(&offset) {
             self.withdraw(&offsets);
         } else if self.delayed.remove(&offsets) == 0 && self.take_held(&offsets).is_empty() {
-            return refusal("the job is already finished or cancelled");
+            return false;
         }
+
         self.examined.forget(offset);
         self.remember(offsets.clone(), None);
         self.emit(offsets, Outcome::Cancelled);
-        Ok(())
+        true
     }
 }

@@ -11,9 +11,10 @@ mod limits;
 mod listing;
 mod locks;
 mod order;
+mod replacements;
 mod tracking;
 
-use std::collections::VecDeque;
+use std::collections::{BTreeMap, VecDeque};
 use std::ops::Range;
 
 use raft_core::Time;
@@ -24,6 +25,7 @@ pub(super) use self::listing::Oldest;
 use self::locks::{Lock, Standing};
 use self::order::Order;
 pub(super) use self::order::Signals;
+use self::replacements::Withheld;
 use super::delays::{Among, Delays, Wait};
 use super::examined::Examined;
 use super::ledger::{ALL, GroupLedger, count, overlap};
@@ -102,6 +104,8 @@ pub(super) struct Queue {
     lock_serial: u64,
     /// `None` unless the group delivers in the order of keys.
     order: Option<Box<Order>>,
+    /// The records that may be about to be replaced, in whatever state they are.
+    withheld: BTreeMap<Offset, Withheld>,
     /// The changes to replicate, in their order. [`Outcome::Archiving`] is only a proposal: see
     /// [`SharePolicy::verdict`].
     pub(super) transitions: Vec<Transition>,
@@ -139,6 +143,7 @@ impl Queue {
             store_at: None,
             lock_serial: 0,
             order: None,
+            withheld: BTreeMap::new(),
             transitions: Vec::new(),
         };
 
@@ -208,7 +213,8 @@ impl Queue {
         seen.take_while(is_wanted).collect()
     }
 
-    /// The offset at which deliveries end. For an unconfirmed leader, that is where the isolation levels begin to differ.
+    /// The offset at which deliveries end. For an unconfirmed leader, that is where the isolation levels begin to
+    /// differ.
     pub(super) fn end(&self, view: &PartitionView, is_unconfirmed: bool) -> Offset {
         let end = if is_unconfirmed && self.policy.isolation == Isolation::ReadUncommitted {
             view.last_stable.min(self.disputed_from)
@@ -346,6 +352,11 @@ impl Queue {
                     }
 
                     let end = if is_unseen { end } else { end.min(self.unseen) };
+                    let end = self.end_before_withheld(start..end);
+                    if end == start {
+                        return acquired;
+                    }
+
                     let is_last = self.is_last_delivery(failures);
                     let room = self.room().min(most.saturating_sub(taken));
                     if room == 0 || !self.policy.local.delivers() || is_last && (taken > 0 || !limit.is_first)

@@ -125,8 +125,13 @@ impl Queue {
     /// Where the next record for a worker is, or where to read for it. `None` if the limit on blocked ranges forbids
     /// that.
     pub(in crate::share) fn next_wanted(&self) -> Option<Offset> {
-        let Some(order) = &self.order else { return Some(self.first_available()) };
-        self.next_turn().or_else(|| (!self.is_at_blocked_limit()).then(|| self.next_unfinished(order.cursor)))
+        let next = match &self.order {
+            Some(order) => self
+                .next_turn()
+                .or_else(|| (!self.is_at_blocked_limit()).then(|| self.next_unfinished(order.cursor))),
+            None => Some(self.first_available()),
+        };
+        next.filter(|offset| !self.withheld.contains_key(offset))
     }
 
     /// The record whose turn it is. No record has a turn until the keys of all running jobs are known.
@@ -162,6 +167,7 @@ impl Queue {
 
         while let Some(order) = &self.order
             && let Some(offset) = self.next_turn().filter(|first| *first < end)
+            && !self.withheld.contains_key(&offset)
             && let Some(body) = order.bodies.get(offset)
         {
             let failures = self.available.get(&offset).copied().expect("a ready record is available");

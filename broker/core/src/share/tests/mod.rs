@@ -11,6 +11,7 @@ mod model;
 mod order;
 mod portable;
 mod reading;
+mod replacing;
 mod runtime;
 mod stored_locks;
 mod turns;

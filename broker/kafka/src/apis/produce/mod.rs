@@ -13,7 +13,7 @@ mod transaction;
 use std::time::Duration;
 
 use broker_core::link::CheckedCopy;
-use broker_core::record::named::is_wrapped;
+use broker_core::record::named::{Repeats, is_wrapped};
 use broker_core::record::{BatchError, CheckedBatch, Compression, Validated, now_ms};
 use broker_core::service::{Backend, PartitionError, Pending, TopicKey};
 use bytes::Bytes;
@@ -44,6 +44,9 @@ pub(super) const API: Api = Api {
     needs: &[
         Need::topic(Operation::Write),
         Need::topic(Operation::Delete),
+        // For a replacement, which cancels a job.
+        Need::topic(Operation::Read),
+        Need::group(Operation::Read),
         Need::transactional_id(Operation::Write),
     ],
     fields: &[],
@@ -80,6 +83,8 @@ struct Appending {
     /// The time that this broker gave its records, in milliseconds since 1970.
     append_time: Option<i64>,
     volume: Volume,
+    /// The job that the batch has replaced.
+    replaced: Option<Repeats>,
 }
 
 /// A Produce request whose batches are committed or refused.
@@ -221,10 +226,10 @@ impl Producing<'_> {
             let topic = id.map_or(TopicKey::Name(topic), TopicKey::Id);
             let (pending, volume) =
                 Box::pin(copy::start(context, topic, partition, records, deadline)).await?;
-            return Ok(Appending { pending, append_time: None, volume });
+            return Ok(Appending { pending, append_time: None, volume, replaced: None });
         }
         if is_wrapped(&records) {
-            return Box::pin(named::start(context, topic, partition, records, deadline)).await;
+            return Box::pin(named::start(self, topic, partition, records)).await;
         }
 
         let checked = check(context, self.version, topic, records).await;
@@ -270,10 +275,10 @@ pub(crate) async fn finish(started: Started, traffic: &Traffic) -> Finished {
         let mut outcomes = Vec::with_capacity(partitions.len());
         for (index, started) in partitions {
             let outcome = match started {
-                Ok(Appending { pending, append_time, volume }) => match pending.await {
+                Ok(Appending { pending, append_time, volume, replaced }) => match pending.await {
                     Ok(produced) => {
                         committed += volume;
-                        Ok(Acknowledged { produced, append_time })
+                        Ok(Acknowledged { produced, append_time, replaced })
                     }
                     Err(error) => Err(Refused::new(error_code::of_partition(&error), &error)),
                 },
@@ -404,6 +409,6 @@ async fn append(
         _ if is_alone => context.backend.start_produce_alone(topic, partition, batch, timeout).await,
         _ => context.backend.start_produce(topic, partition, batch, timeout).await,
     };
-    let appending = started.map(|pending| Appending { pending, append_time, volume });
+    let appending = started.map(|pending| Appending { pending, append_time, volume, replaced: None });
     appending.map_err(|error| Refused::new(error_code::of_partition(&error), &error))
 }

@@ -1,33 +1,37 @@
 //! Takes a named batch, whose jobs a partition stores only once. Only the HTTP gateway and our commands send such
 //! batches.
 
-use broker_core::record::named::{self, BatchIds, NAMED_RECORDS_MAX};
-use broker_core::record::{CheckedBatch, RecordRules, Validated, now_ms};
+use std::future::ready;
+
+use broker_core::record::named::{self, BatchIds, NAMED_RECORDS_MAX, Repeats};
+use broker_core::record::{CheckedBatch, Compression, RecordRules, Validated, now_ms};
+use broker_core::service::{PartitionError, Pending};
 use bytes::Bytes;
 use kafka_protocol::ResponseError;
 use manager_metadata::TimestampType;
+use manager_metadata::access::Operation;
 use tokio::time::Instant;
 
 use super::response::Refused;
-use super::{Appending, invalid};
-use crate::context::ServerContext;
+use super::{Appending, Producing, invalid};
 use crate::error_code;
 use crate::traffic::Volume;
 
 /// Checks a batch and its ids, and gives the batch its place in the log.
 pub(super) async fn start(
-    context: &ServerContext,
+    producing: &Producing<'_>,
     topic: &str,
     partition: i32,
     bytes: Bytes,
-    deadline: Instant,
 ) -> Result<Appending, Refused> {
-    let backend = &*context.backend;
+    let backend = &*producing.context.backend;
     let invalid = |error| invalid(backend, topic, partition, error);
     let rules = backend.batch_rules(topic.into());
     let batch =
         CheckedBatch::parse(named::unwrap(&bytes).unwrap_or_default(), rules.max_bytes).map_err(invalid)?;
-    let claims = BatchIds::of(batch.bytes()).ok_or_else(invalid_ids)?;
+    if batch.header().compression() != Ok(Compression::None) {
+        return Err(invalid_ids());
+    }
 
     // Every replica reads the ids, so the batch does not get the topic's codec.
     let record_rules = RecordRules { compression: None, ..backend.record_rules(topic.into()) };
@@ -38,21 +42,41 @@ pub(super) async fn start(
         return Err(invalid_ids());
     };
 
+    let ids = BatchIds::of(batch.bytes()).ok_or_else(invalid_ids)?;
     let append_time = stamps.then_some(batch.header().max_timestamp);
     let volume = Volume {
         bytes: batch.bytes().len() as u64,
         records: batch.header().record_count.unsigned_abs().into(),
     };
-    let timeout = deadline.saturating_duration_since(Instant::now());
-    match backend.start_named(topic, partition, (batch, claims), timeout).await {
-        Ok(pending) => Ok(Appending { pending, append_time, volume }),
-        Err(error) => Err(Refused::new(error_code::of_partition(&error), &error)),
+    let timeout = producing.deadline.saturating_duration_since(Instant::now());
+    if !ids.is_replacement() {
+        let pending = backend.start_named(topic, partition, (batch, ids), timeout).await.map_err(refused)?;
+        return Ok(Appending { pending, append_time, volume, replaced: None });
+    }
+
+    // These are the permissions for cancelling a job. A queue's group has the name of its topic.
+    producing.authorize(Operation::Read, topic)?;
+    let allowed = producing.authorizer.group(Operation::Read, topic);
+    allowed.map_err(|denied| Refused::new(error_code::of_denied(denied), &denied))?;
+
+    let (produced, earlier) =
+        backend.replace_job(topic, partition, (batch, ids), timeout).await.map_err(refused)?;
+    let pending: Pending = Box::pin(ready(Ok(produced)));
+    Ok(Appending { pending, append_time, volume, replaced: earlier.map(|earlier| Repeats([earlier].into())) })
+}
+
+fn refused(error: PartitionError) -> Refused {
+    let refused = Refused::new(error_code::of_partition(&error), &error);
+    match error {
+        PartitionError::RepeatedIds(repeats) => Refused { repeats: Some(repeats), ..refused },
+        _ => refused,
     }
 }
 
 fn invalid_ids() -> Refused {
     let why = format!(
-        "a batch with job ids must be uncompressed, and have at most {NAMED_RECORDS_MAX} records with different ids"
+        "a batch with deduplication ids must be uncompressed, and have at most {NAMED_RECORDS_MAX} records with \
+         different ids, or one record if it is a replacement"
     );
     Refused::new(ResponseError::InvalidRecord, &why)
 }

@@ -3,7 +3,9 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use broker_core::protocol::tags::REPEATS_TAG;
 use broker_core::record::RecordError;
+use broker_core::record::named::Repeats;
 use broker_core::service::{BrokerAddress, Produced};
 use kafka_protocol::ResponseError;
 
@@ -22,23 +24,27 @@ pub(crate) struct Refused {
     pub(crate) leader: Option<LeaderHint>,
     /// The invalid records, with their positions in the batch (KIP-467). Versions below 8 do not have them.
     pub(crate) records: Vec<(u32, RecordError)>,
+    /// The jobs that have the ids of a named batch. Versions below 9 have only the message.
+    pub(crate) repeats: Option<Repeats>,
 }
 
 impl Refused {
     /// Combines Kafka's error with the message of our own.
     pub(crate) fn new(code: ResponseError, error: &impl std::fmt::Display) -> Self {
-        Self { code, message: error.to_string().into(), leader: None, records: Vec::new() }
+        Self { code, message: error.to_string().into(), leader: None, records: Vec::new(), repeats: None }
     }
 }
 
 /// A committed batch.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Acknowledged {
     /// Where it is.
     pub(crate) produced: Produced,
     /// The time that this broker gave its records, in milliseconds since 1970. `None` if they have the producer's times.
     /// If the batch was a repeated one, the log has the time of the first.
     pub(crate) append_time: Option<i64>,
+    /// The job that the batch has replaced. Versions below 9 do not have it.
+    pub(crate) replaced: Option<Repeats>,
 }
 
 /// The outcome of each batch.
@@ -100,7 +106,13 @@ fn write_partition(out: &mut ReplyWriter, version: i16, index: i32, outcome: &Re
         }
         out.text(refused.map(|refused| &*refused.message));
     }
-    LeaderHint::write(refused.and_then(|refused| refused.leader), out, 0);
+
+    let repeats =
+        outcome.as_ref().map_or_else(|refused| &refused.repeats, |acknowledged| &acknowledged.replaced);
+    match repeats.as_ref().filter(|_| version >= 9).and_then(|repeats| serde_json::to_vec(repeats).ok()) {
+        Some(json) => out.one_tag(REPEATS_TAG.cast_unsigned(), |out| out.body().extend_from_slice(&json)),
+        None => LeaderHint::write(refused.and_then(|refused| refused.leader), out, 0),
+    }
 }
 
 #[cfg(test)]
@@ -126,7 +138,8 @@ mod tests {
 
     fn response(version: i16) -> ProduceResponse {
         let produced = Produced { base_offset: Offset::new(41), log_start: Offset::new(3) };
-        let acknowledged = Acknowledged { produced, append_time: (version >= 3).then_some(77) };
+        let acknowledged =
+            Acknowledged { produced, append_time: (version >= 3).then_some(77), replaced: None };
         let epoch = LeaderEpoch::from_wire(5).expect("not negative");
         let leader = (version >= 10).then_some(LeaderHint { leader: NodeId::new(2), epoch });
         let refused = Refused { leader, ..Refused::new(ResponseError::NotLeaderOrFollower, &"not here") };

@@ -1,6 +1,7 @@
 """Leases, and the commands for share groups. It leaves the share group `workers` on the topic `jobs`."""
 
 import json
+from collections.abc import Callable
 from functools import partial
 from typing import Any
 
@@ -102,6 +103,7 @@ def _play_queue(observer: Observer, cluster: Cluster) -> None:
     queue("work", "mail", "--count", 1, "--reject-status", 1, "--", "false")
     queue("jobs", "mail", "--state", "failed", case="failed", filled=".jobs[]")
     queue("discard", "mail", "--all", "--yes")
+    _play_deduplication(queue, request)
     queue("delete", "mail", "--yes")
 
     # This queue stays, because a key's metric appears only while jobs are blocked.
@@ -127,3 +129,23 @@ def _play_queue(observer: Observer, cluster: Cluster) -> None:
     request("POST /topics/{topic}/cancel?consumer=orders&key=bob", case="key", filled=".jobs[]")
     request("POST /topics/{topic}/cancel?consumer=orders&key_base64=Ym9i", case="no jobs")
     queue("retry", "orders", "0:0")
+
+
+def _play_deduplication(queue: Callable[..., None], request: Callable[..., str]) -> None:
+    send = partial(queue, "send", "mail", "--id", "visit-7", "remind")
+    send("--delay", "1h", case="scheduled")
+    send("--delay", "2h", case="repeated")
+    send("--delay", "2h", "--replace", case="replacement")
+    queue("show", "mail", "--id", "visit-7", case="by id")
+    request("GET /queues/{queue}/jobs?id=visit-7")
+
+    def batch(case: str, status: int, **fields: object) -> None:
+        body = {"messages": [{"id": "visit-7", "value": "remind", "delay_ms": 600_000, **fields}]}
+        request("POST /topics/{topic}/batch", json.dumps(body).encode(), case=case, status=status, filled=".results[]")
+
+    batch("repeated", 201)
+    batch("conflicting", 409, value="other")
+    batch("replacement", 201, replace=True)
+    request("POST /topics/{topic}/messages?replace=true", b"remind", case="replacement without an id", status=400)
+    queue("cancel", "mail", "--id", "visit-7", case="by id")
+    request("POST /topics/{topic}/cancel?consumer=mail&id=other", case="unknown id", status=404)

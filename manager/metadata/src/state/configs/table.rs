@@ -343,8 +343,8 @@ pub const JOB_ID_MAX_UNFINISHED: ConfigDef = config(
     None,
     int(1_000_000, 1, 10_000_000),
     "Not in Kafka. The maximum number of deduplication ids that a partition of a queue remembers beyond \
-     `job.id.window.ms` and `job.id.max.count`, because their jobs are unfinished. At this limit, the partition forgets \
-     the oldest ids. An id takes about 80 bytes of memory on each replica.",
+     `job.id.window.ms` and `job.id.max.count`, because their jobs are unfinished. At this limit, the partition \
+     forgets the oldest ids. An id takes about 80 bytes of memory on each replica.",
 );
 
 /// `job.id.window.ms`

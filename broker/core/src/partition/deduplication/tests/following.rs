@@ -77,7 +77,10 @@ impl Log {
     }
 
     fn permit(&self, replacement: &Bytes) -> Option<Arc<ReplacementPermit>> {
-        self.machine.state().permit_replacement(&ids_of(replacement), GROUP, epoch())
+        self.machine
+            .state()
+            .permit_replacement(&ids_of(replacement), GROUP, epoch())
+            .inspect(|permit| permit.open())
     }
 
     fn record_state(&self, offset: i64) -> RecordState {

@@ -1,0 +1,83 @@
+//! What the leaders say about deduplication ids: which job has an id, and why a named batch was refused.
+
+use broker_core::protocol::tags::{FIND_ID_TAG, REPEATS_TAG};
+use broker_core::record::named::{DeduplicationId, FoundJob, Repeats};
+use kafka_protocol::ResponseError;
+use kafka_protocol::messages::produce_response::PartitionProduceResponse;
+
+use crate::offsets::{OffsetSpec, partitions};
+use crate::queues::{JobDetails, JobId, QueueError};
+use crate::topic::Topic;
+
+/// The job that has a deduplication id.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct IdentifiedJob {
+    /// Where the job is.
+    pub id: JobId,
+    /// Whether the job was cancelled or purged, which its job id alone does not tell.
+    pub is_cancelled: bool,
+}
+
+/// The jobs that had the ids of a named batch, if the batch was refused for them or has replaced one.
+pub fn repeats_in(response: &PartitionProduceResponse) -> Option<Repeats> {
+    match response.unknown_tagged_fields.get(&REPEATS_TAG) {
+        Some(json) => serde_json::from_slice(json).ok(),
+        // An older leader sends only the message.
+        None if response.error_code == ResponseError::DuplicateResource.code() => {
+            Repeats::parse(response.error_message.as_deref()?)
+        }
+        None => None,
+    }
+}
+
+impl Topic {
+    /// Asks every partition for the job with a deduplication id. `None` if no partition remembers the id.
+    ///
+    /// # Errors
+    /// If a leader does not answer or is too old, or if several partitions remember the id.
+    pub async fn find_job(&self, id: &DeduplicationId) -> Result<Option<IdentifiedJob>, QueueError> {
+        let asked = partitions(self.name(), self.partitions());
+        let answers = self.client.answers(&asked, OffsetSpec::Id(id.hashed())).await.complete()?;
+
+        let mut found = Vec::new();
+        for ((_, partition), answer) in answers {
+            let json = answer.unknown_tagged_fields.get(&FIND_ID_TAG);
+            let job: Option<FoundJob> = json.and_then(|json| serde_json::from_slice(json).ok()).ok_or_else(|| {
+                QueueError::Conflict(format!(
+                    "the leader of partition {partition} cannot look up a deduplication id: upgrade all brokers"
+                ))
+            })?;
+            found.extend(job.map(|FoundJob { offset, is_cancelled }| IdentifiedJob {
+                id: JobId { partition, offset },
+                is_cancelled,
+            }));
+        }
+
+        if found.len() > 1 {
+            let jobs: Vec<_> = found.iter().take(10).map(|job| job.id.to_string()).collect();
+            return Err(QueueError::Conflict(format!(
+                "jobs in several partitions have the deduplication id '{}': choose one of the job ids {}",
+                id.as_str(),
+                jobs.join(", ")
+            )));
+        }
+        Ok(found.pop())
+    }
+}
+
+impl JobDetails {
+    /// Corrects the state of a job that its deduplication id shows to be cancelled.
+    #[must_use]
+    pub fn with_cancellation(self, is_cancelled: bool) -> Self {
+        if is_cancelled && self.state == "finished" { Self { state: "cancelled", ..self } } else { self }
+    }
+}
+
+/// Says that no partition of a queue remembers an id.
+pub fn unknown_id(queue: &str, id: &DeduplicationId) -> String {
+    format!(
+        "queue '{queue}' has no job with the deduplication id '{}'. A queue forgets the id of a job that has ended, \
+         once job.id.window.ms has passed",
+        id.as_str()
+    )
+}

@@ -1,0 +1,99 @@
+//! Withholds a record from the members while its replacement may enter the log.
+//!
+//! The record keeps its state, and may still become due. So nothing must be undone if the replacement fails.
+
+use std::ops::Range;
+use std::sync::Arc;
+
+use super::Queue;
+use super::jobs::TOO_MANY_CANCELLED;
+use crate::partition::ReplacementPermit;
+use crate::record::Offset;
+use crate::service::PartitionError;
+use crate::share::settle::Transition;
+
+/// A record that no member may acquire.
+#[derive(Debug)]
+pub(super) struct Withheld {
+    permit: Arc<ReplacementPermit>,
+    /// The number of a change that was issued after the permit was revoked.
+    barrier: Option<u64>,
+}
+
+impl Queue {
+    /// Whether a member has the record, or the end of its lock is not committed.
+    pub(in crate::share) fn is_running(&self, offset: Offset) -> bool {
+        self.locks.contains_key(&offset)
+            || self.settling.get(&offset).is_some_and(|deliveries| *deliveries > 0)
+    }
+
+    /// Withholds the record that a replacement would cancel.
+    pub(in crate::share) fn withhold(
+        &mut self,
+        permit: &Arc<ReplacementPermit>,
+    ) -> Result<(), PartitionError> {
+        let Some(offset) = permit.earlier() else { return Ok(()) };
+        let refusal = |why: &str| Err(PartitionError::NotReplaced(why.to_owned()));
+
+        if self.locks.contains_key(&offset) {
+            return refusal("a worker is running the earlier job: try again when that attempt has ended");
+        }
+        if self.is_undecided(offset) || self.withheld.contains_key(&offset) {
+            return Err(PartitionError::IdInFlight);
+        }
+        if self.has_too_many_cancelled(offset) {
+            return refusal(TOO_MANY_CANCELLED);
+        }
+
+        self.withheld.insert(offset, Withheld { permit: permit.clone(), barrier: None });
+        Ok(())
+    }
+
+    /// Takes note that a revoked permit allows nothing more. The leader has issued `issued` changes, and has committed
+    /// `committed`.
+    pub(in crate::share) fn end_replacement(
+        &mut self,
+        permit: &ReplacementPermit,
+        issued: u64,
+        committed: u64,
+    ) {
+        if !permit.is_used()
+            && let Some(withheld) = permit.earlier().and_then(|offset| self.withheld.get_mut(&offset))
+        {
+            // The node may be appending the replacement right now. Once any later change is committed, the permit has
+            // the answer, and beginning the same reset again changes nothing else.
+            withheld.barrier = Some(issued + 1);
+            self.transitions.push(Transition::Begin(Offset::ZERO));
+        }
+        self.release_withheld(committed);
+    }
+
+    /// Cancels the withheld records whose replacements are in the log, and frees those whose replacements never will
+    /// be.
+    pub(in crate::share) fn release_withheld(&mut self, committed: u64) {
+        for (offset, withheld) in std::mem::take(&mut self.withheld) {
+            if withheld.permit.is_used() && !self.is_undecided(offset) {
+                // This change follows the replacement in the log, so it is never committed without the replacement.
+                self.cancel_idle(offset);
+            } else if withheld.permit.is_used() || withheld.barrier.is_none_or(|barrier| barrier > committed)
+            {
+                self.withheld.insert(offset, withheld);
+            }
+        }
+    }
+
+    /// Continues to withhold the records of the queue before a reset.
+    pub(in crate::share) fn inherit_withheld(&mut self, earlier: Self) {
+        self.withheld = earlier.withheld;
+    }
+
+    /// The end of the offsets that members may acquire from the start of this range on.
+    pub(super) fn end_before_withheld(&self, offsets: Range<Offset>) -> Offset {
+        self.withheld.range(offsets.clone()).next().map_or(offsets.end, |(offset, _)| *offset)
+    }
+
+    /// Whether the record waits for a commit or for the managers, and may be available afterwards.
+    fn is_undecided(&self, offset: Offset) -> bool {
+        self.is_changing(offset) || self.exhausted.contains_key(&offset)
+    }
+}

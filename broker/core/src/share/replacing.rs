@@ -1,0 +1,88 @@
+//! What the leader of a queue adds to deduplication ids: it knows which jobs run, and lets a replacement cancel a job.
+//!
+//! A replacement is one entry, which stores the new job and cancels the earlier job on every replica. No replica knows
+//! whether a worker has the earlier job, so this leader checks that, and delivers the job to no one until the outcome
+//! of the entry is certain.
+
+use std::sync::Arc;
+
+use super::runtime::ShareRuntime;
+use crate::partition::{PartitionState, ReplacementPermit};
+use crate::record::Offset;
+use crate::record::named::{BatchIds, JobStatus, Repeat, Repeats};
+use crate::service::PartitionError;
+
+/// While this exists, the partition appends the replacement when it is proposed. Drop it at any time after that, even
+/// if the outcome is unknown.
+#[must_use]
+pub struct Replacement {
+    runtime: Arc<ShareRuntime>,
+    group: u64,
+    permit: Arc<ReplacementPermit>,
+    /// The job that had the id.
+    pub earlier: Option<Repeat>,
+}
+
+impl ShareRuntime {
+    /// The records of a named batch whose ids are committed already. `group` is the number of the queue's group.
+    pub fn repeats(&self, state: &PartitionState, group: u64, ids: &BatchIds) -> Option<Repeats> {
+        let mut repeats = state.repeats(ids, self.schedule())?;
+        let leader = self.lock();
+
+        for repeat in &mut repeats.0 {
+            if leader.begun_queue(group).is_some_and(|queue| queue.is_running(Offset::new(repeat.offset))) {
+                repeat.state = Some(JobStatus::Running);
+                repeat.due_ms = None;
+            }
+        }
+        Some(repeats)
+    }
+
+    /// Prepares the partition for a replacement. The queue's group must have begun, and the ids must follow its jobs.
+    ///
+    /// # Errors
+    /// [`PartitionError::RepeatedIds`] if the same request has already stored its job, unless that job has failed or
+    /// was cancelled. [`PartitionError::NotReplaced`], [`PartitionError::IdInFlight`], or an error that ends the
+    /// leadership.
+    pub fn begin_replacement(
+        self: &Arc<Self>,
+        state: &PartitionState,
+        group: u64,
+        ids: &BatchIds,
+    ) -> Result<Replacement, PartitionError> {
+        self.serving()?;
+        let earlier = self.repeats(state, group, ids).and_then(|repeats| repeats.0.first().copied());
+        if let Some(earlier) = earlier
+            && state.has_replacement(ids)
+            && !earlier.state.is_some_and(JobStatus::is_abandoned)
+        {
+            return Err(PartitionError::RepeatedIds(Repeats([earlier].into())));
+        }
+
+        // An earlier attempt of the same request may have been committed since that check.
+        let checked = earlier.map(|earlier| Offset::new(earlier.offset));
+        let permit =
+            state.permit_replacement(ids, group, self.epoch).filter(|permit| permit.earlier() == checked);
+        let permit = permit.ok_or(PartitionError::IdInFlight)?;
+
+        let withheld = self.with(|leader, _| {
+            leader.begun_queue(group)?;
+            leader.change(group, |queue| queue.withhold(&permit))
+        });
+        withheld.ok_or(PartitionError::NotReady)??;
+
+        permit.open();
+        Ok(Replacement { runtime: self.clone(), group, permit, earlier })
+    }
+}
+
+impl Drop for Replacement {
+    fn drop(&mut self) {
+        self.permit.revoke();
+        self.runtime.with(|leader, _| {
+            let issued = leader.issued();
+            let committed = leader.committed();
+            leader.change(self.group, |queue| queue.end_replacement(&self.permit, issued, committed));
+        });
+    }
+}

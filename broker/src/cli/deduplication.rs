@@ -1,0 +1,124 @@
+//! What `queue send --id` says about the job that had the deduplication id before.
+
+use broker_client::queues::JobId;
+use broker_core::record::named::{DeduplicationId, JobStatus, Repeat};
+use flotilla_ops::input::time;
+use flotilla_ops::note;
+use kafka_protocol::ResponseError;
+use serde_json::{Value, json};
+
+use super::connect::reason;
+use super::failure::Failure;
+
+/// The deduplication id of the only record that a command sends.
+pub(super) struct Naming {
+    pub(super) id: DeduplicationId,
+    /// Whether the record replaces the job that has the id.
+    pub(super) replaces: bool,
+}
+
+/// The job that had the id before this send.
+#[derive(Clone, Copy)]
+pub(super) struct EarlierJob {
+    pub(super) partition: i32,
+    pub(super) known: Repeat,
+}
+
+impl EarlierJob {
+    pub(super) fn id(&self) -> JobId {
+        JobId { partition: self.partition, offset: self.known.offset }
+    }
+
+    /// Fails unless the send repeats this job. The time of a send without a fixed time moves with each repeat.
+    pub(super) fn check_repeat(&self, has_fixed_time: bool) -> Result<(), Failure> {
+        let (difference, remedy) = if !self.known.is_same {
+            ("key or value", "use a new id for a different job, or --replace to replace the earlier job")
+        } else if self.known.has_other_time && has_fixed_time {
+            ("due time", "to send the job for the new time, add --replace")
+        } else {
+            return Ok(());
+        };
+
+        let fate = self.fate().map(|fate| format!(". That job {fate}")).unwrap_or_default();
+        let what = format!(
+            "the deduplication id belongs to job {}, which has another {difference}{fate}",
+            self.id()
+        );
+        Err(Failure::new(what).hint(remedy))
+    }
+
+    /// The words that follow "the job".
+    fn fate(&self) -> Option<String> {
+        let due = self.known.due_ms.map(|due_ms| format!(" for {}", time::show(due_ms - due_ms % 1000)));
+        Some(format!("{}{}", self.known.state?.predicate(), due.unwrap_or_default()))
+    }
+}
+
+impl Naming {
+    /// The summary of a send that has stored nothing, because it repeats `first`.
+    pub(super) fn report_repeat(&self, topic: &str, first: EarlierJob, json: &mut Value) -> String {
+        let Repeat { state, due_ms, has_other_time, .. } = first.known;
+        json["state"] = json!(state);
+        json["due_differs"] = has_other_time.into();
+        if let Some(due_ms) = due_ms {
+            json["due-ms"] = due_ms.into();
+        }
+
+        if state.is_some_and(JobStatus::is_abandoned) {
+            note!("Warning: job {} will not run. To send it again, add --replace.", first.id());
+        } else if has_other_time {
+            note!(
+                "Warning: job {} was sent for another time, which stays. To change that, add --replace.",
+                first.id()
+            );
+        }
+
+        let fate = first.fate().map(|fate| format!(". That job {fate}")).unwrap_or_default();
+        format!(
+            "sent no record, because {topic} already has a job with the deduplication id '{}'{fate}",
+            self.id.as_str()
+        )
+    }
+
+    /// What to add to the summary of a send that has stored its job.
+    pub(super) fn report_stored(&self, replaced: Option<EarlierJob>, json: &mut Value) -> String {
+        if !self.replaces {
+            return String::new();
+        }
+
+        let state = replaced.and_then(|earlier| earlier.known.state);
+        json["replaced"] = json!(replaced.map(|earlier| earlier.id()));
+        json["replaced_state"] = json!(state);
+        match (replaced, state) {
+            (None, _) => ". No earlier job in this partition has the deduplication id".to_owned(),
+            (
+                Some(earlier),
+                Some(state @ (JobStatus::Finished | JobStatus::Failed | JobStatus::Cancelled)),
+            ) => {
+                format!(", in place of job {}, which {}", earlier.id(), state.predicate())
+            }
+            (Some(earlier), _) => format!(", and cancelled job {}", earlier.id()),
+        }
+    }
+
+    /// Explains a refusal that only a replacement gets.
+    pub(super) fn refusal(&self, why: ResponseError, message: Option<&str>, queue: &str) -> Option<Failure> {
+        let failure = Failure::new(format!("the job was not replaced: {}", reason(why, message)));
+        match why {
+            _ if !self.replaces => None,
+            ResponseError::InvalidRecordState => Some(failure),
+            ResponseError::TopicAuthorizationFailed | ResponseError::GroupAuthorizationFailed => {
+                Some(failure.hint(format!(
+                    "--replace needs write and read on topic '{queue}', and read on group '{queue}'"
+                )))
+            }
+            // This is what a broker says that knows no replacements.
+            ResponseError::InvalidRecord
+                if message.is_some_and(|it| it.starts_with("a batch with job ids")) =>
+            {
+                Some(Failure::new("replacing a job needs feature level 14: upgrade all managers and brokers"))
+            }
+            _ => None,
+        }
+    }
+}
