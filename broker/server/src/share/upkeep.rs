@@ -1,21 +1,22 @@
-//! What share-partitions need while no member asks: a runtime on each new leader, current configs, a look at those
-//! that hold records back, and the removal of deleted and expired groups.
+//! What share-partitions need while no member asks: a runtime on each new leader, current configs, a count of the
+//! delayed records, a look at the groups that hold records back, and the removal of deleted and expired groups.
 //!
 //! An idle group costs work only when the metadata changes.
 
-use std::collections::HashMap;
+use std::collections::{BTreeMap, HashMap};
 use std::sync::Arc;
 use std::time::Duration;
 
 use broker_core::partition::PartitionReader;
 use broker_core::record::LeaderEpoch;
+use broker_core::service::share::ShareProgress;
 use broker_core::share::{ShareRuntime, Subscription};
 use flotilla_ops::rounds;
 use manager_metadata::Metadata;
 use raft_core::{GroupId, LogIndex};
 use tokio::time::Instant;
 
-use super::partitions::policy;
+use super::partitions::{policy, until};
 use super::progress::READ_TIME;
 use super::setbacks::HeldBack;
 use crate::backend::ClusterBackend;
@@ -59,33 +60,19 @@ impl ClusterBackend {
         let (metadata, deadline) = (self.metadata(), Instant::now() + READ_TIME);
         self.shares.setbacks.forget_deleted(|number| metadata.share_group_by_number(number).is_some());
 
-        let mut full = Vec::new();
+        let mut full = BTreeMap::new();
         for (partition, runtime) in self.shares.runtimes().iter() {
             let (delayed, blocked) =
                 runtime.with(|leader, _| (leader.at_delay_bound(), leader.at_blocked_limit()));
             let groups = delayed.into_iter().map(|of| of.group).chain(blocked);
-            full.extend(groups.map(|group| (*partition, group)));
+            full.extend(groups.map(|group| ((*partition, group), runtime.clone())));
         }
-        full.sort_unstable();
-        full.dedup();
 
-        let mut held_back = Vec::new();
-        for (partition, number) in full {
-            if let (Some(group), Some((topic, id))) =
-                (metadata.share_group_by_number(number), metadata.partition_of(partition))
-                && let Ok(progress) = self.share_progress(&group.name, (topic.id, id), deadline).await
-                && progress.held_back > 0
-            {
-                held_back.push(HeldBack {
-                    group: group.name.clone(),
-                    partition: format!("partition {} of '{}'", id.as_u32(), topic.name),
-                    records: progress.held_back,
-                    is_stalled: progress.is_stalled && !progress.is_paused && !progress.awaits_promotion,
-                    limit: progress.limit(),
-                });
-            }
+        let mut all = Vec::new();
+        for ((partition, number), runtime) in full {
+            all.extend(held_back(&metadata, partition, number, &runtime, deadline).await);
         }
-        self.shares.setbacks.review(held_back);
+        self.shares.setbacks.review(all);
     }
 
     /// Returns the states that this broker's metadata does not know.
@@ -132,6 +119,35 @@ impl ClusterBackend {
             runtime.with(|leader, _| leader.forget(of));
         }
     }
+}
+
+/// The records that a limit keeps a group from reading. A group can stay at a limit for days, so this uses only the
+/// leader's counts, and neither walks the ledger nor reads the age of a record.
+async fn held_back(
+    metadata: &Metadata,
+    partition: GroupId,
+    number: u64,
+    runtime: &Arc<ShareRuntime>,
+    deadline: Instant,
+) -> Option<HeldBack> {
+    let group = metadata.share_group_by_number(number)?;
+    let (topic, id) = metadata.partition_of(partition)?;
+    let of = Subscription { group: number, reset: group.start(topic.id, id)?.reset };
+
+    until(deadline, runtime.look_ahead(of)).await;
+    let progress = runtime.count(of, ShareProgress::default());
+    if progress.held_back == 0 || runtime.has_ended() {
+        return None;
+    }
+
+    let local = policy(metadata, number, partition).local;
+    Some(HeldBack {
+        group: group.name.clone(),
+        partition: format!("partition {} of '{}'", id.as_u32(), topic.name),
+        records: progress.held_back,
+        is_stalled: progress.is_stalled && !local.is_paused && !local.awaits_promotion,
+        limit: progress.limit(),
+    })
 }
 
 /// Whether the group still reads the partition. A state of an earlier reset stays until the group begins anew, so that its dead
