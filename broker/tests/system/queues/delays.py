@@ -99,14 +99,17 @@ def _bound(report, operator):
     queue = Queue(operator.cluster, "bounded").create(**{DELAY: 0})
     operator.json("alter", queue.consumer, "-c", "share.partition.max.delayed.records=2")
     queue.register()
-    for query in (*[f"delay_ms={30 * MINUTE_MS}"] * 2, f"timestamp_ms={_now_ms() - MINUTE_MS}"):
-        queue.post("job", query)
-    same(
-        report,
-        "at the bound, the group reads no new job",
-        (queue.lease(), queue.records()),
-        ([], {"delayed": 2, "waiting": 1}),
-    )
+    for minutes in (30, 31):
+        queue.post("job", f"delay_ms={minutes * MINUTE_MS}")
+    queue.add(["due"])
+    leased = queue.lease(wait_ms=20_000)
+    same(report, "at the bound, a due job still runs", [job["value"] for job in leased], ["due"])
+    queue.ack(accept=leased)
+
+    queue.post("job", f"delay_ms={32 * MINUTE_MS}")
+    operator.run("produce", queue.topic, "late")
+    same(report, "the group stops reading at the next job that is not due", queue.lease(), [])
+    soon(report, "the due job behind it counts as waiting", queue.records, {"delayed": 3, "waiting": 1})
     soon(report, "and the status says so", lambda: "share.partition.max.delayed.records" in _notices(operator), True)
     queue.send("PATCH", f"/topics/{queue.topic}", configs={"retention.bytes": 0})
     notice = "retention or a trim deleted the records"

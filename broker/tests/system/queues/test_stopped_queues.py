@@ -52,14 +52,14 @@ def _scheduled(report: Report, operator: Operator) -> None:
     soon(report, "all jobs are delayed", queue.records, {"delayed": 4})
     soon(report, "unread jobs are a notice", lambda: _status(operator, "holds back 2 jobs"), (True, True))
 
-    queue.add(["urgent"])
+    _run(operator, "produce", "scheduled", "urgent")
     soon(report, "a due job is a problem", lambda: _status(operator, "holds back 3 jobs"), (True, False))
     same(report, "and counts as waiting", queue.records(), {"delayed": 4, "waiting": 1})
 
     _run(operator, "queue", "cancel", "scheduled", "0:4")
     soon(report, "until it is cancelled", lambda: _status(operator, "holds back 2 jobs"), (True, True))
 
-    queue.add(["urgent"])
+    _run(operator, "produce", "scheduled", "urgent")
     operator.json("alter", "scheduled", "-c", "share.partition.max.delayed.records=9")
     same(report, "a higher limit releases a job", values(queue.lease(wait_ms=20_000)), ["urgent"])
     soon(report, "and ends the report", lambda: _status(operator, "holds back"), (False, True))
@@ -68,8 +68,8 @@ def _scheduled(report: Report, operator: Operator) -> None:
 def _failing(report: Report, operator: Operator) -> None:
     queue = _create(operator, "failing", backoff_ms=600_000)
     queue.add(["a", "b", "c"])
-    queue.ack(release=queue.lease(wait_ms=20_000))
-    queue.ack({"delay_ms": 600_000}, postpone=queue.lease(wait_ms=20_000))
+    for _ in range(2):
+        queue.ack(release=queue.lease(wait_ms=20_000))
     soon(report, "retries stall a queue too", lambda: _status(operator, "holds back 1 job"), (True, False))
 
     _run(operator, "queue", "purge", "failing", "--yes")
