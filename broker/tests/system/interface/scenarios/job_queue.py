@@ -124,9 +124,9 @@ def _play_queue(observer: Observer, cluster: Cluster) -> None:
     request("GET /topics/{topic}/jobs?consumer=orders&state=held&key=ann", case="held", filled=".jobs[] .keys[].first.")
     request("GET /topics/{topic}/jobs?consumer=orders&key_base64=YW5u", case="key", filled=".jobs[]")
     queue("send", "orders", "--key", "bob", "first")
-    queue("cancel", "orders", "--key", "bob", case="key", filled=".jobs[]")
+    queue("cancel", "orders", "--key", "bob", case="key")
     queue("send", "orders", "--key", "bob", "second")
-    request("POST /topics/{topic}/cancel?consumer=orders&key=bob", case="key", filled=".jobs[]")
+    request("POST /topics/{topic}/cancel?consumer=orders&key=bob", case="key")
     request("POST /topics/{topic}/cancel?consumer=orders&key_base64=Ym9i", case="no jobs")
     queue("retry", "orders", "0:0")
 
