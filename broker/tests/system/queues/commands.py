@@ -13,14 +13,15 @@ WITHIN = 60
 
 
 class Shop:
-    """The queue `jobs`. Its scripts run in the stage's directory, and write their evidence into files there."""
+    """A queue. Its scripts run in the stage's directory, and write their evidence into files there."""
 
-    def __init__(self, stage: Stage, bootstrap: str) -> None:
+    def __init__(self, stage: Stage, bootstrap: str, name: str = "jobs") -> None:
         self.stage = stage
         self.bootstrap = bootstrap
+        self.name = name
 
     def argv(self, verb: str, *words: str) -> list[str]:
-        return [binary("flotilla"), "queue", verb, "jobs", "--bootstrap", self.bootstrap, *words]
+        return [binary("flotilla"), "queue", verb, self.name, "--bootstrap", self.bootstrap, *words]
 
     def queue(self, verb: str, *words: str) -> str:
         return str(run(self.argv(verb, *words), 2 * WITHIN, check=True).stdout)
@@ -52,7 +53,7 @@ class Shop:
         return found
 
     def wait_no_command(self, worker: Process) -> None:
-        variables = (f"WORKER={worker.name}", "JOB_QUEUE=jobs")
+        variables = (f"WORKER={worker.name}", f"JOB_QUEUE={self.name}")
         until(f"no command of {worker.name} remains", lambda: not self.processes(*variables), WITHIN / 2, every=0.2)
 
     def close(self) -> None:

@@ -1,5 +1,8 @@
 """`flotilla queue work` runs short, failing and long jobs through rolling restarts and killed workers.
 
+The workloads in `worker_drill` meet the same restarts, and a killed node: scheduled jobs, keys that take turns, held
+keys, and replacements by deduplication id.
+
 `E2E_DRILL_SECONDS=600` adds rounds for that long, and `E2E_SEED=N` repeats the choices of a run.
 """
 
@@ -8,7 +11,8 @@ import os
 import random
 import signal
 import time
-from contextlib import closing
+from collections.abc import Iterator
+from contextlib import closing, contextmanager
 from functools import partial
 from pathlib import Path
 
@@ -17,9 +21,15 @@ import pytest
 from cluster import ThreeNodes
 from stage import Process, Stage
 from system.queues.commands import WITHIN, Shop
+from system.queues.worker_drill.payments import Payments
+from system.queues.worker_drill.reminders import Reminders
+from system.queues.worker_drill.turns import Turns
+from system.queues.worker_drill.visits import Visits
 from until import until
 
 LASTS = float(os.environ.get("E2E_DRILL_SECONDS", "0"))
+# `Visits` comes last, because its sender should still be active when the fault begins.
+WORKLOADS = (Reminders, Payments, Turns, Visits)
 # The command and its children hold a file lock, so a second copy under the same worker cannot go unnoticed.
 # A long job lasts until its round ends, and a stubborn job also ignores SIGTERM.
 SCRIPT = """
@@ -47,23 +57,47 @@ class Drill:
         self.numbers = itertools.count()
         # Two workers can each run all long jobs, and the third is full with a single job.
         self.workers = {concurrency: self._hire(concurrency) for concurrency in (1, 8, 12)}
+        self.workloads = [workload(shop.stage, shop.bootstrap, luck) for workload in WORKLOADS]
 
     def play(self, round_: int) -> None:
         long_jobs = self._send(round_, self.luck.choices(("long", "stubborn"), k=6))
         until("the long jobs run", lambda: long_jobs <= set(self.shop.lines("started")), WITHIN)
 
         for node in self.luck.sample(list(self.cluster.brokers.values()), 3):
-            self._send(round_, ["failing", *["short"] * self.luck.randint(3, 12)])
-            assert node.terminate(WITHIN) == 0
-            node.start()
-            self.cluster.wait_ready()
-            self.cluster.wait_led("jobs", 2)
+            with self._outage(node):
+                self._send(round_, ["failing", *["short"] * self.luck.randint(3, 12)])
+                assert node.terminate(WITHIN) == 0
         assert not self.shop.lines("doubled"), "a worker ran a job twice at once"
 
         self._replace_busy_worker()
         (self.shop.stage.dir / f"end-{round_}").touch()
         until("no job is unfinished", lambda: not self.shop.states(), 2 * WITHIN, every=0.5)
         assert not self.shop.lines("doubled"), "a worker ran a job twice at once"
+
+        self._kill_a_leader()
+        for workload in self.workloads:
+            workload.check()
+
+    @contextmanager
+    def _outage(self, node: Process) -> Iterator[None]:
+        """The body stops the node, which is then started again. The workloads act before and after."""
+        for workload in self.workloads:
+            workload.before_fault()
+        yield
+
+        node.start()
+        self.cluster.wait_ready()
+        self.cluster.wait_led("jobs", 2)
+        for workload in self.workloads:
+            workload.after_fault()
+
+    def _kill_a_leader(self) -> None:
+        """Kills the leader of one workload's queue, and the worker of one workload."""
+        leaders = self.cluster.wait_led(self.luck.choice(self.workloads).NAME, 1)
+        node = self.cluster.brokers[leaders[0]]
+        with self._outage(node):
+            node.kill()
+            self.luck.choice(self.workloads).replace_worker()
 
     def _replace_busy_worker(self) -> None:
         def busy() -> list[int]:
@@ -106,11 +140,13 @@ def test_each_job_ends_and_no_command_is_doubled_or_orphaned(stage: Stage) -> No
             if time.monotonic() >= end:
                 break
 
-        for worker in drill.workers.values():
+        print(f"{round_ + 1} rounds", *(workload.summary() for workload in drill.workloads), sep="\n")
+        workers = [*drill.workers.values(), *(workload.worker for workload in drill.workloads)]
+        for worker in workers:
             # A worker that has just been hired may still be starting.
             until("the worker handles SIGTERM", partial(_handles_sigterm, worker), WITHIN)
             worker.signal(signal.SIGTERM)
-        assert [worker.child.wait(2 * WITHIN) for worker in drill.workers.values()] == [0, 0, 0]
+        assert [worker.child.wait(2 * WITHIN) for worker in workers] == [0] * len(workers)
         assert not shop.processes()
 
         failing = {job for job in drill.sent if job.endswith("failing")}

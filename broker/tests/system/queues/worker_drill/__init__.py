@@ -1,0 +1,1 @@
+"""The further queues of the worker drill, and the checks of their evidence."""
