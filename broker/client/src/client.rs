@@ -12,6 +12,7 @@ use crate::cluster::bootstrap::Bootstrapped;
 use crate::cluster::peers::{OwnBroker, Peers};
 use crate::cluster::{Cluster, CoordinatorType, IfAbsent, Leaders};
 use crate::error::{Error, ErrorKind};
+use crate::groups::RecentStates;
 use crate::large_requests::extra_time;
 use crate::pool::Call;
 use crate::redrive::Shared;
@@ -30,6 +31,7 @@ pub struct Client {
     pub(crate) allows_stale_offsets: bool,
     controller: Option<BrokerId>,
     pub(crate) redrives: Arc<Shared>,
+    pub(crate) queue_states: Arc<RecentStates>,
 }
 
 impl Client {
@@ -58,6 +60,7 @@ impl Client {
             allows_stale_offsets: false,
             controller: None,
             redrives: Arc::default(),
+            queue_states: Arc::default(),
         }
     }
 

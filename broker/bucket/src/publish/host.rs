@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use async_trait::async_trait;
 use broker_core::partition::TimelineId;
-use broker_core::share::QueueState;
+use broker_core::share::CapturedQueue;
 use raft_core::GroupId;
 use serde::{Deserialize, Serialize};
 
@@ -59,6 +59,8 @@ pub struct ClusterState {
     pub parent: TimelineId,
     /// Whether the cluster has feature level 11.
     pub has_timelines: bool,
+    /// Whether the cluster has feature level 14.
+    pub has_job_files: bool,
     /// Whether the managers were recovered after the timeline began.
     pub is_recovered: bool,
 }
@@ -69,7 +71,7 @@ pub struct LedPartitions {
     /// The uploader of each partition.
     pub uploaders: Vec<Arc<Uploader>>,
     /// The partitions that are backed up, each with the states of its share groups.
-    pub share_states: BTreeMap<GroupId, BTreeMap<String, QueueState>>,
+    pub share_states: BTreeMap<GroupId, BTreeMap<String, CapturedQueue>>,
     /// The offsets in each partition that coordinates consumer groups.
     pub coordinators: BTreeMap<GroupId, CoordinatorEntry>,
 }

@@ -4,14 +4,13 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use broker_core::partition::TimelineId;
-use broker_core::record::Offset;
 
 use super::host::{Checkpoint, ClusterState, Identity, LedPartitions, StateHost};
 use super::peers::Peers;
 use super::session::Session;
 use crate::folder::ClusterFolder;
 use crate::moment::Moment;
-use crate::state::{BrokerState, Head, Stamp, Writer};
+use crate::state::{BrokerState, Head, JobFiles, Stamp, StoredQueue, Writer};
 use crate::store::StoreError;
 use crate::upload::Tuning;
 
@@ -52,6 +51,8 @@ pub struct Publisher {
     /// When the content of the last state file and of the last catalog was read, within this session.
     state_read: Option<Moment>,
     catalog_read: Option<Moment>,
+    /// The job files of this session.
+    job_files: JobFiles,
     failure: Option<String>,
     delete_failure: Option<String>,
 }
@@ -69,6 +70,7 @@ impl Publisher {
             last_round: None,
             state_read: None,
             catalog_read: None,
+            job_files: JobFiles::default(),
             failure: None,
             delete_failure: None,
         }
@@ -188,6 +190,7 @@ impl Publisher {
         self.session.take().inspect(|session| session.close());
         self.state_read = None;
         self.catalog_read = None;
+        self.job_files = JobFiles::default();
     }
 
     /// Opens a new session once the bucket that had gone away is back. Leaders then list their objects again.
@@ -385,7 +388,7 @@ impl Publisher {
         let state_read = host.now();
         let mut led = host.led();
         led.uploaders.retain(|uploader| Arc::ptr_eq(uploader.session(), session));
-        let state = self.state(&mut led, state_read);
+        let mut state = self.state(&mut led, state_read);
 
         let heads = self.list_heads(session).await?;
         let repeated = self.read_answers(session, &heads).await;
@@ -401,6 +404,7 @@ impl Publisher {
 
         let head = self.next_head(host, &heads, has_ticks).await?;
         let stamp = Stamp { tick: has_ticks.then_some(head.tick), time_ms: head.time_ms };
+        self.add_queues(host, folder, stamp, &mut led, &mut state).await?;
         folder.write_state(Writer::Broker(self.me.broker), stamp, 0, &state).await.map_err(failed("PUT"))?;
         let has_catalog = catalog.is_some();
         if let Some((index, mut catalog)) = catalog {
@@ -436,15 +440,13 @@ impl Publisher {
         let skew_ms = self.ask_peers(|peers| peers.skew_ms(now));
         let mut seen_ticks = BTreeMap::new();
         let partitions = led.uploaders.iter().filter_map(|uploader| {
-            let states = led.share_states.remove(&uploader.group())?;
+            let states = led.share_states.get(&uploader.group())?;
             let (mut entry, seen) = uploader.entry(now);
             if let Some(seen) = seen {
                 seen_ticks.entry(seen.tick).or_insert_with(|| seen.ticks.clone());
             }
 
-            entry.share_starts =
-                states.iter().map(|(group, state)| (group.clone(), Offset::new(state.start()))).collect();
-            entry.share_states = states;
+            entry.share_starts = states.iter().map(|(group, state)| (group.clone(), state.start())).collect();
             entry.complete_ms = entry.complete_ms.map(|ms| ms.saturating_sub_unsigned(skew_ms));
             Some((uploader.group(), entry))
         });
@@ -456,6 +458,36 @@ impl Publisher {
             missing_peer: self.ask_peers(|peers| peers.first_missing(now)),
             seen_ticks,
         }
+    }
+
+    /// Encodes the states of the share groups, and adds them to the content of the state file with this stamp.
+    async fn add_queues(
+        &mut self,
+        host: &impl StateHost,
+        folder: &ClusterFolder,
+        stamp: Stamp,
+        led: &mut LedPartitions,
+        state: &mut BrokerState,
+    ) -> Result<(), String> {
+        self.job_files.retain(|group| state.partitions.contains_key(group));
+        let has_job_files = host.cluster().has_job_files;
+
+        for (group, entry) in &mut state.partitions {
+            let mut states = BTreeMap::new();
+            for (name, captured) in led.share_states.remove(group).unwrap_or_default() {
+                states.insert(name, captured.encode().await.map_err(|why| why.to_string())?);
+            }
+
+            entry.share_states = if has_job_files {
+                self.job_files
+                    .store(folder, (self.me.broker, stamp), *group, states)
+                    .await
+                    .map_err(failed("PUT"))?
+            } else {
+                states.into_iter().map(|(name, state)| (name, StoredQueue::Whole(state))).collect()
+            };
+        }
+        Ok(())
     }
 
     /// Two heads of this broker remain, so that a list that overlaps with a round finds at least one.

@@ -42,9 +42,9 @@ pub struct Backup {
     pub point_ms: i64,
     /// The partitions for which no leader has vouched yet.
     pub incomplete: BTreeSet<GroupId>,
-    /// Where groups continue.
+    /// Where groups continue. The state of a share group is whole, unless its job file is among the `gaps`.
     pub positions: Positions,
-    /// The state files that are damaged or missing. The backup was read from older files instead.
+    /// The files that are damaged or missing. In place of such a state file, the backup was read from older files.
     pub gaps: Vec<String>,
     /// What the user should know, although nothing is missing.
     pub warnings: Vec<String>,
@@ -184,6 +184,7 @@ impl Backup {
             |file: &StateFile| precedes(file, point) && seen_ticks.iter().all(|seen| was_seen(file, seen));
         let earlier = files.iter().filter(|file| has_positions && is_earlier(file));
         backup.positions = backup.read_positions(&mut reader, earlier).await?;
+        gaps.extend(backup.complete_queues().await?);
         if backup.positions_limit_point() {
             backup.point_ms = backup.point_ms.min(backup.positions.time_ms.unwrap_or(i64::MAX));
         }
@@ -272,6 +273,18 @@ impl Backup {
             tick: one.tick.min(other.tick),
         };
         Ok(self.known.values().filter_map(Known::complete).fold(point_of(&chosen, &self.catalog), earlier))
+    }
+
+    /// Reads the job files to which the positions refer. Returns what is damaged.
+    async fn complete_queues(&mut self) -> Result<BTreeSet<String>, ReadError> {
+        let mut damaged = BTreeSet::new();
+        for (name, stored) in self.positions.partitions.values_mut().flat_map(|it| &mut it.share_states) {
+            match self.folder.complete_queue(name, stored).await {
+                Err(error @ ReadError::Damaged { .. }) => drop(damaged.insert(error.to_string())),
+                read => read?,
+            }
+        }
+        Ok(damaged)
     }
 
     /// Whether the recovery point must go back to the time of the positions. No job that was settled before the point

@@ -5,10 +5,11 @@ use std::collections::BTreeMap;
 use broker_core::partition::{ObjectId, TimelineId};
 use broker_core::protocol::acl::Acl;
 use broker_core::record::{LeaderEpoch, Offset};
-use broker_core::share::QueueState;
 use raft_core::GroupId;
 use serde::{Deserialize, Serialize};
 use uuid::Uuid;
+
+use super::job_files::StoredQueue;
 
 /// Values by name.
 pub type Configs = BTreeMap<String, String>;
@@ -71,9 +72,9 @@ pub struct PartitionEntry {
     /// The start offset of each share group.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub share_starts: BTreeMap<String, Offset>,
-    /// The whole state of each of those groups, at the same moment. Earlier releases wrote only the start offsets.
+    /// The state of each of those groups, at the same moment. Earlier releases wrote only the start offsets.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
-    pub share_states: BTreeMap<String, QueueState>,
+    pub share_states: BTreeMap<String, StoredQueue>,
 }
 
 /// The committed offsets of each consumer group.

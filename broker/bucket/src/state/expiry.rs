@@ -1,4 +1,4 @@
-//! Deletes old state files, and the objects of deleted topics.
+//! Deletes old state files, their job files, and the objects of deleted topics.
 //!
 //! Ages add up the steps from one state file to the next, and limit each step. So a clock that jumps ahead by a month makes the
 //! files at most two hours older.
@@ -8,13 +8,13 @@ use std::collections::BTreeSet;
 use broker_core::partition::TimelineId;
 use raft_core::GroupId;
 
-use super::files::{Stamp, StateFile};
+use super::files::{HOUR_MS, Stamp, StateFile};
+use super::job_files::JobFile;
 use super::lineage::Inheritance;
 use crate::folder::ClusterFolder;
 use crate::moment::Moment;
 use crate::store::StoreError;
 
-const HOUR_MS: u64 = 60 * 60 * 1000;
 /// Up to this age all state files are kept, and up to that age the last file of each hour.
 const ALL_MS: u64 = 24 * HOUR_MS;
 const HOURLY_MS: u64 = 7 * 24 * HOUR_MS;
@@ -68,7 +68,9 @@ impl ClusterFolder {
         tick: u64,
         now: Moment,
     ) -> Result<usize, StoreError> {
-        let files = with_ages(self.state_files().await?);
+        let listed = self.store.list(&self.states()).await?;
+        let state_files = StateFile::among(&listed);
+        let files = with_ages(state_files.clone());
         let mut groups = BTreeSet::from_iter(self.groups().await?);
         groups.extend(inheritance.owned.keys());
         for group in groups {
@@ -83,14 +85,22 @@ impl ClusterFolder {
         let mut hours = BTreeSet::new();
         let mut expired = Vec::new();
         for (file, age_ms) in &files {
-            let is_last_of_hour = hours.insert((file.stamp.time_ms / HOUR_MS as i64, file.writer));
+            let is_last_of_hour = hours.insert((file.stamp.hour(), file.writer));
             if *age_ms > if is_last_of_hour { hourly_ms } else { all_ms } {
-                expired.push(file);
+                expired.push(*file);
             }
         }
+
+        // Only the state files show that a job file has expired, so they are deleted after it.
+        let outdated = files.iter().find(|(_, age_ms)| *age_ms > hourly_ms);
+        let last_outdated = outdated.and_then(|(file, _)| file.stamp.tick);
+        for file in JobFile::unneeded(&listed, &state_files, &expired, last_outdated) {
+            self.store.delete(&self.job_key(&file)).await?;
+        }
+
         // A retention policy releases the oldest files first.
         while let Some(file) = expired.pop() {
-            self.store.delete(&self.state_key(file)).await?;
+            self.store.delete(&self.state_key(&file)).await?;
         }
 
         let future_ms = now.wall_ms.saturating_add(CLOCK_SLACK_MS);

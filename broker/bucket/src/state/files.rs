@@ -8,9 +8,10 @@ use serde::de::DeserializeOwned;
 
 use crate::folder::ClusterFolder;
 use crate::object::ReadError;
-use crate::store::StoreError;
+use crate::store::{Listed, StoreError};
 
-const FILE_BYTES_MAX: u64 = 1 << 30;
+pub(super) const FILE_BYTES_MAX: u64 = 1 << 30;
+pub(super) const HOUR_MS: u64 = 60 * 60 * 1000;
 
 /// Says which kind a file has.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -30,6 +31,13 @@ pub(crate) struct Stamp {
     pub(crate) time_ms: i64,
 }
 
+impl Stamp {
+    /// The number of the hour since 1970.
+    pub(super) fn hour(self) -> i64 {
+        self.time_ms / HOUR_MS as i64
+    }
+}
+
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) struct StateFile {
     pub(crate) stamp: Stamp,
@@ -41,6 +49,13 @@ pub(crate) struct StateFile {
 }
 
 impl StateFile {
+    /// The state files in a listing, the newest first.
+    pub(super) fn among(listed: &[Listed]) -> Vec<Self> {
+        let mut files: Vec<_> = listed.iter().filter_map(|it| Self::parse(&it.name, it.bytes)).collect();
+        files.sort_unstable_by_key(|file| Reverse(*file));
+        files
+    }
+
     fn parse(name: &str, bytes: u64) -> Option<Self> {
         let fields: Vec<&str> = name.strip_suffix(".json")?.split('-').collect();
         let [time, kind, numbers @ .., crc] = &fields[..] else { return None };
@@ -97,10 +112,7 @@ impl ClusterFolder {
 
     /// All state files, the newest first.
     pub(crate) async fn state_files(&self) -> Result<Vec<StateFile>, StoreError> {
-        let listed = self.store.list(&self.states()).await?;
-        let mut files: Vec<_> = listed.iter().filter_map(|it| StateFile::parse(&it.name, it.bytes)).collect();
-        files.sort_unstable_by_key(|file| Reverse(*file));
-        Ok(files)
+        Ok(StateFile::among(&self.store.list(&self.states()).await?))
     }
 
     /// `None` if the file has expired since it was listed.

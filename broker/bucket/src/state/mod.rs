@@ -7,6 +7,7 @@ mod content;
 mod expiry;
 mod files;
 mod heads;
+mod job_files;
 mod lineage;
 mod timelines;
 
@@ -18,6 +19,8 @@ pub(crate) use expiry::CLOCK_SLACK_MS;
 pub use expiry::Keep;
 pub(crate) use files::{Stamp, StateFile, Writer};
 pub(crate) use heads::Head;
+pub(crate) use job_files::JobFiles;
+pub use job_files::StoredQueue;
 pub use lineage::Inheritance;
 pub(crate) use lineage::Lineage;
 pub use timelines::Timeline;

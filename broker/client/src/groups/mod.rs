@@ -24,5 +24,6 @@ pub use lag::{GroupLag, PartitionLag, TopicLag};
 pub use list::{Gap, GroupList, GroupSummary};
 pub use membership::{Membership, Standing};
 pub use positions::{Position, Positions};
+pub(crate) use queue_state::RecentStates;
 pub use queue_state::ReportedState;
 pub use reset::{Move, Reset, ResetError};

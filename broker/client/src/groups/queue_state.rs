@@ -1,20 +1,29 @@
 //! Reads the state of a share group from a partition's leader, and installs such a state in another cluster.
 
-use broker_core::protocol::tags::QUEUE_STATE_TAG;
-use broker_core::share::QueueState;
+use std::collections::HashMap;
+use std::time::Duration;
+
+use broker_core::protocol::tags::{QUEUE_PAGES_TAG, QUEUE_STATE_TAG};
+use broker_core::share::{QueueDownload, QueueState};
 use bytes::Bytes;
 use kafka_protocol::messages::DescribeShareGroupOffsetsRequest;
 use kafka_protocol::messages::describe_share_group_offsets_request::{
     DescribeShareGroupOffsetsRequestGroup, DescribeShareGroupOffsetsRequestTopic,
 };
+use parking_lot::Mutex;
+use tokio::time::Instant;
 use uuid::Uuid;
 
 use crate::api::{TopicPartition, text};
 use crate::client::Client;
 use crate::cluster::IfAbsent;
-use crate::error::Error;
+use crate::error::{Error, ErrorKind};
 use crate::share_consumer::is_answered;
 use crate::topic::Topic;
+
+/// A client remembers each state that has at least this size, for this long.
+const REMEMBERED_BYTES_MIN: usize = 4 << 10;
+const REMEMBERED_FOR: Duration = Duration::from_secs(600);
 
 /// What a partition's leader reports about a share group.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -27,13 +36,58 @@ pub enum ReportedState {
     Unsupported,
 }
 
+/// The answer of a leader.
+pub(crate) struct Reading {
+    pub(crate) state: ReportedState,
+    /// Whether the state came in pages. Such a cluster has feature level 14, and so knows held and deferred jobs.
+    is_paged: bool,
+}
+
+/// The large states that a client has read recently, by group and partition. The next read reuses their pages.
+#[derive(Default)]
+pub(crate) struct RecentStates(Mutex<HashMap<(String, TopicPartition), (QueueState, Instant)>>);
+
+impl RecentStates {
+    fn download(&self, group: &str, partition: &TopicPartition) -> QueueDownload {
+        let states = self.0.lock();
+        let earlier = states.get(&(group.to_owned(), partition.clone()));
+        earlier.map(|(state, _)| QueueDownload::after(state)).unwrap_or_default()
+    }
+
+    fn note(&self, group: &str, partition: &TopicPartition, state: &QueueState) {
+        let mut states = self.0.lock();
+        states.retain(|_, (_, read_at)| read_at.elapsed() < REMEMBERED_FOR);
+        if state.bytes() >= REMEMBERED_BYTES_MIN {
+            states.insert((group.to_owned(), partition.clone()), (state.clone(), Instant::now()));
+        }
+    }
+}
+
 impl Client {
-    /// Reads which jobs a share group has settled in a partition. That does not count as a use of the group.
+    /// Reads which jobs a share group has settled in a partition. That does not count as a use of the group. If this
+    /// client has read the state before, only the changed pages travel.
     ///
     /// # Errors
     /// If the partition has no leader, or the user may not describe the group and the topic.
     pub async fn queue_state(&self, group: &str, partition: &TopicPartition) -> Result<ReportedState, Error> {
-        let (name, number) = partition;
+        Ok(self.read_queue_again(group, partition).await?.state)
+    }
+
+    async fn read_queue_again(&self, group: &str, partition: &TopicPartition) -> Result<Reading, Error> {
+        let reading = self.read_queue(group, partition, self.queue_states.download(group, partition)).await?;
+        if let ReportedState::Known(state) = &reading.state {
+            self.queue_states.note(group, partition, state);
+        }
+        Ok(reading)
+    }
+
+    /// Reads a state without remembering it.
+    pub(crate) async fn read_queue(
+        &self,
+        group: &str,
+        (name, number): &TopicPartition,
+        mut download: QueueDownload,
+    ) -> Result<Reading, Error> {
         let mut topic = Topic::found(self, name, Uuid::nil());
         if self.leaders(name).is_none() {
             topic.refresh().await;
@@ -51,26 +105,38 @@ impl Client {
 
         let mut failing = None;
         loop {
+            let request =
+                request.clone().with_unknown_tagged_field(QUEUE_PAGES_TAG, download.request().into());
             let leader = topic.by_leader([(*number, ())]).into_keys().map(|leader| (leader, request.clone()));
-            for response in topic.exchange(&leader.collect::<Vec<_>>()).await {
-                let json = response.unknown_tagged_fields.get(&QUEUE_STATE_TAG);
-                let answer = json.and_then(|json| serde_json::from_slice::<(i16, Option<_>)>(json).ok());
-                let Some((code, state)) = answer else { return Ok(ReportedState::Unsupported) };
-                if is_answered(code, None)? {
-                    return Ok(state.map_or(ReportedState::NotStarted, ReportedState::Known));
+
+            if let Some(response) = topic.exchange(&leader.collect::<Vec<_>>()).await.into_iter().next() {
+                let tags = &response.unknown_tagged_fields;
+                if let Some(pages) = tags.get(&QUEUE_PAGES_TAG) {
+                    let state =
+                        download.take(pages).map_err(|why| ErrorKind::InvalidRequest(why.to_string()))?;
+                    match state {
+                        Some(state) => {
+                            return Ok(Reading { state: ReportedState::Known(state), is_paged: true });
+                        }
+                        None => continue,
+                    }
+                }
+                if let Some(state) = state_in_json(tags.get(&QUEUE_STATE_TAG))? {
+                    return Ok(Reading { state, is_paged: false });
                 }
             }
             topic.find_leader(&mut failing, *number, true).await?;
         }
     }
 
-    /// Moves a share group that has a start offset in the partition forward to `state`. A repetition changes nothing.
+    /// Moves a share group that has a start offset in the partition forward to `state`. Only the differences travel, so
+    /// a repetition changes nothing, and continues an installation that has failed.
     ///
     /// Returns how many offsets are settled in `state`, but still not in the partition: they lie beyond its end, a
     /// worker holds them, or the leader cannot install a state.
     ///
     /// # Errors
-    /// If the partition has no leader, or the user may not read the group and the topic.
+    /// If the partition has no leader or no room for the state, or the user may not read the group and the topic.
     pub async fn install_queue_state(
         &self,
         group: &str,
@@ -78,18 +144,40 @@ impl Client {
         state: &QueueState,
     ) -> Result<u64, Error> {
         let (name, number) = partition;
-        let topic = self.topic(name, IfAbsent::Fail).await?;
-        let topic_id = topic.id();
-        let json = serde_json::to_vec(state).expect("a state contains only numbers and lists");
-        topic.change_jobs(group, (topic_id, *number), QUEUE_STATE_TAG, json.into()).await?;
+        let topic_id = self.topic(name, IfAbsent::Fail).await?.id();
+        let (present, is_paged) = self.present_state(group, partition).await?;
+        let wanted = if is_paged { state.clone() } else { state.for_level_13() };
 
-        let installed = match self.queue_state(group, partition).await? {
-            ReportedState::Known(installed) => installed,
-            ReportedState::NotStarted | ReportedState::Unsupported => {
-                let start = self.list_share_group_offsets(group).await?.remove(partition).transpose()?;
-                QueueState::at(start.map_or(0, |start| start.offset))
-            }
-        };
+        // A part must not overtake an earlier part, whose scheduled jobs would count as due.
+        for part in wanted.parts_beyond(&present) {
+            let json = serde_json::to_vec(&part).expect("a state contains only numbers, texts and lists");
+            let topic = Topic::found(self, name, topic_id);
+            topic.change_jobs(group, (topic_id, *number), QUEUE_STATE_TAG, json.into()).await?;
+        }
+
+        let (installed, _) = self.present_state(group, partition).await?;
         Ok(state.settled_beyond(&installed))
     }
+
+    /// The state as far as the cluster can report it, and whether it came in pages.
+    async fn present_state(
+        &self,
+        group: &str,
+        partition: &TopicPartition,
+    ) -> Result<(QueueState, bool), Error> {
+        let Reading { state, is_paged } = self.read_queue_again(group, partition).await?;
+        if let ReportedState::Known(state) = state {
+            return Ok((state, is_paged));
+        }
+
+        let start = self.list_share_group_offsets(group).await?.remove(partition).transpose()?;
+        Ok((QueueState::at(start.map_or(0, |start| start.offset)), false))
+    }
+}
+
+/// Decodes an answer without pages. `None` if another attempt may succeed.
+fn state_in_json(json: Option<&Bytes>) -> Result<Option<ReportedState>, Error> {
+    let answer = json.and_then(|json| serde_json::from_slice::<(i16, Option<_>)>(json).ok());
+    let Some((code, state)) = answer else { return Ok(Some(ReportedState::Unsupported)) };
+    Ok(is_answered(code, None)?.then(|| state.map_or(ReportedState::NotStarted, ReportedState::Known)))
 }

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use broker_core::service::group::GroupType;
-use broker_core::share::QueueState;
+use broker_core::share::{QueueDownload, QueueState};
 
 use crate::api::TopicPartition;
 use crate::client::Client;
@@ -23,7 +23,8 @@ impl Client {
     ) -> Result<u64, Error> {
         let mut jobs = 0u64;
         for (partition, start) in starts {
-            if let ReportedState::Known(state) = self.queue_state(group, partition).await? {
+            let reading = self.read_queue(group, partition, QueueDownload::default()).await?;
+            if let ReportedState::Known(state) = reading.state {
                 jobs = jobs.saturating_add(state.settled_beyond(&QueueState::at(*start)));
             }
         }

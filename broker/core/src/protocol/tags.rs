@@ -72,6 +72,11 @@ pub const PIN_TAG: i32 = 10_015;
 /// could not run on time. The error code is then [`LATE_JOB`](super::LATE_JOB).
 pub const ON_TIME_TAG: i32 = 10_030;
 
+/// Beside [`QUEUE_STATE_TAG`] in a DescribeShareGroupOffsets: the request of a
+/// [`QueueDownload`](crate::share::QueueDownload). From feature level 14 on, a response with a state has this tag
+/// instead of the other one, with the answer.
+pub const QUEUE_PAGES_TAG: i32 = 10_045;
+
 /// In a partition of a Produce response: the [`Repeats`](crate::record::named::Repeats) in JSON, if a named batch was
 /// refused for them, or if a replacement has replaced a job.
 pub const REPEATS_TAG: i32 = 10_040;

@@ -119,6 +119,13 @@ impl Delays {
         self.first_within(offsets).is_some()
     }
 
+    /// Whether a clone still has the same chunks for these offsets.
+    pub(super) fn shares(&self, other: &Self, offsets: &Range<Offset>) -> bool {
+        let [own, other] =
+            [self, other].map(|it| it.chunks_within(offsets).map(|(_, chunk)| Arc::as_ptr(&chunk.entries)));
+        own.eq(other)
+    }
+
     /// The delayed parts of these offsets, in ascending order. Neighbours with the same wait are one range.
     pub(super) fn within(&self, offsets: Range<Offset>, among: Among) -> impl Iterator<Item = Entry> {
         let from = offsets.start;

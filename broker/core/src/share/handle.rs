@@ -11,7 +11,7 @@ use manager_metadata::groups::{AutoOffsetReset, ShareStart, StartAt};
 use super::moment::later;
 use super::policy::SharePolicy;
 use super::portable::QueueState;
-use super::queue::Queue;
+use super::queue::{Installed, Queue};
 use super::runtime::ShareRuntime;
 use super::settle::{DelayedJobs, Subscription};
 use crate::record::{Isolation, LeaderEpoch, Offset, now_ms};
@@ -231,20 +231,28 @@ impl SharePartition for Handle {
         Ok(records)
     }
 
-    async fn install(&self, state: &QueueState) -> Result<(), ShareError> {
+    async fn install(&self, state: &QueueState) -> Result<bool, ShareError> {
         self.begin().await?;
         let end = self.runtime.serving()?.high_watermark;
 
         // As in a purge, the second round finds the records that were changing during the first.
         for _ in 0..2 {
-            let number = self.runtime.with(|leader, now| {
-                leader.change(self.of.group, |queue| queue.install(state, end, now.wall_ms));
-                leader.issued()
-            });
-            // Nothing is lost if the client tries again.
-            self.runtime.commit_of(number).await.map_err(|_| PartitionError::NotReady)?;
+            let mut progress = Installed::Until(Offset::ZERO);
+            while let Installed::Until(from) = progress {
+                let (step, number) = self.runtime.with(|leader, _| {
+                    (leader.change(self.of.group, |queue| queue.install(state, from..end)), leader.issued())
+                });
+                progress = step.ok_or(ShareError::NotSubscribed)?;
+
+                // Nothing is lost if the client tries again.
+                self.runtime.commit_of(number).await.map_err(|_| PartitionError::NotReady)?;
+                tokio::task::yield_now().await;
+            }
+            if progress == Installed::NoRoom {
+                return Ok(false);
+            }
         }
-        Ok(())
+        Ok(true)
     }
 
     async fn cancel(&self, offset: Offset) -> Result<(), ShareError> {

@@ -6,6 +6,7 @@ use std::ops::Range;
 use serde::{Deserialize, Serialize};
 
 use super::host::Dropped;
+use super::portable::LastEncoding;
 use super::settle::{Change, DelayedJobs, Outcome, Subscription, Transition};
 use super::states::{RecordState, States};
 use super::stored_locks::StoredLocks;
@@ -38,6 +39,8 @@ pub struct GroupLedger {
     /// These have a section of their own too, from feature level 13 on.
     #[serde(skip)]
     locks: StoredLocks,
+    #[serde(skip)]
+    pub(super) last_encoding: LastEncoding,
 }
 
 /// The records that a group has dropped for one reason since its last reset.
@@ -142,6 +145,7 @@ impl GroupLedger {
             dead_lettered: 0,
             drops: BTreeMap::new(),
             locks: StoredLocks::default(),
+            last_encoding: LastEncoding::default(),
         }
     }
 

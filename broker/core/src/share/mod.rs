@@ -72,7 +72,7 @@ pub use letter::{Archiving, DeadLetters, LETTER_HEADERS};
 pub use moment::Moment;
 pub use offer::{Offer, Schedule};
 pub use policy::{LocalPolicy, SharePolicy};
-pub use portable::QueueState;
+pub use portable::{CapturedQueue, DownloadError, QueueChanges, QueueDownload, QueueState};
 pub use queue::ARCHIVING_RANGES_MAX;
 pub use replacing::Replacement;
 pub use runtime::ShareRuntime;

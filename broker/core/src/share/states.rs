@@ -121,6 +121,14 @@ impl States {
         })
     }
 
+    /// Whether these offsets are known to have the same states in an earlier clone. That reads no delay.
+    pub(super) fn shares(&self, earlier: &Self, offsets: &Range<Offset>) -> bool {
+        let [own, other] = [self, earlier].map(|states| {
+            states.others.overlapping(offsets).map(|(range, state)| (overlap(range, offsets), state))
+        });
+        self.delays.shares(&earlier.delays, offsets) && own.eq(other)
+    }
+
     /// Gives records the `state` that follows from an outcome, unless they have come further. Returns how many have
     /// moved.
     pub(super) fn advance(&mut self, offsets: &Range<Offset>, state: &RecordState, outcome: &Outcome) -> u64 {
@@ -180,7 +188,7 @@ impl Delays {
 
 /// Whether an outcome that leads to `state` replaces a delay. A postponement counts no failure, and moves a record only
 /// to a later time.
-fn replaces(outcome: &Outcome, state: &RecordState, known: Wait) -> bool {
+pub(super) fn replaces(outcome: &Outcome, state: &RecordState, known: Wait) -> bool {
     match outcome {
         Outcome::Postponed(new) | Outcome::Deferred(new) if new.failures == known.failures => {
             known.due_ms < new.due_ms

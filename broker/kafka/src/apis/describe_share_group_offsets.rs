@@ -5,7 +5,7 @@
 use std::collections::{BTreeMap, BTreeSet, HashSet};
 use std::time::Duration;
 
-use broker_core::protocol::tags::{QUEUE_STATE_TAG, SHARE_PROGRESS_TAG};
+use broker_core::protocol::tags::{QUEUE_PAGES_TAG, QUEUE_STATE_TAG, SHARE_PROGRESS_TAG};
 use broker_core::service::PartitionError;
 use broker_core::service::group::GroupError;
 use broker_core::service::share::ShareProgress;
@@ -17,7 +17,7 @@ use kafka_protocol::messages::describe_share_group_offsets_request::{
     DescribeShareGroupOffsetsRequest, DescribeShareGroupOffsetsRequestGroup,
 };
 use manager_metadata::access::{Operation, Resource};
-use manager_metadata::{PartitionId, TopicId};
+use manager_metadata::{FeatureLevel, PartitionId, TopicId};
 
 use super::call::{Call, CallError};
 use super::group_names::{GROUPS_AT_ONCE, check_named, group};
@@ -41,6 +41,8 @@ const LAG_SINCE: i16 = 1;
 const CATCH_UP: Duration = Duration::from_millis(500);
 /// The memory for one partition, until the response is encoded.
 const PARTITION_BYTES: usize = 300;
+/// The largest state that a client gets in JSON from feature level 14 on. That JSON has about 10 MB.
+const WHOLE_STATE_BYTES_MAX: usize = 2 << 20;
 
 struct DescribedTopic {
     name: String,
@@ -58,7 +60,7 @@ pub(super) async fn answer(mut call: Call<'_>) -> Result<Response, CallError> {
     request.groups.retain(|wanted| seen.insert(wanted.group_id.clone()));
     let _ = call.backend().catch_up(CATCH_UP).await;
     let reply = if request.unknown_tagged_fields.contains_key(&QUEUE_STATE_TAG) {
-        encode_state(call.request, queue_state(&call, &request))
+        answer_with_state(&call, &request).await
     } else {
         let is_alone = request.groups.len() == 1;
         let groups = gather::each(&request.groups, GROUPS_AT_ONCE, |it| describe(&call, it, is_alone)).await;
@@ -68,8 +70,33 @@ pub(super) async fn answer(mut call: Call<'_>) -> Result<Response, CallError> {
     Ok(call.answer_encoded(reply, memory))
 }
 
+/// Answers with pages if the client and the cluster know them, and otherwise with JSON.
+async fn answer_with_state(call: &Call<'_>, request: &DescribeShareGroupOffsetsRequest) -> Reply {
+    let as_json = |found: Result<Option<QueueState>, ResponseError>| {
+        let code = found.as_ref().err().map_or(0, |error| error.code());
+        let json = serde_json::to_vec(&(code, found.ok().flatten())).unwrap_or_default();
+        with_only_tag(call.request, QUEUE_STATE_TAG, &json).with_error(code != 0)
+    };
+    let state = match queue_state(call, request).await {
+        Ok(Some(state)) => state,
+        other => return as_json(other),
+    };
+
+    let has_pages = call.backend().feature_level() >= FeatureLevel::HELD_JOBS;
+    match request.unknown_tagged_fields.get(&QUEUE_PAGES_TAG).filter(|_| has_pages) {
+        Some(wanted) => match state.answer(wanted) {
+            Some(pages) => with_only_tag(call.request, QUEUE_PAGES_TAG, &pages),
+            None => as_json(Err(ResponseError::InvalidRequest)),
+        },
+        None if has_pages && state.bytes() > WHOLE_STATE_BYTES_MAX => {
+            as_json(Err(ResponseError::MessageTooLarge))
+        }
+        None => as_json(Ok(Some(state.for_level_13()))),
+    }
+}
+
 /// The state of the request's only group in its only partition, which this broker must lead.
-fn queue_state(
+async fn queue_state(
     call: &Call<'_>,
     request: &DescribeShareGroupOffsetsRequest,
 ) -> Result<Option<QueueState>, ResponseError> {
@@ -81,18 +108,18 @@ fn queue_state(
     call.authorizer().topic(Operation::Describe, &topic.topic_name).map_err(error_code::of_denied)?;
 
     let (id, _) = call.backend().topic_id(&topic.topic_name).ok_or(ResponseError::UnknownTopicOrPartition)?;
-    call.backend().queue_state(&wanted.group_id, id, index).map_err(|error| error_code::of_partition(&error))
+    let found = call.backend().queue_state(&wanted.group_id, id, index);
+    let Some(captured) = found.map_err(|error| error_code::of_partition(&error))? else { return Ok(None) };
+    captured.encode().await.map(Some).map_err(|_| ResponseError::NotLeaderOrFollower)
 }
 
-fn encode_state(header: &Request, found: Result<Option<QueueState>, ResponseError>) -> Reply {
-    let code = found.as_ref().err().map_or(0, |error| error.code());
-    let json = serde_json::to_vec(&(code, found.ok().flatten())).unwrap_or_default();
-
+/// A response without groups.
+fn with_only_tag(header: &Request, tag: i32, value: &[u8]) -> Reply {
     let mut writer = ReplyWriter::new(header.correlation_id, Layout::Flexible, Layout::Flexible);
     writer.millis(Duration::ZERO);
     writer.count(Some(0));
-    writer.one_tag(QUEUE_STATE_TAG as u32, |tag| tag.body().put_slice(&json));
-    writer.finish().with_error(code != 0)
+    writer.one_tag(tag as u32, |tag| tag.body().put_slice(value));
+    writer.finish()
 }
 
 async fn describe(

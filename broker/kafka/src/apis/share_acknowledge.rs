@@ -32,7 +32,7 @@ pub(super) const API: Api = Api {
     ],
 };
 
-/// A group at the highest limits on locks, delayed records and blocked ranges has about 9 MB of JSON.
+/// Clients send a state in small parts. Those of feature level 13 send it whole, with up to about 9 MB of JSON.
 const STATE_BYTES_MAX: usize = 12 << 20;
 
 pub(super) async fn answer(mut call: Call<'_>) -> Result<Response, CallError> {
@@ -83,7 +83,12 @@ async fn acknowledge(
 
         let state = (json.len() <= STATE_BYTES_MAX).then(|| serde_json::from_slice(json).ok()).flatten();
         let state = state.ok_or_else(|| Failure::invalid("the queue's state is invalid or too large"))?;
-        partition.install(&state).await?;
+        if !partition.install(&state).await? {
+            return Err(Failure::invalid(
+                "the partition has no room for all delayed and held jobs of the queue. Upgrade the cluster to feature \
+                 level 14, or give its brokers more `memory`",
+            ));
+        }
         return Ok(Extended { base: ShareAcknowledgeResponse::default(), added: [0; 4] });
     }
 

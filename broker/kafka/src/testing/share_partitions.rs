@@ -9,7 +9,7 @@ use broker_core::clock::{Clock, TokioClock};
 use broker_core::service::share::{LockOwner, SessionEnd, ShareError, SharePartition, SharePartitions};
 use broker_core::service::{PartitionError, PartitionRead, TopicKey};
 use broker_core::share::{
-    Archiving, Ledger, Moment, QueueState, Settle, ShareConfigs, ShareHost, ShareLeader, SharePolicy,
+    Archiving, CapturedQueue, Ledger, Moment, Settle, ShareConfigs, ShareHost, ShareLeader, SharePolicy,
     ShareRuntime,
 };
 use manager_metadata::TopicId;
@@ -88,7 +88,12 @@ impl SharePartitions for FakeBroker {
     }
 
     /// This broker keeps no ledger.
-    fn queue_state(&self, _: &str, topic: TopicId, index: i32) -> Result<Option<QueueState>, PartitionError> {
+    fn queue_state(
+        &self,
+        _: &str,
+        topic: TopicId,
+        index: i32,
+    ) -> Result<Option<CapturedQueue>, PartitionError> {
         self.find(TopicKey::Id(topic), index).map(|_| None)
     }
 

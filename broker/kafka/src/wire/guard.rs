@@ -7,7 +7,7 @@
 
 use std::ops::Range;
 
-use broker_core::protocol::tags::QUEUE_STATE_TAG;
+use broker_core::protocol::tags::{QUEUE_PAGES_TAG, QUEUE_STATE_TAG};
 use bytes::Bytes;
 
 use super::cursor::{Cursor, Layout, Malformed};
@@ -19,7 +19,8 @@ pub(crate) const ELEMENTS_MAX: usize = 200_000;
 /// The most bytes of names in a request, if each counts once for every element that belongs to it. Code that handles a
 /// partition may hash or copy the name of its topic. A name of 249 bytes with [`ELEMENTS_MAX`] partitions fits.
 const NAME_BYTES_MAX: usize = 64 << 20;
-/// How many bytes of a queue's state count as one element. The generated decoders do not look into that tagged field.
+/// How many bytes about a queue's state count as one element. The generated decoders do not look into those tagged
+/// fields.
 const STATE_BYTES_PER_ELEMENT: usize = 64;
 
 /// Checks the body of a request, as the fields of its API describe it. Returns the number of its elements, and
@@ -80,7 +81,7 @@ impl Walk<'_> {
         let before = self.cursor.position();
         let mut state_bytes = 0;
         self.cursor.visit_tags(self.layout, |tag, size| {
-            if tag == QUEUE_STATE_TAG as u32 {
+            if tag == QUEUE_STATE_TAG as u32 || tag == QUEUE_PAGES_TAG as u32 {
                 state_bytes += size;
             }
         })?;

@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use broker_bucket::state::{CatalogTopic, Committed, Configs};
+use broker_bucket::state::{CatalogTopic, Committed, Configs, StoredQueue};
 use broker_client::groups::Position;
 use broker_client::groups::configs::is_default;
 use broker_client::queues::dead_letter_topic;
@@ -37,6 +37,8 @@ struct Share {
     states: BTreeMap<TopicPartition, QueueState>,
     /// How many offsets follow a start offset for which the backup contains no state.
     unknown: u64,
+    /// How many offsets follow a start offset whose state is in a damaged file.
+    damaged: u64,
 }
 
 /// The groups of one run.
@@ -115,14 +117,20 @@ impl Groups<'_> {
 
             for group in groups {
                 let start = entry.and_then(|it| it.share_starts.get(group));
-                let known = entry.and_then(|it| it.share_states.get(group));
+                let stored = entry.and_then(|it| it.share_states.get(group));
                 // A queue that is newer than the recovery point begins with its first job.
                 let only_start = QueueState::at(start.map_or(range.start, |start| start.as_i64()));
-                let state = known.unwrap_or(&only_start).within(range.clone());
+                let state = match stored {
+                    Some(StoredQueue::Whole(state)) => state.within(range.clone()),
+                    _ => only_start.within(range.clone()),
+                };
 
                 let share = shares.entry(group).or_default();
-                if start.is_some() && known.is_none() {
-                    share.unknown += range.end.abs_diff(state.start());
+                let later = range.end.abs_diff(state.start());
+                match stored {
+                    None if start.is_some() => share.unknown += later,
+                    Some(StoredQueue::Changed { .. }) => share.damaged += later,
+                    _ => {}
                 }
                 share.states.insert(partition.clone(), state);
             }
@@ -217,6 +225,7 @@ impl Groups<'_> {
 
         let causes = [
             (share.unknown, "an earlier release wrote the backup, without the list of settled jobs"),
+            (share.damaged, "the backup's list of settled jobs is damaged"),
             (refused, "this cluster runs an earlier release, or a worker already holds the jobs"),
         ];
         for (jobs, cause) in causes.into_iter().filter(|(jobs, _)| *jobs > 0) {

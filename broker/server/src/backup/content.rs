@@ -7,7 +7,7 @@ use broker_bucket::publish::LedPartitions;
 use broker_bucket::state::{Catalog, CatalogTopic, Committed, Configs, CoordinatorEntry, Quota};
 use broker_coordinators::group::GroupStore;
 use broker_core::protocol::acl::Acl;
-use broker_core::share::QueueState;
+use broker_core::share::CapturedQueue;
 use broker_kafka::client_quota;
 use manager_metadata::configs::table::{CLEANUP_POLICY, TOPIC_CONFIGS};
 use manager_metadata::configs::{Origin, cluster};
@@ -61,11 +61,11 @@ fn offsets(store: &GroupStore) -> CoordinatorEntry {
 }
 
 /// A group that has not begun to read, and was not reset, has none.
-fn share_states(metadata: &Metadata, led: &PartitionBackup) -> BTreeMap<String, QueueState> {
+fn share_states(metadata: &Metadata, led: &PartitionBackup) -> BTreeMap<String, CapturedQueue> {
     let Some((topic, number)) = metadata.partition_of(led.group) else { return BTreeMap::new() };
     let states = metadata.share_groups_of(topic.id).filter_map(|group| {
         let chosen = group.start(topic.id, number)?;
-        let state = led.reader.state().ledger(|it| it.queue_state(group.number, chosen))?;
+        let state = led.reader.state().ledger(|it| it.capture(group.number, chosen))?;
         Some((group.name.clone(), state))
     });
     states.collect()

@@ -170,6 +170,7 @@ impl StateHost for States<'_> {
             timeline: TimelineId(metadata.timeline().id),
             parent: TimelineId(metadata.timeline().parent),
             has_timelines,
+            has_job_files: metadata.level() >= FeatureLevel::HELD_JOBS,
             is_recovered: metadata.needs_timeline() && (has_timelines || is_recent),
         }
     }

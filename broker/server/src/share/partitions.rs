@@ -13,7 +13,7 @@ use broker_core::service::share::{
 };
 use broker_core::service::{PartitionError, PartitionRead, TopicKey};
 use broker_core::share::{
-    GroupLedger, Ledger, Moment, QueueState, ShareLeader, SharePolicy, ShareRuntime, Subscription,
+    CapturedQueue, GroupLedger, Ledger, Moment, ShareLeader, SharePolicy, ShareRuntime, Subscription,
 };
 use manager_metadata::groups::{ShareStart, StartAt};
 use manager_metadata::{Metadata, PartitionId, TopicId};
@@ -147,13 +147,13 @@ impl SharePartitions for ClusterBackend {
         group: &str,
         topic: TopicId,
         partition: i32,
-    ) -> Result<Option<QueueState>, PartitionError> {
+    ) -> Result<Option<CapturedQueue>, PartitionError> {
         let (_, reader) = self.hosted(TopicKey::Id(topic), partition, Usage::Share)?;
         reader.watch().borrow().serving()?;
 
         let partition = PartitionId::from_kafka(partition).ok_or(PartitionError::Absent)?;
         let chosen = start_of(&self.metadata(), group, topic, partition);
-        Ok(chosen.and_then(|(number, start)| reader.state().ledger(Ledger::clone).queue_state(number, start)))
+        Ok(chosen.and_then(|(number, start)| reader.state().ledger(|it| it.capture(number, start))))
     }
 
     async fn admit_jobs(

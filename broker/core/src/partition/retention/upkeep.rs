@@ -25,6 +25,12 @@ const FIRST_SEAL_BYTES: u64 = 16 << 20;
 const RENEW_AFTER: Duration = Duration::from_secs(10);
 /// A partition with records takes a snapshot for having forgotten this many producers, if fewer are left.
 const FORGOTTEN_PER_SNAPSHOT: usize = 1_000;
+/// With up to this many delayed ranges, a snapshot has about a megabyte, and is taken whenever it is wanted.
+const CHEAP_RANGES_MAX: u64 = 50_000;
+/// A larger snapshot waits for one new entry for this many ranges. It then has at most about four times their size.
+const RANGES_PER_ENTRY: u64 = 16;
+/// It waits at most this long, so that deleted records leave the disk of a quiet partition too.
+const SNAPSHOT_WAIT_MAX: Duration = Duration::from_secs(6 * 60 * 60);
 
 /// The topic configs that matter here.
 #[derive(Clone, Copy, Debug)]
@@ -78,6 +84,8 @@ pub struct Upkeep {
     dated_until: Offset,
     /// The high watermark at the newest snapshot that was taken here for the log to start after.
     snapshot_at: Option<Offset>,
+    /// Since when a large snapshot waits for more entries.
+    snapshot_wanted_at: Option<Instant>,
     /// The high watermark when the log was last discarded.
     discarded: Offset,
     /// The same while it is being discarded.
@@ -160,9 +168,34 @@ impl Upkeep {
         let is_unneeded = |at: &mut Offset| dirty_from >= *at && log.applied > log.snapshot;
         steps.snapshot |=
             !steps.snapshot && !steps.discard && self.snapshot_at.take_if(is_unneeded).is_some();
+        steps.snapshot = self.pace_snapshot(steps.snapshot, now, state, log, end);
         let is_renewal_due = self.renew_at.take_if(|at| *at <= now).is_some();
         steps.renew = is_renewal_due && view.serving().is_ok() && log.applied == log.start;
         steps
+    }
+
+    /// Whether to take a snapshot that is wanted now, or was wanted earlier. A single record can cause a seal, so
+    /// without a wait the snapshots of many delayed jobs could cost far more than the log.
+    fn pace_snapshot(
+        &mut self,
+        is_wanted: bool,
+        now: Instant,
+        state: &PartitionState,
+        log: LogBounds,
+        end: Offset,
+    ) -> bool {
+        let Some(wanted_at) = self.snapshot_wanted_at.or(is_wanted.then_some(now)) else { return false };
+        let ranges: u64 = state.ledger(|it| it.groups().map(|(_, group)| group.delay_ranges()).sum());
+        let is_due = ranges <= CHEAP_RANGES_MAX
+            || log.applied.since(log.snapshot) >= ranges / RANGES_PER_ENTRY
+            || now.duration_since(wanted_at) >= SNAPSHOT_WAIT_MAX;
+
+        // The log can start after this snapshot only once the records that have arrived meanwhile are deleted too.
+        if is_due && self.snapshot_wanted_at.is_some() {
+            self.snapshot_at = self.snapshot_at.map(|_| end);
+        }
+        self.snapshot_wanted_at = (!is_due).then_some(wanted_at);
+        is_due
     }
 
     fn note_end(&mut self, now: Instant, end: Offset) {

@@ -15,7 +15,7 @@ use super::reason::{REASON_BYTES_MAX, as_stored};
 use crate::protocol::tags::{REJECT_REASON_TAG, RELEASE_DELAY_TAG};
 use crate::record::{CheckedBatch, LeaderEpoch, Offset};
 use crate::service::PartitionError;
-use crate::share::{DelayedJobs, QueueState};
+use crate::share::{CapturedQueue, DelayedJobs, QueueState};
 
 /// The session epoch of a ShareFetch or ShareAcknowledge without a share session, as the HTTP API sends them. The member id is
 /// then the owner of the locks, which outlive the connection.
@@ -219,9 +219,10 @@ pub trait SharePartition: Send + Sync + 'static {
     /// number once that is committed. It needs feature level 13.
     async fn make_due(&self, jobs: &DelayedJobs) -> Result<u64, ShareError>;
 
-    /// Moves the records that wait for a worker or for their time forward to their state in another cluster. Returns
-    /// once that is committed. It needs feature level 11.
-    async fn install(&self, state: &QueueState) -> Result<(), ShareError>;
+    /// Moves the records that wait for a worker, for their time or for an operator forward to their state in another
+    /// cluster. Returns once that is committed, with `false` if the group has had room only for the first records. It
+    /// needs feature level 11.
+    async fn install(&self, state: &QueueState) -> Result<bool, ShareError>;
 }
 
 /// The share-partitions that this broker leads.
@@ -247,7 +248,7 @@ pub trait SharePartitions: Send + Sync + 'static {
         group: &str,
         topic: TopicId,
         partition: i32,
-    ) -> Result<Option<QueueState>, PartitionError>;
+    ) -> Result<Option<CapturedQueue>, PartitionError>;
 
     /// Checks that the share groups of a partition could deliver each record of a new batch at its time. The repeat of
     /// a batch that an idempotent producer has stored always passes.

@@ -3,80 +3,151 @@
 use std::ops::Range;
 
 use super::Queue;
+use super::limits::Memory;
 use crate::record::Offset;
-use crate::share::delays::Among;
+use crate::service::share::{REASON_BYTES_MAX, without_middle};
+use crate::share::delays::{Among, Wait};
 use crate::share::examined::Examined;
 use crate::share::ledger::{count, overlap};
 use crate::share::portable::{QueueState, Stage};
-use crate::share::settle::{Delay, DelayedJobs, Outcome};
+use crate::share::settle::{Cause, Delay, DelayedJobs, Outcome};
+use crate::share::states::{RecordState, replaces};
 
-/// An installation stops at this many ranges of unsettled records, or of changes. No group reaches that by itself.
-const RANGES_MAX: usize = 600_000;
-/// Each range that becomes due takes a pass over the delayed records. A later installation continues.
-const DUE_RANGES_MAX: usize = 100;
+/// One step visits this many ranges, so that it holds the leader's lock only briefly.
+const RANGES_PER_STEP: usize = 2_048;
+/// An installation stops at this many ranges of unsettled records. No group reaches that by itself. From feature level
+/// 14 on, the delayed ranges have a limit of their own.
+const RANGES_MAX: u64 = 600_000;
+const DELAYED_RANGES_MAX: u64 = 11_000_000;
+/// Each held range may have a reason.
+const HELD_RANGES_MAX: usize = 100_000;
+
+/// How a step of an installation has ended.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(in crate::share) enum Installed {
+    All,
+    /// The next step begins at this offset.
+    Until(Offset),
+    /// The group has no room for the next record, so no later record may be installed either.
+    NoRoom,
+}
 
 impl Queue {
-    /// Changes only records before `end` that wait for a worker or for their time.
+    /// Takes one step. Changes only records among `offsets` that wait for a worker, for their time or for an operator.
     ///
     /// The outcomes ascend, because a new leader takes every record before a settled one as due unless it is delayed.
-    pub(in crate::share) fn install(&mut self, state: &QueueState, end: Offset, wall_ms: i64) {
-        for (offsets, stage) in state.ranges() {
-            let offsets = Offset::new(offsets.start)..Offset::new(offsets.end).min(end);
-            let unsettled =
-                self.available.len() + self.settling.len() + self.delayed.totals().ranges as usize;
-            if offsets.is_empty() || unsettled.max(self.transitions.len()) >= RANGES_MAX {
+    pub(in crate::share) fn install(&mut self, state: &QueueState, offsets: Range<Offset>) -> Installed {
+        let mut visits = 0;
+
+        for (run, stage) in state.ranges_from(offsets.start.as_i64()) {
+            let mut rest = Offset::new(run.start)..Offset::new(run.end).min(offsets.end);
+            if rest.is_empty() {
                 break;
             }
+            if stage == Stage::UNTOUCHED {
+                continue;
+            }
 
-            let outcome = self.outcome_of(stage, wall_ms);
-            let due = self.available.overlapping(&offsets);
-            let mut behind: Vec<_> = due
-                .map(|(range, &failures)| (range.clone(), Delay { failures, due_ms: wall_ms }))
-                .chain(
-                    self.delayed
-                        .within(offsets.clone(), Among::All)
-                        .map(|(range, wait)| (range, wait.delay())),
-                )
-                .filter(|(_, known)| advances(&outcome, *known))
-                .map(|(range, _)| overlap(&range, &offsets))
-                .collect();
-            behind.sort_unstable_by_key(|range| range.start);
+            let outcome = self.outcome_of(stage);
+            while !rest.is_empty() {
+                if visits == RANGES_PER_STEP {
+                    return Installed::Until(rest.start);
+                }
+                visits += 1;
 
-            for range in behind {
-                self.delayed.remove(&range);
-                self.impose(range, outcome.clone());
+                let Some((found, known)) = self.first_waiting(&rest) else { break };
+                rest.start = found.end;
+                if !self.advance(found, &known, &outcome) {
+                    return Installed::NoRoom;
+                }
             }
         }
-        self.install_due(state);
-    }
-
-    /// Makes the delayed records due that an operator has made due in the other cluster.
-    fn install_due(&mut self, state: &QueueState) {
-        let is_due = |stage: &Stage| matches!(stage, Stage::Delayed(_, 0)) && self.policy.local.stores_locks;
-        let due = state.ranges().filter(|(_, stage)| is_due(stage));
-        let due = due.map(|(offsets, _)| Offset::new(offsets.start)..Offset::new(offsets.end));
-        let behind: Vec<_> =
-            due.filter(|offsets| self.delayed.overlaps(offsets)).take(DUE_RANGES_MAX).collect();
-
-        for offsets in behind {
-            self.make_due(&DelayedJobs { offsets, includes_scheduled: true });
-        }
+        Installed::All
     }
 
     /// An unsettled job keeps at least one delivery, even if this cluster has a lower limit.
-    fn outcome_of(&self, stage: Stage, wall_ms: i64) -> Outcome {
+    fn outcome_of(&self, stage: Stage) -> Outcome {
         let most = self.policy.delivery_count_limit.saturating_sub(1);
+        let stage = if self.policy.local.stores_holds { stage } else { stage.for_level_13() };
+
         match stage {
-            Stage::Delayed(failures, due_ms) if due_ms > wall_ms => {
+            Stage::Open(failures) => Outcome::Failed(failures.min(most)),
+            Stage::Delayed(failures, due_ms) => {
                 Outcome::Postponed(Delay { failures: failures.min(most), due_ms })
             }
-            Stage::Open(failures) | Stage::Delayed(failures, _) => Outcome::Failed(failures.min(most)),
+            Stage::Deferred(failures, due_ms) => Outcome::Deferred(Delay { failures, due_ms }),
+            Stage::Held(cause) => Outcome::Held(with_short_reason(cause)),
             Stage::Settled => Outcome::Settled,
             Stage::Cancelled => Outcome::Cancelled,
         }
     }
 
+    /// The first range among these offsets that is available, delayed or held, with its state in the ledger.
+    fn first_waiting(&self, offsets: &Range<Offset>) -> Option<(Range<Offset>, RecordState)> {
+        let available = self.available.overlapping(offsets).next().map(|(range, failures)| {
+            let range = overlap(range, offsets);
+            // Coming due has not changed the ledger.
+            match self.overdue.within(range.clone(), Among::All).next() {
+                Some((overdue, wait)) if overdue.start == range.start => (overdue, wait.into()),
+                Some((overdue, _)) => (range.start..overdue.start, RecordState::Available(*failures)),
+                None => (range, RecordState::Available(*failures)),
+            }
+        });
+        let delayed = self.delayed.within(offsets.clone(), Among::All).next();
+        let delayed = delayed.map(|(range, wait)| (range, wait.into()));
+        let held = self.held.overlapping(offsets).next();
+        let held = held.map(|(range, cause)| (overlap(range, offsets), RecordState::Held(cause.clone())));
+
+        [available, delayed, held].into_iter().flatten().min_by_key(|(range, _)| range.start)
+    }
+
+    /// Gives records an outcome, unless they have come further. Returns `false` if the group has no room for that.
+    fn advance(&mut self, offsets: Range<Offset>, known: &RecordState, outcome: &Outcome) -> bool {
+        let state = RecordState::after(outcome);
+        let is_behind = match known.wait() {
+            Some(wait) => replaces(outcome, &state, wait),
+            None => known.rank() < state.rank(),
+        };
+
+        if is_behind {
+            if !self.has_room_for(known, &state) {
+                return false;
+            }
+            self.impose(offsets, outcome.clone());
+        } else if known.wait().zip(state.wait()).is_some_and(was_made_due) && self.policy.local.stores_locks {
+            self.make_due(&DelayedJobs { offsets, includes_scheduled: true });
+        }
+        true
+    }
+
+    fn has_room_for(&self, known: &RecordState, state: &RecordState) -> bool {
+        // A full group must still be able to finish or move its delayed records.
+        if known.wait().is_some() && (state.is_final() || state.wait().is_some()) {
+            return true;
+        }
+
+        let overdue = self.overdue.totals().ranges;
+        let delayed = self.delayed.totals().ranges + overdue;
+        let others =
+            ((self.available.len() + self.settling.len() + self.held.len()) as u64).saturating_sub(overdue);
+        if !self.policy.local.stores_holds {
+            return others + delayed < RANGES_MAX;
+        }
+
+        let lacks_memory = matches!(self.memory, Memory::Full(most) if self.delay_load() >= most);
+        match state {
+            _ if others >= RANGES_MAX => false,
+            RecordState::Delayed(_) | RecordState::Deferred(_) => {
+                delayed < DELAYED_RANGES_MAX && !lacks_memory
+            }
+            RecordState::Held(_) => self.held.len() < HELD_RANGES_MAX,
+            _ => true,
+        }
+    }
+
     fn impose(&mut self, offsets: Range<Offset>, outcome: Outcome) {
+        self.delayed.remove(&offsets);
+        self.take_held(&offsets);
         if outcome == Outcome::Cancelled {
             self.withdraw(&offsets);
             self.examined = Examined::default();
@@ -94,11 +165,16 @@ impl Queue {
     }
 }
 
-/// Whether an outcome changes a record that has these failures and this due time.
-fn advances(outcome: &Outcome, known: Delay) -> bool {
-    match outcome {
-        Outcome::Failed(failures) => *failures > known.failures,
-        Outcome::Postponed(delay) => (delay.failures, delay.due_ms) > (known.failures, known.due_ms),
-        _ => true,
+/// Whether an operator of the other cluster has ended the `known` delay. A worker may have deferred the job since, which
+/// the second round of the installation then copies.
+fn was_made_due((known, wanted): (Wait, Wait)) -> bool {
+    known.failures == wanted.failures && (wanted.due_ms == 0 || known.is_backoff && wanted.is_deferred())
+}
+
+/// A request may contain a longer reason than any worker can give.
+fn with_short_reason(mut cause: Cause) -> Cause {
+    if let Cause::Explained(_, reason) | Cause::ExhaustedBy(_, reason) = &mut cause {
+        *reason = without_middle(reason, REASON_BYTES_MAX);
     }
+    cause
 }

@@ -20,6 +20,7 @@ use std::ops::Range;
 use raft_core::Time;
 use rangemap::{RangeMap, RangeSet};
 
+pub(super) use self::install::Installed;
 use self::limits::{Memory, Parked};
 pub(super) use self::listing::Oldest;
 use self::locks::{Lock, Standing};

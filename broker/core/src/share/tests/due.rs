@@ -79,7 +79,7 @@ fn a_standby_makes_the_same_jobs_due() {
     let start =
         manager_metadata::groups::ShareStart { reset: 1, at: manager_metadata::groups::StartAt::Earliest };
     let state = source.ledger.queue_state(source.of.group, start).expect("a state");
-    standby.leader.change(standby.of.group, |queue| queue.install(&state, Offset::new(3), 0));
+    standby.leader.change(standby.of.group, |queue| queue.install(&state, offsets(0..3)));
     standby.commit();
 
     assert_eq!(standby.acquire(BOB, 3), [(0, 0, 2)]);

@@ -28,7 +28,7 @@ fn with_limit(max_delayed_records: u32) -> SharePolicy {
 }
 
 impl Bench {
-    fn queue(&self) -> &crate::share::queue::Queue {
+    pub(super) fn queue(&self) -> &crate::share::queue::Queue {
         self.leader.queue(self.of).expect("the group has begun")
     }
 

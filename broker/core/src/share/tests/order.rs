@@ -315,7 +315,7 @@ fn a_restored_group_drops_the_locks_and_keeps_the_order() {
 
     let mut copy = Bench::keyed("aababb", ORDERED);
     copy.counts();
-    copy.leader.change(7, |queue| queue.install(&state, Offset::new(6), 0));
+    copy.leader.change(7, |queue| queue.install(&state, offsets(0..6)));
     assert_eq!(copy.take(BOB, 9), [0, 4]);
 }
 

@@ -3,9 +3,20 @@
 use manager_metadata::groups::{ShareStart, StartAt};
 
 use super::*;
+use crate::share::queue::Installed;
 
 const SECOND: Duration = Duration::from_secs(1);
 const BACKOFF: SharePolicy = SharePolicy { retry_backoff: SECOND, ..POLICY };
+const HOLDING: SharePolicy = SharePolicy {
+    local: LocalPolicy {
+        is_ordered: true,
+        holds_failed: true,
+        stores_holds: true,
+        stores_locks: true,
+        ..POLICY.local
+    },
+    ..POLICY
+};
 /// Jobs 1 and 7 are scheduled.
 const TIMESTAMPS: [i64; 10] = [0, 5_000, 0, 0, 0, 0, 0, 9_000, 0, 0];
 
@@ -14,9 +25,25 @@ impl Bench {
         self.ledger.queue_state(7, ShareStart { reset: 1, at: StartAt::Earliest }).expect("a start")
     }
 
-    /// Installs a state without committing it.
+    /// Takes one step of an installation without committing it.
+    fn install_from(&mut self, state: &QueueState, from: Offset) -> Installed {
+        self.leader.change(7, |queue| queue.install(state, from..self.view.high_watermark)).expect("a group")
+    }
+
     fn install(&mut self, state: &QueueState) {
-        self.leader.change(7, |queue| queue.install(state, self.view.high_watermark, self.wall_ms));
+        assert_eq!(self.install_from(state, Offset::ZERO), Installed::All);
+    }
+
+    /// Installs a state in two rounds, like the runtime, and checks that this cluster then has that state.
+    fn follow(&mut self, state: &QueueState) {
+        for _ in 0..2 {
+            self.install(state);
+            self.commit();
+        }
+        assert_eq!(self.state(), *state);
+
+        self.install(state);
+        assert!(!self.leader.has_changes(), "a repetition writes nothing");
     }
 }
 
@@ -102,4 +129,89 @@ fn a_lower_delivery_limit_drops_no_job_and_a_running_job_keeps_its_lock() {
 
     copy.pass(2 * SECOND);
     assert_eq!(copy.acquire(ANN, 1), [(3, 3, 1)]);
+}
+
+fn with_runs(runs: serde_json::Value) -> QueueState {
+    serde_json::from_value(serde_json::json!({"reset": 1, "start": 0, "runs": runs})).expect("a state")
+}
+
+/// Scheduled jobs, each followed by a settled job.
+fn reminders(jobs: i64) -> QueueState {
+    let pair =
+        |job| [serde_json::json!([1, {"delayed": [0, 9_000 + job]}]), serde_json::json!([1, "settled"])];
+    with_runs((0..jobs).flat_map(pair).collect())
+}
+
+#[test]
+fn a_held_job_stays_held_until_the_source_retries_or_discards_it() {
+    let held = serde_json::json!([1, {"held": {"ExhaustedBy": [5, "card declined"]}}]);
+    for has_election in [false, true] {
+        let mut copy = Bench::keyed("abcabc", HOLDING);
+        copy.follow(&with_runs(serde_json::json!([held, held, held])));
+        if has_election {
+            copy.elect();
+        }
+        assert_eq!((copy.take(BOB, 9), copy.queue().held_count()), (vec![], 3));
+
+        copy.follow(&with_runs(serde_json::json!([[1, {"deferred": [5, 0]}], [1, "settled"], held])));
+
+        // The last delivery of a job comes alone.
+        let mut taken = [copy.take(BOB, 9), copy.take(BOB, 9)].concat();
+        taken.sort_unstable();
+        assert_eq!((taken, copy.queue().held_count()), (vec![0, 4], 1));
+    }
+}
+
+#[test]
+fn a_deferred_job_is_not_in_backoff_in_the_copy() {
+    let mut copy = Bench::keyed("ab", HOLDING);
+    copy.follow(&with_runs(serde_json::json!([[2, {"delayed": [1, 9_000]}]])));
+    assert_eq!(copy.queue().backoff_count(), 2);
+
+    // An operator has ended the backoff of the second job, before its worker has postponed it.
+    copy.follow(&with_runs(
+        serde_json::json!([[1, {"deferred": [1, 12_000]}], [1, {"deferred": [1, 5_000]}]]),
+    ));
+    assert_eq!((copy.queue().backoff_count(), copy.queue().delayed_count()), (0, 2));
+}
+
+#[test]
+fn below_level_14_a_held_job_gets_another_delivery() {
+    let mut copy = Bench::new(&[2], POLICY);
+    copy.install(&with_runs(serde_json::json!([[1, {"held": {"Exhausted": 5}}], [1, {"deferred": [1, 9]}]])));
+    copy.commit();
+
+    assert_eq!(copy.state(), with_runs(serde_json::json!([[1, {"open": 4}], [1, {"delayed": [1, 9]}]])));
+}
+
+#[test]
+fn each_step_of_an_installation_is_short_and_leaves_a_prefix_of_the_state() {
+    let state = reminders(2_500);
+    let mut copy = Bench::new(&[5_000], POLICY);
+
+    for (from, until) in [(0, 2_048), (2_048, 4_096)] {
+        assert_eq!(copy.install_from(&state, Offset::new(from)), Installed::Until(Offset::new(until)));
+        copy.commit();
+        assert_eq!(copy.state(), state.within(0..until));
+    }
+    assert_eq!(copy.install_from(&state, Offset::new(4_096)), Installed::All);
+    copy.commit();
+    assert_eq!(copy.state(), state);
+
+    // One run of the source covers all these delays.
+    assert_eq!(copy.install_from(&QueueState::at(5_000), Offset::ZERO), Installed::Until(Offset::new(4_095)));
+}
+
+#[test]
+fn without_memory_an_installation_settles_nothing_beyond_the_first_job_that_it_cannot_delay() {
+    let state = reminders(1_010);
+    let local = LocalPolicy { stores_holds: true, ..POLICY.local };
+    let mut copy = Bench::new(&[2_020], SharePolicy { local, ..POLICY });
+    copy.leader.change(7, |queue| queue.note_memory(DelayMemory::Full));
+
+    assert_eq!(copy.install_from(&state, Offset::ZERO), Installed::NoRoom);
+    copy.commit();
+    assert_eq!(copy.state(), state.within(0..2_000));
+
+    copy.follow(&state.within(2..2_002));
 }

@@ -5,6 +5,8 @@ use raft_net::{Body, LogMachine, Prepared};
 
 use super::*;
 use crate::partition::{AgeProducers, Command, PartitionMachine, Retention, Seal};
+use crate::record::LeaderEpoch;
+use crate::share::{Change, Delay, Outcome, Settle, Subscription, Transition};
 use crate::testing::sample::{self, Sample};
 
 const WEEK: u64 = 7 * 24 * 3600;
@@ -186,4 +188,34 @@ fn an_empty_partition_discards_its_log_again_once_it_has_forgotten_its_producers
     assert!(replica.after(1).discard);
     replica.log.start = replica.log.applied;
     assert!(!replica.after(1).discard);
+}
+
+#[test]
+fn a_large_snapshot_waits_for_enough_entries_or_for_six_hours() {
+    let mut replica = Replica::new(WEEK, WEEK);
+    replica.write(NOW_MS);
+    let delay = |job: i64| {
+        let outcome = Outcome::Delayed(Delay { failures: 0, due_ms: NOW_MS + job });
+        Transition::Records(Offset::new(job)..Offset::new(job + 1), outcome)
+    };
+    let transitions = [Transition::Begin(Offset::ZERO)].into_iter().chain((0..64_000).map(delay));
+    let changes =
+        transitions.map(|transition| Change { of: Subscription { group: 1, reset: 1 }, transition });
+    let settle = Settle { epoch: LeaderEpoch::from_term(Term::new(1)), changes: changes.collect() };
+    replica.commit(Body::Command(settle.to_bytes()));
+
+    replica.seal();
+    assert_eq!(replica.after(1), Steps { roll: true, ..Steps::default() });
+    (0..3_900).for_each(|_| replica.commit(Body::Noop));
+    assert!(!replica.after(1).snapshot);
+    (0..100).for_each(|_| replica.commit(Body::Noop));
+    assert!(replica.after(1).snapshot);
+    replica.log.snapshot = replica.log.applied;
+
+    replica.write(NOW_MS);
+    replica.seal();
+    assert_eq!(
+        [1, 6 * 3600 - 1, 1, 1].map(|seconds| replica.after(seconds).snapshot),
+        [false, false, true, false]
+    );
 }
