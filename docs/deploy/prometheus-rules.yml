@@ -248,8 +248,7 @@ groups:
       - alert: FlotillaJobBlockedLong
         expr: |
           max by (job, group, topic) (flotilla_share_group_oldest_blocked_seconds) > 3600
-            and max by (job, group, topic) (flotilla_share_group_oldest_blocked_seconds)
-              - max by (job, group, topic) (flotilla_share_group_oldest_blocked_seconds offset 30m) > 1700
+            and max by (job, group, topic) (delta(flotilla_share_group_oldest_blocked_seconds[30m])) > 1700
             unless max by (job, group, topic) (flotilla_share_group_held_records) > 0
         for: 5m
         labels: { severity: warning }
