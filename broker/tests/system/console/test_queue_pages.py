@@ -82,7 +82,7 @@ def _warnings(visitor: Visitor, node: Node) -> None:
     node.run("queue", "pause", "billing")
     node.run("group", "alter", "reminders", "--config", "share.partition.max.delayed.records=2")
     node.run("queue", "send", "reminders", "a", "b", "c", "--delay", "1d")
-    node.run("queue", "send", "reminders", "now")
+    node.run("produce", "reminders", "now")
     api("POST", "/topics/reminders/leases?consumer=reminders")
     node.run("queue", "send", "archive", "a", "b", "c")
     node.run("topic", "trim", "archive", "--to", "end", "--yes")

@@ -100,13 +100,17 @@ def test_retention_covers_dead_letters_and_deletes_jobs_only_with_consent(mail: 
 
 def test_a_stall_is_reported_and_a_deleted_queue_leaves_nothing(mail: Mail) -> None:
     mail.fail("broken")
-    mail.run("send", "--delay=1d", data=b"tomorrow\n" * 10_001)
-    assert "share.partition.max.delayed.records" in mail.run("send", "urgent")
+    mail.node.run("group", "alter", "mail", "--config", "share.partition.max.delayed.records=2")
+    for days in (1, 2, 3):
+        mail.run("send", f"--delay={days}d", "reminder")
+    assert "share.partition.max.delayed.records" in mail.run("send", "urgent", status=1)
+
+    mail.node.run("produce", "mail", "urgent")
     until("the stall is shown", lambda: "is stalled" in mail.run("describe"), WITHIN, every=0.5)
 
     mail.run("pause")
-    assert "10002 unfinished jobs and 1 failed job" in mail.answer("n", "delete")
-    assert "10002 unfinished jobs and 1 failed job" in mail.run("delete")
+    assert "4 unfinished jobs and 1 failed job" in mail.answer("n", "delete")
+    assert "4 unfinished jobs and 1 failed job" in mail.run("delete")
     assert "does not exist" in mail.run("pause", status=1)
 
     mail.run("create")
