@@ -31,8 +31,9 @@ pub struct Error {
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[allow(missing_docs, reason = "each message says what its fields are")]
 pub enum ErrorKind {
+    /// `is_listening` is set if a server has accepted the connection, and the handshake has then failed.
     #[error("cannot reach {}: {why}", .endpoint.as_broker())]
-    Unreachable { endpoint: Endpoint, why: String },
+    Unreachable { endpoint: Endpoint, why: String, is_listening: bool },
     #[error("too many requests are waiting for {endpoint}")]
     Busy { endpoint: Endpoint },
     /// `is_closed` tells a broker that closed the connection from a silent one.
@@ -78,7 +79,11 @@ impl Endpoint {
     }
 
     pub(crate) fn unreachable(&self, why: impl ToString) -> Error {
-        ErrorKind::Unreachable { endpoint: self.clone(), why: why.to_string() }.into()
+        ErrorKind::Unreachable { endpoint: self.clone(), why: why.to_string(), is_listening: false }.into()
+    }
+
+    pub(crate) fn failed_handshake(&self, why: impl ToString) -> Error {
+        ErrorKind::Unreachable { endpoint: self.clone(), why: why.to_string(), is_listening: true }.into()
     }
 
     pub(crate) fn invalid(&self, why: impl ToString) -> Error {

@@ -190,6 +190,8 @@ impl Pool {
             self.idle.lock().clear();
         }
         let connection = self.connector.connect(within).await.map_err(|error| match error.kind {
+            // With TLS 1.3, a client learns only from its first read that the server refuses its certificate.
+            ErrorKind::Broken { endpoint, why, is_closed: true } => endpoint.failed_handshake(why),
             ErrorKind::Broken { endpoint, why, .. } => endpoint.unreachable(why),
             _ => error.without_effect(),
         })?;

@@ -169,6 +169,10 @@ impl From<Error> for Failure {
     fn from(error: Error) -> Self {
         let failure = Failure::new(error.to_string());
         match error.kind {
+            ErrorKind::Unreachable { is_listening: true, .. } => failure.hint(
+                "a server listens at this address, but the handshake has failed. If the broker uses TLS, check --certs \
+                 and --client-cert. Otherwise, specify another broker with --bootstrap HOST:PORT",
+            ),
             ErrorKind::Unreachable { .. } => {
                 failure.hint("start a broker with `flotilla dev`, or specify another broker with --bootstrap HOST:PORT")
             }

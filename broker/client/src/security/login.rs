@@ -97,7 +97,9 @@ impl Connection {
         within: Duration,
     ) -> Result<Self, Error> {
         let endpoint = Endpoint::Address(address.to_owned());
-        let stream = stream(address, security, within).await.map_err(|why| endpoint.unreachable(why))?;
+        let socket = socket(address, within).await.map_err(|why| endpoint.unreachable(why))?;
+        let stream =
+            stream(socket, address, security, within).await.map_err(|why| endpoint.failed_handshake(why))?;
         Self::negotiate(stream, endpoint, client_id, within).await
     }
 
@@ -163,8 +165,12 @@ fn blame_token(mut error: Error) -> Error {
     error
 }
 
-async fn stream(address: &str, security: &Security, within: Duration) -> io::Result<Box<dyn Stream>> {
-    let socket = socket(address, within).await?;
+async fn stream(
+    socket: TcpStream,
+    address: &str,
+    security: &Security,
+    within: Duration,
+) -> io::Result<Box<dyn Stream>> {
     socket.set_nodelay(true)?;
     let Some(tls) = &security.tls else { return Ok(Box::new(socket)) };
     let host = address.rsplit_once(':').map_or(address, |(host, _)| host);
