@@ -175,8 +175,8 @@ impl Topic {
         Ok((changed, not_ready))
     }
 
-    /// Makes all jobs due that are held or wait after a failure, and perhaps the scheduled jobs that the group has read.
-    /// Returns their number, which is too low if a leader's response was lost.
+    /// Makes all jobs due that are held or wait after a failure, and perhaps the scheduled jobs that the group has
+    /// read. Returns their number, which is too low if a leader's response was lost.
     ///
     /// # Errors
     /// [`QueueError::Unknown`] if only some partitions were changed.

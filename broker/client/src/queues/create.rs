@@ -107,7 +107,8 @@ impl NewQueue {
             _ if is_ordered => return Ok(()),
             (Some(OnFailure::Hold), _) => "hold needs an ordered queue, so turn the order on too",
             (None, OnFailure::Hold) if self.ordered.is_some() => {
-                "the queue has the value hold, which needs an ordered queue. To turn the order off, also choose continue"
+                "the queue has the value hold, which needs an ordered queue. To turn the order off, also choose \
+                 continue"
             }
             _ => return Ok(()),
         };
@@ -280,6 +281,11 @@ impl Client {
 /// Names a refused value by the field that the user has set, and not by its group config.
 fn invalid_setting(error: Error) -> QueueError {
     let text = error.to_string();
+    if text.contains(&format!("unknown config '{ON_FAILURE}'")) {
+        let why = "hold needs feature level 14: upgrade all managers and brokers".to_owned();
+        return QueueError::InvalidSetting { field: "on_failure", why };
+    }
+
     let found = [LOCK, ATTEMPTS, BACKOFF, MAX_BACKOFF, MAX_FETCH].into_iter().find_map(|(config, field)| {
         let (_, why) = text.split_once(&format!(" for {config}: "))?;
         Some(QueueError::InvalidSetting { field, why: why.to_owned() })

@@ -82,15 +82,6 @@ impl Topic {
         Ok(most_urgent(parts))
     }
 
-    /// For the metrics.
-    ///
-    /// # Errors
-    /// As for [`Topic::backlogs`].
-    pub async fn largest_backlogs(&self, group: &str) -> Result<Vec<KeyBacklog>, QueueError> {
-        let keys = self.backlogs(group).await?.into_iter();
-        Ok(keys.map(|Backlog { key, blocked, .. }| KeyBacklog { key, blocked, first: None }).collect())
-    }
-
     /// Looks for an obstacle of jobs that were just sent to an ordered group. Checks only the first few keys.
     ///
     /// # Errors

@@ -10,8 +10,9 @@ use std::time::Duration;
 use axum::extract::Request;
 use broker_client::IfAbsent;
 use broker_client::groups::{GroupLag, GroupSummary, TopicLag};
+use broker_client::queues::Backlog;
 use broker_core::service::group::GroupType;
-use broker_core::service::share::{KeyBacklog, ShareProgress};
+use broker_core::service::share::ShareProgress;
 use broker_gateway::auth::Principal;
 use broker_kafka::{MAX_TOPIC_SERIES, OTHER_TOPICS};
 use flotilla_ops::http::guard;
@@ -166,7 +167,7 @@ pub(crate) struct Scraped {
 struct Backlogs {
     group: String,
     topic: String,
-    keys: Vec<KeyBacklog>,
+    keys: Vec<Backlog>,
 }
 
 /// The last measurement, and its time.
@@ -325,7 +326,7 @@ impl Admin {
         for Lag { group, topic, .. } in blocked.into_iter().take(MAX_KEYED_PAIRS) {
             asking.push(timeout(KEYS_WITHIN, async move {
                 let found = self.client.topic(topic, IfAbsent::Fail).await.ok()?;
-                let keys = found.largest_backlogs(group).await.ok()?;
+                let keys = found.backlogs(group).await.ok()?;
                 Some(Backlogs { group: group.clone(), topic: topic.clone(), keys })
             }));
         }

@@ -48,8 +48,8 @@ pub(super) fn hint_at_held(name: &str, at: &Bootstrap) {
     let held: u64 = client(at).queue_outlook(name).wait().progress.values().map(|it| it.held).sum();
     if held > 0 {
         note!(
-            "Hint: queue {name} also has {}, which a redrive does not send. To run held jobs again, use `flotilla queue \
-             retry {name}`",
+            "Hint: queue {name} also has {}, which a redrive does not send. To run held jobs again, use \
+             `flotilla queue retry {name}`",
             count(held, "held job")
         );
     }
@@ -81,6 +81,7 @@ pub(super) fn warn_if_blocked(client: &Client, name: &str, outlook: &QueueOutloo
         None => ("held".to_owned(), held_remedy(name, id)),
     };
     note!(
-        "Warning: job {blocked} is blocked by job {id}, which has the same key and is {state}. To release the key, {remedy}."
+        "Warning: job {blocked} is blocked by job {id}, which has the same key and is {state}. To release the key, \
+         {remedy}."
     );
 }
