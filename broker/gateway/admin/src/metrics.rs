@@ -90,8 +90,9 @@ const SHARE_GAUGES: [ShareGauge; 16] = [
     ),
     (
         "flotilla_share_group_at_delay_bound",
-        "1 if a share group has reached a limit on delayed records in a partition, and so may leave new records unread: \
-         share.partition.max.delayed.records, share.partition.max.backoff.records, or the leader's memory limit.",
+        "1 if a share group has reached a limit on delayed records in a partition, and so may leave new records \
+         unread: share.partition.max.delayed.records, share.partition.max.backoff.records, or the leader's memory \
+         limit.",
         |it| it.is_at_delay_bound.into(),
     ),
     (
@@ -101,8 +102,8 @@ const SHARE_GAUGES: [ShareGauge; 16] = [
     ),
     (
         "flotilla_share_group_at_backoff_limit",
-        "1 if a share group has reached share.partition.max.backoff.records in a partition, and so reads no new records \
-         from that partition.",
+        "1 if a share group has reached share.partition.max.backoff.records in a partition, and so reads no new \
+         records from that partition.",
         |it| it.is_at_backoff_limit.into(),
     ),
     (

@@ -3,7 +3,8 @@
 //! - `partitions` takes ShareFetch and ShareAcknowledge to the runtime of a partition. `host` gives that runtime its log, the
 //!   managers (`configs`) and the dead-letter topics. `upkeep` looks after the runtimes while no member asks. `deletions`
 //!   finds the jobs that retention takes, and `setbacks` tells the operator.
-//! - `delay_memory` limits the delayed records of all replicas, and `admission` refuses jobs that a limit would make late.
+//! - `delay_memory` limits the delayed records of all replicas, and `admission` refuses jobs that a limit would make
+//!   late.
 //! - `groups` takes the requests for a group's coordinator. It asks the leaders for their `progress`, and runs the `expiry`.
 
 mod admission;

@@ -137,7 +137,7 @@ impl GroupSettings {
     pub fn configs(&self, cluster: &ClusterConfigs, level: FeatureLevel) -> GroupConfigs {
         let mut configs = if cluster.concerns_groups() { self.derive(cluster) } else { self.configs.clone() };
 
-        // Below that level, nobody can have set such a value, so it is the newer default.
+        // Below that level the managers refuse such a value, so it can only be the newer default.
         if level < FeatureLevel::HELD_JOBS && configs.max_delayed_records > OLD_MAX_DELAYED {
             configs.max_delayed_records = OLD_DEFAULT_DELAYED;
         }
