@@ -57,7 +57,7 @@ async fn settings_are_described_with_their_source_and_only_once() {
         let codes: Vec<_> = response.results.iter().map(|result| result.error_code).collect();
         assert_eq!(codes, [0, 3, 42]);
         let found = rows(&response.results[0]);
-        assert_eq!(found.len(), 40, "those of Kafka 4.4, the delay, and two for job ids");
+        assert_eq!(found.len(), 41, "those of Kafka 4.4, the delay, and three for deduplication");
         let expected = [
             ("retention.ms", "5000", 1),
             ("retention.bytes", "-1", 5),
@@ -231,7 +231,7 @@ async fn a_new_topic_comes_back_with_all_its_configs() {
     let configs = response.topics[0].configs.as_deref().unwrap_or_default();
     let set = configs.iter().filter(|config| config.config_source == 1);
     let set: Vec<_> = set.map(|config| (config.name.as_str(), config.value.as_deref())).collect();
-    assert_eq!((configs.len(), set), (40, vec![("segment.ms", Some("60000"))]));
+    assert_eq!((configs.len(), set), (41, vec![("segment.ms", Some("60000"))]));
 }
 
 #[test]
