@@ -1,8 +1,8 @@
 //! Keeps the large states of share groups out of the state files.
 //!
-//! A *job file* contains the large states of one partition, and the following state files contain only the changes since.
-//! A state file refers only to its broker's latest job file of the partition, and only within the same hour. So the names
-//! alone show which job files are still needed.
+//! A *job file* contains the large states of one partition, and the following state files contain only the changes
+//! since. A state file refers only to its broker's latest job file of the partition, and only within the same hour. So
+//! the names alone show which job files are still needed.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
@@ -141,7 +141,8 @@ impl JobFiles {
         group: GroupId,
         states: States,
     ) -> Result<BTreeMap<String, StoredQueue>, StoreError> {
-        // A file whose PUT fails may still appear, and then counts as the latest. So a failure forgets the earlier file.
+        // A file whose PUT fails may still appear, and then counts as the latest. So a failure forgets the earlier
+        // file.
         let earlier = self.0.remove(&group).filter(|it| it.file.hour() == stamp.hour());
         let (large, small): (States, States) =
             states.into_iter().partition(|(_, state)| state.bytes() > INLINE_BYTES_MAX);

@@ -1,7 +1,7 @@
 //! The state of a share group in one partition, in the form that backups and links carry to another cluster.
 //!
-//! A state can describe millions of jobs, of which few change in a minute. So it consists of encoded pages, and a change
-//! leaves the other pages as they are. Copies share their pages, a comparison skips equal pages, and a
+//! A state can describe millions of jobs, of which few change in a minute. So it consists of encoded pages, and a
+//! change leaves the other pages as they are. Copies share their pages, a comparison skips equal pages, and a
 //! [download](QueueDownload) fetches only new pages.
 
 mod capture;

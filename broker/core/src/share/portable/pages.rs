@@ -1,7 +1,7 @@
 //! Encodes the runs of a state in pages.
 //!
-//! A page begins at each run whose first offset has a rare hash. So two states divide their common runs in the same way,
-//! whatever precedes those runs, and however far apart the offsets of their jobs are.
+//! A page begins at each run whose first offset has a rare hash. So two states divide their common runs in the same
+//! way, whatever precedes those runs, and however far apart the offsets of their jobs are.
 
 use std::ops::Range;
 

@@ -165,8 +165,8 @@ impl Queue {
     }
 }
 
-/// Whether an operator of the other cluster has ended the `known` delay. A worker may have deferred the job since, which
-/// the second round of the installation then copies.
+/// Whether an operator of the other cluster has ended the `known` delay. A worker may have deferred the job since,
+/// which the second round of the installation then copies.
 fn was_made_due((known, wanted): (Wait, Wait)) -> bool {
     known.failures == wanted.failures && (wanted.due_ms == 0 || known.is_backoff && wanted.is_deferred())
 }
