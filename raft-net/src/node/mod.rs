@@ -287,6 +287,13 @@ impl Node {
         self.host.mutant = mutant;
     }
 
+    /// Returns the first rule that the budget for copies breaks.
+    #[cfg(feature = "simulation")]
+    #[doc(hidden)]
+    pub fn check_invariants(&self) -> Result<(), &'static str> {
+        self.host.copies.check_invariants()
+    }
+
     pub(crate) fn has(&self, mutant: Mutant) -> bool {
         self.host.has(mutant)
     }

@@ -254,6 +254,7 @@ impl Net {
             let mut is_quiet = true;
             for station in self.stations.values_mut() {
                 station.node.pump(self.now);
+                station.node.check_invariants().unwrap();
                 while let Some(output) = station.node.poll_output() {
                     is_quiet = false;
                     match output {

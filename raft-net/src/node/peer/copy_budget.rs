@@ -211,6 +211,29 @@ impl CopyBudget {
         self.yielding.forget(now, expects_answer);
     }
 
+    /// Returns the first rule that the waiting copies and the grants break. It takes linear time.
+    #[cfg(any(test, feature = "simulation"))]
+    pub(crate) fn check_invariants(&self) -> Result<(), &'static str> {
+        let ensure = |holds: bool, rule| if holds { Ok(()) } else { Err(rule) };
+        ensure(self.waiting_repairs.is_subset(&self.waiting), "a waiting repair is a waiting copy")?;
+
+        for (group, _) in self.waiting.iter().chain(self.grants.keys()) {
+            let is_limited = self.setting != CopyRate::Unlimited && *group != GroupId::ROOT;
+            ensure(is_limited, "an unlimited copy neither waits nor has a grant")?;
+        }
+
+        for (copy, grant) in &self.grants {
+            ensure(!self.waiting.contains(copy), "a copy with a grant does not wait")?;
+            ensure((1..=MAX_GRANT_BYTES).contains(&grant.bytes), "a grant is neither empty nor too large")?;
+            ensure(
+                grant.is_charged || self.setting == CopyRate::Yielding,
+                "only yielding copies have windows",
+            )?;
+            ensure(self.rate() > 0, "a paused copy has no grant")?;
+        }
+        Ok(())
+    }
+
     fn serve_next(&mut self) -> Option<CopyId> {
         let copy = self.waiting_repairs.pop_first().or(self.waiting.first().copied())?;
 
@@ -227,5 +250,31 @@ impl CopyBudget {
             CopyRate::Yielding => MIN_REPAIR_RATE,
             CopyRate::Fixed(rate) => rate,
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const MOVE: CopyId = (GroupId::new(1, 1), NodeId::new(2));
+    const REPAIR: CopyId = (GroupId::new(2, 1), NodeId::new(2));
+
+    #[test]
+    fn a_repair_gets_the_first_grant_and_the_checks_find_a_copy_that_still_waits() {
+        let mut budget = CopyBudget::default();
+        let mut ready = BTreeSet::new();
+        budget.set(Time::ZERO, CopyRate::Fixed(100_000), &mut ready);
+        assert_eq!(budget.allowance(MOVE, false), 0);
+        assert_eq!(budget.allowance(REPAIR, true), 0);
+        assert_eq!(budget.check_invariants(), Ok(()));
+
+        budget.grant(Time::ZERO, &mut ready);
+        assert_eq!(ready, BTreeSet::from([REPAIR.0]));
+        assert_eq!(budget.allowance(REPAIR, true), 1_000);
+        assert_eq!(budget.check_invariants(), Ok(()));
+
+        budget.waiting.insert(REPAIR);
+        assert_eq!(budget.check_invariants(), Err("a copy with a grant does not wait"));
     }
 }

@@ -233,11 +233,13 @@ impl Oracle {
         }
     }
 
-    /// A step of a node is over: its cores are sound (S1), and what they take for committed is.
+    /// A step of a node is over: the node and its cores are sound (S1), and what they take for committed is.
     pub(crate) fn stepped(&mut self, id: NodeId, node: &Node) -> Checked {
         if let Some(copy) = node.older_copy() {
             return Err(Violation::by(id, Invariant::L8, copy.to_string()).within(GroupId::ROOT));
         }
+        node.check_invariants().map_err(|rule| Violation::by(id, Invariant::S1, rule))?;
+
         for (group, known) in &mut self.groups {
             if !self.images.contains_key(&(id, *group)) {
                 continue;
