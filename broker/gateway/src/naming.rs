@@ -16,7 +16,6 @@ use crate::auth::Principal;
 use crate::error::HttpError;
 use crate::failed::{Failed, RETRY};
 use crate::gateway::Gateway;
-use crate::scheduling::Time;
 
 const IDEMPOTENCY_KEY: &str = "idempotency-key";
 
@@ -25,8 +24,6 @@ const IDEMPOTENCY_KEY: &str = "idempotency-key";
 pub(crate) struct Naming {
     pub(crate) id: DeduplicationId,
     pub(crate) replaces: bool,
-    /// Whether the sender gave a timestamp. The time of any other message moves with each repeat.
-    has_fixed_time: bool,
 }
 
 impl Naming {
@@ -34,7 +31,6 @@ impl Naming {
     pub(crate) fn of(
         id: Option<DeduplicationId>,
         replaces: bool,
-        time: Option<Time>,
         id_source: &str,
     ) -> Result<Option<Self>, HttpError> {
         if replaces && id.is_none() {
@@ -42,23 +38,19 @@ impl Naming {
                 "replace needs the deduplication id of the earlier job: add {id_source}"
             )));
         }
-        Ok(id.map(|id| Self { id, replaces, has_fixed_time: matches!(time, Some(Time::At(_))) }))
+        Ok(id.map(|id| Self { id, replaces }))
     }
 
     /// The result for a message whose id the partition remembers.
     fn repeated(&self, first: Repeat, partition: i32) -> Result<Stored, HttpError> {
-        let (difference, remedy) = if !first.is_same {
-            ("key or value", "use a new id for a different message")
-        } else if first.has_other_time && self.has_fixed_time {
-            ("due time", "to reschedule the job, send it with replace")
-        } else {
+        if first.is_same {
             return Ok(Stored::duplicate(first));
-        };
+        }
 
         let state = first.state.map(|state| format!(" and {}", state.predicate())).unwrap_or_default();
         let why = format!(
-            "the deduplication id '{}' belongs to the message at offset {} of partition {partition}, which has another \
-             {difference}{state}: {remedy}",
+            "the deduplication id '{}' belongs to the message at offset {} of partition {partition}, which has \
+             another key or value{state}: use a new id for a different message",
             self.id.as_str(),
             first.offset
         );

@@ -260,7 +260,7 @@ paths:
           schema: {type: string, minLength: 1, maxLength: 257}
           description: >-
             The message's deduplication id. While the partition remembers the id, a repeat stores nothing and gets
-            status 200. A repeat with another key, value or due time gets status 409
+            status 200. A repeat with another key or value gets status 409
         - name: replace
           in: query
           schema: {type: boolean}
@@ -401,7 +401,7 @@ paths:
         '404': {$ref: '#/components/responses/NotFound'}
         '409':
           description: >-
-            A deduplication id belongs to a message with another key, value or due time, or a job was not replaced. No
+            A deduplication id belongs to a message with another key or value, or a job was not replaced. No
             message was written
           content: {application/json: {schema: {$ref: '#/components/schemas/BatchResults'}}}
         '413':

@@ -117,7 +117,7 @@ pub(crate) async fn produce(
     }
     let Options { query, numbered, key, headers, time } = Options::parse(&uri)?;
     let id = idempotency_key(request.headers())?;
-    let naming = Naming::of(id, query.flag("replace")?, time, "the header Idempotency-Key")?;
+    let naming = Naming::of(id, query.flag("replace")?, "the header Idempotency-Key")?;
     let id = naming.as_ref().map(|naming| &naming.id);
     if id.is_some() && numbered.is_some() {
         return Err(HttpError::invalid("use Idempotency-Key, or producer and sequence, not both"));

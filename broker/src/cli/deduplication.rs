@@ -29,22 +29,20 @@ impl EarlierJob {
         JobId { partition: self.partition, offset: self.known.offset }
     }
 
-    /// Fails unless the send repeats this job. The time of a send without a fixed time moves with each repeat.
-    pub(super) fn check_repeat(&self, has_fixed_time: bool) -> Result<(), Failure> {
-        let (difference, remedy) = if !self.known.is_same {
-            ("key or value", "use a new id for a different job, or --replace to replace the earlier job")
-        } else if self.known.has_other_time && has_fixed_time {
-            ("due time", "to send the job for the new time, add --replace")
-        } else {
+    /// Fails unless the send repeats this job. The due time may differ, because a sender that tries again often
+    /// computes the time again.
+    pub(super) fn check_repeat(&self) -> Result<(), Failure> {
+        if self.known.is_same {
             return Ok(());
-        };
+        }
 
         let fate = self.fate().map(|fate| format!(". That job {fate}")).unwrap_or_default();
         let what = format!(
-            "the deduplication id belongs to job {}, which has another {difference}{fate}",
+            "the deduplication id belongs to job {}, which has another key or value{fate}",
             self.id()
         );
-        Err(Failure::new(what).hint(remedy))
+        Err(Failure::new(what)
+            .hint("use a new id for a different job, or --replace to replace the earlier job"))
     }
 
     /// The words that follow "the job".

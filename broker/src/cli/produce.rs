@@ -113,7 +113,6 @@ pub(super) fn send(mut args: ProduceArgs, options: SendOptions) -> Result<Sent, 
         stored: BTreeMap::new(),
         options,
         ids: Vec::new(),
-        has_fixed_time: false,
         repeated: None,
     };
     while let Some(chunk) = chunks.next() {
@@ -186,8 +185,6 @@ struct Sender<'a> {
     options: SendOptions,
     /// The line numbers and the ids of the first records.
     ids: Vec<(u64, Option<JobId>)>,
-    /// Whether the input or `--at` gives the time of the named record.
-    has_fixed_time: bool,
     /// The job that an earlier send of the named record has stored.
     repeated: Option<EarlierJob>,
 }
@@ -262,8 +259,6 @@ impl Sender<'_> {
     fn send(&mut self, mut lines: Vec<Line>) -> Result<(), Failure> {
         self.apply_schedule(&mut lines);
         if let Some(Naming { id, .. }) = &self.options.naming {
-            let has_timestamp = lines.iter().any(|line| line.record.timestamp_ms.is_some());
-            self.has_fixed_time = self.schedule.map_or(has_timestamp, |schedule| schedule.is_fixed());
             lines.iter_mut().for_each(|line| id.add_to(&mut line.record));
         }
         if let Some((index, failure)) = self.find_misscheduled(&lines) {
@@ -361,7 +356,7 @@ impl Sender<'_> {
         let first = self.earlier_job(partition);
         let first = first
             .ok_or_else(|| Failure::new("the leader refused the deduplication id, but did not say why"))?;
-        first.check_repeat(self.has_fixed_time)?;
+        first.check_repeat()?;
 
         self.repeated = Some(first);
         self.stored.entry(partition).or_default();

@@ -75,11 +75,6 @@ impl Schedule {
         Ok(Some(Self { time, topic_delay_ms }))
     }
 
-    /// Whether the same command would ask for the same time again.
-    pub(super) fn is_fixed(&self) -> bool {
-        matches!(self.time, Time::At(_))
-    }
-
     /// The timestamp of a record that is sent now. So each line of a slow pipe waits for the whole delay.
     pub(super) fn timestamp_ms(&self, clock: &QueueOutlook) -> i64 {
         match self.time {

@@ -99,7 +99,7 @@ fn parse_message(json: &RawValue) -> Result<NewMessage, HttpError> {
     let id = message.id.map(|id| id.parse::<DeduplicationId>()).transpose();
     let id = id.map_err(|why| HttpError::invalid(format!("invalid id: {why}")))?;
     id.iter().for_each(|id| id.add_to(&mut record));
-    let naming = Naming::of(id, message.replace, time, "the field `id`")?;
+    let naming = Naming::of(id, message.replace, "the field `id`")?;
 
     Ok(NewMessage { record, partition: message.partition, time, naming })
 }

@@ -157,13 +157,15 @@ def test_a_repeat_says_what_has_become_of_the_first_job(start_node):
 
     assert _post(queue, "scheduled", b"scheduled", f"timestamp_ms={due_ms}")[0] == 200
     status, answer = _post(queue, "scheduled", b"scheduled", f"timestamp_ms={due_ms + 1}")
-    assert status == 409 and "another due time" in answer["error"]
+    assert (status, answer["state"], answer["due_differs"]) == (200, "scheduled", True)
     _, answer = _post(queue, "scheduled", b"scheduled", "delay_ms=7200000")
     assert answer["due_differs"] and due_ms <= answer["due_ms"] <= due_ms + 100, "the leader rounds due times up"
 
     later = datetime.fromtimestamp(due_ms // 1000 + 60, UTC).isoformat()
+    again = node.run("queue", "send", "mail", "--id=scheduled", f"--at={later}", "scheduled")
+    assert "is scheduled for" in again.stdout and "another time" in again.stderr and "--replace" in again.stderr
+
     for words, code, cause in (
-        (("send", "mail", "--id=scheduled", f"--at={later}", "scheduled"), 1, "another due time"),
         (("show", "mail", "invoice-17"), 2, "--id"),
         (("cancel", "mail", "--id=unknown"), 1, "no job with the deduplication id 'unknown'"),
     ):
