@@ -8,6 +8,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use async_trait::async_trait;
 use manager_metadata::groups::{AutoOffsetReset, ShareStart, StartAt};
 
+use super::ledger::ALL;
 use super::moment::later;
 use super::policy::SharePolicy;
 use super::portable::QueueState;
@@ -177,7 +178,10 @@ impl SharePartition for Handle {
         let mut ranges =
             queue.map(|queue| queue.unfinished(&offsets, RANGES_MAX + 1, query)).unwrap_or_default();
         let reasons = queue.map(|queue| queue.reasons(&offsets, RANGES_MAX)).unwrap_or_default();
-        let keys = queue.map(Queue::largest_backlogs).unwrap_or_default();
+
+        // Ranking the keys visits every backlog, which a later page or a request for one job must not pay for.
+        let lists_keys = from == ALL.start || from == ALL.end;
+        let keys = queue.filter(|_| lists_keys).map(Queue::largest_backlogs).unwrap_or_default();
         drop(leader);
 
         let has_more = ranges.len() > RANGES_MAX;

@@ -35,7 +35,8 @@ pub struct UnfinishedJobs {
     pub wall_ms: i64,
     /// Whether the group skips aborted records.
     pub reads_committed: bool,
-    /// In an ordered group, the keys with the most blocked records in the whole partition, in descending order.
+    /// In an ordered group, the held keys and then the keys with the most blocked records in the whole partition. Only
+    /// a list from the offset 0 or `i64::MAX` has them.
     pub keys: Vec<KeyBacklog>,
     /// Sorted ranges with the last reason that a worker has given this leader for a failure.
     pub reasons: Vec<(Range<i64>, String)>,
