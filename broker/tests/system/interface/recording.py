@@ -6,8 +6,6 @@ from pathlib import Path
 from typing import NamedTuple
 
 FOLDER = Path(__file__).resolve().parent / "recorded"
-# The objects that were released with a hyphen in a key that no scenario showed then, such as `due-ms`.
-RELEASED_WITH_HYPHENS = {("broker queue send", "")}
 
 
 class Name(NamedTuple):
@@ -70,7 +68,7 @@ def hyphenated(names: set[Name], recorded: set[Name]) -> list[str]:
         """All cases of a command or a request share their objects."""
         return name.subject.partition(" (")[0], name.text.rpartition(".")[0]
 
-    allowed = RELEASED_WITH_HYPHENS | {object_of(name) for name in recorded if has_hyphen(name)}
+    allowed = {object_of(name) for name in recorded if has_hyphen(name)}
     return [": ".join(name) for name in sorted(names - recorded) if has_hyphen(name) and object_of(name) not in allowed]
 
 
