@@ -4,6 +4,7 @@
 //! those of the literature where it has any. The checks themselves are in [`crate::real::invariants`], and beside the
 //! one simulator that can see what an invariant speaks of.
 
+use std::any::Any;
 use std::fmt;
 
 use raft_core::{GroupId, NodeId};
@@ -166,7 +167,7 @@ invariants! {
     /// An ordered group commits each lock before the delivery, and a new leader honours the stored locks of any group.
     X40 = "two live locks never hold one key, and a stored lock outlasts its leader",
     /// The window is measured by the times in the log, and is shortened only by the limit on the number of ids.
-    X41 = "a job id is stored once within its window",
+    X41 = "a deduplication id is stored once within its window, and while its job is unfinished",
     /// The leader confirms a retry only once it is committed.
     X42 = "a retry makes only the chosen delayed jobs due, and outlasts its leader",
     /// The 95th percentile is at most twice that without moves, plus 250 ms.
@@ -177,6 +178,14 @@ invariants! {
     X45 = "under steady traffic, the leaders stop changing",
     /// The other group sends large entries over links of 1 Mbit/s.
     X46 = "an election ends although another group fills the links",
+    /// Unless the group has reached a limit on delayed records, on records in backoff or on blocked ranges.
+    X47 = "a due job is delivered, whatever else is delayed",
+    /// One of the two deliveries may have been locked before the key became ready.
+    X48 = "a ready key waits for at most two deliveries of each other key",
+    /// The hold ends only if an operator retries or discards the job, or if retention deletes the job.
+    X49 = "a failed job holds its key if the group says so, and a held key delivers nothing",
+    /// The entry that stores the new job cancels the earlier job, which no worker runs at that time or later.
+    X50 = "a replacement leaves exactly one job",
 }
 
 impl fmt::Display for Invariant {
@@ -227,6 +236,12 @@ impl fmt::Display for Violation {
         }
         write!(f, ": {}", self.seen)
     }
+}
+
+/// Describes a panic that was caught, for a violation of S1.
+pub(crate) fn panic_text(panic: &(dyn Any + Send)) -> String {
+    let text = panic.downcast_ref::<String>().map(String::as_str).or(panic.downcast_ref::<&str>().copied());
+    format!("panics: {}", text.unwrap_or_default())
 }
 
 /// The result of a check. The violation is boxed, as it is rare and every step returns one of these.

@@ -42,6 +42,8 @@ pub enum Stream {
     Delays,
     /// Whether share groups store locks and are ordered, and how sessions end.
     Order,
+    /// Which features of level 14 share groups use, and what their operator does with them.
+    Holds,
 }
 
 impl From<Stream> for u64 {
@@ -63,6 +65,7 @@ impl From<Stream> for u64 {
             Stream::Lanes => 15,
             Stream::Delays => 1 << 33,
             Stream::Order => 1 << 34,
+            Stream::Holds => 1 << 35,
             Stream::Uploaders => 1 << 34,
             Stream::Reads(host) => 1 << 32 | host,
         }

@@ -126,6 +126,15 @@ fn share_groups_break_no_invariant_unless_they_have_a_mistake() {
 
 #[test]
 #[ignore = "slow: .ci/run runs it"]
+fn mistakes_with_schedules_turns_holds_and_replacements_are_found() {
+    assert_found(
+        932_000_000_000,
+        &[("m241", 3, "X47"), ("m242", 1, "X48"), ("m243", 3, "X49"), ("m245", 1, "X50"), ("m246", 1, "X41")],
+    );
+}
+
+#[test]
+#[ignore = "slow: .ci/run runs it"]
 fn a_partition_that_believes_the_timestamps_of_its_producers_forgets_them_too_early() {
     let (code, out) = sim(&["swarm", "--seeds", "0..200", "--mutant", "m180"]);
     assert!(code == Some(1) && out.contains("X25"), "{out}");

@@ -54,6 +54,14 @@ pub(crate) enum Feature {
     Delays,
     /// Share groups store their locks, and the first group delivers in the order of keys.
     Order,
+    /// The cluster has feature level 14, and about half of the jobs are scheduled for next week.
+    Schedules,
+    /// The cluster has feature level 14, and the failed jobs of an ordered group hold their keys.
+    Holds,
+    /// The cluster has feature level 14, and the jobs of the share groups have deduplication ids.
+    Ids,
+    /// Most requests of a share group's workers ask for one job.
+    Backlog,
     /// See [`BucketUse::Tiered`].
     Tiering,
     /// See [`BucketUse::Transactional`].

@@ -315,7 +315,6 @@ impl Delays {
     }
 
     /// Checks that the entries ascend, and that all totals and times are those of the entries.
-    #[cfg(any(test, feature = "testing"))]
     pub(super) fn check_invariants(&self) {
         let entries = || self.chunks.values().flat_map(|chunk| chunk.entries.iter());
         assert!(entries().all(|(offsets, _)| !offsets.is_empty()), "no range is empty");

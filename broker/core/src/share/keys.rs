@@ -197,7 +197,6 @@ impl Keys {
     }
 
     /// Checks that the maps agree, and that a key's first record comes before its blocked records.
-    #[cfg(any(test, feature = "testing"))]
     pub(super) fn check_invariants(&self) {
         let inverse = self.first.iter().map(|(offset, key)| (*key, *offset)).collect();
         assert_eq!((&self.first_by_key, self.first_by_key.len()), (&inverse, self.first.len()));
@@ -224,7 +223,6 @@ impl Keys {
     }
 
     /// Every record that has a key.
-    #[cfg(any(test, feature = "testing"))]
     pub(super) fn all(&self) -> impl Iterator<Item = Range<Offset>> {
         let blocked = self.blocked.iter().map(|(offsets, _)| offsets.clone());
         self.first.keys().map(|first| *first..first.plus(1)).chain(blocked)

@@ -377,7 +377,6 @@ impl ShareLeader {
     ///
     /// # Panics
     /// If a record has two states, or if a count or an index is wrong.
-    #[cfg(any(test, feature = "testing"))]
     pub fn check_invariants(&self) {
         for (number, group) in &self.groups {
             group.queue.check_invariants();

@@ -62,7 +62,6 @@ impl Turns {
     }
 
     /// Checks that both indexes have the same ranges, and that no record is ready twice.
-    #[cfg(any(test, feature = "testing"))]
     pub(super) fn check_invariants(&self) {
         let turns = self.by_offset.iter().map(|(start, (_, turn))| (*turn, *start));
         assert_eq!(self.by_turn, turns.collect(), "each ready range has one turn");

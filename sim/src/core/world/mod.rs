@@ -87,11 +87,7 @@ pub(crate) fn run(setup: &Setup, recorder: Recorder) -> Outcome {
     let violation = match ran {
         Ok(Ok(())) => None,
         Ok(Err(violation)) => Some(*violation),
-        Err(panic) => {
-            let text = panic.downcast_ref::<String>().cloned();
-            let text = text.or_else(|| panic.downcast_ref::<&str>().map(|text| text.to_string()));
-            Some(*Violation::new(Invariant::S1, format!("panics: {}", text.unwrap_or_default())))
-        }
+        Err(panic) => Some(*Violation::new(Invariant::S1, crate::invariant::panic_text(&*panic))),
     };
     world.end(actions, healed_at, violation)
 }

@@ -17,10 +17,10 @@ use crate::invariant::Invariant;
 use crate::rng::Rng;
 
 /// How much longer than its window a partition may remember an id.
-const SLACK_MS: i64 = 500;
+pub(super) const SLACK_MS: i64 = 500;
 /// How far the leaders' clocks advance with each operation, and by how much they differ.
 const OPERATION_MS: u64 = 20;
-const SKEW_MS: u64 = 300;
+pub(super) const SKEW_MS: u64 = 300;
 
 /// The real partition. Clients see its end, and how many ids it remembers.
 pub(super) fn host(mutant: Option<Mutant>) -> Hosted {

@@ -31,6 +31,7 @@ mod runtimes;
 mod scenario;
 mod share_delays;
 mod share_expiry;
+mod share_holds;
 mod share_host;
 mod share_steps;
 mod share_workers;
@@ -141,7 +142,7 @@ impl Cluster {
         let mut oracle = Oracle::default();
         let cleaners = Cleaners::new(seed, &plan);
         let transactions = Transactions::new(seed);
-        let mut shares = Shares::new(seed, &plan, workload == Workload::Shares, options.mutant);
+        let mut shares = Shares::new(options, &plan);
         for group in &plan.groups {
             let is_compacted =
                 if plan.has_transactions() { group.group == PARTITIONS[0] } else { options.has_cleaners() };
@@ -151,7 +152,8 @@ impl Cluster {
                 is_compacted.then_some(cleaners.policy),
                 &transactions.register,
             );
-            oracle.add_group(group.group, &voters, Path::new(WAL_DIR), shares.around(group.group, model));
+            let model = shares.around(group.group, model, options.mutant);
+            oracle.add_group(group.group, &voters, Path::new(WAL_DIR), model);
         }
 
         let operators = members::Operators::new(seed, &plan.groups, &hosts, &plan.membership_requests);
@@ -312,7 +314,9 @@ impl Cluster {
             return Ok(());
         }
         self.show_time();
-        let checked = self.dispatch(event);
+        let stepping = self.addressee(&event).filter(|_| matches!(event, Event::Task(_)));
+        let checked =
+            self.dispatch(event).and_then(|()| stepping.map_or(Ok(()), |at| self.check_share_leader(at)));
         self.schedule_woken();
         self.take_upcoming();
         checked

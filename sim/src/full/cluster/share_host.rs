@@ -71,6 +71,9 @@ fn misreport(mutant: Option<Mutant>, change: &mut Change) {
         (Some(Mutant::DeletedJobsCountAsFinished), Fate::Expired)
         | (Some(Mutant::CompactedJobsCountAsFinished), Fate::Compacted) => Fate::Settled,
         (Some(Mutant::CancellationOnlyInMemory), Fate::Cancelled) => Fate::Failed(0),
+        (Some(Mutant::RetryOfHeldJobOnlyInMemory), Fate::Deferred(Delay { due_ms: 0, .. })) => {
+            Fate::Failed(0)
+        }
         (Some(Mutant::PostponementUsesUpDelivery), Fate::Postponed(delay)) => {
             Fate::Delayed(Delay { failures: delay.failures + 1, ..*delay })
         }

@@ -3,6 +3,7 @@
 use std::cell::RefCell;
 use std::collections::BTreeMap;
 use std::ops::Range;
+use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::rc::Rc;
 use std::sync::Arc;
 use std::task::{Context, Poll, Waker};
@@ -24,9 +25,10 @@ use super::Cluster;
 use super::share_delays::WEEK;
 use super::share_host::Leader;
 use super::tasks::{Place, Then};
+use crate::full::app::shares::each;
 use crate::full::mutant::Mutant;
 use crate::full::plan::Micros;
-use crate::invariant::{Checked, Invariant};
+use crate::invariant::{Checked, Invariant, panic_text};
 
 /// How late a timer may be. So an acknowledgement can find a lock that has expired and is still there.
 const TIMER_SLACK: Micros = 60_000;
@@ -37,10 +39,17 @@ pub(super) type Lease = (LeaderEpoch, Acquired);
 /// Requests keep it beyond its epoch, as in the product.
 #[derive(Clone)]
 pub(super) struct Running {
-    runtime: Arc<ShareRuntime>,
+    pub(super) runtime: Arc<ShareRuntime>,
     place: Place,
     /// The reset at which it has each group, for the oracle.
     resets: Rc<RefCell<BTreeMap<u64, u64>>>,
+}
+
+impl Running {
+    /// A request lets a group begin this reset, unless the group has a later one. Returns the group's reset.
+    pub(super) fn note_reset(&self, group: u64, reset: u64) -> u64 {
+        *self.resets.borrow_mut().entry(group).and_modify(|it| *it = reset.max(*it)).or_insert(reset)
+    }
 }
 
 /// The ledger as a new leader sees it.
@@ -48,8 +57,12 @@ fn as_loaded(ledger: &Ledger, mutant: Option<Mutant>) -> Ledger {
     let mut loaded = ledger.clone();
 
     for (of, group) in ledger.groups() {
-        let delayed = group.states().filter(|(_, state)| matches!(state, RecordState::Delayed(_)));
-        for (offsets, _) in delayed.filter(|_| mutant == Some(Mutant::DelayedRecordFreesKey)) {
+        let is_forgotten = |state: &RecordState| match state {
+            RecordState::Delayed(_) => mutant == Some(Mutant::DelayedRecordFreesKey),
+            RecordState::Held(_) => mutant == Some(Mutant::HeldJobFreesKey),
+            _ => false,
+        };
+        for (offsets, _) in group.states().filter(|(_, state)| is_forgotten(state)) {
             loaded
                 .apply(&Change { of, transition: Transition::Records(offsets.clone(), Outcome::Cancelled) });
         }
@@ -66,7 +79,7 @@ fn as_loaded(ledger: &Ledger, mutant: Option<Mutant>) -> Ledger {
 
 impl Cluster {
     /// The runtime on a host, which starts with the first request of its epoch.
-    fn share_runtime(&mut self, host: usize) -> Checked<Option<Running>> {
+    pub(super) fn share_runtime(&mut self, host: usize) -> Checked<Option<Running>> {
         let Some(replica) = self.replica(host, self.shares.group()) else { return Ok(None) };
         let Ok(epoch) = replica.shared.view.borrow().serving() else { return Ok(None) };
         let is_current = |it: &&Running| (it.runtime.epoch(), it.place) == (epoch, replica.place);
@@ -109,6 +122,13 @@ impl Cluster {
         Ok(Some(running))
     }
 
+    /// The soft state of a host's leader is sound after each step (S1).
+    pub(super) fn check_share_leader(&self, host: usize) -> Checked {
+        let Some(Running { runtime, .. }) = self.shares.leaders.get(&host) else { return Ok(()) };
+        let checked = catch_unwind(AssertUnwindSafe(|| runtime.with(|leader, _| leader.check_invariants())));
+        checked.map_err(|panic| self.share_violation(host, (Invariant::S1, panic_text(&*panic))))
+    }
+
     /// The partition for a group, and the group's reset in the metadata of the broker. That may lack the last one.
     fn open_shared(&mut self, host: usize, group: u64, running: &Running) -> (Box<dyn SharePartition>, u64) {
         let is_behind = self.healing.is_none() && self.shares.rng.chance(200);
@@ -119,6 +139,14 @@ impl Cluster {
             && self.delays(host, group).len() < policy.max_delayed_records as usize
         {
             policy.max_delayed_records = u32::MAX;
+        }
+        if self.mutant == Some(Mutant::ScheduledJobsCountAsBackoff) {
+            let wall_ms = self.clocks(host).1;
+            let delays = self.delays(host, group).into_iter();
+            let scheduled = delays.filter(|(_, delay)| delay.failures == 0 && delay.due_ms > wall_ms);
+            let scheduled = scheduled.flat_map(|(offsets, _)| each(&offsets)).count() as u32;
+            policy.local.max_backoff_records =
+                policy.local.max_backoff_records.map(|most| most.saturating_sub(scheduled));
         }
         (policy.local.version, policy.local.is_paused) = self.share_pause();
         let partition =
@@ -160,9 +188,18 @@ impl Cluster {
         if self.mutant == Some(Mutant::DueRecordsWaitAtBound) && is_at_bound() {
             return respond(self, None);
         }
-        let ((partition, reset), known_owner) =
-            (self.open_shared(host, group, &running), self.as_leader_knows(owner));
-        running.resets.borrow_mut().entry(group).and_modify(|it| *it = reset.max(*it)).or_insert(reset);
+        if self.mutant == Some(Mutant::LowestOffsetFirst) {
+            // Opening the partition turns the order on again, and the keys are then read in the order of their offsets.
+            if let Some(mut policy) = running.runtime.with(|leader, _| leader.policy(group)) {
+                policy.local.is_ordered = false;
+                running.runtime.configure(group, policy);
+            }
+        }
+
+        let (partition, reset) = self.open_shared(host, group, &running);
+        running.note_reset(group, reset);
+        let known_owner = self.as_leader_knows(owner);
+        let holder = (owner, self.shares.policy(group).local.is_ordered);
         let (version, _) = self.share_pause();
         self.spawn(host, async move { partition.acquire(known_owner, limit).await }, move |it, acquired| {
             let Some(mut acquired) = acquired.ok().filter(|it| !it.records.is_empty()) else {
@@ -186,7 +223,7 @@ impl Cluster {
             let clocks = it.clocks(host);
             let records = it.oracle.model(it.shares.group()).records().expect("share groups keep them");
             let checked =
-                it.shares.book.borrow_mut().delivered(clocks, (epoch, of), owner, &acquired, records);
+                it.shares.book.borrow_mut().delivered(clocks, (epoch, of), holder, &acquired, records);
             checked.map_err(|breach| it.share_violation(host, breach))?;
             respond(it, Some((epoch, acquired)))
         })
@@ -245,8 +282,7 @@ impl Cluster {
     pub(super) fn cancel(&mut self, (host, group): (usize, u64), offset: Offset) -> Checked {
         let Some(running) = self.share_runtime(host)? else { return Ok(()) };
         let (partition, reset) = self.open_shared(host, group, &running);
-        let reset =
-            *running.resets.borrow_mut().entry(group).and_modify(|it| *it = reset.max(*it)).or_insert(reset);
+        let reset = running.note_reset(group, reset);
         self.shares.book.borrow_mut().to_cancel.insert((group, offset));
 
         self.spawn(host, async move { partition.cancel(offset).await }, move |it, outcome| {
@@ -262,11 +298,30 @@ impl Cluster {
         })
     }
 
-    /// An operator makes delayed jobs due.
+    /// An operator cancels all jobs that wait for a worker or for their time.
+    pub(super) fn purge(&mut self, (host, group): (usize, u64)) -> Checked {
+        let Some(running) = self.share_runtime(host)? else { return Ok(()) };
+        let (partition, reset) = self.open_shared(host, group, &running);
+        running.note_reset(group, reset);
+
+        // Once the group has begun, the purge takes the high watermark at once.
+        self.spawn(host, async move { partition.begin().await.map(|()| partition) }, move |it, begun| {
+            let Ok(partition) = begun else { return Ok(()) };
+            let end = it.shared_offsets().end;
+            it.shares.book.borrow_mut().to_purge.insert(group, end);
+
+            it.spawn(host, async move { partition.purge().await }, move |it, outcome| {
+                it.note(host, "purge", it.shares.partition, 0, || format!("group {group}: {outcome:?}"));
+                Ok(())
+            })
+        })
+    }
+
+    /// An operator makes delayed jobs due, and retries held jobs.
     pub(super) fn retry(&mut self, (host, group): (usize, u64), jobs: DelayedJobs) -> Checked {
         let Some(running) = self.share_runtime(host)? else { return Ok(()) };
         let (partition, reset) = self.open_shared(host, group, &running);
-        running.resets.borrow_mut().entry(group).and_modify(|it| *it = reset.max(*it)).or_insert(reset);
+        running.note_reset(group, reset);
         let request = self.shares.book.borrow_mut().retries.requested(group, &jobs);
 
         self.spawn(host, async move { partition.make_due(&jobs).await }, move |it, outcome| {

@@ -68,9 +68,12 @@ impl Cluster {
     fn ask_for_jobs(&mut self, worker: Worker) -> Checked {
         let (host, owner) =
             (self.route(self.shares.group()), worker.session.unwrap_or_else(|| self.new_owner()));
-        let (rng, most) = (&mut self.shares.rng, if self.healing.is_some() { 100 } else { 12 });
+        let most = if self.healing.is_some() { 100 } else { 12 };
+        let asks_for_one = self.shares.holds.asks_for_one();
+
+        let rng = &mut self.shares.rng;
         let limit = AcquireLimit {
-            records: rng.between(1, most),
+            records: if asks_for_one { 1 } else { rng.between(1, most) },
             is_strict: rng.chance(500),
             bytes: rng.below(most * 100) as usize,
             is_first: rng.chance(900),

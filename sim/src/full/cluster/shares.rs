@@ -4,6 +4,7 @@
 //! |---|---|
 //! | `share_workers` | the clients |
 //! | `share_delays` | which records wait for their time |
+//! | `share_holds` | the configs and the operations of feature level 14 |
 //! | `share_steps`, `share_host` | run the real [`ShareRuntime`](broker_core::share::ShareRuntime), and do its I/O |
 
 use std::cell::RefCell;
@@ -18,14 +19,16 @@ use raft_core::{GroupId, LogIndex};
 
 use super::Cluster;
 use super::share_delays::Delays;
+use super::share_holds::Holds;
 use super::share_steps::Running;
 use super::tasks::Place;
 use crate::full::app::Model;
-use crate::full::app::shares::{Book, BrokenInvariant, SharedPartition};
+use crate::full::app::shares::{Book, BrokenInvariant, QueueSenders, SharedPartition};
 use crate::full::mutant::Mutant;
+use crate::full::options::RunOptions;
 use crate::full::plan::{Micros, PARTITIONS, Plan};
-use crate::full::workload::Feature;
-use crate::invariant::{Checked, Invariant, Violation};
+use crate::full::workload::{Feature, Workload};
+use crate::invariant::{Checked, Violation};
 use crate::rng::{Rng, Stream};
 
 /// The longest time between two resets, or two changes of configs.
@@ -36,6 +39,7 @@ const PAUSE: Micros = 300_000;
 pub(super) struct Shares {
     pub(super) rng: Rng,
     pub(super) delays: Delays,
+    pub(super) holds: Holds,
     /// Decides how sessions end.
     pub(super) order_rng: Rng,
     /// The one partition that the share groups read. `None` if the history has none.
@@ -62,7 +66,8 @@ pub(super) struct Shares {
 }
 
 impl Shares {
-    pub(super) fn new(seed: u64, plan: &Plan, has_shares: bool, mutant: Option<Mutant>) -> Self {
+    pub(super) fn new(options: &RunOptions, plan: &Plan) -> Self {
+        let RunOptions { seed, mutant, .. } = *options;
         let mut rng = Rng::new(seed, Stream::Shares);
         let mut delays = Delays::new(seed, plan.nodes, mutant);
         let partition =
@@ -96,13 +101,17 @@ impl Shares {
             policies[0].local.max_blocked_ranges = order_rng.between(1, most) as u32;
         }
 
+        let mut holds = Holds::new(seed, !plan.has_transactions() && !options.has_cleaners(), mutant);
+        let mut topic_delay = delays.of_topic();
+        holds.configure(&mut policies, &mut topic_delay);
+
         let mut old_policies = policies.clone();
         old_policies[0].local.is_ordered &= mutant != Some(Mutant::OldConfigsIgnoreOrder);
         Self {
-            partition: has_shares.then_some(partition),
+            partition: (options.chosen_workload() == Workload::Shares).then_some(partition),
             starts: vec![vec![Offset::ZERO]; policies.len()],
             cut_off: (rng.below(plan.nodes as u64) as usize, old_policies),
-            book: Rc::new(RefCell::new(Book::new(policies, delays.of_topic()))),
+            book: Rc::new(RefCell::new(Book::new(policies, topic_delay))),
             leaders: BTreeMap::new(),
             read_stalls: BTreeMap::new(),
             settles: Vec::new(),
@@ -113,15 +122,24 @@ impl Shares {
             has_pauses: mutant.map_or(seed % 4 == 3, |mutant| mutant == Mutant::OldMetadataEndsPause),
             rng,
             delays,
+            holds,
             order_rng,
         }
     }
 
     /// The model of a group, with that of the share groups if they read it.
-    pub(super) fn around(&mut self, group: GroupId, model: Box<dyn Model>) -> Box<dyn Model> {
+    pub(super) fn around(
+        &mut self,
+        group: GroupId,
+        model: Box<dyn Model>,
+        mutant: Option<Mutant>,
+    ) -> Box<dyn Model> {
         if self.partition != Some(group) {
             return model;
         }
+
+        let model: Box<dyn Model> =
+            if self.holds.has_ids { Box::new(QueueSenders::new(mutant)) } else { model };
         let kept = *self.rng.pick(&[0, 30, 100, 300]).expect("there are four");
         Box::new(SharedPartition::new(model, self.book.clone(), kept))
     }
@@ -140,6 +158,19 @@ impl Shares {
         self.book.borrow().policies[group as usize]
     }
 
+    /// The operator's command returns only when every leader knows of the order, so all hosts learn of it at once.
+    pub(super) fn order_first_group(&mut self) {
+        self.book.borrow_mut().policies[0].local.is_ordered = true;
+        self.cut_off.1[0].local.is_ordered = true;
+
+        for Running { runtime, .. } in self.leaders.values() {
+            if let Some(mut policy) = runtime.with(|leader, _| leader.policy(0)) {
+                policy.local.is_ordered = true;
+                runtime.configure(0, policy);
+            }
+        }
+    }
+
     /// A group after its last reset.
     pub(super) fn current(&self, group: u64) -> Subscription {
         Subscription { group, reset: self.starts[group as usize].len() as u64 - 1 }
@@ -153,6 +184,7 @@ impl Cluster {
             self.plan_reset();
             self.plan_config_change();
             self.plan_cancellation();
+            self.start_holds();
         }
     }
 
@@ -218,7 +250,7 @@ impl Cluster {
         (period, period % 4 == 3)
     }
 
-    fn shared_offsets(&mut self) -> Range<Offset> {
+    pub(super) fn shared_offsets(&mut self) -> Range<Offset> {
         self.oracle.model(self.shares.group()).records().expect("share groups keep them").offsets()
     }
 
@@ -231,7 +263,7 @@ impl Cluster {
         Violation::by(self.hosts[host].id(), invariant, seen).within(self.shares.group())
     }
 
-    /// In a healed cluster, each group settles all records that come due (X19).
+    /// In a healed cluster, each group settles all records that come due (X19 and X47).
     pub(super) fn check_shares(&mut self) -> Checked {
         let Some(partition) = self.shares.partition else { return Ok(()) };
         let records = self.oracle.model(partition).records().expect("share groups keep them");
@@ -240,8 +272,8 @@ impl Cluster {
         let checked = groups.try_for_each(|of| book.check_done(of, records));
         book.marks.drain(..).for_each(|mark| self.summary.marks.hit(mark));
         match checked {
-            Err(seen) if !self.shares.is_unreadable => {
-                Err(Violation::new(Invariant::X19, seen).within(partition))
+            Err((invariant, seen)) if !self.shares.is_unreadable => {
+                Err(Violation::new(invariant, seen).within(partition))
             }
             _ => Ok(()),
         }

@@ -422,7 +422,7 @@ mutants! {
 
     /// A group at its bound delivers nothing, so records that are due wait for those of next week.
     DueRecordsWaitAtBound = 186, "due records wait at the bound",
-        workload: Shares + Delays, invariant: "X19", origin: "the design of delays";
+        workload: Shares + Delays, invariant: "X47, X19", origin: "the design of delays";
 
     /// A record is available while its delay is on the way to the log.
     AcquiredBeforeDelayCommits = 187, "acquired before its delay commits",
@@ -607,4 +607,28 @@ mutants! {
     /// A candidate gives up after a fixed time, although its votes wait behind the large frames of another group.
     ElectionIgnoresCongestion = 240, "election ignores congestion",
         workload: SlowLinks, invariant: "X46", origin: "the design of slow links";
+
+    /// Next week's jobs count against the limit on backoff, so the group reads no due job behind them.
+    ScheduledJobsCountAsBackoff = 241, "scheduled jobs count as backoff",
+        workload: Shares + Delays + Schedules, invariant: "X47", origin: "the design of delays";
+
+    /// An ordered group always serves the lowest ready offset, so keys with a long backlog starve the other keys.
+    LowestOffsetFirst = 242, "lowest offset first",
+        workload: Shares + Order + Backlog, invariant: "X48", origin: "the design of ordered jobs";
+
+    /// A new leader takes a held job for finished, and delivers the next job of its key.
+    HeldJobFreesKey = 243, "held job frees its key",
+        workload: Shares + Order + Holds, invariant: "X49", origin: "the design of held jobs";
+
+    /// A job that an operator has retried is held again after an election.
+    RetryOfHeldJobOnlyInMemory = 244, "retry of a held job only in memory",
+        workload: Shares + Order + Holds, invariant: "X42, X49", origin: "the design of held jobs";
+
+    /// A replacement enters the log without the knowledge of the share group's leader, so a worker runs both jobs.
+    ReplacedJobNotWithheld = 245, "replaced job not withheld",
+        workload: Shares + Ids, invariant: "X50", origin: "the design of deduplication";
+
+    /// An id is forgotten after its window although its job still waits, so a repeat stores a second job.
+    IdOfUnfinishedJobForgotten = 246, "id of an unfinished job forgotten",
+        workload: Shares + Delays + Ids, invariant: "X41", origin: "the design of deduplication";
 }

@@ -4,7 +4,6 @@ mod due;
 mod failures;
 mod holds;
 mod install;
-#[cfg(any(test, feature = "testing"))]
 mod invariants;
 mod jobs;
 mod limits;

@@ -301,7 +301,6 @@ impl Queue {
     }
 
     /// Checks that exactly the right records are ready, and that only unfinished records hold keys.
-    #[cfg(any(test, feature = "testing"))]
     pub(super) fn check_order(&self) {
         let Some(order) = &self.order else { return };
         order.keys.check_invariants();

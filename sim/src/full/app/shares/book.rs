@@ -1,7 +1,9 @@
-//! What the workers of share groups may rely on (X17 to X20, X26, X27, X34, X39, X40 and X42).
+//! What the workers of share groups may rely on (X17 to X20, X26, X27, X34, X39, X40, X42, and X47 to X49).
 //!
 //! The book hears of each delivery and acknowledgement from the leader that made it. An entry of the log may move a record only as
 //! its last delivery has ended, or because the group cannot see the record.
+
+mod named;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -15,18 +17,19 @@ use broker_core::share::{
 
 use super::delivery::Delivery;
 use super::each;
+use super::ids::Ids;
+use super::leftovers::{Leftovers, NEVER_MS, most_delayed};
 use super::order::Keys;
 use super::retries::Retries;
 use super::tally::Tally;
+use super::turns::Turns;
 use crate::full::app::compaction::{Ledger as Records, records_of};
 use crate::full::marks::Mark;
 use crate::full::plan::Micros;
-use crate::invariant::Invariant::{self, X17, X18, X19, X20, X26, X27, X34, X39, X40};
+use crate::invariant::Invariant::{self, X17, X18, X19, X20, X26, X27, X34, X39, X40, X48, X49};
 
 /// The most by which the wall clocks of two leaders differ, in milliseconds.
 pub(crate) const SKEW_MS: i64 = 300;
-/// No history lasts until this wall time.
-const NEVER_MS: i64 = 24 * 3_600_000;
 
 /// A broken invariant, and a sentence about the node that showed it.
 pub(crate) type BrokenInvariant = (Invariant, String);
@@ -38,6 +41,7 @@ macro_rules! demand {
         }
     };
 }
+pub(super) use demand;
 
 #[derive(Debug, Default)]
 pub(crate) struct Book {
@@ -56,9 +60,15 @@ pub(crate) struct Book {
     accepted: BTreeMap<(Subscription, Offset), LeaderEpoch>,
     /// The records that an operator has asked to cancel, by the number of the group.
     pub(crate) to_cancel: BTreeSet<(u64, Offset)>,
+    /// The offset up to which an operator has asked to purge each group.
+    pub(crate) to_purge: BTreeMap<u64, Offset>,
     /// The epoch in which a cancellation was answered.
     pub(crate) cancelled: BTreeMap<(Subscription, Offset), LeaderEpoch>,
     pub(crate) retries: Retries,
+    ids: Ids,
+    /// The epoch in which a replacement has cancelled each record.
+    replaced: BTreeMap<(Subscription, Offset), LeaderEpoch>,
+    turns: BTreeMap<(LeaderEpoch, Subscription), Turns>,
     /// The serial of the last change that has one.
     lock_serials: BTreeMap<Subscription, u64>,
     /// The records whose locks each leader has inherited.
@@ -74,16 +84,26 @@ impl Book {
         Self { policies, first_limits, topic_delay, ..Self::default() }
     }
 
-    /// A leader has locked records for a worker.
+    /// The held records of a group.
+    pub(crate) fn held(&self, group: u64) -> Vec<Offset> {
+        let tally = self.tallies.values().next_back().and_then(|tallies| tallies.get(&group));
+        let states = tally.into_iter().flat_map(Tally::states);
+        states.filter(|(_, state)| matches!(state, RecordState::Held(_))).map(|(offset, _)| offset).collect()
+    }
+
+    /// A leader has locked records for a worker. `was_ordered` says whether the group was ordered when the worker
+    /// asked.
     pub(crate) fn delivered(
         &mut self,
         (now, wall_ms): (Micros, i64),
         (epoch, of): (LeaderEpoch, Subscription),
-        owner: LockOwner,
+        (owner, was_ordered): (LockOwner, bool),
         acquired: &Acquired,
         records: &Records,
     ) -> Result<(), BrokenInvariant> {
-        let policy = self.policies[of.group as usize];
+        let mut policy = self.policies[of.group as usize];
+        policy.local.is_ordered = was_ordered;
+
         let sent = records_of(&acquired.batches.concat().into()).map_err(|seen| (X19, seen))?;
         let all = acquired.records.iter().flat_map(|it| each(&it.offsets).map(|at| (at, it.delivery_count)));
         for (offset, count) in all {
@@ -97,6 +117,7 @@ impl Book {
                 "{}, after a cancellation in {cancelled:?}",
                 what()
             );
+            self.check_not_replaced((epoch, of, offset))?;
             self.hit_if(accepted.is_some(), Mark::DeposedLeaderDelivered);
             if policy.local.is_ordered {
                 self.check_order(now, (epoch, of, offset), (owner, count), records)
@@ -126,7 +147,8 @@ impl Book {
             );
             let failures = match state {
                 Some(RecordState::Available(failures)) => Some(failures),
-                Some(RecordState::Delayed(Delay { failures, due_ms })) => {
+                Some(RecordState::Delayed(delay) | RecordState::Deferred(delay)) => {
+                    let Delay { failures, due_ms } = delay;
                     // The leader that has stored the lock has found the record due by another clock.
                     let skew_ms = if self.inherited.contains(&(epoch, of, offset)) { SKEW_MS } else { 0 };
                     demand!(
@@ -141,8 +163,9 @@ impl Book {
                 _ => None,
             };
             let is_next = failures.is_some_and(|failures| failures + 1 == count);
+            let is_granted = matches!(state, Some(RecordState::Deferred(_)));
             demand!(
-                is_next && count <= policy.delivery_count_limit,
+                is_next && (count <= policy.delivery_count_limit || is_granted),
                 X19,
                 "{}; the log has {state:?}",
                 what()
@@ -150,7 +173,26 @@ impl Book {
             let found = sent.iter().find(|record| record.offset == offset);
             demand!(found.is_some() && found == original, X19, "{}, with {found:?} for {original:?}", what());
         }
-        Ok(())
+
+        if was_ordered { self.check_turns(wall_ms, (epoch, of), acquired, records) } else { Ok(()) }
+    }
+
+    /// An ordered group delivers records, while the records of other keys may be ready.
+    fn check_turns(
+        &mut self,
+        wall_ms: i64,
+        (epoch, of): (LeaderEpoch, Subscription),
+        acquired: &Acquired,
+        records: &Records,
+    ) -> Result<(), BrokenInvariant> {
+        let mut turns = self.turns.remove(&(epoch, of)).unwrap_or_default();
+        let tally = self.tally(epoch, of).expect("the log has the locks of the delivery");
+        let keys = Keys { records, policy: self.policies[of.group as usize], tally };
+        let offsets: Vec<_> = acquired.records.iter().flat_map(|it| each(&it.offsets)).collect();
+
+        let checked = turns.delivered(&offsets, &keys, wall_ms, self.first_limits[of.group as usize]);
+        self.turns.insert((epoch, of), turns);
+        checked.map_err(|seen| (X48, format!("{seen} in {of:?}")))
     }
 
     /// A new leader has loaded the ledger. The stored locks begin again.
@@ -167,7 +209,8 @@ impl Book {
                     policy,
                     self.first_limits[group as usize],
                 );
-                self.deliveries.insert(key, Delivery { is_inherited: true, ..delivery });
+                let knows_key = lock.key.is_some();
+                self.deliveries.insert(key, Delivery { is_inherited: true, knows_key, ..delivery });
                 self.inherited.insert(key);
             }
         }
@@ -187,20 +230,29 @@ impl Book {
             |other: Offset| other != offset && keys.of(other).is_some_and(|key| Some(key) == keys.of(offset));
 
         let earlier = keys.unfinished_before(offset).find(|earlier| has_same_key(*earlier));
+        let held =
+            earlier.into_iter().chain([offset]).find(|at| matches!(tally.state(*at), RecordState::Held(_)));
+        demand!(held.is_none(), X49, "while offset {held:?} holds the key");
         demand!(earlier.is_none(), X39, "before offset {earlier:?} with the same key is finished");
 
         let stored = tally.locks.get(&offset).map(|lock| (lock.owner, lock.delivery_count));
         demand!(stored == Some(holder), X40, "but the log has the lock {stored:?}");
 
-        let mut deliveries =
+        let deliveries =
             self.deliveries.range((epoch, of, Offset::ZERO)..=(epoch, of, Offset::new(i64::MAX)));
-        let running = deliveries.find(|((.., other), last)| last.is_locked(now) && has_same_key(*other));
-        demand!(running.is_none(), X40, "while its key has the lock {running:?}");
+        let mut running = deliveries.filter(|(_, last)| last.is_locked(now));
+        let has_unordered = running.clone().any(|(_, last)| !last.policy.local.is_ordered);
+
+        // If a job began without an order and its record is gone, the leader cannot know its key.
+        let rival = running
+            .find(|((.., other), last)| has_same_key(*other) && (last.knows_key || !keys.is_gone(*other)));
+        demand!(rival.is_none(), X40, "while its key has the lock {rival:?}");
 
         let mut seen = BTreeSet::new();
         let has_passed =
             keys.unfinished_before(offset).filter_map(|at| keys.of(at)).any(|key| !seen.insert(key));
         self.hit_if(has_passed, Mark::KeyUnblocked);
+        self.hit_if(has_unordered, Mark::OrderedWhileRunning);
         Ok(())
     }
 
@@ -232,6 +284,10 @@ impl Book {
         self.hit_if(all().any(is_inherited), Mark::LockInherited);
 
         for (offset, kind) in all() {
+            if self.deliveries.get(&(epoch, of, offset)).is_some_and(|last| is_held(last, kind)) {
+                self.check_not_replaced((epoch, of, offset))?;
+            }
+
             match self.deliveries.get_mut(&(epoch, of, offset)) {
                 Some(last) if is_held(last, kind) => match kind {
                     AcknowledgeType::Renew => {
@@ -283,9 +339,9 @@ impl Book {
 
     /// A leader has seen the session of a worker end.
     pub(crate) fn released(&mut self, epoch: LeaderEpoch, owner: LockOwner, end: SessionEnd) {
-        for (_, last) in self.deliveries.iter_mut().filter(|((at, ..), it)| *at == epoch && it.owner == owner)
-        {
-            if end == SessionEnd::Closed || !last.policy.local.is_ordered {
+        for ((at, of, _), last) in self.deliveries.iter_mut().filter(|(_, it)| it.owner == owner) {
+            let has_stopped = end == SessionEnd::Closed || !self.policies[of.group as usize].local.is_ordered;
+            if *at == epoch && has_stopped {
                 last.end.get_or_insert(AcknowledgeType::Release);
             }
         }
@@ -318,6 +374,10 @@ impl Book {
                     tallies.insert(of.group, Tally::new(of.reset, *start));
                 }
                 (Transition::Records(offsets, outcome), Some(tally)) if tally.reset == of.reset => {
+                    // After a purge, the leader reads the keys again.
+                    if *outcome == Outcome::Cancelled && self.may_purge(of.group, offsets.start) {
+                        self.turns.remove(&(epoch, *of));
+                    }
                     for offset in each(offsets) {
                         if let Some(former) = tally.advance(offset, outcome) {
                             self.moved((epoch, *of, offset), former, outcome, records)?;
@@ -329,6 +389,7 @@ impl Book {
                     if change.serial > *serial {
                         *serial = change.serial;
                         tally.change_lock(change);
+                        self.turns.entry((epoch, *of)).or_default().locked(change.offsets.start);
                     }
                 }
                 (Transition::Due(number, jobs), Some(tally)) if tally.reset == of.reset => {
@@ -348,7 +409,7 @@ impl Book {
         for (group, tally) in &tallies {
             let (policy, begun) =
                 (self.policies[*group as usize], tally.begun(self.first_limits[*group as usize]));
-            let most = u64::from(policy.max_delayed_records + policy.max_record_locks);
+            let most = u64::from(most_delayed(&policy) + policy.max_record_locks);
             demand!(
                 begun <= most || policy.local.is_ordered,
                 X27,
@@ -359,28 +420,25 @@ impl Book {
         Ok(())
     }
 
-    /// Checks that a group has nothing left to do in a partition. Records of next week stay, and so do the records that
-    /// they block, and all that the group has not come to if those fill a bound.
-    pub(crate) fn check_done(&mut self, of: Subscription, records: &Records) -> Result<(), String> {
-        let kept = records.offsets();
+    /// Checks that a group has nothing left to do in a partition.
+    pub(crate) fn check_done(&mut self, of: Subscription, records: &Records) -> Result<(), BrokenInvariant> {
         let policy = self.policies[of.group as usize];
         let tally = self.tallies.keys().next_back().and_then(|epoch| self.tally(*epoch, of));
-        let tally = tally.ok_or_else(|| format!("{of:?} has not begun"))?;
-        let mut far: BTreeSet<_> =
-            tally.delayed_beyond(NEVER_MS).filter(|offset| *offset >= kept.start).collect();
-        let is_at_bound = far.len() >= policy.max_delayed_records as usize;
-        let end = if is_at_bound { tally.end() } else { kept.end };
-        if policy.local.is_ordered {
-            far.extend(Keys { records, policy, tally }.blocked_by(&far, tally.start..end));
-        }
+        let tally = tally.ok_or_else(|| (X19, format!("{of:?} has not begun")))?;
+        let keys = Keys { records, policy, tally };
+        let is_far = |offset| {
+            let original = records.original(offset, policy.isolation == Isolation::ReadCommitted);
+            original.and_then(|it| self.scheduled_ms(it.timestamp_ms)) > Some(NEVER_MS)
+        };
 
-        if let Some(offset) =
-            each(&(tally.start..end)).find(|at| !tally.is_finished(*at) && !far.contains(at))
-        {
-            return Err(format!("{of:?} has {:?} for offset {offset} of {kept:?}", tally.state(offset)));
-        }
-        self.hit_if(is_at_bound, Mark::DelayBoundReached);
+        let checked = Leftovers::of(&keys).check(&keys, is_far);
+        let mark = checked.map_err(|(invariant, seen)| (invariant, format!("{of:?} {seen}")))?;
+        self.marks.extend(mark);
         Ok(())
+    }
+
+    fn may_purge(&self, group: u64, offset: Offset) -> bool {
+        self.to_purge.get(&group).is_some_and(|end| offset < *end)
     }
 
     /// When a record with this timestamp is due, if the topic delays it.
@@ -400,7 +458,13 @@ impl Book {
         outcome: &Outcome,
         records: &Records,
     ) -> Result<(), BrokenInvariant> {
-        if let Outcome::Postponed(delay) = outcome
+        if let (RecordState::Held(cause), Outcome::Deferred(delay)) = (&former, outcome) {
+            let is_granted = *delay == Delay { failures: cause.deliveries(), due_ms: 0 };
+            demand!(is_granted, X49, "has {outcome:?} for offset {offset} of {of:?}, after {former:?}");
+            self.hit_if(true, Mark::HeldJobRetried);
+            return self.retries.held_retried(of, offset);
+        }
+        if let Outcome::Postponed(delay) | Outcome::Deferred(delay) = outcome
             && self.retries.note_postponement(of, offset, *delay)
         {
             return Ok(());
@@ -415,27 +479,13 @@ impl Book {
         }
         let reads_committed = self.policies[of.group as usize].isolation == Isolation::ReadCommitted;
         if matches!(outcome, Outcome::Expired | Outcome::Compacted | Outcome::Cancelled) {
-            let is_right = match outcome {
-                Outcome::Expired => offset < records.offsets().start,
-                Outcome::Compacted => records.is_gone(offset, reads_committed),
-                _ => self.to_cancel.contains(&(of.group, offset)),
-            };
-            let was_waiting = matches!(former, RecordState::Available(_) | RecordState::Delayed(_));
-            demand!(
-                is_right && was_waiting,
-                X34,
-                "has {outcome:?} for offset {offset} of {of:?}, after {former:?}"
-            );
-
-            let mark = match (outcome, former) {
-                (Outcome::Expired, RecordState::Delayed(_)) => Mark::DelayedRecordDeleted,
-                (Outcome::Expired, _) => Mark::WaitingJobDeleted,
-                (Outcome::Compacted, _) => Mark::JobCompacted,
-                _ => Mark::JobCancelled,
-            };
-            self.hit_if(true, mark);
-            return Ok(());
+            return self.dropped((of, offset), former, outcome, records);
         }
+        demand!(
+            !matches!(former, RecordState::Held(_)),
+            X49,
+            "has {outcome:?} for offset {offset} of {of:?}, after {former:?}"
+        );
         if let RecordState::Archiving(cause) = former {
             let is_done = match outcome {
                 Outcome::DeadLettered => self.letters.contains(&(of, offset, cause)),
@@ -446,6 +496,14 @@ impl Book {
         }
         // A record that has waited for the managers may be archived by a later leader.
         let last = self.deliveries.get(&key).copied().or(earlier);
+        // A lock that no worker has used ends without a failure, even at a leader that knows a lower limit.
+        if let (RecordState::Available(failures), Outcome::Deferred(delay)) = (&former, outcome)
+            && *delay == (Delay { failures: *failures, due_ms: 0 })
+            && last.is_some_and(|last| last.is_inherited && last.end.is_none())
+        {
+            return Ok(());
+        }
+
         let is_ended = last.is_some_and(|last| last.allows(outcome));
         self.ended.extend(last.map(|last| ((of, offset), last)));
         let is_gone = records.is_gone(offset, reads_committed);
@@ -460,9 +518,21 @@ impl Book {
             X34,
             "passes over the job at offset {offset} of {of:?} without a report"
         );
+
+        let holds = |policy: SharePolicy| policy.local.holds_failed && policy.local.is_ordered;
+        let has_key = !is_gone && records.original(offset, false).is_some_and(|it| it.key.is_some());
+        let is_right = match outcome {
+            Outcome::Held(_) => holds(self.policies[of.group as usize]),
+            Outcome::Archiving(_) | Outcome::Archived => {
+                !(has_key && last.is_some_and(|it| holds(it.policy)))
+            }
+            _ => true,
+        };
+        demand!(is_right, X49, "has {outcome:?} for offset {offset} of {of:?}, after {last:?}");
+
         let has_reason = self.deliveries.get(&key).is_some_and(|it| it.has_reason);
-        let lacks_reason =
-            has_reason && matches!(outcome, Outcome::Archiving(cause) if cause.reason().is_none());
+        let lacks_reason = has_reason
+            && matches!(outcome, Outcome::Archiving(cause) | Outcome::Held(cause) if cause.reason().is_none());
         demand!(
             !lacks_reason,
             X19,
@@ -482,6 +552,42 @@ impl Book {
             matches!((former, outcome), (RecordState::Delayed(_), Outcome::Postponed(_))),
             Mark::JobPostponedAgain,
         );
+        self.hit_if(matches!(outcome, Outcome::Deferred(_)), Mark::JobDeferred);
+        Ok(())
+    }
+
+    /// Retention, compaction or an operator has ended a record.
+    fn dropped(
+        &mut self,
+        (of, offset): (Subscription, Offset),
+        former: RecordState,
+        outcome: &Outcome,
+        records: &Records,
+    ) -> Result<(), BrokenInvariant> {
+        let reads_committed = self.policies[of.group as usize].isolation == Isolation::ReadCommitted;
+        let is_chosen = self.to_cancel.contains(&(of.group, offset));
+        let was_held = matches!(former, RecordState::Held(_));
+
+        let is_right = match outcome {
+            Outcome::Expired => offset < records.offsets().start,
+            Outcome::Compacted => records.is_gone(offset, reads_committed),
+            _ => is_chosen || !was_held && self.may_purge(of.group, offset),
+        };
+        demand!(
+            is_right && !matches!(former, RecordState::Archiving(_)),
+            if was_held { X49 } else { X34 },
+            "has {outcome:?} for offset {offset} of {of:?}, after {former:?}"
+        );
+
+        let mark = match (outcome, former) {
+            (Outcome::Expired, RecordState::Delayed(_)) => Mark::DelayedRecordDeleted,
+            (Outcome::Expired, _) => Mark::WaitingJobDeleted,
+            (Outcome::Compacted, _) => Mark::JobCompacted,
+            _ if was_held => Mark::HeldJobDiscarded,
+            _ if is_chosen => Mark::JobCancelled,
+            _ => Mark::JobPurged,
+        };
+        self.hit_if(true, mark);
         Ok(())
     }
 

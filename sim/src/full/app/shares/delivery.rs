@@ -27,6 +27,8 @@ pub(super) struct Delivery {
     pub(super) may_seem_last: bool,
     /// Whether an earlier leader has stored the lock.
     pub(super) is_inherited: bool,
+    /// Whether the lock contains the record's key. The lock lacks the key if it began before the group was ordered.
+    pub(super) knows_key: bool,
 }
 
 /// The backoff after this many failures.
@@ -53,6 +55,7 @@ impl Delivery {
             wait: (backoff(&policy, count), wall_ms),
             may_seem_last: count >= first_limit,
             is_inherited: false,
+            knows_key: policy.local.is_ordered,
         }
     }
 
@@ -66,6 +69,7 @@ impl Delivery {
 
     /// Whether this may become of the record when the lock is over. Limits only rise, and dead-letter topics stay.
     pub(super) fn allows(&self, outcome: &Outcome) -> bool {
+        let is_held = matches!(outcome, Outcome::Held(_));
         let cause = match (self.end, outcome) {
             (Some(AcknowledgeType::Accept), _) => return *outcome == Outcome::Settled,
             (Some(AcknowledgeType::Reject), _) if self.has_reason => {
@@ -73,20 +77,30 @@ impl Delivery {
             }
             (Some(AcknowledgeType::Reject), _) => Cause::Rejected(self.count),
             (Some(AcknowledgeType::Postpone), _) => {
-                return matches!(outcome, Outcome::Postponed(delay) if delay.failures + 1 == self.count);
+                let is_deferred = self.count > 1 && self.policy.local.stores_holds;
+                return match outcome {
+                    Outcome::Postponed(delay) => !is_deferred && delay.failures + 1 == self.count,
+                    Outcome::Deferred(delay) => is_deferred && delay.failures + 1 == self.count,
+                    _ => false,
+                };
             }
             (_, Outcome::Failed(failures) | Outcome::Delayed(Delay { failures, .. })) => {
                 return *failures == self.count;
             }
-            _ if self.count < self.policy.delivery_count_limit => return false,
+            // A hold can be undone, so the leader does not ask the managers for the current limit.
+            _ if is_held && !self.may_seem_last => return false,
+            _ if !is_held && self.count < self.policy.delivery_count_limit => return false,
             // The reason may be that of an earlier delivery.
-            (_, Outcome::Archiving(Cause::ExhaustedBy(..))) => {
+            (_, Outcome::Archiving(Cause::ExhaustedBy(..)) | Outcome::Held(Cause::ExhaustedBy(..))) => {
                 Cause::ExhaustedBy(self.count, REASON.to_owned())
             }
             _ => Cause::Exhausted(self.count),
         };
-        *outcome == Outcome::Archiving(cause)
-            || *outcome == Outcome::Archived && !self.policy.has_dead_letters
+
+        match outcome {
+            Outcome::Archiving(actual) | Outcome::Held(actual) => *actual == cause,
+            _ => *outcome == Outcome::Archived && !self.policy.has_dead_letters,
+        }
     }
 
     /// Whether the record waits for long enough after this outcome.
@@ -94,7 +108,7 @@ impl Delivery {
         let (wait, since_ms) = self.wait;
         match outcome {
             Outcome::Failed(_) => wait.is_zero() || self.may_seem_last,
-            Outcome::Delayed(delay) | Outcome::Postponed(delay) => {
+            Outcome::Delayed(delay) | Outcome::Postponed(delay) | Outcome::Deferred(delay) => {
                 delay.due_ms >= since_ms + wait.as_millis() as i64
             }
             _ => true,

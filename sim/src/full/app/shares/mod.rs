@@ -6,18 +6,26 @@
 //! | `delivery` | what may become of a record after a delivery |
 //! | `book` | what leaders have told workers, and whether the log agrees with that |
 //! | `order` | which records wait for others with the same key |
+//! | `turns` | how long the ready keys have waited |
+//! | `retries` | which jobs an operator has made due |
+//! | `ids` | which deduplication ids the partition must remember |
+//! | `leftovers` | which records may be unfinished in the end |
 
 mod book;
 mod delivery;
+mod ids;
+mod leftovers;
 mod order;
 mod retries;
 mod tally;
+mod turns;
 
 use std::cell::RefCell;
 use std::ops::Range;
 use std::rc::Rc;
 
 use broker_core::partition::Command;
+use broker_core::record::named::BatchIds;
 use broker_core::record::{BatchHeader, LeaderEpoch, Offset};
 use broker_core::share::{Ledger as ShareLedger, Settle};
 use bytes::{Buf, Bytes};
@@ -30,6 +38,7 @@ use crate::rng::Rng;
 
 pub(crate) use book::{Book, BrokenInvariant, SKEW_MS};
 pub(crate) use delivery::REASON;
+pub(crate) use ids::{QueueSenders, replacement};
 
 /// Lets clients see the ledger of a partition, too. So all replicas and snapshots must agree on it.
 pub(crate) fn with_ledger(Hosted { machine, view, readers }: Hosted) -> Hosted {
@@ -39,6 +48,12 @@ pub(crate) fn with_ledger(Hosted { machine, view, readers }: Hosted) -> Hosted {
         [&(ledger.len() as u32).to_be_bytes()[..], &ledger, &view(machine)].concat().into()
     };
     Hosted { machine, view: Box::new(view), readers }
+}
+
+fn decode_ledger(bytes: &[u8]) -> Result<ShareLedger, String> {
+    let (mut ledger, locks): (ShareLedger, _) = decode(bytes)?;
+    ledger.restore_locks(locks).ok_or("has locks of an unknown share group")?;
+    Ok(ledger)
 }
 
 /// Each offset of a range.
@@ -73,6 +88,28 @@ impl SharedPartition {
         Ok(())
     }
 
+    /// Tells the book about an entry that the records already contain. `ledger` is the state after the entry.
+    fn note_shares(&self, effect: &Effect, ledger: &[u8]) -> Result<(), BrokenInvariant> {
+        let mut book = self.book.borrow_mut();
+        let records = self.all_records();
+        let epoch = LeaderEpoch::from_term(effect.term);
+        let ledger = || decode_ledger(ledger).map_err(|seen| (Invariant::X20, seen));
+
+        if let Some(settle) = Settle::from_bytes(&effect.change) {
+            book.committed(epoch, &settle, effect.answer == Settle::APPLIED, &ledger()?, records)?;
+        } else if let Some(Command::FollowJobs(date, _)) = Command::from_bytes(&effect.change) {
+            book.dated(date);
+        } else if let Some(ids) = BatchIds::of(&effect.change) {
+            match ids.is_replacement() {
+                true => book.replaced(epoch, &effect.change, &ledger()?, records)?,
+                false => book.stored(&effect.change)?,
+            }
+        }
+
+        book.forget_ids(records);
+        Ok(())
+    }
+
     fn all_records(&self) -> &Ledger {
         self.producers.records().unwrap_or(&self.records)
     }
@@ -98,21 +135,14 @@ impl Model for SharedPartition {
         let (change, answer, mut view) = (effect.change.clone(), effect.answer.clone(), effect.view.clone());
         let length = view.get_u32() as usize;
         let ledger = view.split_to(length);
-        let Some(settle) = Settle::from_bytes(&change) else {
+        if Settle::from_bytes(&change).is_none() {
             self.producers.applied(&Effect { change, answer, view, ..*effect })?;
-            return if self.producers.records().is_some() {
-                Ok(())
-            } else {
-                self.note_records(&effect.change)
-            };
-        };
-        let (epoch, is_applied) = (LeaderEpoch::from_term(effect.term), answer == Settle::APPLIED);
-        let (mut ledger, locks): (ShareLedger, _) = decode(&ledger)?;
-        ledger.restore_locks(locks).ok_or("has locks of an unknown share group")?;
+            if self.producers.records().is_none() {
+                self.note_records(&effect.change)?;
+            }
+        }
 
-        let records = self.all_records();
-        let checked = self.book.borrow_mut().committed(epoch, &settle, is_applied, &ledger, records);
-        checked.map_err(|(invariant, seen)| {
+        self.note_shares(effect, &ledger).map_err(|(invariant, seen)| {
             self.broken = Some(invariant);
             seen
         })

@@ -27,26 +27,44 @@ impl Keys<'_> {
         self.records.original(offset, self.reads_committed())?.key.as_ref()
     }
 
+    /// Whether a record has been removed, or is hidden from the group.
+    pub(super) fn is_gone(&self, offset: Offset) -> bool {
+        self.records.is_gone(offset, self.reads_committed())
+    }
+
+    /// The first unfinished record of each key before `end`, unless a record of that key is locked. A record without a
+    /// key counts as a key of its own.
+    pub(super) fn first_idle(&self, end: Offset) -> impl Iterator<Item = Offset> {
+        let mut taken: BTreeSet<_> = self.tally.locks.keys().filter_map(|at| self.of(*at)).collect();
+
+        each(&(self.tally.start..end))
+            .filter(|at| !self.tally.is_finished(*at) && !self.tally.locks.contains_key(at))
+            .filter(move |at| self.of(*at).is_none_or(|key| taken.insert(key)))
+    }
+
     /// The records before this one that may still be delivered.
     pub(super) fn unfinished_before(&self, offset: Offset) -> impl Iterator<Item = Offset> {
         let may_return = |at: &Offset| {
-            matches!(self.tally.state(*at), RecordState::Available(_) | RecordState::Delayed(_))
+            !self.tally.is_finished(*at) && !matches!(self.tally.state(*at), RecordState::Archiving(_))
         };
-        each(&(self.tally.start..offset))
-            .filter(may_return)
-            .filter(|at| !self.records.is_gone(*at, self.reads_committed()))
+        each(&(self.tally.start..offset)).filter(may_return).filter(|at| !self.is_gone(*at))
     }
 
-    /// The records among these that wait for one of the `stuck` records, directly or behind the limit on blocked
+    /// The records among these that wait for one of the `stuck` records, directly or behind `most` blocked
     /// ranges.
-    pub(super) fn blocked_by(&self, stuck: &BTreeSet<Offset>, offsets: Range<Offset>) -> BTreeSet<Offset> {
+    pub(super) fn blocked_by(
+        &self,
+        stuck: &BTreeSet<Offset>,
+        offsets: Range<Offset>,
+        most: u32,
+    ) -> BTreeSet<Offset> {
         let mut stuck_keys = BTreeSet::new();
         let mut blocked = BTreeSet::new();
         let mut ranges = 0;
 
         for offset in each(&offsets).filter(|at| !self.tally.is_finished(*at)) {
             let key = self.of(offset);
-            if ranges >= self.policy.local.max_blocked_ranges {
+            if ranges >= most {
                 blocked.insert(offset);
             } else if key.is_some_and(|key| stuck_keys.contains(key)) {
                 let previous = Offset::new(offset.as_i64() - 1);

@@ -1,11 +1,11 @@
-//! The delayed jobs that an operator has made due (X42).
+//! The delayed jobs that an operator has made due, and the held jobs that an operator has retried (X42).
 
 use std::collections::BTreeSet;
 
 use broker_core::record::Offset;
 use broker_core::share::{Delay, DelayedJobs, Subscription};
 
-use super::book::BrokenInvariant;
+use super::book::{BrokenInvariant, demand};
 use crate::invariant::Invariant::X42;
 
 #[derive(Debug, Default)]
@@ -56,6 +56,20 @@ impl Retries {
         } else {
             Err((X42, format!("makes {jobs:?} of {of:?} due without a request")))
         }
+    }
+
+    /// A committed change has granted a held record another delivery.
+    pub(super) fn held_retried(&mut self, of: Subscription, offset: Offset) -> Result<(), BrokenInvariant> {
+        let mut is_requested = false;
+        for (group, jobs, is_committed) in &mut self.requests {
+            if *group == of.group && jobs.offsets.contains(&offset) {
+                *is_committed = true;
+                is_requested = true;
+            }
+        }
+
+        demand!(is_requested, X42, "retries the held offset {offset} of {of:?} without a request");
+        Ok(())
     }
 
     pub(super) fn was_made_due(&self, of: Subscription, offset: Offset) -> bool {

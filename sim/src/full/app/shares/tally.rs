@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use broker_core::record::Offset;
-use broker_core::share::{Delay, DelayedJobs, GroupLedger, LockChange, Outcome, RecordState, StoredLock};
+use broker_core::share::{DelayedJobs, GroupLedger, LockChange, Outcome, RecordState, StoredLock};
 
 use super::each;
 
@@ -76,10 +76,9 @@ impl Tally {
         self.end().since(self.start) - past.count() as u64
     }
 
-    /// The records that are delayed beyond this time.
-    pub(super) fn delayed_beyond(&self, time_ms: i64) -> impl Iterator<Item = Offset> {
-        let is_far = move |state: &RecordState| matches!(state, RecordState::Delayed(Delay { due_ms, .. }) if *due_ms > time_ms);
-        self.states.iter().filter(move |(_, state)| is_far(state)).map(|(offset, _)| *offset)
+    /// The records after the start that the log has moved.
+    pub(super) fn states(&self) -> impl Iterator<Item = (Offset, &RecordState)> {
+        self.states.iter().map(|(offset, state)| (*offset, state))
     }
 
     /// Stores or removes a lock.
@@ -96,7 +95,7 @@ impl Tally {
     pub(super) fn make_due(&mut self, jobs: &DelayedJobs) -> Vec<Offset> {
         let mut due = Vec::new();
         for (offset, state) in self.states.range_mut(jobs.offsets.clone()) {
-            if let RecordState::Delayed(delay) = state
+            if let RecordState::Delayed(delay) | RecordState::Deferred(delay) = state
                 && (jobs.includes_scheduled || delay.failures > 0)
             {
                 delay.due_ms = 0;
@@ -130,14 +129,19 @@ impl Tally {
             self.locks.remove(&offset);
         }
 
-        let is_put_off = |former: &RecordState| match (former, outcome) {
-            (RecordState::Delayed(old), Outcome::Postponed(new)) => {
-                old.failures == new.failures && old.due_ms < new.due_ms
-            }
-            _ => false,
+        // A postponement moves a delayed record only to a later time.
+        let former = self.state(offset);
+        let moves = match (&former, outcome) {
+            (
+                RecordState::Delayed(old) | RecordState::Deferred(old),
+                Outcome::Postponed(new) | Outcome::Deferred(new),
+            ) if old.failures == new.failures => old.due_ms < new.due_ms,
+            _ => stage(&former) < stage(&state),
         };
-        let former =
-            Some(self.state(offset)).filter(|former| stage(former) < stage(&state) || is_put_off(former))?;
+        if !moves {
+            return None;
+        }
+
         self.states.insert(offset, state);
         self.archived += u64::from(matches!(outcome, Outcome::Archived | Outcome::DeadLettered));
         self.dead_lettered += u64::from(*outcome == Outcome::DeadLettered);
