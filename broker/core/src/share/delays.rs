@@ -187,7 +187,15 @@ impl Delays {
 
     /// Ends the delays among these offsets. Returns the number of records.
     pub(super) fn remove(&mut self, offsets: &Range<Offset>) -> u64 {
+        if !self.overlaps(offsets) {
+            return 0;
+        }
         let records = self.totals.records;
+
+        let covered = self.chunks.range(offsets.clone()).filter(|(_, chunk)| chunk.end() <= offsets.end);
+        for start in covered.map(|(start, _)| *start).collect::<Vec<_>>() {
+            self.remove_chunk(start);
+        }
         self.update(offsets, Among::All, |_| None);
         records - self.totals.records
     }
@@ -276,10 +284,14 @@ impl Delays {
     }
 
     fn detach(&mut self, start: Offset) -> Vec<Entry> {
+        Arc::unwrap_or_clone(self.remove_chunk(start).entries)
+    }
+
+    fn remove_chunk(&mut self, start: Offset) -> Chunk {
         let chunk = self.chunks.remove(&start).expect("a chunk begins at this offset");
         self.by_time.remove(&(chunk.earliest_ms, start));
         self.totals -= chunk.totals;
-        Arc::unwrap_or_clone(chunk.entries)
+        chunk
     }
 
     /// Adds sorted entries that lie between two chunks. Merges a few entries into the previous chunk, and splits many.

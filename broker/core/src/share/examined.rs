@@ -66,12 +66,33 @@ impl Examined {
     }
 
     pub(super) fn add(&mut self, offsets: Range<Offset>, times: Times) {
-        match self.0.range_mut(..offsets.start).next_back() {
+        match self.0.range_mut(..offsets.end).next_back() {
+            // Another request has examined some of these records meanwhile.
+            Some((_, (end, _))) if *end > offsets.start => {}
             Some((start, (end, known))) if *end == offsets.start && end.since(*start) < BLOCK_OFFSETS => {
                 *end = offsets.end;
                 *known = known.and(times);
             }
             _ => drop(self.0.insert(offsets.start, (offsets.end, times))),
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::time::Duration;
+
+    use super::*;
+
+    #[test]
+    fn records_that_two_requests_examine_count_once() {
+        let times = Times { earliest_ms: 500, latest_ms: 500, scheduled: 10 };
+        let mut examined = Examined::default();
+        for start in [0, 10, 10] {
+            examined.add(Offset::new(start)..Offset::new(start + 10), times);
+        }
+
+        let schedule = Schedule { delay: Duration::ZERO, wall_ms: 0 };
+        assert_eq!(examined.scheduled(Offset::ZERO, schedule), (20, Some(500)));
     }
 }

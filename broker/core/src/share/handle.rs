@@ -180,7 +180,7 @@ impl SharePartition for Handle {
         let reasons = queue.map(|queue| queue.reasons(&offsets, RANGES_MAX)).unwrap_or_default();
 
         // Ranking the keys visits every backlog, which a later page or a request for one job must not pay for.
-        let lists_keys = from == ALL.start || from == ALL.end;
+        let lists_keys = from == ALL.end || from == ALL.start && query.key.is_none();
         let keys = queue.filter(|_| lists_keys).map(Queue::largest_backlogs).unwrap_or_default();
         drop(leader);
 

@@ -146,20 +146,24 @@ impl Keys {
         let without_backlog =
             preferred.iter().filter(|key| !self.backlogs.contains_key(key)).map(|key| (*key, 0));
 
+        // The hash decides between equal backlogs, so that most keys cost only one comparison.
         for (key, records) in others.chain(without_backlog) {
-            let rank = (Reverse(preferred.contains(&key)), Reverse(records));
-            if largest.len() < most || largest.peek().is_some_and(|(last, _, _)| rank <= *last) {
-                largest.push((rank, self.names.get(&key), self.first_by_key[&key]));
+            let rank = (Reverse(preferred.contains(&key)), Reverse(records), key.0);
+            if largest.len() < most || largest.peek().is_some_and(|last| rank < *last) {
+                largest.push(rank);
             }
             if largest.len() > most {
                 largest.pop();
             }
         }
 
-        let largest = largest.into_sorted_vec().into_iter();
-        largest
-            .map(|((_, Reverse(records)), name, first)| (as_text(name.map_or(&[], |it| it)), records, first))
-            .collect()
+        let named = |(is_preferred, records, hash)| {
+            let name = self.names.get(&KeyHash(hash)).map_or_else(String::new, |name| as_text(name));
+            (is_preferred, records, name, self.first_by_key[&KeyHash(hash)])
+        };
+        let mut largest: Vec<_> = largest.into_iter().map(named).collect();
+        largest.sort_unstable();
+        largest.into_iter().map(|(_, Reverse(records), name, first)| (name, records, first)).collect()
     }
 
     /// Removes the first record of a key. Returns the key's next record.

@@ -17,8 +17,14 @@ impl Queue {
 
     /// Ends the deliveries of records that were rejected or have run out of deliveries.
     pub(super) fn give_up(&mut self, offsets: Range<Offset>, cause: Cause) {
-        let is_held = self.holds_failed() && !self.is_keyless(offsets.start);
-        self.unlock(offsets, if is_held { Outcome::Held(cause) } else { Outcome::Archiving(cause) });
+        if !self.holds_failed() {
+            return self.unlock(offsets, Outcome::Archiving(cause));
+        }
+
+        for offset in (offsets.start.as_i64()..offsets.end.as_i64()).map(Offset::new) {
+            let outcome = if self.is_keyless(offset) { Outcome::Archiving } else { Outcome::Held };
+            self.unlock(offset..offset.plus(1), outcome(cause.clone()));
+        }
     }
 
     pub(super) fn holds_failed(&self) -> bool {

@@ -92,7 +92,8 @@ impl Queue {
         self.memory = match (memory, self.memory) {
             (DelayMemory::Free, _) => Memory::Free,
             (DelayMemory::Low, _) => Memory::Low,
-            (DelayMemory::Full, Memory::Full(most)) => Memory::Full(most),
+            // Records with equal times share a range, so a small group's allowance grows until it has all its ranges.
+            (DelayMemory::Full, Memory::Full(most)) if self.is_short_of_memory() => Memory::Full(most),
             (DelayMemory::Full, _) => Memory::Full(
                 self.delay_load() + GUARANTEED_RANGES.saturating_sub(self.delayed.totals().ranges),
             ),

@@ -209,6 +209,23 @@ fn with_full_memory_a_large_group_stops_growing_and_a_small_group_continues() {
 }
 
 #[test]
+fn with_full_memory_a_group_with_few_due_times_still_reaches_a_due_job() {
+    let mut bench = Bench::scheduled(&[HOUR_MS], 0, MILLION);
+    bench.schedule_all();
+
+    let Bench { log, view, .. } = Bench::scheduled(&[[HOUR_MS; 2_500].as_slice(), &[0]].concat(), 0, MILLION);
+    bench.log = log;
+    bench.view = view;
+    let rounds = [(); 3].map(|()| {
+        bench.leader.note_memory(DelayMemory::Full);
+        let acquired = bench.acquire(ANN, 9);
+        bench.commit();
+        acquired
+    });
+    assert_eq!(rounds.concat(), [(2_500, 2_500, 1)]);
+}
+
+#[test]
 fn the_reminders_of_a_few_keys_use_up_no_blocked_ranges_even_when_they_are_due_but_blocked() {
     let keys = "ab".repeat(50) + "c";
     let times: Vec<_> = (0..100).map(|job| HOUR_MS - job * 1_000).collect();

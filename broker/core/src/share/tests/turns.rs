@@ -151,6 +151,23 @@ fn a_job_without_a_key_is_not_held_and_neither_is_a_job_below_level_14() {
 }
 
 #[test]
+fn neighbours_that_run_out_of_deliveries_together_are_held_only_if_they_have_a_key() {
+    let policy = SharePolicy { retry_backoff: LOCK, ..HOLDING };
+    let mut bench = Bench::keyed("-aa", policy);
+    assert_eq!(bench.take(ANN, 9), [0, 1]);
+    bench.settle(ANN, 0..2, Release);
+
+    bench.policy.delivery_count_limit = 1;
+    bench.confirmed = Some(bench.policy);
+    bench.leader.configure(7, bench.policy);
+    bench.pass(2 * LOCK);
+    bench.commit();
+
+    assert_eq!(bench.take(ANN, 9), [0; 0]);
+    assert_eq!((bench.counts().archiving, bench.counts().held), (1, 1));
+}
+
+#[test]
 fn held_keys_count_against_the_limit_on_jobs_in_backoff() {
     let mut bench = Bench::with_held_key("a");
     let local = LocalPolicy { max_backoff_records: Some(1), ..HOLDING.local };
