@@ -297,7 +297,11 @@ impl Queue {
 
     /// Removes the first range of available offsets among these.
     fn take_first(&mut self, offsets: Range<Offset>) -> Option<Range<Offset>> {
-        let (first, _) = self.available.overlapping(&offsets).next().filter(|_| !offsets.is_empty())?;
+        if offsets.is_empty() {
+            return None;
+        }
+
+        let (first, _) = self.available.overlapping(&offsets).next()?;
         let taken = overlap(first, &offsets);
         self.take(&taken);
         Some(taken)

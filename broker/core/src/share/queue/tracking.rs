@@ -14,8 +14,8 @@ const CACHED_PER_RANGE: u64 = 4;
 const SCAN_RECORDS_MIN: usize = 256;
 const SCAN_RECORDS_MAX: usize = 16_384;
 /// The leader reads ahead until this many records are ready. A key behind them waits for its first turn until one of
-/// those keys has no further job.
-const READY_MAX: u64 = 10_000;
+/// those keys has no further job. Reading further would mostly add blocked records, which makes every lookup slower.
+const READY_MAX: u64 = 5_000;
 
 impl Queue {
     /// Where an ordered group should read next, and how many records.
