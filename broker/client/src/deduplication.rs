@@ -1,7 +1,7 @@
 //! What the leaders say about deduplication ids: which job has an id, and why a named batch was refused.
 
 use broker_core::protocol::tags::{FIND_ID_TAG, REPEATS_TAG};
-use broker_core::record::named::{DeduplicationId, FoundJob, Repeats};
+use broker_core::record::named::{DeduplicationId, FoundJob, JobStatus, Repeats};
 use kafka_protocol::ResponseError;
 use kafka_protocol::messages::produce_response::PartitionProduceResponse;
 
@@ -14,8 +14,25 @@ use crate::topic::Topic;
 pub struct IdentifiedJob {
     /// Where the job is.
     pub id: JobId,
-    /// Whether the job was cancelled or purged, which its job id alone does not tell.
-    pub is_cancelled: bool,
+    /// See [`FoundJob::state`]. The job id alone does not tell a finished job from a cancelled job.
+    pub state: Option<JobStatus>,
+}
+
+impl IdentifiedJob {
+    /// The job to cancel in the queue's group.
+    ///
+    /// # Errors
+    /// If the job has failed. The deduplication id does not follow the copy that a redrive sends.
+    pub fn to_cancel(self) -> Result<JobId, QueueError> {
+        if self.state != Some(JobStatus::Failed) {
+            return Ok(self.id);
+        }
+        Err(QueueError::Conflict(format!(
+            "the deduplication id belongs to job {}, which has failed. If that job has been redriven, find the copy \
+             among the queue's jobs, and cancel the copy by its job id. Otherwise discard the failed job",
+            self.id
+        )))
+    }
 }
 
 /// The jobs that had the ids of a named batch, if the batch was refused for them or has replaced one.
@@ -47,10 +64,12 @@ impl Topic {
                     "the leader of partition {partition} cannot look up a deduplication id: upgrade all brokers"
                 ))
             })?;
-            found.extend(job.map(|FoundJob { offset, is_cancelled }| IdentifiedJob {
-                id: JobId { partition, offset },
-                is_cancelled,
-            }));
+            found.extend(
+                job.map(|FoundJob { offset, state }| IdentifiedJob {
+                    id: JobId { partition, offset },
+                    state,
+                }),
+            );
         }
 
         if found.len() > 1 {
@@ -68,7 +87,8 @@ impl Topic {
 impl JobDetails {
     /// Corrects the state of a job that its deduplication id shows to be cancelled.
     #[must_use]
-    pub fn with_cancellation(self, is_cancelled: bool) -> Self {
+    pub fn with_cancellation(self, known: Option<JobStatus>) -> Self {
+        let is_cancelled = known == Some(JobStatus::Cancelled);
         if is_cancelled && self.state == "finished" { Self { state: "cancelled", ..self } } else { self }
     }
 }

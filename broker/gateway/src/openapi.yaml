@@ -266,7 +266,7 @@ paths:
           schema: {type: boolean}
           description: >-
             Cancels the queue's job with this `Idempotency-Key`, and stores the new job in the same step. 409 if the job
-            is running. Also needs `read` on the topic and the group
+            is running or held. Also needs `read` on the topic and the group
         - name: delay_ms
           in: query
           schema: {type: integer, minimum: 0}
@@ -1828,7 +1828,7 @@ components:
         duplicate: {type: boolean, description: Whether an earlier request has stored the message. Only with an id}
         state:
           type: string
-          enum: [waiting, scheduled, running, finished, failed, cancelled]
+          enum: [waiting, scheduled, running, held, finished, failed, cancelled]
           description: For a duplicate in a queue, what has become of the first job
         due_ms: {type: integer, description: 'When the first job is due, if it is scheduled'}
         due_differs: {type: boolean, description: Present if the duplicate asked for another time than the first job}

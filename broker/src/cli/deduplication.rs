@@ -9,6 +9,7 @@ use serde_json::{Value, json};
 
 use super::connect::reason;
 use super::failure::Failure;
+use super::queue::held_remedy;
 
 /// The deduplication id of the only record that a command sends.
 pub(super) struct Naming {
@@ -41,8 +42,12 @@ impl EarlierJob {
             "the deduplication id belongs to job {}, which has another key or value{fate}",
             self.id()
         );
-        Err(Failure::new(what)
-            .hint("use a new id for a different job, or --replace to replace the earlier job"))
+        let remedy = match self.known.state {
+            Some(JobStatus::Held) => "retry or discard the held job",
+            Some(JobStatus::Failed) => "--replace if the failed job has not been redriven",
+            _ => "--replace to replace the earlier job",
+        };
+        Err(Failure::new(what).hint(format!("use a new id for a different job, or {remedy}")))
     }
 
     /// The words that follow "the job".
@@ -62,13 +67,27 @@ impl Naming {
             json["due-ms"] = due_ms.into();
         }
 
-        if state.is_some_and(JobStatus::is_abandoned) {
-            note!("Warning: job {} will not run. To send it again, add --replace.", first.id());
-        } else if has_other_time {
-            note!(
-                "Warning: job {} was sent for another time, which stays. To change that, add --replace.",
-                first.id()
-            );
+        let id = first.id();
+        match state {
+            Some(JobStatus::Held) => {
+                note!(
+                    "Warning: job {id} has failed, and blocks its key until you {}.",
+                    held_remedy(topic, id)
+                );
+            }
+            Some(JobStatus::Failed) => note!(
+                "Warning: job {id} has failed. If it has not been redriven yet, run `flotilla queue redrive {topic} \
+                 {id}`. Use --replace only instead of a redrive, because otherwise the job runs twice."
+            ),
+            Some(JobStatus::Cancelled) => {
+                note!("Warning: job {id} will not run. To send it again, add --replace.")
+            }
+            _ if has_other_time => {
+                note!(
+                    "Warning: job {id} was sent for another time, which stays. To change that, add --replace."
+                );
+            }
+            _ => {}
         }
 
         let fate = first.fate().map(|fate| format!(". That job {fate}")).unwrap_or_default();
@@ -87,6 +106,13 @@ impl Naming {
         let state = replaced.and_then(|earlier| earlier.known.state);
         json["replaced"] = json!(replaced.map(|earlier| earlier.id()));
         json["replaced_state"] = json!(state);
+        if let Some(id) = replaced.filter(|_| state == Some(JobStatus::Failed)).map(|earlier| earlier.id()) {
+            note!(
+                "Warning: if job {id} has been redriven, its copy was not cancelled. Otherwise discard job {id}, so \
+                 that no redrive sends it again."
+            );
+        }
+
         match (replaced, state) {
             (None, _) => ". No earlier job in this partition has the deduplication id".to_owned(),
             (

@@ -14,6 +14,8 @@ use crate::topic::Topic;
 
 /// How many keys of one send are checked for an obstacle. Each key takes several requests.
 const CHECKED_KEYS: usize = 10;
+/// A job in backoff is an obstacle only if it keeps the later job waiting for longer than this.
+const LONG_BACKOFF_MS: i64 = 60_000;
 
 /// A key of an ordered group that is held, or has blocked jobs. The field names are those in JSON.
 #[derive(Clone, Debug, Serialize)]
@@ -61,7 +63,7 @@ impl Backlog {
 pub struct Obstacle {
     /// The later job.
     pub blocked: JobId,
-    /// A held job, or a job that is scheduled for a later time than `blocked`.
+    /// A held job, a job that is scheduled for a later time than `blocked`, or a job in a long backoff.
     pub by: Job,
 }
 
@@ -131,10 +133,16 @@ impl Topic {
 
         // The obstacle need not be the key's first job, which may be running.
         let mut found = None;
-        for state in [JobState::Held, JobState::Scheduled] {
+        for state in [JobState::Held, JobState::Scheduled, JobState::Retrying] {
             let wanted = &JobSearch { state: Some(state), key: Some(key), offsets: 0..id.offset };
             let visit = |earlier: Job| {
-                if state == JobState::Scheduled && earlier.due_ms <= job.due_ms {
+                let harmless_until_ms = match state {
+                    JobState::Retrying => {
+                        Some(job.due_ms.unwrap_or(record.timestamp_ms).saturating_add(LONG_BACKOFF_MS))
+                    }
+                    _ => job.due_ms,
+                };
+                if state != JobState::Held && earlier.due_ms <= harmless_until_ms {
                     return ControlFlow::Continue(());
                 }
                 found = Some(earlier);

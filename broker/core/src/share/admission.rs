@@ -21,8 +21,8 @@ const TOLERANCE_MS: i64 = 1_000;
 pub enum LateJob {
     /// The group has reached `share.partition.max.delayed.records`, which has this value.
     #[error(
-        "the job could not run on time, because the partition has reached its limit of {0} delayed jobs. Cancel \
-         delayed jobs, wait until some are due, or raise the group's share.partition.max.delayed.records"
+        "the job could not run on time, because the partition has reached or exceeded its limit of {0} delayed jobs. \
+         Cancel delayed jobs, wait until some are due, or raise the group's share.partition.max.delayed.records"
     )]
     Limit(u32),
     /// The broker's memory for delayed records is full.
@@ -43,9 +43,15 @@ impl ShareRuntime {
     /// Checks that every group of the partition could deliver records with these timestamps on time, if the records
     /// were appended now, in this order. Near a limit, it reads some unread records first. It is safe to cancel.
     ///
+    /// `replaces_in` is the number of a group in which the only record replaces a delayed record.
+    ///
     /// # Errors
     /// [`LateJob`]
-    pub async fn admit(self: &Arc<Self>, timestamps: &[i64]) -> Result<(), LateJob> {
+    pub async fn admit(
+        self: &Arc<Self>,
+        timestamps: &[i64],
+        replaces_in: Option<u64>,
+    ) -> Result<(), LateJob> {
         let Some(schedule) = self.schedule() else { return Ok(()) };
         let view = *self.view.borrow();
         let are_due = timestamps.iter().all(|timestamp_ms| is_due(*timestamp_ms, schedule));
@@ -60,7 +66,12 @@ impl ShareRuntime {
         for of in groups {
             self.look_ahead(of).await;
             self.examine_unread(of.group).await;
-            self.lock().queue(of).map_or(Ok(()), |queue| queue.admit(timestamps, schedule))?;
+
+            let leader = self.lock();
+            let Some(queue) = leader.queue(of) else { continue };
+            if replaces_in != Some(of.group) || !queue.can_delay_all(schedule) {
+                queue.admit(timestamps, schedule)?;
+            }
         }
         Ok(())
     }
@@ -72,6 +83,13 @@ impl Queue {
         let unread = view.high_watermark.since(self.unseen.min(view.high_watermark));
         self.is_short_of_memory()
             || self.delay_load() + unread + records > self.policy.max_delayed_records.into()
+    }
+
+    /// Whether the group has a place for each scheduled record, read or not. A record that replaces one of them then
+    /// gets its place, and stops no other record.
+    fn can_delay_all(&self, schedule: Schedule) -> bool {
+        let (unread, _) = self.examined.scheduled(self.unseen, schedule);
+        self.delay_load() + unread <= self.delay_capacity()
     }
 
     pub(super) fn admit(&self, timestamps: &[i64], schedule: Schedule) -> Result<(), LateJob> {

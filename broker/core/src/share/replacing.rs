@@ -38,12 +38,16 @@ impl ShareRuntime {
         Some(repeats)
     }
 
+    /// See [`PartitionState::has_replacement`].
+    pub fn has_replacement(&self, state: &PartitionState, ids: &BatchIds) -> bool {
+        state.has_replacement(ids, self.schedule())
+    }
+
     /// Prepares the partition for a replacement. The queue's group must have begun, and the ids must follow its jobs.
     ///
     /// # Errors
-    /// [`PartitionError::RepeatedIds`] if the same request has already stored its job, unless that job has failed or
-    /// was cancelled. [`PartitionError::NotReplaced`], [`PartitionError::IdInFlight`], or an error that ends the
-    /// leadership.
+    /// [`PartitionError::RepeatedIds`] if the partition [has the replacement](Self::has_replacement) already.
+    /// [`PartitionError::NotReplaced`], [`PartitionError::IdInFlight`], or an error that ends the leadership.
     pub fn begin_replacement(
         self: &Arc<Self>,
         state: &PartitionState,
@@ -53,8 +57,7 @@ impl ShareRuntime {
         self.serving()?;
         let earlier = self.repeats(state, group, ids).and_then(|repeats| repeats.0.first().copied());
         if let Some(earlier) = earlier
-            && state.has_replacement(ids)
-            && !earlier.state.is_some_and(JobStatus::is_abandoned)
+            && self.has_replacement(state, ids)
         {
             return Err(PartitionError::RepeatedIds(Repeats([earlier].into())));
         }

@@ -32,7 +32,7 @@ pub(crate) async fn show(
     let found = find_job(&topic, &id).await?;
     let job = topic.show_job(&name, found.id, Some(Instant::now() + SEARCH_WITHIN)).await.map_err(refusal)?;
     let job = job.ok_or_else(|| HttpError::new(StatusCode::NOT_FOUND, unknown_id(&name, &id)))?;
-    Ok(json(StatusCode::OK, &job.with_cancellation(found.is_cancelled)))
+    Ok(json(StatusCode::OK, &job.with_cancellation(found.state)))
 }
 
 pub(crate) fn deduplication_id(query: &Query) -> Result<Option<DeduplicationId>, HttpError> {

@@ -88,7 +88,8 @@ pub(crate) async fn cancel(
 
     let topic = gateway.job_topic(&principal, &name, group).await?;
     if let Some(id) = id {
-        jobs.push(find_job(&topic, &id).await?.id);
+        let found = find_job(&topic, &id).await?;
+        jobs.push(if group == name { found.to_cancel().map_err(refusal)? } else { found.id });
     }
 
     let (changed, more) = match key {

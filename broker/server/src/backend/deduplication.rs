@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use broker_core::link::CheckedCopy;
 use broker_core::partition::{DeduplicationPolicy, FollowedQueue, PartitionReader};
-use broker_core::record::named::{BatchIds, Repeat};
+use broker_core::record::named::{BatchIds, JobStatus, Repeat};
 use broker_core::record::{CheckedBatch, now_ms};
 use broker_core::service::share::{ShareError, SharePartitions};
 use broker_core::service::{Leadership, PartitionError, PartitionRead, Pending, Produced};
@@ -64,12 +64,14 @@ impl ClusterBackend {
         let queue = self.date_ids(group, &reader, timeout).await?.ok_or_else(|| no_queue(topic))?;
         self.begin_queue(topic, partition).await?;
 
-        if !reader.state().has_replacement(&ids) {
-            self.admit_jobs(topic, partition, &batch, until(deadline)).await?;
+        let runtime = self.share_runtime(group, &reader)?;
+        if !runtime.has_replacement(reader.state(), &ids) {
+            let earlier = runtime.repeats(reader.state(), queue, &ids).and_then(|repeats| repeats.0[0].state);
+            let replaces_in = (earlier == Some(JobStatus::Scheduled)).then_some(queue);
+            self.admit(topic, partition, &batch, replaces_in, until(deadline)).await?;
         }
 
-        let replacement =
-            self.share_runtime(group, &reader)?.begin_replacement(reader.state(), queue, &ids)?;
+        let replacement = runtime.begin_replacement(reader.state(), queue, &ids)?;
         let pending =
             self.append(topic, partition, batch, until(deadline), ProposeOptions::default()).await?;
         Ok((pending.await?, replacement.earlier))

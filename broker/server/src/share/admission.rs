@@ -59,12 +59,14 @@ impl Refusals {
 }
 
 impl ClusterBackend {
-    /// See [`SharePartitions::admit_jobs`](broker_core::service::share::SharePartitions::admit_jobs).
-    pub(super) async fn admit(
+    /// See [`SharePartitions::admit_jobs`](broker_core::service::share::SharePartitions::admit_jobs), and
+    /// [`ShareRuntime::admit`](broker_core::share::ShareRuntime::admit) for `replaces_in`.
+    pub(crate) async fn admit(
         &self,
         name: &str,
         partition: i32,
         batch: &CheckedBatch,
+        replaces_in: Option<u64>,
         timeout: Duration,
     ) -> Result<(), PartitionError> {
         let metadata = self.metadata();
@@ -94,7 +96,7 @@ impl ClusterBackend {
         // Boxed, so that this rare path does not enlarge the future of every batch.
         let check = Box::pin(async {
             let timestamps = self.timestamps_of(batch).await?;
-            led.runtime.admit(&timestamps).await.map_err(|late| {
+            led.runtime.admit(&timestamps, replaces_in).await.map_err(|late| {
                 let why = late.to_string();
                 self.shares.refusals.note(name, records, &why);
                 PartitionError::LateJob(why)

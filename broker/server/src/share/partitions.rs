@@ -163,7 +163,7 @@ impl SharePartitions for ClusterBackend {
         batch: &CheckedBatch,
         timeout: Duration,
     ) -> Result<(), PartitionError> {
-        self.admit(topic, partition, batch, timeout).await
+        self.admit(topic, partition, batch, None, timeout).await
     }
 
     fn lock_duration(&self, group: &str) -> Duration {

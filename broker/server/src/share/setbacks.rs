@@ -219,12 +219,12 @@ impl Setbacks {
     pub(crate) fn problems(&self) -> Vec<String> {
         let state = self.0.lock();
         let held = state.standing.held.iter().map(|(group, records)| {
+            let name = quoted(group);
             format!(
-                "holds {} of share group {} after a failure, so later jobs with the same key do not run. List the \
-                 failed jobs with `flotilla queue jobs --state held`, and then run `flotilla queue retry` or \
+                "holds {} of share group {name} after a failure, so later jobs with the same key do not run. List the \
+                 failed jobs with `flotilla queue jobs {name} --state held`, and then run `flotilla queue retry` or \
                  `flotilla queue discard`",
                 count(records, "key"),
-                quoted(group)
             )
         });
 

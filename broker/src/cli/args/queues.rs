@@ -48,9 +48,9 @@ pub enum JobQueueCommand {
     Jobs {
         /// The queue's name.
         name: String,
-        /// List only the jobs in this state: waiting, blocked, delayed, running or failed. A delayed job is either
-        /// scheduled or retrying. A job is failing until its dead letter is written. The failed jobs include the held
-        /// jobs, which block their keys.
+        /// List only the jobs in this state: waiting, blocked, delayed, running, held or failed. A delayed job is
+        /// either scheduled or retrying. A job is failing until its dead letter is written. The failed jobs include
+        /// the held jobs, which block their keys.
         #[arg(long, value_parser = job_filter)]
         state: Option<JobFilter>,
         /// List only the jobs with this key.
@@ -195,7 +195,7 @@ pub struct SendArgs {
     #[arg(long, value_name = "ID")]
     pub id: Option<DeduplicationId>,
     /// Cancel the earlier job with this --id, and store the new job in the same step. This reschedules a job, or sends
-    /// a job again that has ended. A running job is not replaced. Use the same key as for the earlier job.
+    /// a job again that has ended. A running or held job is not replaced. Use the same key as for the earlier job.
     #[arg(long, requires = "id")]
     pub replace: bool,
 }

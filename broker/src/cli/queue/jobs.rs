@@ -4,6 +4,7 @@ use std::io::Write;
 
 use broker_client::IfAbsent;
 use broker_client::queues::{JobDetails, JobId, JobList, JobSearch};
+use broker_core::record::named::JobStatus;
 use broker_core::service::share::JobState;
 use flotilla_ops::input::time;
 use flotilla_ops::note;
@@ -86,11 +87,11 @@ pub(super) fn list(
     Ok(())
 }
 
-/// With `--json`, each job is one line.
+/// With `--json`, each job is one line. `known` is the state that the job's deduplication id has revealed.
 pub(super) fn show(
     name: &str,
     ids: &[JobId],
-    is_cancelled: bool,
+    known: Option<JobStatus>,
     is_raw: bool,
     at: &Bootstrap,
     out: &mut impl Write,
@@ -102,7 +103,7 @@ pub(super) fn show(
         let job =
             topic.show_job(name, id, None).wait().map_err(|error| failure("show a job of", name, error))?;
         let job = job.ok_or_else(|| Failure::new(format!("queue '{name}' has no job {id}")))?;
-        let job = job.with_cancellation(is_cancelled);
+        let job = job.with_cancellation(known);
 
         if at.json {
             writeln!(out, "{}", json!(job))?;
@@ -111,16 +112,16 @@ pub(super) fn show(
                 job.content.ok_or_else(|| Failure::new(format!("the content of job {id} is deleted")))?;
             out.write_all(content.value.as_deref().unwrap_or_default())?;
         } else {
-            write!(out, "{}{}", if place > 0 { "\n" } else { "" }, described(&job))?;
+            write!(out, "{}{}", if place > 0 { "\n" } else { "" }, described(&job, known))?;
         }
     }
     Ok(out.flush()?)
 }
 
-fn described(job: &JobDetails) -> String {
+fn described(job: &JobDetails, known: Option<JobStatus>) -> String {
     let state = match job.state {
         "failed" if !job.awaits_redrive => "failed, and since redriven or discarded",
-        "finished" => "finished: accepted or cancelled",
+        "finished" if known != Some(JobStatus::Finished) => "finished: accepted or cancelled",
         "deleted" => "deleted by retention or a trim",
         "held" => "held: the job has failed, and blocks its key until it is retried or discarded",
         state => state,

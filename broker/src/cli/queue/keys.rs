@@ -39,7 +39,7 @@ pub(super) fn blocker(id: JobId, state: Option<JobState>) -> String {
 }
 
 /// How to release the key of a held job. `job` is its id, or a placeholder.
-pub(super) fn held_remedy(name: &str, job: impl std::fmt::Display) -> String {
+pub(in crate::cli) fn held_remedy(name: &str, job: impl std::fmt::Display) -> String {
     format!("run `flotilla queue retry {name} {job}` or `flotilla queue discard {name} {job}`")
 }
 
@@ -55,12 +55,12 @@ pub(super) fn hint_at_held(name: &str, at: &Bootstrap) {
     }
 }
 
-/// Warns a sender whose job waits for a held or a scheduled job of its key. A user who may not read the queue gets no
-/// warning.
+/// Warns a sender whose job waits for a job of its key that is held, scheduled or in a long backoff. A user who may not
+/// read the queue gets no warning.
 pub(super) fn warn_if_blocked(client: &Client, name: &str, outlook: &QueueOutlook, sent: &[Option<JobId>]) {
     let may_be_blocked = |id: &JobId| {
         let progress = outlook.progress.get(&id.partition);
-        progress.is_some_and(|it| it.is_ordered && (it.held > 0 || it.delayed > it.in_backoff))
+        progress.is_some_and(|it| it.is_ordered && (it.held > 0 || it.delayed > 0))
     };
     let sent: Vec<_> = sent.iter().flatten().copied().filter(may_be_blocked).take(CHECKED_JOBS).collect();
     if sent.is_empty() {
@@ -73,9 +73,10 @@ pub(super) fn warn_if_blocked(client: &Client, name: &str, outlook: &QueueOutloo
     let Some(Obstacle { blocked, by }) = found else { return };
 
     let id = by.id;
-    let (state, remedy) = match by.due_ms.filter(|_| by.state == JobState::Scheduled) {
+    let waiting = if by.state == JobState::Retrying { "waiting for a retry at" } else { "scheduled for" };
+    let (state, remedy) = match by.due_ms.filter(|_| by.state != JobState::Held) {
         Some(due_ms) => (
-            format!("scheduled for {}", time::show(due_ms)),
+            format!("{waiting} {}", time::show(due_ms)),
             format!("run `flotilla queue retry {name} {id}` or `flotilla queue cancel {name} {id}`"),
         ),
         None => ("held".to_owned(), held_remedy(name, id)),

@@ -28,7 +28,7 @@ use flotilla_ops::confirm::confirmed;
 use flotilla_ops::note;
 use kafka_protocol::ResponseError;
 
-use self::by_id::selected;
+pub(super) use self::keys::held_remedy;
 use super::args::{Bootstrap, JobQueueCommand, RedriveArgs};
 use super::connect::{Wait, client, failed};
 use super::failure::Failure;
@@ -53,12 +53,16 @@ pub(super) fn run(command: JobQueueCommand) -> Result<(), Failure> {
             jobs::list(&name, state, key.as_deref().map(OsStrExt::as_bytes), max as usize, &at, out)
         }
         JobQueueCommand::Show { name, jobs, id, raw, at } => {
-            let (jobs, is_cancelled) = selected(&name, jobs, id.as_ref(), &at)?;
-            jobs::show(&name, &jobs, is_cancelled, raw, &at, out)
+            let Some(id) = id else { return jobs::show(&name, &jobs, None, raw, &at, out) };
+            let found = by_id::find(&name, &id, &at)?;
+            jobs::show(&name, &[found.id], found.state, raw, &at, out)
         }
         JobQueueCommand::Retry { name, jobs, all, at } => change::retry(&name, &jobs, all, &at, out),
-        JobQueueCommand::Cancel { name, jobs, id, key, at } => {
-            let (jobs, _) = selected(&name, jobs, id.as_ref(), &at)?;
+        JobQueueCommand::Cancel { name, mut jobs, id, key, at } => {
+            if let Some(id) = id {
+                let found = by_id::find(&name, &id, &at)?;
+                jobs.push(found.to_cancel().map_err(|error| failure("change", &name, error))?);
+            }
             change::cancel(&name, &jobs, key.as_deref().map(OsStrExt::as_bytes), &at, out)
         }
         JobQueueCommand::Redrive { name, options, at } => {

@@ -14,7 +14,7 @@ def test_a_held_key_is_a_problem_until_its_job_is_retried(start_node):
     queue.send(*({"key": "a", "value": value, "timestamp_ms": an_hour_ago_ms} for value in ("pay", "ship")))
     queue.ack("reject", *queue.take("pay"))
 
-    problem = ("holds 1 key of share group 'mail'", "flotilla queue retry", "flotilla queue discard")
+    problem = ("holds 1 key of share group 'mail'", "queue jobs 'mail' --state held", "queue retry", "queue discard")
     node.wait_problem(*problem)
     labels = '{group="mail",topic="mail"}'
     assert node.metric(f"flotilla_share_group_held_records{labels}") == 1

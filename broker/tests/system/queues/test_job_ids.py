@@ -2,7 +2,7 @@
 
 import zlib
 from concurrent.futures import ThreadPoolExecutor
-from datetime import UTC, datetime
+from datetime import UTC, datetime, timedelta
 
 from linked import Link
 from system.security.https import HttpsClient, require_logins
@@ -152,6 +152,7 @@ def test_a_repeat_says_what_has_become_of_the_first_job(start_node):
             assert node.json("queue", "show", "mail", f"--id={state}")["state"] == state
             assert queue.call("GET", f"/queues/mail/jobs?id={state}")[1]["state"] == state
 
+    assert "state      finished\n" in node.run("queue", "show", "mail", "--id=finished").stdout
     again = node.run("queue", "send", "mail", "--id=cancelled", "cancelled")
     assert "was cancelled" in again.stdout and "--replace" in again.stderr
 
@@ -173,7 +174,7 @@ def test_a_repeat_says_what_has_become_of_the_first_job(start_node):
         assert refused.returncode == code and cause in refused.stderr, refused
 
 
-def test_a_replacement_takes_the_place_of_any_job_that_is_not_running(start_node):
+def test_a_replacement_takes_the_place_of_any_job_that_is_neither_running_nor_held(start_node):
     node = start_node()
     node.run("queue", "create", "mail", "--ordered", "--on-failure=hold", "--max-fetch=0", "--lock=5m")
     queue = HttpQueue([node], "mail")
@@ -193,7 +194,16 @@ def test_a_replacement_takes_the_place_of_any_job_that_is_not_running(start_node
 
     queue.ack("reject", running)
     queue.wait_counts(held=1)
-    assert replace("fourth") == ("0:2", "failed")
+    refused = node.run("queue", "send", "mail", "--id=visit", "--key=ann", "--replace", "job", check=False)
+    assert refused.returncode == 1 and "queue retry" in refused.stderr and "queue discard" in refused.stderr
+    assert _post(queue, "visit", query="key=ann&replace=true")[0] == 409
+
+    again = node.run("queue", "send", "mail", "--id=visit", "--key=ann", "third")
+    assert "is held" in again.stdout and "queue retry mail 0:2" in again.stderr and "--replace" not in again.stderr
+    assert _post(queue, "visit", b"third", "key=ann")[1]["state"] == "held"
+
+    node.run("queue", "cancel", "mail", "--id=visit")
+    assert replace("fourth") == ("0:2", "cancelled")
     queue.accept(*queue.take("fourth"))
     assert replace("fifth") == ("0:3", "finished")
     node.run("queue", "cancel", "mail", "--id=visit")
@@ -209,6 +219,59 @@ def test_a_replacement_takes_the_place_of_any_job_that_is_not_running(start_node
     node.run("topic", "create", "events")
     status, answer = _post(HttpQueue([node], "events"), "visit", query="replace=true")
     assert status == 409 and "no queue" in answer["error"]
+
+
+def test_a_replacement_is_no_repeat_with_other_headers_or_after_its_job_was_made_due(start_node):
+    node = start_node()
+    node.run("queue", "create", "mail")
+    tomorrow = (datetime.now(UTC) + timedelta(days=1)).isoformat(timespec="seconds")
+
+    def replace(header: str) -> tuple[int, list[str]]:
+        sent = node.json("queue", "send", "mail", "--id=visit", f"--at={tomorrow}", "--replace", "-H", header, "job")
+        return sent["records"], sent["ids"]
+
+    assert [replace(header) for header in ("to=old", "to=new", "to=new")] == [(1, ["0:0"]), (1, ["0:1"]), (0, ["0:1"])]
+
+    node.run("queue", "retry", "mail", "--all")
+    assert replace("to=new") == (1, ["0:2"])
+    assert [(job["id"], job["state"]) for job in node.json("queue", "jobs", "mail")["jobs"]] == [("0:2", "scheduled")]
+
+
+def test_a_scheduled_job_is_replaced_at_the_limit_on_delayed_jobs(start_node):
+    node = start_node()
+    node.run("queue", "create", "mail")
+    node.run("group", "alter", "mail", "--config=share.partition.max.delayed.records=2")
+    queue = HttpQueue([node], "mail")
+    for job_id in "ab":
+        node.run("queue", "send", "mail", f"--id={job_id}", "--delay=2h", "job")
+
+    refused = node.run("queue", "send", "mail", "--id=new", "--replace", "--delay=1h", "job", check=False)
+    assert refused.returncode == 1 and "reached or exceeded its limit of 2" in refused.stderr
+
+    for delay in ("1h", "30m"):
+        node.run("queue", "send", "mail", "--id=a", "--replace", f"--delay={delay}", "job")
+    queue.send({"value": "due"})
+    queue.take("due")
+
+
+def test_the_id_of_a_redriven_job_stays_with_the_failed_job_and_each_message_says_so(start_node):
+    node = start_node()
+    node.run("queue", "create", "mail")
+    queue = HttpQueue([node], "mail")
+    queue.send({"id": "pay", "value": "job"})
+    queue.ack("reject", *queue.take("job"))
+    until("the dead letter is written", lambda: node.json("queue", "jobs", "mail", "--state=failed")["jobs"], WITHIN)
+    node.run("queue", "redrive", "mail")
+
+    again = node.run("queue", "send", "mail", "--id=pay", "job")
+    assert "If it has not been redriven yet, run `flotilla queue redrive mail 0:0`" in again.stderr
+
+    refused = node.run("queue", "cancel", "mail", "--id=pay", check=False)
+    assert refused.returncode == 1 and "cancel the copy by its job id" in refused.stderr
+    status, answer = queue.call("POST", "/topics/mail/cancel?consumer=mail&id=pay")
+    assert status == 409 and "cancel the copy by its job id" in answer["error"]
+
+    assert "its copy was not cancelled" in node.run("queue", "send", "mail", "--id=pay", "--replace", "job").stderr
 
 
 def test_replacements_leave_one_job_for_each_id_through_a_kill(start_nodes):

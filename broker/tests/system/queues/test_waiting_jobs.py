@@ -62,6 +62,18 @@ def test_a_sender_is_warned_of_a_scheduled_job_behind_a_running_one(start_node):
     assert "job 0:2 is blocked by job 0:1" in node.run("queue", "send", "mail", "--key=ann", "reset").stderr
 
 
+@pytest.mark.parametrize(("backoff", "warns"), [("10m", True), ("30s", False)])
+def test_a_sender_is_warned_of_a_long_backoff(start_node, backoff, warns):
+    node = start_node()
+    node.run("queue", "create", "mail", "--ordered", f"--backoff={backoff}")
+    queue = HttpQueue([node], "mail")
+    queue.send({"key": "ann", "value": "pay"})
+    queue.ack("release", *queue.take("pay"))
+
+    sent = node.run("queue", "send", "mail", "--key=ann", "ship")
+    assert ("blocked by job 0:0, which has the same key and is waiting for a retry" in sent.stderr) == warns
+
+
 @pytest.mark.parametrize("order", ["--ordered", "--ordered=false"])
 def test_the_jobs_of_a_key_are_listed_and_cancelled(start_node, order):
     node = start_node()

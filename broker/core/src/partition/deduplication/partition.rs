@@ -51,9 +51,7 @@ impl PartitionState {
                 // A restore copies old jobs, whose windows must not begin again.
                 Origin::Link => ids.last.time_ms.min(hashed.timestamp_ms),
             };
-            let mut entry = Entry::new(hashed, sent_ms);
-            entry.is_replacement = is_replacement;
-            ids.add(entry);
+            ids.add(Entry::new(hashed, sent_ms));
         }
         inner.tidy_ids(batch.iter().len());
     }

@@ -80,17 +80,24 @@ impl PartitionState {
     pub fn find_id(&self, id: IdHash) -> Option<FoundJob> {
         self.with_ids(|ids, jobs| {
             let entry = ids.get(id, jobs)?;
-            let is_cancelled = status(ids, jobs, entry, None).0 == Some(JobStatus::Cancelled);
-            Some(FoundJob { offset: entry.offset.as_i64(), is_cancelled })
+            Some(FoundJob { offset: entry.offset.as_i64(), state: status(ids, jobs, entry, None).0 })
         })?
     }
 
-    /// Whether the job that has the id of this replacement was stored by the same request.
-    pub fn has_replacement(&self, batch: &BatchIds) -> bool {
+    /// Whether the job that has the id of this replacement was stored by the same request, and is still what the
+    /// request asks for: the job has neither failed nor been cancelled, and nobody has made it due early.
+    pub fn has_replacement(&self, batch: &BatchIds, schedule: Option<Schedule>) -> bool {
         let is_stored = self.with_ids(|ids, jobs| {
             let new = batch.replacement()?;
-            let stored = ids.get(new.id, jobs).filter(|stored| stored.is_replacement)?;
-            Some((stored.content, stored.timestamp_ms) == (new.content, new.timestamp_ms))
+            let stored = ids.get(new.id, jobs)?;
+            let is_same = stored.content == new.content
+                && stored.headers == new.headers
+                && stored.timestamp_ms == new.timestamp_ms;
+
+            let (state, due_ms) = status(ids, jobs, stored, schedule);
+            let is_early =
+                is_ahead(new.timestamp_ms, schedule) && due_ms.is_none_or(|due_ms| due_ms < new.timestamp_ms);
+            Some(is_same && !is_early && !state.is_some_and(JobStatus::is_abandoned))
         });
         is_stored.flatten() == Some(true)
     }
@@ -168,7 +175,8 @@ fn status(
         RecordState::Available(0) => schedule.map(|schedule| due_ms(entry.timestamp_ms, schedule)),
         RecordState::Available(_) => None,
         RecordState::Delayed(delay) | RecordState::Deferred(delay) => Some(delay.due_ms),
-        RecordState::Archiving(_) | RecordState::Held(_) => return (Some(JobStatus::Failed), None),
+        RecordState::Archiving(_) => return (Some(JobStatus::Failed), None),
+        RecordState::Held(_) => return (Some(JobStatus::Held), None),
     };
 
     let due_ms = due_ms.filter(|due_ms| schedule.is_some_and(|schedule| *due_ms > schedule.wall_ms));
@@ -178,10 +186,12 @@ fn status(
 /// Whether a repeat asks for another time than the first job did. Two times in the past both mean "at once".
 fn has_other_time(first: &Entry, timestamp_ms: i64, schedule: Option<Schedule>) -> bool {
     let latest_ms = first.timestamp_ms.max(timestamp_ms);
-    let is_scheduled =
-        schedule.is_some_and(|schedule| latest_ms > schedule.wall_ms.saturating_add(CLOCK_SKEW_MS));
+    is_ahead(latest_ms, schedule) && ![NO_TIMESTAMP, timestamp_ms].contains(&first.timestamp_ms)
+}
 
-    is_scheduled && ![NO_TIMESTAMP, timestamp_ms].contains(&first.timestamp_ms)
+/// Whether a timestamp schedules a job for later.
+fn is_ahead(timestamp_ms: i64, schedule: Option<Schedule>) -> bool {
+    schedule.is_some_and(|schedule| timestamp_ms > schedule.wall_ms.saturating_add(CLOCK_SKEW_MS))
 }
 
 fn due_ms(timestamp_ms: i64, schedule: Schedule) -> i64 {

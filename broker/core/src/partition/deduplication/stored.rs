@@ -114,7 +114,7 @@ impl From<Entry> for DatedEntry {
 
 impl From<DatedEntry> for Entry {
     fn from(DatedEntry { id, content, offset, sent_ms }: DatedEntry) -> Self {
-        Self::new(&HashedId { id, content, offset, timestamp_ms: NO_TIMESTAMP }, sent_ms)
+        Self::new(&HashedId { id, content, offset, timestamp_ms: NO_TIMESTAMP, headers: None }, sent_ms)
     }
 }
 

@@ -15,7 +15,7 @@ use super::commands::{DateIds, FollowJobs, FollowedQueue};
 use super::jobs::{Ending, Jobs};
 use super::sorted::{Keyed, Sorted};
 use crate::record::Offset;
-use crate::record::named::{HashedId, IdHash};
+use crate::record::named::{HashedId, HeadersHash, IdHash};
 
 /// A leader commits the time before a named batch, unless the last time in the log is at most this old.
 pub(super) const SLACK_MS: i64 = 500;
@@ -35,14 +35,15 @@ pub(super) struct Entry {
     pub(super) sent_ms: i64,
     /// The job's timestamp, or [`NO_TIMESTAMP`].
     pub(super) timestamp_ms: i64,
-    pub(super) is_replacement: bool,
+    /// `None` unless the job was a replacement.
+    pub(super) headers: Option<HeadersHash>,
     ending: Option<Ending>,
 }
 
 impl Entry {
     pub(super) fn new(hashed: &HashedId, sent_ms: i64) -> Self {
-        let HashedId { id, content, offset, timestamp_ms } = *hashed;
-        Self { id, content, offset, sent_ms, timestamp_ms, is_replacement: false, ending: None }
+        let HashedId { id, content, offset, timestamp_ms, headers } = *hashed;
+        Self { id, content, offset, sent_ms, timestamp_ms, headers, ending: None }
     }
 
     fn index_key(&self) -> IndexKey {

@@ -23,7 +23,12 @@ pub(crate) struct HashedId {
     pub(crate) content: [u8; 8],
     pub(crate) offset: Offset,
     pub(crate) timestamp_ms: i64,
+    /// Only a replacement has it.
+    pub(crate) headers: Option<HeadersHash>,
 }
+
+/// A hash of a record's headers. It is short enough to fit into the padding of a remembered id.
+pub(crate) type HeadersHash = [u8; 6];
 
 /// The ids of a named batch, in the order of its records.
 #[derive(Clone, Debug)]
@@ -67,7 +72,7 @@ impl BatchIds {
         }
 
         let records = contents(batch, 0).ok()?;
-        let ids = records.map(|record| HashedId::of(&record.ok()?)).collect::<Option<Vec<_>>>()?;
+        let ids = records.map(|record| HashedId::of(&record.ok()?, kind)).collect::<Option<Vec<_>>>()?;
         let different: HashSet<_> = ids.iter().map(|hashed| hashed.id).collect();
         (different.len() == ids.len()).then_some(Self { ids, kind })
     }
@@ -85,7 +90,7 @@ impl IdHash {
 }
 
 impl HashedId {
-    fn of(record: &Content) -> Option<Self> {
+    fn of(record: &Content, kind: Kind) -> Option<Self> {
         let id = IdHash::of(id_of(record)?);
 
         let mut content = SipHasher13::new();
@@ -94,6 +99,13 @@ impl HashedId {
             content.write(field.as_deref().unwrap_or_default());
         }
         let content = content.finish().to_be_bytes();
-        Some(Self { id, content, offset: record.offset, timestamp_ms: record.timestamp_ms })
+
+        let headers = match kind {
+            Kind::Once => None,
+            Kind::Replacement => {
+                SipHasher13::new().hash(&record.headers).to_be_bytes().first_chunk().copied()
+            }
+        };
+        Some(Self { id, content, offset: record.offset, timestamp_ms: record.timestamp_ms, headers })
     }
 }

@@ -17,8 +17,8 @@ use std::str::FromStr;
 
 use bytes::Bytes;
 
-pub(crate) use self::ids::HashedId;
 pub use self::ids::{BatchIds, IdHash};
+pub(crate) use self::ids::{HashedId, HeadersHash};
 pub use self::repeats::{FoundJob, JobStatus, Repeat, Repeats};
 use super::builder::{self, NewRecord, Sequence};
 use super::content::Content;

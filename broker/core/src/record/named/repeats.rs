@@ -16,7 +16,9 @@ pub enum JobStatus {
     Running,
     /// A worker has completed it.
     Finished,
-    /// It is a dead letter, holds its key, or was dropped before it was finished.
+    /// It has failed, and blocks its key until it is retried or discarded.
+    Held,
+    /// It has become a dead letter, or was dropped before it was finished. A redrive may have sent a copy since.
     Failed,
     /// It was cancelled or purged.
     Cancelled,
@@ -30,6 +32,7 @@ impl JobStatus {
             Self::Scheduled => "is scheduled",
             Self::Running => "is running",
             Self::Finished => "has finished",
+            Self::Held => "is held",
             Self::Failed => "has failed",
             Self::Cancelled => "was cancelled",
         }
@@ -46,8 +49,8 @@ impl JobStatus {
 pub struct FoundJob {
     /// Its offset.
     pub offset: i64,
-    /// Whether it was cancelled or purged.
-    pub is_cancelled: bool,
+    /// As in [`Repeat::state`], but a job that is running or was sent for a later time may count as waiting.
+    pub state: Option<JobStatus>,
 }
 
 /// A record of a named batch whose id the partition remembers.

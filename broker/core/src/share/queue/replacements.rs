@@ -41,6 +41,12 @@ impl Queue {
         if self.is_undecided(offset) || self.withheld.contains_key(&offset) {
             return Err(PartitionError::IdInFlight);
         }
+        if self.held.contains_key(&offset) {
+            return refusal(
+                "the earlier job is held, and the later jobs of its key would overtake a replacement: run that job \
+                 again with `flotilla queue retry`, or give it up with `flotilla queue discard`",
+            );
+        }
         if self.has_too_many_cancelled(offset) {
             return refusal(TOO_MANY_CANCELLED);
         }

@@ -209,8 +209,27 @@ fn a_replacement_cancels_the_earlier_job_and_takes_its_id_in_one_entry() {
     log.reload();
     assert_eq!(log.record_state(1), RecordState::Cancelled);
     assert_eq!(log.first(job_at("b", 5_000)).map(|first| first.offset), Some(2));
-    assert!(log.machine.state().has_replacement(&ids_of(&new)));
-    assert!(!log.machine.state().has_replacement(&ids_of(&replacement(&job_at("b", 6_000)))));
+}
+
+#[test]
+fn a_replacement_is_a_repeat_only_with_the_same_headers_and_while_its_job_keeps_its_time() {
+    let to = |address: &str, timestamp_ms| {
+        let mut job = job_at("a", timestamp_ms);
+        job.headers.push(("to".to_owned(), Some(address.into())));
+        replacement(&job)
+    };
+    let is_repeat = |log: &Log, batch| log.machine.state().has_replacement(&ids_of(&batch), Some(NOW));
+
+    let mut log = Log::queue(LEVEL_14, "a");
+    let _permit = log.permit(&to("old", 5_000));
+    assert!(log.commit(to("old", 5_000)));
+    log.reload();
+
+    let batches = [to("old", 5_000), to("new", 5_000), to("old", 6_000)];
+    assert_eq!(batches.map(|batch| is_repeat(&log, batch)), [true, false, false]);
+
+    log.end(1..2, Outcome::Delayed(Delay { failures: 0, due_ms: 0 }));
+    assert!(!is_repeat(&log, to("old", 5_000)));
 }
 
 #[test]
