@@ -208,7 +208,10 @@ impl Topic {
         let scanned = self.scan(group, topic_id, Scan { wanted, deadline, visit }).await?;
 
         let more = !scanned.is_complete;
-        let keys = if scanned.has_keys || more { self.backlogs(group).await? } else { Vec::new() };
+
+        // A leader ranks no keys for a list of one key's jobs.
+        let may_have_keys = scanned.has_keys || more || wanted.key.is_some();
+        let keys = if may_have_keys { self.backlogs(group).await? } else { Vec::new() };
         Ok(JobList { jobs, more, keys })
     }
 
