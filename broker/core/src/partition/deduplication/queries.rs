@@ -85,7 +85,7 @@ impl PartitionState {
     }
 
     /// Whether the job that has the id of this replacement was stored by the same request, and is still what the
-    /// request asks for: the job has neither failed nor been cancelled, and nobody has made it due early.
+    /// request asks for: the job has neither failed nor been cancelled, and is not due before its time.
     pub fn has_replacement(&self, batch: &BatchIds, schedule: Option<Schedule>) -> bool {
         let is_stored = self.with_ids(|ids, jobs| {
             let new = batch.replacement()?;
