@@ -116,7 +116,7 @@ impl States {
                 }
             };
 
-            rest = (part.0.end < offsets.end).then(|| (part.0.end..offsets.end, state));
+            rest = (part.0.end < offsets.end).then_some((part.0.end..offsets.end, state));
             Some(part)
         })
     }

@@ -96,7 +96,7 @@ impl Log {
     }
 
     fn copy(&mut self, batches: &[Bytes]) {
-        let link = self.machine.state().link().unwrap_or(LinkState::default());
+        let link = self.machine.state().link().unwrap_or_default();
         let place = |(batch, offset): (&Bytes, i64)| patch(batch.clone(), Offset::new(offset), epoch());
         let chunk: Vec<_> = batches.iter().zip(link.end.as_i64()..).filter_map(place).collect();
 
@@ -270,7 +270,12 @@ fn a_copy_remembers_ids_only_behind_the_entry_of_level_14() {
     log.execute(&DeduplicationPolicy { follow: Some(awaited), ..LEVEL_14 }.command(AFTER_WINDOW_MS));
     let [recent, old, unfinished] =
         [("b", AFTER_WINDOW_MS), ("c", 0), ("d", 0)].map(|(id, ms)| job_at(id, ms));
-    log.copy(&[batch(&[recent]), batch(&[old]), batch(&[unfinished.clone()]), replacement(&unfinished)]);
+    log.copy(&[
+        batch(&[recent]),
+        batch(&[old]),
+        batch(std::slice::from_ref(&unfinished)),
+        replacement(&unfinished),
+    ]);
     assert_eq!(log.known("abcd"), "bcd");
 
     log.execute(&LEVEL_14.command(AFTER_WINDOW_MS));
