@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use super::*;
-use crate::link::{CopyStep, LinkState};
+use crate::link::CopyStep;
 use crate::partition::{Command, FollowJobs, FollowedQueue, ReplacementPermit};
 use crate::record::named::JobStatus;
 use crate::record::{LeaderEpoch, Offset, patch};
