@@ -15,6 +15,7 @@ mod list;
 mod membership;
 mod positions;
 mod queue_state;
+mod recent_states;
 mod reset;
 pub mod share;
 
@@ -24,6 +25,6 @@ pub use lag::{GroupLag, PartitionLag, TopicLag};
 pub use list::{Gap, GroupList, GroupSummary};
 pub use membership::{Membership, Standing};
 pub use positions::{Position, Positions};
-pub(crate) use queue_state::RecentStates;
 pub use queue_state::ReportedState;
+pub(crate) use recent_states::RecentStates;
 pub use reset::{Move, Reset, ResetError};

@@ -1,8 +1,5 @@
 //! Reads the state of a share group from a partition's leader, and installs such a state in another cluster.
 
-use std::collections::HashMap;
-use std::time::Duration;
-
 use broker_core::protocol::tags::{QUEUE_PAGES_TAG, QUEUE_STATE_TAG};
 use broker_core::share::{QueueDownload, QueueState};
 use bytes::Bytes;
@@ -10,8 +7,6 @@ use kafka_protocol::messages::DescribeShareGroupOffsetsRequest;
 use kafka_protocol::messages::describe_share_group_offsets_request::{
     DescribeShareGroupOffsetsRequestGroup, DescribeShareGroupOffsetsRequestTopic,
 };
-use parking_lot::Mutex;
-use tokio::time::Instant;
 use uuid::Uuid;
 
 use crate::api::{TopicPartition, text};
@@ -20,10 +15,6 @@ use crate::cluster::IfAbsent;
 use crate::error::{Error, ErrorKind};
 use crate::share_consumer::is_answered;
 use crate::topic::Topic;
-
-/// A client remembers each state that has at least this size, for this long.
-const REMEMBERED_BYTES_MIN: usize = 4 << 10;
-const REMEMBERED_FOR: Duration = Duration::from_secs(600);
 
 /// What a partition's leader reports about a share group.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -41,26 +32,6 @@ pub(crate) struct Reading {
     pub(crate) state: ReportedState,
     /// Whether the state came in pages. Such a cluster has feature level 14, and so knows held and deferred jobs.
     is_paged: bool,
-}
-
-/// The large states that a client has read recently, by group and partition. The next read reuses their pages.
-#[derive(Default)]
-pub(crate) struct RecentStates(Mutex<HashMap<(String, TopicPartition), (QueueState, Instant)>>);
-
-impl RecentStates {
-    fn download(&self, group: &str, partition: &TopicPartition) -> QueueDownload {
-        let states = self.0.lock();
-        let earlier = states.get(&(group.to_owned(), partition.clone()));
-        earlier.map(|(state, _)| QueueDownload::after(state)).unwrap_or_default()
-    }
-
-    fn note(&self, group: &str, partition: &TopicPartition, state: &QueueState) {
-        let mut states = self.0.lock();
-        states.retain(|_, (_, read_at)| read_at.elapsed() < REMEMBERED_FOR);
-        if state.bytes() >= REMEMBERED_BYTES_MIN {
-            states.insert((group.to_owned(), partition.clone()), (state.clone(), Instant::now()));
-        }
-    }
 }
 
 impl Client {

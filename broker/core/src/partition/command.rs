@@ -4,7 +4,7 @@ use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 
 use super::compaction::entries::BeginPass;
-use super::deduplication::commands::{DateIds, FollowJobs};
+use super::deduplication::commands::{DateIds, DeduplicationPolicy, FollowJobs};
 use super::producers::ages::AgeProducers;
 use super::remote::entries::{ForgetUploads, TimelineId, Uploaded};
 use super::retention::seals::Seal;
@@ -61,6 +61,17 @@ impl Command {
     /// Decodes a command. `None` if this version does not know it.
     pub fn from_bytes(bytes: &[u8]) -> Option<Self> {
         postcard::from_bytes(bytes).ok()
+    }
+}
+
+impl DeduplicationPolicy {
+    /// The command that puts the policy and the time into the log.
+    pub fn command(self, time_ms: i64) -> Command {
+        let date = DateIds { time_ms, window: self.window };
+        match self.follow {
+            Some(follow) => Command::FollowJobs(date, follow),
+            None => Command::DateIds(date),
+        }
     }
 }
 

@@ -6,7 +6,7 @@ use std::ops::Range;
 use serde::{Deserialize, Serialize};
 
 use super::host::Dropped;
-use super::portable::LastEncoding;
+use super::last_encoding::LastEncoding;
 use super::settle::{Change, DelayedJobs, Outcome, Subscription, Transition};
 use super::states::{RecordState, States};
 use super::stored_locks::StoredLocks;

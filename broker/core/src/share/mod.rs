@@ -42,6 +42,7 @@ mod handover;
 mod held_back;
 mod host;
 mod keys;
+mod last_encoding;
 mod leader;
 mod ledger;
 mod letter;

@@ -9,6 +9,7 @@
 
 mod admission;
 mod configs;
+mod delay_counts;
 mod delay_memory;
 mod deletions;
 mod expiry;
@@ -16,6 +17,7 @@ mod groups;
 mod host;
 mod partitions;
 mod progress;
+mod refusals;
 mod setbacks;
 pub(crate) mod state;
 mod upkeep;

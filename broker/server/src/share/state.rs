@@ -13,8 +13,8 @@ use raft_core::GroupId;
 use tokio::sync::Semaphore;
 use tokio::time::timeout;
 
-use super::admission::Refusals;
 use super::delay_memory::DelayBudget;
+use super::refusals::Refusals;
 use super::setbacks::Setbacks;
 
 /// How long a change of the leader waits until the locks are stored.

@@ -4,8 +4,6 @@
 use manager_metadata::{FeatureLevel, Metadata, Topic};
 use serde::{Deserialize, Serialize};
 
-use crate::partition::Command;
-
 /// The topic configs that say how long a partition remembers the id of a finished job.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct DeduplicationWindow {
@@ -25,7 +23,7 @@ pub struct DateIds {
     pub window: DeduplicationWindow,
 }
 
-/// Which jobs the ids follow. From the first [`Command::FollowJobs`] on, a partition keeps the ids of unfinished jobs
+/// Which jobs the ids follow. From the first `FollowJobs` command on, a partition keeps the ids of unfinished jobs
 /// beyond the window, remembers the ids that a link copies, and applies replacements.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct FollowJobs {
@@ -74,14 +72,5 @@ impl DeduplicationPolicy {
         let follow = FollowJobs { queue, max_unfinished: configs.deduplication_max_unfinished() };
 
         Self { window, follow: (metadata.level() >= FeatureLevel::HELD_JOBS).then_some(follow) }
-    }
-
-    /// The command that puts the policy and the time into the log.
-    pub fn command(self, time_ms: i64) -> Command {
-        let date = DateIds { time_ms, window: self.window };
-        match self.follow {
-            Some(follow) => Command::FollowJobs(date, follow),
-            None => Command::DateIds(date),
-        }
     }
 }

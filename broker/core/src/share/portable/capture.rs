@@ -4,11 +4,8 @@
 //! one reuses every page whose records have not changed.
 
 use std::ops::Range;
-use std::sync::{Arc, Weak};
-use std::time::Duration;
 
 use manager_metadata::groups::{ShareStart, StartAt};
-use parking_lot::Mutex;
 use tokio::sync::Semaphore;
 use tokio::task::{JoinError, spawn_blocking};
 
@@ -20,8 +17,6 @@ use crate::share::states::{RecordState, States};
 
 /// A state with more delayed ranges takes about a millisecond to encode, and so needs another thread.
 const INLINE_RANGES_MAX: u64 = 5_000;
-/// How long an encoding is remembered.
-const REMEMBERED_FOR: Duration = Duration::from_secs(600);
 
 /// A process encodes one large state at a time, so that requests for states can occupy only one core.
 static ENCODING: Semaphore = Semaphore::const_new(1);
@@ -29,10 +24,6 @@ static ENCODING: Semaphore = Semaphore::const_new(1);
 /// The state of a group at one moment, before it is encoded.
 #[derive(Clone, Debug)]
 pub struct CapturedQueue(GroupLedger);
-
-/// The last encoding of a group. The clones of its ledger share this cache, which is no part of the replicated state.
-#[derive(Clone, Debug, Default)]
-pub(in crate::share) struct LastEncoding(Arc<Mutex<Option<Arc<Encoding>>>>);
 
 /// A state with the records from which it was made.
 #[derive(Debug)]
@@ -83,7 +74,7 @@ impl CapturedQueue {
         let encode = move || {
             let _permit = permit;
             let last = &self.0.last_encoding;
-            let earlier = last.0.lock().clone();
+            let earlier = last.get::<Encoding>();
 
             let state = self.encode_after(earlier.as_deref());
             last.remember(Encoding {
@@ -147,27 +138,3 @@ impl CapturedQueue {
 fn with_neighbours(offsets: &Range<i64>) -> Range<Offset> {
     Offset::new(offsets.start - 1)..Offset::new(offsets.end + 1)
 }
-
-impl LastEncoding {
-    fn remember(&self, encoding: Encoding) {
-        let encoding = Arc::new(encoding);
-        let remembered = Arc::downgrade(&encoding);
-        let cache = Arc::downgrade(&self.0);
-        *self.0.lock() = Some(encoding);
-
-        tokio::spawn(async move {
-            tokio::time::sleep(REMEMBERED_FOR).await;
-            if let Some(cache) = cache.upgrade() {
-                cache.lock().take_if(|last| Weak::ptr_eq(&Arc::downgrade(last), &remembered));
-            }
-        });
-    }
-}
-
-impl PartialEq for LastEncoding {
-    fn eq(&self, _: &Self) -> bool {
-        true
-    }
-}
-
-impl Eq for LastEncoding {}

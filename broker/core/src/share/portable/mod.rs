@@ -17,7 +17,6 @@ use std::ops::Range;
 use serde::{Deserialize, Serialize};
 
 pub use self::capture::CapturedQueue;
-pub(super) use self::capture::LastEncoding;
 pub use self::compare::QueueChanges;
 pub use self::download::{DownloadError, QueueDownload};
 use self::pages::{Builder, Page};

@@ -23,25 +23,14 @@ use super::order::Keys;
 use super::retries::Retries;
 use super::tally::Tally;
 use super::turns::Turns;
+use super::violation::{BrokenInvariant, demand};
 use crate::full::app::compaction::{Ledger as Records, records_of};
 use crate::full::marks::Mark;
 use crate::full::plan::Micros;
-use crate::invariant::Invariant::{self, X17, X18, X19, X20, X26, X27, X34, X39, X40, X48, X49};
+use crate::invariant::Invariant::{X17, X18, X19, X20, X26, X27, X34, X39, X40, X48, X49};
 
 /// The most by which the wall clocks of two leaders differ, in milliseconds.
 pub(crate) const SKEW_MS: i64 = 300;
-
-/// A broken invariant, and a sentence about the node that showed it.
-pub(crate) type BrokenInvariant = (Invariant, String);
-
-macro_rules! demand {
-    ($holds:expr, $invariant:expr, $($text:tt)*) => {
-        if !$holds {
-            return Err(($invariant, format!($($text)*)));
-        }
-    };
-}
-pub(super) use demand;
 
 #[derive(Debug, Default)]
 pub(crate) struct Book {

@@ -5,9 +5,9 @@ use std::collections::BTreeSet;
 use broker_core::record::Offset;
 use broker_core::share::{RecordState, SharePolicy};
 
-use super::book::BrokenInvariant;
 use super::each;
 use super::order::Keys;
+use super::violation::BrokenInvariant;
 use crate::full::marks::Mark;
 use crate::invariant::Invariant::{X19, X47};
 

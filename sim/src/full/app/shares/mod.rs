@@ -19,6 +19,7 @@ mod order;
 mod retries;
 mod tally;
 mod turns;
+mod violation;
 
 use std::cell::RefCell;
 use std::ops::Range;
@@ -36,9 +37,10 @@ use super::{Effect, Hosted, Model, Verdict, decode, encode};
 use crate::invariant::Invariant;
 use crate::rng::Rng;
 
-pub(crate) use book::{Book, BrokenInvariant, SKEW_MS};
+pub(crate) use book::{Book, SKEW_MS};
 pub(crate) use delivery::REASON;
 pub(crate) use ids::{QueueSenders, replacement};
+pub(crate) use violation::BrokenInvariant;
 
 /// Lets clients see the ledger of a partition, too. So all replicas and snapshots must agree on it.
 pub(crate) fn with_ledger(Hosted { machine, view, readers }: Hosted) -> Hosted {

@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use broker_core::record::Offset;
 use broker_core::share::{Delay, DelayedJobs, Subscription};
 
-use super::book::{BrokenInvariant, demand};
+use super::violation::{BrokenInvariant, demand};
 use crate::invariant::Invariant::X42;
 
 #[derive(Debug, Default)]
