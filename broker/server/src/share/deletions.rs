@@ -39,7 +39,7 @@ impl ClusterBackend {
         let mut ticks = rounds::every(INTERVAL);
         // The partitions in which all groups have begun, with the version of the metadata and the epoch then.
         let mut begun = BTreeMap::new();
-        // The partitions whose scheduled jobs have been read, with the high watermark then.
+        // The partitions whose scheduled jobs have been read, with the high watermark and the groups then.
         let mut read = BTreeMap::new();
         let mut pace = Pace::default();
 
@@ -82,10 +82,13 @@ impl ClusterBackend {
             for led in &all_led {
                 let key = (led.topic.id, led.partition);
                 let end = led.reader.watch().borrow().high_watermark;
-                if before.get(&key) == Some(&end)
+                // A group may begin after its jobs were sent.
+                let version = (end, led.groups_where(|_| true));
+
+                if before.get(&key) == Some(&version)
                     || led.read_scheduled(&metadata, end, deadline).await.is_some()
                 {
-                    read.insert(key, end);
+                    read.insert(key, version);
                 }
             }
         }
