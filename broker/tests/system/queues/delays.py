@@ -130,9 +130,9 @@ def _dropped(report, operator):
 def _deleted(report: Report, operator: Operator) -> None:
     """No worker runs, and the group has never fetched."""
     queue = Queue(operator.cluster, "idle", "idle")
-    same(report, "one request creates a queue", queue.send("POST", "/queues", name="idle", retention_ms=60_000)[0], 201)
+    same(report, "one request creates a queue", queue.send("POST", "/queues", name="idle", retention_ms=30_000)[0], 201)
     for _ in range(3):
-        queue.post("old", f"timestamp_ms={_now_ms() - 49_000}")
+        queue.post("old", f"timestamp_ms={_now_ms() - 25_000}")
 
     warning = "will soon delete 3 unfinished jobs of share group 'idle'"
     soon(report, "the status warns of jobs near their retention", lambda: warning in _notices(operator), True)
