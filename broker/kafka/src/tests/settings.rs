@@ -72,7 +72,7 @@ async fn settings_are_described_with_their_source_and_only_once() {
         assert!(!configs.iter().any(|config| !config.synonyms.is_empty() || has_more(&config.documentation)));
         assert!(!configs.iter().any(|config| config.read_only));
     }
-    for (keys, count) in [(vec![text("retention.ms")], 1), (vec![text("other")], 0), (vec![], 40)] {
+    for (keys, count) in [(vec![text("retention.ms")], 1), (vec![text("other")], 0), (vec![], 41)] {
         let some = resource(TOPIC, "lines").with_configuration_keys(Some(keys));
         let response = client.call(4, &DescribeConfigsRequest::default().with_resources(vec![some])).await;
         assert_eq!(response.results[0].configs.len(), count);
