@@ -1,0 +1,1 @@
+"""The SQS endpoint, and the job frameworks that use it."""
