@@ -22,6 +22,41 @@ const READ_BYTES: usize = 1 << 20;
 /// How much of a batch is decompressed to find its records.
 const PLAIN_BYTES_MAX: u64 = 64 << 20;
 
+/// The header of a letter whose job was itself a letter: the job's deliveries in all earlier queues.
+const EARLIER_DELIVERIES: &str = "earlier.delivery.count";
+
+/// Where a dead letter comes from, for a worker that gets the letter as a job.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct LetterOrigin<'a> {
+    /// The topic in which the job has failed last.
+    pub topic: &'a str,
+    /// How often the job was delivered in that topic, and in the topics that it had failed in before.
+    pub deliveries: u64,
+}
+
+impl<'a> LetterOrigin<'a> {
+    /// Reads the headers of a record. `None` if the record is no dead letter.
+    pub fn of(headers: impl IntoIterator<Item = (&'a [u8], Option<&'a [u8]>)>) -> Option<Self> {
+        let mut topic = None;
+        let mut last = 0u64;
+        let mut earlier = 0u64;
+
+        for (name, value) in headers {
+            let Some(name) = name.strip_prefix(LETTER_HEADERS.as_bytes()) else { continue };
+            let text = value.and_then(|value| str::from_utf8(value).ok());
+            let number = || text.and_then(|text| text.parse().ok()).unwrap_or(0);
+
+            match str::from_utf8(name) {
+                Ok("topic") => topic = text,
+                Ok("delivery.count") => last = number(),
+                Ok(EARLIER_DELIVERIES) => earlier = number(),
+                _ => {}
+            }
+        }
+        Some(Self { topic: topic?, deliveries: earlier.saturating_add(last) })
+    }
+}
+
 /// Records that wait for the dead-letter topic of a group.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Archiving {
@@ -108,6 +143,12 @@ impl DeadLetters<'_> {
                 // A redrive of the copy could not compute the identity, because a letter has its own timestamp.
                 let identity = original.as_ref().map(|job| identity(self.topic, self.partition as i32, job));
                 letter.headers.extend(identity.map(|identity| header("identity", identity)));
+
+                let earlier = original.as_ref().and_then(|job| LetterOrigin::of(job.headers()));
+                letter
+                    .headers
+                    .extend(earlier.map(|it| header(EARLIER_DELIVERIES, it.deliveries.to_string())));
+
                 letter = with_copy(letter, original, most);
             }
             bytes += letter.size();

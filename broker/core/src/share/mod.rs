@@ -69,7 +69,7 @@ pub use host::{DelayMemory, Dropped, ShareConfigs, ShareHost, Work};
 pub use keys::KeyHash;
 pub use leader::{ConfigCheck, ShareLeader};
 pub use ledger::{DropCount, DropsByGroup, GroupLedger, Ledger, LocksByGroup};
-pub use letter::{Archiving, DeadLetters, LETTER_HEADERS};
+pub use letter::{Archiving, DeadLetters, LETTER_HEADERS, LetterOrigin};
 pub use moment::Moment;
 pub use offer::{Offer, Schedule};
 pub use policy::{LocalPolicy, SharePolicy};

@@ -155,3 +155,33 @@ fn a_letter_keeps_the_headers_of_its_job_if_they_fit_and_carries_the_reason() {
     assert_eq!(large[..9], small[1..]);
     assert!(large[9].starts_with("__dlq.errors.copy.omitted=The headers have"), "{large:?}");
 }
+
+#[test]
+fn the_largest_message_keeps_its_parts_and_its_deliveries_along_a_chain_of_queues() {
+    let stored = |batch: Bytes| {
+        let batch = Batches::new(batch).next().expect("one").expect("whole");
+        contents(&batch, 0).expect("plain").next().expect("one").expect("a record")
+    };
+    let fail_in = |topic, job: Content, deliveries| {
+        let records = vec![(job.offset, Cause::Exhausted(deliveries))];
+        let mut archiving = Archiving { of: Subscription { group: 7, reset: 1 }, records };
+        let topic_id = TopicId::new(Uuid::max());
+        let letters =
+            DeadLetters { group: topic, topic, topic_id, partition: 0, max_bytes: (1 << 20) + 4_096 };
+        stored(letters.encode(&mut archiving, Some([(job.offset, job)].into())))
+    };
+
+    let headers = ["__sqs.id", "colour"].map(|name| (name.to_owned(), Some(b"value".to_vec()))).to_vec();
+    let message = NewRecord { key: Some("group".into()), headers, ..NewRecord::of(vec![7; 1 << 20]) };
+    let message = stored(builder::encode(Sequence { producer: -1, epoch: -1, first: -1 }, &[message]));
+    assert_eq!(LetterOrigin::of(message.headers()), None);
+
+    let mut job = message.clone();
+    for (topic, attempts, deliveries) in [("first", 3, 3), ("second", 2, 5), ("third", 1, 6)] {
+        job = fail_in(topic, job, attempts);
+
+        assert_eq!(LetterOrigin::of(job.headers()), Some(LetterOrigin { topic, deliveries }));
+        assert!(job.key == message.key && job.value == message.value);
+        assert!(job.headers().take(2).eq(message.headers()));
+    }
+}
