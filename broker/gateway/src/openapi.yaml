@@ -701,6 +701,7 @@ paths:
                         ordered: {$ref: '#/components/schemas/JobCounts/properties/ordered'}
                         at_blocked_limit: {$ref: '#/components/schemas/JobCounts/properties/at_blocked_limit'}
                         at_backoff_limit: {$ref: '#/components/schemas/JobCounts/properties/at_backoff_limit'}
+                        at_lock_limit: {$ref: '#/components/schemas/JobCounts/properties/at_lock_limit'}
                         at_memory_limit: {$ref: '#/components/schemas/JobCounts/properties/at_memory_limit'}
                         awaits_promotion: {$ref: '#/components/schemas/JobCounts/properties/awaits_promotion'}
         '400': {$ref: '#/components/responses/Invalid'}
@@ -1892,13 +1893,14 @@ components:
         dropped:
           type: integer
           description: Jobs that were deleted unfinished or that failed without a dead letter, since the last reset
-        held_back: {type: integer, description: Jobs that are unread because of the limit on delayed or blocked jobs}
+        held_back: {type: integer, description: 'Jobs that wait behind a limit on delayed, blocked or running jobs'}
         stalled: {type: boolean, description: Whether a job that is held back could run}
         paused: {type: boolean, description: Whether the delivery of jobs is paused}
         ordered: {type: boolean, description: Whether the jobs of a key run one after the other}
         at_blocked_limit: {type: boolean, description: Whether a partition has reached the limit on blocked jobs}
         at_backoff_limit: {type: boolean, description: The same for the limit on jobs that are in backoff or held}
         at_memory_limit: {type: boolean, description: The same for the leader's memory limit for delayed jobs}
+        at_lock_limit: {type: boolean, description: Whether the queue is stalled because the workers hold all its locks}
         awaits_promotion: {type: boolean, description: Whether a restore or a link keeps the jobs from workers}
     Records:
       description: The records of a share group. Null for other groups, and if a leader does not respond

@@ -18,13 +18,14 @@ import { badge, link } from "./widgets.js";
  * @property {number} [oldest_blocked_ms]
  * @property {number} [behind_transaction] Offsets from the first open transaction on, which no other figure includes.
  * @property {number} dropped Jobs that were deleted unfinished, or that failed without a dead letter.
- * @property {number} held_back Unread jobs behind the limit on delayed or blocked jobs.
+ * @property {number} held_back Jobs behind the limit on delayed, blocked or running jobs.
  * @property {boolean} stalled Whether a job that is held back could run.
  * @property {boolean} paused
  * @property {boolean} [ordered]
  * @property {boolean} [at_blocked_limit]
  * @property {boolean} [at_backoff_limit]
  * @property {boolean} [at_memory_limit]
+ * @property {boolean} [at_lock_limit]
  * @property {boolean} [awaits_promotion]
  */
 
@@ -47,8 +48,15 @@ export const queueFigures = (jobs, workers) => ({
 /** A name that is safe in a command that a person copies into a shell. @param {string} name */
 const argument = (name) => (/^\w[\w.-]*$/.test(name) ? name : "NAME");
 
-/** Why jobs are unread, and what to do. @param {Jobs} jobs */
-function heldBack({ held_back, stalled, at_blocked_limit, at_backoff_limit, at_memory_limit }) {
+/** Why jobs are held back, and what to do. @param {Jobs} jobs */
+function heldBack({ held_back, stalled, at_blocked_limit, at_backoff_limit, at_memory_limit, at_lock_limit }) {
+  if (at_lock_limit) {
+    return (
+      `The limit on running jobs keeps ${count(held_back, "job")} waiting. Raise share.partition.max.record.locks ` +
+      "under Configs, or make the workers hold fewer jobs."
+    );
+  }
+
   const unread = `keeps ${count(held_back, "job")} unread`;
   if (at_blocked_limit) {
     return (

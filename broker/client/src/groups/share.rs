@@ -74,6 +74,7 @@ pub fn total(partitions: impl IntoIterator<Item = ShareProgress>) -> ShareProgre
         in_backoff: sum.in_backoff.saturating_add(it.in_backoff),
         is_at_backoff_limit: sum.is_at_backoff_limit || it.is_at_backoff_limit,
         is_at_memory_limit: sum.is_at_memory_limit || it.is_at_memory_limit,
+        is_at_lock_limit: sum.is_at_lock_limit || it.is_at_lock_limit,
         behind_transaction: sum.behind_transaction.saturating_add(it.behind_transaction),
     })
 }

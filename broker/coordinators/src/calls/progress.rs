@@ -8,7 +8,7 @@ type Counts = (Option<i64>, [u64; 6]);
 type Delays = (u64, Option<i64>, bool, u64);
 type Setbacks = (u64, bool, bool, u64, Option<i64>, Option<i64>);
 type Order = (bool, u64, u64, bool, bool);
-type Holds = (u64, u64, u64, bool, bool, u64, bool);
+type Holds = (u64, u64, u64, bool, bool, u64, bool, bool);
 
 pub(super) fn encoded(all: &[Option<ShareProgress>]) -> impl Serialize {
     let counts = |it: ShareProgress| {
@@ -31,6 +31,7 @@ pub(super) fn encoded(all: &[Option<ShareProgress>]) -> impl Serialize {
             it.is_at_memory_limit,
             it.behind_transaction,
             it.holds_failed,
+            it.is_at_lock_limit,
         )
     };
 
@@ -66,6 +67,7 @@ pub(super) fn decode(bytes: &[u8]) -> Option<Vec<Option<ShareProgress>>> {
             is_at_memory_limit,
             behind_transaction,
             holds_failed,
+            is_at_lock_limit,
         ) = holds.next().unwrap_or_default();
         Some(ShareProgress {
             start_offset,
@@ -97,6 +99,7 @@ pub(super) fn decode(bytes: &[u8]) -> Option<Vec<Option<ShareProgress>>> {
             is_at_memory_limit,
             behind_transaction,
             holds_failed,
+            is_at_lock_limit,
         })
     };
     Some(counts.into_iter().map(progress).collect())
@@ -114,7 +117,7 @@ mod tests {
         let (level_9, delays) = ([2, 0, 1, 1, 2, 9, 2, 0, 0, 0, 3], [1, 4, 1, 10, 0, 6]);
         let bytes = postcard::to_allocvec(&encoded(&[None, Some(new)])).unwrap();
         let level_13 = [&level_9[..], &delays, &[1, 0, 0, 0, 0, 0, 0], &[1, 0, 0, 0, 0, 0]].concat();
-        assert_eq!(bytes, [&level_13[..], &[1, 0, 0, 0, 0, 0, 0, 0]].concat());
+        assert_eq!(bytes, [&level_13[..], &[1, 0, 0, 0, 0, 0, 0, 0, 0]].concat());
         assert_eq!(decode(&level_13), Some(vec![None, Some(new)]));
         assert_eq!(decode(&[&level_9[..], &delays].concat()), Some(vec![None, Some(new)]));
         assert_eq!(decode(&bytes), Some(vec![None, Some(new)]));
@@ -131,6 +134,7 @@ mod tests {
             is_at_backoff_limit: true,
             behind_transaction: 5,
             holds_failed: true,
+            is_at_lock_limit: true,
             ..new
         };
         assert_eq!(

@@ -119,7 +119,12 @@ impl SharePartition for Handle {
             return false;
         }
 
-        let leader = self.runtime.lock();
+        let mut leader = self.runtime.lock();
+        if leader.begun_queue(self.of.group).is_some_and(Queue::should_note_request) {
+            let now = self.runtime.host.clock().now();
+            leader.change(self.of.group, |queue| queue.note_request(now));
+        }
+
         leader.begun(self.of).is_none_or(|begun| begun > leader.committed())
             || leader.wanted(self.of.group, &view).is_some()
     }

@@ -28,9 +28,16 @@ impl ShareRuntime {
                 || self.preview(of.group).await.is_some() && position() > Some(before))
         {}
 
-        if self.lock().queue(of).is_some_and(Queue::is_stopped) {
+        let now = self.host.clock().now();
+        if self.lock().queue(of).is_some_and(|queue| queue.is_stopped() || queue.is_locked_out(now)) {
             self.examine_unread(of.group).await;
         }
+    }
+
+    /// The numbers of the groups whose workers have found no free lock for a long time.
+    pub fn locked_out(&self) -> Vec<u64> {
+        let now = self.host.clock().now();
+        self.lock().queues().filter(|(_, queue)| queue.is_locked_out(now)).map(|(of, _)| of.group).collect()
     }
 
     /// Reads the records that follow waiting records. `None` if the group may not read further, or the read has failed.
@@ -54,6 +61,7 @@ impl ShareRuntime {
         let view = *self.view.borrow();
         let delay = self.host.delivery_delay();
         let wall_ms = self.host.wall_ms();
+        let now = self.host.clock().now();
         let leader = self.lock();
         let Some(queue) = leader.queue(of) else { return committed };
 
@@ -80,6 +88,20 @@ impl ShareRuntime {
             ..committed
         };
         queue.count_blocked(&mut progress, view.end(queue.policy.isolation));
+
+        if queue.is_locked_out(now) {
+            let unread = queue.unread(view.log_start..view.end(queue.policy.isolation));
+            let unread: u64 = unread.map(|offsets| count(&offsets)).sum();
+            let earliest_ms = queue.examined.earliest_ms(queue.unseen).filter(|_| unread > 0);
+            let is_unread_due = earliest_ms.is_some_and(|ms| delay.is_none_or(|it| later(ms, it) <= wall_ms));
+
+            let waiting = queue.deliverable() + if is_unread_due { unread } else { 0 };
+            if waiting > 0 {
+                progress.held_back = waiting;
+                progress.is_stalled = true;
+                progress.is_at_lock_limit = true;
+            }
+        }
         progress
     }
 

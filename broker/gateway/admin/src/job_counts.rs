@@ -24,6 +24,7 @@ pub(crate) struct JobCounts {
     at_blocked_limit: bool,
     at_backoff_limit: bool,
     at_memory_limit: bool,
+    at_lock_limit: bool,
     awaits_promotion: bool,
 }
 
@@ -49,6 +50,7 @@ impl JobCounts {
             at_blocked_limit: progress.is_at_blocked_limit,
             at_backoff_limit: progress.is_at_backoff_limit,
             at_memory_limit: progress.is_at_memory_limit,
+            at_lock_limit: progress.is_at_lock_limit,
             awaits_promotion: progress.awaits_promotion,
         }
     }

@@ -42,7 +42,7 @@ const FRESH: Duration = Duration::from_millis(500);
 /// The name, the help text and the value of a metric.
 type ShareGauge = (&'static str, &'static str, fn(&ShareProgress) -> u64);
 
-const SHARE_GAUGES: [ShareGauge; 16] = [
+const SHARE_GAUGES: [ShareGauge; 17] = [
     (
         "flotilla_share_group_waiting_records",
         "Records of a topic that are waiting for a worker of a share group. Only the group's coordinator reports this metric.",
@@ -110,6 +110,12 @@ const SHARE_GAUGES: [ShareGauge; 16] = [
         "flotilla_share_group_locked_records",
         "Records that workers of a share group have acquired and not yet acknowledged.",
         |it| it.locked,
+    ),
+    (
+        "flotilla_share_group_at_lock_limit",
+        "1 if a share group is stalled in a partition, because its workers hold share.partition.max.record.locks \
+         records and finish none of them while due records wait.",
+        |it| it.is_at_lock_limit.into(),
     ),
     (
         "flotilla_share_group_retried_records",

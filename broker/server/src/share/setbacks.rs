@@ -41,7 +41,7 @@ pub(super) struct Endangered {
     pub(super) records: u64,
 }
 
-/// The records of a partition that a limit keeps unread.
+/// The records of a partition that a limit keeps from the workers.
 pub(super) struct HeldBack {
     pub(super) group: String,
     pub(super) partition: String,
@@ -131,7 +131,7 @@ impl State {
         let texts = self.held_back(is_stalled).filter(|it| seen.insert(it.group.as_str())).map(|held| {
             let HeldBack { group, partition, records, limit, .. } = held;
             let due = match limit {
-                ReadingLimit::Blocked => "",
+                ReadingLimit::Blocked | ReadingLimit::Locks => "",
                 _ if is_stalled => ", at least one of them due",
                 _ => ", and will hold back new jobs even if they are due",
             };
@@ -305,8 +305,8 @@ impl Setbacks {
         );
         page.gauge(
             "flotilla_share_held_back_records",
-            "Records that share groups do not read because they have reached a limit on delayed records, on records in \
-             backoff or on blocked ranges, in the partitions that this broker leads.",
+            "Records that share groups do not deliver because they have reached a limit on delayed records, on records in \
+             backoff, on blocked ranges or on locks, in the partitions that this broker leads.",
             state.held_back.iter().map(|it| it.records).sum::<u64>(),
         );
         page.gauge(

@@ -64,7 +64,7 @@ impl ClusterBackend {
         for (partition, runtime) in self.shares.runtimes().iter() {
             let (delayed, blocked) =
                 runtime.with(|leader, _| (leader.at_delay_bound(), leader.at_blocked_limit()));
-            let groups = delayed.into_iter().map(|of| of.group).chain(blocked);
+            let groups = delayed.into_iter().map(|of| of.group).chain(blocked).chain(runtime.locked_out());
             full.extend(groups.map(|group| ((*partition, group), runtime.clone())));
         }
 

@@ -41,13 +41,14 @@ struct Summary {
     /// The offsets from the first open transaction on, which no other number includes.
     behind_transaction: Option<u64>,
     workers: usize,
-    /// The unread jobs behind a [`ReadingLimit`].
+    /// The jobs behind a [`ReadingLimit`].
     held_back: Option<u64>,
     /// Whether one of those jobs is due.
     stalled: Option<bool>,
     at_blocked_limit: Option<bool>,
     at_backoff_limit: Option<bool>,
     at_memory_limit: Option<bool>,
+    at_lock_limit: Option<bool>,
     #[serde(skip)]
     limit: Option<ReadingLimit>,
     dropped: Option<u64>,
@@ -103,6 +104,7 @@ impl Summary {
             at_blocked_limit: progress.map(|it| it.is_at_blocked_limit),
             at_backoff_limit: progress.map(|it| it.is_at_backoff_limit),
             at_memory_limit: progress.map(|it| it.is_at_memory_limit),
+            at_lock_limit: progress.map(|it| it.is_at_lock_limit),
             limit: progress.map(|it| it.limit()),
             dropped: progress.map(|it| it.dropped),
             last_dropped_ms: progress.and_then(|it| it.last_dropped_ms),
@@ -161,7 +163,7 @@ impl Summary {
                     format!("the limit of {max_blocked_ranges} ranges of blocked jobs in a partition")
                 }
                 ReadingLimit::Delayed => format!("the limit of {max_delayed} delayed jobs in a partition"),
-                ReadingLimit::Backoff | ReadingLimit::Memory => limit.name().to_owned(),
+                ReadingLimit::Backoff | ReadingLimit::Memory | ReadingLimit::Locks => limit.name().to_owned(),
             };
             note!(
                 "Warning: queue {name} {state}: {limit} holds back {}. To deliver such jobs, {remedy}.",

@@ -27,6 +27,8 @@ pub enum ReadingLimit {
     Memory,
     /// `share.partition.max.delayed.records`
     Delayed,
+    /// `share.partition.max.record.locks`
+    Locks,
 }
 
 impl ReadingLimit {
@@ -37,6 +39,7 @@ impl ReadingLimit {
             Self::Backoff => "its limit on jobs that are in backoff or held",
             Self::Memory => "the broker's memory limit for delayed jobs",
             Self::Delayed => "its limit on delayed jobs",
+            Self::Locks => "its limit on running jobs",
         }
     }
 
@@ -50,6 +53,10 @@ impl ReadingLimit {
             }
             Self::Memory => "give the brokers more memory, or cancel scheduled jobs",
             Self::Delayed => DELAY_LIMIT_REMEDY,
+            Self::Locks => {
+                "raise the group's share.partition.max.record.locks, or make the workers hold fewer jobs, such as \
+                 prefetched jobs and Celery's tasks with a countdown"
+            }
         }
     }
 }
@@ -80,8 +87,8 @@ pub struct ShareProgress {
     pub is_at_delay_bound: bool,
     /// How long ago the first record that waits for a member was due by its timestamp. 0 if none waits.
     pub oldest_waiting_ms: u64,
-    /// The offsets that the group does not read, because it is at the limit on delayed records or on blocked ranges.
-    /// Part of `lag`.
+    /// The offsets that the group does not read, because it is at the limit on delayed records or on blocked ranges, or
+    /// that wait at the [limit on locks](Self::is_at_lock_limit). Part of `lag`.
     pub held_back: u64,
     /// Whether a record that is held back is due, or no job is available at the limit on blocked ranges.
     pub is_stalled: bool,
@@ -120,12 +127,17 @@ pub struct ShareProgress {
     /// The unfinished offsets from the first open transaction on, which a `read_committed` group cannot read yet. Not
     /// part of `lag`.
     pub behind_transaction: u64,
+    /// Whether due records wait because the workers have long found all of `share.partition.max.record.locks` in use.
+    /// Implies `is_stalled`.
+    pub is_at_lock_limit: bool,
 }
 
 impl ShareProgress {
     /// The limit that is the cause if records are [held back](Self::held_back).
     pub const fn limit(&self) -> ReadingLimit {
-        if self.is_at_blocked_limit {
+        if self.is_at_lock_limit {
+            ReadingLimit::Locks
+        } else if self.is_at_blocked_limit {
             ReadingLimit::Blocked
         } else if self.is_at_backoff_limit {
             ReadingLimit::Backoff

@@ -8,6 +8,7 @@ mod invariants;
 mod jobs;
 mod limits;
 mod listing;
+mod lock_limit;
 mod locks;
 mod order;
 mod replacements;
@@ -70,6 +71,8 @@ pub(super) struct Queue {
     backing_off: u64,
     parked: Option<Parked>,
     memory: Memory,
+    /// When the group counts as locked out, unless a request finds a free lock before.
+    locked_out_at: Option<Time>,
     /// The wall clock at the last [`tick`](Self::tick).
     wall_ms: i64,
     /// They have failed, and wait for an operator.
@@ -125,6 +128,7 @@ impl Queue {
             backing_off: 0,
             parked: None,
             memory: Memory::default(),
+            locked_out_at: None,
             wall_ms: now.wall_ms,
             held: RangeMap::new(),
             held_records: 0,

@@ -5,6 +5,7 @@ mod delays;
 mod due;
 mod jobs;
 mod letters;
+mod lock_limit;
 mod locks;
 mod many_delays;
 mod model;
