@@ -24,6 +24,7 @@ FORBIDDEN = {
     "broker-schemas": {"broker-core", "kafka-protocol"},
     "broker-gateway": {"broker-server", "manager"},
     "broker-gateway-admin": {"broker-server", "manager"},
+    "broker-gateway-sqs": {"broker-server", "manager"},
     "broker-server": {"manager"},
 }
 

@@ -247,13 +247,10 @@ pub(crate) async fn identify(
     let accepts_tokens = gateway.auth.authenticator.tokens.is_some();
     match gateway.principal(&mut request).await {
         Ok(principal) => {
-            // The server limits the connections of each address, but a principal can use many addresses.
-            let client = principal.client();
-            let permit = gateway.requests.try_acquire(&client, 1);
-            if permit.is_none() && matches!(client, ClientKey::User(_)) {
-                let why = "this user has too many open requests on this broker: use another broker, or try again later";
-                return HttpError::new(StatusCode::SERVICE_UNAVAILABLE, why).into_response();
-            }
+            let _permit = match gateway.admit(&principal) {
+                Ok(permit) => permit,
+                Err(error) => return error.into_response(),
+            };
             request.extensions_mut().insert(principal);
             flotilla_ops::http::allow_slow_transfer(&request);
             next.run(request).await

@@ -12,13 +12,23 @@ use serde::de::DeserializeOwned;
 use crate::auth::Principal;
 use crate::error::HttpError;
 use crate::gateway::{Gateway, SMALL_BYTES};
-use crate::permits::Permit;
+use crate::permits::{ClientKey, Permit};
 
 impl Gateway {
     /// Reads a body, or returns `None` if it has more than `limit` bytes. Keep the permit while the bytes are in memory.
     pub(crate) async fn receive(
         &self,
         principal: &Principal,
+        body: Body,
+        limit: usize,
+    ) -> Result<Option<(Bytes, Option<Permit>)>, HttpError> {
+        self.receive_from(&principal.client(), body, limit).await
+    }
+
+    /// The same within the share of `client`, for a body that arrives before its principal is known.
+    pub async fn receive_from(
+        &self,
+        client: &ClientKey,
         mut body: Body,
         limit: usize,
     ) -> Result<Option<(Bytes, Option<Permit>)>, HttpError> {
@@ -27,11 +37,7 @@ impl Gateway {
         if most > limit {
             return Ok(None);
         }
-        let permit = if most > SMALL_BYTES {
-            Some(self.bodies.acquire(&principal.client(), most).await)
-        } else {
-            None
-        };
+        let permit = if most > SMALL_BYTES { Some(self.bodies.acquire(client, most).await) } else { None };
         let mut bytes = Vec::with_capacity(declared.unwrap_or(0));
         while let Some(frame) = poll_fn(|context| Pin::new(&mut body).poll_frame(context)).await {
             let frame = frame.map_err(|why| HttpError::invalid(format!("cannot read the body: {why}")))?;

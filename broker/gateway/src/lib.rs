@@ -10,6 +10,7 @@
 //! - `producing`, `batch`, `consuming`, `search`: the endpoints for records. `openapi.yaml` describes all endpoints.
 //! - `leases`: the same topics as a job queue, through share groups. Its idle workers queue in `waiters`.
 //! - The crate in `admin/` has the endpoints that no record passes.
+//! - The crate in `sqs/` serves the same queues to clients of Amazon SQS. `admission` applies the limits to them.
 //! - `appending`, `coalescing`: let requests share a batch.
 //! - `auth`: who sends a request, and what it may do.
 //! - `gateway` finds topics and leaders, `failed` gives each failure its status, and `long_polls` waits at the leaders.
@@ -17,6 +18,7 @@
 #![forbid(unsafe_code)]
 
 mod ack;
+mod admission;
 mod appending;
 pub mod auth;
 mod batch;
@@ -60,8 +62,9 @@ use raft_net::Certificates;
 
 use self::error::HttpError;
 pub use self::gateway::{Gateway, REQUEST_TIMEOUT};
-use self::leases::coalescing::Leases;
+pub use self::leases::coalescing::Leases;
 pub use self::limits::HttpLimits;
+pub use self::permits::Permit;
 
 const INDEX: &str = "\
 The queue over HTTP. The body of a message is the message itself; all other bodies are JSON.
@@ -108,22 +111,18 @@ GET    /readyz                       whether it has also caught up in all its pa
 GET    /metrics                      for Prometheus
 ";
 
-/// Serves the queue on `address` until the server is stopped. Requests for `admin` are authenticated like its own, and
-/// `probes` are harmless to read.
+/// Serves `routes` on `address`, within the gateway's limits, until the server is stopped.
 ///
 /// # Errors
 /// If it cannot listen on the address.
 pub fn serve(
     address: SocketAddr,
-    gateway: Arc<Gateway>,
-    admin: Router,
-    probes: Router,
+    gateway: &Gateway,
+    routes: Router,
     certificates: Option<Arc<Certificates>>,
     hosts: Vec<AllowedHost>,
 ) -> BoxFuture<'static, io::Result<HttpServer>> {
     let limits = gateway.limits.server();
-    let routes =
-        routes(gateway.clone(), admin).merge(probes).layer(from_fn_with_state(gateway, unsent_lists::count));
     let routes = guard::with_hosts(routes, hosts, certificates.clone());
     Box::pin(HttpServer::serve(address, routes, limits, certificates))
 }
@@ -136,8 +135,9 @@ async fn refuse_foreign(request: Request, next: Next) -> Response {
     }
 }
 
-fn routes(gateway: Arc<Gateway>, admin: Router) -> Router {
-    let shared = Arc::new(Leases::new(gateway.clone()));
+/// The endpoints of the queue. Requests for `admin` are authenticated like its own, and `probes` are harmless to read.
+pub fn routes(shared: Arc<Leases>, admin: Router, probes: Router) -> Router {
+    let gateway = Arc::<Gateway>::clone(&shared);
     Router::new()
         .route("/topics/{topic}/search", post(search::search))
         .route("/topics/{topic}/messages", get(consuming::messages).post(producing::produce))
@@ -149,7 +149,7 @@ fn routes(gateway: Arc<Gateway>, admin: Router) -> Router {
         .route("/producers", post(producing::register))
         .with_state(gateway.clone())
         .merge(admin)
-        .layer(from_fn_with_state(gateway, auth::identify))
+        .layer(from_fn_with_state(gateway.clone(), auth::identify))
         .route("/", get(async || INDEX))
         .route("/openapi.yaml", get(async || openapi(include_str!("openapi.yaml"))))
         .method_not_allowed_fallback(async || {
@@ -160,4 +160,6 @@ fn routes(gateway: Arc<Gateway>, admin: Router) -> Router {
         })
         .fallback(async || HttpError::new(StatusCode::NOT_FOUND, "no such endpoint: GET / lists them all"))
         .layer(from_fn(refuse_foreign))
+        .merge(probes)
+        .layer(from_fn_with_state(gateway, unsent_lists::count))
 }

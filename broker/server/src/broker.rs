@@ -9,7 +9,7 @@ use std::time::Duration;
 
 use axum::Router;
 use broker_core::partition::MAX_STEP_BYTES;
-use broker_gateway::Gateway;
+use broker_gateway::{Gateway, Leases};
 use broker_gateway_admin::GroupMonitor;
 use broker_kafka::Port;
 use broker_kafka::listener::Listener;
@@ -370,7 +370,11 @@ async fn serve_http(
 ) -> Result<Option<HttpServer>, StartBrokerError> {
     let Some(address) = address else { return Ok(None) };
     let admin = broker_gateway_admin::routes(gateway.clone());
-    let server = broker_gateway::serve(address, gateway, admin, probes, certificates, hosts).await;
+    let leases = Arc::new(Leases::new(gateway.clone()));
+    let routes = broker_gateway::routes(leases.clone(), admin, probes);
+    let routes = broker_gateway_sqs::in_front_of(routes, leases);
+
+    let server = broker_gateway::serve(address, &gateway, routes, certificates, hosts).await;
     server.map(Some).map_err(|why| StartBrokerError::Http { address, why })
 }
 

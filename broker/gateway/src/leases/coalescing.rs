@@ -22,7 +22,7 @@ use crate::permits::ClientKey;
 const SHARED_MESSAGES: usize = 10;
 
 /// The gateway, with the leases and the acknowledgements that wait for a call.
-pub(crate) struct Leases {
+pub struct Leases {
     gateway: Arc<Gateway>,
     leases: Arc<Coalescer<Lease>>,
     acks: Arc<Coalescer<Acks>>,
@@ -118,7 +118,8 @@ impl Part for Acks {
 }
 
 impl Leases {
-    pub(crate) fn new(gateway: Arc<Gateway>) -> Self {
+    /// All endpoints of a broker share one instance, so that their workers share calls.
+    pub fn new(gateway: Arc<Gateway>) -> Self {
         Self { gateway, leases: Arc::default(), acks: Arc::default() }
     }
 

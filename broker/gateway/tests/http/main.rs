@@ -14,7 +14,7 @@ use axum::Router;
 use broker_core::record::Offset;
 use broker_core::service::{PartitionError, Partitions, Security};
 use broker_core::testing::sample::{self, Sample};
-use broker_gateway::{Gateway, HttpLimits, serve};
+use broker_gateway::{Gateway, HttpLimits, Leases, routes, serve};
 use broker_kafka::listener::Listener;
 use broker_kafka::testing::{Commits, FakeBroker, broker};
 use broker_kafka::{Limits, Port};
@@ -79,11 +79,15 @@ impl Server {
             is_serving,
             limits,
         ));
-        let http = serve(
-            SocketAddr::from(([127, 0, 0, 1], 0)),
-            gateway.clone(),
+        let routes = routes(
+            Arc::new(Leases::new(gateway.clone())),
             broker_gateway_admin::routes(gateway.clone()),
             Router::new().route("/large", axum::routing::get(async || vec![b'x'; 16 << 20])),
+        );
+        let http = serve(
+            SocketAddr::from(([127, 0, 0, 1], 0)),
+            &gateway,
+            routes,
             None,
             vec!["*.allowed.example".parse().expect("a domain")],
         )

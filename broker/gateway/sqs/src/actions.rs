@@ -1,0 +1,51 @@
+//! Finds the function of an action, and refuses the actions that have none.
+//!
+//! Each function has the form `async fn(&Call, XRequest) -> Result<XResult, SqsError>`. Both types use serde with the
+//! names of the JSON protocol, and `wire` derives the older protocol from them. That requires:
+//!
+//! - A request has no `flatten` and no `untagged`, because a form does not tell numbers from text.
+//! - A list is a `Vec`, a map is a `BTreeMap` with text as its keys, and binary data is text in base64.
+//! - `QueueUrl` is optional, because the path can name the queue: see [`Call::queue_name`].
+//! - A result skips its absent fields. An action without a result returns `()`.
+
+use serde::Serialize;
+use serde::de::DeserializeOwned;
+
+use crate::call::Call;
+use crate::error::{Code, SqsError};
+use crate::wire::Exchange;
+
+/// Runs the action of a request, and returns the body of the response.
+pub(crate) async fn dispatch(call: &Call, exchange: Exchange) -> Result<Vec<u8>, SqsError> {
+    match exchange.action() {
+        "AddPermission" | "RemovePermission" => Err(SqsError::new(
+            Code::UnsupportedOperation,
+            "queues have no policies: grant and revoke rights with `flotilla acl`",
+        )),
+        "StartMessageMoveTask" | "CancelMessageMoveTask" | "ListMessageMoveTasks" => Err(SqsError::new(
+            Code::UnsupportedOperation,
+            "move tasks are not supported: send dead letters again with `flotilla queue redrive`",
+        )),
+        other => Err(SqsError::new(
+            Code::InvalidAction,
+            format!("The action {other} is not valid for this endpoint."),
+        )),
+    }
+}
+
+/// Decodes the request, calls `action`, and encodes its result: `"SendMessage" => run(call, exchange, send).await`.
+async fn run<'a, Request, Outcome, Running>(
+    call: &'a Call,
+    mut exchange: Exchange,
+    action: impl FnOnce(&'a Call, Request) -> Running,
+) -> Result<Vec<u8>, SqsError>
+where
+    Request: DeserializeOwned,
+    Outcome: Serialize,
+    Running: Future<Output = Result<Outcome, SqsError>>,
+{
+    let request = exchange.decode()?;
+    // Without the box, every request would need the memory of the largest action.
+    let outcome = Box::pin(action(call, request)).await?;
+    exchange.encode(&outcome)
+}
