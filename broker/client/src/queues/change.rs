@@ -5,7 +5,7 @@ use std::ops::ControlFlow;
 
 use broker_core::protocol::tags::{DUE_TAG, PURGE_TAG};
 use broker_core::record::Offset;
-use broker_core::service::share::{CANCEL_TYPE, JobState, NO_SESSION, Remarks};
+use broker_core::service::share::{CANCEL_TYPE, JobState, NO_SESSION, Purge, Remarks};
 use broker_core::share::DelayedJobs;
 use bytes::Bytes;
 use futures_util::future::join_all;
@@ -185,13 +185,13 @@ impl Topic {
         self.change_all(group, "retry", DUE_TAG, as_json(&jobs)).await
     }
 
-    /// Cancels all jobs that wait for a worker or for their time. Running jobs continue, held jobs are kept, and no
-    /// record is deleted. Returns the number of cancelled jobs, which is too low if a leader's response was lost.
+    /// Cancels all jobs in the scope. Held jobs are kept, and no record is deleted. Returns the number of cancelled
+    /// jobs, which is too low if a leader's response was lost.
     ///
     /// # Errors
     /// [`QueueError::Unknown`] if only some partitions were purged.
-    pub async fn purge_jobs(&self, group: &str) -> Result<u64, QueueError> {
-        self.change_all(group, "purge", PURGE_TAG, Bytes::new()).await
+    pub async fn purge_jobs(&self, group: &str, scope: Purge) -> Result<u64, QueueError> {
+        self.change_all(group, "purge", PURGE_TAG, Bytes::from_static(scope.tag())).await
     }
 
     async fn operator(&self, group: &str) -> Result<Holder, QueueError> {

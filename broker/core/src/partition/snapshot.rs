@@ -21,7 +21,7 @@ use super::share::deliveries::Deliveries;
 use super::transactions::open::Transactions;
 use crate::link::LinkState;
 use crate::record::Offset;
-use crate::share::{DropsByGroup, LocksByGroup};
+use crate::share::{DeadlinesByGroup, DropsByGroup, LocksByGroup};
 
 /// The first byte of a snapshot is its format. Only the log chooses it, never the feature level, which replicas learn at different
 /// times. In this one, a list of tagged [`Section`]s follows the other fields. A new feature adds a tag, and no format.
@@ -159,6 +159,7 @@ impl Stored {
         let timelines = remote.as_ref().and_then(Remote::timelines);
         let drops = drops(deliveries);
         let locks = locks(deliveries);
+        let deadlines = deadlines(deliveries);
         let dated_ids = deduplication.as_ref().and_then(DatedIds::of);
         let following_ids = deduplication.as_ref().and_then(FollowingIds::of);
         let sections = [
@@ -174,6 +175,7 @@ impl Stored {
             tagged(&locks),
             tagged(&dated_ids),
             tagged(&following_ids),
+            tagged(&deadlines),
         ];
 
         let count = sections.iter().flatten().count();
@@ -198,6 +200,7 @@ impl Stored {
                 RowTimelines::TAG => *remote = Some(remote.take()?.with_timelines(decode(bytes)?)?),
                 DropsByGroup::TAG => deliveries.as_mut()?.ledger.restore_drops(decode(bytes)?)?,
                 LocksByGroup::TAG => deliveries.as_mut()?.ledger.restore_locks(decode(bytes)?)?,
+                DeadlinesByGroup::TAG => deliveries.as_mut()?.ledger.restore_deadlines(decode(bytes)?)?,
                 DatedIds::TAG => *deduplication = Some(decode::<DatedIds>(bytes)?.into_table()?),
                 FollowingIds::TAG => *deduplication = Some(decode::<FollowingIds>(bytes)?.into_table()?),
                 _ => return None,
@@ -227,6 +230,10 @@ fn drops(deliveries: &Option<Deliveries>) -> Option<DropsByGroup> {
 
 fn locks(deliveries: &Option<Deliveries>) -> Option<LocksByGroup> {
     Some(deliveries.as_ref()?.ledger.locks()).filter(|locks| !locks.is_empty())
+}
+
+fn deadlines(deliveries: &Option<Deliveries>) -> Option<DeadlinesByGroup> {
+    Some(deliveries.as_ref()?.ledger.deadlines()).filter(|deadlines| !deadlines.is_empty())
 }
 
 fn fits(section: &Option<impl Section>, offsets: &Range<Offset>) -> bool {

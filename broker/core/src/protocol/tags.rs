@@ -46,8 +46,17 @@ pub const JOBS_TAG: i32 = 10_010;
 /// Beside [`JOBS_TAG`] in a request: a [`JobQuery`](crate::service::share::JobQuery) in JSON, which narrows the list.
 pub const JOB_QUERY_TAG: i32 = 10_035;
 
-/// In a ShareAcknowledge without a session, empty. It asks to [purge](crate::service::share::SharePartition::purge) the
-/// request's only partition. The response has the number of cancelled records, in 8 big-endian bytes.
+/// In a ShareFetch without a session, or in a partition that renews locks without one: how long the locks last, as
+/// milliseconds in 4 big-endian bytes.
+pub const LOCK_DURATION_TAG: i32 = 10_050;
+
+/// In a partition with acknowledgements and without a session, empty. See
+/// [`Remarks::names_record`](crate::service::share::Remarks::names_record).
+pub const NAMES_RECORD_TAG: i32 = 10_051;
+
+/// In a ShareAcknowledge without a session. It asks to [purge](crate::service::share::SharePartition::purge) the
+/// request's only partition, and has the [scope](crate::service::share::Purge::tag). The response has the number of
+/// cancelled records, in 8 big-endian bytes.
 pub const PURGE_TAG: i32 = 10_011;
 
 /// In a DescribeShareGroupOffsets of one partition, sent to its leader: empty. The response has no groups, but a JSON
@@ -84,3 +93,14 @@ pub const REPEATS_TAG: i32 = 10_040;
 /// In a partition of ListOffsets: the [hash](crate::record::named::IdHash) of a deduplication id. The response has the
 /// [`FoundJob`](crate::record::named::FoundJob) in JSON, or null.
 pub const FIND_ID_TAG: i32 = 10_041;
+
+/// In AlterUserScramCredentials, in place of other changes: the name of a user who gets a new access key. The response
+/// has the key with its secret in JSON, or one result with the error.
+pub const CREATE_KEY_TAG: i32 = 10_060;
+
+/// In AlterUserScramCredentials, in place of other changes: the id of an access key to delete. The response has the
+/// deleted key in JSON, or one result with the error.
+pub const DELETE_KEY_TAG: i32 = 10_061;
+
+/// In DescribeUserScramCredentials, empty. The response has no users, but all access keys in JSON, without secrets.
+pub const LIST_KEYS_TAG: i32 = 10_062;

@@ -4,6 +4,7 @@ use std::future::pending;
 use std::pin::pin;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
+use std::time::Duration;
 
 use async_trait::async_trait;
 use manager_metadata::groups::{AutoOffsetReset, ShareStart, StartAt};
@@ -19,7 +20,8 @@ use crate::record::{Isolation, LeaderEpoch, Offset, now_ms};
 use crate::search::Search;
 use crate::service::PartitionError;
 use crate::service::share::{
-    Acknowledgements, AcquireLimit, Acquired, JobQuery, LockOwner, ShareError, SharePartition, UnfinishedJobs,
+    Acknowledgements, AcquireLimit, Acquired, JobQuery, LockOwner, Purge, ShareError, SharePartition,
+    UnfinishedJobs,
 };
 
 /// The most ranges in one list of unfinished jobs.
@@ -58,6 +60,15 @@ impl ShareRuntime {
 }
 
 impl Handle {
+    /// Waits until the records of expired locks are available, so that the worker's next request finds them.
+    async fn expire_locks(&self) {
+        let number = self.runtime.with(|leader, now| {
+            leader.change(self.of.group, |queue| queue.expire_locks(now));
+            leader.issued()
+        });
+        let _ = self.runtime.commit_of(number).await;
+    }
+
     async fn start_offset(&self) -> Result<Offset, PartitionError> {
         let view = self.runtime.serving()?;
         let end = view.end(self.policy.isolation);
@@ -160,14 +171,33 @@ impl SharePartition for Handle {
             return Ok(Acquired::default());
         }
         self.begin().await?;
-        Ok(self.runtime.acquire(self.of.group, owner, limit).await?)
+        let acquired = self.runtime.acquire(self.of.group, owner, limit).await?;
+
+        if limit.lock == Some(Duration::ZERO) && !acquired.records.is_empty() {
+            Box::pin(self.expire_locks()).await;
+        }
+        Ok(acquired)
     }
 
     async fn acknowledge(&self, acknowledgements: &Acknowledgements) -> Result<(), ShareError> {
-        self.runtime.serving()?;
+        let view = self.runtime.serving()?;
         if acknowledgements.leased_in > Some(self.runtime.epoch) {
             return Err(PartitionError::NotLeader { leader: None }.into());
         }
+
+        if acknowledgements.remarks.names_record
+            && let Some((last, _)) = acknowledgements.ranges.last()
+        {
+            if last.end > view.high_watermark {
+                return Err(ShareError::LockLost(last.start.max(view.high_watermark)));
+            }
+
+            // An earlier leader has delivered the record without storing its lock.
+            if self.runtime.lock().queue(self.of).is_some_and(|queue| queue.unseen < last.end) {
+                Box::pin(self.runtime.look_ahead(self.of)).await;
+            }
+        }
+
         let number = self.runtime.with(|leader, now| leader.acknowledge(now, self.of, acknowledgements))?;
         Ok(self.runtime.commit_of(number).await?)
     }
@@ -223,7 +253,7 @@ impl SharePartition for Handle {
         Ok(records)
     }
 
-    async fn purge(&self) -> Result<u64, ShareError> {
+    async fn purge(&self, scope: Purge) -> Result<u64, ShareError> {
         self.begin().await?;
         let view = self.runtime.serving()?;
         let mut records = 0;
@@ -232,7 +262,7 @@ impl SharePartition for Handle {
         for _ in 0..2 {
             let number = self.runtime.with(|leader, _| {
                 leader.start_at(self.of.group, view.log_start);
-                records += leader.purge(self.of.group, view.high_watermark);
+                records += leader.purge(self.of.group, view.high_watermark, scope);
                 leader.issued()
             });
             self.runtime.commit_of(number).await?;

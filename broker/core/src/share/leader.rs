@@ -21,7 +21,9 @@ use super::scan::Purpose;
 use super::settle::{Change, Outcome, Settle, Subscription, Transition};
 use crate::record::{LeaderEpoch, Offset};
 use crate::service::PartitionView;
-use crate::service::share::{Acknowledgements, AcquireLimit, Acquired, LockOwner, SessionEnd, ShareError};
+use crate::service::share::{
+    Acknowledgements, AcquireLimit, Acquired, LockOwner, Purge, SessionEnd, ShareError,
+};
 
 /// The most changes in one entry, which then has less than a megabyte beside the reasons of rejections.
 const CHANGES_MAX: usize = 16_384;
@@ -223,7 +225,7 @@ impl ShareLeader {
     /// committed, and then call [`Queue::deliver`].
     pub(super) fn acquire_ready(
         &mut self,
-        now: Time,
+        now: Moment,
         (group, owner): (u64, LockOwner),
         view: &PartitionView,
         limit: AcquireLimit,
@@ -273,7 +275,7 @@ impl ShareLeader {
     /// others were faster.
     pub fn acquire(
         &mut self,
-        now: Time,
+        now: Moment,
         group: u64,
         owner: LockOwner,
         offer: &Offer,
@@ -288,7 +290,8 @@ impl ShareLeader {
     /// Ends or renews locks. Returns the number to wait for.
     ///
     /// # Errors
-    /// [`ShareError::LockLost`], [`ShareError::RenewDisabled`]. Nothing has changed then.
+    /// [`ShareError::LockLost`], [`ShareError::RenewDisabled`], and [`ShareError::Partition`] if the caller should try
+    /// again. Nothing has changed then.
     pub fn acknowledge(
         &mut self,
         now: Moment,
@@ -314,9 +317,9 @@ impl ShareLeader {
         Ok(self.issued())
     }
 
-    /// Cancels all records before `end` that wait for a worker or for their time. Returns their number.
-    pub(super) fn purge(&mut self, group: u64, end: Offset) -> u64 {
-        self.change(group, |queue| queue.purge(end)).unwrap_or(0)
+    /// Cancels the records before `end`. Returns their number.
+    pub(super) fn purge(&mut self, group: u64, end: Offset, scope: Purge) -> u64 {
+        self.change(group, |queue| queue.purge(end, scope)).unwrap_or(0)
     }
 
     /// How many locks of each group have expired since the last call.

@@ -9,7 +9,7 @@ use super::host::Dropped;
 use super::last_encoding::LastEncoding;
 use super::settle::{Change, DelayedJobs, Outcome, Subscription, Transition};
 use super::states::{RecordState, States};
-use super::stored_locks::StoredLocks;
+use super::stored_locks::{StoredDeadlines, StoredLocks};
 use crate::record::Offset;
 use crate::service::share::ShareProgress;
 
@@ -58,6 +58,9 @@ pub type DropsByGroup = BTreeMap<u64, BTreeMap<Dropped, DropCount>>;
 /// The stored locks by the number of their group.
 pub type LocksByGroup = BTreeMap<u64, StoredLocks>;
 
+/// The own deadlines of stored locks by the number of their group.
+pub type DeadlinesByGroup = BTreeMap<u64, StoredDeadlines>;
+
 impl Ledger {
     /// Applies a committed change.
     pub fn apply(&mut self, change: &Change) {
@@ -75,7 +78,10 @@ impl Ledger {
                 drops.last_ms = drops.last_ms.max(*wall_ms);
             }
             (Transition::Lock(change), Some(known)) if known.reset == reset => {
-                known.locks.apply(change, known.start);
+                known.locks.apply(change, None, known.start);
+            }
+            (Transition::TimedLock(change, deadline), Some(known)) if known.reset == reset => {
+                known.locks.apply(change, Some(*deadline), known.start);
             }
             (Transition::Due(serial, jobs), Some(known)) if known.reset == reset => {
                 known.make_due(*serial, jobs)
@@ -120,6 +126,20 @@ impl Ledger {
     pub fn restore_locks(&mut self, all: LocksByGroup) -> Option<()> {
         for (number, locks) in all {
             self.groups.get_mut(&number)?.locks = locks;
+        }
+        Some(())
+    }
+
+    /// The deadlines of the groups that have stored locks with their own durations.
+    pub fn deadlines(&self) -> DeadlinesByGroup {
+        let groups = self.groups.iter().filter(|(_, group)| !group.locks.deadlines.0.is_empty());
+        groups.map(|(number, group)| (*number, group.locks.deadlines.clone())).collect()
+    }
+
+    /// Adds the deadlines from a snapshot, after its locks. `None` if a group is unknown.
+    pub fn restore_deadlines(&mut self, all: DeadlinesByGroup) -> Option<()> {
+        for (number, deadlines) in all {
+            self.groups.get_mut(&number)?.locks.deadlines = deadlines;
         }
         Some(())
     }

@@ -14,7 +14,7 @@
 //! Every end of a lock is a [`Change`], and no member can acquire the record until that is committed. A new leader
 //! knows only the [`StoredLock`]s, and delivers all other unsettled records again. An ordered group stores each lock
 //! before the delivery. Any other group stores the locks of leases in the background, so that a short job writes
-//! nothing more.
+//! nothing more. A lease may choose the duration of its lock, and the stored lock then has an [`OwnDeadline`].
 //!
 //! The order by key is soft state: the leader reads the keys of the unfinished records, and offers only the first
 //! record of each key. Changes are committed in their order, so a committed lock proves that the key's earlier records
@@ -68,7 +68,7 @@ pub use handover::Handover;
 pub use host::{DelayMemory, Dropped, ShareConfigs, ShareHost, Work};
 pub use keys::KeyHash;
 pub use leader::{ConfigCheck, ShareLeader};
-pub use ledger::{DropCount, DropsByGroup, GroupLedger, Ledger, LocksByGroup};
+pub use ledger::{DeadlinesByGroup, DropCount, DropsByGroup, GroupLedger, Ledger, LocksByGroup};
 pub use letter::{Archiving, DeadLetters, LETTER_HEADERS, LetterOrigin};
 pub use moment::Moment;
 pub use offer::{Offer, Schedule};
@@ -79,4 +79,4 @@ pub use replacing::Replacement;
 pub use runtime::ShareRuntime;
 pub use settle::{Cause, Change, Delay, DelayedJobs, Outcome, Settle, Subscription, Transition};
 pub use states::RecordState;
-pub use stored_locks::{LockChange, StoredLock, StoredLocks};
+pub use stored_locks::{LockChange, OwnDeadline, StoredDeadlines, StoredLock, StoredLocks};

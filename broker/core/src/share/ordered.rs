@@ -4,6 +4,7 @@
 
 use std::ops::Range;
 use std::sync::Arc;
+use std::time::Duration;
 
 use super::acquiring::{Reader, batches_of, size};
 use super::offer::Offer;
@@ -70,14 +71,14 @@ impl ShareRuntime {
                     return (None, Some(ahead));
                 }
 
-                let locked = leader.acquire_ready(now.time, (group, owner), &view, limit);
+                let locked = leader.acquire_ready(now, (group, owner), &view, limit);
                 (locked.map(|locked| (locked, leader.issued())), leader.next_scan(group, &view, purpose))
             });
 
             if let Some(((acquired, ticket), number)) = locked {
                 drop(reading);
                 self.wake_next(group);
-                return self.deliver(group, acquired, ticket, number).await;
+                return self.deliver(group, acquired, (ticket, limit.lock), number).await;
             }
 
             let Some((offsets, most)) = next_scan else { break };
@@ -97,17 +98,18 @@ impl ShareRuntime {
     }
 
     /// Waits for the commit of the change `number`. If that fails, the locks expire without counting as deliveries.
+    /// `locks` is their ticket and their own duration.
     async fn deliver(
         &self,
         group: u64,
         mut acquired: Acquired,
-        ticket: u64,
+        locks: (u64, Option<Duration>),
         number: u64,
     ) -> Result<Acquired, PartitionError> {
         self.commit_of(number).await.map_err(|_| PartitionError::NotReady)?;
 
         let is_known = self.with(|leader, now| {
-            leader.change(group, |queue| queue.deliver(now.time, ticket, &mut acquired.records)).is_some()
+            leader.change(group, |queue| queue.deliver(now.time, locks, &mut acquired.records)).is_some()
         });
         Ok(if is_known { acquired } else { Acquired::default() })
     }

@@ -8,7 +8,7 @@ use serde::{Deserialize, Serialize};
 use super::delays::Wait;
 use super::host::Dropped;
 use super::ledger::overlap;
-use super::stored_locks::LockChange;
+use super::stored_locks::{LockChange, OwnDeadline};
 use crate::record::{LeaderEpoch, Offset};
 
 /// How long a response waits for the commit of its changes. Kafka's default for a write of share state.
@@ -61,6 +61,8 @@ pub enum Transition {
     /// Delayed records become due, if the group is at this reset. The number is a [serial](LockChange::serial). Needs
     /// level 13.
     Due(u64, DelayedJobs),
+    /// Like `Lock`, for a lock whose owner has chosen its duration. Needs level 14.
+    TimedLock(LockChange, OwnDeadline),
 }
 
 /// The delayed records that an operator makes due. The held records among the offsets are retried too.

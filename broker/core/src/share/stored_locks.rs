@@ -1,6 +1,7 @@
 //! The locks that outlast their leader. They are part of the replicated state, so never reorder their fields.
 //!
-//! A stored lock has no deadline. A new leader restores it for a full lock duration, so a renewal writes nothing.
+//! A new leader restores a lock for the group's full lock duration, so a renewal writes nothing. Only a lock whose
+//! owner has chosen the duration has a stored deadline.
 
 use std::ops::Range;
 
@@ -24,6 +25,19 @@ pub struct StoredLock {
     pub key: Option<KeyHash>,
 }
 
+/// The end of a lock whose owner has chosen its duration.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct OwnDeadline {
+    /// By the wall clock of the leader, in milliseconds since 1970.
+    pub wall_ms: i64,
+    /// Whether a worker has locked the record again after its lock had ended. That is no further delivery.
+    pub is_resumed: bool,
+}
+
+/// The own deadlines of one group's stored locks.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct StoredDeadlines(#[serde(with = "listed")] pub(super) RangeMap<Offset, OwnDeadline>);
+
 /// Stores or removes a lock.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct LockChange {
@@ -43,6 +57,9 @@ pub struct StoredLocks {
     pub(super) serial: u64,
     #[serde(with = "listed")]
     pub(super) held: RangeMap<Offset, StoredLock>,
+    /// A snapshot stores these in a section of their own, which only feature level 14 reads.
+    #[serde(skip)]
+    pub(super) deadlines: StoredDeadlines,
 }
 
 impl StoredLocks {
@@ -51,14 +68,29 @@ impl StoredLocks {
         self.held.iter()
     }
 
+    /// Each lock with its records, and with its own deadline if it has one.
+    pub fn with_deadlines(&self) -> impl Iterator<Item = (Range<Offset>, StoredLock, Option<OwnDeadline>)> {
+        let StoredDeadlines(deadlines) = &self.deadlines;
+
+        self.held.iter().flat_map(move |(offsets, &lock)| {
+            let timed = deadlines.overlapping(offsets);
+            let timed = timed.map(move |(range, deadline)| (overlap(range, offsets), lock, Some(*deadline)));
+            timed.chain(deadlines.gaps(offsets).map(move |gap| (gap, lock, None)))
+        })
+    }
+
     /// Applies a committed change to a group that has settled all records before `start`.
-    pub(super) fn apply(&mut self, change: &LockChange, start: Offset) {
+    pub(super) fn apply(&mut self, change: &LockChange, deadline: Option<OwnDeadline>, start: Offset) {
         let offsets = change.offsets.start.max(start)..change.offsets.end;
         if change.serial <= self.serial || offsets.is_empty() {
             return;
         }
 
         self.serial = change.serial;
+        match change.lock.and(deadline) {
+            Some(deadline) => self.deadlines.0.insert(offsets.clone(), deadline),
+            None => self.deadlines.0.remove(offsets.clone()),
+        }
         match change.lock {
             Some(lock) => self.held.insert(offsets, lock),
             None => self.held.remove(offsets),
@@ -73,6 +105,7 @@ impl StoredLocks {
         let ended: Vec<_> = ended.map(|(locked, _)| overlap(locked, offsets)).collect();
 
         for offsets in ended {
+            self.deadlines.0.remove(offsets.clone());
             self.held.remove(offsets);
         }
     }

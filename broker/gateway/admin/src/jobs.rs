@@ -9,7 +9,7 @@ use axum::response::Response;
 use broker_client::IfAbsent;
 use broker_client::queues::{Changed, JobId, JobSearch};
 use broker_client::topic::Topic;
-use broker_core::service::share::JobState;
+use broker_core::service::share::{JobState, Purge};
 use broker_gateway::auth::Principal;
 use broker_gateway::error::{HttpError, json};
 use broker_gateway::offsets::consumer;
@@ -134,7 +134,8 @@ pub(crate) async fn purge(
     uri: Uri,
 ) -> Result<Response, HttpError> {
     Query::parse(&uri, &[])?;
-    let purged = gateway.queue_topic(&principal, &name).await?.purge_jobs(&name).await.map_err(refusal)?;
+    let topic = gateway.queue_topic(&principal, &name).await?;
+    let purged = topic.purge_jobs(&name, Purge::Waiting).await.map_err(refusal)?;
     Ok(json(StatusCode::OK, &json!({"queue": name, "purged": purged})))
 }
 

@@ -2,6 +2,7 @@
 //! is committed.
 
 use broker_core::protocol::tags::{DUE_TAG, PURGE_TAG, QUEUE_STATE_TAG};
+use broker_core::service::share::Purge;
 use kafka_protocol::messages::share_acknowledge_response::{
     LeaderIdAndEpoch, NodeEndpoint, PartitionData, ShareAcknowledgeResponse, ShareAcknowledgeTopicResponse,
 };
@@ -61,8 +62,8 @@ async fn acknowledge(
             Named::new(key, batches, &partition.unknown_tagged_fields)
         })
     }));
-    if request.unknown_tagged_fields.contains_key(&PURGE_TAG) {
-        return Ok(counted(PURGE_TAG, consumer.open_only(call, &named)?.purge().await?));
+    if let Some(scope) = request.unknown_tagged_fields.get(&PURGE_TAG).map(|value| Purge::from_tag(value)) {
+        return Ok(counted(PURGE_TAG, consumer.open_only(call, &named)?.purge(scope).await?));
     }
 
     if let Some(json) = request.unknown_tagged_fields.get(&DUE_TAG) {

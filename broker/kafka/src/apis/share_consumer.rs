@@ -187,9 +187,9 @@ impl ShareConsumer {
             check_queues(call)?;
         }
         let remarks = if self.session.is_none() { named.remarks.clone() } else { Some(Remarks::default()) };
-        let remarks = remarks.ok_or_else(|| Failure::invalid("invalid delay or reason"))?;
+        let remarks = remarks.ok_or_else(|| Failure::invalid("invalid delay, reason or lock duration"))?;
         // The gateway has checked the level, but its broker may have heard of it first.
-        if remarks != Remarks::default() && call.backend().feature_level() < FeatureLevel::DELAYS {
+        if remarks.level().is_some_and(|level| call.backend().feature_level() < level) {
             return Err(ShareError::from(PartitionError::NotReady).into());
         }
         let partition = match self.open(call, named.key) {

@@ -4,6 +4,7 @@ use std::io::Write;
 
 use broker_client::IfAbsent;
 use broker_client::queues::{NewQueue, QueueError};
+use broker_core::service::share::Purge;
 use flotilla_ops::note;
 use flotilla_ops::table::count;
 use kafka_protocol::ResponseError;
@@ -105,7 +106,8 @@ pub(super) fn purge(name: &str, yes: bool, at: &Bootstrap, out: &mut impl Write)
         &format!("all waiting and delayed jobs of queue {name} (now {at_least}{})", count(jobs, "job")),
     )?;
 
-    let purged = topic.purge_jobs(name).wait().map_err(|error| failure("purge", name, error))?;
+    let purged =
+        topic.purge_jobs(name, Purge::Waiting).wait().map_err(|error| failure("purge", name, error))?;
     if at.json {
         return Ok(writeln!(out, "{}", json!({"queue": name, "purged": purged}))?);
     }

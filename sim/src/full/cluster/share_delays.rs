@@ -62,6 +62,7 @@ impl Delays {
         let remarks = Remarks {
             delay: rng.chance(500).then_some(delay),
             reason: rng.chance(500).then(|| REASON.to_owned()),
+            ..Remarks::default()
         };
         if self.is_on { remarks } else { Remarks::default() }
     }

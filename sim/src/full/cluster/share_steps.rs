@@ -11,7 +11,7 @@ use std::task::{Context, Poll, Waker};
 use broker_core::clock::Clock;
 use broker_core::record::{LeaderEpoch, Offset};
 use broker_core::service::share::{
-    AcknowledgeType, Acknowledgements, AcquireLimit, Acquired, LockOwner, SessionEnd, ShareError,
+    AcknowledgeType, Acknowledgements, AcquireLimit, Acquired, LockOwner, Purge, SessionEnd, ShareError,
     SharePartition,
 };
 use broker_core::share::{
@@ -310,7 +310,7 @@ impl Cluster {
             let end = it.shared_offsets().end;
             it.shares.book.borrow_mut().to_purge.insert(group, end);
 
-            it.spawn(host, async move { partition.purge().await }, move |it, outcome| {
+            it.spawn(host, async move { partition.purge(Purge::Waiting).await }, move |it, outcome| {
                 it.note(host, "purge", it.shares.partition, 0, || format!("group {group}: {outcome:?}"));
                 Ok(())
             })

@@ -77,6 +77,7 @@ impl Cluster {
             is_strict: rng.chance(500),
             bytes: rng.below(most * 100) as usize,
             is_first: rng.chance(900),
+            lock: None,
         };
         self.remote(
             Call::Request,

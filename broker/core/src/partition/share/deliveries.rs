@@ -6,7 +6,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::partition::section::Section;
 use crate::record::Offset;
-use crate::share::{DropsByGroup, Ledger, LocksByGroup, Settle};
+use crate::share::{DeadlinesByGroup, DropsByGroup, Ledger, LocksByGroup, Settle};
 
 /// What an entry takes in the log beside its changes, and what a change takes, in bytes.
 const ENTRY_BYTES: u64 = 100;
@@ -46,6 +46,14 @@ impl Section for LocksByGroup {
     }
 }
 
+impl Section for DeadlinesByGroup {
+    const TAG: u8 = 13;
+
+    fn fits(&self, _: &Range<Offset>) -> bool {
+        true
+    }
+}
+
 impl Deliveries {
     /// Notes the entry of a command, and applies its changes if it `counts`.
     pub(crate) fn note(&mut self, settle: &Settle, counts: bool) {
@@ -77,7 +85,11 @@ mod tests {
     use crate::partition::{BatchRead, PartitionMachine};
     use crate::record::{LeaderEpoch, Offset};
     use crate::service::ReadLimit;
-    use crate::share::{Cause, Change, Delay, Dropped, Outcome, RecordState, Subscription, Transition};
+    use crate::service::share::LockOwner;
+    use crate::share::{
+        Cause, Change, Delay, Dropped, LockChange, Outcome, OwnDeadline, RecordState, StoredLock,
+        Subscription, Transition,
+    };
     use crate::testing::sample::{self, Sample};
 
     fn settle(term: u64, transitions: impl IntoIterator<Item = Transition>) -> Body {
@@ -176,6 +188,23 @@ mod tests {
         let progress =
             restored.state().ledger(|it| it.group(7).unwrap().progress(Offset::ZERO..Offset::ZERO));
         assert_eq!((progress.dropped, progress.last_dropped_ms), (1, Some(50)));
+    }
+
+    #[test]
+    fn the_own_deadline_of_a_lock_outlasts_a_snapshot() {
+        let lock = StoredLock { owner: LockOwner(1), delivery_count: 1, key: None };
+        let change = LockChange { serial: 1, offsets: Offset::ZERO..Offset::new(1), lock: Some(lock) };
+        let deadline = OwnDeadline { wall_ms: 50, is_resumed: true };
+        let body = settle(2, [Transition::Begin(Offset::ZERO), Transition::TimedLock(change, deadline)]);
+        let mut machine = PartitionMachine::new(1);
+        commit(&mut machine, 1, &body);
+
+        let state = snapshot(&machine);
+        assert!(state.ends_with(&[13, 7, 1, 7, 1, 0, 2, 100, 1]), "later versions must read {state:?}");
+
+        let mut restored = PartitionMachine::new(1);
+        restored.restore(&mut &state[..]).expect("its own format");
+        assert_eq!(restored.state().ledger(Ledger::clone), machine.state().ledger(Ledger::clone));
     }
 
     #[test]

@@ -6,13 +6,13 @@ use std::time::Duration;
 
 use async_trait::async_trait;
 use bytes::Bytes;
-use manager_metadata::TopicId;
 use manager_metadata::configs::table::MAX_DELAY_MS;
+use manager_metadata::{FeatureLevel, TopicId};
 
 use super::jobs::{JobQuery, UnfinishedJobs};
 use super::owner::{LockOwner, SessionEnd};
 use super::reason::{REASON_BYTES_MAX, as_stored};
-use crate::protocol::tags::{REJECT_REASON_TAG, RELEASE_DELAY_TAG};
+use crate::protocol::tags::{LOCK_DURATION_TAG, NAMES_RECORD_TAG, REJECT_REASON_TAG, RELEASE_DELAY_TAG};
 use crate::record::{CheckedBatch, LeaderEpoch, Offset};
 use crate::service::PartitionError;
 use crate::share::{CapturedQueue, DelayedJobs, QueueState};
@@ -29,6 +29,21 @@ pub const POSTPONE_TYPE: i8 = 101;
 
 /// The type with which a ShareAcknowledge asks for [`SharePartition::cancel`]. It needs no lock.
 pub const CANCEL_TYPE: i8 = 102;
+
+/// The longest duration that a lease may choose for its locks.
+pub const LONGEST_LOCK: Duration = Duration::from_secs(12 * 3_600);
+
+/// The tagged field that chooses the duration of locks.
+pub fn lock_duration_tag(duration: Duration) -> (i32, Bytes) {
+    let millis = u32::try_from(duration.as_millis()).unwrap_or(u32::MAX);
+    (LOCK_DURATION_TAG, Bytes::copy_from_slice(&millis.to_be_bytes()))
+}
+
+/// Reads the value of that field. `None` if it is invalid.
+pub fn lock_duration_in(value: &[u8]) -> Option<Duration> {
+    let millis = u32::from_be_bytes(value.try_into().ok()?);
+    Some(Duration::from_millis(millis.into())).filter(|duration| *duration <= LONGEST_LOCK)
+}
 
 /// What a member says of a record that it has acquired.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -81,12 +96,18 @@ pub struct Remarks {
     pub delay: Option<Duration>,
     /// Why a record is rejected or released, for its dead letter.
     pub reason: Option<String>,
+    /// How long a renewed lock lasts, in place of the group's lock duration. The deadline is committed before the
+    /// response, and the lock expires without backoff. Needs feature level 14.
+    pub lock: Option<Duration>,
+    /// Whether acceptances and renewals apply to the record, whoever has locked it or if no one has. A renewal fails
+    /// only if the record is neither locked nor available. An ordered group ignores this. Needs feature level 14.
+    pub names_record: bool,
 }
 
 impl Remarks {
     /// Shortens the reason to what a leader accepts. A worker that sends a whole stack trace must not fail to end its job.
     pub fn new(delay: Option<Duration>, reason: Option<String>) -> Self {
-        Self { delay, reason: reason.map(|reason| as_stored(&reason)) }
+        Self { delay, reason: reason.map(|reason| as_stored(&reason)), ..Self::default() }
     }
 
     /// Reads the tagged fields of a partition. `None` if one is invalid.
@@ -101,14 +122,54 @@ impl Remarks {
             let reason = std::str::from_utf8(bytes).ok().filter(|it| it.len() <= REASON_BYTES_MAX)?;
             remarks.reason = Some(reason.to_owned());
         }
+        if let Some(bytes) = tags.get(&LOCK_DURATION_TAG) {
+            remarks.lock = Some(lock_duration_in(bytes)?);
+        }
+        remarks.names_record = tags.contains_key(&NAMES_RECORD_TAG);
         Some(remarks)
+    }
+
+    /// The feature level that a leader needs for these remarks, if there are any.
+    pub fn level(&self) -> Option<FeatureLevel> {
+        if self.lock.is_some() || self.names_record {
+            Some(FeatureLevel::HELD_JOBS)
+        } else {
+            (*self != Self::default()).then_some(FeatureLevel::DELAYS)
+        }
     }
 
     /// Its tagged fields.
     pub fn tags(&self) -> impl Iterator<Item = (i32, Bytes)> {
         let millis = self.delay.map(|delay| i32::try_from(delay.as_millis()).unwrap_or(i32::MAX));
         let delay = millis.map(|millis| (RELEASE_DELAY_TAG, Bytes::copy_from_slice(&millis.to_be_bytes())));
-        delay.into_iter().chain(self.reason.clone().map(|reason| (REJECT_REASON_TAG, reason.into())))
+        let reason = self.reason.clone().map(|reason| (REJECT_REASON_TAG, reason.into()));
+        let names_record = self.names_record.then(|| (NAMES_RECORD_TAG, Bytes::new()));
+
+        [delay, reason, self.lock.map(lock_duration_tag), names_record].into_iter().flatten()
+    }
+}
+
+/// Which records a purge cancels. Held records and those that wait for the dead-letter topic always stay.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Purge {
+    /// Those that wait for a worker or for their time.
+    Waiting,
+    /// The locked records too. Needs feature level 14.
+    WithRunning,
+}
+
+impl Purge {
+    /// Its value in [`PURGE_TAG`](crate::protocol::tags::PURGE_TAG).
+    pub fn tag(self) -> &'static [u8] {
+        match self {
+            Self::Waiting => b"",
+            Self::WithRunning => b"running",
+        }
+    }
+
+    /// Reads that value.
+    pub fn from_tag(value: &[u8]) -> Self {
+        if value == Self::WithRunning.tag() { Self::WithRunning } else { Self::Waiting }
     }
 }
 
@@ -123,6 +184,9 @@ pub struct AcquireLimit {
     pub bytes: usize,
     /// Whether the response has no records yet. Its first batch may exceed `bytes`.
     pub is_first: bool,
+    /// How long the locks last, in place of the group's lock duration. They then expire without backoff. Needs feature
+    /// level 14.
+    pub lock: Option<Duration>,
 }
 
 /// Consecutive records that are locked now.
@@ -212,8 +276,8 @@ pub trait SharePartition: Send + Sync + 'static {
     /// feature level 11.
     async fn cancel(&self, offset: Offset) -> Result<(), ShareError>;
 
-    /// Cancels all records that wait for a worker or for their time. Returns their number once that is committed.
-    async fn purge(&self) -> Result<u64, ShareError>;
+    /// Cancels all records in the scope. Returns their number once that is committed.
+    async fn purge(&self, scope: Purge) -> Result<u64, ShareError>;
 
     /// Makes delayed records due now, and gives the held records among the offsets another delivery. Returns their
     /// number once that is committed. It needs feature level 13.

@@ -5,29 +5,24 @@ use std::time::Duration;
 
 use super::{Lock, Queue};
 use crate::record::Offset;
-use crate::share::ledger::{count, overlap};
+use crate::share::ledger::overlap;
 use crate::share::moment::{Moment, later};
 use crate::share::settle::{Cause, Delay, Outcome};
 
 /// For how many ranges of records the leader remembers the reason of a failure.
 const REASONS_MAX: usize = 4_096;
+/// The highest delivery count, which Kafka's protocol can still carry. Only a group without a limit reaches it, and
+/// further deliveries do not count.
+const DELIVERIES_MAX: u16 = i16::MAX as u16;
 
 impl Queue {
-    /// Ends locks without an acknowledgement. Returns the number of records that workers may have got.
-    pub(super) fn release_if(&mut self, now: Moment, is_over: impl Fn(&Lock) -> bool) -> u64 {
-        let over = self.locks.iter().filter(|(_, lock)| is_over(lock));
-        let over: Vec<_> = over.map(|(offsets, lock)| (offsets.clone(), *lock)).collect();
-
-        let mut records = 0;
-        for (offsets, lock) in over {
-            records += if lock.is_undelivered() { 0 } else { count(&offsets) };
-            if lock.blames_owner() {
-                self.fail(now, offsets, lock, None);
-            } else {
-                self.give_back(offsets, lock);
-            }
+    /// Ends a lock without an acknowledgement.
+    pub(super) fn abandon(&mut self, now: Moment, offsets: Range<Offset>, lock: Lock) {
+        if lock.blames_owner() {
+            self.fail(now, offsets, lock, lock.own_deadline.map(|_| Duration::ZERO));
+        } else {
+            self.give_back(offsets, lock);
         }
-        records
     }
 
     /// Remembers why a delivery has failed, in case the record runs out of deliveries.
@@ -49,6 +44,12 @@ impl Queue {
         }
 
         let wait = delay.unwrap_or_else(|| self.policy.backoff(failures));
+        if failures >= DELIVERIES_MAX {
+            return match wait {
+                Duration::ZERO => self.give_back(offsets, lock),
+                _ => self.postpone(now, offsets, lock, Some(wait)),
+            };
+        }
         if wait.is_zero() {
             return self.unlock(offsets, Outcome::Failed(failures));
         }

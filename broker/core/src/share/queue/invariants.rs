@@ -11,6 +11,7 @@ impl Queue {
     /// # Panics
     /// If an offset has two states, or if a count or an index differs from the ranges that it describes.
     pub(in crate::share) fn check_invariants(&self) {
+        self.locks.check_invariants();
         self.delayed.check_invariants();
         self.overdue.check_invariants();
 
@@ -26,6 +27,7 @@ impl Queue {
         assert!(scheduling + self.backing_off <= self.delaying, "these records are among the delaying");
         assert!(self.delaying <= records(ranges(&self.settling)), "a delaying record is settling");
         assert!(self.scheduling.iter().all(|offsets| self.settling.gaps(offsets).next().is_none()));
+        assert!(self.overruled.iter().all(|offsets| self.settling.gaps(offsets).next().is_none()));
 
         let mut overdue = self.overdue.within(ALL, Among::All);
         assert!(
@@ -33,7 +35,7 @@ impl Queue {
             "overdue is available"
         );
 
-        let earliest = self.locks.iter().map(|(_, lock)| lock.deadline).min();
+        let earliest = self.locks.next_deadline();
         assert!(earliest.is_none() || self.next_deadline.is_some_and(|next| Some(next) <= earliest));
         assert_eq!(self.order.is_some(), self.policy.local.is_ordered);
         self.check_order();

@@ -4,7 +4,7 @@ use rangemap::RangeSet;
 
 use super::{END, Queue};
 use crate::record::Offset;
-use crate::service::share::ShareError;
+use crate::service::share::{Purge, ShareError};
 use crate::share::ledger::{count, overlap};
 use crate::share::settle::Outcome;
 
@@ -19,10 +19,20 @@ impl Queue {
         self.settling.contains_key(&offset)
     }
 
+    /// Cancels the records before `end`. Returns their number.
+    pub(in crate::share) fn purge(&mut self, end: Offset, scope: Purge) -> u64 {
+        let waiting = self.purge_waiting(end);
+
+        match scope {
+            Purge::Waiting => waiting,
+            Purge::WithRunning => waiting + self.finish_running(&(Offset::ZERO..end), &Outcome::Cancelled),
+        }
+    }
+
     /// Cancels all records before `end` that wait for a worker or for their time. Returns their number.
     ///
     /// One change covers all offsets between two records that must stay, however many of them are settled already.
-    pub(in crate::share) fn purge(&mut self, end: Offset) -> u64 {
+    fn purge_waiting(&mut self, end: Offset) -> u64 {
         let first = self.first_available().min(self.delayed.first_offset().unwrap_or(END));
         if first >= end {
             return 0;

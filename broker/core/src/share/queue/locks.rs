@@ -7,19 +7,25 @@ use raft_core::Time;
 
 use super::Queue;
 use crate::record::Offset;
-use crate::service::share::{AcquiredRecords, LockOwner, SessionEnd};
+use crate::service::share::{AcquiredRecords, LONGEST_LOCK, LockOwner, SessionEnd};
 use crate::share::keys::KeyHash;
-use crate::share::moment::Moment;
+use crate::share::ledger::{ALL, count};
+use crate::share::moment::{Moment, later};
 use crate::share::settle::{Outcome, Transition};
-use crate::share::stored_locks::{LockChange, StoredLock, StoredLocks};
+use crate::share::stored_locks::{LockChange, OwnDeadline, StoredLock, StoredLocks};
 
 /// The lock of a lease is stored after this time at the latest, or after a third of a shorter lock duration.
 const STORE_AFTER: Duration = Duration::from_secs(1);
+/// One tick ends this many ranges of locks, so that it holds the leader's lock only briefly. The next tick follows at
+/// once.
+const EXPIRED_PER_TICK: usize = 4_096;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct Lock {
     pub(super) owner: LockOwner,
     pub(super) deadline: Time,
+    /// Set if the owner has chosen the duration. Such a lock expires without backoff.
+    pub(super) own_deadline: Option<OwnDeadline>,
     pub(super) delivery_count: u16,
     /// Set in an ordered group, if the record has a key.
     pub(super) key: Option<KeyHash>,
@@ -51,11 +57,28 @@ impl Lock {
 
     /// Whether the delivery counts as a failure if the lock ends without an acknowledgement.
     pub(super) fn blames_owner(&self) -> bool {
-        matches!(self.standing, Standing::Volatile | Standing::Stored)
+        matches!(self.standing, Standing::Volatile | Standing::Stored) && !self.is_resumed()
+    }
+
+    fn is_resumed(&self) -> bool {
+        self.own_deadline.is_some_and(|deadline| deadline.is_resumed)
     }
 
     pub(super) fn earlier_failures(&self) -> u16 {
         self.delivery_count.saturating_sub(1)
+    }
+}
+
+impl OwnDeadline {
+    /// The deadline of a new delivery, if its owner has chosen a duration.
+    pub(super) fn after(now: Moment, duration: Option<Duration>) -> Option<Self> {
+        duration.map(|duration| Self { wall_ms: later(now.wall_ms, duration), is_resumed: false })
+    }
+
+    /// What is left of the lock. That has a limit, because the earlier leader's clock may have been ahead.
+    fn remaining(self, now: Moment) -> Duration {
+        let millis = u64::try_from(self.wall_ms.saturating_sub(now.wall_ms)).unwrap_or(0);
+        Duration::from_millis(millis).min(LONGEST_LOCK)
     }
 }
 
@@ -67,74 +90,165 @@ impl Queue {
 
     /// Starts the locks that a request has taken with this ticket, and keeps only their records. Their locks are
     /// committed.
-    pub(in crate::share) fn deliver(&mut self, now: Time, ticket: u64, records: &mut Vec<AcquiredRecords>) {
+    pub(in crate::share) fn deliver(
+        &mut self,
+        now: Time,
+        (ticket, duration): (u64, Option<Duration>),
+        records: &mut Vec<AcquiredRecords>,
+    ) {
+        let deadline = now.after(duration.unwrap_or(self.policy.lock_duration));
+
         records.retain(|record| {
             let lock = self.locks.get(&record.offsets.start).copied();
             let lock =
                 lock.filter(|lock| lock.standing == Standing::Undelivered(ticket) && now < lock.deadline);
-            lock.map(|lock| self.renew(now, record.offsets.clone(), lock)).is_some()
+            let lock = lock.map(|lock| Lock { deadline, standing: Standing::Stored, ..lock });
+            lock.map(|lock| self.lock(record.offsets.clone(), lock)).is_some()
         });
+    }
+
+    /// Locks available records of a group without an order, for the group's lock duration or for `own_duration`.
+    pub(super) fn lock_available(
+        &mut self,
+        now: Moment,
+        offsets: Range<Offset>,
+        (owner, delivery_count): (LockOwner, u16),
+        own_duration: Option<Duration>,
+    ) {
+        let duration = own_duration.unwrap_or(self.policy.lock_duration);
+        let lock = Lock {
+            owner,
+            deadline: now.time.after(duration),
+            own_deadline: OwnDeadline::after(now, own_duration),
+            delivery_count,
+            key: None,
+            standing: Standing::Volatile,
+        };
+
+        self.locked += count(&offsets);
+        self.take(&offsets);
+        self.lock(offsets.clone(), lock);
+        if self.policy.local.stores_locks && !owner.is_session() && !duration.is_zero() {
+            self.store_soon(now.time.after(STORE_AFTER.min(duration / 3)), offsets);
+        }
     }
 
     /// Ends the locks of a session. In an ordered group, the next job of a key must not start beside a job that a
     /// disconnected worker is still running, so the locks of a lost session expire instead.
     pub(in crate::share) fn release(&mut self, now: Moment, owner: LockOwner, end: SessionEnd) {
         let has_stopped = end == SessionEnd::Closed || self.order.is_none();
-        self.release_if(now, |lock| lock.owner == owner && (has_stopped || lock.is_undelivered()));
-    }
+        let is_over = |lock: &Lock| lock.owner == owner && (has_stopped || lock.is_undelivered());
+        let over = self.locks.iter().filter(|(_, lock)| is_over(lock));
 
-    /// Stores the locks that the next leader should know. Kafka's clients do not acknowledge at a new leader, so the
-    /// locks of sessions matter only for the order.
-    pub(in crate::share) fn store_locks(&mut self) {
-        self.store_at = None;
-        let is_wanted =
-            |lock: &Lock| self.order.is_some() || self.policy.local.stores_locks && !lock.owner.is_session();
-        let volatile =
-            self.locks.iter().filter(|(_, lock)| lock.standing == Standing::Volatile && is_wanted(lock));
-        let volatile: Vec<_> = volatile.map(|(offsets, lock)| (offsets.clone(), *lock)).collect();
-
-        for (offsets, lock) in volatile {
-            self.locks.insert(offsets.clone(), Lock { standing: Standing::Stored, ..lock });
-            self.store_lock(offsets, Some(lock));
+        for (offsets, lock) in over.map(|(offsets, lock)| (offsets.clone(), *lock)).collect::<Vec<_>>() {
+            self.abandon(now, offsets, lock);
         }
     }
 
-    /// Notes that an owner has taken a volatile lock. One timer serves all locks, so a busy group stores its locks once
-    /// a second, and most short jobs never have a stored lock.
-    pub(super) fn store_soon(&mut self, now: Time, owner: LockOwner) {
-        if self.store_at.is_none() && self.policy.local.stores_locks && !owner.is_session() {
-            self.store_at = Some(now.after(STORE_AFTER.min(self.policy.lock_duration / 3)));
+    /// Ends the first locks whose deadlines have passed.
+    pub(in crate::share) fn expire_locks(&mut self, now: Moment) {
+        for _ in 0..EXPIRED_PER_TICK {
+            let Some((offsets, lock)) = self.locks.first_expired(now.time) else { break };
+            self.expired_locks += if lock.is_undelivered() { 0 } else { count(&offsets) };
+            self.abandon(now, offsets, lock);
+        }
+        self.next_deadline = self.locks.next_deadline();
+    }
+
+    /// Stores all locks that the next leader should know.
+    pub(in crate::share) fn store_locks(&mut self) {
+        self.fresh_locks = vec![ALL];
+        self.store_fresh_locks();
+    }
+
+    /// Stores those of the fresh locks that the next leader should know. Kafka's clients do not acknowledge at a new
+    /// leader, so the locks of sessions matter only for the order.
+    pub(super) fn store_fresh_locks(&mut self) {
+        self.store_at = None;
+
+        for fresh in std::mem::take(&mut self.fresh_locks) {
+            for (offsets, lock) in self.locks.among(&fresh) {
+                let is_wanted =
+                    self.order.is_some() || self.policy.local.stores_locks && !lock.owner.is_session();
+                if is_wanted && lock.standing == Standing::Volatile {
+                    self.locks.insert(offsets.clone(), Lock { standing: Standing::Stored, ..lock });
+                    self.store_lock(offsets, Some(lock));
+                }
+            }
+        }
+    }
+
+    /// Has a volatile lock stored by `time`. One timer serves all locks, so a busy group stores its locks once a
+    /// second, and most short jobs never have a stored lock.
+    fn store_soon(&mut self, time: Time, offsets: Range<Offset>) {
+        self.store_at = Some(self.store_at.map_or(time, |planned| planned.min(time)));
+
+        match self.fresh_locks.last_mut() {
+            Some(last) if last.end == offsets.start => last.end = offsets.end,
+            _ => self.fresh_locks.push(offsets),
         }
     }
 
     /// Has a lock stored, or removed with `None`.
     pub(super) fn store_lock(&mut self, offsets: Range<Offset>, lock: Option<Lock>) {
         self.lock_serial = self.lock_serial.saturating_add(1);
+        let own_deadline = lock.and_then(|lock| lock.own_deadline);
         let lock =
             lock.map(|Lock { owner, delivery_count, key, .. }| StoredLock { owner, delivery_count, key });
-        self.transitions.push(Transition::Lock(LockChange { serial: self.lock_serial, offsets, lock }));
+
+        let change = LockChange { serial: self.lock_serial, offsets, lock };
+        self.transitions.push(match own_deadline {
+            Some(deadline) => Transition::TimedLock(change, deadline),
+            None => Transition::Lock(change),
+        });
     }
 
-    /// Restores the locks of earlier leaders for a full lock duration.
-    pub(super) fn inherit_locks(&mut self, stored: &StoredLocks, now: Time) {
-        let deadline = now.after(self.policy.lock_duration);
+    /// Restores the locks of earlier leaders, until their own deadlines or else for a full lock duration.
+    pub(super) fn inherit_locks(&mut self, stored: &StoredLocks, now: Moment) {
         self.lock_serial = stored.serial;
 
-        for (offsets, &StoredLock { owner, delivery_count, key }) in stored.iter() {
-            self.locked += offsets.end.since(offsets.start);
-            self.take(offsets);
-            self.delayed.remove(offsets);
-            self.lock(
-                offsets.clone(),
-                Lock { owner, deadline, delivery_count, key, standing: Standing::Inherited },
-            );
+        for (offsets, StoredLock { owner, delivery_count, key }, own_deadline) in stored.with_deadlines() {
+            let duration = own_deadline.map_or(self.policy.lock_duration, |own| own.remaining(now));
+            let deadline = now.time.after(duration);
+
+            // A worker that chooses deadlines retries a job by letting its lock expire, and that must count. Only an
+            // ordered group stores a lock before the delivery.
+            let is_counted = own_deadline.is_some() && !self.policy.local.is_ordered;
+            let standing = if is_counted { Standing::Stored } else { Standing::Inherited };
+
+            self.locked += count(&offsets);
+            self.take(&offsets);
+            self.delayed.remove(&offsets);
+            self.lock(offsets, Lock { owner, deadline, own_deadline, delivery_count, key, standing });
         }
     }
 
-    pub(super) fn renew(&mut self, now: Time, offsets: Range<Offset>, lock: Lock) {
-        let standing =
-            if lock.standing == Standing::Volatile { Standing::Volatile } else { Standing::Stored };
-        self.lock(offsets, Lock { deadline: now.after(self.policy.lock_duration), standing, ..lock });
+    /// Lets a lock last from now for the group's lock duration, or for `own_duration`. An own deadline is stored at
+    /// once, because the next leader could not guess it.
+    pub(super) fn renew(
+        &mut self,
+        now: Moment,
+        offsets: Range<Offset>,
+        lock: Lock,
+        own_duration: Option<Duration>,
+    ) {
+        let is_volatile = lock.standing == Standing::Volatile && own_duration.is_none();
+        let own_deadline = OwnDeadline::after(now, own_duration);
+        let renewed = Lock {
+            deadline: now.time.after(own_duration.unwrap_or(self.policy.lock_duration)),
+            own_deadline: own_deadline.map(|own| OwnDeadline { is_resumed: lock.is_resumed(), ..own }),
+            standing: if is_volatile { Standing::Volatile } else { Standing::Stored },
+            ..lock
+        };
+
+        if own_duration == Some(Duration::ZERO) {
+            return self.abandon(now, offsets, renewed);
+        }
+
+        self.lock(offsets.clone(), renewed);
+        if !is_volatile && (own_deadline.is_some() || lock.own_deadline.is_some()) {
+            self.store_lock(offsets, Some(renewed));
+        }
     }
 
     pub(super) fn lock(&mut self, offsets: Range<Offset>, lock: Lock) {

@@ -1,5 +1,6 @@
 //! The records of one share group on the leader: which are available, which are delayed, and who has locked the others.
 
+mod acknowledging;
 mod due;
 mod failures;
 mod holds;
@@ -9,6 +10,7 @@ mod jobs;
 mod limits;
 mod listing;
 mod lock_limit;
+mod lock_table;
 mod locks;
 mod order;
 mod replacements;
@@ -23,7 +25,8 @@ use rangemap::{RangeMap, RangeSet};
 pub(super) use self::install::Installed;
 use self::limits::{Memory, Parked};
 pub(super) use self::listing::Oldest;
-use self::locks::{Lock, Standing};
+use self::lock_table::LockTable;
+use self::locks::Lock;
 use self::order::Order;
 pub(super) use self::order::Signals;
 use self::replacements::Withheld;
@@ -37,9 +40,7 @@ use super::settle::{Cause, Delay, Outcome, Transition};
 use super::states::RecordState;
 use crate::record::{Isolation, Offset};
 use crate::service::PartitionView;
-use crate::service::share::{
-    AcknowledgeType, Acknowledgements, AcquireLimit, Acquired, AcquiredRecords, LockOwner, ShareError,
-};
+use crate::service::share::{AcquireLimit, Acquired, AcquiredRecords, LockOwner};
 
 /// While this many ranges of records wait for the dead-letter topic or the managers, the group acquires nothing. With the limits of
 /// locks and delayed records, that bounds the replicated state.
@@ -56,12 +57,14 @@ pub(super) struct Queue {
     pub(super) policy: SharePolicy,
     /// With the number of failed deliveries. It includes all future records.
     available: RangeMap<Offset, u16>,
-    locks: RangeMap<Offset, Lock>,
+    locks: LockTable,
     /// Their locks have ended, or their timestamps delay them, and the outcome is not committed yet. The value is the
     /// delivery count of the lock, or 0 without a lock.
     settling: RangeMap<Offset, u16>,
     /// Those of `settling` that their timestamps delay.
     scheduling: RangeSet<Offset>,
+    /// Those of `settling` for which a final outcome follows the uncommitted one.
+    overruled: RangeSet<Offset>,
     /// Their delays are committed.
     pub(super) delayed: Delays,
     /// Those of `available` that were delayed, with the time at which they became due.
@@ -103,6 +106,8 @@ pub(super) struct Queue {
     next_deadline: Option<Time>,
     /// When to store the locks of leases.
     store_at: Option<Time>,
+    /// The offsets that leases have locked since locks were last stored. Many of these locks have ended.
+    fresh_locks: Vec<Range<Offset>>,
     /// The serial of the last change that has one. See [`LockChange::serial`](super::LockChange::serial).
     lock_serial: u64,
     /// `None` unless the group delivers in the order of keys.
@@ -119,9 +124,10 @@ impl Queue {
         let mut queue = Self {
             policy,
             available: [(ledger.start()..END, 0)].into_iter().filter(|(all, _)| !all.is_empty()).collect(),
-            locks: RangeMap::new(),
+            locks: LockTable::default(),
             settling: RangeMap::new(),
             scheduling: RangeSet::new(),
+            overruled: RangeSet::new(),
             delayed: ledger.parts().delays.clone(),
             overdue: Delays::default(),
             delaying: 0,
@@ -145,6 +151,7 @@ impl Queue {
             locked: 0,
             next_deadline: None,
             store_at: None,
+            fresh_locks: Vec::new(),
             lock_serial: 0,
             order: None,
             withheld: BTreeMap::new(),
@@ -166,7 +173,7 @@ impl Queue {
         let inherited =
             |wait: Wait| Some(Wait { due_ms: wait.delay().inherited(now.wall_ms).due_ms, ..wait });
         queue.delayed.update(&ALL, Among::Failed, inherited);
-        queue.inherit_locks(ledger.locks(), now.time);
+        queue.inherit_locks(ledger.locks(), now);
         if policy.local.is_ordered {
             queue.begin_order();
         }
@@ -268,7 +275,7 @@ impl Queue {
     }
 
     pub(super) fn locked(&self) -> u64 {
-        self.locks.iter().map(|(offsets, _)| count(offsets)).sum()
+        self.locks.records()
     }
 
     /// Gives up the available and the held records that the log has deleted.
@@ -321,7 +328,7 @@ impl Queue {
     /// ranges between the unsettled ones.
     pub(super) fn acquire(
         &mut self,
-        now: Time,
+        now: Moment,
         owner: LockOwner,
         offer: &Offer,
         limit: AcquireLimit,
@@ -332,7 +339,6 @@ impl Queue {
             return acquired;
         }
 
-        let deadline = now.after(self.policy.lock_duration);
         for (_, runs) in &offer.batches {
             let most = match limit.is_strict || taken >= limit.records {
                 true => limit.records,
@@ -376,13 +382,7 @@ impl Queue {
                     let offsets = start..end.min(start.plus(room));
                     let delivery_count = failures.saturating_add(1);
                     taken += count(&offsets);
-                    self.locked += count(&offsets);
-                    self.take(&offsets);
-                    self.lock(
-                        offsets.clone(),
-                        Lock { owner, deadline, delivery_count, key: None, standing: Standing::Volatile },
-                    );
-                    self.store_soon(now, owner);
+                    self.lock_available(now, offsets.clone(), (owner, delivery_count), limit.lock);
 
                     match acquired.records.last_mut() {
                         Some(last)
@@ -403,74 +403,14 @@ impl Queue {
         acquired
     }
 
-    /// `is_inherited` says that the records were acquired from an earlier leader, who may have committed their acceptance.
-    pub(super) fn acknowledge(
-        &mut self,
-        now: Moment,
-        Acknowledgements { owner, ranges, remarks, .. }: &Acknowledgements,
-        is_inherited: bool,
-    ) -> Result<(), ShareError> {
-        let mut ended = Vec::new();
-        for (offsets, kind) in ranges {
-            if *kind == AcknowledgeType::Renew && !self.policy.is_renew_enabled {
-                return Err(ShareError::RenewDisabled);
-            }
-            let may_repeat = |unlocked: Range<Offset>| {
-                let is_repeated = unlocked.is_empty()
-                    || *kind == AcknowledgeType::Accept
-                        && (self.has_accepted(*owner, &unlocked)
-                            || is_inherited && self.is_settled(&unlocked));
-                if is_repeated { Ok(()) } else { Err(ShareError::LockLost(unlocked.start)) }
-            };
-
-            let mut next = offsets.start;
-            for (locked, lock) in self.locks.overlapping(offsets) {
-                let locked = overlap(locked, offsets);
-                may_repeat(next..locked.start)?;
-                if !lock.is_held_by(*owner, now.time) {
-                    return Err(ShareError::LockLost(locked.start));
-                }
-                next = locked.end;
-                ended.push((locked, *lock, *kind));
-            }
-            may_repeat(next..offsets.end)?;
-        }
-
-        for (offsets, lock, kind) in ended {
-            match kind {
-                AcknowledgeType::Gap => self.unlock(offsets, Outcome::Settled),
-                AcknowledgeType::Accept => {
-                    self.remember(offsets.clone(), Some(*owner));
-                    self.unlock(offsets, Outcome::Settled);
-                }
-                AcknowledgeType::Release => {
-                    self.note_reason(&offsets, remarks.reason.as_deref());
-                    self.fail(now, offsets, lock, remarks.delay);
-                }
-                AcknowledgeType::Postpone => self.postpone(now, offsets, lock, remarks.delay),
-                AcknowledgeType::Return => self.give_back(offsets, lock),
-                AcknowledgeType::Reject => {
-                    let cause = match &remarks.reason {
-                        Some(reason) => Cause::Explained(lock.delivery_count, reason.clone()),
-                        None => Cause::Rejected(lock.delivery_count),
-                    };
-                    self.give_up(offsets, cause);
-                }
-                AcknowledgeType::Renew => self.renew(now.time, offsets, lock),
-            }
-        }
-        Ok(())
-    }
-
     /// Releases the locks that have expired, and ends the delays of records that are due or deleted. Returns
     /// whether there may be new records for a worker.
     pub(super) fn tick(&mut self, now: Moment, log_start: Offset) -> bool {
         if self.next_deadline.is_some_and(|deadline| deadline <= now.time) {
-            self.expired_locks += self.release_if(now, |lock| lock.deadline <= now.time);
-            self.next_deadline = self.locks.iter().map(|(_, lock)| lock.deadline).min();
+            self.expire_locks(now);
         }
         if self.store_at.is_some_and(|time| time <= now.time) {
-            self.store_locks();
+            self.store_fresh_locks();
         }
 
         self.wall_ms = now.wall_ms;
@@ -511,6 +451,8 @@ impl Queue {
                 self.reasons.remove(offsets.clone());
             }
         }
+
+        let overruled = self.overruled.overlaps(&offsets).then(|| offsets.clone());
         match outcome {
             Outcome::Failed(failures) => self.failed(offsets, failures),
             Outcome::Archiving(cause) => self.archiving.insert(offsets, cause),
@@ -524,6 +466,7 @@ impl Queue {
             | Outcome::Cancelled
             | Outcome::Compacted => {}
         }
+        overruled.iter().for_each(|offsets| self.forget_overruled(offsets));
     }
 
     fn failed(&mut self, offsets: Range<Offset>, failures: u16) {
@@ -595,21 +538,5 @@ impl Queue {
         self.has_remembered = true;
         self.remembered_order.push_back(offsets.clone());
         self.remembered.insert(offsets, accepted_by);
-    }
-
-    fn has_accepted(&self, owner: LockOwner, offsets: &Range<Offset>) -> bool {
-        let found = self.remembered.get_key_value(&offsets.start);
-        found.is_some_and(|(accepted, by)| *by == Some(owner) && offsets.end <= accepted.end)
-    }
-
-    /// Whether unlocked records are settled, and as far as it remembers not by this leader.
-    fn is_settled(&self, offsets: &Range<Offset>) -> bool {
-        !(self.available.overlaps(offsets)
-            || self.settling.overlaps(offsets)
-            || self.delayed.overlaps(offsets)
-            || self.held.overlaps(offsets)
-            || self.exhausted.overlaps(offsets)
-            || self.archiving.overlaps(offsets)
-            || self.remembered.overlaps(offsets))
     }
 }

@@ -6,7 +6,6 @@ use std::collections::BTreeMap;
 use std::ops::Range;
 use std::sync::Arc;
 
-use raft_core::Time;
 use tokio::sync::{Mutex, Notify};
 
 use super::locks::{Lock, Standing};
@@ -16,7 +15,9 @@ use crate::service::share::{AcquireLimit, Acquired, AcquiredRecords, LockOwner, 
 use crate::share::bodies::{self, Bodies};
 use crate::share::keys::{KeyHash, Keys};
 use crate::share::ledger::{count, overlap};
+use crate::share::moment::Moment;
 use crate::share::settle::COMMIT_TIMEOUT;
+use crate::share::stored_locks::OwnDeadline;
 use crate::share::turns::Turns;
 
 #[derive(Debug, Default)]
@@ -156,7 +157,7 @@ impl Queue {
     /// [`deliver`](Self::deliver) is called with the same ticket.
     pub(in crate::share) fn acquire_ready(
         &mut self,
-        now: Time,
+        now: Moment,
         (owner, ticket): (LockOwner, u64),
         end: Offset,
         limit: AcquireLimit,
@@ -181,7 +182,8 @@ impl Queue {
             let offsets = offset..offset.plus(1);
             let lock = Lock {
                 owner,
-                deadline: now.after(COMMIT_TIMEOUT),
+                deadline: now.time.after(COMMIT_TIMEOUT),
+                own_deadline: OwnDeadline::after(now, limit.lock),
                 delivery_count: failures.saturating_add(1),
                 key: order.keys.key_at(offset),
                 standing: Standing::Undelivered(ticket),

@@ -172,7 +172,7 @@ fn a_gap_is_a_dropped_job_only_in_a_compacted_topic() {
         let log = CommittedRead { batches: vec![batch(0..1), batch(3..4)], aborted: Vec::new() };
         let mut bench = Bench::with_log(log.clone(), 4, POLICY);
         let offer = Offer::new(offsets(0..4), log, None).unwrap().of_compacted(is_compacted);
-        bench.leader.acquire(bench.now, 7, ANN, &offer, strictly(9));
+        bench.leader.acquire(bench.moment(), 7, ANN, &offer, strictly(9));
         assert_eq!(bench.proposed(), [(1, 3, outcome)]);
     }
 }
@@ -183,7 +183,7 @@ fn a_purge_cancels_waiting_and_delayed_jobs_and_spares_running_and_later_ones() 
     bench.acquire(ANN, 2);
     bench.settle(ANN, 0..1, Release);
 
-    assert_eq!(bench.leader.purge(7, Offset::new(5)), 4);
+    assert_eq!(bench.leader.purge(7, Offset::new(5), Purge::Waiting), 4);
     bench.settle(ANN, 1..2, Accept);
     bench.elect();
     bench.pass(2 * SECOND);

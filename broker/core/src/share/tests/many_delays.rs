@@ -94,7 +94,7 @@ fn a_purge_and_a_retry_of_many_jobs_are_few_changes() {
     assert_eq!(bench.leader.change(7, |queue| queue.make_due(&jobs)), Some(50));
     bench.commit();
 
-    assert_eq!(bench.leader.purge(7, Offset::new(1_000)), 500);
+    assert_eq!(bench.leader.purge(7, Offset::new(1_000), Purge::Waiting), 500);
     assert_eq!(bench.leader.next_settle().map(|settle| settle.changes.len()), Some(2));
     assert!(bench.acknowledge(ANN, 1..2, Accept).is_ok(), "a repeated acceptance is still recognised");
 

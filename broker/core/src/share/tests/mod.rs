@@ -10,6 +10,7 @@ mod locks;
 mod many_delays;
 mod model;
 mod order;
+mod own_locks;
 mod portable;
 mod reading;
 mod replacing;
@@ -27,7 +28,7 @@ use super::*;
 use crate::record::{Isolation, LeaderEpoch, Offset};
 use crate::service::share::AcknowledgeType::{self, *};
 use crate::service::share::{
-    Acknowledgements, AcquireLimit, Acquired, JobQuery, LockOwner, Remarks, SessionEnd, ShareError,
+    Acknowledgements, AcquireLimit, Acquired, JobQuery, LockOwner, Purge, Remarks, SessionEnd, ShareError,
 };
 use crate::service::{CommittedRead, Leadership, PartitionView};
 use crate::testing::sample::{self, Sample};
@@ -75,7 +76,7 @@ fn batch(range: Range<i64>) -> Bytes {
 }
 
 fn strictly(records: u64) -> AcquireLimit {
-    AcquireLimit { records, is_strict: true, bytes: 1 << 20, is_first: true }
+    AcquireLimit { records, is_strict: true, bytes: 1 << 20, is_first: true, lock: None }
 }
 
 /// The first offset, the last one and the delivery count of each range.
@@ -148,7 +149,7 @@ impl Bench {
         };
         let schedule = self.topic_delay.map(|delay| Schedule { delay, wall_ms: self.wall_ms });
         let offer = Offer::new(wanted, self.log.clone(), schedule).expect("whole batches");
-        let acquired = self.leader.acquire(self.now, self.of.group, owner, &offer, limit);
+        let acquired = self.leader.acquire(self.moment(), self.of.group, owner, &offer, limit);
         self.leader.check_invariants();
         Acquired { batches: offer.cut(&acquired.records), ..acquired }
     }
@@ -220,10 +221,12 @@ impl Bench {
     /// Another replica takes over, from a snapshot.
     fn elect(&mut self) {
         self.epoch += 1;
-        let snapshot = postcard::to_allocvec(&(&self.ledger, self.ledger.locks())).expect("bytes");
-        let (ledger, locks) = postcard::from_bytes(&snapshot).expect("a ledger");
+        let snapshot = postcard::to_allocvec(&(&self.ledger, self.ledger.locks(), self.ledger.deadlines()));
+        let snapshot = snapshot.expect("bytes");
+        let (ledger, locks, deadlines) = postcard::from_bytes(&snapshot).expect("a ledger");
         self.ledger = ledger;
         self.ledger.restore_locks(locks).expect("known groups");
+        self.ledger.restore_deadlines(deadlines).expect("known groups");
 
         self.leader = ShareLeader::load(epoch(self.epoch), &self.ledger, self.moment(), |_| self.policy);
     }

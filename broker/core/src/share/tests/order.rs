@@ -58,7 +58,7 @@ impl Bench {
     /// Locks records, without committing their locks.
     fn lock_next(&mut self, owner: LockOwner, records: u64) -> Option<(Acquired, u64)> {
         while self.scan(Purpose::ReadAhead) || self.scan(Purpose::Deliver) {}
-        self.leader.acquire_ready(self.now, (7, owner), &self.view, strictly(records))
+        self.leader.acquire_ready(self.moment(), (7, owner), &self.view, strictly(records))
     }
 
     /// Delivers up to so many records, and returns their offsets.
@@ -66,7 +66,7 @@ impl Bench {
         let locked = self.lock_next(owner, records);
         self.commit();
         let Some((mut acquired, ticket)) = locked else { return Vec::new() };
-        self.leader.change(7, |queue| queue.deliver(self.now, ticket, &mut acquired.records));
+        self.leader.change(7, |queue| queue.deliver(self.now, (ticket, None), &mut acquired.records));
 
         let offsets: Vec<_> = listed(&acquired).into_iter().map(|(offset, ..)| offset).collect();
         let batches =
@@ -131,7 +131,7 @@ fn a_lock_that_was_never_delivered_expires_early_and_does_not_count() {
     bench.commit();
 
     assert_eq!(bench.lock_next(ANN, 1).map(|(acquired, _)| listed(&acquired)), Some(vec![(0, 0, 1)]));
-    bench.leader.change(7, |queue| queue.deliver(bench.now, ticket, &mut late.records));
+    bench.leader.change(7, |queue| queue.deliver(bench.now, (ticket, None), &mut late.records));
     assert_eq!(late.records, []);
 }
 
@@ -198,7 +198,7 @@ fn a_key_continues_when_its_records_are_cancelled_deleted_or_purged() {
     bench.end(ANN, 1, Accept);
     assert_eq!(bench.take(BOB, 9), [4]);
 
-    assert_eq!(bench.leader.purge(7, Offset::new(6)), 1);
+    assert_eq!(bench.leader.purge(7, Offset::new(6), Purge::Waiting), 1);
     bench.end(BOB, 4, Accept);
     assert_eq!(bench.take(BOB, 9), [6]);
 }

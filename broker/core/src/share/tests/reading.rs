@@ -95,6 +95,6 @@ fn a_read_that_began_after_an_available_record_acquires_nothing() {
     let offer = Offer::new(wanted, CommittedRead { batches: vec![batch(4..8)], aborted: Vec::new() }, None)
         .expect("whole");
     bench.settle(ANN, 0..4, Release);
-    assert_eq!(bench.leader.acquire(bench.now, 7, BOB, &offer, strictly(8)), Acquired::default());
+    assert_eq!(bench.leader.acquire(bench.moment(), 7, BOB, &offer, strictly(8)), Acquired::default());
     assert_eq!(bench.acquire(BOB, 8), [(0, 3, 2), (4, 7, 1)]);
 }

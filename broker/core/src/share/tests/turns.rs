@@ -86,7 +86,7 @@ fn a_failed_job_holds_its_key_through_an_election_and_a_purge_and_gets_no_dead_l
     assert_eq!((bench.counts().held, bench.counts().blocked, bench.counts().waiting()), (1, 1, 0));
     assert!(bench.leader.archiving(9).is_empty());
 
-    assert_eq!(bench.leader.purge(7, Offset::new(2)), 1);
+    assert_eq!(bench.leader.purge(7, Offset::new(2), Purge::Waiting), 1);
     bench.counts();
     let queue = bench.leader.queue(bench.of).expect("the group has begun");
     let [key] = &queue.largest_backlogs()[..] else { panic!("one key is held") };

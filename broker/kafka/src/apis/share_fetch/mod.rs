@@ -9,17 +9,18 @@ mod acquiring;
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use broker_core::protocol::tags::{JOB_QUERY_TAG, JOBS_TAG, MERGED_LEASES_TAG};
+use broker_core::protocol::tags::{JOB_QUERY_TAG, JOBS_TAG, LOCK_DURATION_TAG, MERGED_LEASES_TAG};
 use broker_core::record::Offset;
-use broker_core::service::share::{AcquireLimit, Acquired};
+use broker_core::service::PartitionError;
+use broker_core::service::share::{AcquireLimit, Acquired, ShareError, lock_duration_in};
 use bytes::Bytes;
 use kafka_protocol::messages::share_fetch_response::{
     AcquiredRecords, LeaderIdAndEpoch, NodeEndpoint, PartitionData, ShareFetchResponse,
     ShareFetchableTopicResponse,
 };
 use kafka_protocol::messages::{ApiKey, ShareFetchRequest};
-use manager_metadata::TopicId;
 use manager_metadata::access::{Operation, QuotaKind};
+use manager_metadata::{FeatureLevel, TopicId};
 use tokio::time::Instant;
 
 use self::acquiring::{Acquiring, Slot};
@@ -124,6 +125,7 @@ async fn fetch(
         is_strict: *mode == RECORD_LIMIT || consumer.session.is_none() || group_limit.is_some(),
         bytes: usize::try_from(request.max_bytes).unwrap_or(0).min(most).min(MAX_BYTES),
         is_first: true,
+        lock: if consumer.session.is_none() { own_lock_duration(call, request)? } else { None },
     };
 
     named.retain(|named| !named.batches.is_empty());
@@ -149,11 +151,23 @@ async fn fetch(
     let bytes = slots.iter().map(|slot| count(call, slot)).sum();
     let throttled = quota.map_or(Duration::ZERO, |quota| quota.take(bytes));
     let jobs = listed_jobs(request, &slots).filter(|_| consumer.session.is_none());
+    let lock_ms = limit.lock.map_or_else(|| lock_timeout_ms(call, &consumer), |lock| lock.as_millis() as i32);
     let mut response = response(call, &consumer, slots, acknowledged)
-        .with_acquisition_lock_timeout_ms(lock_timeout_ms(call, &consumer))
+        .with_acquisition_lock_timeout_ms(lock_ms)
         .with_throttle_time_ms(throttled.as_millis().try_into().unwrap_or(i32::MAX));
     response.unknown_tagged_fields.extend(jobs.map(|jobs| (JOBS_TAG, jobs)));
     Ok((response, memory))
+}
+
+/// The duration that a lease has chosen for its locks.
+fn own_lock_duration(call: &Call<'_>, request: &ShareFetchRequest) -> Result<Option<Duration>, Failure> {
+    let Some(value) = request.unknown_tagged_fields.get(&LOCK_DURATION_TAG) else { return Ok(None) };
+
+    // The gateway has checked the level, but its broker may have heard of it first.
+    if call.backend().feature_level() < FeatureLevel::HELD_JOBS {
+        return Err(ShareError::from(PartitionError::NotReady).into());
+    }
+    lock_duration_in(value).map(Some).ok_or_else(|| Failure::invalid("invalid lock duration"))
 }
 
 /// The unfinished jobs as JSON, if the request asks for them in its only partition.
