@@ -327,6 +327,9 @@ impl Command {
                 let (name, level) = Self::from(edit.clone()).describe();
                 (name, level.max(author.level()))
             }
+            Self::ChangeAccess(AccessChange::AddKey { .. } | AccessChange::RemoveKey { .. }) => {
+                ("use access keys", FeatureLevel::ACCESS_KEYS)
+            }
             Self::ChangeAccess(change) if change.has_long_name() => {
                 ("use a user name above 255 bytes", FeatureLevel::LONG_NAMES)
             }

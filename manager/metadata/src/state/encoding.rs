@@ -51,8 +51,9 @@ pub enum DecodeError {
 
 /// The state at level 1, after the level itself. From level 2 on, [`Access`] follows it, from level 3 on
 /// [`LastRecovery`], from level 5 on [`DynamicConfigs`] and [`Assignments`], from level 6 on the held topics, from
-/// level 9 on the groups, from level 10 on [`ClusterConfigs`], from level 11 on the timeline, and from level 13 on
-/// the moves with the demotions, and then the listeners. Empty parts of level 13 are left out at the end.
+/// level 9 on the groups, from level 10 on [`ClusterConfigs`], from level 11 on the timeline, from level 13 on
+/// the moves with the demotions and then the listeners, and from level 14 on the access keys. Empty parts of levels 13
+/// and 14 are left out at the end.
 #[derive(Serialize, Deserialize)]
 struct State {
     managers: Vec<(NodeId, FeatureLevel)>,
@@ -105,7 +106,8 @@ impl Metadata {
             changed_at: self.changed_at,
         };
         let moves: BTreeMap<_, _> = self.moves.iter().collect();
-        let has_listeners = !self.listeners.is_empty();
+        let has_keys = !self.access.keys.is_empty();
+        let has_listeners = !self.listeners.is_empty() || has_keys;
         let has_moves = !moves.is_empty() || !self.demotions.is_empty() || has_listeners;
         let parts = [
             (FeatureLevel::FIRST, to_bytes(&(self.level, state))),
@@ -123,6 +125,10 @@ impl Metadata {
             (
                 FeatureLevel::LISTENERS,
                 if has_listeners { to_bytes(&*self.listeners) } else { Default::default() },
+            ),
+            (
+                FeatureLevel::ACCESS_KEYS,
+                if has_keys { to_bytes(&self.access.keys) } else { Default::default() },
             ),
         ];
         let parts = parts.iter().filter(|(since, _)| *since <= self.level);
@@ -202,7 +208,8 @@ impl State {
         let timeline = added.take(FeatureLevel::TIMELINES)?;
         let (moves, demotions): (BTreeMap<GroupId, Replicas>, _) =
             added.take_optional(FeatureLevel::MOVES)?;
-        let listeners = added.take_optional(FeatureLevel::LISTENERS).filter(|_| added.rest.is_empty())?;
+        let listeners = added.take_optional(FeatureLevel::LISTENERS)?;
+        access.keys = added.take_optional(FeatureLevel::ACCESS_KEYS).filter(|_| added.rest.is_empty())?;
         access.policy = Policy::of(&cluster);
         let founders = self.founders;
         let topics = self.topics.into_iter().map(|topic| topic.restore(&founders, &cluster).map(Arc::new));

@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use super::access::Access;
+use super::access::{Access, MAX_KEYS_PER_USER};
 use super::level::FeatureLevel;
 use super::metadata::Metadata;
 use super::model::{Partition, Topic};
@@ -92,6 +92,13 @@ impl Metadata {
             "the first level has no users",
         )?;
         rule(!access.is_on || !access.superusers.is_empty(), "a superuser can let everyone in again")?;
+        for key in access.keys.iter() {
+            rule(access.has_password(&key.user), "an access key belongs to a user with a password")?;
+            rule(
+                access.keys.ids_of(&key.user).len() <= MAX_KEYS_PER_USER,
+                "a user's access keys have a bound",
+            )?;
+        }
         let mut credentials = access.credentials();
         rule(
             credentials.all(|(_, mechanism, credential)| {

@@ -79,6 +79,9 @@ impl FeatureLevel {
     /// Adds held jobs, a million delayed jobs in a partition, and deduplication ids that follow their job.
     pub const HELD_JOBS: Self = Self::LONG_NAMES;
 
+    /// Adds access keys.
+    pub const ACCESS_KEYS: Self = Self::LONG_NAMES;
+
     /// The highest level that this program knows.
     pub const NEWEST: Self = Self::LONG_NAMES;
 

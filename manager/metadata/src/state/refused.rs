@@ -6,7 +6,7 @@
 use raft_core::{DiskId, GroupId, NodeId};
 use serde::{Deserialize, Serialize};
 
-use super::access::{Mechanism, UserName};
+use super::access::{KeyId, MAX_KEYS_PER_USER, Mechanism, UserName};
 use super::level::FeatureLevel;
 use super::names::{BrokerId, TopicId, TopicName, TopicRef};
 use super::settings::SettingError;
@@ -380,6 +380,32 @@ pub enum AccessRefused {
     /// The user is a superuser, and the one who asks is none.
     #[error("only a superuser may change the password of a superuser")]
     Superuser,
+    /// The access key belongs to a superuser, and the one who asks is none.
+    #[error("only a superuser may create or delete an access key of a superuser")]
+    SuperuserKey,
+    /// The owner of a new access key has no password.
+    #[error("there is no user '{user}': first create the user with `flotilla user create`")]
+    NoUser {
+        /// The user.
+        user: UserName,
+    },
+    /// No access key has this id.
+    #[error("there is no access key {id}: `flotilla user key list` shows all keys")]
+    NoKey {
+        /// The id.
+        id: KeyId,
+    },
+    /// Another access key has the id of the new key.
+    #[error("another access key has the generated id: try again")]
+    KeyExists,
+    /// The user has as many access keys as possible.
+    #[error(
+        "user '{user}' already has {MAX_KEYS_PER_USER} access keys: first delete a key with `flotilla user key delete`"
+    )]
+    TooManyKeys {
+        /// The user.
+        user: UserName,
+    },
 }
 
 /// "1 partition" or "2 partitions".

@@ -3,6 +3,7 @@
 
 mod acl_set;
 mod acls;
+mod keys;
 mod policy;
 mod principals;
 mod quotas;
@@ -18,6 +19,7 @@ use self::acl_set::AclSet;
 pub(super) use self::policy::Policy;
 
 pub use acls::{AclBinding, Effect, MAX_RESOURCE_BYTES, Operation, Pattern, PatternError, Resource, Who};
+pub use keys::{AccessKey, AccessKeys, KeyId, KeyIdError, KeySecret, MAX_KEYS_PER_USER};
 pub use policy::{FIRST_CLUSTER_ACL, ONLY_SUPERUSERS};
 pub use principals::{Mismatch, NoUser, PrincipalRules, RuleError, is_subject};
 pub use quotas::{
@@ -38,6 +40,9 @@ pub struct Access {
     pub(super) superusers: RedBlackTreeSetSync<UserName>,
     pub(super) rules: AclSet,
     pub(super) quotas: RedBlackTreeMapSync<(QuotaEntity, QuotaKind), ByteRate>,
+    /// The encoded metadata has the keys in a part of their own.
+    #[serde(skip)]
+    pub(super) keys: AccessKeys,
     /// Derived from the cluster configs.
     #[serde(skip)]
     pub(super) policy: Policy,
@@ -46,7 +51,7 @@ pub struct Access {
 /// A change of users or their rights. It has a bound, because a command has one.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum AccessChange {
-    /// Gives a user a password, or takes it away.
+    /// Gives a user a password, or takes it away. The user's access keys are deleted with the last password.
     Password {
         /// The user.
         user: UserName,
@@ -82,6 +87,20 @@ pub enum AccessChange {
         /// What it is checked with. `None` takes the password away.
         credential: Option<ScramCredential>,
     },
+    /// Adds an access key for a user who has a password.
+    AddKey {
+        /// The key.
+        key: AccessKey,
+        /// Whether a superuser asks. Otherwise, a key of a superuser is refused.
+        is_by_superuser: bool,
+    },
+    /// Deletes an access key.
+    RemoveKey {
+        /// The key.
+        id: KeyId,
+        /// Whether a superuser asks. Otherwise, a key of a superuser is refused.
+        is_by_superuser: bool,
+    },
 }
 
 impl AccessChange {
@@ -99,7 +118,8 @@ impl AccessChange {
                 | QuotaEntity::UserAndClient(EntityName::Exactly(user), _) => user.is_long(),
                 _ => false,
             }),
-            Self::Required(_) => false,
+            Self::AddKey { key, .. } => key.user.is_long(),
+            Self::Required(_) | Self::RemoveKey { .. } => false,
         }
     }
 }
@@ -118,6 +138,16 @@ impl Access {
     /// All credentials, sorted by user.
     pub fn credentials(&self) -> impl Iterator<Item = (&UserName, Mechanism, &ScramCredential)> {
         self.credentials.iter().map(|((user, mechanism), credential)| (user, *mechanism, credential))
+    }
+
+    /// Whether a user has a password for any mechanism.
+    pub fn has_password(&self, user: &UserName) -> bool {
+        Mechanism::ALL.into_iter().any(|mechanism| self.credential(user, mechanism).is_some())
+    }
+
+    /// The access keys of all users.
+    pub fn keys(&self) -> &AccessKeys {
+        &self.keys
     }
 
     /// The users that may do everything, sorted.

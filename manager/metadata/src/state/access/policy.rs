@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use super::principals::{Mismatch, PrincipalRules, is_subject};
-use super::{Access, AclBinding, Mechanism, Operation, Resource, UserName};
+use super::{Access, AclBinding, Operation, Resource, UserName};
 use crate::state::configs::cluster::access::{ALLOW_EVERYONE, MAX_REAUTH_MS, PRINCIPAL_MAPPING_RULES};
 use crate::state::configs::group_table::{DEAD_LETTER_COPY_ENABLE, DEAD_LETTER_TOPIC, dead_letter_topic};
 use crate::state::configs::{Author, ClusterConfigs};
@@ -49,9 +49,7 @@ impl Access {
 
     /// Why no client can have this name, if the name has the form of a certificate's subject.
     pub fn mismatch(&self, user: &UserName) -> Option<Mismatch> {
-        let has_password =
-            || Mechanism::ALL.iter().any(|mechanism| self.credential(user, *mechanism).is_some());
-        if !is_subject(user.as_str()) || has_password() {
+        if !is_subject(user.as_str()) || self.has_password(user) {
             return None;
         }
 

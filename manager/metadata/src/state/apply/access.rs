@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use raft_core::LogIndex;
 
-use crate::state::access::{Access, AccessChange, QuotaChange};
+use crate::state::access::{Access, AccessChange, MAX_KEYS_PER_USER, QuotaChange, UserName};
 use crate::state::entries::Entries;
 use crate::state::level::FeatureLevel;
 use crate::state::metadata::Metadata;
@@ -53,6 +53,9 @@ impl Access {
                 if !self.credentials.remove_mut(&(user.clone(), mechanism)) {
                     return Err(AccessRefused::NoCredential { user, mechanism });
                 }
+                if !self.has_password(&user) {
+                    self.keys.ids_of(&user).into_iter().for_each(|id| self.keys.remove(id));
+                }
                 true
             }
             AccessChange::OrdinaryPassword { user, .. } if self.superusers.contains(&user) => {
@@ -84,6 +87,36 @@ impl Access {
                 }
                 named.iter().any(|key| self.quotas.get(key) != before.quotas.get(key))
             }
+            AccessChange::AddKey { key, .. } if self.keys.get(key.id) == Some(&key) => false,
+            AccessChange::AddKey { key, is_by_superuser } => {
+                self.check_key_owner(&key.user, is_by_superuser)?;
+                if self.keys.get(key.id).is_some() {
+                    return Err(AccessRefused::KeyExists);
+                }
+                if self.keys.ids_of(&key.user).len() >= MAX_KEYS_PER_USER {
+                    return Err(AccessRefused::TooManyKeys { user: key.user });
+                }
+
+                self.keys.insert(key);
+                true
+            }
+            AccessChange::RemoveKey { id, is_by_superuser } => {
+                let key = before.keys.get(id).ok_or(AccessRefused::NoKey { id })?;
+                self.check_key_owner(&key.user, is_by_superuser)?;
+
+                self.keys.remove(id);
+                true
+            }
         })
+    }
+
+    fn check_key_owner(&self, user: &UserName, is_by_superuser: bool) -> Result<(), AccessRefused> {
+        if self.superusers.contains(user) && !is_by_superuser {
+            return Err(AccessRefused::SuperuserKey);
+        }
+        if !self.has_password(user) {
+            return Err(AccessRefused::NoUser { user: user.clone() });
+        }
+        Ok(())
     }
 }

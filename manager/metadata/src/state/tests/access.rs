@@ -9,15 +9,15 @@ use crate::state::access::{
     Pattern, QuotaChange, QuotaEntity, QuotaKind, Resource, ScramCredential, UserName, Who,
 };
 
-fn user(name: &str) -> UserName {
+pub(super) fn user(name: &str) -> UserName {
     UserName::new(name).unwrap()
 }
 
-fn credential(byte: u8) -> ScramCredential {
+pub(super) fn credential(byte: u8) -> ScramCredential {
     ScramCredential::new(Mechanism::ScramSha256, vec![byte; 8], 4096, vec![1; 32], vec![2; 32]).unwrap()
 }
 
-fn set_credential(name: &str, credential: Option<ScramCredential>) -> Command {
+pub(super) fn set_credential(name: &str, credential: Option<ScramCredential>) -> Command {
     Command::ChangeAccess(AccessChange::Password {
         user: user(name),
         mechanism: Mechanism::ScramSha256,
@@ -25,7 +25,7 @@ fn set_credential(name: &str, credential: Option<ScramCredential>) -> Command {
     })
 }
 
-fn set_superuser(name: &str, is_superuser: bool) -> Command {
+pub(super) fn set_superuser(name: &str, is_superuser: bool) -> Command {
     Command::ChangeAccess(AccessChange::Superuser { user: user(name), is_superuser })
 }
 
@@ -62,7 +62,7 @@ fn second() -> Metadata {
     at_level(FeatureLevel::ACCESS)
 }
 
-fn at_level(level: FeatureLevel) -> Metadata {
+pub(super) fn at_level(level: FeatureLevel) -> Metadata {
     let manager = NodeId::new(101);
     apply_all(&[
         Command::RegisterManager { manager, knows: level },
@@ -70,7 +70,7 @@ fn at_level(level: FeatureLevel) -> Metadata {
     ])
 }
 
-fn refusal(metadata: &Metadata, command: Command) -> AccessRefused {
+pub(super) fn refusal(metadata: &Metadata, command: Command) -> AccessRefused {
     match refuse(metadata, command) {
         Response::ChangeAccess(Err(refused)) => refused,
         response => panic!("{response:?}"),

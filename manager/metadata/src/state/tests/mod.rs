@@ -1,6 +1,7 @@
 //! Every command and every refusal, and the invariants after any sequence of commands.
 
 mod access;
+mod access_keys;
 mod assignments;
 mod cluster_configs;
 mod configs;
