@@ -16,12 +16,13 @@ const forceChoice = () =>
 /** Returns what it has done, in words. @param {string} topic @param {Record<string, string>} parameters */
 async function send(topic, parameters) {
   const target = `${path`/topics/${topic}/redrive`}?${new URLSearchParams(parameters)}`;
-  const { redriven, missing, uncertain, remaining, delay_ms } = await data(target, { method: "POST" });
+  const { redriven, missing, uncertain, running, remaining, delay_ms } = await data(target, { method: "POST" });
   return [
     `Redrove ${count(redriven, "job")}.`,
     delay_ms ? ` The topic delays jobs by ${duration(delay_ms)}.` : "",
     missing ? ` ${count(missing, "dead letter")} could not be redriven: the job was deleted and no copy exists.` : "",
     uncertain ? ` Kept ${count(uncertain, "dead letter")} whose job cannot be verified: redrive each separately.` : "",
+    running ? ` Kept ${count(running, "dead letter")} that workers of the dead-letter queue have received.` : "",
     remaining ? ` ${number(remaining)} to go: redrive again.` : "",
   ].join("");
 }

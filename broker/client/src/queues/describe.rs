@@ -147,7 +147,7 @@ impl Client {
     }
 
     /// Whether a share group of this name has a start in the topic.
-    pub(super) async fn share_group_reads(&self, group: &str, topic: &str) -> Result<bool, Error> {
+    pub(crate) async fn share_group_reads(&self, group: &str, topic: &str) -> Result<bool, Error> {
         let is_shared = self.describe_group(group).await?.is_some_and(|it| it.group_type == GroupType::Share);
         Ok(is_shared && self.group_offsets(group, GroupType::Share).await?.reads(topic))
     }

@@ -261,7 +261,7 @@ impl Topic {
     }
 
     /// Asks the leader for the unfinished records from an offset on.
-    pub(super) async fn unfinished(
+    pub(crate) async fn unfinished(
         mut self,
         group: &str,
         topic_id: Uuid,

@@ -110,6 +110,15 @@ impl Mailbox {
         Ok(best)
     }
 
+    /// The letters that await a redrive, and that no worker of the dead-letter queue has.
+    pub(super) async fn idle_letters(&self) -> Result<Vec<LetterId>, RedriveError> {
+        let mut letters = Vec::new();
+        self.search(Among::Awaiting, None, |at, _| letters.push(at)).await?;
+
+        letters.retain(|at| !self.slots[&at.partition].unfinished.is_running(at.offset));
+        Ok(letters)
+    }
+
     async fn search(
         &self,
         among: Among,
@@ -169,6 +178,7 @@ impl Client {
             let mut redrive = self.plan_redrive(RedriveRequest { letter: Some(letter), ..wanted }).await?;
             while redrive.step(u64::MAX).await? {}
 
+            counts.running += redrive.counts().running;
             counts.redriven += redrive.counts().redriven;
             counts.delay_ms = redrive.counts().delay_ms;
         }

@@ -13,6 +13,7 @@ use super::cursor::Cursor;
 use super::index::OwnerKey;
 use super::letter::Envelope;
 use super::mailbox::{bounds_of, committed_in};
+use super::queued::Unfinished;
 use super::read::PLAIN_BYTES;
 use super::shared::SharedIndex;
 use super::{RedriveError, position_group};
@@ -173,11 +174,19 @@ pub(super) async fn count(
         bounds = until(deadline, bounds_of(letters)).await?;
     }
 
+    let is_queue = until(deadline, letters.client.is_dead_letter_queue(owner.group, letters.name())).await?;
     let key = OwnerKey::of(owner.group, owner.topic);
     let mut total = Awaiting::NONE;
     let mut failure = None;
     for (partition, bounds) in bounds.into_iter().filter(|(_, bounds)| bounds.end > 0) {
-        let pending = Cursor::within(bounds, committed.get(&partition)).pending(&(0..bounds.end));
+        let mut cursor = Cursor::within(bounds, committed.get(&partition));
+        if is_queue {
+            let unfinished =
+                until(deadline, Unfinished::of(letters, partition, bounds.start..bounds.end)).await?;
+            unfinished.apply_to(&mut cursor, bounds.end);
+        }
+
+        let pending = cursor.pending(&(0..bounds.end));
         let index = letters.client.redrives.index(letters.name(), letters.id(), partition);
         index.update(|index| index.forget_before(bounds.start));
 

@@ -1,4 +1,5 @@
-//! Discards failed jobs: moves the redrive position past their dead letters, and sends nothing.
+//! Discards failed jobs: moves the redrive position past their dead letters, or finishes those in their
+//! dead-letter queue. It sends nothing.
 
 use tokio::sync::OwnedMutexGuard;
 use tokio::time::Instant;
@@ -6,18 +7,21 @@ use tokio::time::Instant;
 use super::count::{READ_WITHIN, count, timed_out};
 use super::mailbox::Mailbox;
 use super::plan::check_awaits;
-use super::{Awaiting, LetterId, LetterOwner, RedriveError, position_group};
+use super::{Awaiting, LetterId, LetterOwner, RedriveError, position_group, queued};
 use crate::client::Client;
 
 /// The failed jobs that [`Client::plan_discard`] has selected. Jobs that fail later are not among them.
 pub struct Discard {
     mailbox: Mailbox,
     jobs: Awaiting,
+    /// The letters to finish, if the dead-letter topic is a queue.
+    queued: Vec<LetterId>,
     _turn: OwnedMutexGuard<()>,
 }
 
 impl Client {
-    /// Selects one dead letter, or all that await a redrive. Nothing changes until [`Discard::commit`].
+    /// Selects one dead letter, or all that await a redrive, except those that a worker of the dead-letter queue has.
+    /// Nothing changes until [`Discard::commit`].
     ///
     /// # Errors
     /// If the letters cannot be read, or `letter` does not await a redrive.
@@ -30,8 +34,19 @@ impl Client {
         let turn = self.redrives.lock_position(&position_group(group, topic)).await;
         let mut mailbox = self.mailbox(group, topic).await?;
 
-        let jobs = if let Some(letter) = letter {
+        if let Some(letter) = letter {
             check_awaits(&mailbox, letter).await?;
+        }
+        if mailbox.is_queue {
+            let queued = match letter {
+                Some(letter) => vec![letter],
+                None => mailbox.idle_letters().await?,
+            };
+            let jobs = Awaiting { letters: queued.len() as u64, is_complete: true };
+            return Ok(Discard { mailbox, jobs, queued, _turn: turn });
+        }
+
+        let jobs = if let Some(letter) = letter {
             mailbox.slots.retain(|partition, _| *partition == letter.partition);
             Awaiting { letters: 1, is_complete: true }
         } else {
@@ -44,7 +59,7 @@ impl Client {
         for slot in mailbox.slots.values_mut() {
             slot.cursor.finish(letter.map_or(0..slot.bounds.end, |it| it.offset..it.offset + 1));
         }
-        Ok(Discard { mailbox, jobs, _turn: turn })
+        Ok(Discard { mailbox, jobs, queued: Vec::new(), _turn: turn })
     }
 }
 
@@ -57,9 +72,11 @@ impl Discard {
     /// Discards the jobs, and returns their number. The dead letters remain in their topic until they expire.
     ///
     /// # Errors
-    /// If the position cannot be committed.
+    /// If the position cannot be committed, or a letter cannot be finished in its queue.
     pub async fn commit(mut self) -> Result<Awaiting, RedriveError> {
-        if self.jobs != Awaiting::NONE {
+        if self.mailbox.is_queue {
+            queued::finish(&self.mailbox.letters, &self.queued).await?;
+        } else if self.jobs != Awaiting::NONE {
             self.mailbox.commit_until_kept().await?;
         }
         Ok(self.jobs)

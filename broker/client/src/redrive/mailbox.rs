@@ -12,6 +12,7 @@ use uuid::Uuid;
 
 use super::cursor::Cursor;
 use super::letter::{JobSource, Letter};
+use super::queued::Unfinished;
 use super::read::read;
 use super::{RedriveError, check_names, position_group};
 use crate::admin::{ConfigEntry, Detail};
@@ -27,6 +28,8 @@ pub struct Mailbox {
     pub(super) group: String,
     pub(super) position_group: String,
     pub(super) letters: Topic,
+    /// Whether `letters` is the topic of a queue. The cursors then include what that queue has finished.
+    pub(super) is_queue: bool,
     pub(super) jobs: Topic,
     /// The id of `jobs`, and that of the topic from which a link or a restore has filled it at the same offsets.
     pub(super) job_topic_ids: Vec<Uuid>,
@@ -40,6 +43,8 @@ pub(super) struct Slot {
     pub(super) cursor: Cursor,
     /// The last commit that this client has read or made.
     pub(super) committed: Option<Position>,
+    /// Empty unless the topic is a queue.
+    pub(super) unfinished: Unfinished,
 }
 
 pub(super) fn value<'a>(configs: &'a [ConfigEntry], wanted: &ConfigDef) -> &'a str {
@@ -92,19 +97,22 @@ impl Client {
         // In this order, no commit is beyond the bounds because of a redrive that runs meanwhile.
         let position_group = position_group(group, topic);
         let mut committed = committed_in(&letters, &position_group).await?;
-        let slots = bounds_of(&letters).await?.into_iter().map(|(partition, bounds)| {
-            let committed = committed.remove(&partition);
-            (partition, Slot { bounds, cursor: Cursor::within(bounds, committed.as_ref()), committed })
-        });
+        let is_queue = self.is_dead_letter_queue(group, &name).await?;
 
-        Ok(Mailbox {
-            group: group.to_owned(),
-            position_group,
-            slots: slots.collect(),
-            letters,
-            jobs,
-            job_topic_ids,
-        })
+        let mut slots = BTreeMap::new();
+        for (partition, bounds) in bounds_of(&letters).await? {
+            let committed = committed.remove(&partition);
+            let cursor = Cursor::within(bounds, committed.as_ref());
+            let mut slot = Slot { bounds, cursor, committed, unfinished: Unfinished::default() };
+
+            if is_queue {
+                slot.unfinished = Unfinished::of(&letters, partition, bounds.start..bounds.end).await?;
+                slot.unfinished.apply_to(&mut slot.cursor, bounds.end);
+            }
+            slots.insert(partition, slot);
+        }
+
+        Ok(Mailbox { group: group.to_owned(), position_group, slots, letters, is_queue, jobs, job_topic_ids })
     }
 }
 

@@ -9,6 +9,7 @@
 //! - `discard`: commits without sending.
 //! - `count`, `list`: the letters that await a redrive.
 //! - `by_id`: finds, redrives and discards the letters of jobs with given ids.
+//! - `queued`: replaces the position if the dead-letter topic is itself a queue.
 //! - `shared`: what the clones of a client keep between calls.
 
 mod by_id;
@@ -22,6 +23,7 @@ mod list;
 mod mailbox;
 mod outbox;
 mod plan;
+mod queued;
 mod read;
 mod shared;
 mod steps;
@@ -125,6 +127,8 @@ pub struct RedriveCounts {
     pub missing: u64,
     /// They have no copy, and do not prove that the record at their job's offset is that job. They still await a redrive.
     pub uncertain: u64,
+    /// A worker of the dead-letter queue has them. They still await a redrive.
+    pub running: u64,
     /// They are repeats, or belong to another group or topic.
     pub skipped: u64,
     /// The offsets that are not read yet, up to the end that the dead-letter topic had at first.
@@ -170,6 +174,15 @@ pub enum RedriveError {
     JobHeld { job: JobId },
     #[error("the dead-letter topic '{topic}' is too large to be searched in time: use the command line")]
     SearchTimedOut { topic: String },
+    #[error(
+        "a worker of the dead-letter queue '{queue}' has the dead letter at {letter}: try again when its lock has ended"
+    )]
+    LetterRunning { queue: String, letter: LetterId },
+    #[error(
+        "job {job} is still in the dead-letter queue '{queue}' ({why}). If the job was redriven, remove it with \
+         `flotilla queue cancel {queue} {job}`"
+    )]
+    NotFinished { queue: String, job: JobId, why: String },
     #[error("the dead letter at {letter} was already redriven or discarded")]
     AlreadyRedriven { letter: LetterId },
     #[error(

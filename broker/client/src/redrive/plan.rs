@@ -114,6 +114,12 @@ pub(super) async fn check_awaits(mailbox: &Mailbox, letter: LetterId) -> Result<
     if slot.cursor.pending(&(offset..offset + 1)).is_empty() {
         return Err(RedriveError::AlreadyRedriven { letter });
     }
+    if slot.unfinished.is_running(offset) {
+        return Err(RedriveError::LetterRunning { queue: mailbox.dead_letter_topic().to_owned(), letter });
+    }
+    if mailbox.is_queue {
+        return Ok(());
+    }
 
     let mut after = slot.cursor.clone();
     after.finish(offset..offset + 1);

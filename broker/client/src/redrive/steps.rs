@@ -8,6 +8,7 @@ use tokio::sync::OwnedMutexGuard;
 use super::letter::{JobSource, Letter};
 use super::mailbox::Mailbox;
 use super::outbox::Outbox;
+use super::queued::{self, Unfinished};
 use super::{LetterId, RedriveCounts, RedriveError, RedriveRequest};
 
 /// The most letters of one step, and how many jobs a redrive remembers to skip their repeats.
@@ -81,7 +82,7 @@ impl Redrive {
     /// # Errors
     /// Take no further step then. The next redrive repeats the letters of this one.
     pub async fn step(&mut self, most: u64) -> Result<bool, RedriveError> {
-        // Uncertain letters do not count, because every redrive reads them again.
+        // Uncertain and running letters do not count, because every redrive reads them again.
         let mut counts = self.counts;
         let most = most.saturating_sub(counts.redriven + counts.missing + counts.skipped).min(STEP_LETTERS);
         let Some((partition, pending)) = self.pending().find(|(_, pending)| most > 0 && !pending.is_empty())
@@ -90,14 +91,26 @@ impl Redrive {
         };
 
         // Without the right to commit, each attempt would send the same jobs.
-        if !std::mem::replace(&mut self.has_begun, true) {
+        if !std::mem::replace(&mut self.has_begun, true) && !self.mailbox.is_queue {
             self.mailbox.commit(true).await?;
         }
 
         let first = pending[0].start;
         let wanted = pending.into_iter().flatten().take(most as usize).collect();
-        let found = self.mailbox.read_letters(partition, wanted).await?;
+        let mut found = self.mailbox.read_letters(partition, wanted).await?;
         counts.skipped += found.others;
+
+        // The workers of a dead-letter queue may have taken letters since the redrive was planned.
+        if self.mailbox.is_queue {
+            let unfinished = Unfinished::of(&self.mailbox.letters, partition, first..found.end).await?;
+            found.letters.retain(|letter| {
+                let offset = letter.content.offset.as_i64();
+                counts.running += u64::from(unfinished.is_running(offset));
+                unfinished.contains(offset) && !unfinished.is_running(offset)
+            });
+        }
+
+        let offsets: Vec<_> = found.letters.iter().map(|letter| letter.content.offset.as_i64()).collect();
         let mut uncertain = Vec::new();
         for letters in runs(found.letters, self.outbox.is_ordered) {
             uncertain.extend(self.send(letters, &mut counts).await?);
@@ -106,9 +119,13 @@ impl Redrive {
 
         if let Some(slot) = self.mailbox.slots.get_mut(&partition) {
             slot.cursor.finish(first..found.end);
-            uncertain.into_iter().for_each(|offset| slot.cursor.reopen(offset..offset + 1));
+            uncertain.iter().for_each(|&offset| slot.cursor.reopen(offset..offset + 1));
         }
-        if self.single.is_some() {
+        if self.mailbox.is_queue {
+            let done = offsets.into_iter().filter(|offset| !uncertain.contains(offset));
+            let done: Vec<_> = done.map(|offset| LetterId { partition, offset }).collect();
+            queued::finish(&self.mailbox.letters, &done).await?;
+        } else if self.single.is_some() {
             self.mailbox.commit_until_kept().await?;
         } else {
             self.mailbox.commit(false).await?;

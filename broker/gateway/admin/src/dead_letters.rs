@@ -65,6 +65,21 @@ impl Admin {
         self.check(principal, Operation::Read, Resource::Topic(&letters))
     }
 
+    /// Checks the right to redrive or discard a group's dead letters, which finishes them in a dead-letter queue.
+    pub(crate) async fn check_letter_remover(
+        &self,
+        principal: &Principal,
+        group: &str,
+    ) -> Result<(), HttpError> {
+        self.check_letter_reader(principal, group)?;
+
+        let Some(letters) = self.dead_letter_topic(group) else { return Ok(()) };
+        if self.client.is_dead_letter_queue(group, &letters).await? {
+            self.check(principal, Operation::Read, Resource::Group(&letters))?;
+        }
+        Ok(())
+    }
+
     /// The counts of the share groups in a list.
     pub(crate) async fn awaiting_in(&self, groups: &[(GroupSummary, GroupLag)]) -> AwaitingCounts {
         let mut pairs = Vec::new();
@@ -143,7 +158,7 @@ pub(crate) async fn discard(
 
     gateway.check_reader(&principal, &topic, group)?;
     gateway.check(&principal, Operation::Read, Resource::Group(&format!("{group}{REDRIVE_INFIX}{topic}")))?;
-    gateway.check_letter_reader(&principal, group)?;
+    gateway.check_letter_remover(&principal, group).await?;
     gateway.topic(&topic).await?;
 
     let _turn = gateway.reading.acquire(&principal.client(), 1).await;

@@ -50,7 +50,7 @@ pub(crate) async fn redrive(
     gateway.check_reader(&principal, &topic, group)?;
     gateway.check(&principal, Operation::Read, Resource::Group(&wanted.position_group()))?;
     gateway.check(&principal, Operation::Write, Resource::Topic(target))?;
-    gateway.check_letter_reader(&principal, group)?;
+    gateway.check_letter_remover(&principal, group).await?;
     gateway.topic(&topic).await?;
     gateway.topic(target).await?;
 

@@ -53,10 +53,11 @@ pub(crate) fn run(args: &RedriveArgs, out: &mut impl Write) -> Result<(), Failur
             redrive_by_id(&client, wanted, &args.options.jobs)?
         };
 
-        let RedriveCounts { redriven, missing, uncertain, skipped, remaining, delay_ms } = counts;
+        let RedriveCounts { redriven, missing, uncertain, running, skipped, remaining, delay_ms } = counts;
         if args.at.json {
             shown.push(json!({"topic": topic, "to": wanted.target, "redriven": redriven, "missing": missing, "skipped": skipped,
-                              "remaining": remaining, "uncertain": uncertain, "delay-ms": delay_ms}));
+                              "remaining": remaining, "uncertain": uncertain, "delay-ms": delay_ms,
+                              "running": running}));
         } else {
             report(wanted, counts, out)?;
         }
@@ -106,7 +107,7 @@ fn list(
 
 fn report(wanted: RedriveRequest<'_>, counts: RedriveCounts, out: &mut impl Write) -> Result<(), Failure> {
     let RedriveRequest { topic, target, .. } = wanted;
-    let RedriveCounts { redriven, missing, uncertain, remaining, delay_ms, .. } = counts;
+    let RedriveCounts { redriven, missing, uncertain, running, remaining, delay_ms, .. } = counts;
     let to = if target == topic { String::new() } else { format!(" to {target}") };
     let left = if remaining > 0 { format!(", {remaining} to go") } else { String::new() };
     writeln!(out, "redrove {} of {topic}{to}{left}", count(redriven, "job"))?;
@@ -119,6 +120,13 @@ fn report(wanted: RedriveRequest<'_>, counts: RedriveCounts, out: &mut impl Writ
             "Warning: {} could not be redriven: the job was deleted from topic '{topic}', and the dead letter contains no \
              copy of the job. To keep copies, set the group's errors.deadletterqueue.copy.record.enable",
             count(missing, "dead letter")
+        );
+    }
+    if running > 0 {
+        note!(
+            "Warning: kept {} that workers of the dead-letter queue have received. Redrive again when their locks have \
+             ended",
+            count(running, "dead letter")
         );
     }
     if uncertain > 0 {
@@ -190,7 +198,8 @@ fn failure(wanted: RedriveRequest<'_>, error: RedriveError) -> Failure {
             let RedriveRequest { group, topic, target, .. } = wanted;
             what.hint(format!(
                 "a redrive needs the ACLs read and describe-configs on group '{group}', read on group '{}', read on \
-                 topic '{topic}' and on the dead-letter topic, and write and describe-configs on topic '{target}'",
+                 topic '{topic}' and on the dead-letter topic, and write and describe-configs on topic '{target}'. \
+                 If the dead-letter topic is a queue, a redrive also needs read on that queue's group",
                 wanted.position_group()
             ))
         }

@@ -144,7 +144,10 @@ fn is_denied(error: &Error) -> bool {
 /// The ACLs that a command needs. A broker does not say which of them is missing.
 fn permissions(verb: &str, name: &str) -> String {
     let both = format!("topic '{name}' and group '{name}'");
-    let letters = format!("read on topic '{name}.dead' and group '{name}{REDRIVE_INFIX}{name}'");
+    let letters = format!(
+        "read on topic '{name}.dead' and group '{name}{REDRIVE_INFIX}{name}'. A dead-letter queue needs read on its \
+         own topic and group instead of '{name}.dead'"
+    );
 
     let needed = match verb {
         "create" => format!(

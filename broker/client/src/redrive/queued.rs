@@ -1,0 +1,144 @@
+//! A dead-letter topic that is itself a queue, as every dead-letter queue of SQS is.
+//!
+//! The workers of that queue finish letters too, so the queue's own state says which letters await a redrive. A redrive
+//! or a discard finishes its letters in that queue, and commits no position.
+
+use std::ops::Range;
+
+use broker_core::protocol::ConfigResource;
+use broker_core::service::share::{JobQuery, JobState, Remarks};
+use kafka_protocol::ResponseError;
+use manager_metadata::configs::table::SHARE_DELIVERY_DELAY_MS;
+use rangemap::RangeSet;
+
+use super::cursor::Cursor;
+use super::mailbox::value;
+use super::{LetterId, RedriveError};
+use crate::admin::Detail;
+use crate::api::text;
+use crate::client::Client;
+use crate::error::{Error, ErrorKind};
+use crate::queues::{JobId, QueueError, dead_letter_topic};
+use crate::share_consumer::Holder;
+use crate::topic::Topic;
+
+/// An acceptance in Kafka's protocol.
+const ACCEPT_TYPE: i8 = 1;
+
+/// The unfinished letters in a part of one partition.
+#[derive(Default)]
+pub(super) struct Unfinished {
+    all: RangeSet<i64>,
+    /// Those of `all` that a worker has.
+    running: RangeSet<i64>,
+}
+
+impl Unfinished {
+    /// Asks the leader of the dead-letter queue. Omits the letters that are moving to a further dead-letter topic.
+    pub(super) async fn of(letters: &Topic, partition: i32, offsets: Range<i64>) -> Result<Self, Error> {
+        let mut found = Self::default();
+        let mut from = Some(offsets.start);
+
+        while let Some(offset) = from.filter(|offset| *offset < offsets.end) {
+            let start = JobId { partition, offset };
+            let known =
+                letters.clone().unfinished(letters.name(), letters.id(), start, &JobQuery::default()).await;
+            let known = known.map_err(as_error)?;
+            from = known.ranges.last().map(|last| last.offsets.end).filter(|_| known.has_more);
+
+            for range in known.ranges.into_iter().filter(|range| !range.offsets.is_empty()) {
+                if range.state == JobState::Running {
+                    found.running.insert(range.offsets.clone());
+                }
+                if range.state != JobState::Failing {
+                    found.all.insert(range.offsets);
+                }
+            }
+        }
+        Ok(found)
+    }
+
+    /// Marks all other offsets before `end` as done.
+    pub(super) fn apply_to(&self, cursor: &mut Cursor, end: i64) {
+        self.all.gaps(&(0..end)).for_each(|finished| cursor.finish(finished));
+    }
+
+    pub(super) fn contains(&self, offset: i64) -> bool {
+        self.all.contains(&offset)
+    }
+
+    pub(super) fn is_running(&self, offset: i64) -> bool {
+        self.running.contains(&offset)
+    }
+}
+
+impl Client {
+    /// Whether the workers of another queue get the dead letters of `group`, which are in the topic `letters`. The
+    /// topic `GROUP.dead` belongs to the group's own queue, even if other groups read that topic.
+    ///
+    /// # Errors
+    /// Also if the topic has the configs of a queue, and the user may not describe that queue's group.
+    pub async fn is_dead_letter_queue(&self, group: &str, letters: &str) -> Result<bool, Error> {
+        if letters == dead_letter_topic(group) {
+            return Ok(false);
+        }
+
+        match self.share_group_reads(letters, letters).await {
+            // An ordinary dead-letter topic needs no ACL on a group of its name.
+            Err(error) if error.code() == Some(ResponseError::GroupAuthorizationFailed) => {
+                let configs = self.configs(ConfigResource::Topic, letters, Detail::Values).await;
+                let is_queue =
+                    configs.is_ok_and(|it| value(&it, &SHARE_DELIVERY_DELAY_MS).parse::<u64>().is_ok());
+                if is_queue { Err(error) } else { Ok(false) }
+            }
+            outcome => outcome,
+        }
+    }
+}
+
+/// Finishes letters in their queue. A worker may have finished some of them already.
+pub(super) async fn finish(queue: &Topic, letters: &[LetterId]) -> Result<(), RedriveError> {
+    let jobs: Vec<_> =
+        letters.iter().map(|it| JobId { partition: it.partition, offset: it.offset }).collect();
+    let changed = queue.discard_held(queue.name(), &jobs).await.map_err(as_error)?;
+
+    for (job, why) in changed.refused {
+        let state = || Unfinished::of(queue, job.partition, job.offset..job.offset + 1);
+
+        // Without this, a worker that has just received the letter could return it to the queue.
+        if state().await?.is_running(job.offset) && accept(queue, job).await.is_ok() {
+            continue;
+        }
+        if state().await?.contains(job.offset) {
+            return Err(RedriveError::NotFinished {
+                queue: queue.name().to_owned(),
+                job,
+                why: why.to_string(),
+            });
+        }
+    }
+    Ok(())
+}
+
+/// Finishes a job that a worker has. An ordered queue refuses that.
+async fn accept(queue: &Topic, job: JobId) -> Result<(), Error> {
+    let holder = Holder {
+        topic: queue.clone(),
+        topic_id: queue.id(),
+        group: text(queue.name()),
+        member: text("operator"),
+    };
+    let remarks = Remarks { names_record: true, ..Remarks::default() };
+
+    holder.send(job.partition, &[job.offset..=job.offset], ACCEPT_TYPE, &remarks).await.outcome
+}
+
+fn as_error(error: QueueError) -> Error {
+    match error {
+        QueueError::Client(error) => error,
+        other => {
+            ErrorKind::Response { error: ResponseError::UnknownServerError, message: Some(other.to_string()) }
+                .into()
+        }
+    }
+}
