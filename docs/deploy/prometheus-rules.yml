@@ -277,7 +277,7 @@ groups:
         for: 5m
         labels: { severity: warning }
         annotations:
-          summary: "{{ $value | humanize }} jobs on {{ $labels.instance }} wait behind a limit on delayed or blocked jobs, and may run late. `flotilla cluster status` lists the groups, the limit and the remedy."
+          summary: "{{ $value | humanize }} jobs on {{ $labels.instance }} wait behind a limit on delayed, blocked or running jobs, and may run late. `flotilla cluster status` lists the groups, the limit and the remedy."
           manual: docs/job-queue.md#the-limit-on-delayed-jobs
 
       - alert: FlotillaJobsFailed

@@ -91,6 +91,11 @@ impl<'a> Acquiring<'a> {
 
     /// Returns the memory that is reserved for the records.
     pub(super) async fn acquire(&mut self, limit: AcquireLimit, deadline: Instant) -> Reserved {
+        // A list of jobs or a renewal must not count as a worker that finds no free lock.
+        if limit.records == 0 && Instant::now() >= deadline {
+            return Reserved::default();
+        }
+
         let closing = self.consumer.session.as_ref().map(|session| &session.closing);
         while !closing.is_some_and(|closing| closing.is_cancelled()) {
             if let Some(first) = self.slots.iter().find(|slot| slot.is_ready()) {
