@@ -20,7 +20,7 @@ use flotilla_ops::identity::Identity;
 use manager_metadata::access::{Operation, Resource, UserName};
 use manager_metadata::auth::{Audit, Decoys, FAILED_LOGIN, LoginError, PlainLogin, credentials_of};
 use manager_metadata::configs::Author;
-use tokio::time::{Instant, sleep_until};
+use tokio::time::{Instant, sleep, sleep_until};
 
 use crate::error::HttpError;
 use crate::gateway::Gateway;
@@ -155,6 +155,35 @@ impl Gateway {
         &self.auth.audit
     }
 
+    /// Checks that clients can authenticate at this broker.
+    ///
+    /// # Errors
+    /// With status 403, if the broker runs without TLS.
+    pub fn check_encrypted(&self) -> Result<(), HttpError> {
+        let why = "clients must authenticate, which requires TLS: start the brokers with --certs, and without \
+            --plain-kafka or listener.kafka.tls=false";
+        if self.is_encrypted { Ok(()) } else { Err(HttpError::new(StatusCode::FORBIDDEN, why)) }
+    }
+
+    /// Logs a failed login whose check started at `begun`, and delays the response, so that guessing takes long.
+    pub async fn refuse_login(&self, from: SocketAddr, why: LoginError, begun: Instant) {
+        self.auth.audit.no_login(from, why);
+        sleep_until(begun + FAILED_LOGIN).await;
+    }
+
+    /// Counts bytes against the user's write quota, and waits for as long as that quota is overdrawn.
+    pub async fn pace_write(&self, principal: &Principal, bytes: usize) {
+        // Without encryption, the leader takes this broker for an anonymous client, and counts the bytes itself.
+        if let Principal::Client(session) = principal
+            && self.is_encrypted
+        {
+            let debt = self.port.count_write(session, bytes as u64);
+            if !debt.is_zero() {
+                sleep(debt).await;
+            }
+        }
+    }
+
     /// The principal whose ACLs apply to a request. If a manager relays the request, that is the manager's client, and
     /// the parameter that names the client is removed from the request.
     ///
@@ -192,11 +221,7 @@ impl Gateway {
         if !access.is_on() {
             return Ok(Principal::Client(Arc::new(session)));
         }
-        if !self.is_encrypted {
-            let why = "clients must authenticate, which requires TLS: start the brokers with --certs, and without \
-                --plain-kafka or listener.kafka.tls=false";
-            return Err(HttpError::new(StatusCode::FORBIDDEN, why));
-        }
+        self.check_encrypted()?;
         if session.user().is_some() {
             return Ok(Principal::Client(Arc::new(session)));
         }
@@ -222,8 +247,7 @@ impl Gateway {
             }
         };
         if let Err(why) = checked {
-            self.auth.audit.no_login(from, why);
-            sleep_until(begun + FAILED_LOGIN).await;
+            self.refuse_login(from, why, begun).await;
         }
         let user = checked.map_err(|why| {
             let status = if why == LoginError::Unavailable {

@@ -222,8 +222,18 @@ impl Port {
 
     /// Counts bytes that a client has read on another port against its fetch quota. Returns how long its next read waits.
     pub fn count_read(&self, session: &Session, bytes: u64) -> Duration {
+        self.count(QuotaKind::Fetch, session, bytes)
+    }
+
+    /// Counts bytes that a client has written on another port against its produce quota. Returns how long its next
+    /// write waits.
+    pub fn count_write(&self, session: &Session, bytes: u64) -> Duration {
+        self.count(QuotaKind::Produce, session, bytes)
+    }
+
+    fn count(&self, kind: QuotaKind, session: &Session, bytes: u64) -> Duration {
         let access = self.context.backend.access();
-        let quota = self.context.throttle.quota(&access, QuotaKind::Fetch, session, "");
+        let quota = self.context.throttle.quota(&access, kind, session, "");
         quota.map_or(Duration::ZERO, |quota| quota.take(bytes))
     }
 
