@@ -300,13 +300,14 @@ impl Setbacks {
         );
         page.counter(
             "flotilla_share_expired_locks_total",
-            "Share group records whose lock expired before a worker acknowledged them, in the partitions that this broker leads.",
+            "Share group records whose lock expired before a worker acknowledged them, in the partitions that this \
+             broker leads. Omits locks whose duration the worker has chosen, such as all locks of SQS.",
             total(Setback::LockExpired),
         );
         page.gauge(
             "flotilla_share_held_back_records",
-            "Records that share groups do not deliver because they have reached a limit on delayed records, on records in \
-             backoff, on blocked ranges or on locks, in the partitions that this broker leads.",
+            "Records that share groups do not deliver because they have reached a limit on delayed records, on \
+             records in backoff, on blocked ranges or on locks, in the partitions that this broker leads.",
             state.held_back.iter().map(|it| it.records).sum::<u64>(),
         );
         page.gauge(

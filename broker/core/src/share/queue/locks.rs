@@ -149,7 +149,10 @@ impl Queue {
     pub(in crate::share) fn expire_locks(&mut self, now: Moment) {
         for _ in 0..EXPIRED_PER_TICK {
             let Some((offsets, lock)) = self.locks.first_expired(now.time) else { break };
-            self.expired_locks += if lock.is_undelivered() { 0 } else { count(&offsets) };
+
+            // A worker that chooses the duration asks for a retry by letting the lock expire, as in SQS.
+            let is_setback = !lock.is_undelivered() && lock.own_deadline.is_none();
+            self.expired_locks += if is_setback { count(&offsets) } else { 0 };
             self.abandon(now, offsets, lock);
         }
         self.next_deadline = self.locks.next_deadline();

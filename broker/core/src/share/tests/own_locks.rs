@@ -236,3 +236,13 @@ fn locks_expire_in_the_order_of_their_deadlines_however_they_were_split() {
     assert_eq!(available_after(10), [(0, 0, 2), (3, 3, 2), (5, 5, 2)]);
     assert_eq!(available_after(10), [(1, 1, 2)]);
 }
+
+#[test]
+fn only_a_lock_of_the_groups_duration_counts_as_expired() {
+    let mut bench = Bench::new(&[2], STORING);
+    bench.receive(ANN, 2);
+    bench.acquire(BOB, 1);
+
+    bench.wait(LOCK.as_secs());
+    assert_eq!(bench.leader.take_expired_locks(), [(7, 1)].into());
+}
