@@ -152,8 +152,8 @@ fn a_letter_keeps_the_headers_of_its_job_if_they_fit_and_carries_the_reason() {
         [&small[0], &small[1], &small[8]],
         ["trace=x", "__dlq.errors.topic=jobs", "__dlq.errors.reason=no such file"]
     );
-    assert_eq!(large[..9], small[1..]);
-    assert!(large[9].starts_with("__dlq.errors.copy.omitted=The headers have"), "{large:?}");
+    assert_eq!(large[..10], small[1..]);
+    assert!(large[10].starts_with("__dlq.errors.copy.omitted=The headers have"), "{large:?}");
 }
 
 #[test]
