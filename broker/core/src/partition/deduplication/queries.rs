@@ -129,7 +129,9 @@ impl PartitionState {
                 window_ms,
                 is_shortened: window_ms < configured_ms,
                 unfinished,
-                is_at_unfinished_limit: ids.follow.is_some_and(|follow| unfinished >= follow.max_unfinished),
+                is_at_unfinished_limit: ids
+                    .follow
+                    .is_some_and(|follow| (1..=unfinished).contains(&follow.max_unfinished)),
             }
         });
         usage.filter(|usage| usage.count > 0)

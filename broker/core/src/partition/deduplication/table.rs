@@ -132,7 +132,7 @@ impl DeduplicationIds {
     pub(super) fn get(&self, id: IdHash, jobs: &Jobs<'_>) -> Option<&Entry> {
         let entry = self.find(id)?;
         let is_recent = entry.offset >= self.recent_from && !self.is_expired(entry, self.last.time_ms);
-        (self.follow.is_none() || is_recent || jobs.is_unfinished(entry.offset)).then_some(entry)
+        (self.follow.is_none() || is_recent || self.may_outlive(entry, jobs)).then_some(entry)
     }
 
     /// How the job of an entry has ended, if the table has seen that.
@@ -246,7 +246,7 @@ impl DeduplicationIds {
                 break;
             }
 
-            if jobs.is_unfinished(oldest.offset) {
+            if self.may_outlive(&oldest, jobs) {
                 self.recent_from = oldest.offset.plus(1);
                 self.outlived += 1;
             } else {
@@ -277,7 +277,7 @@ impl DeduplicationIds {
     }
 
     fn forget(&mut self, entry: &Entry, jobs: &Jobs<'_>) {
-        if !self.is_expired(entry, self.last.time_ms) && !jobs.is_unfinished(entry.offset) {
+        if !self.is_expired(entry, self.last.time_ms) && !self.may_outlive(entry, jobs) {
             self.evicted_ms = self.evicted_ms.max(Some(entry.sent_ms));
         }
         self.remove(entry);
@@ -287,6 +287,11 @@ impl DeduplicationIds {
         self.entries.remove(entry.offset);
         self.index.remove(entry.index_key());
         self.outlived -= usize::from(entry.offset < self.recent_from);
+    }
+
+    /// Whether an id is kept beyond its window. With a `job.id.max.unfinished` of 0, only the window counts.
+    fn may_outlive(&self, entry: &Entry, jobs: &Jobs<'_>) -> bool {
+        self.follow.is_none_or(|follow| follow.max_unfinished > 0) && jobs.is_unfinished(entry.offset)
     }
 
     fn find(&self, id: IdHash) -> Option<&Entry> {

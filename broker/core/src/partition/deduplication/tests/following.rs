@@ -169,6 +169,18 @@ fn a_queue_without_workers_forgets_its_oldest_ids_at_the_limit() {
 }
 
 #[test]
+fn with_a_limit_of_zero_the_id_of_an_unfinished_job_ends_with_its_window() {
+    let policy = DeduplicationPolicy { follow: Some(FollowJobs { max_unfinished: 0, ..FOLLOW }), ..LEVEL_14 };
+    let mut log = Log::queue(policy, "ab");
+    assert!(!log.commit(batch(&[job_at("a", 0)])));
+    assert!(log.machine.state().deduplication_usage(0).is_some_and(|usage| !usage.is_at_unfinished_limit));
+
+    log.execute(&policy.command(AFTER_WINDOW_MS));
+    assert_eq!((log.known("ab").as_str(), log.usage()), ("", (0, 0)));
+    assert!(log.commit(batch(&[job_at("a", 0)])));
+}
+
+#[test]
 fn a_purge_takes_effect_at_once_and_frees_the_memory_in_steps() {
     let policy = DeduplicationPolicy { window: DeduplicationWindow { max_count: 500, ..POLICY }, ..LEVEL_14 };
     let mut log = Log::queue(policy, "");
