@@ -8,6 +8,7 @@ use std::convert::Infallible;
 use std::error::Error;
 use std::io;
 use std::net::SocketAddr;
+use std::pin::{Pin, pin};
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
@@ -80,6 +81,7 @@ pub struct Peer {
 pub struct HttpServer {
     address: SocketAddr,
     stop: DropGuard,
+    draining: CancellationToken,
     task: JoinHandle<()>,
 }
 
@@ -98,15 +100,28 @@ impl HttpServer {
         let listener = listen::bind(address)?;
         let address = listener.local_addr()?;
         let stop = CancellationToken::new();
-        let site =
-            Site { routes, time: limits.time, certificates, idle: Arc::new(Semaphore::new(limits.idle)) };
+        let draining = CancellationToken::new();
+        let idle = Arc::new(Semaphore::new(limits.idle));
+        let site = Site { routes, time: limits.time, certificates, idle, draining: draining.clone() };
         let task = task::spawn("HTTP listener", accept(listener, site, limits, stop.clone()));
-        Ok(Self { address, stop: stop.drop_guard(), task })
+        Ok(Self { address, stop: stop.drop_guard(), draining, task })
     }
 
     /// The address on which it listens.
     pub fn address(&self) -> SocketAddr {
         self.address
+    }
+
+    /// Closes the port and the idle connections at once. The returned future gives the requests in flight until
+    /// `limit` for their responses, and then closes their connections too.
+    pub fn drain(mut self, limit: Duration) -> impl Future<Output = ()> {
+        self.draining.cancel();
+
+        async move {
+            if tokio::time::timeout(limit, &mut self.task).await.is_err() {
+                self.stop().await;
+            }
+        }
     }
 
     /// Closes the port and all connections. Returns when they are closed.
@@ -125,9 +140,11 @@ struct Site {
     /// One for each connection that may be idle.
     idle: Arc<Semaphore>,
     certificates: Option<Arc<Certificates>>,
+    /// Once this is cancelled, a connection ends after its present request.
+    draining: CancellationToken,
 }
 
-/// Accepts connections until `stop` is cancelled, then closes them all.
+/// Accepts connections until the site drains. Closes them all when `stop` is cancelled.
 async fn accept(listener: TcpListener, site: Site, limits: ConnectionLimits, stop: CancellationToken) {
     let room = Arc::new(Semaphore::new(limits.connections));
     let places = Arc::new(Places::new(limits.connections, limits.per_address));
@@ -137,6 +154,7 @@ async fn accept(listener: TcpListener, site: Site, limits: ConnectionLimits, sto
     loop {
         tokio::select! {
             () = stop.cancelled() => return,
+            () = site.draining.cancelled() => break,
             Some(_) = connections.join_next() => {}
             accepted = next(&listener, room.clone()) => {
                 let Some((stream, from, permit)) = accepted else { continue };
@@ -164,6 +182,9 @@ async fn accept(listener: TcpListener, site: Site, limits: ConnectionLimits, sto
             }
         }
     }
+
+    drop(listener);
+    stop.run_until_cancelled(async { while connections.join_next().await.is_some() {} }).await;
 }
 
 /// Waits until there is room, then accepts a connection. After an error it pauses, and returns `None`.
@@ -211,6 +232,8 @@ impl Site {
         alive: Arc<KeepAlive>,
     ) -> Result<(), Box<dyn Error + Send + Sync>> {
         let linger = Linger::default();
+        // Waiting on a token of its own, a connection takes no lock that all others need.
+        let draining = self.draining.child_token();
         let service = |peer: Peer| {
             let (routes, linger) = (TowerToHyperService::new(self.routes), linger.clone());
             service_fn(move |mut request: Request<_>| {
@@ -236,7 +259,10 @@ impl Site {
         let mut server = http1::Builder::new();
         server.header_read_timeout(None).max_buf_size(MAX_HEAD_BYTES);
         match self.certificates {
-            None => server.serve_connection(TokioIo::new(&mut stream), service(Peer::default())).await?,
+            None => {
+                let connection = server.serve_connection(TokioIo::new(&mut stream), service(Peer::default()));
+                until_drained(connection, &draining, |it| it.graceful_shutdown()).await?;
+            }
             Some(certificates) => {
                 let stream = TlsAcceptor::from(certificates.for_clients()).accept(&mut stream).await?;
                 let owner = stream
@@ -245,14 +271,30 @@ impl Site {
                     .peer_certificates()
                     .and_then(<[_]>::first)
                     .and_then(Identity::in_cluster);
-                server
-                    .serve_connection(TokioIo::new(stream), service(Peer { is_encrypted: true, owner }))
-                    .await?;
+                let peer = Peer { is_encrypted: true, owner };
+                let connection = server.serve_connection(TokioIo::new(stream), service(peer));
+                until_drained(connection, &draining, |it| it.graceful_shutdown()).await?;
             }
         }
         linger.close(stream).await;
         Ok(())
     }
+}
+
+/// Runs a connection to its end. Calls `shut_down` when the server begins to drain.
+async fn until_drained<C: Future>(
+    connection: C,
+    draining: &CancellationToken,
+    shut_down: impl FnOnce(Pin<&mut C>),
+) -> C::Output {
+    let mut connection = pin!(connection);
+    tokio::select! {
+        // A request that has arrived is read first, and so gets its response.
+        biased;
+        ended = connection.as_mut() => return ended,
+        () = draining.cancelled() => shut_down(connection.as_mut()),
+    }
+    connection.await
 }
 
 #[cfg(test)]
@@ -305,7 +347,9 @@ mod tests {
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let address = listener.local_addr().unwrap();
         let time = Duration::from_millis(50);
-        let site = Site { routes: routes(), time, certificates: None, idle: Arc::new(Semaphore::new(0)) };
+        let idle = Arc::new(Semaphore::new(0));
+        let site =
+            Site { routes: routes(), time, certificates: None, idle, draining: CancellationToken::new() };
         tokio::spawn(accept(listener, site, ConnectionLimits::default(), CancellationToken::new()));
         let begun = Instant::now();
         let answer = exchange(address, b"GET /healthz HTT").await;
@@ -390,6 +434,30 @@ mod tests {
             streams.push(stream);
         }
         assert!(stays_open(&mut streams[0]).await);
+    }
+
+    #[tokio::test]
+    async fn draining_answers_the_request_in_flight_and_accepts_no_other() {
+        let [begun, may_end] = [(); 2].map(|()| CancellationToken::new());
+        let tokens = (begun.clone(), may_end.clone());
+        let slow = axum::routing::get(async move || {
+            tokens.0.cancel();
+            tokens.1.cancelled().await;
+            "late"
+        });
+        let routes = Router::new().route("/", slow);
+        let server = HttpServer::serve(([127, 0, 0, 1], 0).into(), routes, ConnectionLimits::default(), None);
+        let server = server.await.unwrap();
+        let address = server.address();
+        let answer = tokio::spawn(exchange(address, b"GET / HTTP/1.1\r\nhost: a\r\nuser-agent: a\r\n\r\n"));
+        begun.cancelled().await;
+
+        let drained = server.drain(Duration::from_secs(600));
+        may_end.cancel();
+        drained.await;
+
+        assert!(answer.await.unwrap().ends_with("late"));
+        assert!(TcpStream::connect(address).await.is_err());
     }
 
     #[tokio::test]
