@@ -26,7 +26,7 @@ use crate::gateway::{Gateway, SMALL_BYTES};
 /// The batch of a producer without an id.
 pub(crate) const UNNUMBERED: Sequence = Sequence { producer: -1, epoch: -1, first: -1 };
 /// The most bytes of messages in a shared batch. A worker that leases one of them makes the leader read all.
-const SHARED_BYTES: usize = 128 << 10;
+pub(crate) const SHARED_BYTES: usize = 128 << 10;
 /// More than the header of a batch.
 const HEADER_ROOM: usize = 100;
 
@@ -36,13 +36,13 @@ pub(crate) struct Append(NewRecord);
 /// With the leader in it, no message waits behind a call to an earlier leader that hangs.
 #[derive(Clone, PartialEq, Eq, Hash)]
 pub(crate) struct Target {
-    topic: Arc<str>,
-    partition: i32,
+    pub(crate) topic: Arc<str>,
+    pub(crate) partition: i32,
     leader: NodeId,
 }
 
 impl Target {
-    fn of(topic: &TopicInfo, partition: i32) -> Option<Self> {
+    pub(crate) fn of(topic: &TopicInfo, partition: i32) -> Option<Self> {
         Some(Self { topic: topic.name.clone(), partition, leader: reachable_leader(topic, partition)? })
     }
 }
@@ -157,10 +157,7 @@ impl Gateway {
     ) -> Result<i64, Failed> {
         // A large one stays with its request, which holds the permit for its memory.
         if record.size() <= SMALL_BYTES {
-            let target = match known {
-                Some(target) => target,
-                None => Target { topic: topic.into(), partition, leader: self.leader(topic, partition)? },
-            };
+            let target = known.map_or_else(|| self.target(topic, partition), Ok)?;
             let outcome = self.appends.run(self, target, Append(record.clone())).await;
             if let Some(outcome) = outcome
                 .ok_or_else(|| Failed::Unknown("the batch that contained the message failed".to_owned()))?
@@ -169,6 +166,11 @@ impl Gateway {
             }
         }
         self.append(topic, partition, builder::encode(UNNUMBERED, std::slice::from_ref(record))).await
+    }
+
+    /// The partition with its present leader.
+    pub(crate) fn target(&self, topic: &str, partition: i32) -> Result<Target, Failed> {
+        Ok(Target { topic: topic.into(), partition, leader: self.leader(topic, partition)? })
     }
 
     /// Appends a batch to a partition. Returns its offset once it is committed.

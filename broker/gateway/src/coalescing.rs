@@ -33,6 +33,9 @@ pub(crate) trait Part: Sized + Send + 'static {
         key: &'a Self::Key,
         parts: Vec<Self>,
     ) -> BoxFuture<'a, Vec<Self::Outcome>>;
+
+    /// Gets the outcome of a part whose request has gone during the call.
+    fn unclaimed(_: &Arc<Gateway>, _: &Self::Key, _: Self::Outcome) {}
 }
 
 /// The parts that wait, for each key with a call on its way.
@@ -132,7 +135,9 @@ impl<P: Part> Coalescer<P> {
                 return;
             }
             for (sender, outcome) in senders.into_iter().zip(P::call(&gateway, &key, parts).await) {
-                let _ = sender.send(outcome);
+                if let Err(outcome) = sender.send(outcome) {
+                    P::unclaimed(&gateway, &key, outcome);
+                }
             }
         }
     }

@@ -16,7 +16,7 @@ use axum::http::header::CONTENT_TYPE;
 use axum::http::{StatusCode, Uri};
 use axum::response::{IntoResponse, Response};
 use broker_client::consumer::{Fetch, visibility};
-use broker_core::record::{Batches, Isolation, contents};
+use broker_core::record::{Batches, Content, Isolation, contents};
 use broker_core::service::TopicInfo;
 use broker_kafka::gather;
 use kafka_protocol::messages::FetchResponse;
@@ -283,6 +283,23 @@ impl Gateway {
             }
         });
         reading.await.unwrap_or_else(|failed| Err(Failed::Again(failed.to_string())))
+    }
+
+    /// The record at an offset of an uncompressed batch. `None` if it is deleted, or its leader does not respond.
+    pub(crate) async fn read_one(
+        &self,
+        client: &ClientKey,
+        topic: &TopicInfo,
+        partition: i32,
+        offset: i64,
+    ) -> Option<Content> {
+        let _turn = self.reading.acquire(client, 1).await;
+        let reading = Reading { client, topic, isolation: Isolation::ReadUncommitted, most: 1 };
+        // One byte asks for a single batch.
+        let fetched = self.fetch(reading, &Positions::from([(partition, offset)]), 1).await.ok()?.pop()?;
+
+        let batch = Batches::new(fetched.records?).next()?.ok()?;
+        contents(&batch, 0).ok()?.map_while(Result::ok).find(|record| record.offset.as_i64() == offset)
     }
 
     /// Fetches batches from the leaders of these partitions: about `bytes` from each leader, and at least one batch.

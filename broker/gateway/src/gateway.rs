@@ -19,6 +19,7 @@ use raft_core::NodeId;
 use raft_net::{Certificates, Queue};
 use tokio::sync::watch;
 use tokio::time::{Instant, sleep, timeout_at};
+use tokio_util::sync::CancellationToken;
 
 use crate::appending::Append;
 use crate::auth::{HttpAuth, Principal};
@@ -27,6 +28,7 @@ use crate::error::HttpError;
 use crate::failed::{Failed, RETRY, RETRY_TIMEOUT, retry};
 use crate::limits::HttpLimits;
 use crate::long_polls::LongPolls;
+use crate::named_appending::NamedAppend;
 use crate::permits::{ClientKey, Permit, Pool};
 use crate::waiters::Waiters;
 
@@ -59,12 +61,16 @@ pub struct Gateway {
     pub(crate) schemas: Option<Arc<Registry>>,
     /// Holds true once the backend knows the cluster.
     is_serving: watch::Receiver<bool>,
+    /// Cancel this before the HTTP server drains. It ends the waits of idle workers, so that each gets a response.
+    pub stopping: CancellationToken,
     /// Chooses the partition of the next message whose producer does not care.
     pub(crate) turn: AtomicUsize,
     pub(crate) auth: HttpAuth,
     pub(crate) limits: HttpLimits,
     /// The messages that wait for a batch.
     pub(crate) appends: Arc<Coalescer<Append>>,
+    /// The same for messages with a deduplication id.
+    pub(crate) named_appends: Arc<Coalescer<NamedAppend>>,
     /// Requests of authenticated clients.
     pub(crate) requests: Pool,
     /// Requests that wait for messages.
@@ -118,9 +124,11 @@ impl Gateway {
             schemas: None,
             waiters: Waiters::default(),
             is_serving,
+            stopping: CancellationToken::new(),
             turn: AtomicUsize::default(),
             limits,
             appends: Arc::default(),
+            named_appends: Arc::default(),
             requests: limits.requests(),
             waiting: limits.waiting(),
             long_polls: LongPolls::new(limits.watches),

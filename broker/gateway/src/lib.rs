@@ -11,7 +11,7 @@
 //! - `leases`: the same topics as a job queue, through share groups. Its idle workers queue in `waiters`.
 //! - The crate in `admin/` has the endpoints that no record passes.
 //! - The crate in `sqs/` serves the same queues to clients of Amazon SQS. `admission` applies the limits to them.
-//! - `appending`, `coalescing`: let requests share a batch.
+//! - `appending`, `named_appending`, `coalescing`: let requests share a batch.
 //! - `auth`: who sends a request, and what it may do.
 //! - `gateway` finds topics and leaders, `failed` gives each failure its status, and `long_polls` waits at the leaders.
 //! - `limits`, `permits`, `body`, `response`, `unsent_lists`: keep one client from taking the memory of all.
@@ -29,10 +29,11 @@ pub mod error;
 pub mod failed;
 mod filter;
 mod gateway;
-mod leases;
+pub mod leases;
 mod limits;
 mod long_polls;
 mod message;
+mod named_appending;
 mod naming;
 pub mod offsets;
 mod permits;
@@ -60,11 +61,15 @@ use flotilla_ops::http::{HttpServer, openapi};
 use futures_util::future::BoxFuture;
 use raft_net::Certificates;
 
+pub use self::batch::{NewMessage, Sent};
 use self::error::HttpError;
 pub use self::gateway::{Gateway, REQUEST_TIMEOUT};
 pub use self::leases::coalescing::Leases;
 pub use self::limits::HttpLimits;
+pub use self::message::Message;
+pub use self::naming::{Naming, Stored};
 pub use self::permits::Permit;
+pub use self::scheduling::Time;
 
 const INDEX: &str = "\
 The queue over HTTP. The body of a message is the message itself; all other bodies are JSON.
@@ -83,12 +88,12 @@ GET    /groups                       ?contains=
 As a job queue, with any number of workers:
 
 POST   /consumers                    {\"topic\": \"jobs\", \"consumer\": \"workers\", \"shared\": true}
-POST   /topics/TOPIC/leases          ?consumer=  &max=  &wait_ms=
+POST   /topics/TOPIC/leases          ?consumer=  &max=  &wait_ms=  &lock_ms=
 POST   /topics/TOPIC/acks            ?consumer=  &lease=  &wait_ms=  {\"accept\": [\"RECEIPT\"]}, or release, postpone, reject, renew
 GET    /topics/TOPIC/jobs            ?consumer=  &state=  &max=
 POST   /topics/TOPIC/cancel          ?consumer=  &job=0:17,0:18
 POST   /queues                       {\"name\": \"jobs\"}. GET lists the queues
-POST   /leases                       ?queues=urgent,normal  &max=  &wait_ms=
+POST   /leases                       ?queues=urgent,normal  &max=  &wait_ms=  &lock_ms=
 GET    /queues/QUEUE/jobs/JOB        one job, whole, with its state
 POST   /queues/QUEUE/retry           ?job=  or  ?all=true  makes delayed jobs due now
 POST   /queues/QUEUE/pause           or resume, or purge
@@ -103,7 +108,7 @@ GET    /topics/TOPIC                 its partitions, offsets and configs. PATCH 
 POST   /topics/TOPIC/search          {\"from\": \"1h\", \"filter\": \"ann\"}
 GET    /groups/GROUP                 its members, lag and configs. PATCH changes it, DELETE deletes it
 POST   /groups/GROUP/offsets         {\"to\": \"earliest\", \"dry_run\": true}
-GET    /brokers, /brokers/ID, /transactions, /users, /acls
+GET    /brokers, /brokers/ID, /transactions, /users, /access-keys, /acls
 DELETE /transactions/ID              aborts its open transaction
 GET    /openapi.yaml                 all endpoints, with their parameters and responses
 GET    /healthz                      whether this broker can serve clients, and if not, why

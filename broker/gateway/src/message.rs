@@ -10,9 +10,11 @@ use crate::error::HttpError;
 
 /// A message of a partition.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) struct Message {
-    pub(crate) partition: i32,
-    pub(crate) content: Content,
+pub struct Message {
+    /// The number of the partition.
+    pub partition: i32,
+    /// The record.
+    pub content: Content,
 }
 
 impl Message {

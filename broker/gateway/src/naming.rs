@@ -21,12 +21,19 @@ const IDEMPOTENCY_KEY: &str = "idempotency-key";
 
 /// The deduplication id of a message, and what to do if a job has that id.
 #[derive(Clone, Debug)]
-pub(crate) struct Naming {
+pub struct Naming {
     pub(crate) id: DeduplicationId,
     pub(crate) replaces: bool,
+    /// Whether a repeat with another key or value is an error.
+    compares: bool,
 }
 
 impl Naming {
+    /// Any later message with this id is a duplicate, whatever its key and value are.
+    pub fn first_wins(id: DeduplicationId) -> Self {
+        Self { id, replaces: false, compares: false }
+    }
+
     /// `None` for a message without an id. `id_source` says where a request has the id.
     pub(crate) fn of(
         id: Option<DeduplicationId>,
@@ -38,12 +45,12 @@ impl Naming {
                 "replace needs the deduplication id of the earlier job: add {id_source}"
             )));
         }
-        Ok(id.map(|id| Self { id, replaces }))
+        Ok(id.map(|id| Self { id, replaces, compares: true }))
     }
 
     /// The result for a message whose id the partition remembers.
-    fn repeated(&self, first: Repeat, partition: i32) -> Result<Stored, HttpError> {
-        if first.is_same {
+    pub(crate) fn repeated(&self, first: Repeat, partition: i32) -> Result<Stored, HttpError> {
+        if first.is_same || !self.compares {
             return Ok(Stored::duplicate(first));
         }
 
@@ -60,8 +67,9 @@ impl Naming {
 
 /// Where a message is stored. The field names are those in JSON.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize)]
-pub(crate) struct Stored {
-    offset: i64,
+pub struct Stored {
+    /// For a duplicate, the offset of the earlier message.
+    pub offset: i64,
     /// Whether an earlier send has stored it. `None` for a message without an id.
     #[serde(skip_serializing_if = "Option::is_none")]
     duplicate: Option<bool>,
@@ -85,11 +93,12 @@ impl Stored {
         Self { offset, ..Self::default() }
     }
 
-    pub(crate) fn is_duplicate(&self) -> bool {
+    /// Whether an earlier send has stored a message with this id.
+    pub fn is_duplicate(&self) -> bool {
         self.duplicate == Some(true)
     }
 
-    fn new(offset: i64, replaced: Option<Repeat>, partition: i32) -> Self {
+    pub(crate) fn new(offset: i64, replaced: Option<Repeat>, partition: i32) -> Self {
         Self {
             duplicate: Some(false),
             replaced: replaced.map(|earlier| JobId { partition, offset: earlier.offset }),
@@ -104,7 +113,7 @@ impl Stored {
 }
 
 /// What a leader has done with a named batch.
-enum Answer {
+pub(crate) enum Answer {
     /// The offset of the batch, and the job that it has replaced.
     Appended(i64, Option<Repeat>),
     Repeated(Repeats),
@@ -192,7 +201,12 @@ impl Gateway {
         }
     }
 
-    async fn append_named_once(&self, topic: &str, partition: i32, batch: Bytes) -> Result<Answer, Failed> {
+    pub(crate) async fn append_named_once(
+        &self,
+        topic: &str,
+        partition: i32,
+        batch: Bytes,
+    ) -> Result<Answer, Failed> {
         let response = self.send_batch(topic, partition, batch).await?;
         let repeats = repeats_in(&response).filter(|repeats| !repeats.0.is_empty());
 

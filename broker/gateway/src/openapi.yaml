@@ -454,6 +454,10 @@ paths:
           in: query
           schema: {type: integer, minimum: 0, maximum: 30000, default: 0}
           description: How long to wait if no message is available, up to 30000
+        - name: lock_ms
+          in: query
+          schema: {type: integer, minimum: 0, maximum: 43200000}
+          description: How long the locks last, up to 12 hours. Overrides the group's lock duration and its backoff
       responses:
         '200':
           description: OK
@@ -497,6 +501,10 @@ paths:
           in: query
           schema: {type: integer, minimum: 0, maximum: 30000, default: 0}
           description: How long `lease` waits if no message is available, up to 30000
+        - name: lock_ms
+          in: query
+          schema: {type: integer, minimum: 0, maximum: 43200000}
+          description: How long the locks of `lease` last, up to 12 hours
       requestBody:
         required: true
         content:
@@ -522,6 +530,11 @@ paths:
                   type: array
                   items: {type: string}
                   description: The receipts of messages whose locks are to be renewed
+                lock_ms:
+                  type: integer
+                  minimum: 0
+                  maximum: 43200000
+                  description: How long the renewed locks last from now, up to 12 hours
                 delay_ms:
                   type: integer
                   minimum: 0
@@ -871,6 +884,10 @@ paths:
         - {name: queues, in: query, required: true, schema: {type: string}, description: 'Such as `urgent,normal`'}
         - {name: max, in: query, schema: {type: integer, minimum: 1, maximum: 1000}, description: As for one topic}
         - {name: wait_ms, in: query, schema: {type: integer, minimum: 0, maximum: 30000}, description: As for one topic}
+        - name: lock_ms
+          in: query
+          schema: {type: integer, minimum: 0, maximum: 43200000}
+          description: As for one topic
       responses:
         '200':
           description: OK
@@ -1031,6 +1048,9 @@ paths:
                   uncertain:
                     type: integer
                     description: Dead letters that were kept, because their job cannot be verified
+                  running:
+                    type: integer
+                    description: Dead letters that were kept, because a worker of the dead-letter queue has them
                   delay_ms: {type: integer, description: How long the topic delays the jobs that were sent}
                   skipped:
                     type: integer

@@ -161,9 +161,12 @@ pub(crate) async fn produce(
         let status = if stored.is_duplicate() { StatusCode::OK } else { StatusCode::CREATED };
         json(status, &Written { partition, stored })
     };
-    if let Some(naming) = naming {
-        let results = gateway.append_named(&name, partition, &[naming], &[record]).await;
-        return results.map_err(explained_with_id)?.swap_remove(0).map(written);
+    if naming.is_some() {
+        return gateway
+            .append_one(&topic, partition, record, naming)
+            .await
+            .map(written)
+            .map_err(explained_with_id);
     }
 
     let appended = match numbered {

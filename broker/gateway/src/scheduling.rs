@@ -8,9 +8,11 @@ use manager_metadata::{Setting, TimestampType};
 use crate::error::HttpError;
 
 /// The time that a producer gives to a message, in milliseconds.
-#[derive(Clone, Copy)]
-pub(crate) enum Time {
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Time {
+    /// Since 1970.
     At(i64),
+    /// From the moment at which the broker checks the message.
     FromNow(i64),
 }
 

@@ -70,6 +70,12 @@ pub trait Catalog: Send + Sync + 'static {
     /// The cluster and its brokers.
     fn cluster(&self) -> ClusterInfo;
 
+    /// A number that changes when the cluster learns that it may have gone back in time. A topic with the same id may
+    /// then have other records at the same offsets.
+    fn history(&self) -> u64 {
+        0
+    }
+
     /// Whether a broker has been down for so long that clients should no longer be told of it. Never true of this broker, or
     /// of a leader that it names.
     fn is_fenced(&self, _broker: NodeId) -> bool {

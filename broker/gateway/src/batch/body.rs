@@ -9,6 +9,7 @@ use broker_core::record::named::DeduplicationId;
 use serde::{Deserialize, Deserializer};
 use serde_json::value::RawValue;
 
+use super::placing::NewMessage;
 use crate::consuming::MESSAGES_MAX;
 use crate::error::HttpError;
 use crate::message::from_base64;
@@ -17,14 +18,6 @@ use crate::scheduling::Time;
 
 pub(super) const BODY_BYTES_MAX: usize = 4 << 20;
 const EXAMPLE: &str = r#"{"messages": [{"value": "first"}, {"key": "k", "value": "second"}]}"#;
-
-/// A message of the request. Its record has no timestamp yet.
-pub(super) struct NewMessage {
-    pub(super) record: NewRecord,
-    pub(super) partition: Option<i32>,
-    pub(super) time: Option<Time>,
-    pub(super) naming: Option<Naming>,
-}
 
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields, expecting = "an object with a list of messages")]

@@ -1,10 +1,12 @@
 //! `POST /topics/T/batch`: writes many messages with one request.
 //!
 //! All messages are checked first, so a request with an invalid one writes nothing. After that, each partition succeeds
-//! or fails by itself, and the response has a result for each message.
+//! or fails by itself, and the response has a result for each message. `separate` sends batches for SQS.
 
 mod body;
+mod placing;
 mod sending;
+mod separate;
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -13,21 +15,20 @@ use axum::Extension;
 use axum::extract::{Path, Request, State};
 use axum::http::{StatusCode, Uri};
 use axum::response::Response;
-use broker_core::record::RecordError;
-use broker_core::record::partitioner::partition_of;
 use broker_core::service::TopicInfo;
 use manager_metadata::access::{Operation, Resource};
 use serde::Serialize;
 
-use self::body::{BODY_BYTES_MAX, NewMessage, in_message};
+use self::body::{BODY_BYTES_MAX, in_message};
+pub use self::placing::NewMessage;
+use self::placing::Placing;
 use self::sending::{Outcome, Placed};
-use crate::appending::check_size;
+pub use self::separate::Sent;
 use crate::auth::Principal;
 use crate::error::{HttpError, json};
 use crate::gateway::Gateway;
-use crate::naming::{Naming, Stored, idempotency_key};
+use crate::naming::{Stored, idempotency_key};
 use crate::query::Query;
-use crate::scheduling::Scheduling;
 
 #[derive(Serialize)]
 struct Results<'a> {
@@ -95,36 +96,12 @@ fn place(
     topic: &TopicInfo,
     messages: Vec<NewMessage>,
 ) -> Result<BTreeMap<i32, Vec<Placed>>, HttpError> {
-    let name = &*topic.name;
-    let partitions = topic.partitions.len().max(1) as i32;
-    let size_limit = gateway.backend.batch_rules(name.into()).max_bytes;
-    let needs_key = gateway.backend.record_rules(name.into()).needs_key;
-    let scheduling = Scheduling::of(&*gateway.backend, name);
-    // Messages without a key share one partition, so they keep their order.
-    let keyless_partition = gateway.next_partition(topic);
-
-    let check = |NewMessage { mut record, partition, time, naming }| {
-        record.timestamp_ms = time.map(|time| scheduling.timestamp(time)).transpose()?;
-        check_size(&record, name, size_limit)?;
-        if needs_key && record.key.is_none() {
-            return Err(HttpError::invalid(RecordError::NoKey));
-        }
-
-        // Only the partition that has stored an id recognises it.
-        let by = record.key.as_deref().or(naming.as_ref().map(|Naming { id, .. }| id.as_str().as_bytes()));
-        let by_key = || by.map(|by| partition_of(by, partitions as u32));
-        let partition = partition.or_else(by_key).unwrap_or(keyless_partition);
-        if !(0..partitions).contains(&partition) {
-            let last = partitions - 1;
-            return Err(HttpError::invalid(format!("invalid partition {partition}: use 0 to {last}")));
-        }
-        Ok((partition, record, naming))
-    };
+    let placing = Placing::new(gateway, topic);
 
     let mut placed = BTreeMap::<_, Vec<_>>::new();
     for (index, message) in messages.into_iter().enumerate() {
-        let (partition, record, naming) = check(message).map_err(|error| in_message(index, error))?;
-        placed.entry(partition).or_default().push(Placed { index, record, naming });
+        let (partition, message) = placing.place(index, message).map_err(|error| in_message(index, error))?;
+        placed.entry(partition).or_default().push(message);
     }
     Ok(placed)
 }

@@ -16,30 +16,37 @@ use crate::failed::{Failed, unavailable};
 /// What a worker says about a message, with Kafka's numbers.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[repr(i8)]
-pub(super) enum AcknowledgeType {
+pub enum AcknowledgeType {
+    /// The job is finished.
     Accept = 1,
+    /// The attempt has failed, and another may follow.
     Release = 2,
+    /// The job has failed for good.
     Reject = 3,
+    /// The lock's timer restarts.
     Renew = 4,
     /// The broker says this itself, of a message that it has locked and not handed out.
     Return = RETURN_TYPE,
+    /// The job waits, and this attempt does not count.
     Postpone = POSTPONE_TYPE,
 }
 
 /// What has become of an acknowledgement.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
 #[serde(rename_all = "lowercase")]
-pub(super) enum Outcome {
+pub enum Outcome {
+    /// It is committed.
     Done,
     /// The lock has expired, or was not stored before an election. Nothing has changed.
     Lost,
     /// Nothing has changed, for another reason.
     Refused,
+    /// It may have taken effect.
     Unknown,
 }
 
 /// The outcome of each acknowledgement of a request.
-pub(super) type Outcomes = BTreeMap<Receipt, Outcome>;
+pub type Outcomes = BTreeMap<Receipt, Outcome>;
 
 /// Acknowledgements that go to a leader together.
 #[derive(Clone, Debug, PartialEq, Eq)]

@@ -8,15 +8,16 @@ use axum::Extension;
 use axum::extract::{Path, Request, State};
 use axum::http::{StatusCode, Uri};
 use axum::response::Response;
-use broker_core::service::share::Remarks;
+use broker_core::service::share::{LONGEST_LOCK, Remarks};
 use manager_metadata::FeatureLevel;
 use manager_metadata::configs::table::MAX_DELAY_MS;
 use serde::{Deserialize, Serialize};
 
 use super::acknowledgements::{AcknowledgeType, Outcome, error_of};
 use super::coalescing::Leases;
-use super::lease::{self, LeaseRequest};
+use super::lease;
 use super::receipt::Receipt;
+use super::taking::LeaseRequest;
 use crate::auth::Principal;
 use crate::consuming::MESSAGES_MAX;
 use crate::error::{HttpError, json};
@@ -35,6 +36,7 @@ struct Acks {
     renew: Vec<String>,
     delay_ms: Option<u64>,
     reason: Option<String>,
+    lock_ms: Option<u64>,
 }
 
 impl Acks {
@@ -50,13 +52,25 @@ impl Acks {
             && !self.renew.is_empty()
         {
             return Err(HttpError::invalid(
-                "delay_ms is for release and postpone: a renewed lock lasts for the group's lock_ms",
+                "delay_ms is for release and postpone: to choose how long a renewed lock lasts, use lock_ms",
             ));
         }
         if self.delay_ms.is_none() && !self.postpone.is_empty() {
             return Err(HttpError::invalid("postpone needs delay_ms: how many milliseconds the jobs wait"));
         }
-        Ok(Remarks::new(self.delay_ms.map(Duration::from_millis), self.reason.take()))
+
+        let lock = self.lock_ms.map(Duration::from_millis);
+        if lock.is_some_and(|lock| lock > LONGEST_LOCK) {
+            let most = LONGEST_LOCK.as_millis();
+            return Err(HttpError::invalid(format!("invalid lock_ms: use 0 to {most}, which is 12 hours")));
+        }
+        if lock.is_some() && self.renew.is_empty() {
+            return Err(HttpError::invalid(
+                "lock_ms in the body is for renew: for the messages of `lease`, put lock_ms into the URL",
+            ));
+        }
+
+        Ok(Remarks { lock, ..Remarks::new(self.delay_ms.map(Duration::from_millis), self.reason.take()) })
     }
 
     fn by_receipt(self) -> Result<BTreeMap<Receipt, AcknowledgeType>, HttpError> {
@@ -101,11 +115,17 @@ pub(crate) async fn acknowledge(
     uri: Uri,
     request: Request,
 ) -> Result<Response, HttpError> {
-    let query = Query::parse(&uri, &["consumer", "lease", "wait_ms"])?;
+    let query = Query::parse(&uri, &["consumer", "lease", "wait_ms", "lock_ms"])?;
     let next = query.number("lease", 0..=MESSAGES_MAX)?;
     let wait = lease::wait(&query)?;
     if next.is_none() && query.text("wait_ms").is_some() {
         return Err(HttpError::invalid("wait_ms needs lease: how many messages to lease next"));
+    }
+    let lock = lease::lock(&query)?;
+    if next.is_none() && lock.is_some() {
+        return Err(HttpError::invalid(
+            "lock_ms in the URL needs lease: for renew, put lock_ms into the body",
+        ));
     }
 
     let mut acks: Acks = gateway.receive_json(&principal, request, EXAMPLE).await?;
@@ -114,21 +134,20 @@ pub(crate) async fn acknowledge(
     let consumer = consumer(query.text("consumer"))?;
     gateway.check_reader(&principal, &name, consumer)?;
     let topic = gateway.topic(&name).await?;
-    if remarks != Remarks::default() && gateway.backend.feature_level() < FeatureLevel::DELAYS {
+    let has_remarks = remarks.delay.is_some() || remarks.reason.is_some();
+    if has_remarks && gateway.backend.feature_level() < FeatureLevel::DELAYS {
         let why = "delay_ms and reason need feature level 10: upgrade all managers and brokers";
         return Err(HttpError::new(StatusCode::SERVICE_UNAVAILABLE, why));
     }
-    gateway.check_registered(&topic, consumer).await?;
-    let (own, foreign): (BTreeMap<_, _>, BTreeMap<_, _>) =
-        acks.into_iter().partition(|(receipt, _)| receipt.is_of(topic.id));
-    let (mut results, trouble) = gateway.settle(&topic, consumer, own, &remarks).await;
-    results.extend(foreign.into_keys().map(|receipt| (receipt, Outcome::Lost)));
+    gateway.check_lock(lock)?;
+
+    let (results, trouble) = gateway.acknowledge(&principal, (&topic, consumer), acks, &remarks).await?;
     let error = error_of(&results.values().copied().collect::<Vec<_>>(), trouble);
 
     if let Some(most) = next.filter(|most| *most > 0 && error.is_none()) {
-        let wanted = LeaseRequest { topic: &name, consumer, most, wait, results: Some(&results) };
+        let wanted = LeaseRequest { topic: &name, consumer, most, wait, lock };
         // The acknowledgements have taken effect, which any other status would deny.
-        return Ok(lease::take(&gateway, &principal, wanted).await.unwrap_or_else(|error| {
+        return Ok(lease::take(&gateway, &principal, wanted, Some(&results)).await.unwrap_or_else(|error| {
             let body = serde_json::json!({"results": results, "messages": [], "lease_error": error.message});
             json(StatusCode::OK, &body)
         }));

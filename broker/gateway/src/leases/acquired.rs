@@ -21,13 +21,15 @@ const LEASED_BYTES: usize = 8 << 20;
 
 /// A leased message.
 #[derive(Debug, Serialize)]
-pub(super) struct Job {
+pub struct Job {
+    /// The record, and its partition.
     #[serde(flatten)]
-    pub(super) message: Message,
-    pub(super) receipt: Receipt,
+    pub message: Message,
+    /// What the worker acknowledges it with.
+    pub receipt: Receipt,
     /// 1 the first time.
-    deliveries: i16,
-    /// This and the next field are set when the job is handed out.
+    pub deliveries: i16,
+    /// This and the next field are set only for a response in our own JSON.
     pub(super) id: String,
     pub(super) identity: String,
 }

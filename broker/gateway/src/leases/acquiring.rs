@@ -9,7 +9,7 @@ use std::time::Duration;
 use broker_client::text;
 use broker_core::protocol::tags::MERGED_LEASES_TAG;
 use broker_core::service::TopicInfo;
-use broker_core::service::share::NO_SESSION;
+use broker_core::service::share::{NO_SESSION, lock_duration_tag};
 use bytes::Bytes;
 use kafka_protocol::messages::share_fetch_request::{FetchPartition, FetchTopic, ShareFetchRequest};
 use kafka_protocol::messages::share_fetch_response::ShareFetchResponse;
@@ -88,7 +88,13 @@ pub(super) fn leaders_from(topic: &TopicInfo, first: usize) -> Vec<(NodeId, Vec<
 
 impl Gateway {
     /// Acquires up to `most` messages that are available now. A partition without a leader does not stop the others.
-    pub(super) async fn acquire(&self, client: &ClientKey, queue: Queue<'_>, most: usize) -> Round {
+    pub(super) async fn acquire(
+        &self,
+        client: &ClientKey,
+        queue: Queue<'_>,
+        most: usize,
+        lock: Option<Duration>,
+    ) -> Round {
         let (owner, topic) = (Uuid::new_v4(), queue.topic.id);
         let mut round =
             Round { turn: Some(Arc::new(self.reading.acquire(client, 1).await)), ..Round::default() };
@@ -102,13 +108,14 @@ impl Gateway {
             if is_full || first_locked.is_some_and(|at| at.elapsed() > FILL_WITHIN) {
                 break;
             }
-            let request = queue
+            let mut request = queue
                 .look(&partitions)
                 .with_member_id(Some(text(&owner.simple().to_string())))
                 .with_max_bytes(bytes_left as i32)
                 .with_max_records(missing as i32)
                 .with_batch_size(missing as i32)
                 .with_unknown_tagged_field(MERGED_LEASES_TAG, Bytes::new());
+            request.unknown_tagged_fields.extend(lock.map(lock_duration_tag));
             let within = if first_locked.is_some() { DISPLAY_TIMEOUT } else { LEADER_TIMEOUT };
             let response = match self.share_fetch(queue, leader, &request, within).await {
                 Ok(response) => response,

@@ -2,9 +2,11 @@
 
 use std::ops::Deref;
 use std::sync::Arc;
+use std::time::Duration;
 
 use broker_core::service::TopicInfo;
 use broker_core::service::share::Remarks;
+use flotilla_ops::task;
 use futures_util::future::BoxFuture;
 use manager_metadata::TopicId;
 
@@ -36,6 +38,15 @@ impl Deref for Leases {
     }
 }
 
+/// Leases share a round only if all of this is equal.
+#[derive(Clone, PartialEq, Eq, Hash)]
+struct LeaseKey {
+    topic: TopicId,
+    consumer: String,
+    client: ClientKey,
+    lock: Option<Duration>,
+}
+
 struct Lease {
     topic: Arc<TopicInfo>,
     most: usize,
@@ -47,7 +58,7 @@ struct Acks {
 }
 
 impl Part for Lease {
-    type Key = (TopicId, String, ClientKey);
+    type Key = LeaseKey;
     /// `None` if the others have got all that the round has brought. There may be more.
     type Outcome = Option<Round>;
 
@@ -65,10 +76,26 @@ impl Part for Lease {
         parts: Vec<Self>,
     ) -> BoxFuture<'a, Vec<Option<Round>>> {
         Box::pin(async move {
-            let ((_, consumer, client), wanted) = (key, parts.iter().map(|part| part.most));
-            let queue = Queue { topic: &parts[parts.len() - 1].topic, consumer };
-            split(gateway.acquire(client, queue, wanted.clone().sum()).await, wanted)
+            let wanted = parts.iter().map(|part| part.most);
+            let queue = Queue { topic: &parts[parts.len() - 1].topic, consumer: &key.consumer };
+            split(gateway.acquire(&key.client, queue, wanted.clone().sum(), key.lock).await, wanted)
         })
+    }
+
+    /// Gives the messages back, because a lock can hide a message for hours.
+    fn unclaimed(gateway: &Arc<Gateway>, key: &LeaseKey, round: Option<Round>) {
+        let Some(Round { acquired: Acquired { jobs, mut unused, .. }, .. }) = round else { return };
+        unused.extend(jobs.iter().map(|job| (job.receipt, AcknowledgeType::Return)));
+        if unused.is_empty() {
+            return;
+        }
+        let Some(topic) = gateway.backend.topic_by_id(key.topic) else { return };
+
+        let leases = Leases::new(gateway.clone());
+        let consumer = key.consumer.clone();
+        tokio::spawn(task::isolated(async move {
+            leases.settle(&topic, &consumer, unused, &Remarks::default()).await;
+        }));
     }
 }
 
@@ -109,6 +136,10 @@ impl Part for Acks {
             let (_, consumer, holder, remarks) = key;
             let mut all: Vec<_> = parts.iter().flat_map(|part| part.acks.iter().copied()).collect();
             all.sort_unstable_by_key(|(receipt, _)| receipt.offset);
+            // Two workers can finish the same record.
+            if remarks.names_record {
+                all.dedup();
+            }
             let answer = gateway.send_acks(&parts[0].topic, consumer, *holder, &all, remarks).await;
             let is_known =
                 parts.len() == 1 || !matches!(answer, Ok(Answer::LockLost) | Err(Failed::Refused(_)));
@@ -129,15 +160,23 @@ impl Leases {
         client: &ClientKey,
         (topic, consumer): (&Arc<TopicInfo>, &str),
         most: usize,
+        lock: Option<Duration>,
     ) -> Round {
-        if most <= SHARED_MESSAGES {
-            let (key, lease) =
-                ((topic.id, consumer.to_owned(), client.clone()), Lease { topic: topic.clone(), most });
-            if let Some(round) = self.leases.run(self, key, lease).await.flatten() {
-                return round;
-            }
+        if most > SHARED_MESSAGES {
+            return self.acquire(client, Queue { topic, consumer }, most, lock).await;
         }
-        self.acquire(client, Queue { topic, consumer }, most).await
+
+        let key =
+            || LeaseKey { topic: topic.id, consumer: consumer.to_owned(), client: client.clone(), lock };
+        let lease = || Lease { topic: topic.clone(), most };
+        if let Some(round) = self.leases.run(self, key(), lease()).await.flatten() {
+            return round;
+        }
+
+        // In a line of its own, the request waits for no other, and its messages still go back if its client leaves.
+        let round = Arc::<Coalescer<Lease>>::default().run(self, key(), lease()).await.flatten();
+        let failed = || Some(Failed::Again("the request to the leaders failed".to_owned()));
+        round.unwrap_or_else(|| Round { failed: failed(), ..Round::default() })
     }
 
     /// Sends a batch, together with others for the same holder and with the same remarks.

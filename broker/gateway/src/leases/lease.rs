@@ -9,30 +9,22 @@ use axum::http::header::CONTENT_TYPE;
 use axum::http::{StatusCode, Uri};
 use axum::response::{IntoResponse, Response};
 use broker_core::record::named::identity;
-use broker_core::service::TopicInfo;
-use broker_core::service::share::Remarks;
+use broker_core::service::share::LONGEST_LOCK;
 use serde::Serialize;
-use tokio::time::{Instant, sleep, sleep_until, timeout, timeout_at};
+use tokio::time::{Instant, sleep_until, timeout};
 
-use super::acknowledgements::{AcknowledgeType, Outcomes};
-use super::acquired::{Acquired, Job};
-use super::acquiring::{Queue, Round};
+use super::acknowledgements::Outcomes;
+use super::acquired::Job;
 use super::coalescing::Leases;
+use super::taking::{LeaseRequest, Taken};
 use crate::auth::Principal;
-use crate::consuming::{FETCH_BYTES, LONGEST_WAIT, MESSAGES_MAX};
+use crate::consuming::{LONGEST_WAIT, MESSAGES_MAX};
 use crate::error::{HttpError, json};
-use crate::failed::{Failed, RETRY_BACKOFF, RETRY_TIMEOUT, unavailable};
+use crate::failed::unavailable;
 use crate::gateway::{DISPLAY_TIMEOUT, SMALL_BYTES};
 use crate::offsets::consumer;
 use crate::query::Query;
 use crate::response;
-
-/// A worker that waits looks at all partitions this often, because the topic may have got more.
-const WATCH: Duration = Duration::from_secs(5);
-/// The same while a partition has no leader that answers.
-const WATCH_FAILED: Duration = Duration::from_millis(100);
-/// The shortest time between two visits of a waiting worker that find nothing, because other brokers' workers were faster.
-const BETWEEN_ROUNDS: Duration = Duration::from_millis(10);
 
 #[derive(Serialize)]
 struct Leased<'a> {
@@ -50,21 +42,15 @@ struct Leased<'a> {
 const QUEUES_MAX: usize = 16;
 const BETWEEN_SWEEPS: Duration = Duration::from_millis(100);
 
-/// What a worker asks for.
-#[derive(Clone, Copy)]
-pub(super) struct LeaseRequest<'a> {
-    pub(super) topic: &'a str,
-    pub(super) consumer: &'a str,
-    pub(super) most: usize,
-    pub(super) wait: Duration,
-    /// The outcomes of the acknowledgements in the same request, for the response.
-    pub(super) results: Option<&'a Outcomes>,
-}
-
 /// How long a request may wait for its first message.
 pub(super) fn wait(query: &Query) -> Result<Duration, HttpError> {
     let millis = query.number("wait_ms", 0..=LONGEST_WAIT.as_millis() as u64)?;
     Ok(Duration::from_millis(millis.unwrap_or(0)))
+}
+
+/// How long the locks of a request last, unless the group decides.
+pub(super) fn lock(query: &Query) -> Result<Option<Duration>, HttpError> {
+    Ok(query.number("lock_ms", 0..=LONGEST_LOCK.as_millis() as u64)?.map(Duration::from_millis))
 }
 
 pub(crate) async fn lease(
@@ -73,15 +59,15 @@ pub(crate) async fn lease(
     Path(name): Path<String>,
     uri: Uri,
 ) -> Result<Response, HttpError> {
-    let query = Query::parse(&uri, &["consumer", "max", "wait_ms"])?;
+    let query = Query::parse(&uri, &["consumer", "max", "wait_ms", "lock_ms"])?;
     let wanted = LeaseRequest {
         topic: &name,
         consumer: consumer(query.text("consumer"))?,
         most: query.number("max", 1..=MESSAGES_MAX)?.unwrap_or(1),
         wait: wait(&query)?,
-        results: None,
+        lock: lock(&query)?,
     };
-    take(&gateway, &principal, wanted).await
+    take(&gateway, &principal, wanted, None).await
 }
 
 /// Leases from the first of several queues that has a job.
@@ -90,9 +76,10 @@ pub(crate) async fn lease_by_priority(
     Extension(principal): Extension<Principal>,
     uri: Uri,
 ) -> Result<Response, HttpError> {
-    let query = Query::parse(&uri, &["queues", "max", "wait_ms"])?;
+    let query = Query::parse(&uri, &["queues", "max", "wait_ms", "lock_ms"])?;
     let most = query.number("max", 1..=MESSAGES_MAX)?.unwrap_or(1);
     let deadline = Instant::now() + wait(&query)?;
+    let lock = lock(&query)?;
     let names: Vec<_> = query.text("queues").unwrap_or_default().split(',').map(str::trim).collect();
     if names.contains(&"") || names.len() > QUEUES_MAX {
         return Err(HttpError::invalid(format!("name 1 to {QUEUES_MAX} queues, as in queues=urgent,normal")));
@@ -107,13 +94,12 @@ pub(crate) async fn lease_by_priority(
     let mut permit = None;
     loop {
         for name in &names {
-            let wanted =
-                LeaseRequest { topic: name, consumer: name, most, wait: Duration::ZERO, results: None };
-            if let Some(response) = try_take(&gateway, &principal, wanted, Some(name)).await? {
-                return Ok(response);
+            let wanted = LeaseRequest { topic: name, consumer: name, most, wait: Duration::ZERO, lock };
+            if let Some(taken) = gateway.take(&principal, wanted).await? {
+                return respond(&gateway, &principal, wanted, taken, None, Some(name)).await;
             }
         }
-        if Instant::now() >= deadline {
+        if Instant::now() >= deadline || gateway.stopping.is_cancelled() {
             return Ok(without_messages(None));
         }
 
@@ -128,134 +114,49 @@ fn without_messages(results: Option<&Outcomes>) -> Response {
     json(StatusCode::OK, &Leased { queue: None, results, messages: &[], lock_ms: None })
 }
 
-/// Waits for messages, and returns the response.
+/// Waits for messages, and returns the response. `results` are those of the acknowledgements in the same request.
 pub(super) async fn take(
     gateway: &Leases,
     principal: &Principal,
     wanted: LeaseRequest<'_>,
+    results: Option<&Outcomes>,
 ) -> Result<Response, HttpError> {
-    Ok(try_take(gateway, principal, wanted, None).await?.unwrap_or_else(|| without_messages(wanted.results)))
+    match gateway.take(principal, wanted).await? {
+        Some(taken) => respond(gateway, principal, wanted, taken, results, None).await,
+        None => Ok(without_messages(results)),
+    }
 }
 
-/// `None` if no message has become available in time. `shown_queue` goes into the response.
-async fn try_take(
+/// The response with the messages. They go back to the queue if the response finds no memory.
+async fn respond(
     gateway: &Leases,
     principal: &Principal,
     wanted: LeaseRequest<'_>,
-    shown_queue: Option<&str>,
-) -> Result<Option<Response>, HttpError> {
-    let LeaseRequest { topic: name, consumer, results, .. } = wanted;
-    let group_limit = gateway.backend.max_fetch_records(consumer);
-    let most = group_limit.map_or(wanted.most, |limit| wanted.most.min(limit as usize));
-
-    let (client, deadline) = (principal.client(), Instant::now() + wanted.wait);
-    let (mut retry_until, mut place) = (None, None);
-    loop {
-        // Whatever can make a request wait comes before its locks, and outside of the line.
-        let debt = gateway.count_read(principal, 0);
-        if !debt.is_zero() || gateway.unsent.try_acquire(&client, FETCH_BYTES).is_none() {
-            place = None;
-            sleep(debt).await;
-            drop(gateway.unsent.acquire(&client, FETCH_BYTES).await);
-        }
-        // The rules, the topic or the group may have changed during a wait.
-        gateway.check_reader(principal, name, consumer)?;
-        let topic = gateway.topic(name).await?;
-        gateway.check_registered(&topic, consumer).await?;
-        let (queue, begun) = (Queue { topic: &topic, consumer }, Instant::now());
-        let mut round = gateway.acquire_shared(&client, (&topic, consumer), most).await;
-        if !round.acquired.jobs.is_empty() {
-            drop(place);
-            return gateway
-                .hand_out(principal, (&topic, consumer), round, results, shown_queue)
-                .await
-                .map(Some);
-        }
-        round.turn = None;
-        let Acquired { unused, unreadable, .. } = round.acquired;
-        gateway.settle(&topic, consumer, unused, &Remarks::default()).await;
-        if let Some((partition, offset)) = unreadable {
-            return Err(too_large(partition, offset));
-        }
-        let retry_until = *retry_until.get_or_insert(begun + RETRY_TIMEOUT);
-        let watch = match round.failed {
-            Some(Failed::Refused(error)) => return Err(error),
-            Some(Failed::Again(why) | Failed::Unknown(why)) if round.lock_ms.is_none() => {
-                if Instant::now() >= retry_until.max(deadline) {
-                    return Err(unavailable(&why));
-                }
-                sleep(RETRY_BACKOFF).await;
-                continue;
-            }
-            _ if Instant::now() >= deadline => break,
-            Some(_) => WATCH_FAILED,
-            None => WATCH,
-        };
-        if place.is_none() {
-            let waiting = gateway.permit_to_wait(&client)?;
-            let Ok(front) = timeout_at(deadline, gateway.waiters.front(topic.id, consumer)).await else {
-                break;
-            };
-            place = Some((waiting, front));
-            // After a time in the line, the leaders may be others.
-            if begun.elapsed() > WATCH_FAILED {
-                continue;
-            }
-        } else {
-            sleep_until(begun + if watch == WATCH { BETWEEN_ROUNDS } else { RETRY_BACKOFF }).await;
-        }
-        gateway.watch(queue, deadline.min(Instant::now() + watch)).await;
+    mut taken: Taken,
+    results: Option<&Outcomes>,
+    queue: Option<&str>,
+) -> Result<Response, HttpError> {
+    for job in &mut taken.jobs {
+        job.id = format!("{}:{}", job.message.partition, job.message.content.offset);
+        job.identity = identity(&taken.topic.name, job.message.partition, &job.message.content);
     }
-    Ok(None)
-}
 
-impl Leases {
-    /// The response with the messages of a round.
-    async fn hand_out(
-        &self,
-        principal: &Principal,
-        (topic, consumer): (&Arc<TopicInfo>, &str),
-        round: Round,
-        results: Option<&Outcomes>,
-        queue: Option<&str>,
-    ) -> Result<Response, HttpError> {
-        let Round { acquired: Acquired { mut jobs, bytes, mut unused, .. }, lock_ms, turn, .. } = round;
-        for job in &mut jobs {
-            job.id = format!("{}:{}", job.message.partition, job.message.content.offset);
-            job.identity = identity(&topic.name, job.message.partition, &job.message.content);
-        }
+    let leased = Leased { queue, results, messages: &taken.jobs, lock_ms: taken.lock_ms };
+    let length = response::length(&leased)?;
+    let memory = match length {
+        ..=SMALL_BYTES => Ok(None),
+        _ => timeout(DISPLAY_TIMEOUT, gateway.unsent.acquire(&principal.client(), length)).await.map(Some),
+    };
+    let Ok(memory) = memory else {
+        taken.turn = None;
+        gateway.give_back(wanted, &mut taken).await;
+        return Err(unavailable("too many responses are waiting for their clients to read them"));
+    };
 
-        let leased = Leased { queue, results, messages: &jobs, lock_ms };
-        let length = response::length(&leased)?;
-        let memory = match length {
-            ..=SMALL_BYTES => Ok(None),
-            _ => timeout(DISPLAY_TIMEOUT, self.unsent.acquire(&principal.client(), length)).await.map(Some),
-        };
-        let body = match memory {
-            Ok(memory) => {
-                self.count_read(principal, bytes as u64);
-                response::body(&leased, length, memory)
-            }
-            Err(_) => {
-                unused.extend(jobs.iter().map(|job| (job.receipt, AcknowledgeType::Return)));
-                Err(unavailable("too many responses are waiting for their clients to read them"))
-            }
-        };
-        drop((jobs, turn));
-        if !unused.is_empty() {
-            // If this fails or takes long, the locks expire.
-            let _ =
-                timeout(DISPLAY_TIMEOUT, Box::pin(self.settle(topic, consumer, unused, &Remarks::default())))
-                    .await;
-        }
-        Ok(([(CONTENT_TYPE, "application/json")], body?).into_response())
-    }
-}
+    let body = response::body(&leased, length, memory);
+    taken.jobs.clear();
+    taken.turn = None;
+    gateway.hand_out(principal, wanted, &mut taken).await;
 
-fn too_large(partition: i32, offset: i64) -> HttpError {
-    let message = format!(
-        "message {offset} of partition {partition} is in a batch that is too large for HTTP. It was released, which counts as \
-         a failed delivery: lease again, or use a Kafka client"
-    );
-    HttpError::new(StatusCode::PAYLOAD_TOO_LARGE, message)
+    Ok(([(CONTENT_TYPE, "application/json")], body?).into_response())
 }

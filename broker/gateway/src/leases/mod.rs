@@ -5,6 +5,7 @@
 //! leaders draws a random owner for its locks, and the receipt carries all that a leader needs to find a lock again.
 //!
 //! - `lease`, `acks`: the endpoints. `registering` knows which groups read a topic.
+//! - `taking`: waits for messages and locks them, for these endpoints and for those of SQS.
 //! - `acquiring`: takes locks from the leaders. `acquired` picks their messages from the batches.
 //! - `waiting`: waits for a message without taking a lock.
 //! - `settling`: sends acknowledgements to the leaders. `acknowledgements` keeps their outcomes.
@@ -19,4 +20,10 @@ pub(super) mod lease;
 mod receipt;
 mod registering;
 mod settling;
+mod taking;
 mod waiting;
+
+pub use self::acknowledgements::{AcknowledgeType, Outcome, Outcomes};
+pub use self::acquired::Job;
+pub use self::receipt::Receipt;
+pub use self::taking::{LeaseRequest, Taken};

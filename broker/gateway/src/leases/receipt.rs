@@ -17,7 +17,7 @@ pub(super) struct Holder {
 
 /// Names one lock.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub(super) struct Receipt {
+pub struct Receipt {
     topic: u32,
     pub(super) holder: Holder,
     pub(super) offset: i64,
@@ -29,13 +29,20 @@ impl Receipt {
     }
 
     /// Reads a receipt, only in the spelling in which it was written.
-    pub(super) fn parse(text: &str) -> Option<Self> {
+    pub fn parse(text: &str) -> Option<Self> {
         let mut parts = text.split('.');
         let topic = u32::from_str_radix(parts.next()?, 16).ok()?;
         let (partition, offset) = (parts.next()?.parse().ok()?, parts.next()?.parse().ok()?);
         let (term, owner) = (parts.next()?.parse().ok()?, Uuid::try_parse(parts.next()?).ok()?);
         let receipt = Self { topic, holder: Holder { partition, term, owner }, offset };
         (!text.contains('-') && receipt.to_string() == text).then_some(receipt)
+    }
+
+    /// The same receipt for an acknowledgement that names the record and not its lock. Such receipts of different
+    /// leases share a request to the leader.
+    #[must_use]
+    pub fn without_owner(self) -> Self {
+        Self { holder: Holder { owner: Uuid::nil(), ..self.holder }, ..self }
     }
 
     /// Whether it is of this topic, and not of another one, or of an earlier one with the same name.

@@ -15,9 +15,10 @@ use kafka_protocol::messages::share_acknowledge_request::{
 };
 use tokio::time::{Instant, sleep};
 
-use super::acknowledgements::{AcknowledgeType, Acknowledgements, Answer, Outcome};
+use super::acknowledgements::{AcknowledgeType, Acknowledgements, Answer, Outcome, Outcomes};
 use super::coalescing::Leases;
 use super::receipt::{Holder, Receipt};
+use crate::auth::Principal;
 use crate::error::HttpError;
 use crate::failed::{Failed, RETRY_BACKOFF, RETRY_TIMEOUT};
 use crate::gateway::{Gateway, REQUEST_TIMEOUT};
@@ -26,6 +27,29 @@ use crate::gateway::{Gateway, REQUEST_TIMEOUT};
 const BATCHES_AT_ONCE: usize = 8;
 
 impl Leases {
+    /// Applies a worker's acknowledgements. Returns the outcome of each, and the last reason why one has failed.
+    ///
+    /// # Errors
+    /// If the principal may not read the queue, or the queue does not exist. Nothing has changed then.
+    pub async fn acknowledge(
+        &self,
+        principal: &Principal,
+        (topic, consumer): (&Arc<TopicInfo>, &str),
+        mut acks: BTreeMap<Receipt, AcknowledgeType>,
+        remarks: &Remarks,
+    ) -> Result<(Outcomes, Option<HttpError>), HttpError> {
+        self.check_reader(principal, &topic.name, consumer)?;
+        self.check_lock(remarks.lock)?;
+        self.check_registered(topic, consumer).await?;
+
+        let foreign: Vec<_> = acks.keys().copied().filter(|receipt| !receipt.is_of(topic.id)).collect();
+        acks.retain(|receipt, _| receipt.is_of(topic.id));
+        let (mut outcomes, trouble) = self.settle(topic, consumer, acks, remarks).await;
+        outcomes.extend(foreign.into_iter().map(|receipt| (receipt, Outcome::Lost)));
+
+        Ok((outcomes, trouble))
+    }
+
     /// Returns the outcome of each acknowledgement, and the last reason why one has failed.
     pub(super) async fn settle(
         &self,
@@ -33,7 +57,7 @@ impl Leases {
         consumer: &str,
         acks: BTreeMap<Receipt, AcknowledgeType>,
         remarks: &Remarks,
-    ) -> (BTreeMap<Receipt, Outcome>, Option<HttpError>) {
+    ) -> (Outcomes, Option<HttpError>) {
         let (mut acks, deadline) = (Acknowledgements::new(acks), Instant::now() + RETRY_TIMEOUT);
         while Instant::now() < deadline {
             let batches = acks.take_unsent();

@@ -236,6 +236,11 @@ impl Catalog for ClusterBackend {
         catalog::cluster(&self.metadata(), self.handle())
     }
 
+    fn history(&self) -> u64 {
+        let metadata = self.metadata();
+        metadata.timeline().id ^ metadata.last_recovery().term.as_u64()
+    }
+
     fn is_fenced(&self, broker: NodeId) -> bool {
         let live = leaders::live(self.handle());
         let is_down = broker != self.handle().id() && self.history.lock().is_long_down(broker, &live);

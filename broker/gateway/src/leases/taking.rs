@@ -1,0 +1,195 @@
+//! Waits for messages, and locks them for a worker. Every protocol of the HTTP port leases through this module.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::Duration;
+
+use axum::http::StatusCode;
+use broker_core::service::TopicInfo;
+use broker_core::service::share::Remarks;
+use manager_metadata::FeatureLevel;
+use tokio::time::{Instant, sleep, sleep_until, timeout, timeout_at};
+
+use super::acknowledgements::AcknowledgeType;
+use super::acquired::{Acquired, Job};
+use super::acquiring::{Queue, Round};
+use super::coalescing::Leases;
+use super::receipt::Receipt;
+use crate::auth::Principal;
+use crate::consuming::FETCH_BYTES;
+use crate::error::HttpError;
+use crate::failed::{Failed, RETRY_BACKOFF, RETRY_TIMEOUT, unavailable};
+use crate::gateway::{DISPLAY_TIMEOUT, Gateway};
+use crate::permits::Permit;
+
+/// A worker that waits looks at all partitions this often, because the topic may have got more.
+const WATCH: Duration = Duration::from_secs(5);
+/// The same while a partition has no leader that answers.
+const WATCH_FAILED: Duration = Duration::from_millis(100);
+/// The shortest time between two visits of a waiting worker that find nothing, because other brokers' workers were faster.
+const BETWEEN_ROUNDS: Duration = Duration::from_millis(10);
+/// The shortest pause of a message that cannot be read, after a lease with a duration of its own.
+const UNREADABLE_PAUSE: Duration = Duration::from_secs(1);
+
+/// What a worker asks for.
+#[derive(Clone, Copy, Debug)]
+pub struct LeaseRequest<'a> {
+    /// The name of the topic.
+    pub topic: &'a str,
+    /// The name of the share group.
+    pub consumer: &'a str,
+    /// The largest number of messages.
+    pub most: usize,
+    /// How long to wait for the first message.
+    pub wait: Duration,
+    /// How long the locks last, in place of the group's duration.
+    pub lock: Option<Duration>,
+}
+
+/// Messages that are locked for a worker. Pass them to [`Leases::hand_out`].
+pub struct Taken {
+    /// Their topic.
+    pub topic: Arc<TopicInfo>,
+    /// Not empty.
+    pub jobs: Vec<Job>,
+    /// While this is kept, the messages count as being read.
+    pub turn: Option<Arc<Permit>>,
+    pub(super) lock_ms: Option<i32>,
+    bytes: usize,
+    unused: BTreeMap<Receipt, AcknowledgeType>,
+}
+
+impl Leases {
+    /// Locks messages. `None` if no message has become available in time, or if the broker stops first.
+    ///
+    /// # Errors
+    /// If the principal may not read the queue, if the queue does not exist, or if no leader responds.
+    pub async fn take(
+        &self,
+        principal: &Principal,
+        wanted: LeaseRequest<'_>,
+    ) -> Result<Option<Taken>, HttpError> {
+        let LeaseRequest { topic: name, consumer, lock, .. } = wanted;
+        let group_limit = self.backend.max_fetch_records(consumer);
+        let most = group_limit.map_or(wanted.most, |limit| wanted.most.min(limit as usize));
+
+        let client = principal.client();
+        let deadline = Instant::now() + wanted.wait;
+        let mut retry_until = None;
+        let mut place = None;
+        loop {
+            // Whatever can make a request wait comes before its locks, and outside of the line.
+            let debt = self.count_read(principal, 0);
+            if !debt.is_zero() || self.unsent.try_acquire(&client, FETCH_BYTES).is_none() {
+                place = None;
+                sleep(debt).await;
+                drop(self.unsent.acquire(&client, FETCH_BYTES).await);
+            }
+
+            // The rules, the topic or the group may have changed during a wait.
+            self.check_reader(principal, name, consumer)?;
+            let topic = self.topic(name).await?;
+            self.check_lock(lock)?;
+            self.check_registered(&topic, consumer).await?;
+
+            let begun = Instant::now();
+            let Round { acquired, lock_ms, failed, turn } =
+                self.acquire_shared(&client, (&topic, consumer), most, lock).await;
+            let Acquired { jobs, bytes, unused, unreadable } = acquired;
+            if !jobs.is_empty() {
+                return Ok(Some(Taken { topic, jobs, turn, lock_ms, bytes, unused }));
+            }
+
+            drop(turn);
+            self.settle(&topic, consumer, unused, &wanted.remarks_on_unused()).await;
+            if let Some((partition, offset)) = unreadable {
+                return Err(too_large(partition, offset));
+            }
+
+            let retry_until = *retry_until.get_or_insert(begun + RETRY_TIMEOUT);
+            let watch = match failed {
+                Some(Failed::Refused(error)) => return Err(error),
+                Some(Failed::Again(why) | Failed::Unknown(why)) if lock_ms.is_none() => {
+                    if Instant::now() >= retry_until.max(deadline) || self.stopping.is_cancelled() {
+                        return Err(unavailable(&why));
+                    }
+                    sleep(RETRY_BACKOFF).await;
+                    continue;
+                }
+                _ if Instant::now() >= deadline => return Ok(None),
+                Some(_) => WATCH_FAILED,
+                None => WATCH,
+            };
+
+            if place.is_none() {
+                let waiting = self.permit_to_wait(&client)?;
+                let in_line = self.stopping.run_until_cancelled(self.waiters.front(topic.id, consumer));
+                let Ok(Some(front)) = timeout_at(deadline, in_line).await else { return Ok(None) };
+                place = Some((waiting, front));
+                // After a time in the line, the leaders may be others.
+                if begun.elapsed() > WATCH_FAILED {
+                    continue;
+                }
+            } else {
+                sleep_until(begun + if watch == WATCH { BETWEEN_ROUNDS } else { RETRY_BACKOFF }).await;
+            }
+
+            let watching =
+                self.watch(Queue { topic: &topic, consumer }, deadline.min(Instant::now() + watch));
+            if self.stopping.run_until_cancelled(watching).await.is_none() {
+                return Ok(None);
+            }
+        }
+    }
+
+    /// Counts the messages against the worker's quota, and ends the locks for which the worker gets no message.
+    pub async fn hand_out(&self, principal: &Principal, wanted: LeaseRequest<'_>, taken: &mut Taken) {
+        self.count_read(principal, taken.bytes as u64);
+        self.end_unused(wanted, taken).await;
+    }
+
+    /// Ends all locks, so that these deliveries do not count.
+    pub(super) async fn give_back(&self, wanted: LeaseRequest<'_>, taken: &mut Taken) {
+        taken.unused.extend(taken.jobs.drain(..).map(|job| (job.receipt, AcknowledgeType::Return)));
+        self.end_unused(wanted, taken).await;
+    }
+
+    async fn end_unused(&self, wanted: LeaseRequest<'_>, taken: &mut Taken) {
+        if taken.unused.is_empty() {
+            return;
+        }
+
+        let remarks = wanted.remarks_on_unused();
+        let settling =
+            self.settle(&taken.topic, wanted.consumer, std::mem::take(&mut taken.unused), &remarks);
+        // If this fails or takes long, the locks expire.
+        let _ = timeout(DISPLAY_TIMEOUT, Box::pin(settling)).await;
+    }
+}
+
+impl LeaseRequest<'_> {
+    /// A message that cannot be read waits as if its lock expired. In a queue without backoff and without a limit on
+    /// attempts, every lease would otherwise get that message first.
+    fn remarks_on_unused(&self) -> Remarks {
+        Remarks::new(self.lock.map(|lock| lock.max(UNREADABLE_PAUSE)), None)
+    }
+}
+
+impl Gateway {
+    /// Refuses a lock's own duration while some leaders would ignore it.
+    pub(super) fn check_lock(&self, lock: Option<Duration>) -> Result<(), HttpError> {
+        if lock.is_none() || self.backend.feature_level() >= FeatureLevel::HELD_JOBS {
+            return Ok(());
+        }
+        let why = "lock_ms needs feature level 14: upgrade all managers and brokers";
+        Err(HttpError::new(StatusCode::SERVICE_UNAVAILABLE, why))
+    }
+}
+
+fn too_large(partition: i32, offset: i64) -> HttpError {
+    let message = format!(
+        "message {offset} of partition {partition} is in a batch that is too large for HTTP. It was released, which counts as \
+         a failed delivery: lease again, or use a Kafka client"
+    );
+    HttpError::new(StatusCode::PAYLOAD_TOO_LARGE, message)
+}

@@ -1,0 +1,36 @@
+"""A worker over HTTP chooses how long its locks last."""
+
+from .http_queue import HttpQueue
+
+LEASES = "/topics/mail/leases?consumer=mail"
+ACKS = "/topics/mail/acks?consumer=mail"
+
+
+def test_a_lease_and_a_renewal_replace_the_queues_lock_and_its_backoff(start_node):
+    node = start_node()
+    node.run("queue", "create", "mail", "--lock=1h", "--backoff=10m", "--attempts=9")
+    queue = HttpQueue([node], "mail")
+    queue.send({"value": "a"}, {"value": "b"})
+
+    _, leased = queue.call("POST", "/leases?queues=mail&lock_ms=43200000")
+    (first,) = leased["messages"]
+    assert leased["lock_ms"] == 43_200_000
+
+    assert queue.ack("renew", first, lock_ms=0) == ["done"]
+    queue.wait_counts(waiting=2)
+    (first,) = queue.lease()
+    assert (first["value"], first["deliveries"]) == ("a", 2)
+
+    _, leased = queue.call("POST", f"{ACKS}&lease=1&lock_ms=100", {"accept": [first["receipt"]]})
+    assert (leased["messages"][0]["value"], leased["lock_ms"]) == ("b", 100)
+    (second,) = queue.take("b")
+
+    for path, body in [
+        (f"{LEASES}&lock_ms=43200001", None),
+        (ACKS, {"renew": [second["receipt"]], "lock_ms": 43_200_001}),
+        (ACKS, {"accept": [second["receipt"]], "lock_ms": 1}),
+        (f"{ACKS}&lock_ms=1", {"renew": [second["receipt"]]}),
+    ]:
+        status, answer = queue.call("POST", path, body)
+        assert status == 400 and "lock_ms" in answer["error"], (path, body)
+    queue.wait_counts(running=1)
