@@ -14,6 +14,8 @@ use broker_gateway::error::{HttpError, json};
 use broker_gateway::query::Query;
 use manager_metadata::TopicName;
 use manager_metadata::access::{Operation, Resource};
+use manager_metadata::configs::ConfigDef;
+use manager_metadata::configs::sqs::is_of_sqs;
 use manager_metadata::configs::table::{PROVENANCE, TOPIC_CONFIGS};
 use serde::Deserialize;
 use serde_json::{Value, json};
@@ -93,9 +95,13 @@ impl Admin {
     }
 }
 
-/// Without the configs of the provenance, which an editor of configs should not offer to reset.
+/// Without the configs of the provenance, which an editor of configs should not offer to reset, and without the
+/// configs of SQS that are not set.
 fn described(configs: &TopicConfigs) -> Value {
-    let all = TOPIC_CONFIGS.iter().filter(|config| !PROVENANCE.contains(config)).map(|config| {
+    let is_listed = |config: &&ConfigDef| {
+        !PROVENANCE.contains(config) && (!is_of_sqs(config.name) || configs.set.own(config).is_some())
+    };
+    let all = TOPIC_CONFIGS.iter().filter(is_listed).map(|config| {
         let set = configs.set.own(config);
         let value = configs.set.get(config).map_or_else(|| configs.default_value(config), str::to_owned);
         json!({"name": config.name, "value": value, "is_default": set.is_none(), "documentation": config.documentation})

@@ -5,7 +5,7 @@ use broker_core::service::{BrokerSettings, Listener, TopicConfigs};
 use manager_metadata::FeatureLevel;
 use manager_metadata::configs::cluster::{self, nodes};
 use manager_metadata::configs::{
-    Assigned, BrokerConfigs, ClusterConfigs, ConfigDef, Origin, Syntax, group_table, table,
+    Assigned, BrokerConfigs, ClusterConfigs, ConfigDef, Origin, Syntax, group_table, sqs, table,
 };
 use manager_metadata::groups::GroupSettings;
 
@@ -49,7 +49,7 @@ impl Entry {
     fn new(config: &'static ConfigDef, synonyms: Vec<Synonym>) -> Self {
         let kind = match config.syntax {
             Syntax::Boolean | Syntax::Enabled => Kind::Boolean,
-            Syntax::Int { .. } => Kind::Int,
+            Syntax::Int { .. } | Syntax::Limit { .. } => Kind::Int,
             Syntax::Long { .. } => Kind::Long,
             Syntax::Ratio => Kind::Double,
             _ if config.syntax.is_list() => Kind::List,
@@ -76,6 +76,7 @@ impl From<Assigned<'_>> for Synonym {
 }
 
 /// All configs of a topic. The configs of its provenance are listed only if they are set, and as read-only, so that no tool copies them.
+/// The configs of SQS are also listed only if they are set.
 pub(super) fn of_topic(configs: &TopicConfigs, cluster: &ClusterConfigs) -> Vec<Entry> {
     let none = ClusterConfigs::default();
     let cluster = if configs.is_internal { &none } else { cluster };
@@ -88,8 +89,8 @@ pub(super) fn of_topic(configs: &TopicConfigs, cluster: &ClusterConfigs) -> Vec<
         let is_read_only = table::PROVENANCE.contains(config);
         Entry { value: in_force.unwrap_or(default), is_read_only, ..Entry::new(config, synonyms) }
     };
-    let is_listed =
-        |config: &&ConfigDef| !table::PROVENANCE.contains(config) || configs.set.own(config).is_some();
+    let is_rare = |config: &ConfigDef| table::PROVENANCE.contains(config) || sqs::is_of_sqs(config.name);
+    let is_listed = |config: &&ConfigDef| !is_rare(config) || configs.set.own(config).is_some();
     table::TOPIC_CONFIGS.iter().filter(is_listed).map(entry).collect()
 }
 

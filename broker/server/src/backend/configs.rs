@@ -59,6 +59,10 @@ impl Configs for ClusterBackend {
         let authored = self.client.on_behalf_of(author.clone());
         let client = || authored.with_timeout(deadline.saturating_duration_since(Instant::now()));
         let metadata = client().read_current().await.map_err(|error| read_error(&error))?;
+        for change in &changes {
+            change.value().map_or(Ok(()), |value| metadata.check_config_level(&change.name, value))?;
+        }
+
         let is_replacement = matches!(target, ConfigTarget::WholeTopic(_));
         // `of_level_1` is the same change in the form that older nodes understand, if it has one.
         let (resource, name, is_same, of_level_1) = match target {

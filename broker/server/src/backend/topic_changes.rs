@@ -119,6 +119,9 @@ impl TopicChanges {
             return Err(TopicError::Exists { name });
         }
         self.client.view().current().check_bucket(&topic.settings)?;
+        for (name, value) in topic.settings.values() {
+            self.client.view().current().check_config_level(name, value)?;
+        }
         topic_rules::check_not_a_clone(&self.client.view().current(), &topic.settings)?;
         if intent == Intent::Do
             && let Some(warning) =

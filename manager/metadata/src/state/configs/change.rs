@@ -98,7 +98,17 @@ impl ConfigChange {
 
     /// Whether it needs feature level 14.
     pub(in crate::state) fn needs_held_jobs(&self) -> bool {
-        matches!(&self.operation, ConfigOperation::Set(value) if level_14::needs_held_jobs(&self.name, value))
+        self.value().is_some_and(|value| level_14::needs_held_jobs(&self.name, value))
+    }
+
+    /// The value or the items of the change. `None` for a deletion.
+    pub fn value(&self) -> Option<&str> {
+        match &self.operation {
+            ConfigOperation::Set(text) | ConfigOperation::Append(text) | ConfigOperation::Subtract(text) => {
+                Some(text)
+            }
+            ConfigOperation::Delete => None,
+        }
     }
 
     /// Whether it changes a cluster config.

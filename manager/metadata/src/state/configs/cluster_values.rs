@@ -181,10 +181,11 @@ impl ClusterConfigs {
         }
 
         let (_, lower, upper) = defaults::BOUNDED.iter().find(|(of, ..)| is_default_of(of))?;
+        let value = Some(config.magnitude(Some(own.value), self.get(upper)));
         let number = |assigned: &Assigned<'_>| assigned.value.parse::<i64>().ok();
         let bound = |name| self.assigned_to(std::iter::once(name)).first().copied();
-        let lower = bound(*lower).filter(|lower| number(lower) > number(&own));
-        lower.or_else(|| bound(*upper).filter(|upper| number(upper) < number(&own)))
+        let lower = bound(*lower).filter(|lower| number(lower) > value);
+        lower.or_else(|| bound(*upper).filter(|upper| number(upper) < value))
     }
 
     pub(in crate::state) fn topic_defaults(&self) -> &Arc<BTreeMap<&'static str, String>> {
@@ -226,7 +227,7 @@ impl ClusterConfigs {
                 continue;
             }
 
-            let value = default.number(self.get(default.name));
+            let value = default.magnitude(self.get(default.name), self.get(upper));
             if value < i64::from(min) && self.get(lower).is_none() {
                 return Err(default.invalid(&value.to_string(), format!("at least {lower}, which is {min}")));
             }

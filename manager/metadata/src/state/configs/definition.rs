@@ -9,6 +9,9 @@ use crate::state::{SettingError, TopicName};
 /// The longest value of a config, in bytes, as in Kafka.
 pub const MAX_CONFIG_VALUE_BYTES: usize = i16::MAX as usize;
 
+/// The value of a [`Syntax::Limit`] that turns the limit off.
+pub const NO_LIMIT: i32 = -1;
+
 /// The default of a [`Syntax::Ratio`].
 pub(super) const DEFAULT_RATIO: f64 = 0.5;
 
@@ -69,6 +72,15 @@ pub enum Syntax {
     Rate,
     /// See [`PrincipalRules`]. The default is empty.
     PrincipalRules,
+    /// A number from 1 up, or [`NO_LIMIT`].
+    Limit {
+        /// The default.
+        default: i32,
+        /// The highest number, inclusive.
+        max: i32,
+    },
+    /// Any text. The default is empty.
+    Text,
 }
 
 impl ConfigDef {
@@ -76,7 +88,7 @@ impl ConfigDef {
     pub fn default_value(&self) -> String {
         match self.syntax {
             Syntax::Boolean => "false".to_owned(),
-            Syntax::Int { default, .. } => default.to_string(),
+            Syntax::Int { default, .. } | Syntax::Limit { default, .. } => default.to_string(),
             Syntax::Long { default, .. } => default.to_string(),
             Syntax::Ratio => DEFAULT_RATIO.to_string(),
             Syntax::OneOf(words) | Syntax::ListOf(words) => words[0].to_owned(),
@@ -84,6 +96,7 @@ impl ConfigDef {
             | Syntax::List
             | Syntax::OrdinaryTopic
             | Syntax::HostCounts
+            | Syntax::Text
             | Syntax::PrincipalRules => String::new(),
             Syntax::Enabled => "true".to_owned(),
             Syntax::OffsetReset => "latest".to_owned(),
@@ -94,11 +107,22 @@ impl ConfigDef {
     /// The value that was `set` for a numeric config, or its default.
     pub(in crate::state) fn number(&self, set: Option<&str>) -> i64 {
         let default = match self.syntax {
-            Syntax::Int { default, .. } => default.into(),
+            Syntax::Int { default, .. } | Syntax::Limit { default, .. } => default.into(),
             Syntax::Long { default, .. } => default,
             _ => unreachable!("{} is not a number", self.name),
         };
         set.and_then(|value| value.parse().ok()).unwrap_or(default)
+    }
+
+    /// Like [`Self::number`], for a comparison with bounds: a limit that is turned off counts as the highest number.
+    /// `upper` is the upper bound that the cluster has set, and any such bound is lower than no limit.
+    pub(in crate::state) fn magnitude(&self, set: Option<&str>, upper: Option<&str>) -> i64 {
+        match (self.syntax, self.number(set)) {
+            (Syntax::Limit { max, .. }, number) if number == i64::from(NO_LIMIT) => {
+                upper.map_or(max.into(), |_| i64::MAX)
+            }
+            (_, number) => number,
+        }
     }
 
     /// Checks a value, and returns it as Kafka describes it: `False` becomes `false`, and a list keeps its order.
@@ -119,6 +143,12 @@ impl ConfigDef {
                     text.parse().ok().filter(|number| (min..=max).contains(number) || *number == default);
                 number.map(|number| number.to_string())
             }
+            Syntax::Limit { max, .. } => {
+                let number =
+                    text.parse().ok().filter(|number| (1..=max).contains(number) || *number == NO_LIMIT);
+                number.map(|number| number.to_string())
+            }
+            Syntax::Text => Some(text.to_owned()),
             Syntax::Long { min, .. } => {
                 text.parse::<i64>().ok().filter(|number| *number >= min).map(|number| number.to_string())
             }
@@ -163,12 +193,23 @@ impl Syntax {
         matches!(self, Self::ListOf(_) | Self::Replicas | Self::List)
     }
 
+    /// The lowest and the highest number, if the values are numbers of 32 bits. [`NO_LIMIT`] is outside this range.
+    pub const fn range(&self) -> Option<(i32, i32)> {
+        match *self {
+            Self::Int { min, max, .. } => Some((min, max)),
+            Self::Limit { max, .. } => Some((1, max)),
+            _ => None,
+        }
+    }
+
     /// The valid values, in words.
     pub fn expected(&self) -> String {
         match *self {
             Self::Boolean | Self::Enabled => "true or false".to_owned(),
             Self::Int { default, min, max } if default < min => format!("{min} to {max}, or {default}"),
             Self::Int { min, max, .. } => format!("{min} to {max}"),
+            Self::Limit { max, .. } => format!("1 to {max}, or {NO_LIMIT} for no limit"),
+            Self::Text => "any text".to_owned(),
             Self::Long { min: i64::MIN, .. } => "a number".to_owned(),
             Self::Long { min, .. } => format!("a number from {min} up"),
             Self::Ratio => "0 to 1".to_owned(),

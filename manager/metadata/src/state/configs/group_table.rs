@@ -117,8 +117,8 @@ pub const SHARE_BEFORE_PROMOTION: ConfigDef = config(
 pub const SHARE_DELIVERY_COUNT_LIMIT: ConfigDef = config(
     "share.delivery.count.limit",
     Some("group.share.delivery.count.limit"),
-    int(5, 1, 25),
-    "The maximum number of times that a share group delivers a record.",
+    Syntax::Limit { default: 5, max: 1000 },
+    "The maximum number of times that a share group delivers a record. Below feature level 14, the range is 1 to 25.",
 );
 
 /// `share.delivery.on.failure`
@@ -210,17 +210,19 @@ pub const SHARE_MAX_DELAYED_RECORDS: ConfigDef = config(
 pub const SHARE_MAX_RECORD_LOCKS: ConfigDef = config(
     "share.partition.max.record.locks",
     Some("group.share.partition.max.record.locks"),
-    int(2000, 100, 10_000),
-    "The maximum number of records per partition that the members of a share group may have locked at the same time.",
+    int(2000, 100, 50_000),
+    "The maximum number of records per partition that the members of a share group may have locked at the same time. \
+     Below feature level 14, the maximum is 10000.",
 );
 
 /// `share.record.lock.duration.ms`
 pub const SHARE_LOCK_DURATION_MS: ConfigDef = config(
     "share.record.lock.duration.ms",
     Some("group.share.record.lock.duration.ms"),
-    int(30_000, 1000, 3_600_000),
+    int(30_000, 1000, 12 * 3_600_000),
     "How long a delivered record stays locked for the member that received it. If the lock expires before the member \
-     acknowledges the record or renews the lock, the record is delivered again.",
+     acknowledges the record or renews the lock, the record is delivered again. Below feature level 14, the maximum \
+     is 1 hour.",
 );
 
 /// `share.renew.acknowledge.enable`

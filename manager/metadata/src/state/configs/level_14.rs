@@ -1,15 +1,27 @@
 //! The configs that feature level 14 has added or changed.
 
-use super::ConfigDef;
-use super::cluster::defaults::synonyms;
-use super::group_table::{SHARE_MAX_BACKOFF_RECORDS, SHARE_MAX_DELAYED_RECORDS, SHARE_ON_FAILURE};
+use super::cluster::defaults::{BOUNDED, synonyms};
+use super::definition::excerpt;
+use super::group_table::{
+    SHARE_DELIVERY_COUNT_LIMIT, SHARE_LOCK_DURATION_MS, SHARE_MAX_BACKOFF_RECORDS, SHARE_MAX_DELAYED_RECORDS,
+    SHARE_MAX_RECORD_LOCKS, SHARE_ON_FAILURE,
+};
+use super::sqs::is_of_sqs;
 use super::table::JOB_ID_MAX_UNFINISHED;
-use crate::state::FeatureLevel;
+use super::{ConfigDef, NO_LIMIT};
+use crate::state::{FeatureLevel, Metadata, SettingError};
 
 /// The default and the maximum of `share.partition.max.delayed.records` below feature level 14. Older brokers walk
 /// all delayed records, so they cannot lead a partition with more.
 pub(in crate::state) const OLD_DEFAULT_DELAYED: u32 = 10_000;
 pub(in crate::state) const OLD_MAX_DELAYED: u32 = 50_000;
+
+/// The group configs with bounds whose range is wider from feature level 14 on, each with its maximum below that level.
+const OLD_MAXIMA: [(&str, i32); 3] = [
+    (SHARE_DELIVERY_COUNT_LIMIT.name, 25),
+    (SHARE_LOCK_DURATION_MS.name, 3_600_000),
+    (SHARE_MAX_RECORD_LOCKS.name, 10_000),
+];
 
 /// Whether only nodes with feature level 14 accept this value of a config.
 pub(in crate::state) fn needs_held_jobs(name: &str, value: &str) -> bool {
@@ -17,6 +29,24 @@ pub(in crate::state) fn needs_held_jobs(name: &str, value: &str) -> bool {
         || name == SHARE_MAX_BACKOFF_RECORDS.name
         || name == JOB_ID_MAX_UNFINISHED.name
         || is_delay_limit(name) && exceeds_old_limit(value)
+        || is_of_sqs(name)
+        || exceeded_old_maximum(name, value).is_some()
+}
+
+/// The maximum below feature level 14, if this value of a group config, of its default or of its lower bound exceeds
+/// that maximum. An upper bound can have any value at each level.
+fn exceeded_old_maximum(name: &str, value: &str) -> Option<i32> {
+    let (config, ..) = BOUNDED.iter().find(|(config, lower, _)| {
+        [config.name, *lower].contains(&name) || config.broker_synonym == Some(name)
+    })?;
+    let number: i32 = value.trim().parse().ok()?;
+    let is_unlimited = number == NO_LIMIT && config.name == SHARE_DELIVERY_COUNT_LIMIT.name;
+
+    old_maximum(config).filter(|max| number > *max || is_unlimited)
+}
+
+fn old_maximum(config: &ConfigDef) -> Option<i32> {
+    OLD_MAXIMA.iter().find(|(name, _)| *name == config.name).map(|(_, max)| *max)
 }
 
 /// Whether this value of `share.partition.max.delayed.records` is a number that older nodes refuse.
@@ -33,9 +63,36 @@ fn is_delay_limit(name: &str) -> bool {
 impl ConfigDef {
     /// The value that applies in a cluster with this feature level, unless a value is set.
     pub fn default_at(&self, level: FeatureLevel) -> String {
-        if level < FeatureLevel::HELD_JOBS && is_delay_limit(self.name) {
+        if level >= FeatureLevel::HELD_JOBS {
+            return self.default_value();
+        }
+        if is_delay_limit(self.name) {
             return OLD_DEFAULT_DELAYED.to_string();
         }
-        self.default_value()
+
+        let bounded = BOUNDED.iter().find(|(.., upper)| *upper == self.name);
+        let old_bound = bounded.and_then(|(config, ..)| old_maximum(config));
+        old_bound.map_or_else(|| self.default_value(), |max| max.to_string())
+    }
+}
+
+impl Metadata {
+    /// Refuses the attempts, locks and `sqs.*` configs that need feature level 14, while the cluster is below it. The
+    /// managers would refuse them too, but neither in a validation nor with the name of the config.
+    ///
+    /// # Errors
+    /// [`SettingError::InvalidValue`], which names the level.
+    pub fn check_config_level(&self, name: &str, value: &str) -> Result<(), SettingError> {
+        const UPGRADE: &str = "feature level 14: upgrade all managers and brokers";
+        if self.level() >= FeatureLevel::HELD_JOBS {
+            return Ok(());
+        }
+
+        let expected = match exceeded_old_maximum(name, value) {
+            Some(max) => format!("at most {max}. More needs {UPGRADE}"),
+            None if is_of_sqs(name) => format!("this config only from {UPGRADE}"),
+            None => return Ok(()),
+        };
+        Err(SettingError::InvalidValue { name: excerpt(name), value: excerpt(value), expected })
     }
 }

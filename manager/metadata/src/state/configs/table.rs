@@ -1,8 +1,8 @@
-//! The table of configs: every topic config of Kafka 4.4, our own for delays and links, and the throttles of brokers.
+//! The table of configs: every topic config of Kafka 4.4, our own for queues and links, and the throttles of brokers.
 //!
 //! A test generates `docs/reference/topic-configs.md` from it.
 
-use super::{ConfigDef, Syntax};
+use super::{ConfigDef, Syntax, sqs};
 
 /// All topic configs, sorted by name.
 pub const TOPIC_CONFIGS: &[ConfigDef] = &[
@@ -80,6 +80,18 @@ pub const TOPIC_CONFIGS: &[ConfigDef] = &[
     ),
     SEGMENT_MS,
     SHARE_DELIVERY_DELAY_MS,
+    sqs::CONTENT_DEDUPLICATION,
+    sqs::CREATED,
+    sqs::DEDUPLICATION_SCOPE,
+    sqs::DELAY_SECONDS,
+    sqs::THROUGHPUT_LIMIT,
+    sqs::MAX_MESSAGE_BYTES,
+    sqs::MODIFIED,
+    sqs::RECEIVE_WAIT_SECONDS,
+    sqs::REDRIVE_ALLOW_ALL,
+    sqs::REDRIVE_POLICY,
+    sqs::TAGS,
+    sqs::VISIBILITY_TIMEOUT_SECONDS,
     config(
         "unclean.leader.election.enable",
         Some("unclean.leader.election.enable"),
@@ -341,10 +353,11 @@ pub const JOB_ID_MAX_COUNT: ConfigDef = config(
 pub const JOB_ID_MAX_UNFINISHED: ConfigDef = config(
     "job.id.max.unfinished",
     None,
-    int(1_000_000, 1, 10_000_000),
+    int(1_000_000, 0, 10_000_000),
     "Not in Kafka. The maximum number of deduplication ids that a partition of a queue remembers beyond \
      `job.id.window.ms` and `job.id.max.count`, because their jobs are unfinished. At this limit, the partition \
-     forgets the oldest ids. An id takes about 80 bytes of memory on each replica.",
+     forgets the oldest ids. With 0, only the window counts, as in Amazon SQS. An id takes about 80 bytes of memory \
+     on each replica.",
 );
 
 /// `job.id.window.ms`

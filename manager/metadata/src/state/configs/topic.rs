@@ -136,7 +136,7 @@ impl TopicSettings {
 
     /// The feature level that can store these configs.
     pub fn level(&self) -> FeatureLevel {
-        if self.own(&table::JOB_ID_MAX_UNFINISHED).is_some() {
+        if self.own(&table::JOB_ID_MAX_UNFINISHED).is_some() || self.has_sqs_configs() {
             return FeatureLevel::HELD_JOBS;
         }
         if self.own(&table::JOB_ID_WINDOW_MS).is_some() || self.own(&table::JOB_ID_MAX_COUNT).is_some() {
@@ -355,7 +355,10 @@ impl TopicSettings {
     }
 
     /// The value of a numeric config, or its default.
-    fn number(&self, config: &ConfigDef) -> i64 {
+    ///
+    /// # Panics
+    /// If the config is not a whole number.
+    pub fn number(&self, config: &ConfigDef) -> i64 {
         config.number(self.get(config))
     }
 

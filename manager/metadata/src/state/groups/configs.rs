@@ -19,7 +19,7 @@ const MAX_VALUE_BYTES: usize = 255;
 pub struct GroupConfigs {
     /// `share.record.lock.duration.ms`
     pub lock_duration: Duration,
-    /// `share.delivery.count.limit`
+    /// `share.delivery.count.limit`, or [`Self::UNLIMITED`].
     pub delivery_count_limit: u16,
     /// Whether `share.delivery.order` is `key`.
     pub is_ordered: bool,
@@ -82,13 +82,17 @@ impl Default for GroupConfigs {
 }
 
 impl GroupConfigs {
+    /// The delivery count limit of a group that delivers a record any number of times.
+    pub const UNLIMITED: u16 = u16::MAX;
+
     fn of(values: &BTreeMap<&'static str, String>) -> Self {
         let text = |config: &ConfigDef| values.get(config.name).map(String::as_str);
         let number = |config: &ConfigDef| config.number(text(config)).unsigned_abs();
         let time = |config: &ConfigDef| Duration::from_millis(number(config));
+        let deliveries = names::SHARE_DELIVERY_COUNT_LIMIT.number(text(&names::SHARE_DELIVERY_COUNT_LIMIT));
         Self {
             lock_duration: time(&names::SHARE_LOCK_DURATION_MS),
-            delivery_count_limit: number(&names::SHARE_DELIVERY_COUNT_LIMIT) as u16,
+            delivery_count_limit: u16::try_from(deliveries).unwrap_or(Self::UNLIMITED),
             max_record_locks: number(&names::SHARE_MAX_RECORD_LOCKS) as u32,
             max_fetch_records: Some(number(&names::SHARE_FETCH_MAX_RECORDS)).filter(|most| *most > 0),
             max_delayed_records: number(&names::SHARE_MAX_DELAYED_RECORDS) as u32,
@@ -170,10 +174,19 @@ impl GroupSettings {
             return delayed.filter(|limit| !exceeds_old_limit(limit));
         }
 
-        let Some((min, max)) = bounds(config, cluster) else { return value };
-        let number = config.number(value.as_deref());
+        let Some((_, _, upper)) = BOUNDED.iter().find(|(bounded, ..)| bounded.name == config.name) else {
+            return value;
+        };
+        let (min, max) = bounds(config, cluster)?;
+        let number = config.magnitude(value.as_deref(), cluster.get(upper));
         let within = number.max(min).min(max);
-        if within == number { value } else { Some(within.to_string()) }
+        if within == number {
+            return value;
+        }
+
+        // An upper bound can exceed the config's own range.
+        let highest = config.syntax.range().map_or(within, |(_, highest)| highest.into());
+        Some(within.min(highest).to_string())
     }
 
     /// Checks that the values which these changes have set are within the bounds of the cluster.
@@ -189,7 +202,7 @@ impl GroupSettings {
             BOUNDED.iter().filter(|it| changes.iter().any(|change| change.name == it.0.name))
         {
             if let (Some(value), Some((min, max))) = (self.get(config), bounds(config, cluster))
-                && !(min..=max).contains(&config.number(Some(value)))
+                && !(min..=max).contains(&config.magnitude(Some(value), cluster.get(upper)))
             {
                 return Err(
                     config.invalid(value, format!("{min} to {max}, the range from {lower} to {upper}"))

@@ -5,7 +5,9 @@ use std::time::Duration;
 use super::*;
 use crate::config_history::ConfigHistory;
 use crate::state::configs::cluster::{self, defaults};
-use crate::state::configs::{Author, ConfigChange, ConfigResource, ConfigValues, group_table, table};
+use crate::state::configs::{
+    Author, ConfigChange, ConfigOperation, ConfigResource, ConfigValues, group_table, table,
+};
 use crate::state::groups::GroupChange;
 
 const HOUR_MS: u64 = 3_600_000;
@@ -304,6 +306,91 @@ fn holds_and_more_than_50_000_delayed_jobs_need_level_14() {
     apply(&mut new, of_mail("share.delivery.on.failure", "hold"));
     assert!(new.group_configs("mail").holds_failed);
     assert_eq!(Metadata::decode(&new.encode()), Ok(new));
+}
+
+const ATTEMPTS: &str = "share.delivery.count.limit";
+
+#[test]
+fn more_attempts_and_more_or_longer_locks_need_level_14() {
+    let old = cluster_at(FeatureLevel::ORDERED_JOBS);
+    let mut new = cluster_at(FeatureLevel::HELD_JOBS);
+
+    for (name, old_max, max) in [
+        ("delivery.count.limit", 25, 1000),
+        ("record.lock.duration.ms", 3_600_000, 43_200_000),
+        ("partition.max.record.locks", 10_000, 50_000),
+    ] {
+        let own = format!("share.{name}");
+        let commands = |value: i32| {
+            let value = value.to_string();
+            [
+                of_mail(&own, &value),
+                set(None, &[(&format!("group.share.{name}"), &value)]),
+                file(1, &[(&format!("group.share.min.{name}"), &value)]),
+            ]
+        };
+        assert!(commands(old_max).iter().all(|command| command.level() <= old.level()), "{name}");
+        assert!(commands(old_max + 1).iter().all(|command| command.level() == new.level()), "{name}");
+
+        let refusal = old.check_config_level(&own, &max.to_string()).unwrap_err().to_string();
+        assert!(refusal.contains(&format!("at most {old_max}. More needs feature level 14")), "{refusal}");
+        assert_eq!(old.check_config_level(&own, &old_max.to_string()), Ok(()));
+        assert_eq!(new.check_config_level(&own, &max.to_string()), Ok(()));
+
+        let upper = cluster::find(&format!("group.share.max.{name}")).unwrap();
+        assert_eq!(upper.default_at(old.level()), old_max.to_string());
+        assert_eq!(upper.default_at(new.level()), max.to_string());
+        assert!(set(None, &[(upper.name, &max.to_string())]).level() <= old.level());
+
+        refuse(&new, of_mail(&own, &(max + 1).to_string()));
+        apply(&mut new, of_mail(&own, &max.to_string()));
+    }
+
+    let configs = new.group_configs("mail");
+    assert_eq!(configs.delivery_count_limit, 1000);
+    assert_eq!(configs.lock_duration, Duration::from_secs(12 * 3600));
+    assert_eq!(configs.max_record_locks, 50_000);
+    assert_eq!(Metadata::decode(&new.encode()), Ok(new));
+}
+
+#[test]
+fn attempts_are_unlimited_only_while_the_cluster_sets_no_upper_bound() {
+    const UPPER: &str = "group.share.max.delivery.count.limit";
+    let mut metadata = cluster_at(FeatureLevel::HELD_JOBS);
+    assert_eq!(of_mail(ATTEMPTS, "-1").level(), FeatureLevel::HELD_JOBS);
+    refuse(&metadata, of_mail(ATTEMPTS, "0"));
+    refuse(&metadata, of_mail(ATTEMPTS, "-2"));
+
+    for (command, limit) in [
+        (set(None, &[("group.share.delivery.count.limit", "-1")]), u16::MAX),
+        (of_mail(ATTEMPTS, "7"), 7),
+        (of_mail(ATTEMPTS, "-1"), u16::MAX),
+        (set(None, &[("group.share.min.delivery.count.limit", "3")]), u16::MAX),
+        (set(None, &[(UPPER, "100000")]), 1000),
+        (set(None, &[(UPPER, "10")]), 10),
+    ] {
+        apply(&mut metadata, command.clone());
+        assert_eq!(metadata.group_configs("mail").delivery_count_limit, limit, "{command:?}");
+    }
+
+    apply(&mut metadata, of_mail(ATTEMPTS, "7"));
+    refuse(&metadata, of_mail(ATTEMPTS, "-1"));
+}
+
+#[test]
+fn each_change_that_stores_an_sqs_config_needs_level_14() {
+    let resource = ConfigResource::Topic(topic_id(1));
+    for operation in [ConfigOperation::Set, ConfigOperation::Append, ConfigOperation::Subtract] {
+        let changes =
+            vec![ConfigChange { name: "sqs.tags".to_owned(), operation: operation("a=b".to_owned()) }];
+        let settings = TopicSettings::default().altered(&changes).unwrap();
+
+        assert_eq!(settings.level(), FeatureLevel::HELD_JOBS);
+        assert_eq!(Command::AlterConfigs { resource, changes }.level(), FeatureLevel::HELD_JOBS);
+    }
+
+    let refusal = cluster_at(FeatureLevel::ORDERED_JOBS).check_config_level("sqs.tags", "a=b").unwrap_err();
+    assert!(refusal.to_string().contains("feature level 14"), "{refusal}");
 }
 
 #[test]

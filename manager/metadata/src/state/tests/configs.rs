@@ -269,10 +269,8 @@ fn the_reference_lists_every_config() {
                 value if value == i64::MAX.to_string() => "no limit".to_owned(),
                 value => format!("`{value}`"),
             };
-            let values = match (defaults::default_bounds(config), config.syntax) {
-                (Some((min, max)), crate::state::configs::Syntax::Int { max: widest, .. })
-                    if max < widest =>
-                {
+            let values = match (defaults::default_bounds(config), config.syntax.range()) {
+                (Some((min, max)), Some((_, widest))) if max < widest => {
                     format!(
                         "{min} to {max} with the default [bounds](cluster-configs.md#bounds-of-group-configs)"
                     )

@@ -322,7 +322,7 @@ fn an_invalid_config_changes_nothing() {
     let invalid: [&[(&str, &str)]; 9] = [
         &[("share.delivery.count.limit", "3"), ("unknown", "1")],
         &[("share.record.lock.duration.ms", "999")],
-        &[("share.delivery.count.limit", "26")],
+        &[("share.delivery.count.limit", "1001")],
         &[("share.auto.offset.reset", "EARLIEST")],
         &[("errors.deadletterqueue.topic.name", "__mine")],
         &[("errors.deadletterqueue.topic.name", "a b")],

@@ -104,7 +104,7 @@ pub fn contains(config: &ConfigDef) -> bool {
 /// The lowest and the highest value of a group config while the cluster sets no bounds. `None` unless the config is
 /// a number of 32 bits.
 pub(in crate::state) fn default_bounds(config: &ConfigDef) -> Option<(i32, i32)> {
-    let Syntax::Int { min, max, .. } = config.syntax else { return None };
+    let (min, max) = config.syntax.range()?;
     let movable = MOVABLE_BOUNDS.iter().find(|(name, _)| *name == config.name);
     Some(movable.map_or((min, max), |(_, bounds)| *bounds))
 }
@@ -138,7 +138,7 @@ fn default_of(config: &ConfigDef) -> Option<ConfigDef> {
 }
 
 fn bounds_of((bounded, lower, upper): &(&ConfigDef, &'static str, &'static str)) -> [ConfigDef; 2] {
-    let Syntax::Int { min, max, .. } = bounded.syntax else { unreachable!("{} is an Int", bounded.name) };
+    let Some((min, max)) = bounded.syntax.range() else { unreachable!("{} is a number", bounded.name) };
     let (lowest, highest) = default_bounds(bounded).unwrap_or((min, max));
     [
         config(

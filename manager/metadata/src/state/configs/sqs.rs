@@ -1,0 +1,112 @@
+//! The topic configs in which the SQS endpoint stores a queue's tags, and its attributes that have no other config.
+//!
+//! They need feature level 14, and affect only requests in SQS's protocol.
+
+use super::table::{config, int, long};
+use super::{ConfigDef, Syntax, TopicSettings};
+
+/// `sqs.content.deduplication`
+pub const CONTENT_DEDUPLICATION: ConfigDef = config(
+    "sqs.content.deduplication",
+    None,
+    Syntax::Boolean,
+    "Not in Kafka. The SQS attribute ContentBasedDeduplication.",
+);
+
+/// `sqs.created.timestamp`
+pub const CREATED: ConfigDef = config(
+    "sqs.created.timestamp",
+    None,
+    long(0, 0),
+    "Not in Kafka. When SQS's CreateQueue created the topic, in seconds since 1970.",
+);
+
+/// `sqs.deduplication.scope`
+pub const DEDUPLICATION_SCOPE: ConfigDef = config(
+    "sqs.deduplication.scope",
+    None,
+    Syntax::OneOf(&["queue", "messageGroup"]),
+    "Not in Kafka. The SQS attribute DeduplicationScope.",
+);
+
+/// `sqs.delay.seconds`
+pub const DELAY_SECONDS: ConfigDef =
+    config("sqs.delay.seconds", None, int(0, 0, 900), "Not in Kafka. The SQS attribute DelaySeconds.");
+
+/// `sqs.fifo.throughput.limit`
+pub const THROUGHPUT_LIMIT: ConfigDef = config(
+    "sqs.fifo.throughput.limit",
+    None,
+    Syntax::OneOf(&["perQueue", "perMessageGroupId"]),
+    "Not in Kafka. The SQS attribute FifoThroughputLimit, which is only stored.",
+);
+
+/// `sqs.max.message.bytes`
+pub const MAX_MESSAGE_BYTES: ConfigDef = config(
+    "sqs.max.message.bytes",
+    None,
+    int(1 << 20, 1024, 1 << 20),
+    "Not in Kafka. The SQS attribute MaximumMessageSize. `max.message.bytes` applies too.",
+);
+
+/// `sqs.modified.timestamp`
+pub const MODIFIED: ConfigDef = config(
+    "sqs.modified.timestamp",
+    None,
+    long(0, 0),
+    "Not in Kafka. When SQS's SetQueueAttributes last changed the queue, in seconds since 1970.",
+);
+
+/// `sqs.receive.wait.seconds`
+pub const RECEIVE_WAIT_SECONDS: ConfigDef = config(
+    "sqs.receive.wait.seconds",
+    None,
+    int(0, 0, 20),
+    "Not in Kafka. The SQS attribute ReceiveMessageWaitTimeSeconds.",
+);
+
+/// `sqs.redrive.allow.all`
+pub const REDRIVE_ALLOW_ALL: ConfigDef = config(
+    "sqs.redrive.allow.all",
+    None,
+    Syntax::Boolean,
+    "Not in Kafka. Whether the SQS attribute RedriveAllowPolicy is set to `allowAll`, which is only stored.",
+);
+
+/// `sqs.redrive.policy`
+pub const REDRIVE_POLICY: ConfigDef = config(
+    "sqs.redrive.policy",
+    None,
+    Syntax::Text,
+    "Not in Kafka. The SQS attribute RedrivePolicy as a client wrote it. The group's dead-letter topic and delivery \
+     count limit decide what happens to messages.",
+);
+
+/// `sqs.tags`
+pub const TAGS: ConfigDef = config(
+    "sqs.tags",
+    None,
+    Syntax::List,
+    "Not in Kafka. The queue's SQS tags. Each item is `KEY=VALUE`, with both parts URL-encoded.",
+);
+
+/// `sqs.visibility.timeout.seconds`
+pub const VISIBILITY_TIMEOUT_SECONDS: ConfigDef = config(
+    "sqs.visibility.timeout.seconds",
+    None,
+    int(30, 0, 43_200),
+    "Not in Kafka. The SQS attribute VisibilityTimeout as a client wrote it. The group's lock duration is the timeout \
+     that applies, unless this config is 0 and the lock duration is 1 second.",
+);
+
+/// Whether a topic config with this name is one of these.
+pub fn is_of_sqs(name: &str) -> bool {
+    name.starts_with("sqs.")
+}
+
+impl TopicSettings {
+    /// Whether the SQS endpoint has created the topic's queue, or has changed the queue's attributes or tags.
+    pub fn has_sqs_configs(&self) -> bool {
+        self.values().any(|(name, _)| is_of_sqs(name))
+    }
+}
