@@ -1657,12 +1657,81 @@ paths:
         '504': {$ref: '#/components/responses/OutcomeUnknown'}
     delete:
       operationId: deleteUser
-      summary: Deletes the password of a user. The user's ACLs are kept
+      summary: Deletes the password and the access keys of a user. The user's ACLs are kept
       x-access: '`alter` on the cluster, and superuser rights to change a superuser'
       responses:
         '200':
           description: OK
           content: {application/json: {schema: {type: object, required: [name], properties: {name: {type: string}}}}}
+        '400': {$ref: '#/components/responses/Invalid'}
+        '401': {$ref: '#/components/responses/Unauthenticated'}
+        '403': {$ref: '#/components/responses/Forbidden'}
+        '404': {$ref: '#/components/responses/NotFound'}
+        '409': {$ref: '#/components/responses/Conflict'}
+        '503': {$ref: '#/components/responses/Unavailable'}
+        '504': {$ref: '#/components/responses/OutcomeUnknown'}
+  /access-keys:
+    get:
+      operationId: listAccessKeys
+      summary: Lists the access keys of SQS clients, without their secrets
+      x-access: '`describe` on the cluster'
+      responses:
+        '200':
+          description: OK
+          content:
+            application/json:
+              schema:
+                type: object
+                required: [access_keys]
+                properties: {access_keys: {type: array, items: {$ref: '#/components/schemas/AccessKey'}}}
+        '400': {$ref: '#/components/responses/Invalid'}
+        '401': {$ref: '#/components/responses/Unauthenticated'}
+        '403': {$ref: '#/components/responses/Forbidden'}
+        '503': {$ref: '#/components/responses/Unavailable'}
+    post:
+      operationId: createAccessKey
+      summary: Generates an access key for a user. Only this response contains the secret
+      x-access: '`alter` on the cluster, and superuser rights for a key of a superuser'
+      requestBody:
+        required: true
+        content:
+          application/json:
+            schema:
+              type: object
+              required: [user]
+              additionalProperties: false
+              properties: {user: {type: string, description: The name of a user who has a password}}
+      responses:
+        '201':
+          description: Created
+          content:
+            application/json:
+              schema:
+                type: object
+                required: [access_key_id, user, created_ms, secret_access_key]
+                properties:
+                  access_key_id: {type: string}
+                  user: {type: string}
+                  created_ms: {type: integer}
+                  secret_access_key: {type: string}
+        '400': {$ref: '#/components/responses/Invalid'}
+        '401': {$ref: '#/components/responses/Unauthenticated'}
+        '403': {$ref: '#/components/responses/Forbidden'}
+        '404': {$ref: '#/components/responses/NotFound'}
+        '409': {$ref: '#/components/responses/Conflict'}
+        '413': {$ref: '#/components/responses/TooLarge'}
+        '503': {$ref: '#/components/responses/Unavailable'}
+        '504': {$ref: '#/components/responses/OutcomeUnknown'}
+  /access-keys/{key}:
+    parameters: [{name: key, in: path, required: true, schema: {type: string}, description: The access key's id}]
+    delete:
+      operationId: deleteAccessKey
+      summary: Deletes an access key
+      x-access: '`alter` on the cluster, and superuser rights for a key of a superuser'
+      responses:
+        '200':
+          description: OK
+          content: {application/json: {schema: {$ref: '#/components/schemas/AccessKey'}}}
         '400': {$ref: '#/components/responses/Invalid'}
         '401': {$ref: '#/components/responses/Unauthenticated'}
         '403': {$ref: '#/components/responses/Forbidden'}
@@ -2015,6 +2084,13 @@ components:
       description: For each partition, the next offset to read and the offset at which to stop
       type: object
       additionalProperties: {type: array, items: {type: integer}, minItems: 2, maxItems: 2}
+    AccessKey:
+      type: object
+      required: [access_key_id, user, created_ms]
+      properties:
+        access_key_id: {type: string}
+        user: {type: string}
+        created_ms: {type: integer, description: 'When the key was created, in milliseconds since 1970'}
     Acl:
       type: object
       required: [user, effect, operation, resource]

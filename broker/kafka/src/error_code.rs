@@ -185,9 +185,13 @@ pub(crate) fn of_producer_id(error: &ProducerIdError) -> ResponseError {
 pub(crate) fn of_security(error: &SecurityError) -> ResponseError {
     match error {
         SecurityError::Denied(denied) => of_denied(*denied),
-        SecurityError::Refused(AccessRefused::NoCredential { .. }) => ResponseError::ResourceNotFound,
+        SecurityError::Refused(
+            AccessRefused::NoCredential { .. } | AccessRefused::NoUser { .. } | AccessRefused::NoKey { .. },
+        ) => ResponseError::ResourceNotFound,
         SecurityError::Refused(AccessRefused::BadCredential) => ResponseError::UnacceptableCredential,
-        SecurityError::Refused(AccessRefused::Superuser) => ResponseError::ClusterAuthorizationFailed,
+        SecurityError::Refused(AccessRefused::Superuser | AccessRefused::SuperuserKey) => {
+            ResponseError::ClusterAuthorizationFailed
+        }
         SecurityError::Refused(_) => ResponseError::PolicyViolation,
         SecurityError::TooNew(_) => ResponseError::UnsupportedVersion,
         SecurityError::NoManagers => ResponseError::NotController,

@@ -15,6 +15,7 @@
 //! the reason.
 #![forbid(unsafe_code)]
 
+pub mod access_keys;
 mod apis;
 mod authenticate;
 mod authorizer;

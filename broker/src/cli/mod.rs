@@ -3,6 +3,7 @@
 //! Results go to standard output, everything else to standard error. Exit codes: 0 for success, 1 if the command
 //! failed, 2 for wrong usage, 70 if a task panicked. `log verify` has its own: see [`raft_net::verify_log`].
 
+mod access_keys;
 mod acl;
 mod acl_names;
 mod args;
@@ -60,7 +61,7 @@ use flotilla_ops::task::ServerRuntime;
 pub use args::{
     AclCommand, BackupCommand, BackupLocation, BenchArgs, Bootstrap, BrokerCli, BrokerOptions, BucketArgs,
     ClusterArgs, Command, ConsumeArgs, CreateQueueArgs, DevArgs, DevCommand, DevNodeArgs, GroupCommand,
-    JobFilter, JobQueueCommand, LinkArgs, LinkCommand, ListenerSetting, LogCommand, ProduceArgs,
+    JobFilter, JobQueueCommand, KeyCommand, LinkArgs, LinkCommand, ListenerSetting, LogCommand, ProduceArgs,
     QueueCommand, QuotaCommand, RedriveArgs, RedriveOptions, ResetArgs, RestoreArgs, RightArgs,
     SaslMechanism, SchemaArgs, SendArgs, ServeArgs, SourceArgs, TokenArgs, TopicCommand, TopicPatterns,
     TransactionCommand, TrimArgs, UserCommand, VerifyArgs, WhoseArgs, WorkArgs,

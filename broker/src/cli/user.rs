@@ -21,7 +21,7 @@ use super::args::{Bootstrap, UserCommand};
 use super::connect::{Wait, check, client};
 use super::failure::Failure;
 use super::quota::{self, catch_up};
-use super::{acl, principal};
+use super::{access_keys, acl, principal};
 
 /// Runs one of the commands of `flotilla user`.
 pub(super) fn run(command: UserCommand, out: &mut impl Write) -> Result<(), Failure> {
@@ -35,6 +35,7 @@ pub(super) fn run(command: UserCommand, out: &mut impl Write) -> Result<(), Fail
         }
         UserCommand::List { at } => list(&at, out),
         UserCommand::Delete { name, yes, at } => delete(&name, yes, &at, out),
+        UserCommand::Key(command) => access_keys::run(command, out),
     }
 }
 
@@ -111,7 +112,7 @@ fn left_behind(name: &UserName, client: &Client) -> Vec<String> {
         .collect()
 }
 
-fn one_user(typed: &UserName, client: &Client) -> Result<UserName, Failure> {
+pub(super) fn one_user(typed: &UserName, client: &Client) -> Result<UserName, Failure> {
     match principal::resolve(typed, client)? {
         Who::User(name) => Ok(name),
         Who::Everyone => Err(Failure::new("'*' stands for everyone: specify a single user")),

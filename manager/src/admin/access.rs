@@ -77,7 +77,13 @@ fn promoted(access: &Access, name: &str) -> String {
             ", but has no password. If the user needs a password, or the name is wrong, run this command with --undo first"
         }
     };
-    format!("user {name} is now a superuser{hint}\n")
+
+    // Another client may have created a key for the user. Unlike a changed password, the user would not notice that.
+    let keys = match access.keys().iter().any(|key| key.user.as_str() == name) {
+        true => ". That includes the user's access keys: check them with `flotilla user key list`",
+        false => "",
+    };
+    format!("user {name} is now a superuser{hint}{keys}\n")
 }
 
 pub(super) async fn demote(

@@ -103,7 +103,10 @@ function deleteUser(name, isMe, reload) {
   openDialog({
     title: `Delete user ${name}?`,
     content: [
-      warning(`${isMe ? "This is you. You" : "The user"} can no longer log in with a password. The ACLs are kept.`),
+      warning(
+        `${isMe ? "This is you. You" : "The user"} can no longer log in with a password or an access key. ` +
+          "The ACLs are kept.",
+      ),
     ],
     action: "Delete user",
     destroys: true,

@@ -148,10 +148,22 @@ fn single_user(name: &str) -> Result<UserName, HttpError> {
 
 impl Admin {
     /// A broker that is cut off must not take changes from a user who has lost that right meanwhile.
-    async fn check_admin(&self, principal: &Principal) -> Result<(), HttpError> {
+    pub(crate) async fn check_admin(&self, principal: &Principal) -> Result<(), HttpError> {
         self.check(principal, Operation::Alter, Resource::Cluster)?;
         self.backend.catch_up(REQUEST_TIMEOUT).await?;
         self.check(principal, Operation::Alter, Resource::Cluster)
+    }
+
+    /// The principal as a client of the Kafka port, whose rules for credentials apply.
+    pub(crate) fn session_of(&self, principal: &Principal) -> Arc<Session> {
+        match principal {
+            Principal::Client(session) => session.clone(),
+            Principal::Node => {
+                let nowhere = (Ipv4Addr::UNSPECIFIED, 0).into();
+                let session = Session::new(nowhere, nowhere);
+                Arc::new(session.with_certificate(Some(Identity::Node), &self.backend.access()))
+            }
+        }
     }
 
     async fn set_password(
@@ -160,16 +172,7 @@ impl Admin {
         user: &UserName,
         password: Option<&str>,
     ) -> Result<Response, HttpError> {
-        let session = match principal {
-            Principal::Client(session) => session.clone(),
-            Principal::Node => {
-                let nowhere = (Ipv4Addr::UNSPECIFIED, 0).into();
-                Arc::new(
-                    Session::new(nowhere, nowhere)
-                        .with_certificate(Some(Identity::Node), &self.backend.access()),
-                )
-            }
-        };
+        let session = self.session_of(principal);
         let changed = set_password(&*self.backend, &session, user, password).await;
         if let Err((_, Some(SecurityError::Refused(AccessRefused::Superuser)))) = &changed {
             self.audit().denied_password(session.user(), session.peer, user.as_str());

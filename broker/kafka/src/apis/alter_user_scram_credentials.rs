@@ -2,9 +2,12 @@
 //!
 //! The client hashes the password, and this broker hashes it once more. One can log in with the first hash, but not with
 //! the second, which the cluster stores. So the request should travel over an encrypted connection.
+//!
+//! With a tagged field, the request creates or deletes an access key instead.
 
 use std::collections::BTreeMap;
 
+use broker_core::protocol::tags::{CREATE_KEY_TAG, DELETE_KEY_TAG};
 use broker_core::service::{Backend, SecurityError};
 use kafka_protocol::ResponseError;
 use kafka_protocol::messages::ApiKey;
@@ -16,12 +19,14 @@ use kafka_protocol::messages::alter_user_scram_credentials_response::{
 };
 use manager_metadata::AccessRefused;
 use manager_metadata::access::{
-    AccessChange, CredentialError, Mechanism, Operation, ScramCredential, UserName, UserNameError,
+    AccessChange, CredentialError, KeyIdError, Mechanism, Operation, ScramCredential, UserName, UserNameError,
 };
 use manager_metadata::auth::scram::{DEFAULT_ITERATIONS, SaltedPassword, mechanism_in_kafka, salt};
 use ring::rand::{SystemRandom, generate};
+use serde_json::json;
 
 use super::call::{ADMIN_TIMEOUT, CHANGED_AT_ONCE, Call, CallError};
+use crate::access_keys::{CreateError, KeyEditor};
 use crate::need::Need;
 use crate::response_budget::Response;
 use crate::session::Session;
@@ -46,7 +51,7 @@ const UPSERTION: &[Field] = &[
     Field::new("salted password", Shape::Bytes),
 ];
 
-/// Why a user keeps its passwords.
+/// Why a user keeps its passwords or its access keys.
 #[derive(Clone, Debug, thiserror::Error)]
 enum Refused {
     #[error(
@@ -62,6 +67,10 @@ enum Refused {
     #[error(transparent)]
     Credential(#[from] CredentialError),
     #[error(transparent)]
+    KeyId(#[from] KeyIdError),
+    #[error(transparent)]
+    NewKey(#[from] CreateError),
+    #[error(transparent)]
     Security(#[from] SecurityError),
 }
 
@@ -72,6 +81,20 @@ pub(super) async fn answer(mut call: Call<'_>) -> Result<Response, CallError> {
     let request: AlterUserScramCredentialsRequest = call.decode().await?;
     let allowed = &call.may_change_access().await;
     let (backend, session, audit) = (call.backend(), call.session, &call.context.audit);
+    if let Some((&tag, value)) = request.unknown_tagged_fields.range(CREATE_KEY_TAG..=DELETE_KEY_TAG).next() {
+        let editor = KeyEditor { backend, session, audit, timeout: ADMIN_TIMEOUT };
+        let outcome = match allowed {
+            Err(why) => Err(why.clone().into()),
+            Ok(()) => change_key(&editor, tag, value).await,
+        };
+
+        let response = AlterUserScramCredentialsResponse::default();
+        return call.answer(&match outcome {
+            Ok(key) => response.with_unknown_tagged_field(tag, key.into()),
+            Err(why) => response.with_results(vec![result("", Err(why))]),
+        });
+    }
+
     let mut users: BTreeMap<&str, Result<Changes, Refused>> = BTreeMap::new();
     let deletions = request.deletions.iter().map(|it| (it.name.as_str(), deletion(it)));
     let upsertions = request.upsertions.iter().map(|it| (it.name.as_str(), upsertion(it)));
@@ -95,6 +118,18 @@ pub(super) async fn answer(mut call: Call<'_>) -> Result<Response, CallError> {
     });
     let results = results.await;
     call.answer(&AlterUserScramCredentialsResponse::default().with_results(results))
+}
+
+/// Creates or deletes the access key that a tagged field names, and returns the key in JSON.
+async fn change_key(editor: &KeyEditor<'_>, tag: i32, value: &[u8]) -> Result<String, Refused> {
+    // The empty text is neither a name nor an id.
+    let value = str::from_utf8(value).unwrap_or_default();
+
+    let key = match tag {
+        CREATE_KEY_TAG => json!(editor.create(value.parse()?).await?),
+        _ => json!(editor.delete(value.parse()?).await?),
+    };
+    Ok(key.to_string())
 }
 
 /// Gives a user a password for each mechanism or, with `None`, takes them away, by the rules of this API. The caller checks that
@@ -213,11 +248,16 @@ fn result(name: &str, outcome: Result<(), Refused>) -> AlterUserScramCredentials
 
 fn code(refused: &Refused) -> ResponseError {
     match refused {
-        Refused::Name(_) | Refused::Credential(_) => ResponseError::UnacceptableCredential,
+        Refused::Name(_) | Refused::Credential(_) | Refused::KeyId(_) => {
+            ResponseError::UnacceptableCredential
+        }
         Refused::LastPassword => ResponseError::PolicyViolation,
         Refused::Mechanism => ResponseError::UnsupportedSaslMechanism,
         Refused::Repeated(_) => ResponseError::DuplicateResource,
-        Refused::Security(error) => error_code::of_security(error),
+        Refused::NewKey(CreateError::NoRandomness) => ResponseError::UnknownServerError,
+        Refused::Security(error) | Refused::NewKey(CreateError::Security(error)) => {
+            error_code::of_security(error)
+        }
     }
 }
 

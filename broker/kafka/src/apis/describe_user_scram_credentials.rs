@@ -1,7 +1,10 @@
 //! DescribeUserScramCredentials: which users have a password, and for which mechanisms (KIP-554). Salts and keys stay here.
+//!
+//! With a tagged field, the request lists the access keys instead.
 
 use std::collections::{BTreeMap, HashSet};
 
+use broker_core::protocol::tags::LIST_KEYS_TAG;
 use kafka_protocol::ResponseError;
 use kafka_protocol::messages::ApiKey;
 use kafka_protocol::messages::describe_user_scram_credentials_request::DescribeUserScramCredentialsRequest;
@@ -10,13 +13,14 @@ use kafka_protocol::messages::describe_user_scram_credentials_response::{
 };
 use manager_metadata::access::{Access, Operation};
 use manager_metadata::auth::scram::number_in_kafka;
+use serde_json::json;
 
 use super::call::{Call, CallError};
 use super::repeated::repeated;
-use crate::error_code;
 use crate::need::Need;
 use crate::response_budget::Response;
 use crate::wire::{Api, Field, Shape, text};
+use crate::{access_keys, error_code};
 
 pub(super) const API: Api = Api {
     key: ApiKey::DescribeUserScramCredentials,
@@ -36,6 +40,13 @@ pub(super) async fn answer(mut call: Call<'_>) -> Result<Response, CallError> {
         );
     }
     let access = call.backend().access();
+    if request.unknown_tagged_fields.contains_key(&LIST_KEYS_TAG) {
+        let keys = json!(access_keys::list(&access)).to_string();
+        let response = DescribeUserScramCredentialsResponse::default()
+            .with_unknown_tagged_field(LIST_KEYS_TAG, keys.into());
+        return call.answer_of_any_size(&response).await;
+    }
+
     let known = credentials(&access);
     let results = match request.users.filter(|users| !users.is_empty()) {
         None => known.into_iter().map(|(name, infos)| described(name, infos)).collect(),

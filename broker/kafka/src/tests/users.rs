@@ -1,6 +1,7 @@
 //! AlterUserScramCredentials and DescribeUserScramCredentials over a TCP connection.
 
 use broker_client::security::scram::Credentials;
+use broker_core::protocol::tags::{CREATE_KEY_TAG, DELETE_KEY_TAG};
 use broker_core::service::Security;
 use bytes::Bytes;
 use kafka_protocol::messages::alter_user_scram_credentials_request::{
@@ -94,4 +95,28 @@ async fn an_invalid_change_is_refused_with_all_others_of_its_user() {
     assert_eq!(alter(&mut client, vec![], vec![nameless]).await, [(String::new(), 93)]);
     assert_eq!(alter(&mut client, vec![deletion("ann", 1)], vec![]).await, [("ann".to_owned(), 91)]);
     assert!(described(&mut client, None).await.is_empty());
+}
+
+#[tokio::test]
+async fn a_tag_that_names_no_user_or_no_access_key_is_refused() {
+    let broker = FakeBroker::with_lines(Commits::AtOnce);
+    let server = Server::start(broker.clone()).await;
+    let mut client = server.client().await;
+
+    let cases: [(i32, &'static [u8], i16); 5] = [
+        (CREATE_KEY_TAG, b"", 93),
+        (CREATE_KEY_TAG, b"\xff", 93),
+        (DELETE_KEY_TAG, b"\xff", 93),
+        (DELETE_KEY_TAG, b"FLOT", 93),
+        (DELETE_KEY_TAG, b"FLOT0000000000000000", 91),
+    ];
+    for (tag, value, code) in cases {
+        let request =
+            AlterUserScramCredentialsRequest::default().with_unknown_tagged_field(tag, value.into());
+        let response = client.call(0, &request).await;
+
+        assert_eq!(response.results[0].error_code, code, "{value:?}");
+        assert!(response.unknown_tagged_fields.is_empty());
+    }
+    assert!(broker.access().keys().is_empty());
 }

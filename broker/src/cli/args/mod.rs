@@ -45,7 +45,7 @@ pub use serve::{BrokerOptions, ServeArgs};
 pub use tokens::TokenArgs;
 pub use topics::{TopicCommand, TrimArgs};
 pub use transactions::TransactionCommand;
-pub use users::UserCommand;
+pub use users::{KeyCommand, UserCommand};
 pub use work::WorkArgs;
 
 /// A Kafka-protocol broker in which every partition is a Raft group.
@@ -106,7 +106,7 @@ pub enum QueueCommand {
     /// List the backups in a bucket, and prune old backups. Needs no running cluster.
     #[command(subcommand)]
     Backup(Box<BackupCommand>),
-    /// Create, list and delete users that authenticate with a password.
+    /// Create, list and delete users that authenticate with a password, and their access keys.
     #[command(subcommand)]
     User(UserCommand),
     /// List, add and remove ACLs, which define what each user may do.

@@ -27,11 +27,47 @@ pub enum UserCommand {
         #[command(flatten)]
         at: Bootstrap,
     },
-    /// Delete a user's password. If the cluster requires authentication, sessions that used the password end within 10
-    /// seconds. Asks for confirmation in a terminal.
+    /// Delete a user's password and access keys. If the cluster requires authentication, sessions that used the
+    /// password end within 10 seconds. Asks for confirmation in a terminal.
     Delete {
         /// The user's name.
         name: UserName,
+        /// Delete without confirmation.
+        #[arg(long)]
+        yes: bool,
+        /// The broker to connect to.
+        #[command(flatten)]
+        at: Bootstrap,
+    },
+    /// Create, list and delete access keys, with which SQS clients authenticate as a user.
+    #[command(subcommand)]
+    Key(KeyCommand),
+}
+
+/// The commands of `flotilla user key`.
+#[derive(Debug, Subcommand)]
+pub enum KeyCommand {
+    /// Generate an access key for a user, and print its id and its secret. No command shows the secret again.
+    Create {
+        /// The user whose ACLs and quotas apply to the key.
+        name: UserName,
+        /// The broker to connect to.
+        #[command(flatten)]
+        at: Bootstrap,
+    },
+    /// List the access keys, without their secrets.
+    List {
+        /// List only the keys of this user.
+        name: Option<UserName>,
+        /// The broker to connect to.
+        #[command(flatten)]
+        at: Bootstrap,
+    },
+    /// Delete an access key. Brokers then refuse the requests that are signed with the key. Asks for confirmation in a
+    /// terminal.
+    Delete {
+        /// The id of the access key.
+        id: String,
         /// Delete without confirmation.
         #[arg(long)]
         yes: bool,

@@ -1,5 +1,6 @@
 """The commands of `broker` that talk to a cluster, and the HTTP responses that need their members and transactions."""
 
+import json
 from collections.abc import Callable
 from functools import partial
 from typing import Any
@@ -96,6 +97,9 @@ def _security(broker: Broker, cluster: Cluster) -> None:
     password.write_text("only for this test\n")
     broker("user create", "app", "--new-password-file", password)
     broker("user list", filled=".[]")
+    key = json.loads(broker("user key create", "app"))
+    broker("user key list", filled=".[]")
+    broker("user key delete", key["access_key_id"], "--yes")
     broker("acl allow", "app", "read", "--topic", "lines", filled=".[]")
     broker("acl deny", "app", "write", "--topic", "lines", filled=".[]")
     broker("acl allow", "app", "write", "--transactional-id", "teller", filled=".[]")

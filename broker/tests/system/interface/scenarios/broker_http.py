@@ -63,6 +63,11 @@ def _access(request: Request) -> None:
     request = partial(request, name="brief")
     request("PUT /users/{name}", b'{"password": "only for this test"}')
     request("GET /users", filled=".users[]")
+    key = json.loads(request("POST /access-keys", b'{"user": "brief"}', status=201))["access_key_id"]
+    request("POST /access-keys", b'{"user": "absent"}', case="unknown", status=404)
+    request("GET /access-keys", filled=".access_keys[]")
+    request("DELETE /access-keys/{key}", key=key)
+    request("DELETE /access-keys/{key}", key=key, case="unknown", status=404)
     acl = {"user": "brief", "effect": "allow", "operation": "read", "resource": "topic", "name": "lines"}
     request("PATCH /acls", json.dumps({"add": [acl]}).encode())
     listed = json.loads(request("GET /acls", filled=".acls[]"))

@@ -1,0 +1,125 @@
+//! Creates, lists and deletes access keys, for the Kafka port and the HTTP API alike.
+//!
+//! A key logs in as its user, so keys follow the rules for passwords. The caller checks Alter or Describe on the
+//! cluster, and the managers check that only a superuser changes the keys of a superuser.
+
+use std::time::{Duration, SystemTime, UNIX_EPOCH};
+
+use broker_core::service::{Backend, SecurityError};
+use manager_metadata::AccessRefused;
+use manager_metadata::access::{Access, AccessChange, AccessKey, KeyId, UserName};
+use manager_metadata::auth::Audit;
+use serde::{Deserialize, Serialize};
+
+use crate::session::Session;
+
+/// What a listing shows of an access key.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct ListedKey {
+    /// The public name of the key.
+    pub access_key_id: String,
+    /// The owner of the key.
+    pub user: String,
+    /// When the key was created, in milliseconds since 1970.
+    pub created_ms: i64,
+}
+
+impl From<&AccessKey> for ListedKey {
+    fn from(key: &AccessKey) -> Self {
+        Self { access_key_id: key.id.to_string(), user: key.user.to_string(), created_ms: key.created_ms }
+    }
+}
+
+/// The response to the creation of a key, which alone contains the secret. It deliberately has no `Debug`.
+#[derive(Serialize, Deserialize)]
+pub struct CreatedKey {
+    /// The public part.
+    #[serde(flatten)]
+    pub key: ListedKey,
+    /// What the client signs with.
+    pub secret_access_key: String,
+}
+
+/// Why no key was created.
+#[derive(Clone, Debug, thiserror::Error)]
+pub enum CreateError {
+    /// This machine does not work.
+    #[error("the operating system cannot provide random numbers")]
+    NoRandomness,
+    /// The managers have refused, or have not answered.
+    #[error(transparent)]
+    Security(#[from] SecurityError),
+}
+
+/// All keys, sorted by user.
+pub fn list(access: &Access) -> Vec<ListedKey> {
+    access.keys().iter().map(ListedKey::from).collect()
+}
+
+/// Changes keys for a client that may alter the cluster.
+pub struct KeyEditor<'a> {
+    /// Reaches the managers.
+    pub backend: &'a dyn Backend,
+    /// The client.
+    pub session: &'a Session,
+    /// Logs denials.
+    pub audit: &'a Audit,
+    /// How long the managers may take.
+    pub timeout: Duration,
+}
+
+impl KeyEditor<'_> {
+    /// Generates a key for a user.
+    ///
+    /// # Errors
+    /// See [`CreateError`].
+    pub async fn create(&self, user: UserName) -> Result<CreatedKey, CreateError> {
+        let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
+        let created_ms = i64::try_from(now.as_millis()).unwrap_or(i64::MAX);
+        let key = AccessKey::generate(user, created_ms).ok_or(CreateError::NoRandomness)?;
+
+        let change = AccessChange::AddKey { key: key.clone(), is_by_superuser: self.is_superuser() };
+        self.change(change, &key, "created an access key").await?;
+        Ok(CreatedKey { key: ListedKey::from(&key), secret_access_key: key.secret.reveal() })
+    }
+
+    /// Deletes a key, and returns it.
+    ///
+    /// # Errors
+    /// See [`SecurityError`].
+    pub async fn delete(&self, id: KeyId) -> Result<ListedKey, SecurityError> {
+        let access = self.backend.access();
+        let key = access.keys().get(id).ok_or(AccessRefused::NoKey { id })?;
+
+        let change = AccessChange::RemoveKey { id, is_by_superuser: self.is_superuser() };
+        self.change(change, key, "deleted an access key").await?;
+        Ok(ListedKey::from(key))
+    }
+
+    fn is_superuser(&self) -> bool {
+        let access = self.backend.access();
+        self.session.is_node() || self.session.user().is_some_and(|user| access.is_superuser(user.as_str()))
+    }
+
+    async fn change(&self, change: AccessChange, key: &AccessKey, what: &str) -> Result<(), SecurityError> {
+        let user = self.session.user();
+        let peer = self.session.peer;
+
+        let outcome = self.backend.change_access(change, self.timeout).await;
+        match &outcome {
+            Ok(()) => {
+                let user = user.map(tracing::field::display);
+                tracing::warn!(target: "audit", user, %peer, key = %key.id, key_of = %key.user, "{what}");
+            }
+            Err(SecurityError::Refused(AccessRefused::SuperuserKey)) => {
+                self.audit.denied_change(
+                    user,
+                    peer,
+                    "only a superuser may change the access keys of a superuser",
+                );
+            }
+            Err(_) => {}
+        }
+        outcome
+    }
+}
