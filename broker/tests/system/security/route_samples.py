@@ -1,16 +1,20 @@
-"""A valid request for each HTTP operation, and the rights without which it must be refused.
+"""A valid request for each HTTP operation and each action of SQS, and the rights without which it must be refused.
 
-`test_route_guards.py` sends them. To cover another request, add a `Sample`. An operation may have several.
+`test_route_guards.py` sends them. To cover another request, add a `Sample` or an `Action`. An operation may have
+several.
 """
 
 from dataclasses import dataclass
 from enum import Flag, auto
+from typing import Any
 
 # Every name and every record that the ACLs protect contains this word.
 SECRET = "secret"
 QUEUE = f"{SECRET}-queue"
 JOB_KEY = f"{SECRET}-key"
 TRANSACTION = f"{SECRET}-transaction"
+SQS_QUEUE = f"{SECRET}-sqs"
+SQS_DEAD_LETTERS = f"{SECRET}-sqs-dead"
 PLACEHOLDERS = {
     "topic": QUEUE,
     "queue": QUEUE,
@@ -19,6 +23,7 @@ PLACEHOLDERS = {
     "partition": 0,
     "id": 1,
     "name": "ann",
+    "key": "FLOT0000000000000000",
     "path": "topics",
     "action": "kill",
 }
@@ -31,6 +36,7 @@ class Right(Flag):
     TOPICS = auto()
     GROUPS = auto()
     TRANSACTIONS = auto()
+    DESCRIBE_TOPICS = auto()
     DESCRIBE_CLUSTER = auto()
     ALTER_CLUSTER = auto()
     SUPERUSER = auto()
@@ -56,6 +62,16 @@ class Sample:
     def target(self) -> str:
         path = self.operation.split()[1].format_map(PLACEHOLDERS)
         return f"{path}?{self.query}" if self.query else path
+
+
+@dataclass(frozen=True)
+class Action:
+    # The name and the parameters, as in botocore's model of SQS.
+    name: str
+    needs: Right
+    parameters: dict[str, Any]
+    # Text that a superuser finds in the response, and that the response omits for a user without ACLs.
+    hides: str | None = None
 
 
 WORKER = Right.TOPICS | Right.GROUPS
@@ -116,6 +132,10 @@ BROKER = [
     Sample("GET /users", Right.DESCRIBE_CLUSTER),
     Sample("PUT /users/{name}", Right.ALTER_CLUSTER, body={"password": "a new password"}),
     Sample("DELETE /users/{name}", Right.ALTER_CLUSTER),
+    Sample("GET /access-keys", Right.DESCRIBE_CLUSTER),
+    Sample("POST /access-keys", Right.ALTER_CLUSTER, body={"user": "reader"}),
+    Sample("POST /access-keys", Right.SUPERUSER, body={"user": "root"}),
+    Sample("DELETE /access-keys/{key}", Right.ALTER_CLUSTER),
     Sample("GET /acls", Right.DESCRIBE_CLUSTER),
     Sample("PATCH /acls", Right.ALTER_CLUSTER, body={"add": [ACL]}),
 ]
@@ -165,3 +185,46 @@ MANAGER = [
     Sample("PUT /v1/superusers/{name}", Right.SUPERUSER),
     Sample("DELETE /v1/superusers/{name}", Right.SUPERUSER),
 ]
+
+# The endpoint refuses these actions for everyone.
+UNSUPPORTED_ACTIONS = {
+    "AddPermission",
+    "RemovePermission",
+    "StartMessageMoveTask",
+    "CancelMessageMoveTask",
+    "ListMessageMoveTasks",
+}
+
+
+def sqs_actions(queue: str, dead_letters: str, receipt: str) -> list[Action]:
+    """Requests about a queue, its dead-letter queue, and a message that was received from the queue."""
+    url = {"QueueUrl": queue}
+    entry = {"Id": "1", "ReceiptHandle": receipt}
+    policy = f'{{"deadLetterTargetArn": "arn:aws:sqs:us-east-1:000000000000:{dead_letters}", "maxReceiveCount": 1}}'
+
+    return [
+        # Queues
+        Action("ListQueues", Right.LOGIN, {}, hides=SQS_QUEUE),
+        Action("GetQueueUrl", Right.DESCRIBE_TOPICS, {"QueueName": queue}),
+        Action("GetQueueAttributes", Right.DESCRIBE_TOPICS, url | {"AttributeNames": ["All"]}),
+        Action("ListQueueTags", Right.DESCRIBE_TOPICS, url),
+        Action("ListDeadLetterSourceQueues", Right.DESCRIBE_TOPICS, {"QueueUrl": dead_letters}),
+        Action("CreateQueue", WORKER, {"QueueName": queue}),
+        Action("CreateQueue", WORKER, {"QueueName": "new"}),
+        Action("SetQueueAttributes", WORKER, url | {"Attributes": {"VisibilityTimeout": "5"}}),
+        Action("SetQueueAttributes", Right.TOPICS, url | {"Attributes": {"MessageRetentionPeriod": "60"}}),
+        Action("SetQueueAttributes", WORKER, url | {"Attributes": {"RedrivePolicy": policy}}),
+        Action("TagQueue", Right.TOPICS, url | {"Tags": {"team": "other"}}),
+        Action("UntagQueue", Right.TOPICS, url | {"TagKeys": ["team"]}),
+        # Messages
+        Action("SendMessage", Right.TOPICS, url | {"MessageBody": "text"}),
+        Action("SendMessageBatch", Right.TOPICS, url | {"Entries": [{"Id": "1", "MessageBody": "text"}]}),
+        Action("ReceiveMessage", WORKER, url),
+        Action("ChangeMessageVisibility", WORKER, url | {"ReceiptHandle": receipt, "VisibilityTimeout": 0}),
+        Action("ChangeMessageVisibilityBatch", WORKER, url | {"Entries": [entry | {"VisibilityTimeout": 0}]}),
+        Action("DeleteMessage", WORKER, url | {"ReceiptHandle": receipt}),
+        Action("DeleteMessageBatch", WORKER, url | {"Entries": [entry]}),
+        # A superuser runs the actions in this order, so these two come last.
+        Action("PurgeQueue", WORKER, url),
+        Action("DeleteQueue", WORKER, url),
+    ]

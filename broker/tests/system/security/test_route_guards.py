@@ -1,17 +1,33 @@
-"""No HTTP operation serves a user who lacks the right, neither directly nor through a manager's relay.
+"""No HTTP operation and no action of SQS serves a user who lacks the right, neither directly nor through a relay.
 
 A broker's handlers act with a node's rights, so a handler that omits its check is open to every user.
 """
 
+import json
 from dataclasses import dataclass
 
+import botocore.session
 from confluent_kafka import Producer
 
 from system.interface.openapi import operations
+from system.sqs.signing import Signer, create_key
 from until import until
 
 from .https import HttpsClient, require_logins
-from .route_samples import BROKER, JOB_KEY, MANAGER, QUEUE, SECRET, TRANSACTION, Right, Sample
+from .route_samples import (
+    BROKER,
+    JOB_KEY,
+    MANAGER,
+    QUEUE,
+    SECRET,
+    SQS_DEAD_LETTERS,
+    SQS_QUEUE,
+    TRANSACTION,
+    UNSUPPORTED_ACTIONS,
+    Right,
+    Sample,
+    sqs_actions,
+)
 
 # The relay admits only users who may describe the cluster. All users but the first two thus reach the broker's checks.
 READER = Right.LOGIN | Right.DESCRIBE_CLUSTER
@@ -20,10 +36,13 @@ USERS = {
     "without-acls": Right.LOGIN,
     "reader": READER,
     "operator": READER | Right.ALTER_CLUSTER,
-    "owner-of-topics": READER | Right.TOPICS,
+    "owner-of-topics": READER | Right.TOPICS | Right.DESCRIBE_TOPICS,
     "owner-of-groups": READER | Right.GROUPS,
 }
+# Some actions of SQS need only Describe on the topic, so a further user has no other right on topics.
+SQS_USERS = USERS | {"viewer-of-topics": Right.LOGIN | Right.DESCRIBE_TOPICS | Right.GROUPS}
 ACLS = {
+    Right.DESCRIBE_TOPICS: {"operation": "describe", "resource": "topic"},
     Right.DESCRIBE_CLUSTER: {"operation": "describe", "resource": "cluster"},
     Right.ALTER_CLUSTER: {"operation": "alter", "resource": "cluster"},
     Right.TOPICS: {"operation": "all", "resource": "topic"},
@@ -55,6 +74,9 @@ ENTRANCES = {
 def test_every_operation_has_a_sample():
     sampled = {f"broker {it.operation}" for it in BROKER} | {f"manager {it.operation}" for it in MANAGER}
     assert sampled == set(operations())
+
+    actions = botocore.session.get_session().get_service_model("sqs").operation_names
+    assert {it.name for it in sqs_actions("", "", "")} | UNSUPPORTED_ACTIONS == set(actions)
 
 
 def test_every_operation_refuses_a_user_who_lacks_a_right(start_nodes):
@@ -102,6 +124,73 @@ def find_fault(client, rights, entrance, sample):
     return next((f"shows {line[:200]}" for line in text.splitlines() if hidden in line), None)
 
 
+def test_every_sqs_action_refuses_a_user_who_lacks_a_right(start_nodes):
+    nodes = start_nodes(1, with_tls=True)
+    signers = {user: Signer(nodes, create_key(nodes, user) if user else None) for user in [*SQS_USERS, "root"]}
+    grant_rights(HttpsClient(nodes, "root"))
+    require_logins(nodes)
+
+    root = signers["root"]
+    receipt = store_sqs_secrets(root)
+    actions = sqs_actions(SQS_QUEUE, SQS_DEAD_LETTERS, receipt)
+    # A refusal must not tell whether the queue exists.
+    on_absent_queues = sqs_actions("absent", "absent-too", receipt)
+
+    def describe():
+        attributes = root.call("GetQueueAttributes", {"QueueUrl": SQS_QUEUE, "AttributeNames": ["All"]})
+        return attributes, root.call("ListQueueTags", {"QueueUrl": SQS_QUEUE}), root.call("ListQueues", {})
+
+    before = describe()
+    faults = []
+    for user, rights in SQS_USERS.items():
+        for action in actions + on_absent_queues:
+            if fault := find_sqs_fault(signers[user], rights, action):
+                faults.append(f"{action.name} {action.parameters} as {user}: {fault}")
+
+    assert not faults, "\n".join(faults)
+    assert describe() == before
+
+    # A broker takes a manager for a node, and yet a relayed request needs a signature.
+    for method in ("GET", "POST"):
+        target = f"/v1/data/000000000000/{SQS_QUEUE}?Action=ReceiveMessage"
+        status, text = HttpsClient(nodes, "reader").send(method, target, listener="manager-http")
+        assert status in (403, 404), text
+
+    # A refusal proves something only if a superuser gets another answer.
+    for action in actions:
+        status, text = root.send(action.name, action.parameters)
+        assert status == 200, f"{action.name}: {text}"
+        assert (action.hides or "") in text
+
+
+def find_sqs_fault(signer, rights, action):
+    """What is wrong with the response to a user who has these rights, if anything."""
+    is_allowed = action.needs in rights
+    if is_allowed and (not action.hides or Right.DESCRIBE_TOPICS in rights):
+        return None
+
+    status, text = signer.send(action.name, action.parameters)
+    if is_allowed:
+        return None if status == 200 and action.hides not in text else f"unexpected response: {status} {text[:200]}"
+
+    cause = "not authorized" if Right.LOGIN in rights else "MissingAuthenticationToken"
+    return None if status == 403 and cause in text else f"not refused: {status} {text[:200]}"
+
+
+def store_sqs_secrets(root):
+    """Creates a queue with a tag, a dead-letter queue and two messages, and returns the receipt of one message."""
+    target = f"arn:aws:sqs:us-east-1:000000000000:{SQS_DEAD_LETTERS}"
+    policy = json.dumps({"deadLetterTargetArn": target, "maxReceiveCount": 5})
+    attributes = {"RedrivePolicy": policy, "VisibilityTimeout": "600"}
+    root.call("CreateQueue", {"QueueName": SQS_DEAD_LETTERS})
+    root.call("CreateQueue", {"QueueName": SQS_QUEUE, "Attributes": attributes, "tags": {"team": SECRET}})
+
+    for _ in range(2):
+        root.call("SendMessage", {"QueueUrl": SQS_QUEUE, "MessageBody": SECRET})
+    [message] = root.call("ReceiveMessage", {"QueueUrl": SQS_QUEUE, "WaitTimeSeconds": 20})["Messages"]
+    return message["ReceiptHandle"]
+
+
 def store_secrets(nodes, root):
     """Creates an ordered queue with a blocked key, and leaves a transaction open."""
     nodes.run("queue", "create", QUEUE, "--ordered")
@@ -121,7 +210,7 @@ def store_secrets(nodes, root):
 def grant_rights(root):
     acls = [
         {"user": user, "effect": "allow", **acl}
-        for user, rights in USERS.items()
+        for user, rights in SQS_USERS.items()
         for right, acl in ACLS.items()
         if right in rights
     ]

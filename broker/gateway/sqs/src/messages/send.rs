@@ -68,6 +68,8 @@ async fn send_all(
     let rules = Rules::of(queue, sender);
     requests.iter().try_for_each(|request| request.check_ids(rules))?;
 
+    call.gateway.pace_write(&call.principal, requests.iter().map(SendRequest::size).sum()).await;
+
     let mut messages = Vec::new();
     let mut results = Vec::new();
     for request in requests {

@@ -1,3 +1,5 @@
+//! Requests that botocore has signed, unchanged and changed.
+
 use axum::http::{HeaderValue, Method, Request};
 use manager_metadata::access::AccessKey;
 use proptest::prelude::*;
