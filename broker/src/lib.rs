@@ -31,6 +31,7 @@
 //! |---|---|
 //! | [`broker_server`] | one running broker: start and stop, its replicas, its transactions and share groups |
 //! | `broker_gateway` | the queue over HTTP |
+//! | `broker_gateway_sqs` | the same queues in the protocols of Amazon SQS |
 //! | [`broker_client`] | the Kafka client of the commands and the gateway |
 //! | [`broker_kafka`] | Kafka's protocol, one file per API |
 //! | [`broker_coordinators`] | the coordinators of groups and transactions |

@@ -46,6 +46,8 @@ use crate::{address_check, calls, config_file, join, transactions};
 
 /// How long a stopping broker may take to answer its last requests.
 const LAST_ANSWERS: Duration = Duration::from_secs(2);
+/// How long a broker that stops waits for the responses to HTTP requests in flight.
+const LAST_HTTP_ANSWERS: Duration = Duration::from_secs(1);
 /// The time for the snapshots of a stop. With the other steps, it stays within the 30 seconds that service managers allow.
 const LAST_SNAPSHOTS: Duration = Duration::from_secs(12);
 /// How long a starting broker keeps its clients waiting until the metadata has the addresses of its listeners.
@@ -65,6 +67,7 @@ pub struct Broker {
     is_serving: watch::Receiver<bool>,
     config_file: watch::Sender<ConfigValues>,
     http: Option<HttpServer>,
+    gateway: Arc<Gateway>,
     stopping: CancellationToken,
     /// The task that serves Kafka clients. Ends after `stopping` is cancelled.
     serving: AbortOnDropHandle<()>,
@@ -138,19 +141,23 @@ impl Broker {
         let cleaner =
             Arc::new(Cleaner::new(client.clone(), registry.clone()).with_map_keys(capacity.cleaner_keys()));
         cleaner.set_rate(config.cleaner_rate);
+        let leases = Arc::new(Leases::new(gateway.clone()));
+        let sqs = Arc::new(broker_gateway_sqs::Endpoint::new(leases.clone()));
         let probes = health::routes(Monitor {
             capacity,
             cleaner: cleaner.clone(),
             backend: backend.clone(),
             port: port.clone(),
             gateway: gateway.clone(),
+            sqs: sqs.clone(),
             groups: groups.clone(),
             refused: refused.clone(),
             is_serving: is_serving.clone(),
         });
-        let http = match serve_http(config.http, gateway.clone(), probes, certificates, config.allowed_hosts)
-            .await
-        {
+        let own_gateway = gateway.clone();
+        let admin = broker_gateway_admin::routes(gateway.clone());
+        let routes = sqs.in_front_of(broker_gateway::routes(leases, admin, probes));
+        let http = match serve_http(config.http, &gateway, routes, certificates, config.allowed_hosts).await {
             Ok(http) => http,
             Err(error) => {
                 client.handle().stop().await;
@@ -224,6 +231,7 @@ impl Broker {
             is_serving,
             config_file,
             http,
+            gateway: own_gateway,
             stopping,
             serving,
             tasks,
@@ -325,7 +333,10 @@ impl Broker {
         // The running jobs of a partition that no other broker has taken over continue after the restart.
         let _handovers = self.backend.shares.prepare_handover(|_| true).await;
         if let Some(http) = self.http {
-            http.stop().await;
+            // A broken connection ends some workers, so requests get their responses while the partitions serve.
+            let drained = http.drain(LAST_HTTP_ANSWERS);
+            self.gateway.stopping.cancel();
+            drained.await;
         }
         self.stopping.cancel();
         self.backend.resign();
@@ -363,18 +374,13 @@ async fn start_node(
 
 async fn serve_http(
     address: Option<SocketAddr>,
-    gateway: Arc<Gateway>,
-    probes: Router,
+    gateway: &Gateway,
+    routes: Router,
     certificates: Option<Arc<Certificates>>,
     hosts: Vec<AllowedHost>,
 ) -> Result<Option<HttpServer>, StartBrokerError> {
     let Some(address) = address else { return Ok(None) };
-    let admin = broker_gateway_admin::routes(gateway.clone());
-    let leases = Arc::new(Leases::new(gateway.clone()));
-    let routes = broker_gateway::routes(leases.clone(), admin, probes);
-    let routes = broker_gateway_sqs::in_front_of(routes, leases);
-
-    let server = broker_gateway::serve(address, &gateway, routes, certificates, hosts).await;
+    let server = broker_gateway::serve(address, gateway, routes, certificates, hosts).await;
     server.map(Some).map_err(|why| StartBrokerError::Http { address, why })
 }
 

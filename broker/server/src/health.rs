@@ -42,6 +42,7 @@ pub(super) struct Monitor {
     pub(super) cleaner: Arc<Cleaner>,
     pub(super) port: Port,
     pub(super) gateway: Arc<Gateway>,
+    pub(super) sqs: Arc<broker_gateway_sqs::Endpoint>,
     pub(super) groups: Arc<GroupMonitor>,
     pub(super) refused: watch::Receiver<Option<RegisterBrokerRefused>>,
     pub(super) is_serving: watch::Receiver<bool>,
@@ -223,6 +224,7 @@ impl Monitor {
         metrics::add_node(&mut page, handle, load.as_ref());
         self.capacity.add_metrics(&mut page);
         self.port.add_metrics(&mut page);
+        self.sqs.add_metrics(&mut page);
         self.cleaner.add_metrics(&mut page);
         let registry = self.backend.registry();
         page.gauge(

@@ -25,7 +25,7 @@ pub(crate) struct Call {
     is_https: bool,
     host: Option<HeaderValue>,
     uri: Uri,
-    permits: Mutex<Vec<Permit>>,
+    permits: Mutex<Vec<Arc<Permit>>>,
 }
 
 impl Call {
@@ -63,7 +63,7 @@ impl Call {
     }
 
     /// Keeps a permit until the response counts against the limit on unsent responses.
-    pub(crate) fn keep_until_answered(&self, permit: Permit) {
+    pub(crate) fn keep_until_answered(&self, permit: Arc<Permit>) {
         self.permits.lock().push(permit);
     }
 }

@@ -38,7 +38,7 @@ macro_rules! codes {
 }
 
 codes! {
-    // The errors of SQS's service model, except those of encryption keys.
+    // The errors of SQS's service model that can occur here.
     BatchEntryIdsNotDistinct = BAD_REQUEST, "AWS.SimpleQueueService.BatchEntryIdsNotDistinct";
     BatchRequestTooLong = BAD_REQUEST, "AWS.SimpleQueueService.BatchRequestTooLong";
     EmptyBatchRequest = BAD_REQUEST, "AWS.SimpleQueueService.EmptyBatchRequest";
@@ -46,18 +46,12 @@ codes! {
     InvalidAttributeName = BAD_REQUEST;
     InvalidAttributeValue = BAD_REQUEST;
     InvalidBatchEntryId = BAD_REQUEST, "AWS.SimpleQueueService.InvalidBatchEntryId";
-    InvalidIdFormat = BAD_REQUEST;
     InvalidMessageContents = BAD_REQUEST;
-    InvalidSecurity = FORBIDDEN;
-    MessageNotInflight = BAD_REQUEST, "AWS.SimpleQueueService.MessageNotInflight";
-    OverLimit = FORBIDDEN;
-    PurgeQueueInProgress = FORBIDDEN, "AWS.SimpleQueueService.PurgeQueueInProgress";
     QueueDeletedRecently = BAD_REQUEST, "AWS.SimpleQueueService.QueueDeletedRecently";
     QueueDoesNotExist = BAD_REQUEST, "AWS.SimpleQueueService.NonExistentQueue";
     QueueNameExists = BAD_REQUEST, "QueueAlreadyExists";
     ReceiptHandleIsInvalid = BAD_REQUEST;
     RequestThrottled = FORBIDDEN;
-    ResourceNotFoundException = NOT_FOUND;
     TooManyEntriesInBatchRequest = BAD_REQUEST, "AWS.SimpleQueueService.TooManyEntriesInBatchRequest";
     UnsupportedOperation = BAD_REQUEST, "AWS.SimpleQueueService.UnsupportedOperation";
 
@@ -67,7 +61,6 @@ codes! {
     InternalFailure = INTERNAL_SERVER_ERROR;
     InvalidAction = BAD_REQUEST;
     InvalidClientTokenId = FORBIDDEN;
-    InvalidParameterCombination = BAD_REQUEST;
     InvalidParameterValue = BAD_REQUEST;
     MalformedQueryString = BAD_REQUEST;
     MissingAction = BAD_REQUEST;
@@ -83,6 +76,11 @@ impl Code {
     /// Whether the same request would fail again.
     pub(crate) fn is_sender_fault(self) -> bool {
         !self.status().is_server_error()
+    }
+
+    /// The same as a word of both protocols.
+    pub(crate) fn fault(self) -> &'static str {
+        if self.is_sender_fault() { "Sender" } else { "Receiver" }
     }
 }
 

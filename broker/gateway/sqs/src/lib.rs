@@ -3,17 +3,25 @@
 //! This is a second entrance to the queues of [`broker_gateway`], on the same port. It keeps no state, so any broker
 //! accepts any request.
 //!
-//! - `endpoint`: recognizes a request of SQS, and takes it through all steps.
+//! - `endpoint`: takes a request through all steps. `recognition` tells it from those of the HTTP API, and `metrics`
+//!   counts it.
 //! - `wire`: the JSON protocol, and the older protocol with forms and XML.
 //! - `signature`: who sends a request.
 //! - `actions`: finds the function of an action. Each function gets a `call`, and may fail with an `error`.
+//! - `messages`: the actions that send, receive and delete messages.
 #![forbid(unsafe_code)]
 
 mod actions;
 mod call;
 mod endpoint;
 mod error;
+mod messages;
+mod metrics;
+mod queues;
+mod recognition;
 mod signature;
 mod wire;
 
-pub use self::endpoint::in_front_of;
+pub use self::endpoint::Endpoint;
+#[cfg(any(test, feature = "testing"))]
+pub use self::wire::fuzz;

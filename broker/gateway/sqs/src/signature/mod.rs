@@ -59,6 +59,12 @@ pub(crate) async fn authenticate(
     Ok(Principal::Client(Arc::new(session)))
 }
 
+/// Whether the head of a request claims an access key that exists. That proves nothing, but a stranger knows no key.
+pub(crate) fn names_known_key(gateway: &Gateway, parts: &Parts) -> bool {
+    let id = Claim::of(parts).ok().and_then(|claim| claim.key_id.parse().ok());
+    id.is_some_and(|id| gateway.backend.access().keys().get(id).is_some())
+}
+
 /// The user whose key has signed this request.
 fn verify<'a>(
     keys: &'a AccessKeys,
