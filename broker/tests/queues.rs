@@ -36,7 +36,7 @@ fn jobs(shell: &Shell, words: &str) -> Vec<String> {
 fn a_job_fails_with_its_reason_is_redriven_and_leaves_with_its_queue() {
     let shell = Shell::start();
     shell.fails("queue send mail hello", "queue 'mail' does not exist");
-    shell.fails("queue create mail --attempts 0", "invalid --attempts: use 1 to 25");
+    shell.fails("queue create mail --attempts 0", "invalid --attempts: use 1 to 1000, or unlimited");
     assert_eq!(shell.ok("topic list"), "");
 
     assert_eq!(shell.json("queue create mail --attempts 2 --backoff 0")["created"], true);

@@ -85,7 +85,10 @@ impl Client {
     }
 
     /// Refuses to start the group at the first record of a topic whose jobs may have run.
-    async fn check_no_repeats(&self, name: &str) -> Result<(), QueueError> {
+    ///
+    /// # Errors
+    /// [`QueueError::WouldRepeat`]
+    pub async fn check_no_repeats(&self, name: &str) -> Result<(), QueueError> {
         if self.share_group_reads(name, name).await? {
             return Ok(());
         }

@@ -11,7 +11,7 @@ use manager_metadata::TopicName;
 use manager_metadata::configs::group_table::{SHARE_DELIVERY_ORDER, SHARE_ON_FAILURE};
 use serde::{Deserialize, Serialize};
 
-use super::{Queue, QueueError, dead_letter_topic, value};
+use super::{Attempts, Queue, QueueError, dead_letter_topic, value};
 use crate::admin::{ConfigEntry, NewTopic};
 use crate::client::Client;
 use crate::cluster::IfAbsent;
@@ -47,7 +47,7 @@ pub struct NewQueue {
     /// How long a worker holds a job unless it renews the lock.
     pub lock_ms: Option<u64>,
     /// How often a job runs at most.
-    pub attempts: Option<u64>,
+    pub attempts: Option<Attempts>,
     /// The wait after the first failure.
     pub backoff_ms: Option<u64>,
     /// Where the doubling of that wait stops.
@@ -127,7 +127,6 @@ impl NewQueue {
         let dead_letters = dead_letter_topic(&self.name);
         let all = [
             (LOCK.0, self.lock_ms, None),
-            (ATTEMPTS.0, self.attempts, None),
             (BACKOFF.0, self.backoff_ms, Some("5000")),
             (MAX_BACKOFF.0, self.max_backoff_ms, None),
             ("share.retry.backoff.jitter.percent", None, Some("50")),
@@ -148,8 +147,13 @@ impl NewQueue {
         let order =
             order.filter(|order| *order != value(present, ORDER) && (*order == "key" || is_set(ORDER)));
         let on_failure = self.on_failure.filter(|chosen| *chosen != OnFailure::of(present));
+        let attempts = self.attempts.map(Attempts::config_value);
 
-        let choices = [(ORDER, order), (ON_FAILURE, on_failure.map(OnFailure::as_str))];
+        let choices = [
+            (ATTEMPTS.0, attempts.as_deref()),
+            (ORDER, order),
+            (ON_FAILURE, on_failure.map(OnFailure::as_str)),
+        ];
         wanted
             .chain(choices.into_iter().filter_map(|(name, chosen)| Some((name, chosen?.to_owned()))))
             .collect()
@@ -171,7 +175,8 @@ impl NewQueue {
         }
     }
 
-    pub(super) fn job_topic(&self) -> NewTopic {
+    /// The topic for the queue's jobs.
+    pub fn job_topic(&self) -> NewTopic {
         let configs = [
             ("share.delivery.delay.ms", "0".to_owned()),
             ("message.timestamp.type", "CreateTime".to_owned()),
@@ -202,12 +207,7 @@ impl Client {
                 .map_err(|why| QueueError::Invalid(format!("invalid name {topic:.300?}: {why}")))?;
         }
 
-        let group = self.describe_group(name).await?;
-        if group.is_some_and(|group| group.group_type != GroupType::Share) {
-            return Err(QueueError::Conflict(format!(
-                "'{name}' is the name of a consumer group: choose another name"
-            )));
-        }
+        self.check_queue_name(name).await?;
         let present = self.group_configs(name).await?;
         wanted.check_hold(&present)?;
         let configs = wanted.group_configs(&present);
@@ -245,6 +245,19 @@ impl Client {
         }
 
         Ok((self.describe_queue(name).await?, is_new))
+    }
+
+    /// Refuses a name that a queue's group cannot have.
+    ///
+    /// # Errors
+    /// [`QueueError::Conflict`] if a consumer group has the name.
+    pub async fn check_queue_name(&self, name: &str) -> Result<(), QueueError> {
+        if self.describe_group(name).await?.is_some_and(|group| group.group_type != GroupType::Share) {
+            return Err(QueueError::Conflict(format!(
+                "'{name}' is the name of a consumer group: choose another name"
+            )));
+        }
+        Ok(())
     }
 
     /// Whether a topic exists. Unlike [`Client::topic`], it does not wait for one that may be new.
@@ -288,7 +301,7 @@ fn invalid_setting(error: Error) -> QueueError {
 
     let found = [LOCK, ATTEMPTS, BACKOFF, MAX_BACKOFF, MAX_FETCH].into_iter().find_map(|(config, field)| {
         let (_, why) = text.split_once(&format!(" for {config}: "))?;
-        Some(QueueError::InvalidSetting { field, why: why.to_owned() })
+        Some(QueueError::InvalidSetting { field, why: Attempts::reworded(why) })
     });
     found.unwrap_or(QueueError::Client(error))
 }

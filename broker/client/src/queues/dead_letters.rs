@@ -41,7 +41,7 @@ impl Client {
     }
 }
 
-fn unless_denied<T>(outcome: Result<T, Error>) -> Result<Option<T>, Error> {
+pub(super) fn unless_denied<T>(outcome: Result<T, Error>) -> Result<Option<T>, Error> {
     use ResponseError::{GroupAuthorizationFailed, TopicAuthorizationFailed};
     match outcome {
         Err(error) if matches!(error.code(), Some(GroupAuthorizationFailed | TopicAuthorizationFailed)) => {

@@ -6,9 +6,12 @@ use broker_core::protocol::ConfigResource;
 use broker_core::service::group::GroupType;
 use broker_core::service::share::REDRIVE_INFIX;
 use kafka_protocol::ResponseError;
+use manager_metadata::configs::sqs;
 use tokio::time::Instant;
 
-use super::{QueueError, dead_letter_topic, value};
+use super::dead_letters::unless_denied;
+use super::{QueueError, dead_letter_topic, number, value};
+use crate::admin::Detail;
 use crate::client::Client;
 use crate::error::Error;
 use crate::groups::configs::is_default;
@@ -30,7 +33,9 @@ impl Client {
             Ok(_) => value(&self.group_configs(name).await?, DEAD_LETTER_TOPIC) == letters,
             Err(_) => false,
         };
-        if !is_own {
+        // A queue of SQS has no such config. Its topic is deleted last, and identifies the queue.
+        let is_of_sqs = self.has_sqs_configs(name).await?;
+        if !is_own && !is_of_sqs {
             self.queue_group(name).await?;
         }
 
@@ -59,14 +64,32 @@ impl Client {
                 unless_absent(self.delete_group(&group).await)?;
             }
         }
+
+        // Clients of SQS create a missing queue by themselves, and the new queue must keep its configs.
+        let deletes_topic_last = topics == [name] && self.has_sqs_configs(name).await?;
+        if deletes_topic_last {
+            self.delete_group_configs(name).await?;
+        }
         for topic in topics {
             unless_absent(self.delete_topic(topic).await)?;
         }
+        if deletes_topic_last { Ok(()) } else { self.delete_group_configs(name).await }
+    }
 
+    async fn delete_group_configs(&self, name: &str) -> Result<(), QueueError> {
         let configs = self.group_configs(name).await?;
         let resets: Vec<_> =
             configs.iter().filter(|it| !is_default(it)).map(|it| (it.name.as_str(), None)).collect();
         Ok(self.alter_configs(ConfigResource::Group, name, &resets).await?)
+    }
+
+    /// Whether the SQS endpoint has created or changed this topic. False if the user may not know.
+    async fn has_sqs_configs(&self, topic: &str) -> Result<bool, Error> {
+        if manager_metadata::TopicName::new(topic).is_err() || !self.exists(topic).await? {
+            return Ok(false);
+        }
+        let configs = unless_denied(self.configs(ConfigResource::Topic, topic, Detail::Values).await)?;
+        Ok(configs.is_some_and(|configs| configs.iter().any(|config| sqs::is_of_sqs(&config.name))))
     }
 
     /// Refuses if others would lose records or positions. Returns whether another group uses the dead-letter topic.
@@ -75,6 +98,9 @@ impl Client {
         let is_wanted = |group: &str| !group.contains(REDRIVE_INFIX);
         let list = self.list_groups(is_wanted, usize::MAX, Instant::now() + LIST_WITHIN).await?;
         let mut is_shared = false;
+
+        let configs = self.configs(ConfigResource::Topic, name, Detail::Values).await.unwrap_or_default();
+        let is_of_sqs = number(&configs, sqs::CREATED.name).is_some_and(|seconds| seconds > 0);
 
         for group in &list.groups {
             let shown = group.name.escape_debug();
@@ -90,8 +116,18 @@ impl Client {
                         "group '{shown}' also reads topic '{name}': delete that group or its offsets first"
                     ));
                 }
-                is_shared |= group.group_type == GroupType::Share
-                    && value(&self.group_configs(&group.name).await?, DEAD_LETTER_TOPIC) == letters;
+                if group.group_type != GroupType::Share {
+                    continue;
+                }
+
+                let configs = self.group_configs(&group.name).await?;
+                if is_of_sqs && value(&configs, DEAD_LETTER_TOPIC) == name {
+                    return conflict(format!(
+                        "queue '{name}' receives the dead letters of '{shown}': remove that queue's RedrivePolicy, or \
+                         delete that queue first"
+                    ));
+                }
+                is_shared |= value(&configs, DEAD_LETTER_TOPIC) == letters;
             } else if group.group_type != GroupType::Share {
                 return Err(QueueError::Absent(name.to_owned()));
             } else if group.members.is_some_and(|members| members > 0) {

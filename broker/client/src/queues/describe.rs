@@ -9,7 +9,7 @@ use broker_core::service::share::ShareProgress;
 use serde::Serialize;
 use tokio::time::Instant;
 
-use super::{OnFailure, QueueError, number, value};
+use super::{Attempts, OnFailure, QueueError, number, value};
 use crate::admin::Detail;
 use crate::client::Client;
 use crate::error::Error;
@@ -39,7 +39,7 @@ pub struct QueueSettings {
     /// `None` if jobs are kept forever.
     pub retention_ms: Option<u64>,
     pub lock_ms: u64,
-    pub attempts: u64,
+    pub attempts: Attempts,
     pub backoff_ms: u64,
     pub max_backoff_ms: u64,
     /// 0 if there is no limit.
@@ -90,7 +90,7 @@ impl Client {
             partitions: self.partitions_of(name).len(),
             retention_ms: number(&topic, "retention.ms"),
             lock_ms: setting("share.record.lock.duration.ms"),
-            attempts: setting("share.delivery.count.limit"),
+            attempts: Attempts::of_config(value(&group, "share.delivery.count.limit")),
             backoff_ms: setting("share.retry.backoff.ms"),
             max_backoff_ms: setting("share.retry.backoff.max.ms"),
             max_fetch: setting("share.fetch.max.records"),

@@ -2,7 +2,7 @@
 //! letters. Nothing else marks a queue, so every Kafka client can use one.
 //!
 //! - `create`, `delete`: each step can be repeated, so a second attempt completes an interrupted one.
-//! - `describe`: the settings and the numbers of jobs.
+//! - `describe`: the settings and the numbers of jobs. `attempts`: their limit, which can be off.
 //! - `jobs`: lists the unfinished jobs of any share group. `change` cancels and retries them, and `show` looks up an
 //!   `id`. `keys` finds the jobs that block a key, and `held` the failed jobs that hold a key.
 //! - `adopt`: checks a topic that exists before its queue. `repeats` counts the jobs that would run again.
@@ -11,6 +11,7 @@
 //! - `dead_letters`: checks that a topic can take the dead letters of a group.
 
 mod adopt;
+mod attempts;
 mod change;
 mod create;
 mod dead_letters;
@@ -25,6 +26,7 @@ mod pause;
 mod repeats;
 mod show;
 
+pub use self::attempts::Attempts;
 pub use self::change::{Changed, NotReady, WaitCause};
 pub use self::create::{NewQueue, OnFailure};
 pub use self::describe::{Queue, QueueSettings};

@@ -3,7 +3,7 @@
 use std::ffi::OsString;
 use std::time::Duration;
 
-use broker_client::queues::{JobId, OnFailure};
+use broker_client::queues::{Attempts, JobId, OnFailure};
 use broker_core::record::named::DeduplicationId;
 use broker_core::service::share::JobState;
 use clap::{Args, Subcommand, value_parser};
@@ -214,16 +214,16 @@ pub struct CreateQueueArgs {
     /// Default: continue.
     #[arg(long, value_name = "hold|continue")]
     pub on_failure: Option<OnFailure>,
-    /// How many attempts a job gets before it has failed for good, from 1 to 25. Default: 5.
+    /// How many attempts a job gets before it has failed for good: 1 to 1000, or unlimited. Default: 5.
     #[arg(long, value_name = "N")]
-    pub attempts: Option<u64>,
+    pub attempts: Option<Attempts>,
     /// How long a job waits after its first failure. The wait doubles with each further failure. Default: 5s.
     #[arg(long, value_name = "DURATION", value_parser = millis)]
     pub backoff: Option<u64>,
     /// The longest wait between two attempts. Default: 15m.
     #[arg(long, value_name = "DURATION", value_parser = millis)]
     pub max_backoff: Option<u64>,
-    /// How long a job stays locked to a worker, unless the worker renews the lock. Default: 30s.
+    /// How long a job stays locked to a worker, unless the worker renews the lock: 1s to 12h. Default: 30s.
     #[arg(long, value_name = "DURATION", value_parser = millis)]
     pub lock: Option<u64>,
     /// The maximum number of jobs that a worker locks with one fetch, or 0 for as many as the worker requests. Default: 1.
