@@ -1,4 +1,4 @@
-//! What the endpoints of this crate share.
+//! What the endpoints of this crate share with each other, and with the SQS endpoint.
 
 use std::ops::Deref;
 use std::sync::Arc;
@@ -7,7 +7,7 @@ use broker_gateway::Gateway;
 
 /// The gateway, with the lookups that only operators need.
 #[derive(Clone)]
-pub(crate) struct Admin(pub(crate) Arc<Gateway>);
+pub struct Admin(pub Arc<Gateway>);
 
 impl Deref for Admin {
     type Target = Gateway;

@@ -56,8 +56,8 @@ impl Admin {
         Ok(shown.collect())
     }
 
-    /// Makes all changes or none.
-    pub(crate) async fn alter_group_configs(
+    /// Makes all changes or none. The caller checks AlterConfigs on the group.
+    pub async fn alter_group_configs(
         &self,
         principal: &Principal,
         name: &str,

@@ -177,7 +177,8 @@ impl Admin {
         Ok(self.client.topic(name, IfAbsent::Fail).await?)
     }
 
-    pub(crate) async fn queue_topic(&self, principal: &Principal, name: &str) -> Result<Topic, HttpError> {
+    /// The topic of a queue, for a user with the rights of a worker.
+    pub async fn queue_topic(&self, principal: &Principal, name: &str) -> Result<Topic, HttpError> {
         let topic = self.job_topic(principal, name, consumer(Some(name))?).await?;
         self.client.queue_group(name).await.map_err(refusal)?;
         Ok(topic)

@@ -45,18 +45,8 @@ pub(crate) async fn create(
     let name = consumer(Some(&wanted.name))?;
     let letters = dead_letter_topic(name);
 
-    // The same rights as for the single steps over Kafka's protocol.
-    if !gateway.may(&principal, Operation::Create, &Resource::Cluster) {
-        gateway.check(&principal, Operation::Create, Resource::Topic(name))?;
-        gateway.check(&principal, Operation::Create, Resource::Topic(&letters))?;
-    }
-    gateway.check(&principal, Operation::DescribeConfigs, Resource::Topic(name))?;
-    gateway.check(&principal, Operation::Write, Resource::Topic(&letters))?;
-    gateway.check(&principal, Operation::AlterConfigs, Resource::Group(name))?;
-    gateway.check_reader(&principal, name, name)?;
-    // A group of this name may already read other topics.
-    let configs = [(DEAD_LETTER_TOPIC.name, letters.as_str()), (DEAD_LETTER_COPY_ENABLE.name, "true")];
-    gateway.check_dead_letter_configs(&principal, name, configs)?;
+    gateway.check_topic_creator(&principal, &letters)?;
+    gateway.check_queue_creator(&principal, name, Some(&letters))?;
     gateway.ready().await?;
 
     let created = gateway.client.with_timeout(CHANGE_WITHIN).create_queue(&wanted).await;
@@ -117,6 +107,33 @@ pub(crate) async fn resume(
 }
 
 impl Admin {
+    /// Checks the rights to create a queue with this dead-letter topic, which are those for the single steps over
+    /// Kafka's protocol.
+    pub fn check_queue_creator(
+        &self,
+        principal: &Principal,
+        name: &str,
+        letters: Option<&str>,
+    ) -> Result<(), HttpError> {
+        self.check_topic_creator(principal, name)?;
+        self.check(principal, Operation::DescribeConfigs, Resource::Topic(name))?;
+        self.check(principal, Operation::AlterConfigs, Resource::Group(name))?;
+        self.check_reader(principal, name, name)?;
+
+        let Some(letters) = letters else { return Ok(()) };
+        self.check(principal, Operation::Write, Resource::Topic(letters))?;
+        // A group of this name may already read other topics.
+        let configs = [(DEAD_LETTER_TOPIC.name, letters), (DEAD_LETTER_COPY_ENABLE.name, "true")];
+        self.check_dead_letter_configs(principal, name, configs)
+    }
+
+    fn check_topic_creator(&self, principal: &Principal, topic: &str) -> Result<(), HttpError> {
+        if self.may(principal, Operation::Create, &Resource::Cluster) {
+            return Ok(());
+        }
+        self.check(principal, Operation::Create, Resource::Topic(topic))
+    }
+
     async fn set_paused(
         &self,
         principal: &Principal,
@@ -135,7 +152,8 @@ impl Admin {
     }
 }
 
-pub(crate) fn refusal(error: QueueError) -> HttpError {
+/// The status and the message for a failed operation on a queue.
+pub fn refusal(error: QueueError) -> HttpError {
     match error {
         QueueError::Client(error) => error.into(),
         QueueError::Absent(_) => HttpError::new(StatusCode::NOT_FOUND, error),

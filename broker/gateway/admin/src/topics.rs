@@ -26,7 +26,7 @@ use serde_json::Value;
 use crate::admin::Admin;
 
 /// How long the managers may take for a change.
-pub(crate) const CHANGE_WITHIN: Duration = Duration::from_secs(20);
+pub const CHANGE_WITHIN: Duration = Duration::from_secs(20);
 
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields)]
@@ -60,7 +60,8 @@ impl Configs {
 }
 
 /// The change that sets a config or, without a value, resets it.
-pub(crate) fn config_change((name, value): &(&str, Option<String>)) -> ConfigChange {
+/// Sets a config to the value, or with `None` deletes it.
+pub fn config_change((name, value): &(&str, Option<String>)) -> ConfigChange {
     match value {
         Some(value) => ConfigChange::set(name, value),
         None => ConfigChange::delete(name),

@@ -1,0 +1,154 @@
+//! The configs of a queue's topic and group that give attributes their effect. No I/O.
+
+use std::time::{Duration, SystemTime};
+
+use broker_client::queues::NewQueue;
+use manager_metadata::configs::{ClusterConfigs, ConfigChange, NO_LIMIT, group_table, sqs, table};
+use manager_metadata::groups::GroupSettings;
+use manager_metadata::{SettingError, TopicSettings};
+
+use super::attributes::{
+    MAX_SIZE, REDRIVE_ALLOW_POLICY, RETENTION, STORED, STORED_FOR_FIFO, TIMEOUT, Wanted,
+};
+use super::queue::{HEADROOM_BYTES, SHORTEST_LOCK};
+use super::redrive_policy::RedrivePolicy;
+
+const DEFAULT_RETENTION_MS: u64 = 4 * 86_400_000;
+const MAX_LOCKS: &str = "50000";
+const DEDUPLICATION_WINDOW_MS: &str = "300000";
+/// The highest value of its config, which keeps the whole window at up to 3,333 sends per second.
+const MAX_DEDUPLICATION_IDS: &str = "1000000";
+
+/// Configs to set, and with `None` to delete.
+pub(super) type Changes = Vec<(&'static str, Option<String>)>;
+
+/// The changes that give a topic with the configs `present` these attributes.
+pub(super) fn topic_changes(wanted: &Wanted, present: &TopicSettings) -> Changes {
+    let stored = STORED.into_iter().chain(STORED_FOR_FIFO);
+    let mut changes: Changes =
+        stored.filter_map(|(name, config)| Some(set(config.name, wanted.values.get(name)?))).collect();
+
+    changes.extend(wanted.number(RETENTION).map(|seconds| set(table::RETENTION_MS.name, seconds * 1000)));
+    changes.extend(wanted.number(MAX_SIZE).and_then(|bytes| make_room(present, bytes)));
+    if let Some(policy) = wanted.values.get(REDRIVE_ALLOW_POLICY) {
+        changes.push((sqs::REDRIVE_ALLOW_ALL.name, (!policy.is_empty()).then(|| "true".to_owned())));
+    }
+    if let Some(policy) = &wanted.redrive {
+        changes.push((sqs::REDRIVE_POLICY.name, policy.as_ref().map(|policy| policy.text.clone())));
+    }
+    changes
+}
+
+/// The changes that give a group these attributes.
+pub(super) fn group_changes(wanted: &Wanted) -> Changes {
+    let timeout = wanted.number(TIMEOUT).map(lock);
+    timeout.into_iter().chain(wanted.redrive.iter().flat_map(|policy| redrive(policy.as_ref()))).collect()
+}
+
+/// The changes after which a topic accepts the dead letters of messages with this size.
+pub(super) fn dead_letter_changes(present: &TopicSettings, message_bytes: u64) -> Changes {
+    let enable = (!present.takes_dead_letters()).then(|| set(table::DEAD_LETTERS_ENABLE.name, true));
+    enable.into_iter().chain(make_room(present, message_bytes)).collect()
+}
+
+/// The topic of a new queue. It stores all attributes, so that any broker can derive the group's configs.
+pub(super) fn new_topic(wanted: &Wanted, cluster: &ClusterConfigs) -> Result<TopicSettings, SettingError> {
+    let defaults = TopicSettings::default().inheriting(cluster);
+    let queue = NewQueue { retention_ms: Some(DEFAULT_RETENTION_MS), ..NewQueue::default() };
+    let of_any_queue = queue.job_topic().configs;
+
+    // Any queue can become a dead-letter queue, and a higher limit of the cluster is kept.
+    let largest = defaults.number(&sqs::MAX_MESSAGE_BYTES).unsigned_abs();
+    let batch_bytes = defaults.max_message_bytes().max(largest + HEADROOM_BYTES);
+    let mut own = topic_changes(wanted, &defaults);
+    own.extend([
+        set(table::MAX_MESSAGE_BYTES.name, batch_bytes),
+        set(table::DEAD_LETTERS_ENABLE.name, true),
+        set(sqs::CREATED.name, now()),
+    ]);
+    if wanted.is_fifo() == Some(true) {
+        own.extend([
+            set(table::JOB_ID_WINDOW_MS.name, DEDUPLICATION_WINDOW_MS),
+            set(table::JOB_ID_MAX_COUNT.name, MAX_DEDUPLICATION_IDS),
+            set(table::JOB_ID_MAX_UNFINISHED.name, 0),
+        ]);
+    }
+
+    let of_any_queue = of_any_queue.iter().map(|(name, value)| ConfigChange::set(name, value));
+    TopicSettings::default().altered(&of_any_queue.chain(config_changes(&own)).collect::<Vec<_>>())
+}
+
+/// The changes that make a group with the configs `present` that of a new queue. Configs outlive their group, so all
+/// others are deleted. Each config whose default the cluster can change is set.
+pub(super) fn new_group(
+    topic: &TopicSettings,
+    is_fifo: bool,
+    policy: Option<&RedrivePolicy>,
+    present: &GroupSettings,
+    cluster: &ClusterConfigs,
+) -> Changes {
+    let mut changes = vec![
+        lock(topic.number(&sqs::VISIBILITY_TIMEOUT_SECONDS).unsigned_abs()),
+        set(group_table::SHARE_MAX_RECORD_LOCKS.name, most_locks(cluster)),
+        set(group_table::SHARE_AUTO_OFFSET_RESET.name, "earliest"),
+        set(group_table::SHARE_ISOLATION_LEVEL.name, "read_committed"),
+        set(group_table::SHARE_RENEW_ENABLE.name, true),
+        // With these three, a later `flotilla queue create` does not add its own defaults either.
+        set(group_table::SHARE_RETRY_BACKOFF_MS.name, 0),
+        set(group_table::SHARE_RETRY_JITTER_PERCENT.name, 0),
+        set(group_table::SHARE_FETCH_MAX_RECORDS.name, 0),
+    ];
+    changes.extend(is_fifo.then(|| set(group_table::SHARE_DELIVERY_ORDER.name, "key")));
+    changes.extend(redrive(policy));
+
+    for (name, _) in present.values() {
+        if !changes.iter().any(|(changed, _)| *changed == name) {
+            changes.push((name, None));
+        }
+    }
+    changes
+}
+
+/// Records that a queue's attributes have changed.
+pub(super) fn modified() -> (&'static str, Option<String>) {
+    set(sqs::MODIFIED.name, now())
+}
+
+pub(super) fn config_changes(changes: &Changes) -> Vec<ConfigChange> {
+    changes.iter().map(broker_gateway_admin::config_change).collect()
+}
+
+fn make_room(present: &TopicSettings, message_bytes: u64) -> Option<(&'static str, Option<String>)> {
+    let needed = message_bytes + HEADROOM_BYTES;
+    (present.max_message_bytes() < needed).then(|| set(table::MAX_MESSAGE_BYTES.name, needed))
+}
+
+fn lock(timeout_seconds: u64) -> (&'static str, Option<String>) {
+    let duration = Duration::from_secs(timeout_seconds).max(SHORTEST_LOCK);
+    set(group_table::SHARE_LOCK_DURATION_MS.name, duration.as_millis())
+}
+
+fn redrive(policy: Option<&RedrivePolicy>) -> Changes {
+    let limit = policy.map_or(NO_LIMIT, |policy| policy.max_receives.into());
+    vec![
+        set(group_table::SHARE_DELIVERY_COUNT_LIMIT.name, limit),
+        (group_table::DEAD_LETTER_TOPIC.name, policy.map(|policy| policy.target.clone())),
+        (group_table::DEAD_LETTER_COPY_ENABLE.name, policy.map(|_| "true".to_owned())),
+    ]
+}
+
+/// As many locks as the cluster's bounds allow.
+fn most_locks(cluster: &ClusterConfigs) -> String {
+    let config = &group_table::SHARE_MAX_RECORD_LOCKS;
+    let wanted = GroupSettings::default().altered(&[ConfigChange::set(config.name, MAX_LOCKS)]);
+    wanted.ok().and_then(|wanted| wanted.in_force(config, cluster)).unwrap_or_else(|| MAX_LOCKS.to_owned())
+}
+
+fn set(name: &'static str, value: impl ToString) -> (&'static str, Option<String>) {
+    (name, Some(value.to_string()))
+}
+
+/// The seconds since 1970.
+fn now() -> u64 {
+    SystemTime::UNIX_EPOCH.elapsed().map_or(0, |since| since.as_secs())
+}

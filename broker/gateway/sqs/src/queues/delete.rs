@@ -1,0 +1,62 @@
+//! DeleteQueue and PurgeQueue, with the steps of `flotilla queue delete` and `flotilla queue purge --running`.
+
+use broker_client::queues::QueueError;
+use broker_core::service::share::{Purge, REDRIVE_INFIX};
+use broker_gateway::error::HttpError;
+use broker_gateway_admin::{CHANGE_WITHIN, queue_refusal};
+use manager_metadata::access::{Operation, Resource};
+
+use super::QueueRequest;
+use super::list::dead_letter_sources;
+use crate::call::Call;
+use crate::error::SqsError;
+
+pub(crate) async fn delete_queue(call: &Call, request: QueueRequest) -> Result<(), SqsError> {
+    let name = call.queue_name(request.queue_url.as_deref())?;
+    call.check(Operation::Delete, Resource::Topic(name))?;
+    call.check(Operation::Delete, Resource::Group(name))?;
+    call.check(Operation::AlterConfigs, Resource::Group(name))?;
+
+    // The topic of a queue whose creation or deletion was interrupted can be deleted too.
+    call.catch_up().await?;
+    if !call.gateway.backend.topic_configs(name).is_some_and(|configs| configs.set.has_sqs_configs()) {
+        call.queue(name).await?;
+    }
+    if let Some(source) = dead_letter_sources(call, name).first() {
+        return Err(SqsError::invalid(format!(
+            "queue '{name}' is the dead-letter queue of '{}': first delete that queue, or remove its RedrivePolicy",
+            source.escape_debug()
+        )));
+    }
+
+    let client = call.gateway.client.with_timeout(CHANGE_WITHIN);
+    let topics = client.plan_queue_deletion(name).await.map_err(|error| refusal(name, error))?;
+    for topic in &topics {
+        call.check(Operation::Delete, Resource::Topic(topic))?;
+    }
+    let redrives = format!("{name}{REDRIVE_INFIX}{name}");
+    if client.describe_group(&redrives).await.map_err(HttpError::from)?.is_some() {
+        call.check(Operation::Delete, Resource::Group(&redrives))?;
+    }
+
+    client.delete_queue(name, &topics).await.map_err(|error| refusal(name, error))?;
+    // The client's requests may have gone to other brokers.
+    call.catch_up().await
+}
+
+pub(crate) async fn purge_queue(call: &Call, request: QueueRequest) -> Result<(), SqsError> {
+    let name = call.queue_name(request.queue_url.as_deref())?;
+    call.gateway.check_reader(&call.principal, name, name)?;
+    call.queue(name).await?;
+
+    let topic = call.admin().queue_topic(&call.principal, name).await?;
+    topic.purge_jobs(name, Purge::WithRunning).await.map_err(|error| refusal(name, error))?;
+    Ok(())
+}
+
+fn refusal(name: &str, error: QueueError) -> SqsError {
+    match error {
+        QueueError::Absent(_) => SqsError::no_queue(name),
+        error => queue_refusal(error).into(),
+    }
+}
