@@ -26,6 +26,7 @@ import bench_network  # noqa: E402
 import bench_queue  # noqa: E402
 import bench_scheduled  # noqa: E402
 import bench_schemas  # noqa: E402
+import bench_sqs  # noqa: E402
 import bench_start  # noqa: E402
 import bench_topics  # noqa: E402
 import bench_transactions  # noqa: E402
@@ -52,6 +53,7 @@ PARTS = {
     "floor": beside_kafka.PARTS,
     "queue": bench_queue.PARTS,
     "scheduled": bench_scheduled.PARTS,
+    "sqs": bench_sqs.PARTS,
     "compaction": bench_compaction.PARTS,
     "links": bench_links.PARTS,
     "bucket": bench_bucket.PARTS,
@@ -66,7 +68,7 @@ def main():
         prog=".ci/bench", description=__doc__, epilog=bench_at_scale.HELP, formatter_class=argparse.RawDescriptionHelpFormatter
     )
     words.add_argument("--no-build", action="store_true", help="use the programs that are already built")
-    words.add_argument("--seconds", type=float, help="of each load (default: 10; with --kafka, --floor, --transactions or --queue 4; with --sustained 60; with --against 0.25; with --at-scale or --scheduled 2; with --network 8)")
+    words.add_argument("--seconds", type=float, help="of each load (default: 10; with --kafka, --floor, --transactions or --queue 4; with --sustained 60; with --against 0.25; with --at-scale, --scheduled or --sqs 2; with --network 8)")
     words.add_argument("--partitions", type=int, default=6, help="of the topic for throughput (default: 6)")
     words.add_argument("--failovers", type=int, default=5, help="how often a leader is killed (default: 5)")
     words.add_argument(
@@ -101,7 +103,7 @@ def main():
         "--bucket", type=int, metavar="N", help="only measure backups and tiered storage, in N rounds; needs micromamba and 20 GB"
     )
     words.add_argument(
-        "--scale", type=float, default=1, metavar="F", help="with --compaction: a factor for the records and keys; with --kafka-tools: for the records; with --queue: for the backlogs; with --scheduled: for the jobs; with --links: for the first copy; with --bucket: for the gigabytes; with --at-scale: for the partitions, the data and the volumes (default: 1)"
+        "--scale", type=float, default=1, metavar="F", help="with --compaction: a factor for the records and keys; with --kafka-tools: for the records; with --queue: for the backlogs; with --scheduled: for the jobs; with --sqs: for the messages in flight; with --links: for the first copy; with --bucket: for the gigabytes; with --at-scale: for the partitions, the data and the volumes (default: 1)"
     )
     words.add_argument(
         "--transactions", type=int, metavar="N", help="only measure transactions beside Apache Kafka, in N rounds; needs Java and Maven"
@@ -111,6 +113,9 @@ def main():
     )
     words.add_argument(
         "--scheduled", type=int, metavar="N", help="only measure a queue with a million scheduled jobs, in N rounds; needs Go"
+    )
+    words.add_argument(
+        "--sqs", type=int, metavar="N", help="only measure the SQS endpoint beside the HTTP API and ElasticMQ, in N rounds; needs Go, Java and Maven"
     )
     choices = "; ".join(f"with --{option}: {', '.join(parts)}" for option, parts in PARTS.items())
     words.add_argument("--parts", nargs="+", metavar="PART", help=f"what to measure (default: all); {choices}")
@@ -133,7 +138,7 @@ def main():
     words.add_argument("--http", type=int, metavar="N", help="only compare producing over HTTP with the Kafka port, in N rounds")
     words.add_argument("--tls", type=int, metavar="N", help="only measure what encryption costs, in N rounds")
     words.add_argument(
-        "--warm", type=float, default=60, metavar="S", help="with --kafka, --kafka-tools, --sustained, --transactions, --queue, --network or --at-scale: the longest warm-up of Kafka under one load (default: 60)"
+        "--warm", type=float, default=60, metavar="S", help="with --kafka, --kafka-tools, --sustained, --transactions, --queue, --sqs, --network or --at-scale: the longest warm-up of Kafka or ElasticMQ under one load (default: 60)"
     )
     words.add_argument(
         "--against", nargs=2, metavar=("DIR", "ROUNDS"), help="only compare the CPU per record, the rate and the failover with those of the programs in DIR"
@@ -155,7 +160,7 @@ def main():
     if unknown := [part for part in given.parts if part not in known_parts]:
         words.error(f"there is no part {unknown[0]}; choose from {', '.join(known_parts)}")
     given.seconds = given.seconds or (
-        4 if given.kafka or given.floor or given.transactions or given.queue else 60 if given.sustained else 0.25 if given.against else 2 if given.at_scale or given.scheduled else 8 if given.network else 10
+        4 if given.kafka or given.floor or given.transactions or given.queue else 60 if given.sustained else 0.25 if given.against else 2 if given.at_scale or given.scheduled or given.sqs else 8 if given.network else 10
     )
     signal.signal(signal.SIGTERM, lambda *_: sys.exit("stopped by SIGTERM"))
 
@@ -195,6 +200,8 @@ def main():
         return print(bench_queue.measure(given.seconds, given.queue, given.warm, given.scale, given.parts))
     if given.scheduled:
         return print(bench_scheduled.measure(given.seconds, given.scheduled, given.scale, given.parts, given.baseline))
+    if given.sqs:
+        return print(bench_sqs.measure(given.seconds, given.sqs, given.warm, given.scale, given.parts))
     say(f"records of {RECORD_BYTES} bytes, acks=all, {REPLICAS} replicas")
     if given.kafka or given.floor:
         return print(beside_kafka.measure(given.seconds, given.kafka or given.floor, given.warm, given.parts, bool(given.kafka), given.baseline))

@@ -5,13 +5,13 @@ import statistics
 import time
 from collections.abc import Collection, Iterator, Sequence
 from contextlib import ExitStack, closing
-from dataclasses import dataclass
 from pathlib import Path
 
 from bench_queue import IN_FLIGHT, KEYS, ORDERED
 from beside_kafka import spread
 from job_queue.queue import WITHIN
 from paired.side import settle
+from paired.targets import HEAD, Row, ratio
 from queue_loads.bystander import Bystander, Sample
 from queue_loads.crew import Crew, alternate, share_crew, warm_briefly
 from queue_loads.scheduled import ScheduledQueue, now_ms, scattered, site
@@ -23,25 +23,6 @@ JOBS = 1_000_000
 SOON_JOBS = 5_000
 # Each of those jobs is due so long after it was sent. By then all jobs are stored.
 SOON_MS = (15_000, 35_000)
-HEAD = ["| | figure | beside | its figure | ratio | target | met |", "|---|---|---|---|---|---|---|"]
-
-
-@dataclass(frozen=True)
-class Row:
-    what: str
-    figures: Sequence[float]
-    target: str
-    is_met: bool
-    beside: str = ""
-    other_figures: Sequence[float] = ()
-
-    def __str__(self) -> str:
-        other = ["", ""]
-        if self.other_figures:
-            other = [spread(self.other_figures), f"{_ratio(self.figures, self.other_figures):.2f}"]
-
-        cells = [self.what, spread(self.figures), self.beside, *other, self.target, "yes" if self.is_met else "NO"]
-        return f"| {' | '.join(cells)} |"
 
 
 def measure(seconds: float, rounds: int, scale: float, parts: Collection[str], baseline: str | None) -> str:
@@ -103,7 +84,7 @@ class Bench:
                 crews = [Crew(clients, at.side, "default", "jobs", workers, held) for at in (full, empty)]
                 ours, theirs = self._rates(crews)
                 what = f"ordinary jobs beside them, {crews[0].name}: jobs/s"
-                yield Row(what, ours, "at least 0.8", _ratio(ours, theirs) >= 0.8, "an empty queue", theirs)
+                yield Row(what, ours, "at least 0.8", ratio(ours, theirs) >= 0.8, "an empty queue", theirs)
 
     def produce(self) -> Iterator[Row]:
         with site("scheduled") as full, site("empty") as empty:
@@ -155,7 +136,7 @@ class Bench:
                 for jobs, taken in costs.items():
                     taken.append(self._scheduling_us(ScheduledQueue(at, f"jobs-{jobs}-{turn}"), jobs))
 
-        is_met = _ratio(costs[self.jobs], costs[few]) <= 1.5
+        is_met = ratio(costs[self.jobs], costs[few]) <= 1.5
         what = "the servers' CPU for each scheduled job: us"
         yield Row(what, costs[self.jobs], "at most 1.5", is_met, f"{few:,} jobs", costs[few])
 
@@ -171,7 +152,7 @@ class Bench:
             ours, theirs = self._rates(crews)
 
         what = f"ordered jobs with {KEYS:,} keys and no scheduled jobs, {crews[0].name}: jobs/s"
-        yield Row(what, ours, "at least 0.9", _ratio(ours, theirs) >= 0.9, "the baseline", theirs)
+        yield Row(what, ours, "at least 0.9", ratio(ours, theirs) >= 0.9, "the baseline", theirs)
 
     def ordered_failover(self) -> Iterator[Row]:
         what = "the first delivery after a kill of the leader, in an ordered queue with a key for each job: s"
@@ -233,7 +214,3 @@ class Bench:
 
 def _p99(values: Sequence[float]) -> float:
     return statistics.quantiles(values, n=100, method="inclusive")[-1]
-
-
-def _ratio(ours: Sequence[float], theirs: Sequence[float]) -> float:
-    return statistics.median(ours) / statistics.median(theirs)

@@ -1,1 +1,1 @@
-"""The workers, the loads and the peer RabbitMQ that bench_queue.py and bench_scheduled.py measure."""
+"""The workers, the loads and the peers that bench_queue.py, bench_scheduled.py and bench_sqs.py measure."""

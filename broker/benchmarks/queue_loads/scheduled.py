@@ -4,6 +4,7 @@ import random
 import time
 from collections.abc import Iterable, Iterator
 from contextlib import contextmanager
+from functools import cached_property
 from pathlib import Path
 
 from confluent_kafka import KafkaError, Producer
@@ -39,11 +40,16 @@ def scattered(jobs: int) -> Iterator[int]:
 
 
 class Site:
-    """Three nodes, each with a broker and a manager."""
+    """Nodes that each run a broker and a manager."""
 
     def __init__(self, name: str, nodes: Nodes) -> None:
+        self.name = name
         self.nodes = nodes
-        self.side = Side(name, nodes.stage, nodes.bootstrap)
+
+    @cached_property
+    def side(self) -> Side:
+        """Needs three nodes."""
+        return Side(self.name, self.nodes.stage, self.nodes.bootstrap)
 
     def leader(self, topic: str) -> Node:
         def find() -> Node | None:

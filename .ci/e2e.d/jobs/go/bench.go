@@ -47,8 +47,10 @@ func serve(q queue, workers int) {
 			exponent := must(strconv.ParseFloat(words[2], 64))
 			shape = newShape(number(words[1]), exponent, words[3], must(time.ParseDuration(words[4])))
 		case "fill":
+			begin := time.Now()
 			q.fill(number(words[1]))
 			b.waiting.Add(int64(number(words[1])))
+			answer = fmt.Sprint(time.Since(begin).Seconds())
 		case "join":
 			for range workers {
 				b.workers = append(b.workers, q.newWorker())
@@ -57,6 +59,10 @@ func serve(q queue, workers int) {
 		case "work":
 			seconds := must(strconv.ParseFloat(words[1], 64))
 			answer = b.work(time.Duration(seconds*float64(time.Second)), int64(number(words[2])))
+		case "hold":
+			b.hold(number(words[1]))
+		case "lockstep":
+			answer = b.lockstep(number(words[1]), number(words[2]))
 		case "trickle":
 			b.wake()
 			outage = b.trickle()

@@ -1,12 +1,8 @@
 package main
 
 import (
-	"bufio"
 	"encoding/json"
 	"fmt"
-	"io"
-	"net"
-	"net/http"
 )
 
 // httpQueue is a shareQueue whose workers use the HTTP API of one broker.
@@ -15,40 +11,17 @@ type httpQueue struct {
 	address string
 }
 
-// httpWorker keeps one connection, and opens another when the broker closes that.
 type httpWorker struct {
-	queue     *httpQueue
-	socket    net.Conn
-	responses *bufio.Reader
-	failures  int
+	connection
+	queue *httpQueue
 	// The receipts of the jobs that the next request accepts.
 	held []string
 }
 
 func (q *httpQueue) newWorker() worker {
-	w := &httpWorker{queue: q}
+	w := &httpWorker{connection: connection{address: q.address}, queue: q}
 	w.post("/consumers", fmt.Sprintf(`{"topic": %q, "consumer": %[1]q, "shared": true}`, q.name))
 	return w
-}
-
-func (w *httpWorker) post(path, body string) []byte {
-	if w.socket == nil {
-		w.socket = must(net.Dial("tcp", w.queue.address))
-		w.responses = bufio.NewReader(w.socket)
-	}
-	const request = "POST %s HTTP/1.1\r\nHost: h\r\nUser-Agent: jobs\r\nContent-Length: %d\r\n\r\n%s"
-	must(fmt.Fprintf(w.socket, request, path, len(body), body))
-	response := must(http.ReadResponse(w.responses, nil))
-	content := must(io.ReadAll(response.Body))
-	if response.Close {
-		check(w.socket.Close())
-		w.socket = nil
-	}
-	if response.StatusCode >= 300 {
-		fmt.Println("error", response.Status, string(content))
-		w.failures++
-	}
-	return content
 }
 
 // take accepts the previous jobs and leases the next ones with one request.
@@ -82,7 +55,5 @@ func (w *httpWorker) flush() int {
 		w.accept("")
 	}
 
-	failures := w.failures
-	w.failures = 0
-	return failures
+	return w.takeFailures()
 }

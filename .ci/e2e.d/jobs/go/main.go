@@ -25,6 +25,11 @@ func main() {
 	case len(args) == 6 && args[0] == "bench" && strings.HasPrefix(args[1], "http://"):
 		queue := shareQueue{args[2], args[3], number(args[5]), false}
 		serve(&httpQueue{queue, strings.TrimPrefix(args[1], "http://")}, number(args[4]))
+	case len(args) == 6 && args[0] == "bench" && args[1] == "sqs":
+		serve(newSentQueue(newSqsAPI(args[3], args[2]), args[2], number(args[4])), number(args[4]))
+	case len(args) == 6 && args[0] == "bench" && (args[1] == "http-separate" || args[1] == "http-combined"):
+		api := newOwnAPI(args[3], args[1] == "http-combined")
+		serve(newSentQueue(api, args[2], number(args[4])), number(args[4]))
 	default:
 		check(fmt.Errorf("unknown command %q", args))
 	}

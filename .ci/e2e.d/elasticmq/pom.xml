@@ -1,0 +1,14 @@
+<!-- ElasticMQ, an SQS server that keeps its messages in memory, for the benchmark of the SQS endpoint. -->
+<project xmlns="http://maven.apache.org/POM/4.0.0">
+  <modelVersion>4.0.0</modelVersion>
+  <groupId>benchmarks</groupId>
+  <artifactId>elasticmq</artifactId>
+  <version>1</version>
+  <dependencies>
+    <dependency>
+      <groupId>org.elasticmq</groupId>
+      <artifactId>elasticmq-server_2.13</artifactId>
+      <version>1.7.1</version>
+    </dependency>
+  </dependencies>
+</project>
