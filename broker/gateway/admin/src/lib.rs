@@ -2,6 +2,7 @@
 //! own.
 //!
 //! - `topics`, `topic`, `groups`, `group`, `group_configs`, `cluster`, `transactions`, `access`: list, describe and change.
+//! - `access_keys`: creates, lists and deletes the keys of SQS clients.
 //! - `consumers`, `shared`: register a consumer. `dead_letters`: counts, lists and discards its failed jobs.
 //!   `redrive`: sends them again.
 //! - `queues`: creates, lists and pauses queues. `jobs`: shows and changes their jobs. `job_counts`: their figures.
@@ -9,6 +10,7 @@
 #![forbid(unsafe_code)]
 
 mod access;
+mod access_keys;
 mod admin;
 mod cluster;
 mod consumers;
@@ -35,8 +37,10 @@ use axum::Router;
 use axum::routing::{delete, get, post, put};
 use broker_gateway::Gateway;
 
-use self::admin::Admin;
+pub use self::admin::Admin;
 pub use self::monitor::GroupMonitor;
+pub use self::queues::refusal as queue_refusal;
+pub use self::topics::{CHANGE_WITHIN, config_change};
 
 /// The endpoints, for [`broker_gateway::serve`], which authenticates their requests.
 pub fn routes(gateway: Arc<Gateway>) -> Router {
@@ -65,6 +69,8 @@ pub fn routes(gateway: Arc<Gateway>) -> Router {
         .route("/transactions/{id}", delete(transactions::abort))
         .route("/users", get(access::users))
         .route("/users/{name}", put(access::put_user).delete(access::delete_user))
+        .route("/access-keys", get(access_keys::list).post(access_keys::create))
+        .route("/access-keys/{key}", delete(access_keys::delete))
         .route("/acls", get(access::acls).patch(access::alter_acls))
         .with_state(Admin(gateway))
 }
