@@ -1,4 +1,8 @@
-//! What the job queue refuses before it asks a leader. `.ci/e2e job-queue-http` tests it with real partitions.
+//! What the gateway itself decides about leases. `.ci/e2e job-queue-http` tests the queue with real partitions.
+
+use broker_gateway::auth::Principal;
+use broker_gateway::leases::LeaseRequest;
+use futures_util::FutureExt;
 
 use super::*;
 
@@ -37,4 +41,25 @@ async fn a_bad_request_of_a_worker_is_refused_with_its_cause() {
         let error = answer["error"].as_str().unwrap_or_default();
         assert!(status == 400 && error.contains(cause) && error.len() < 500, "{cause}: {status} {answer}");
     }
+}
+
+#[tokio::test]
+async fn a_message_that_is_locked_for_a_worker_who_has_left_goes_back_without_a_delivery() {
+    let server = Server::with_lines().await;
+    let registration = json!({"topic": "lines", "consumer": "workers", "shared": true});
+    assert_eq!(server.post("/consumers", &registration.to_string()).await.0, 201);
+    assert_eq!(server.post("/topics/lines/messages", "job").await.0, 201);
+    let leases = Leases::new(server.gateway.clone());
+    let lock = Some(Duration::from_secs(3600));
+    let wanted = LeaseRequest { topic: "lines", consumer: "workers", most: 1, wait: DEADLINE, lock };
+
+    // The worker leaves after its round has begun, and before the round can ask a leader.
+    let turns = server.gateway.reading.acquire(&Principal::Node.client(), LIMITS.readers).await;
+    let mut leaving = Box::pin(leases.take(&Principal::Node, wanted));
+    assert!(leaving.as_mut().now_or_never().is_none());
+    tokio::task::yield_now().await;
+    drop((leaving, turns));
+
+    let taken = leases.take(&Principal::Node, wanted).await.expect("a response").expect("the message");
+    assert_eq!(taken.jobs[0].deliveries, 1);
 }
