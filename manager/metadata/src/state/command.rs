@@ -337,12 +337,12 @@ impl Command {
             | Self::ChangeGroup { change: GroupChange::Configs(changes), .. }
                 if changes.iter().any(ConfigChange::needs_held_jobs) =>
             {
-                ("hold failed jobs or use these limits on delayed jobs", FeatureLevel::HELD_JOBS)
+                ("hold failed jobs or use these configs of queues", FeatureLevel::HELD_JOBS)
             }
             Self::ReportConfigFile { values, .. }
                 if values.iter().any(|(name, value)| needs_held_jobs(name, value)) =>
             {
-                ("use this limit on delayed jobs", FeatureLevel::HELD_JOBS)
+                ("use these defaults of queues", FeatureLevel::HELD_JOBS)
             }
             Self::BeginTimeline { .. } => ("begin a timeline", FeatureLevel::TIMELINES),
             Self::Demote { .. } => ("demote a broker", FeatureLevel::MOVES),

@@ -8,7 +8,7 @@ use crate::state::access::{Policy, PrincipalRules};
 use crate::state::configs::cluster::access::PRINCIPAL_MAPPING_RULES;
 use crate::state::configs::cluster::bucket::BUCKET_ID;
 use crate::state::configs::cluster::came_with_level_13;
-use crate::state::configs::level_14::needs_held_jobs;
+use crate::state::configs::level_14::{check_below_level_14, needs_held_jobs};
 use crate::state::configs::table::REMOTE_STORAGE_ENABLE;
 use crate::state::configs::{
     ClusterConfigs, ConfigChange, ConfigDef, ConfigOperation, ConfigResource, ConfigValues, DynamicConfigs,
@@ -79,6 +79,15 @@ impl Metadata {
         });
         // An earlier bound can contradict a new one. The whole file then waits.
         ClusterConfigs::check_file(&storable.collect()).unwrap_or(reported)
+    }
+
+    /// Refuses the attempts, the locks and the `sqs.*` configs that need a higher feature level. The managers would
+    /// refuse them too, but neither in a validation nor with the name of the config.
+    ///
+    /// # Errors
+    /// [`SettingError::InvalidValue`], which names the level.
+    pub fn check_config_level(&self, name: &str, value: &str) -> Result<(), SettingError> {
+        if self.level >= FeatureLevel::HELD_JOBS { Ok(()) } else { check_below_level_14(name, value) }
     }
 
     /// The number of the marker in the cluster's bucket. `None` if no broker has used one.

@@ -9,7 +9,7 @@ use super::group_table::{
 use super::sqs::is_of_sqs;
 use super::table::JOB_ID_MAX_UNFINISHED;
 use super::{ConfigDef, NO_LIMIT};
-use crate::state::{FeatureLevel, Metadata, SettingError};
+use crate::state::{FeatureLevel, SettingError};
 
 /// The default and the maximum of `share.partition.max.delayed.records` below feature level 14. Older brokers walk
 /// all delayed records, so they cannot lead a partition with more.
@@ -76,23 +76,13 @@ impl ConfigDef {
     }
 }
 
-impl Metadata {
-    /// Refuses the attempts, locks and `sqs.*` configs that need feature level 14, while the cluster is below it. The
-    /// managers would refuse them too, but neither in a validation nor with the name of the config.
-    ///
-    /// # Errors
-    /// [`SettingError::InvalidValue`], which names the level.
-    pub fn check_config_level(&self, name: &str, value: &str) -> Result<(), SettingError> {
-        const UPGRADE: &str = "feature level 14: upgrade all managers and brokers";
-        if self.level() >= FeatureLevel::HELD_JOBS {
-            return Ok(());
-        }
-
-        let expected = match exceeded_old_maximum(name, value) {
-            Some(max) => format!("at most {max}. More needs {UPGRADE}"),
-            None if is_of_sqs(name) => format!("this config only from {UPGRADE}"),
-            None => return Ok(()),
-        };
-        Err(SettingError::InvalidValue { name: excerpt(name), value: excerpt(value), expected })
-    }
+/// Refuses the attempts, the locks and the `sqs.*` configs that need feature level 14, and names that level.
+pub(in crate::state) fn check_below_level_14(name: &str, value: &str) -> Result<(), SettingError> {
+    const UPGRADE: &str = "feature level 14: upgrade all managers and brokers";
+    let expected = match exceeded_old_maximum(name, value) {
+        Some(max) => format!("at most {max}. More needs {UPGRADE}"),
+        None if is_of_sqs(name) => format!("this config only from {UPGRADE}"),
+        None => return Ok(()),
+    };
+    Err(SettingError::InvalidValue { name: excerpt(name), value: excerpt(value), expected })
 }

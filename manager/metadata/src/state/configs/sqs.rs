@@ -3,7 +3,7 @@
 //! They need feature level 14, and affect only requests in SQS's protocol.
 
 use super::table::{config, int, long};
-use super::{ConfigDef, Syntax, TopicSettings};
+use super::{ConfigDef, Syntax};
 
 /// `sqs.content.deduplication`
 pub const CONTENT_DEDUPLICATION: ConfigDef = config(
@@ -102,11 +102,4 @@ pub const VISIBILITY_TIMEOUT_SECONDS: ConfigDef = config(
 /// Whether a topic config with this name is one of these.
 pub fn is_of_sqs(name: &str) -> bool {
     name.starts_with("sqs.")
-}
-
-impl TopicSettings {
-    /// Whether the SQS endpoint has created the topic's queue, or has changed the queue's attributes or tags.
-    pub fn has_sqs_configs(&self) -> bool {
-        self.values().any(|(name, _)| is_of_sqs(name))
-    }
 }

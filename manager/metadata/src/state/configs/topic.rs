@@ -7,6 +7,7 @@ use std::time::Duration;
 use serde::{Deserialize, Serialize};
 
 use super::definition::{DEFAULT_RATIO, items, replica};
+use super::sqs::is_of_sqs;
 use super::table::{self, TOPIC_CONFIGS};
 use super::{ClusterConfigs, ConfigChange, ConfigDef};
 use crate::state::{
@@ -181,6 +182,11 @@ impl TopicSettings {
     /// Whether `flotilla.origin` says that a restore has created the topic.
     pub fn is_of_restore(&self) -> bool {
         self.own(&table::ORIGIN).is_some_and(|origin| origin.starts_with("cluster="))
+    }
+
+    /// Whether the SQS endpoint has created the topic's queue, or has changed the queue's attributes or tags.
+    pub fn has_sqs_configs(&self) -> bool {
+        self.values.keys().any(|name| is_of_sqs(name))
     }
 
     /// `remote.storage.enable`
