@@ -41,7 +41,9 @@ impl From<TopicError> for HttpError {
     fn from(error: TopicError) -> Self {
         let status = match error {
             TopicError::Denied(_) | TopicError::NotSuperuser => StatusCode::FORBIDDEN,
-            TopicError::Exists { .. } | TopicError::DeletionDisabled => StatusCode::CONFLICT,
+            TopicError::Exists { .. } | TopicError::DeletionDisabled | TopicError::DeadLetterQueue { .. } => {
+                StatusCode::CONFLICT
+            }
             TopicError::Absent { .. } | TopicError::AbsentId { .. } => StatusCode::NOT_FOUND,
             TopicError::BeingCreated { .. }
             | TopicError::TooFewBrokers { .. }

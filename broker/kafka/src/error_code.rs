@@ -165,7 +165,7 @@ pub(crate) fn of_topic(error: &TopicError) -> ResponseError {
         TopicError::NoReassignment => ResponseError::NoReassignmentInProgress,
         TopicError::ReplicationFactorChange { .. } => ResponseError::InvalidReplicationFactor,
         TopicError::Unsupported { .. } | TopicError::BrokerConfig(_) => ResponseError::InvalidRequest,
-        TopicError::SameSource { .. } => ResponseError::PolicyViolation,
+        TopicError::SameSource { .. } | TopicError::DeadLetterQueue { .. } => ResponseError::PolicyViolation,
         TopicError::NotSuperuser => ResponseError::ClusterAuthorizationFailed,
         TopicError::NoManagers | TopicError::Stopping => ResponseError::NotController,
         TopicError::OutdatedBroker | TopicError::OutdatedNodes => ResponseError::UnsupportedVersion,

@@ -160,6 +160,17 @@ pub enum TopicError {
     /// `delete.topic.enable` is false.
     #[error("{}", manager_metadata::DeleteTopicRefused::Disabled)]
     DeletionDisabled,
+    /// Without the topic, the failed jobs of a share group would have nowhere to go, and would stall the group.
+    #[error(
+        "'{name}' is the dead-letter queue of '{}': first delete that queue, or remove its RedrivePolicy",
+        source_group.escape_debug()
+    )]
+    DeadLetterQueue {
+        /// The topic that was to be deleted.
+        name: String,
+        /// A share group that has it as its dead-letter topic.
+        source_group: String,
+    },
     /// There is no reassignment to cancel.
     #[error("no reassignment of the partition is in progress")]
     NoReassignment,

@@ -107,11 +107,9 @@ impl SqsError {
         Self::new(Code::MissingParameter, format!("The request must contain the parameter {parameter}."))
     }
 
-    /// Some clients look for AWS's first sentence.
-    pub(crate) fn no_queue(name: &str) -> Self {
-        let message =
-            format!("The specified queue does not exist. Check the name '{name}', or create the queue.");
-        Self::new(Code::QueueDoesNotExist, message)
+    /// Some clients compare the message with AWS's.
+    pub(crate) fn no_queue() -> Self {
+        Self::new(Code::QueueDoesNotExist, "The specified queue does not exist.")
     }
 }
 

@@ -1,6 +1,7 @@
 //! DeleteQueue and PurgeQueue, with the steps of `flotilla queue delete` and `flotilla queue purge --running`.
 
 use broker_client::queues::QueueError;
+use broker_core::service::TopicError;
 use broker_core::service::share::{Purge, REDRIVE_INFIX};
 use broker_gateway::error::HttpError;
 use broker_gateway_admin::{CHANGE_WITHIN, queue_refusal};
@@ -22,15 +23,12 @@ pub(crate) async fn delete_queue(call: &Call, request: QueueRequest) -> Result<(
     if !call.gateway.backend.topic_configs(name).is_some_and(|configs| configs.set.has_sqs_configs()) {
         call.queue(name).await?;
     }
-    if let Some(source) = dead_letter_sources(call, name).first() {
-        return Err(SqsError::invalid(format!(
-            "queue '{name}' is the dead-letter queue of '{}': first delete that queue, or remove its RedrivePolicy",
-            source.escape_debug()
-        )));
+    if let Some(source_group) = dead_letter_sources(call, name).into_iter().next() {
+        return Err(TopicError::DeadLetterQueue { name: name.to_owned(), source_group }.into());
     }
 
     let client = call.gateway.client.with_timeout(CHANGE_WITHIN);
-    let topics = client.plan_queue_deletion(name).await.map_err(|error| refusal(name, error))?;
+    let topics = client.plan_queue_deletion(name).await.map_err(refusal)?;
     for topic in &topics {
         call.check(Operation::Delete, Resource::Topic(topic))?;
     }
@@ -39,7 +37,7 @@ pub(crate) async fn delete_queue(call: &Call, request: QueueRequest) -> Result<(
         call.check(Operation::Delete, Resource::Group(&redrives))?;
     }
 
-    client.delete_queue(name, &topics).await.map_err(|error| refusal(name, error))?;
+    client.delete_queue(name, &topics).await.map_err(refusal)?;
     // The client's requests may have gone to other brokers.
     call.catch_up().await
 }
@@ -50,13 +48,13 @@ pub(crate) async fn purge_queue(call: &Call, request: QueueRequest) -> Result<()
     call.queue(name).await?;
 
     let topic = call.admin().queue_topic(&call.principal, name).await?;
-    topic.purge_jobs(name, Purge::WithRunning).await.map_err(|error| refusal(name, error))?;
+    topic.purge_jobs(name, Purge::WithRunning).await.map_err(refusal)?;
     Ok(())
 }
 
-fn refusal(name: &str, error: QueueError) -> SqsError {
+fn refusal(error: QueueError) -> SqsError {
     match error {
-        QueueError::Absent(_) => SqsError::no_queue(name),
+        QueueError::Absent(_) => SqsError::no_queue(),
         error => queue_refusal(error).into(),
     }
 }

@@ -78,7 +78,7 @@ impl Call {
     /// # Errors
     /// QueueDoesNotExist, or ServiceUnavailable if the managers cannot confirm that.
     pub(crate) async fn queue(&self, name: &str) -> Result<Queue, SqsError> {
-        self.find_queue(name).await?.ok_or_else(|| SqsError::no_queue(name))
+        self.find_queue(name).await?.ok_or_else(SqsError::no_queue)
     }
 
     /// Like [`Self::queue`], but `None` if there is no such queue.
