@@ -2037,8 +2037,10 @@ components:
         name: {type: string, description: The name of the topic and of the share group}
         partitions: {type: integer, description: 'The number of partitions. Default: 1'}
         retention_ms: {type: [integer, 'null'], description: 'How long jobs and dead letters are kept. Default: 14 days'}
-        lock_ms: {type: integer, description: 'How long a worker holds a job. Default: 30 seconds'}
-        attempts: {type: integer, description: 'The maximum number of attempts per job. Default: 5'}
+        lock_ms: {type: integer, description: 'How long a worker holds a job, at most 12 hours. Default: 30 seconds'}
+        attempts:
+          type: [integer, string]
+          description: 'The maximum number of attempts per job, from 1 to 1000, or the string `unlimited`. Default: 5'
         backoff_ms: {type: integer, description: 'The wait after the first failure. Default: 5 seconds'}
         max_backoff_ms:
           type: integer

@@ -1,0 +1,40 @@
+"""Unlimited attempts and long locks."""
+
+from .http_queue import HttpQueue
+
+
+def test_a_job_with_unlimited_attempts_is_never_dropped(start_node):
+    node = start_node()
+    shown = node.run("queue", "create", "mail", "--attempts=unlimited", "--lock=12h", "--backoff=0").stdout
+    assert "unlimited" in shown and "12 hours" in shown
+
+    queue = HttpQueue([node], "mail")
+    queue.send({"value": "a"})
+    for attempt in range(1, 31):
+        (job,) = queue.take("a")
+        assert job["deliveries"] == attempt
+        assert queue.ack("release", job) == ["done"]
+
+    for attempts in (1000, "unlimited"):
+        _, settings = queue.call("POST", "/queues", {"name": "mail", "attempts": attempts})
+        assert (settings["attempts"], settings["lock_ms"]) == (attempts, 43_200_000)
+    for attempts in (0, 1001, -1, "many"):
+        status, refusal = queue.call("POST", "/queues", {"name": "mail", "attempts": attempts})
+        assert status == 400 and "unlimited" in refusal["error"], attempts
+
+
+def test_the_wider_ranges_need_level_14(start_node):
+    node = start_node("--max-feature-level", 13)
+
+    for words in [
+        ("queue", "create", "mail", "--attempts=unlimited"),
+        ("queue", "create", "mail", "--attempts=26"),
+        ("queue", "create", "mail", "--lock=61m"),
+        ("group", "alter", "mail", "--config=share.partition.max.record.locks=10001"),
+        ("cluster", "config", "set", "group.share.delivery.count.limit=26"),
+        ("topic", "create", "mail", "--config=sqs.delay.seconds=1"),
+    ]:
+        refusal = node.run(*words, check=False)
+        assert refusal.returncode != 0 and "feature level 14" in refusal.stderr, (words, refusal.stderr)
+
+    assert node.json("queue", "create", "mail", "--attempts=25", "--lock=1h")["created"]
