@@ -58,15 +58,19 @@ impl Queue {
         Ok(())
     }
 
-    /// Finishes the records among these offsets that are locked, or whose deliveries have ended without a decision yet.
-    /// Returns how many are known to have been unfinished.
+    /// Finishes the records among these offsets that are locked, or that wait for a commit or for the managers. Returns
+    /// how many are known to have been unfinished.
     pub(super) fn finish_running(&mut self, offsets: &Range<Offset>, outcome: &Outcome) -> u64 {
-        let settling = self.settling.overlapping(offsets).filter(|(_, deliveries)| **deliveries > 0);
-        for part in settling.map(|(range, _)| overlap(range, offsets)).collect::<Vec<_>>() {
-            self.overrule(part, outcome);
+        let mut records = 0;
+
+        let settling = self.settling.overlapping(offsets);
+        let settling = settling.map(|(range, deliveries)| (overlap(range, offsets), *deliveries));
+        for (part, deliveries) in settling.collect::<Vec<_>>() {
+            let overruled = self.overrule(part, outcome);
+            // A lock may have ended with an acceptance.
+            records += if deliveries == 0 { overruled } else { 0 };
         }
 
-        let mut records = 0;
         for (part, _) in self.locks.among(offsets) {
             records += count(&part);
             self.remember(part.clone(), None);
@@ -98,12 +102,15 @@ impl Queue {
         }
     }
 
-    /// Lets a final outcome follow the uncommitted outcome of these records.
-    fn overrule(&mut self, offsets: Range<Offset>, outcome: &Outcome) {
+    /// Lets a final outcome follow the uncommitted outcome of these records. Returns how many had none following yet.
+    fn overrule(&mut self, offsets: Range<Offset>, outcome: &Outcome) -> u64 {
+        let mut records = 0;
         for part in self.overruled.gaps(&offsets).collect::<Vec<_>>() {
+            records += count(&part);
             self.overruled.insert(part.clone());
             self.emit(part, outcome.clone());
         }
+        records
     }
 
     /// Checks that the owner holds the locks, or repeats its acceptance.
@@ -165,9 +172,6 @@ impl Queue {
 
     /// Finishes records in any state. One that waits for the dead-letter topic stays, because its letter may exist.
     fn accept_records(&mut self, offsets: &Range<Offset>) {
-        for part in self.scheduling.overlapping(offsets).map(|it| overlap(it, offsets)).collect::<Vec<_>>() {
-            self.overrule(part, &Outcome::Settled);
-        }
         self.finish_running(offsets, &Outcome::Settled);
 
         let available = self.available.overlapping(offsets).map(|(range, _)| overlap(range, offsets));

@@ -150,6 +150,30 @@ fn a_deleted_record_is_not_delivered_between_the_commits_of_its_expiry_and_its_d
 }
 
 #[test]
+fn a_delete_or_a_purge_finishes_a_record_whose_limit_the_managers_are_raising() {
+    let ends: [fn(&mut Bench); 2] = [
+        |bench| bench.delete(0),
+        |bench| assert_eq!(bench.leader.purge(7, Offset::new(1), Purge::WithRunning), 1),
+    ];
+
+    for end in ends {
+        let policy = SharePolicy { delivery_count_limit: 1, ..STORING };
+        let mut bench = Bench::new(&[1], policy);
+        let transition = Transition::Records(offsets(0..1), Outcome::Failed(1));
+        bench.ledger.apply(&Change { of: bench.of, transition });
+        bench.elect();
+
+        let check = bench.leader.next_config_check().expect("the record has reached the limit");
+        bench.leader.end_config_check(check, Some(vec![(7, STORING)]));
+        bench.confirmed = Some(STORING);
+
+        end(&mut bench);
+        bench.commit();
+        assert_eq!((bench.receive(BOB, 5), bench.start()), (vec![], 1));
+    }
+}
+
+#[test]
 fn a_renewal_locks_an_available_record_again_without_counting_a_delivery() {
     let mut bench = Bench::new(&[1], STORING);
     bench.receive(ANN, 5);
