@@ -21,8 +21,8 @@ pub(super) fn check_factor(
     Ok(())
 }
 
-/// Refuses to delete a queue that SQS has created while it is a share group's dead-letter topic. Other topics can be deleted in any
-/// order, as in Kafka, and so can the copies that a link or a restore has not finished.
+/// Refuses to delete a queue that SQS has created while it is a share group's dead-letter topic. Other topics can be
+/// deleted in any order, as in Kafka, and so can the copies that a link or a restore has not finished.
 pub(super) fn check_no_sources(metadata: &Metadata, topic: &Topic) -> Result<(), TopicError> {
     let configs = metadata.topic_configs(topic);
     if configs.own(&sqs::CREATED).is_none() || configs.link_source().is_some() {
