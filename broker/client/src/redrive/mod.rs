@@ -179,10 +179,10 @@ pub enum RedriveError {
     )]
     LetterRunning { queue: String, letter: LetterId },
     #[error(
-        "job {job} is still in the dead-letter queue '{queue}' ({why}). If the job was redriven, remove it with \
-         `flotilla queue cancel {queue} {job}`"
+        "the dead-letter queue '{queue}' has kept {jobs} of the jobs, starting with {first} ({why}). A further redrive \
+         would send these jobs again, unless you remove them with `flotilla queue cancel {queue} ID`"
     )]
-    NotFinished { queue: String, job: JobId, why: String },
+    NotFinished { queue: String, jobs: usize, first: JobId, why: String },
     #[error("the dead letter at {letter} was already redriven or discarded")]
     AlreadyRedriven { letter: LetterId },
     #[error(

@@ -102,22 +102,26 @@ pub(super) async fn finish(queue: &Topic, letters: &[LetterId]) -> Result<(), Re
         letters.iter().map(|it| JobId { partition: it.partition, offset: it.offset }).collect();
     let changed = queue.discard_held(queue.name(), &jobs).await.map_err(as_error)?;
 
+    let mut left = Vec::new();
     for (job, why) in changed.refused {
-        let state = || Unfinished::of(queue, job.partition, job.offset..job.offset + 1);
+        // Without a leader, each further check would wait as long.
+        let QueueError::Conflict(why) = why else { return Err(as_error(why).into()) };
+        let state = Unfinished::of(queue, job.partition, job.offset..job.offset + 1).await?;
 
-        // Without this, a worker that has just received the letter could return it to the queue.
-        if state().await?.is_running(job.offset) && accept(queue, job).await.is_ok() {
-            continue;
-        }
-        if state().await?.contains(job.offset) {
-            return Err(RedriveError::NotFinished {
-                queue: queue.name().to_owned(),
-                job,
-                why: why.to_string(),
-            });
+        // A worker that has just received the letter could otherwise return it to the queue.
+        let is_accepted = state.is_running(job.offset) && accept(queue, job).await.is_ok();
+        if state.contains(job.offset) && !is_accepted {
+            left.push((job, why));
         }
     }
-    Ok(())
+
+    let jobs = left.len();
+    match left.into_iter().next() {
+        Some((first, why)) => {
+            Err(RedriveError::NotFinished { queue: queue.name().to_owned(), jobs, first, why })
+        }
+        None => Ok(()),
+    }
 }
 
 /// Finishes a job that a worker has. An ordered queue refuses that.
