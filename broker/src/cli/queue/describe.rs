@@ -2,7 +2,7 @@
 
 use std::io::Write;
 
-use broker_client::queues::{Backlog, OnFailure, Queue, QueueError, QueueSettings};
+use broker_client::queues::{Attempts, Backlog, OnFailure, Queue, QueueError, QueueSettings};
 use broker_client::redrive::RedriveError;
 use broker_client::{Client, IfAbsent};
 use broker_core::service::share::{PROMOTION_REMEDY, ReadingLimit, ShareProgress};
@@ -267,6 +267,14 @@ fn retention_in_words(client: &Client, settings: &QueueSettings) -> String {
     }
 }
 
+fn dead_letters_in_words(settings: &QueueSettings) -> String {
+    match (&settings.dead_letter_topic, settings.attempts) {
+        (Some(topic), _) => topic.clone(),
+        (None, Attempts::Unlimited) => "none: rejected jobs are dropped".to_owned(),
+        (None, Attempts::AtMost(_)) => "none: failed jobs are dropped".to_owned(),
+    }
+}
+
 pub(super) fn settings_table(client: &Client, settings: &QueueSettings) -> Table {
     let rows = [
         ("attempts", settings.attempts.to_string()),
@@ -278,10 +286,7 @@ pub(super) fn settings_table(client: &Client, settings: &QueueSettings) -> Table
         ),
         ("retention", retention_in_words(client, settings)),
         ("partitions", settings.partitions.to_string()),
-        (
-            "dead letters",
-            settings.dead_letter_topic.clone().unwrap_or_else(|| "none: failed jobs are dropped".to_owned()),
-        ),
+        ("dead letters", dead_letters_in_words(settings)),
     ];
 
     let mut table = Table::new(["SETTING", "VALUE"]).aligned_by_column();

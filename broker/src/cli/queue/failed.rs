@@ -4,7 +4,7 @@
 use std::io::Write;
 
 use broker_client::IfAbsent;
-use broker_client::queues::{Changed, Job, JobId, JobList, JobSearch, QueueError};
+use broker_client::queues::{Attempts, Changed, Job, JobId, JobList, JobSearch, QueueError};
 use broker_client::redrive::{Awaiting, Discard, FailedJob, LetterId, RedriveError};
 use broker_client::topic::Topic;
 use broker_core::service::share::JobState;
@@ -111,7 +111,7 @@ pub(super) fn list(
             more |= letters.has_more;
             rows.extend(letters.jobs.into_iter().map(Row::of_letter));
         }
-        Err(RedriveError::NoDeadLetters { .. }) if !rows.is_empty() => {}
+        Err(RedriveError::NoDeadLetters { .. }) if !rows.is_empty() || never_fails(&topic) => {}
         Err(error) => return Err(failure("list", name, error)),
     }
 
@@ -139,6 +139,12 @@ pub(super) fn list(
         note!("The list is incomplete: it ends after {} (--max).", count(most, "job"));
     }
     Ok(())
+}
+
+/// Whether the queue has unlimited attempts, and so needs no dead-letter topic.
+fn never_fails(topic: &Topic) -> bool {
+    let queue = topic.client().describe_queue(topic.name()).wait();
+    queue.is_ok_and(|queue| queue.settings.attempts == Attempts::Unlimited)
 }
 
 fn table(rows: &[Row]) -> Table {
@@ -191,7 +197,7 @@ fn discard_all_letters(topic: &Topic, yes: bool) -> Result<(Vec<JobId>, Awaiting
 
     let held = topic.held_jobs(name).wait().map_err(|error| held_failure(name, error))?;
     let planned = match topic.client().plan_discard(name, name, None).wait() {
-        Err(RedriveError::NoDeadLetters { .. }) if !held.is_empty() => None,
+        Err(RedriveError::NoDeadLetters { .. }) if !held.is_empty() || never_fails(topic) => None,
         planned => Some(planned.map_err(refused)?),
     };
 
