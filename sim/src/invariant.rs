@@ -186,6 +186,12 @@ invariants! {
     X49 = "a failed job holds its key if the group says so, and a held key delivers nothing",
     /// The entry that stores the new job cancels the earlier job, which no worker runs at that time or later.
     X50 = "a replacement leaves exactly one job",
+    /// The deadline is committed before a renewal is answered. A new leader ends the lock then, by its own clock.
+    X51 = "a deadline that a worker has chosen survives an election",
+    /// A delete needs no lock, except in an ordered group. A purge that includes the running jobs leaves none of them.
+    X52 = "a deleted message is never delivered again",
+    /// Only a rejection sends a job to the dead-letter topic or drops the job.
+    X53 = "a group without a limit on deliveries gives up no job",
 }
 
 impl fmt::Display for Invariant {

@@ -44,6 +44,8 @@ pub enum Stream {
     Order,
     /// Which features of level 14 share groups use, and what their operator does with them.
     Holds,
+    /// The deadlines and pauses of workers that behave like clients of SQS.
+    Receipts,
 }
 
 impl From<Stream> for u64 {
@@ -66,6 +68,7 @@ impl From<Stream> for u64 {
             Stream::Delays => 1 << 33,
             Stream::Order => 1 << 34,
             Stream::Holds => 1 << 35,
+            Stream::Receipts => 1 << 36,
             Stream::Uploaders => 1 << 34,
             Stream::Reads(host) => 1 << 32 | host,
         }

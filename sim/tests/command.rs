@@ -135,6 +135,15 @@ fn mistakes_with_schedules_turns_holds_and_replacements_are_found() {
 
 #[test]
 #[ignore = "slow: .ci/run runs it"]
+fn mistakes_with_deadlines_deletes_and_unlimited_deliveries_are_found() {
+    assert_found(
+        932_000_000_000,
+        &[("m247", 0, "X51"), ("m248", 0, "X51"), ("m250", 0, "X52"), ("m252", 0, "X53")],
+    );
+}
+
+#[test]
+#[ignore = "slow: .ci/run runs it"]
 fn a_partition_that_believes_the_timestamps_of_its_producers_forgets_them_too_early() {
     let (code, out) = sim(&["swarm", "--seeds", "0..200", "--mutant", "m180"]);
     assert!(code == Some(1) && out.contains("X25"), "{out}");

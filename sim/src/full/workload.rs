@@ -60,6 +60,10 @@ pub(crate) enum Feature {
     Holds,
     /// The cluster has feature level 14, and the jobs of the share groups have deduplication ids.
     Ids,
+    /// The cluster has feature level 14, and some workers of the share groups behave like clients of SQS.
+    Receipts,
+    /// An operator purges the share groups.
+    Purges,
     /// Most requests of a share group's workers ask for one job.
     Backlog,
     /// See [`BucketUse::Tiered`].

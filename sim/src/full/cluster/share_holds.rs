@@ -28,7 +28,7 @@ const PATIENCE: Micros = 5_000;
 
 pub(super) struct Holds {
     rng: Rng,
-    has_level: bool,
+    pub(super) has_level: bool,
     /// Whether the topic delays the records that have a timestamp until next week.
     has_schedules: bool,
     holds_failed: bool,
@@ -45,7 +45,7 @@ impl Holds {
     /// Only a plain partition, which has neither compaction nor transactions, gets jobs with ids.
     pub(super) fn new(seed: u64, is_plain: bool, mutant: Option<Mutant>) -> Self {
         let mut rng = Rng::new(seed, Stream::Holds);
-        let features = [Feature::Schedules, Feature::Holds, Feature::Ids];
+        let features = [Feature::Schedules, Feature::Holds, Feature::Ids, Feature::Receipts];
         let has_level =
             mutant.map_or(rng.chance(650), |it| features.iter().any(|feature| it.needs(*feature)));
 
@@ -57,7 +57,7 @@ impl Holds {
             has_level,
             has_schedules: draw(400, Some(Feature::Schedules)),
             holds_failed: draw(600, Some(Feature::Holds)),
-            has_purges: draw(300, None),
+            has_purges: draw(300, Some(Feature::Purges)),
             orders_late: draw(400, None),
             has_ids: draw(500, Some(Feature::Ids)) && is_plain,
             has_backlog: draw(250, Some(Feature::Backlog)),

@@ -257,7 +257,7 @@ impl Cluster {
         }
         settle.changes.iter_mut().for_each(|change| misreport(self.mutant, change));
         let is_release = |it: &Change| matches!(it.transition, Transition::Records(_, Fate::Failed(_)));
-        let is_lock = |it: &Change| matches!(it.transition, Transition::Lock(_));
+        let is_lock = |it: &Change| matches!(it.transition, Transition::Lock(_) | Transition::TimedLock(..));
         if self.mutant == Some(Mutant::ReleasedRecordAvailableAtOnce) && settle.changes.iter().all(is_release)
             || self.mutant == Some(Mutant::DeliveredBeforeLockCommits) && settle.changes.iter().all(is_lock)
         {

@@ -7,6 +7,7 @@ use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::rc::Rc;
 use std::sync::Arc;
 use std::task::{Context, Poll, Waker};
+use std::time::Duration;
 
 use broker_core::clock::Clock;
 use broker_core::record::{LeaderEpoch, Offset};
@@ -15,10 +16,11 @@ use broker_core::service::share::{
     SharePartition,
 };
 use broker_core::share::{
-    Change, Delay, DelayedJobs, Ledger, Moment, Outcome, RecordState, ShareLeader, ShareRuntime,
+    Change, Delay, DelayedJobs, Ledger, LockChange, Moment, Outcome, RecordState, ShareLeader, ShareRuntime,
     Subscription, Transition,
 };
 use manager_metadata::groups::{AutoOffsetReset, ShareStart, StartAt};
+use raft_core::Time;
 use tokio::sync::Semaphore;
 
 use super::Cluster;
@@ -46,6 +48,12 @@ pub(super) struct Running {
 }
 
 impl Running {
+    /// The reset under which the leader takes a request. If the metadata has a later reset than the leader, the worker
+    /// has no locks under that reset.
+    pub(super) fn reset_for(&self, group: u64, known_reset: u64) -> u64 {
+        self.resets.borrow().get(&group).map_or(known_reset, |reset| known_reset.max(*reset))
+    }
+
     /// A request lets a group begin this reset, unless the group has a later one. Returns the group's reset.
     pub(super) fn note_reset(&self, group: u64, reset: u64) -> u64 {
         *self.resets.borrow_mut().entry(group).and_modify(|it| *it = reset.max(*it)).or_insert(reset)
@@ -77,6 +85,28 @@ fn as_loaded(ledger: &Ledger, mutant: Option<Mutant>) -> Ledger {
     loaded
 }
 
+/// Removes the own deadlines that a mutant does not restore. The group's lock duration would end at `usual_ms`.
+fn drop_deadlines(ledger: &mut Ledger, mutant: Option<Mutant>, usual_ms: impl Fn(u64) -> i64) {
+    let mut changes = Vec::new();
+
+    for (of, group) in ledger.groups() {
+        for (offsets, lock, own) in group.locks().with_deadlines() {
+            let is_dropped = own.is_some_and(|own| match mutant {
+                Some(Mutant::LongDeadlineForgotten) => own.wall_ms > usual_ms(of.group),
+                Some(Mutant::ShortDeadlineForgotten) => own.wall_ms < usual_ms(of.group),
+                _ => false,
+            });
+            if is_dropped {
+                // Higher than every serial of an earlier leader.
+                let serial = usual_ms(of.group).unsigned_abs() * 1_000_000 + changes.len() as u64;
+                let transition = Transition::Lock(LockChange { serial, offsets, lock: Some(lock) });
+                changes.push(Change { of, transition });
+            }
+        }
+    }
+    changes.iter().for_each(|change| ledger.apply(change));
+}
+
 impl Cluster {
     /// The runtime on a host, which starts with the first request of its epoch.
     pub(super) fn share_runtime(&mut self, host: usize) -> Checked<Option<Running>> {
@@ -99,10 +129,11 @@ impl Cluster {
 
         let (leader, resets) = replica.shared.state.ledger(|ledger| {
             let resets = ledger.groups().map(|(of, _)| (of.group, of.reset)).collect();
-            (
-                ShareLeader::load(epoch, &as_loaded(ledger, self.mutant), now, |group| known[group as usize]),
-                resets,
-            )
+            let mut ledger = as_loaded(ledger, self.mutant);
+            let usual_ms = |group| now.wall_ms + known[group as usize].lock_duration.as_millis() as i64;
+            drop_deadlines(&mut ledger, self.mutant, usual_ms);
+
+            (ShareLeader::load(epoch, &ledger, now, |group| known[group as usize]), resets)
         });
         self.shares.book.borrow_mut().loaded(self.clocks(host), epoch);
         self.note(host, "share+", self.shares.partition, 0, || format!("epoch {epoch}"));
@@ -130,7 +161,12 @@ impl Cluster {
     }
 
     /// The partition for a group, and the group's reset in the metadata of the broker. That may lack the last one.
-    fn open_shared(&mut self, host: usize, group: u64, running: &Running) -> (Box<dyn SharePartition>, u64) {
+    pub(super) fn open_shared(
+        &mut self,
+        host: usize,
+        group: u64,
+        running: &Running,
+    ) -> (Box<dyn SharePartition>, u64) {
         let is_behind = self.healing.is_none() && self.shares.rng.chance(200);
         let reset = self.shares.current(group).reset.saturating_sub(is_behind.into());
         let at = StartAt::Offset(self.shares.starts[group as usize][reset as usize].as_i64());
@@ -197,14 +233,29 @@ impl Cluster {
         }
 
         let (partition, reset) = self.open_shared(host, group, &running);
-        running.note_reset(group, reset);
+        let of = Subscription { group, reset: running.note_reset(group, reset) };
+        let epoch = running.runtime.epoch();
+        self.check_share_timer(host, &running, of)?;
+        if let Some(lock) = limit.lock {
+            self.shares.book.borrow_mut().lease_requested(self.now, (epoch, group), owner, lock);
+        }
+
+        let request = (owner, self.now);
         let known_owner = self.as_leader_knows(owner);
-        let holder = (owner, self.shares.policy(group).local.is_ordered);
+        let holder = (owner, self.shares.policy(group).local.is_ordered, limit.lock);
         let (version, _) = self.share_pause();
         self.spawn(host, async move { partition.acquire(known_owner, limit).await }, move |it, acquired| {
-            let Some(mut acquired) = acquired.ok().filter(|it| !it.records.is_empty()) else {
+            let mut acquired = acquired.unwrap_or_default();
+            let of = Subscription { group, reset: running.resets.borrow()[&group] };
+            let is_peek = limit.lock == Some(Duration::ZERO);
+            if is_peek {
+                let checked = it.shares.book.borrow_mut().peeked((epoch, of), request, &acquired);
+                checked.map_err(|breach| it.share_violation(host, breach))?;
+            }
+
+            if acquired.records.is_empty() {
                 return respond(it, None);
-            };
+            }
             if it.share_pause() == (version, true) {
                 let seen = format!("delivers {:?} to the paused group {group}", acquired.records);
                 return Err(it.share_violation(host, (Invariant::X38, seen)));
@@ -215,11 +266,13 @@ impl Cluster {
                     delays.iter().any(|(at, delay)| delay.failures == 0 && at.contains(&first.offsets.start));
                 first.delivery_count += u16::from(is_scheduled);
             }
-            let (epoch, of) =
-                (running.runtime.epoch(), Subscription { group, reset: running.resets.borrow()[&group] });
             it.note(host, "acquire", it.shares.partition, acquired.count(), || {
                 format!("{of:?} {owner:?} {:?}", acquired.records)
             });
+            if is_peek {
+                return respond(it, Some((epoch, acquired)));
+            }
+
             let clocks = it.clocks(host);
             let records = it.oracle.model(it.shares.group()).records().expect("share groups keep them");
             let checked =
@@ -227,6 +280,15 @@ impl Cluster {
             checked.map_err(|breach| it.share_violation(host, breach))?;
             respond(it, Some((epoch, acquired)))
         })
+    }
+
+    /// An inherited lock must not outlast its own deadline (X51).
+    fn check_share_timer(&self, host: usize, running: &Running, of: Subscription) -> Checked {
+        let timer = running.runtime.with(|leader, _| leader.next_deadline());
+        let timer = timer.map(|time| time.since(Time::ZERO).as_micros() as Micros);
+
+        let checked = self.shares.book.borrow().check_timer(self.now, (running.runtime.epoch(), of), timer);
+        checked.map_err(|breach| self.share_violation(host, breach))
     }
 
     /// A mutant does not tell owners apart.
@@ -262,8 +324,7 @@ impl Cluster {
                     .all(|(offsets, kind)| *kind == AcknowledgeType::Accept && is_delayed(offsets))
             };
         let is_taken = seems_settled || !matches!(first, Poll::Ready(Err(_)));
-        // If the metadata has a later reset than the leader, the worker has no locks under it.
-        let reset = running.resets.borrow().get(&group).map_or(known_reset, |reset| known_reset.max(*reset));
+        let reset = running.reset_for(group, known_reset);
         let at = (running.runtime.epoch(), Subscription { group, reset });
         self.note(host, "ack", self.shares.partition, is_taken.into(), || format!("{acks:?}: {first:?}"));
         let checked = self.shares.book.borrow_mut().acknowledged(self.clocks(host), at, &acks, is_taken);
@@ -298,21 +359,36 @@ impl Cluster {
         })
     }
 
-    /// An operator cancels all jobs that wait for a worker or for their time.
+    /// An operator cancels all jobs that wait for a worker or for their time, and perhaps the running jobs.
     pub(super) fn purge(&mut self, (host, group): (usize, u64)) -> Checked {
         let Some(running) = self.share_runtime(host)? else { return Ok(()) };
         let (partition, reset) = self.open_shared(host, group, &running);
-        running.note_reset(group, reset);
+        let of = Subscription { group, reset: running.note_reset(group, reset) };
+        let epoch = running.runtime.epoch();
+        let scope = self.shares.receipts.purge_scope();
+        let passed = if self.mutant == Some(Mutant::PurgeKeepsRunningJobs) { Purge::Waiting } else { scope };
 
         // Once the group has begun, the purge takes the high watermark at once.
         self.spawn(host, async move { partition.begin().await.map(|()| partition) }, move |it, begun| {
             let Ok(partition) = begun else { return Ok(()) };
             let end = it.shared_offsets().end;
             it.shares.book.borrow_mut().to_purge.insert(group, end);
+            if scope == Purge::WithRunning {
+                it.shares.book.borrow_mut().purging_running((epoch, group), end);
+            }
+            let replica = it.replica(host, it.shares.group());
+            let known_end =
+                replica.map_or(Offset::ZERO, |replica| replica.shared.view.borrow().high_watermark);
 
-            it.spawn(host, async move { partition.purge(Purge::Waiting).await }, move |it, outcome| {
+            it.spawn(host, async move { partition.purge(passed).await }, move |it, outcome| {
                 it.note(host, "purge", it.shares.partition, 0, || format!("group {group}: {outcome:?}"));
-                Ok(())
+                if scope == Purge::Waiting || outcome.is_err() || running.resets.borrow()[&group] != of.reset
+                {
+                    return Ok(());
+                }
+
+                let checked = it.shares.book.borrow_mut().purged_running((epoch, of), known_end);
+                checked.map_err(|breach| it.share_violation(host, breach))
             })
         })
     }

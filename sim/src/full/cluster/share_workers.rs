@@ -17,7 +17,7 @@ use crate::rng::mix;
 
 /// The longest pause of a worker that has got nothing, and the longest time for its jobs.
 const IDLE: Micros = 80_000;
-const WORK: Micros = 20_000;
+pub(super) const WORK: Micros = 20_000;
 /// One in so many records is never accepted before the faults end.
 const POISON: u64 = 25;
 
@@ -26,10 +26,18 @@ struct Worker {
     group: u64,
     /// The owner of its locks. `None` for a client of the HTTP API, whose leases each have another one.
     session: Option<LockOwner>,
+    /// Whether it behaves like a client of SQS. See `share_receipts`.
+    uses_receipts: bool,
+}
+
+pub(super) fn is_poison(offset: Offset) -> bool {
+    mix(offset.as_i64() as u64).is_multiple_of(POISON)
 }
 
 /// Joins neighbours of the same kind.
-fn ranges(kinds: impl Iterator<Item = (Offset, AcknowledgeType)>) -> Vec<(Range<Offset>, AcknowledgeType)> {
+pub(super) fn ranges(
+    kinds: impl Iterator<Item = (Offset, AcknowledgeType)>,
+) -> Vec<(Range<Offset>, AcknowledgeType)> {
     let mut ranges = Vec::<(Range<Offset>, _)>::new();
     for (offset, kind) in kinds {
         match ranges.last_mut() {
@@ -43,8 +51,9 @@ fn ranges(kinds: impl Iterator<Item = (Offset, AcknowledgeType)>) -> Vec<(Range<
 impl Cluster {
     pub(super) fn start_workers(&mut self, group: u64) {
         for number in 0..self.shares.rng.between(2, 5) {
-            let session = (number % 2 == 0).then(|| self.new_session());
-            self.rest(Worker { group, session });
+            let uses_receipts = self.shares.receipts.is_on && matches!(number, 1 | 2);
+            let session = (number % 2 == 0 && !uses_receipts).then(|| self.new_session());
+            self.rest(Worker { group, session, uses_receipts });
         }
     }
 
@@ -56,7 +65,7 @@ impl Cluster {
         LockOwner::session(self.new_owner().0)
     }
 
-    fn has_mishap(&mut self) -> bool {
+    pub(super) fn has_mishap(&mut self) -> bool {
         self.healing.is_none() && self.shares.rng.chance(self.shares.mishaps)
     }
 
@@ -70,6 +79,7 @@ impl Cluster {
             (self.route(self.shares.group()), worker.session.unwrap_or_else(|| self.new_owner()));
         let most = if self.healing.is_some() { 100 } else { 12 };
         let asks_for_one = self.shares.holds.asks_for_one();
+        let lock = worker.uses_receipts.then(|| self.shares.receipts.lock(self.healing.is_some()));
 
         let rng = &mut self.shares.rng;
         let limit = AcquireLimit {
@@ -77,7 +87,7 @@ impl Cluster {
             is_strict: rng.chance(500),
             bytes: rng.below(most * 100) as usize,
             is_first: rng.chance(900),
-            lock: None,
+            lock,
         };
         self.remote(
             Call::Request,
@@ -86,6 +96,10 @@ impl Cluster {
             move |it, respond| it.acquire((host, worker.group), owner, limit, respond),
             move |it, lease| {
                 match lease.flatten() {
+                    Some(lease) if worker.uses_receipts => {
+                        it.take_messages(worker.group, owner, lease);
+                        it.rest(worker);
+                    }
                     Some(lease) => it.take_jobs(worker, (host, owner), lease),
                     None => it.rest(worker),
                 }
@@ -137,8 +151,7 @@ impl Cluster {
         if self.has_mishap() {
             return [Release, Reject, Renew][self.shares.rng.below(3) as usize];
         }
-        let is_poison = self.healing.is_none() && mix(offset.as_i64() as u64).is_multiple_of(POISON);
-        if is_poison { Release } else { Accept }
+        if self.healing.is_none() && is_poison(offset) { Release } else { Accept }
     }
 
     /// Sends acknowledgements, and perhaps again whatever the answer is. Then goes on with the records that it has renewed.

@@ -5,6 +5,7 @@
 //! | `share_workers` | the clients |
 //! | `share_delays` | which records wait for their time |
 //! | `share_holds` | the configs and the operations of feature level 14 |
+//! | `share_receipts` | the clients that behave like those of SQS |
 //! | `share_steps`, `share_host` | run the real [`ShareRuntime`](broker_core::share::ShareRuntime), and do its I/O |
 
 use std::cell::RefCell;
@@ -20,10 +21,11 @@ use raft_core::{GroupId, LogIndex};
 use super::Cluster;
 use super::share_delays::Delays;
 use super::share_holds::Holds;
+use super::share_receipts::Receipts;
 use super::share_steps::Running;
 use super::tasks::Place;
 use crate::full::app::Model;
-use crate::full::app::shares::{Book, BrokenInvariant, QueueSenders, SharedPartition};
+use crate::full::app::shares::{Book, BrokenInvariant, QueueSenders, SharedPartition, UNLIMITED};
 use crate::full::mutant::Mutant;
 use crate::full::options::RunOptions;
 use crate::full::plan::{Micros, PARTITIONS, Plan};
@@ -40,6 +42,7 @@ pub(super) struct Shares {
     pub(super) rng: Rng,
     pub(super) delays: Delays,
     pub(super) holds: Holds,
+    pub(super) receipts: Receipts,
     /// Decides how sessions end.
     pub(super) order_rng: Rng,
     /// The one partition that the share groups read. `None` if the history has none.
@@ -63,6 +66,8 @@ pub(super) struct Shares {
     pub(super) is_unreadable: bool,
     /// Whether the operator pauses the groups.
     has_pauses: bool,
+    /// Set by a mutant.
+    caps_deliveries: bool,
 }
 
 impl Shares {
@@ -105,6 +110,9 @@ impl Shares {
         let mut topic_delay = delays.of_topic();
         holds.configure(&mut policies, &mut topic_delay);
 
+        let mut receipts = Receipts::new(seed, holds.has_level, mutant);
+        policies.iter_mut().for_each(|policy| receipts.configure(policy));
+
         let mut old_policies = policies.clone();
         old_policies[0].local.is_ordered &= mutant != Some(Mutant::OldConfigsIgnoreOrder);
         Self {
@@ -120,9 +128,11 @@ impl Shares {
             refusals: rng.below(900),
             is_unreadable: false,
             has_pauses: mutant.map_or(seed % 4 == 3, |mutant| mutant == Mutant::OldMetadataEndsPause),
+            caps_deliveries: mutant == Some(Mutant::UnlimitedTakenForDefault),
             rng,
             delays,
             holds,
+            receipts,
             order_rng,
         }
     }
@@ -155,7 +165,11 @@ impl Shares {
 
     /// The configs of a group, as the managers have them.
     pub(super) fn policy(&self, group: u64) -> SharePolicy {
-        self.book.borrow().policies[group as usize]
+        let mut policy = self.book.borrow().policies[group as usize];
+        if self.caps_deliveries && policy.delivery_count_limit == UNLIMITED {
+            policy.delivery_count_limit = 5;
+        }
+        policy
     }
 
     /// The operator's command returns only when every leader knows of the order, so all hosts learn of it at once.
@@ -208,7 +222,7 @@ impl Cluster {
         });
     }
 
-    /// The operator gives a group a dead-letter topic, or another delivery.
+    /// The operator gives a group a dead-letter topic, another delivery, or any number of deliveries.
     fn plan_config_change(&mut self) {
         let pause = self.shares.rng.below(RESETS);
         self.after(Place::Client, pause, |it| {
@@ -218,7 +232,9 @@ impl Cluster {
                 let policy = &mut book.policies[group];
                 policy.as_of = policy.as_of.next();
                 policy.has_dead_letters |= rng.chance(300);
-                policy.delivery_count_limit += u16::from(rng.chance(300));
+                policy.delivery_count_limit =
+                    policy.delivery_count_limit.saturating_add(rng.chance(300).into());
+                it.shares.receipts.configure(policy);
                 drop(book);
                 it.plan_config_change();
             }

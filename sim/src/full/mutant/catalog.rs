@@ -631,4 +631,28 @@ mutants! {
     /// An id is forgotten after its window although its job still waits, so a repeat stores a second job.
     IdOfUnfinishedJobForgotten = 246, "id of an unfinished job forgotten",
         workload: Shares + Delays + Ids, invariant: "X41", origin: "the design of deduplication";
+
+    /// A new leader gives a long lock only the group's lock duration, so a second worker gets the running job.
+    LongDeadlineForgotten = 247, "long deadline forgotten",
+        workload: Shares + Receipts, invariant: "X51", origin: "the design of the SQS endpoint";
+
+    /// A new leader gives a short lock the group's whole lock duration, so a retry comes late.
+    ShortDeadlineForgotten = 248, "short deadline forgotten",
+        workload: Shares + Receipts, invariant: "X51", origin: "the design of the SQS endpoint";
+
+    /// A leader confirms a new deadline that is still on the way to the log.
+    RenewalAnsweredBeforeCommit = 249, "renewal answered before its commit",
+        workload: Shares + Receipts, invariant: "X51", origin: "the design of the SQS endpoint";
+
+    /// A delete after the end of its lock succeeds and changes nothing, so a slow job runs again.
+    LateDeleteIgnored = 250, "late delete ignored",
+        workload: Shares + Receipts, invariant: "X52", origin: "the design of the SQS endpoint";
+
+    /// A purge that should include the running jobs leaves them, and they return when their locks expire.
+    PurgeKeepsRunningJobs = 251, "purge keeps running jobs",
+        workload: Shares + Receipts + Purges, invariant: "X52", origin: "the design of the SQS endpoint";
+
+    /// A group without a limit on deliveries gets the default limit, and gives up a job after five deliveries.
+    UnlimitedTakenForDefault = 252, "unlimited taken for the default",
+        workload: Shares + Receipts, invariant: "X53", origin: "the design of the SQS endpoint";
 }

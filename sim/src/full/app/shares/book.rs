@@ -1,9 +1,10 @@
-//! What the workers of share groups may rely on (X17 to X20, X26, X27, X34, X39, X40, X42, and X47 to X49).
+//! What the workers of share groups may rely on (X17 to X20, X26, X27, X34, X39, X40, X42, X47 to X49, X51 and X53).
 //!
 //! The book hears of each delivery and acknowledgement from the leader that made it. An entry of the log may move a record only as
 //! its last delivery has ended, or because the group cannot see the record.
 
 mod named;
+mod receipts;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -15,7 +16,8 @@ use broker_core::share::{
     Transition,
 };
 
-use super::delivery::Delivery;
+use self::receipts::Receipts;
+use super::delivery::{Delivery, UNLIMITED};
 use super::each;
 use super::ids::Ids;
 use super::leftovers::{Leftovers, NEVER_MS, most_delayed};
@@ -27,7 +29,7 @@ use super::violation::{BrokenInvariant, demand};
 use crate::full::app::compaction::{Ledger as Records, records_of};
 use crate::full::marks::Mark;
 use crate::full::plan::Micros;
-use crate::invariant::Invariant::{X17, X18, X19, X20, X26, X27, X34, X39, X40, X48, X49};
+use crate::invariant::Invariant::{X17, X18, X19, X20, X26, X27, X34, X39, X40, X48, X49, X51, X53};
 
 /// The most by which the wall clocks of two leaders differ, in milliseconds.
 pub(crate) const SKEW_MS: i64 = 300;
@@ -55,6 +57,7 @@ pub(crate) struct Book {
     pub(crate) cancelled: BTreeMap<(Subscription, Offset), LeaderEpoch>,
     pub(crate) retries: Retries,
     ids: Ids,
+    receipts: Receipts,
     /// The epoch in which a replacement has cancelled each record.
     replaced: BTreeMap<(Subscription, Offset), LeaderEpoch>,
     turns: BTreeMap<(LeaderEpoch, Subscription), Turns>,
@@ -81,12 +84,12 @@ impl Book {
     }
 
     /// A leader has locked records for a worker. `was_ordered` says whether the group was ordered when the worker
-    /// asked.
+    /// asked, and `lock` is the duration that the worker has chosen.
     pub(crate) fn delivered(
         &mut self,
         (now, wall_ms): (Micros, i64),
         (epoch, of): (LeaderEpoch, Subscription),
-        (owner, was_ordered): (LockOwner, bool),
+        (owner, was_ordered, lock): (LockOwner, bool, Option<Duration>),
         acquired: &Acquired,
         records: &Records,
     ) -> Result<(), BrokenInvariant> {
@@ -97,6 +100,7 @@ impl Book {
         let all = acquired.records.iter().flat_map(|it| each(&it.offsets).map(|at| (at, it.delivery_count)));
         for (offset, count) in all {
             let what = || format!("makes delivery {count} of offset {offset} to {of:?} in epoch {epoch}");
+            self.receipts.check_not_deleted((epoch, of, offset), now)?;
             let accepted = self.accepted.get(&(of, offset)).copied();
             demand!(accepted.is_none_or(|it| it > epoch), X17, "{}, after an accept in {accepted:?}", what());
             let cancelled = self.cancelled.get(&(of, offset));
@@ -113,16 +117,24 @@ impl Book {
                     .map_err(|(invariant, seen)| (invariant, format!("{}, {seen}", what())))?;
             }
 
-            let delivery =
+            let mut delivery =
                 Delivery::new((now, wall_ms), (owner, count), policy, self.first_limits[of.group as usize]);
+            if let Some(lock) = lock {
+                delivery.renew(now, Some(lock));
+                self.receipts.grant((epoch, of, offset), wall_ms, lock);
+            }
+            self.hit_if(count > 5 && policy.delivery_count_limit == UNLIMITED, Mark::DeliveredWithoutLimit);
+
             let last = self.deliveries.insert((epoch, of, offset), delivery);
-            let is_kept = policy.local.is_ordered || last.is_some_and(|last| last.is_inherited);
-            demand!(
-                last.is_none_or(|last| !last.is_locked(now)),
-                if is_kept { X40 } else { X18 },
-                "{}, during {last:?}",
-                what()
-            );
+            if let Some(last) = last.filter(|last| last.is_locked(now)) {
+                let invariant = match last.is_inherited {
+                    true if last.has_own_deadline => X51,
+                    is_inherited if is_inherited || policy.local.is_ordered => X40,
+                    _ => X18,
+                };
+                return Err((invariant, format!("{}, during {last:?}", what())));
+            }
+
             let state = self.tally(epoch, of).map(|tally| tally.state(offset));
             let original = records.original(offset, policy.isolation == Isolation::ReadCommitted);
             // An earlier leader may have found it due by another clock.
@@ -184,25 +196,34 @@ impl Book {
         checked.map_err(|seen| (X48, format!("{seen} in {of:?}")))
     }
 
-    /// A new leader has loaded the ledger. The stored locks begin again.
+    /// A new leader has loaded the ledger. The stored locks begin again, unless they have their own deadlines.
     pub(crate) fn loaded(&mut self, clocks: (Micros, i64), epoch: LeaderEpoch) {
         let Some((_, tallies)) = self.tallies.range(..=epoch).next_back() else { return };
+        let mut has_deadline = false;
 
         for (&group, tally) in tallies {
             let policy = self.policies[group as usize];
             for (offset, lock) in &tally.locks {
                 let key = (epoch, Subscription { group, reset: tally.reset }, *offset);
-                let delivery = Delivery::new(
+                let mut delivery = Delivery::new(
                     clocks,
                     (lock.owner, lock.delivery_count),
                     policy,
                     self.first_limits[group as usize],
                 );
+                if let Some(own) = tally.deadlines.get(offset) {
+                    let left = Duration::from_millis((own.wall_ms - clocks.1).max(0).unsigned_abs());
+                    delivery.renew(clocks.0, Some(left));
+                    delivery.is_resumed = own.is_resumed;
+                    has_deadline |= !left.is_zero();
+                }
+
                 let knows_key = lock.key.is_some();
                 self.deliveries.insert(key, Delivery { is_inherited: true, knows_key, ..delivery });
                 self.inherited.insert(key);
             }
         }
+        self.hit_if(has_deadline, Mark::DeadlineInherited);
     }
 
     /// An ordered group delivers a record. An error's text continues a sentence about that delivery.
@@ -229,7 +250,8 @@ impl Book {
 
         let deliveries =
             self.deliveries.range((epoch, of, Offset::ZERO)..=(epoch, of, Offset::new(i64::MAX)));
-        let mut running = deliveries.filter(|(_, last)| last.is_locked(now));
+        let mut running =
+            deliveries.filter(|(key, last)| last.is_locked(now) && !self.receipts.may_be_purged(**key));
         let has_unordered = running.clone().any(|(_, last)| !last.policy.local.is_ordered);
 
         // If a job began without an order and its record is gone, the leader cannot know its key.
@@ -262,7 +284,12 @@ impl Book {
         if !is_taken {
             let last = |offset| self.deliveries.get(&(epoch, of, offset));
             let holds_all = all().all(|(at, kind)| last(at).is_some_and(|last| is_held(last, kind)));
-            demand!(!holds_all, X18, "refuses {acks:?} of {of:?}, whose owner has the locks");
+            let may_be_purged = all().any(|(at, _)| self.receipts.may_be_purged((epoch, of, at)));
+            demand!(
+                !holds_all || may_be_purged,
+                X18,
+                "refuses {acks:?} of {of:?}, whose owner has the locks"
+            );
             let is_replaced = all().any(|(at, _)| last(at).is_some_and(|last| last.owner != acks.owner));
             self.hit_if(is_replaced, Mark::LostLockRefused);
             return Ok(());
@@ -279,14 +306,12 @@ impl Book {
 
             match self.deliveries.get_mut(&(epoch, of, offset)) {
                 Some(last) if is_held(last, kind) => match kind {
-                    AcknowledgeType::Renew => {
-                        last.deadline = now + policy.lock_duration.as_micros() as Micros
-                    }
+                    AcknowledgeType::Renew => last.renew(now, acks.remarks.lock),
                     _ => {
                         (last.end, last.has_reason, last.policy) =
                             (Some(kind), acks.remarks.reason.is_some(), policy);
                         let usual =
-                            if kind == AcknowledgeType::Postpone { Duration::ZERO } else { last.wait.0 };
+                            if kind == AcknowledgeType::Postpone { Duration::ZERO } else { last.backoff() };
                         last.wait = (acks.remarks.delay.unwrap_or(usual), wall_ms);
                     }
                 },
@@ -302,8 +327,9 @@ impl Book {
                             || it.is_inherited;
                         !it.is_locked(now) && it.is_failure() && may_return
                     };
-                    let is_inherited =
-                        acks.leased_in.is_some_and(|leased| leased < epoch) && last.is_none_or(has_failed);
+                    let is_inherited = acks.leased_in.is_some_and(|leased| leased < epoch)
+                        && (last.is_none_or(has_failed)
+                            || self.receipts.may_be_overruled((epoch, of, offset)));
                     demand!(
                         kind == AcknowledgeType::Accept && (accepted_by == Some(acks.owner) || is_inherited),
                         X18,
@@ -373,12 +399,20 @@ impl Book {
                         }
                     }
                 }
-                (Transition::Lock(change), Some(tally)) if tally.reset == of.reset => {
+                (Transition::Lock(change) | Transition::TimedLock(change, _), Some(tally))
+                    if tally.reset == of.reset =>
+                {
+                    let deadline = match transition {
+                        Transition::TimedLock(_, deadline) => Some(*deadline),
+                        _ => None,
+                    };
                     let serial = self.lock_serials.entry(*of).or_default();
+
                     if change.serial > *serial {
                         *serial = change.serial;
-                        tally.change_lock(change);
+                        tally.change_lock(change, deadline);
                         self.turns.entry((epoch, *of)).or_default().locked(change.offsets.start);
+                        self.lock_stored((epoch, *of), change, deadline)?;
                     }
                 }
                 (Transition::Due(number, jobs), Some(tally)) if tally.reset == of.reset => {
@@ -447,6 +481,9 @@ impl Book {
         outcome: &Outcome,
         records: &Records,
     ) -> Result<(), BrokenInvariant> {
+        if self.is_overruled(key, outcome) {
+            return Ok(());
+        }
         if let (RecordState::Held(cause), Outcome::Deferred(delay)) = (&former, outcome) {
             let is_granted = *delay == Delay { failures: cause.deliveries(), due_ms: 0 };
             demand!(is_granted, X49, "has {outcome:?} for offset {offset} of {of:?}, after {former:?}");
@@ -483,22 +520,33 @@ impl Book {
             demand!(is_done, X19, "has {outcome:?} for offset {offset} of {of:?}, which has no letter");
             return Ok(());
         }
+        self.assume_peek(key, &former, outcome);
+
         // A record that has waited for the managers may be archived by a later leader.
         let last = self.deliveries.get(&key).copied().or(earlier);
         // A lock that no worker has used ends without a failure, even at a leader that knows a lower limit.
         if let (RecordState::Available(failures), Outcome::Deferred(delay)) = (&former, outcome)
             && *delay == (Delay { failures: *failures, due_ms: 0 })
-            && last.is_some_and(|last| last.is_inherited && last.end.is_none())
+            && last.is_some_and(|last| (last.is_inherited || last.is_resumed) && last.end.is_none())
         {
             return Ok(());
         }
+
+        // A leader with old configs may still hold the job, because that can be undone.
+        let is_given_up = matches!(outcome, Outcome::Archiving(_) | Outcome::Archived);
+        demand!(
+            !is_given_up
+                || !last.is_some_and(|it| it.is_failure() && it.policy.delivery_count_limit == UNLIMITED),
+            X53,
+            "has {outcome:?} for offset {offset} of {of:?}, after {last:?}"
+        );
 
         let is_ended = last.is_some_and(|last| last.allows(outcome));
         self.ended.extend(last.map(|last| ((of, offset), last)));
         let is_gone = records.is_gone(offset, reads_committed);
         demand!(
             is_ended || is_gone && *outcome == Outcome::Settled,
-            X19,
+            if last.is_some_and(|it| it.is_inherited && it.has_own_deadline) { X51 } else { X19 },
             "has {outcome:?} for offset {offset} of {of:?}, whose last delivery is {last:?}"
         );
         let was_job = records.original(offset, true).is_some();

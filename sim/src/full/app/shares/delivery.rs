@@ -9,6 +9,8 @@ use crate::full::plan::Micros;
 
 /// The reason that workers give for some rejections and releases.
 pub(crate) const REASON: &str = "no such customer";
+/// The delivery count limit of a group that has none.
+pub(crate) const UNLIMITED: u16 = u16::MAX;
 
 /// The last delivery of a record by one leader.
 #[derive(Clone, Copy, Debug)]
@@ -29,6 +31,10 @@ pub(super) struct Delivery {
     pub(super) is_inherited: bool,
     /// Whether the lock contains the record's key. The lock lacks the key if it began before the group was ordered.
     pub(super) knows_key: bool,
+    /// Whether a worker has chosen the deadline. Such a lock expires without backoff.
+    pub(super) has_own_deadline: bool,
+    /// Whether a renewal has locked an available record. The expiry of such a lock is no failure.
+    pub(super) is_resumed: bool,
 }
 
 /// The backoff after this many failures.
@@ -56,7 +62,20 @@ impl Delivery {
             may_seem_last: count >= first_limit,
             is_inherited: false,
             knows_key: policy.local.is_ordered,
+            has_own_deadline: false,
+            is_resumed: false,
         }
+    }
+
+    /// Lets the lock last from now for its own duration, or else for the group's lock duration.
+    pub(super) fn renew(&mut self, now: Micros, own_duration: Option<Duration>) {
+        self.deadline = now + own_duration.unwrap_or(self.policy.lock_duration).as_micros() as Micros;
+        self.has_own_deadline = own_duration.is_some();
+        self.wait.0 = if self.has_own_deadline { Duration::ZERO } else { self.backoff() };
+    }
+
+    pub(super) fn backoff(&self) -> Duration {
+        backoff(&self.policy, self.count)
     }
 
     pub(super) fn is_locked(&self, now: Micros) -> bool {
@@ -84,6 +103,8 @@ impl Delivery {
                     _ => false,
                 };
             }
+            (None, _) if self.is_resumed => return false,
+            (None, Outcome::Delayed(_)) if self.has_own_deadline => return false,
             (_, Outcome::Failed(failures) | Outcome::Delayed(Delay { failures, .. })) => {
                 return *failures == self.count;
             }

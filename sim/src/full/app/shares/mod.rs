@@ -38,7 +38,7 @@ use crate::invariant::Invariant;
 use crate::rng::Rng;
 
 pub(crate) use book::{Book, SKEW_MS};
-pub(crate) use delivery::REASON;
+pub(crate) use delivery::{REASON, UNLIMITED};
 pub(crate) use ids::{QueueSenders, replacement};
 pub(crate) use violation::BrokenInvariant;
 
@@ -46,15 +46,16 @@ pub(crate) use violation::BrokenInvariant;
 pub(crate) fn with_ledger(Hosted { machine, view, readers }: Hosted) -> Hosted {
     let state = readers.partition.as_ref().expect("share groups read partitions").state.clone();
     let view = move |machine: &dyn LogMachine| {
-        let ledger = state.ledger(|ledger| encode(&(ledger, ledger.locks())));
+        let ledger = state.ledger(|ledger| encode(&(ledger, ledger.locks(), ledger.deadlines())));
         [&(ledger.len() as u32).to_be_bytes()[..], &ledger, &view(machine)].concat().into()
     };
     Hosted { machine, view: Box::new(view), readers }
 }
 
 fn decode_ledger(bytes: &[u8]) -> Result<ShareLedger, String> {
-    let (mut ledger, locks): (ShareLedger, _) = decode(bytes)?;
+    let (mut ledger, locks, deadlines): (ShareLedger, _, _) = decode(bytes)?;
     ledger.restore_locks(locks).ok_or("has locks of an unknown share group")?;
+    ledger.restore_deadlines(deadlines).ok_or("has deadlines of an unknown share group")?;
     Ok(ledger)
 }
 

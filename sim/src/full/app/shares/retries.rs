@@ -72,6 +72,10 @@ impl Retries {
         Ok(())
     }
 
+    pub(super) fn was_requested(&self, group: u64, offset: Offset) -> bool {
+        self.requests.iter().any(|(of, jobs, _)| *of == group && jobs.offsets.contains(&offset))
+    }
+
     pub(super) fn was_made_due(&self, of: Subscription, offset: Offset) -> bool {
         self.due.contains(&(of, offset))
     }

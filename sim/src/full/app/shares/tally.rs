@@ -3,7 +3,9 @@
 use std::collections::BTreeMap;
 
 use broker_core::record::Offset;
-use broker_core::share::{DelayedJobs, GroupLedger, LockChange, Outcome, RecordState, StoredLock};
+use broker_core::share::{
+    DelayedJobs, GroupLedger, LockChange, Outcome, OwnDeadline, RecordState, StoredLock,
+};
 
 use super::each;
 
@@ -14,6 +16,7 @@ pub(super) struct Tally {
     pub(super) start: Offset,
     states: BTreeMap<Offset, RecordState>,
     pub(super) locks: BTreeMap<Offset, StoredLock>,
+    pub(super) deadlines: BTreeMap<Offset, OwnDeadline>,
     archived: u64,
     dead_lettered: u64,
 }
@@ -32,7 +35,15 @@ fn stage(state: &RecordState) -> (u8, u16, u8) {
 
 impl Tally {
     pub(super) fn new(reset: u64, start: Offset) -> Self {
-        Self { reset, start, states: BTreeMap::new(), locks: BTreeMap::new(), archived: 0, dead_lettered: 0 }
+        Self {
+            reset,
+            start,
+            states: BTreeMap::new(),
+            locks: BTreeMap::new(),
+            deadlines: BTreeMap::new(),
+            archived: 0,
+            dead_lettered: 0,
+        }
     }
 
     /// What a replica has.
@@ -40,10 +51,14 @@ impl Tally {
         let states =
             ledger.states().flat_map(|(offsets, state)| each(&offsets).map(move |at| (at, state.clone())));
         let locks = ledger.locks().iter().flat_map(|(offsets, lock)| each(offsets).map(|at| (at, *lock)));
+        let deadlines = ledger.locks().with_deadlines();
+        let deadlines =
+            deadlines.flat_map(|(offsets, _, own)| each(&offsets).filter_map(move |at| Some((at, own?))));
         let progress = ledger.progress(Offset::ZERO..Offset::ZERO);
         Self {
             states: states.collect(),
             locks: locks.collect(),
+            deadlines: deadlines.collect(),
             archived: progress.archived,
             dead_lettered: progress.dead_lettered,
             ..Self::new(ledger.reset(), ledger.start())
@@ -60,6 +75,11 @@ impl Tally {
 
     pub(super) fn is_finished(&self, offset: Offset) -> bool {
         matches!(self.state(offset), RecordState::Settled | RecordState::Cancelled)
+    }
+
+    /// Whether the log has counted the end of a record's delivery.
+    pub(super) fn has_ended(&self, offset: Offset, delivery_count: u16) -> bool {
+        stage(&self.state(offset)) >= (0, delivery_count, 0)
     }
 
     /// The offset after the last record that the log has moved, other than by cancelling it.
@@ -82,11 +102,15 @@ impl Tally {
     }
 
     /// Stores or removes a lock.
-    pub(super) fn change_lock(&mut self, change: &LockChange) {
+    pub(super) fn change_lock(&mut self, change: &LockChange, deadline: Option<OwnDeadline>) {
         for offset in each(&change.offsets) {
             match change.lock {
                 Some(lock) => self.locks.insert(offset, lock),
                 None => self.locks.remove(&offset),
+            };
+            match deadline {
+                Some(deadline) => self.deadlines.insert(offset, deadline),
+                None => self.deadlines.remove(&offset),
             };
         }
     }
@@ -127,6 +151,7 @@ impl Tally {
         };
         if self.locks.get(&offset).is_some_and(|lock| stage(&state) >= (0, lock.delivery_count, 0)) {
             self.locks.remove(&offset);
+            self.deadlines.remove(&offset);
         }
 
         // A postponement moves a delayed record only to a later time.
