@@ -263,7 +263,7 @@ mod tests {
 
         for (protocol, code, no_messages) in [
             (Protocol::Json, "#ServiceUnavailable", "{}"),
-            (Protocol::Query, "<Code>ServiceUnavailable<", "<ReceiveMessageResult></ReceiveMessageResult>"),
+            (Protocol::Query, "<Code>ServiceUnavailable<", "<ReceiveMessageResult/>"),
         ] {
             let (status, body, _) = send(&endpoint, protocol, "SendMessage").await;
             assert!(status == 503 && body.contains(code) && body.contains("has not joined"), "{body}");

@@ -12,6 +12,12 @@ MIB = 1 << 20
 NAMESPACES = {"": "http://queue.amazonaws.com/doc/2012-11-05/"}
 QUEUE = "/000000000000/jobs"
 
+# The codes of the common errors that have their own names in JSON.
+COMMON_CODES = {
+    "InvalidParameterValueException": "InvalidParameterValue",
+    "MissingRequiredParameterException": "MissingParameter",
+}
+
 
 @dataclass
 class Response:
@@ -27,7 +33,8 @@ class Response:
         """The status and the code of an error in either protocol."""
         if self.headers["Content-Type"] == "text/xml":
             return self.status, self.texts("Error/Code")[0]
-        return self.status, json.loads(self.body)["__type"].removeprefix("com.amazonaws.sqs#")
+        name = json.loads(self.body)["__type"].removeprefix("com.amazonaws.sqs#")
+        return self.status, COMMON_CODES.get(name, name)
 
 
 def _request(node, method, path, body=None, **headers):
@@ -155,6 +162,8 @@ def test_a_refusal_has_the_protocol_of_its_request(start_node):
     exists = _json(node, "CreateQueue", {"QueueName": "jobs", "Attributes": {"DelaySeconds": "5"}})
     assert exists.error() == (400, "QueueNameExists")
     assert exists.headers["x-amzn-query-error"] == "QueueAlreadyExists;Sender"
+    to_fifo = _json(node, "SetQueueAttributes", {"Attributes": {"FifoQueue": "true"}}, QUEUE)
+    assert to_fifo.error() == (400, "InvalidAttributeName")
     assert _json(node, "ListQueues", "{").error() == (400, "SerializationException")
     assert _json(node, "ListQueues", '{"a":' + "[" * 100_000).error() == (400, "InvalidParameterValue")
 

@@ -95,8 +95,8 @@ impl Attribute {
         let string = value.string_value.filter(|string| !string.is_empty());
         let binary = value.binary_value.filter(|binary| !binary.is_empty());
         match (base, string, binary) {
-            (_, None, None) => Err(invalid(&format!(
-                "must contain non-empty message attribute value for message attribute type '{data_type}'."
+            (_, None, None) => Err(SqsError::invalid(format!(
+                "Message (user) attribute '{name}' must contain a non-empty value of type '{base}'."
             ))),
             (BINARY, None, Some(encoded)) => match STANDARD.decode(encoded) {
                 Ok(bytes) => Ok(Self::binary(data_type, bytes)),
@@ -106,8 +106,9 @@ impl Attribute {
             (_, _, Some(_)) => {
                 Err(invalid(&format!("has the type {base}, so it must have only a StringValue.")))
             }
-            (NUMBER, Some(string), _) if !is_number(&string) => Err(invalid(&format!(
-                "has the type Number, so its value must be a decimal number with at most {DIGITS_MAX} digits."
+            (NUMBER, Some(string), _) if !is_number(&string) => Err(SqsError::invalid(format!(
+                "Can't cast the value of message (user) attribute '{name}' to a number. Use a decimal number with \
+                 at most {DIGITS_MAX} digits."
             ))),
             (_, Some(string), _) if !is_allowed(&string) => {
                 Err(invalid("contains a character that SQS does not allow: use the type Binary."))
@@ -304,6 +305,14 @@ mod tests {
         for name in ["", "a b", "ö", ".a", "a.", "a..b", &too_long].into_iter().chain(reserved) {
             assert!(checked(name, STRING, "x").is_err(), "{name}");
         }
+    }
+
+    #[test]
+    fn an_empty_value_is_refused_in_the_words_of_aws() {
+        assert_eq!(
+            checked("note", STRING, "").unwrap_err().message,
+            "Message (user) attribute 'note' must contain a non-empty value of type 'String'."
+        );
     }
 
     #[test]

@@ -41,7 +41,12 @@ pub(super) fn seconds(parameter: &str, value: i64, most: Duration) -> Result<Dur
     let duration = u64::try_from(value).ok().map(Duration::from_secs).filter(|duration| *duration <= most);
 
     duration.ok_or_else(|| {
-        invalid_value(parameter, value, format_args!("{parameter} must be >= 0 and <= {}.", most.as_secs()))
+        let range = format!(">= 0 and <= {}", most.as_secs());
+        let reason = match parameter {
+            "DelaySeconds" => format!("{parameter} must be {range}."),
+            _ => format!("Must be {range}, if provided."),
+        };
+        invalid_value(parameter, value, reason)
     })
 }
 
@@ -57,5 +62,16 @@ mod tests {
         for text in ["\0", "a\u{8}", "\u{B}", "\u{1F}", "\u{FFFE}", "a\u{FFFF}"] {
             assert!(!is_allowed(text), "{text:?}");
         }
+    }
+
+    #[test]
+    fn a_duration_out_of_range_is_refused_in_the_words_of_aws() {
+        let message = |parameter| seconds(parameter, 21, Duration::from_secs(20)).unwrap_err().message;
+
+        assert_eq!(
+            message("WaitTimeSeconds"),
+            "Value 21 for parameter WaitTimeSeconds is invalid. Reason: Must be >= 0 and <= 20, if provided."
+        );
+        assert!(message("DelaySeconds").ends_with("Reason: DelaySeconds must be >= 0 and <= 20."));
     }
 }

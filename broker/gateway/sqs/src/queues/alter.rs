@@ -37,10 +37,13 @@ pub(crate) async fn set_queue_attributes(
     }
 
     let settings = call.current_queue(name).await?.settings;
-    if wanted.is_fifo().is_some_and(|is_fifo| is_fifo != settings.is_fifo()) {
-        return Err(attributes::invalid(FIFO, "Reason: Modifying queue type is not supported"));
+    match (settings.is_fifo(), wanted.is_fifo()) {
+        (false, Some(true)) => return Err(attributes::unknown(FIFO)),
+        (true, Some(false)) => {
+            return Err(attributes::invalid(FIFO, "Reason: Modifying queue type is not supported"));
+        }
+        (is_fifo, _) => wanted.fit_to_type(is_fifo)?,
     }
-    wanted.fit_to_type(settings.is_fifo())?;
 
     // Everything that can be refused is checked before the first change.
     let present = settings.group.dead_letter_topic.as_ref().map(TopicName::as_str);

@@ -89,7 +89,14 @@ impl Wanted {
 
         self.values.retain(|name, value| ![FIFO, CONTENT_BASED].contains(name) || value != "false");
         let misplaced = STORED_FOR_FIFO.iter().find(|(name, _)| self.values.contains_key(name));
-        misplaced.map_or(Ok(()), |(name, _)| Err(unknown(name)))
+        match misplaced {
+            None => Ok(()),
+            Some((CONTENT_BASED, _)) => Err(unknown(CONTENT_BASED)),
+            Some((name, _)) => {
+                let why = format!("You can specify the {name} only when FifoQueue is set to true.");
+                Err(SqsError::new(Code::InvalidAttributeName, why))
+            }
+        }
     }
 
     /// The first of these attributes for which a queue has another value.

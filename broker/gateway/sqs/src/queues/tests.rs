@@ -101,6 +101,7 @@ fn an_invalid_attribute_or_a_promise_of_protection_is_refused() {
     for (name, value, code, words) in [
         ("QueueArn", "a", Code::InvalidAttributeName, "Unknown Attribute QueueArn."),
         ("ContentBasedDeduplication", "true", Code::InvalidAttributeName, "ContentBasedDeduplication"),
+        ("DeduplicationScope", "queue", Code::InvalidAttributeName, "only when FifoQueue is set to true"),
         ("DelaySeconds", "901", Code::InvalidAttributeValue, "0 to 900"),
         ("FifoQueue", "yes", Code::InvalidAttributeValue, "true or false"),
         ("MaximumMessageSize", "1023", Code::InvalidAttributeValue, "1024 to 1048576"),

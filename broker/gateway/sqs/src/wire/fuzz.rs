@@ -71,6 +71,10 @@ pub fn sqs_xml(input: &[u8]) {
     let text = String::from_utf8_lossy(input);
     let response = xml::result("GetQueueUrl", &json!({"QueueUrl": text}), Uuid::nil());
     let response = String::from_utf8(response).expect("XML is written as text");
+    if text.is_empty() {
+        assert!(response.contains("<QueueUrl/>"), "{response}");
+        return;
+    }
 
     let (_, written) = response.split_once("<QueueUrl>").expect("the element begins");
     let (written, _) = written.rsplit_once("</QueueUrl>").expect("the element ends");

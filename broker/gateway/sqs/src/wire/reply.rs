@@ -8,7 +8,7 @@ use serde_json::{Map, json};
 use uuid::Uuid;
 
 use super::xml;
-use crate::error::SqsError;
+use crate::error::{Code, SqsError};
 
 const REQUEST_ID: HeaderName = HeaderName::from_static("x-amzn-requestid");
 /// SDKs take an error's code from this header, so that programs see the same code in both protocols.
@@ -59,9 +59,14 @@ impl Reply {
         }
 
         let code = error.code;
+        if code == Code::QueueDoesNotExist && self.protocol == Protocol::Query {
+            // Programs for the older protocol compare the message with this one of AWS.
+            error.message = "The specified queue does not exist for this wsdl version.".to_owned();
+        }
+
         let mut response = match self.protocol {
             Protocol::Json => {
-                let kind = format!("com.amazonaws.sqs#{}", code.name());
+                let kind = format!("com.amazonaws.sqs#{}", type_in_json(code));
                 self.success(json!({"__type": kind, "message": error.message}).to_string())
             }
             Protocol::Query => self.success(xml::error(&error, self.id)),
@@ -75,12 +80,20 @@ impl Reply {
     }
 }
 
+/// AWS has its own names for two of the common errors, which the service model does not list.
+fn type_in_json(code: Code) -> &'static str {
+    match code {
+        Code::InvalidParameterValue => "InvalidParameterValueException",
+        Code::MissingParameter => "MissingRequiredParameterException",
+        _ => code.name(),
+    }
+}
+
 #[cfg(test)]
 mod tests {
     use axum::body::to_bytes;
 
     use super::*;
-    use crate::error::Code;
 
     /// The status, the header with the old code, and the body.
     async fn refusal(protocol: Protocol, code: Code, message: &str) -> (u16, String, String) {
@@ -99,13 +112,17 @@ mod tests {
 
         let (status, old_code, _) = refusal(Protocol::Json, Code::ServiceUnavailable, "why").await;
         assert_eq!((status, old_code.as_str()), (503, "ServiceUnavailable;Receiver"));
+
+        let (_, old_code, body) = refusal(Protocol::Json, Code::MissingParameter, "why").await;
+        assert_eq!(old_code, "MissingParameter;Sender");
+        assert!(body.contains("#MissingRequiredParameterException"), "{body}");
     }
 
     #[tokio::test]
     async fn an_error_in_xml_has_its_old_code() {
-        let (status, _, body) = refusal(Protocol::Query, Code::QueueDoesNotExist, "a<b").await;
+        let (status, _, body) = refusal(Protocol::Query, Code::QueueDoesNotExist, "why").await;
         let error = "<Error><Type>Sender</Type><Code>AWS.SimpleQueueService.NonExistentQueue</Code>\
-            <Message>a&lt;b</Message><Detail></Detail></Error>";
+            <Message>The specified queue does not exist for this wsdl version.</Message><Detail/></Error>";
         assert!(status == 400 && body.contains(error), "{body}");
     }
 

@@ -40,8 +40,15 @@ struct Xml(String);
 impl Xml {
     fn element(&mut self, name: &str, content: impl FnOnce(&mut Self)) {
         self.0.extend(["<", name, ">"]);
+        let start = self.0.len();
         content(self);
-        self.0.extend(["</", name, ">"]);
+
+        // Like AWS, write an empty element as one tag.
+        if self.0.len() == start {
+            self.0.insert(start - 1, '/');
+        } else {
+            self.0.extend(["</", name, ">"]);
+        }
     }
 
     fn text(&mut self, name: &str, text: &str) {
@@ -112,7 +119,7 @@ mod tests {
 
     #[test]
     fn an_empty_result_has_an_element_and_an_absent_one_has_none() {
-        assert_eq!(content("ReceiveMessage", json!({})), "<ReceiveMessageResult></ReceiveMessageResult>");
+        assert_eq!(content("ReceiveMessage", json!({})), "<ReceiveMessageResult/>");
         assert_eq!(content("DeleteMessage", Value::Null), "");
     }
 
@@ -135,7 +142,7 @@ mod tests {
         );
         assert_eq!(
             content("ListQueueTags", json!({"Tags": {"a": ""}})),
-            "<ListQueueTagsResult><Tag><Key>a</Key><Value></Value></Tag></ListQueueTagsResult>"
+            "<ListQueueTagsResult><Tag><Key>a</Key><Value/></Tag></ListQueueTagsResult>"
         );
     }
 
