@@ -63,6 +63,7 @@ POINTS = {
     "scarce-cpu": "limits/test_scarce_cpu.py",
     "aging": "limits/test_aging.py",
     "large": "limits/test_large_deployment.py",
+    "sqs-suites": "sqs/suites/test_public_suites.py",
     "abuse": "security/test_abused_ports.py",
     "malformed": "security/test_malformed_requests.py",
     "secured": "security/test_tls_sasl_and_acls.py",

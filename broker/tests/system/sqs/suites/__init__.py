@@ -1,0 +1,1 @@
+"""The SQS tests of other projects, run against a node."""
