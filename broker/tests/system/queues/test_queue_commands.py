@@ -88,7 +88,7 @@ def test_retention_covers_dead_letters_and_deletes_jobs_only_with_consent(mail: 
 
     assert "add --yes" in mail.run("create", "--retention=0", status=1)
     assert "3 of 3 records" in mail.answer("n", "create", "--retention=0")
-    mail.run("create", "--retention=0", "--yes", "--attempts=99", status=1)
+    mail.run("create", "--retention=0", "--yes", "--attempts=1001", status=1)
     assert mail.keeps_days(60)
 
     mail.node.run("topic", "alter", "mail.dead", "--config", "retention.ms=90d")

@@ -46,8 +46,8 @@ def test_a_topic_that_a_producer_created_gets_the_configs_of_a_queue(start_node,
 
 
 def test_errors_name_the_flags_that_were_typed(mail: Mail) -> None:
-    assert "invalid --attempts: use " in mail.run("create", "--attempts=30", status=1)
-    assert "invalid --lock, in milliseconds: use " in mail.run("create", "--lock=2h", status=1)
+    assert "invalid --attempts: use " in mail.run("create", "--attempts=1001", status=1)
+    assert "invalid --lock, in milliseconds: use " in mail.run("create", "--lock=13h", status=1)
     assert "-- --priority" not in mail.run("send", "--priority", "1", "job", status=2)
 
 
