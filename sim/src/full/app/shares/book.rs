@@ -111,7 +111,8 @@ impl Book {
                 what()
             );
             self.check_not_replaced((epoch, of, offset))?;
-            self.hit_if(accepted.is_some(), Mark::DeposedLeaderDelivered);
+            let is_finished = accepted.is_some() || self.receipts.is_deleted(of, offset);
+            self.hit_if(is_finished, Mark::DeposedLeaderDelivered);
             if policy.local.is_ordered {
                 self.check_order(now, (epoch, of, offset), (owner, count), records)
                     .map_err(|(invariant, seen)| (invariant, format!("{}, {seen}", what())))?;

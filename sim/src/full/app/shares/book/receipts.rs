@@ -46,6 +46,11 @@ impl Receipts {
         self.deleting.contains(&key) || self.may_be_purged(key)
     }
 
+    /// Whether any leader has confirmed a delete of the record.
+    pub(super) fn is_deleted(&self, of: Subscription, offset: Offset) -> bool {
+        self.deleted.contains_key(&(of, offset))
+    }
+
     pub(super) fn grant(&mut self, key: Key, wall_ms: i64, lock: Duration) {
         self.granted.insert((key, deadline_ms(wall_ms, lock)));
     }
