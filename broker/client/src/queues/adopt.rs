@@ -13,12 +13,13 @@ use crate::cluster::IfAbsent;
 const RETENTION: &str = "retention.ms";
 
 impl Client {
-    /// `group` lists the configs of the queue's group.
+    /// `group` lists the configs of the queue's group. `has_traces` says whether the topic may once have been a queue:
+    /// its dead-letter topic exists, or SQS has created it.
     pub(super) async fn adopt(
         &self,
         wanted: &NewQueue,
         group: &[ConfigEntry],
-        has_dead_letters: bool,
+        has_traces: bool,
     ) -> Result<(), QueueError> {
         let name = &wanted.name;
         self.topic(name, IfAbsent::Fail).await?;
@@ -32,8 +33,7 @@ impl Client {
 
         // A group that has expired has lost its configs too.
         let was_queue = !value(group, "errors.deadletterqueue.topic.name").is_empty()
-            || has_dead_letters
-                && number(&configs, "message.timestamp.after.max.ms") == Some(SCHEDULE_AHEAD_MS);
+            || has_traces && number(&configs, "message.timestamp.after.max.ms") == Some(SCHEDULE_AHEAD_MS);
         if was_queue && !wanted.repeat_finished {
             self.check_no_repeats(name).await?;
         }

@@ -9,10 +9,12 @@ use broker_core::service::share::ShareProgress;
 use kafka_protocol::ResponseError;
 use manager_metadata::TopicName;
 use manager_metadata::configs::group_table::{SHARE_DELIVERY_ORDER, SHARE_ON_FAILURE};
+use manager_metadata::configs::sqs;
 use serde::{Deserialize, Serialize};
 
-use super::{Attempts, Queue, QueueError, dead_letter_topic, value};
-use crate::admin::{ConfigEntry, NewTopic};
+use super::dead_letters::unless_denied;
+use super::{Attempts, Queue, QueueError, dead_letter_topic, number, value};
+use crate::admin::{ConfigEntry, Detail, NewTopic};
 use crate::client::Client;
 use crate::cluster::IfAbsent;
 use crate::error::Error;
@@ -115,6 +117,25 @@ impl NewQueue {
         Err(QueueError::InvalidSetting { field: "on_failure", why: why.to_owned() })
     }
 
+    /// Refuses an order that contradicts the name of a queue that SQS has created.
+    fn check_sqs_type(&self) -> Result<(), QueueError> {
+        let is_fifo = self.name.ends_with(".fifo");
+        if self.ordered.is_none_or(|is_ordered| is_ordered == is_fifo) {
+            return Ok(());
+        }
+
+        let kind = if is_fifo { "FIFO" } else { "standard" };
+        Err(QueueError::Conflict(format!(
+            "SQS has created '{}' as a {kind} queue, whose order cannot be changed: create another queue",
+            self.name
+        )))
+    }
+
+    /// Whether the group will have no limit on attempts.
+    fn is_unlimited(&self, present: &[ConfigEntry]) -> bool {
+        self.attempts.unwrap_or(Attempts::of_config(value(present, ATTEMPTS.0))) == Attempts::Unlimited
+    }
+
     /// Whether a leader applies the order and the handling of failures that were chosen.
     fn is_applied(&self, progress: &ShareProgress) -> bool {
         let holds = self.on_failure.map(|chosen| chosen == OnFailure::Hold);
@@ -123,8 +144,7 @@ impl NewQueue {
     }
 
     /// The group configs to set: those that were chosen, and the defaults for those that the group has not set.
-    fn group_configs(&self, present: &[ConfigEntry]) -> Vec<(&'static str, String)> {
-        let dead_letters = dead_letter_topic(&self.name);
+    fn group_configs(&self, present: &[ConfigEntry], letters: Option<&str>) -> Vec<(&'static str, String)> {
         let all = [
             (LOCK.0, self.lock_ms, None),
             (BACKOFF.0, self.backoff_ms, Some("5000")),
@@ -133,8 +153,8 @@ impl NewQueue {
             (MAX_FETCH.0, self.max_fetch, Some("1")),
             ("share.auto.offset.reset", None, Some("earliest")),
             ("share.isolation.level", None, Some("read_committed")),
-            ("errors.deadletterqueue.topic.name", None, Some(dead_letters.as_str())),
-            ("errors.deadletterqueue.copy.record.enable", None, Some("true")),
+            ("errors.deadletterqueue.topic.name", None, letters),
+            ("errors.deadletterqueue.copy.record.enable", None, letters.map(|_| "true")),
         ];
 
         let is_set = |name| present.iter().any(|it| it.name.as_str() == name && !is_default(it));
@@ -210,7 +230,14 @@ impl Client {
         self.check_queue_name(name).await?;
         let present = self.group_configs(name).await?;
         wanted.check_hold(&present)?;
-        let configs = wanted.group_configs(&present);
+        let is_of_sqs = self.is_created_by_sqs(name).await?;
+        if is_of_sqs {
+            wanted.check_sqs_type()?;
+        }
+
+        // A queue of SQS gets a dead-letter topic only with a limit on attempts, which would otherwise drop jobs.
+        let adds_letters = !(is_of_sqs && wanted.is_unlimited(&present));
+        let configs = wanted.group_configs(&present, adds_letters.then_some(&letters));
         let changes: Vec<_> = configs.iter().map(|(name, value)| (*name, Some(value.as_str()))).collect();
         self.validate_configs(ConfigResource::Group, name, &changes).await.map_err(invalid_setting)?;
 
@@ -220,15 +247,15 @@ impl Client {
             chosen => chosen,
         };
         let has_dead_letters = self.exists(target).await?;
-        if has_dead_letters || target != letters {
+        if adds_letters && has_dead_letters || target != letters {
             self.check_dead_letter_topic(name, target).await?;
         }
 
         let is_new = !self.exists(name).await? && self.create_if_absent(wanted.job_topic()).await?;
         if !is_new {
-            self.adopt(wanted, &present, has_dead_letters).await?;
+            self.adopt(wanted, &present, has_dead_letters || is_of_sqs).await?;
         }
-        if !has_dead_letters {
+        if adds_letters && !has_dead_letters {
             self.create_if_absent(wanted.letter_topic()).await?;
         }
         self.alter_configs(ConfigResource::Group, name, &changes).await?;
@@ -264,6 +291,16 @@ impl Client {
     pub(super) async fn exists(&self, topic: &str) -> Result<bool, Error> {
         let found = self.metadata(Some(&[topic])).await?.topics.pop();
         Ok(found.is_some_and(|it| it.error_code != ResponseError::UnknownTopicOrPartition.code()))
+    }
+
+    /// Whether SQS's CreateQueue has made this topic. False if the user may not know.
+    pub(super) async fn is_created_by_sqs(&self, topic: &str) -> Result<bool, Error> {
+        if !self.exists(topic).await? {
+            return Ok(false);
+        }
+
+        let configs = unless_denied(self.configs(ConfigResource::Topic, topic, Detail::Values).await)?;
+        Ok(configs.and_then(|configs| number(&configs, sqs::CREATED.name)).is_some_and(|seconds| seconds > 0))
     }
 
     /// Returns false if another client was faster.

@@ -10,7 +10,7 @@ use manager_metadata::configs::sqs;
 use tokio::time::Instant;
 
 use super::dead_letters::unless_denied;
-use super::{QueueError, dead_letter_topic, number, value};
+use super::{QueueError, dead_letter_topic, value};
 use crate::admin::Detail;
 use crate::client::Client;
 use crate::error::Error;
@@ -99,8 +99,7 @@ impl Client {
         let list = self.list_groups(is_wanted, usize::MAX, Instant::now() + LIST_WITHIN).await?;
         let mut is_shared = false;
 
-        let configs = self.configs(ConfigResource::Topic, name, Detail::Values).await.unwrap_or_default();
-        let is_of_sqs = number(&configs, sqs::CREATED.name).is_some_and(|seconds| seconds > 0);
+        let is_of_sqs = self.is_created_by_sqs(name).await.unwrap_or(false);
 
         for group in &list.groups {
             let shown = group.name.escape_debug();

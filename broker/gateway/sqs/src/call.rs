@@ -8,6 +8,7 @@ use axum::http::{HeaderValue, Uri};
 use broker_gateway::auth::Principal;
 use broker_gateway::{Gateway, Leases, Permit};
 use flotilla_ops::http::Peer;
+use manager_metadata::access::{Operation, Resource};
 use parking_lot::Mutex;
 
 use crate::error::{Code, SqsError};
@@ -53,6 +54,23 @@ impl Call {
             }),
             None => name_in(self.uri.path()).ok_or_else(|| SqsError::missing("QueueUrl")),
         }
+    }
+
+    /// Checks a right of the client. A refusal names the resource, so the name must come from the request.
+    pub(crate) fn check(&self, operation: Operation, resource: Resource<&str>) -> Result<(), SqsError> {
+        let name = match resource {
+            Resource::Topic(name) | Resource::Group(name) | Resource::TransactionalId(name) => Some(name),
+            Resource::Cluster => None,
+        };
+        self.gateway.check(&self.principal, operation, resource).map_err(|error| {
+            SqsError::from(error).followed_by(&name.map(|name| format!(" '{name:.300}'")).unwrap_or_default())
+        })
+    }
+
+    /// Checks the rights of a queue's worker.
+    pub(crate) fn check_worker(&self, queue: &str) -> Result<(), SqsError> {
+        self.check(Operation::Read, Resource::Topic(queue))?;
+        self.check(Operation::Read, Resource::Group(queue))
     }
 
     /// The URL of a queue, with the scheme and the host that the client has used.

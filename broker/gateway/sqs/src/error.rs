@@ -107,6 +107,12 @@ impl SqsError {
         Self::new(Code::MissingParameter, format!("The request must contain the parameter {parameter}."))
     }
 
+    /// Appends `more` to the message.
+    pub(crate) fn followed_by(mut self, more: &str) -> Self {
+        self.message.push_str(more);
+        self
+    }
+
     /// Some clients compare the message with AWS's.
     pub(crate) fn no_queue() -> Self {
         Self::new(Code::QueueDoesNotExist, "The specified queue does not exist.")

@@ -170,7 +170,8 @@ pub enum JobQueueCommand {
         #[command(flatten)]
         at: Bootstrap,
     },
-    /// Delete a queue with all its jobs and dead letters. Stop its workers first. Asks for confirmation in a terminal.
+    /// Delete a queue with all its jobs and its topic NAME.dead. Any other dead-letter topic or dead-letter queue keeps
+    /// its dead letters. Stop the queue's workers first. Asks for confirmation in a terminal.
     Delete {
         /// The queue's name.
         name: String,

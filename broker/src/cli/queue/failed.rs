@@ -17,7 +17,7 @@ use serde_json::json;
 use super::change::check_none;
 use super::{check_exists, confirm};
 use crate::cli::args::Bootstrap;
-use crate::cli::connect::{Wait, find_topic};
+use crate::cli::connect::{Wait, client, find_topic};
 use crate::cli::failure::Failure;
 use crate::cli::group::failed_jobs::{cell, find, reason_cell};
 
@@ -160,6 +160,29 @@ fn table(rows: &[Row]) -> Table {
         ]);
     }
     table
+}
+
+/// Refuses the redrive of a queue that only receives the dead letters of others, and names those queues.
+pub(super) fn check_is_source(name: &str, at: &Bootstrap) -> Result<(), Failure> {
+    let client = client(at);
+    if !matches!(client.dead_letter_topic_of(name).wait(), Ok(None)) {
+        return Ok(());
+    }
+
+    let mut sources = client.list_queues().wait().unwrap_or_default();
+    sources.retain(|queue| {
+        client.dead_letter_topic_of(queue).wait().is_ok_and(|it| it.as_deref() == Some(name))
+    });
+    if sources.is_empty() {
+        return Ok(());
+    }
+
+    let commands: Vec<_> =
+        sources.iter().map(|source| format!("`flotilla queue redrive {source}`")).collect();
+    Err(Failure::new(format!(
+        "queue '{name}' is a dead-letter queue, and a redrive takes the name of the source queue"
+    ))
+    .hint(format!("run {}", commands.join(" or "))))
 }
 
 /// Discards these failed jobs, or all if there are no ids.

@@ -3,7 +3,7 @@
 use std::io::Write;
 
 use broker_client::IfAbsent;
-use broker_client::queues::{NewQueue, QueueError};
+use broker_client::queues::{NewQueue, QueueError, dead_letter_topic};
 use broker_core::service::share::Purge;
 use flotilla_ops::note;
 use flotilla_ops::table::count;
@@ -120,14 +120,23 @@ pub(super) fn delete(name: &str, yes: bool, at: &Bootstrap, out: &mut impl Write
     let topics = client.plan_queue_deletion(name).wait().map_err(refused)?;
     let listed = if topics.is_empty() { String::new() } else { format!(" (topics: {})", topics.join(", ")) };
 
-    let progress = client.describe_queue(name).wait().ok().and_then(|queue| queue.progress);
+    let queue = client.describe_queue(name).wait().ok();
+    let progress = queue.as_ref().and_then(|queue| queue.progress);
     let jobs = progress.map(|it| unfinished(&it));
     let held = progress.map_or(0, |it| it.held);
-    let failed = client.awaiting_redrive(name, name).wait().ok().map(|letters| letters + held);
+    let failed = if topics.contains(&dead_letter_topic(name)) {
+        client.awaiting_redrive(name, name).wait().ok().map(|letters| letters + held)
+    } else {
+        progress.map(|it| it.held)
+    };
+
+    let kept =
+        queue.and_then(|queue| queue.settings.dead_letter_topic).filter(|topic| !topics.contains(topic));
+    let kept = kept.map(|topic| format!(", but not the dead letters in topic {topic}")).unwrap_or_default();
     let contents = [(jobs, "unfinished job"), (failed, "failed job")]
         .map(|(number, noun)| number.map_or_else(|| format!("all {noun}s"), |number| count(number, noun)))
         .join(" and ");
-    confirm(yes, &format!("queue {name}{listed} with {contents}"))?;
+    confirm(yes, &format!("queue {name}{listed} with {contents}{kept}"))?;
 
     let deleted = client.delete_queue(name, &topics).wait();
     deleted
@@ -138,6 +147,6 @@ pub(super) fn delete(name: &str, yes: bool, at: &Bootstrap, out: &mut impl Write
         return Ok(writeln!(out, "{shown}")?);
     }
     writeln!(out, "deleted queue {name}{listed}")?;
-    note!("Deleted {contents}.");
+    note!("Deleted {contents}{kept}.");
     Ok(())
 }

@@ -128,10 +128,15 @@ def test_a_key_has_the_acls_and_the_quotas_of_its_user(start_nodes):
         assert sqs.get_queue_url(QueueName="jobs")["QueueUrl"] == url
         assert "VisibilityTimeout" in sqs.get_queue_attributes(QueueUrl=url, AttributeNames=["All"])["Attributes"]
 
-    with refused("AccessDenied", 403):
+    with refused("AccessDenied", 403) as refusal:
         sender.receive_message(QueueUrl=url)
-    with refused("AccessDenied", 403):
+    refusal.match("on the topic 'jobs'")
+    with refused("AccessDenied", 403) as refusal:
         worker.send_message(QueueUrl=url, MessageBody="refused")
+    refusal.match("on the topic 'jobs'")
+    with refused("AccessDenied", 403) as refusal:
+        worker.create_queue(QueueName="jobs")
+    refusal.match("topic and group are named 'jobs'")
 
     sender.send_message(QueueUrl=url, MessageBody="small")
     [message] = worker.receive_message(QueueUrl=url, WaitTimeSeconds=20)["Messages"]

@@ -1,5 +1,6 @@
 """The commands, the status and the metrics, for queues that SQS has created."""
 
+import json
 from contextlib import closing
 
 import pytest
@@ -8,7 +9,7 @@ from confluent_kafka import ShareConsumer
 from until import until
 
 from .clients import counts, refused
-from .steps import WITHIN, create, delete, fail, receive, send
+from .steps import WITHIN, arn, create, delete, fail, receive, send
 
 
 def _check_commands(node, sqs, name):
@@ -37,7 +38,7 @@ def _check_commands(node, sqs, name):
     node.run("queue", "send", name, "--key", "ann", "e")
     assert receive(sqs, url)[0]["Body"] == "e"
 
-    node.run("queue", "delete", name, "--yes")
+    assert "0 failed jobs." in node.run("queue", "delete", name, "--yes").stderr
     with refused("AWS.SimpleQueueService.NonExistentQueue"):
         sqs.get_queue_url(QueueName=name)
 
@@ -47,13 +48,56 @@ def test_the_queue_commands(node, sqs):
         _check_commands(node, sqs, name)
 
     letters = create(sqs, "failed")
-    create(sqs, "mail", "failed")
+    mail = create(sqs, "mail", "failed")
     refusal = node.run("queue", "delete", "failed", "--yes", check=False)
     assert refusal.returncode == 1 and "'mail'" in refusal.stderr
     assert counts(sqs, letters) == (0, 0, 0)
 
-    node.run("queue", "delete", "mail", "--yes")
+    send(sqs, mail, "a")
+    fail(sqs, mail)
+    until("the dead letter arrives", lambda: counts(sqs, letters) == (1, 0, 0), WITHIN)
+    refusal = node.run("queue", "redrive", "failed", check=False)
+    assert refusal.returncode == 1 and "`flotilla queue redrive mail`" in refusal.stderr
+
+    deleted = node.run("queue", "delete", "mail", "--yes").stderr
+    assert "0 failed jobs, but not the dead letters in topic failed" in deleted
     assert sqs.list_queues()["QueueUrls"] == [letters]
+    assert counts(sqs, letters) == (1, 0, 0)
+
+
+def test_queue_create_changes_only_what_was_specified(node, sqs):
+    def attributes(url):
+        return sqs.get_queue_attributes(QueueUrl=url, AttributeNames=["All"])["Attributes"]
+
+    for name, order, other in (("mail", "false", "true"), ("mail.fifo", "true", "false")):
+        url = create(sqs, name)
+        before = attributes(url)
+        refusal = node.run("queue", "create", name, f"--ordered={other}", "--lock=2m", check=False)
+        assert refusal.returncode == 1 and "whose order cannot be changed" in refusal.stderr
+        assert attributes(url) == before
+
+        settings = node.json("queue", "create", name, f"--ordered={order}", "--lock=1m")["settings"]
+        assert settings["dead_letter_topic"] is None
+        assert attributes(url) == before | {"VisibilityTimeout": "60"}
+    assert ".dead" not in node.run("topic", "list").stdout
+
+    # Without a dead-letter topic, a limit on attempts would drop messages.
+    assert node.json("queue", "create", "mail", "--attempts=3")["settings"]["dead_letter_topic"] == "mail.dead"
+
+    # Rejected jobs still go to the dead-letter queue, so all three actions report the policy.
+    letters = create(sqs, "failed")
+    sms = create(sqs, "sms", "failed")
+    node.run("queue", "create", "sms", "--attempts=unlimited")
+    policy = json.loads(attributes(sms)["RedrivePolicy"])
+    assert policy == {"deadLetterTargetArn": arn("failed"), "maxReceiveCount": 65_535}
+    assert sqs.list_dead_letter_source_queues(QueueUrl=letters)["queueUrls"] == [sms]
+    with refused("InvalidParameterValue"):
+        sqs.delete_queue(QueueUrl=letters)
+
+    sqs.set_queue_attributes(QueueUrl=sms, Attributes={"RedrivePolicy": ""})
+    assert "RedrivePolicy" not in attributes(sms)
+    assert sqs.list_dead_letter_source_queues(QueueUrl=letters)["queueUrls"] == []
+    sqs.delete_queue(QueueUrl=letters)
 
 
 def test_a_retry_is_no_expired_lock(node, sqs):

@@ -103,7 +103,7 @@ async fn acknowledge_batch(
 
 async fn queue_to_read(call: &Call, queue_url: Option<&str>) -> Result<Queue, SqsError> {
     let name = call.queue_name(queue_url)?;
-    call.gateway.check_reader(&call.principal, name, name)?;
+    call.check_worker(name)?;
     call.queue(name).await
 }
 

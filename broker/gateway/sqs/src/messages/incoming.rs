@@ -62,18 +62,24 @@ impl View<'_> {
         };
         attributes.0.extend(encoding.map(|it| (ENCODING_ATTRIBUTE.to_owned(), Attribute::string(it))));
 
+        let message_id = message_id(self.queue, message.partition, record);
         Received {
-            message_id: message_id(self.queue, message.partition, record),
+            attributes: self.system_attributes(record, deliveries, &message_id),
+            message_id,
             receipt_handle,
             body_md5: md5_of(&body),
             body,
-            attributes: self.system_attributes(record, deliveries),
             attributes_md5: attributes.md5(),
             message_attributes: attributes,
         }
     }
 
-    fn system_attributes(&self, record: &Content, deliveries: i16) -> BTreeMap<&'static str, String> {
+    fn system_attributes(
+        &self,
+        record: &Content,
+        deliveries: i16,
+        id: &str,
+    ) -> BTreeMap<&'static str, String> {
         if self.system_names.is_empty() {
             return BTreeMap::new();
         }
@@ -88,10 +94,14 @@ impl View<'_> {
 
         let count = earlier_deliveries.saturating_add(deliveries.unsigned_abs().into());
         let source = origin.as_ref().map(|origin| queue_arn(origin.topic)).filter(|arn| is_allowed(arn));
+
+        // Frameworks expect both ids in every message of a FIFO queue, and a Kafka record may lack them.
+        let stand_in = self.is_fifo.then_some(id);
         let deduplication_id = header(headers::DEDUPLICATION).or_else(|| id_of(record));
-        let deduplication_id = deduplication_id.filter(|id| self.is_fifo && is_allowed(id));
+        let deduplication_id = deduplication_id.filter(|id| self.is_fifo && is_allowed(id)).or(stand_in);
         let key = record.key.as_deref().filter(|key| !key.is_empty());
         let group = key.map(|key| as_allowed(key).map_or_else(|| STANDARD.encode(key), str::to_owned));
+        let group = group.or_else(|| stand_in.map(str::to_owned));
 
         let all = [
             ("ApproximateFirstReceiveTimestamp", Some(now_ms.to_string())),
@@ -227,6 +237,18 @@ mod tests {
             assert_eq!(message["Body"], body);
             assert_eq!(message["MessageAttributes"][ENCODING_ATTRIBUTE]["StringValue"], encoding);
         }
+    }
+
+    #[test]
+    fn the_message_id_replaces_the_ids_that_a_record_of_a_fifo_queue_lacks() {
+        let bare = received(NewRecord::of("job"), &[]);
+        assert_eq!(bare["Attributes"]["MessageGroupId"], bare["MessageId"]);
+        assert_eq!(bare["Attributes"]["MessageDeduplicationId"], bare["MessageId"]);
+
+        let record = NewRecord { key: Some("ann".into()), ..with_headers(&[("__job.id", Some(b"daily"))]) };
+        let named = received(record, &[]);
+        assert_eq!(named["Attributes"]["MessageGroupId"], "ann");
+        assert_eq!(named["Attributes"]["MessageDeduplicationId"], "daily");
     }
 
     #[test]

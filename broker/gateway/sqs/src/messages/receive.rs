@@ -57,7 +57,7 @@ pub(crate) async fn receive(call: &Call, request: ReceiveRequest) -> Result<Rece
         checked_names("MessageSystemAttributeNames", request.message_system_attribute_names)?;
     system_names.extend(checked_names("AttributeNames", request.attribute_names)?);
 
-    call.gateway.check_reader(&call.principal, name, name)?;
+    call.check_worker(name)?;
     let settings = timeout(GRACE, call.queue(name)).await.map_err(|_| unserved())??.settings;
     let wait = wait.unwrap_or_else(|| settings.wait_time());
     let wanted = LeaseRequest {

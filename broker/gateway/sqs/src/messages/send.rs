@@ -51,7 +51,7 @@ pub(crate) async fn send_batch(
 
 async fn queue_to_write(call: &Call, queue_url: Option<&str>) -> Result<Queue, SqsError> {
     let name = call.queue_name(queue_url)?;
-    call.gateway.check(&call.principal, Operation::Write, Resource::Topic(name))?;
+    call.check(Operation::Write, Resource::Topic(name))?;
     call.queue(name).await
 }
 

@@ -79,11 +79,6 @@ impl Call {
         Admin(Arc::clone(&self.gateway))
     }
 
-    /// Checks a right of the client.
-    pub(super) fn check(&self, operation: Operation, resource: Resource<&str>) -> Result<(), SqsError> {
-        Ok(self.gateway.check(&self.principal, operation, resource)?)
-    }
-
     /// Refuses a policy whose target cannot be the dead-letter queue of the queue `source`.
     pub(super) async fn check_target(
         &self,
@@ -114,7 +109,10 @@ impl Call {
             present.map(|it| configs::dead_letter_changes(&it.set, message_bytes)).unwrap_or_default();
 
         if !changes.is_empty() {
-            self.check(Operation::AlterConfigs, Resource::Topic(topic))?;
+            // The client may not know this topic's name.
+            let checked =
+                self.gateway.check(&self.principal, Operation::AlterConfigs, Resource::Topic(topic));
+            checked.map_err(|error| SqsError::from(error).followed_by(" of the dead-letter queue"))?;
         }
         Ok(changes)
     }

@@ -14,6 +14,8 @@ use super::queue::{HEADROOM_BYTES, SHORTEST_LOCK};
 use super::redrive_policy::RedrivePolicy;
 
 const DEFAULT_RETENTION_MS: u64 = 4 * 86_400_000;
+/// Retention deletes whole blocks, so a message can outlive its period by the time that one block spans.
+const BLOCKS_PER_RETENTION: u64 = 20;
 const MAX_LOCKS: &str = "50000";
 const DEDUPLICATION_WINDOW_MS: &str = "300000";
 /// The highest value of its config, which keeps the whole window at up to 3,333 sends per second.
@@ -28,7 +30,7 @@ pub(super) fn topic_changes(wanted: &Wanted, present: &TopicSettings) -> Changes
     let mut changes: Changes =
         stored.filter_map(|(name, config)| Some(set(config.name, wanted.values.get(name)?))).collect();
 
-    changes.extend(wanted.number(RETENTION).map(|seconds| set(table::RETENTION_MS.name, seconds * 1000)));
+    changes.extend(wanted.number(RETENTION).into_iter().flat_map(|seconds| retention(seconds * 1000)));
     changes.extend(wanted.number(MAX_SIZE).and_then(|bytes| make_room(present, bytes)));
     if let Some(policy) = wanted.values.get(REDRIVE_ALLOW_POLICY) {
         changes.push((sqs::REDRIVE_ALLOW_ALL.name, (!policy.is_empty()).then(|| "true".to_owned())));
@@ -54,13 +56,15 @@ pub(super) fn dead_letter_changes(present: &TopicSettings, message_bytes: u64) -
 /// The topic of a new queue. It stores all attributes, so that any broker can derive the group's configs.
 pub(super) fn new_topic(wanted: &Wanted, cluster: &ClusterConfigs) -> Result<TopicSettings, SettingError> {
     let defaults = TopicSettings::default().inheriting(cluster);
-    let queue = NewQueue { retention_ms: Some(DEFAULT_RETENTION_MS), ..NewQueue::default() };
-    let of_any_queue = queue.job_topic().configs;
+    let of_any_queue = NewQueue::default().job_topic().configs;
 
     // Any queue can become a dead-letter queue, and a higher limit of the cluster is kept.
     let largest = defaults.number(&sqs::MAX_MESSAGE_BYTES).unsigned_abs();
     let batch_bytes = defaults.max_message_bytes().max(largest + HEADROOM_BYTES);
     let mut own = topic_changes(wanted, &defaults);
+    if wanted.number(RETENTION).is_none() {
+        own.extend(retention(DEFAULT_RETENTION_MS));
+    }
     own.extend([
         set(table::MAX_MESSAGE_BYTES.name, batch_bytes),
         set(table::DEAD_LETTERS_ENABLE.name, true),
@@ -116,6 +120,10 @@ pub(super) fn modified() -> (&'static str, Option<String>) {
 
 pub(super) fn config_changes(changes: &Changes) -> Vec<ConfigChange> {
     changes.iter().map(broker_gateway_admin::config_change).collect()
+}
+
+fn retention(millis: u64) -> Changes {
+    vec![set(table::RETENTION_MS.name, millis), set(table::SEGMENT_MS.name, millis / BLOCKS_PER_RETENTION)]
 }
 
 fn make_room(present: &TopicSettings, message_bytes: u64) -> Option<(&'static str, Option<String>)> {

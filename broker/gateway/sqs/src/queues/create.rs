@@ -10,6 +10,7 @@ use broker_client::queues::QueueError;
 use broker_core::service::{Intent, NewTopic, TopicError};
 use broker_gateway::failed::retry_idempotent;
 use broker_gateway_admin::{CHANGE_WITHIN, queue_refusal};
+use manager_metadata::access::{Operation, Resource};
 use manager_metadata::configs::{ConfigChange, sqs};
 use manager_metadata::{TopicName, TopicSettings};
 use serde::Deserialize;
@@ -46,7 +47,12 @@ pub(crate) async fn create_queue(
     let tags = Tags::default().adding(name.as_str(), &request.tags.unwrap_or_default())?;
 
     let target = wanted.redrive.iter().flatten().next().map(|policy| policy.target.as_str());
-    call.admin().check_queue_creator(&call.principal, name.as_str(), target)?;
+    if let Some(target) = target {
+        call.check(Operation::Write, Resource::Topic(target))?;
+    }
+    call.admin().check_queue_creator(&call.principal, name.as_str(), target).map_err(|error| {
+        SqsError::from(error).followed_by(&format!(". The queue's topic and group are named '{name}'"))
+    })?;
 
     // A queue that another broker has just deleted must not pass for the new one.
     call.catch_up().await?;

@@ -44,7 +44,7 @@ pub(crate) async fn delete_queue(call: &Call, request: QueueRequest) -> Result<(
 
 pub(crate) async fn purge_queue(call: &Call, request: QueueRequest) -> Result<(), SqsError> {
     let name = call.queue_name(request.queue_url.as_deref())?;
-    call.gateway.check_reader(&call.principal, name, name)?;
+    call.check_worker(name)?;
     call.queue(name).await?;
 
     let topic = call.admin().queue_topic(&call.principal, name).await?;

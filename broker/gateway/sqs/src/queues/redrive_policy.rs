@@ -2,7 +2,6 @@
 
 use manager_metadata::TopicSettings;
 use manager_metadata::configs::sqs;
-use manager_metadata::groups::GroupConfigs;
 use serde_json::{Value, json};
 
 use super::queue::Settings;
@@ -79,11 +78,11 @@ impl RedrivePolicy {
         Self::parse(settings.own(&sqs::REDRIVE_POLICY)?).ok()?
     }
 
-    /// The policy that a queue's group applies.
+    /// The policy that a queue's group applies. A group with unlimited attempts still sends rejected jobs to its
+    /// dead-letter topic, so it has a policy too, whose count of 65,535 is never reached.
     pub(super) fn applied(settings: &Settings) -> Option<Self> {
         let target = settings.group.dead_letter_topic.as_ref()?.to_string();
-        let max_receives =
-            Some(settings.group.delivery_count_limit).filter(|it| *it != GroupConfigs::UNLIMITED)?;
+        let max_receives = settings.group.delivery_count_limit;
         let text = json!({TARGET: queue_arn(&target), COUNT: max_receives}).to_string();
 
         let applied = Self { target, max_receives, text };

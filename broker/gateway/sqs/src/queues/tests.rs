@@ -78,6 +78,18 @@ fn every_attribute_reads_back_as_written() {
 }
 
 #[test]
+fn a_block_of_messages_spans_a_twentieth_of_the_retention_period() {
+    let standard = created(&[]);
+    assert_eq!(attributes::read(&standard)["MessageRetentionPeriod"], "345600");
+    assert_eq!(standard.topic.segment_ms(), 17_280_000);
+
+    let short = [("MessageRetentionPeriod", "60")];
+    assert_eq!(created(&short).topic.segment_ms(), 3_000);
+    let changes = configs::topic_changes(&wanted(&short).unwrap(), &standard.topic);
+    assert_eq!(standard.topic.altered(&config_changes(&changes)).unwrap().segment_ms(), 3_000);
+}
+
+#[test]
 fn only_the_given_attributes_are_compared_and_a_policy_by_its_effect() {
     let settings = created(&[("VisibilityTimeout", "10"), ("RedrivePolicy", POLICY)]);
     let same = r#"{"deadLetterTargetArn":"arn:aws:sqs:us-east-1:2:dead","maxReceiveCount":"3"}"#;
