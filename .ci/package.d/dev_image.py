@@ -156,6 +156,14 @@ def console(stage: Stage) -> None:
     remove()
 
 
+def sqs(stage: Stage) -> None:
+    sh(f"docker run --detach --name kafka -p 127.0.0.1:8001:8001 {DEV_IMAGE}")
+    wait_until_healthy()
+    created = sh("curl --silent --data Action=CreateQueue --data QueueName=jobs http://127.0.0.1:8001/")
+    report.check("the image serves SQS without a setting", "/000000000000/jobs</QueueUrl>" in created, created)
+    remove()
+
+
 def users(stage: Stage) -> None:
     for user in "root:root", "1001":
         sh(f"docker run --detach --name kafka --user {user} --read-only {DEV_IMAGE}")
@@ -191,4 +199,6 @@ def production_image(stage: Stage) -> None:
 
 
 if __name__ == "__main__":
-    play_with_engine(page, docker_run, compose, other_images, start_scripts, console, users, refusals, production_image)
+    play_with_engine(
+        page, docker_run, compose, other_images, start_scripts, console, sqs, users, refusals, production_image
+    )

@@ -1,6 +1,7 @@
 //! Maps Kafka's named listeners to those of a broker. The first two become `kafka` and `outside`.
 
 use broker::cli::ListenerSetting;
+use flotilla_ops::input::address::BROKER_HTTP_PORT;
 
 use super::{KafkaVariables, OwnSettings, Translation, Variable};
 
@@ -32,6 +33,10 @@ impl Endpoint {
             port: port.parse().ok().filter(|port| *port != 0)?,
             source: source.clone(),
         })
+    }
+
+    fn is_loopback(&self) -> bool {
+        matches!(&*self.host, "localhost" | "127.0.0.1" | "[::1]")
     }
 
     fn address(&self, default_host: &str) -> Variable {
@@ -79,11 +84,16 @@ pub(super) fn translate(
         advertised.iter().find(|other| other.name == endpoint.name).unwrap_or(endpoint).clone()
     };
     listening.sort_by_key(|endpoint| {
-        let is_for_host = matches!(&*public(endpoint).host, "localhost" | "127.0.0.1" | "[::1]");
+        let is_for_host = public(endpoint).is_loopback();
         (is_for_host, internal.as_ref() != Some(&endpoint.name))
     });
 
+    // Other containers reach SQS and the HTTP API, which allow no more than the plain Kafka port does.
     let settings = &mut translation.settings;
+    if !own.contains_key("bind") && !listening.iter().all(Endpoint::is_loopback) {
+        settings.insert("http", Variable::default_of(&format!("{ALL_INTERFACES}:{BROKER_HTTP_PORT}")));
+    }
+
     if let Some(inside) = listening.first() {
         settings.insert("kafka", inside.socket(own));
         if !is_default && !own.contains_key("host") {

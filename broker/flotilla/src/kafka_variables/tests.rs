@@ -57,6 +57,19 @@ fn the_usual_listeners_become_kafka_and_outside() {
 }
 
 #[test]
+fn the_http_port_is_open_to_other_containers_if_a_kafka_port_is() {
+    for (text, file, expected) in [
+        ("", "", "0.0.0.0:8001"),
+        ("KAFKA_LISTENERS=PLAINTEXT://kafka:9", "", "0.0.0.0:8001"),
+        ("KAFKA_LISTENERS=PLAINTEXT://127.0.0.1:9", "", "null"),
+        ("", "bind = '127.0.0.1'", "null"),
+        ("", "http = '127.0.0.1:9'", "127.0.0.1:9"),
+    ] {
+        assert_eq!(shown(&translated(text, file).unwrap(), "http"), expected, "{text} {file}");
+    }
+}
+
+#[test]
 fn further_listeners_keep_their_names() {
     let layers =
         translated(&format!("{THREE_LISTENERS} KAFKA_INTER_BROKER_LISTENER_NAME=BROKER"), "").unwrap();
