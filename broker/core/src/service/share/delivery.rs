@@ -99,8 +99,8 @@ pub struct Remarks {
     /// How long a renewed lock lasts, in place of the group's lock duration. The deadline is committed before the
     /// response, and the lock expires without backoff. Needs feature level 14.
     pub lock: Option<Duration>,
-    /// Whether acceptances and renewals apply to the record, whoever has locked it or if no one has. A renewal fails
-    /// only if the record is neither locked nor available. An ordered group ignores this. Needs feature level 14.
+    /// Whether acceptances and renewals apply to the record instead of the owner's lock. A renewal then fails only if
+    /// the record is neither locked nor available. An ordered group ignores this. Needs feature level 14.
     pub names_record: bool,
 }
 

@@ -110,7 +110,8 @@ fn a_renewal_in_the_last_delivery_archives_nothing_unless_it_ends_the_lock() {
 
 #[test]
 fn a_delete_finishes_a_record_in_any_state() {
-    let states: [(&str, fn(&mut Bench)); 7] = [
+    type Step = fn(&mut Bench);
+    let states: [(&str, Step); 7] = [
         ("locked", |_| {}),
         ("expiring", |bench| bench.pass(seconds(5))),
         ("available", |bench| bench.wait(5)),
