@@ -131,8 +131,8 @@ def _sqs_crew(at: Site) -> AbstractContextManager[MessageCrew]:
 
 
 def _http_crew(at: Site, client: str) -> AbstractContextManager[MessageCrew]:
-    """The queue has the name of the client."""
-    at.nodes.run("queue", "create", client, f"--lock={VISIBILITY_SECONDS}s")
+    """The queue has the name of the client. Like a queue from CreateQueue, it has no fetch limit."""
+    at.nodes.run("queue", "create", client, "--max-fetch=0", f"--lock={VISIBILITY_SECONDS}s")
     return _crew(_endpoint(at, at.leader(client)), client, client)
 
 

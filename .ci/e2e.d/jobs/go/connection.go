@@ -33,13 +33,19 @@ func (c *connection) postWith(path, headers, body string) []byte {
 	content := must(io.ReadAll(response.Body))
 
 	if response.Close {
-		check(c.socket.Close())
-		c.socket = nil
+		c.close()
 	}
 	if response.StatusCode >= 300 {
 		c.fail(response.Status, content)
 	}
 	return content
+}
+
+func (c *connection) close() {
+	if c.socket != nil {
+		check(c.socket.Close())
+		c.socket = nil
+	}
 }
 
 func (c *connection) fail(what string, response []byte) {

@@ -19,6 +19,9 @@ type messageAPI interface {
 }
 
 // sentQueue is an existing queue that is filled by concurrent senders, and whose workers hold one message each.
+//
+// The clients disconnect after each phase. A broker keeps only a limited number of connections open between requests,
+// so the idle clients of one queue would otherwise force those of another queue to reconnect for every request.
 type sentQueue struct {
 	api     messageAPI
 	address string
@@ -39,6 +42,7 @@ func (q *sentQueue) fill(jobs int) {
 	for number := range q.senders {
 		sender := &q.senders[number]
 		all.Go(func() {
+			defer sender.close()
 			for begun.Add(1) <= int64(jobs) {
 				q.api.send(sender)
 				if sender.takeFailures() > 0 {
@@ -79,5 +83,6 @@ func (w *sentWorker) finish() {
 
 func (w *sentWorker) flush() int {
 	w.finish()
+	w.close()
 	return w.takeFailures()
 }
