@@ -21,6 +21,7 @@ pub mod configs;
 mod demotion;
 mod encoding;
 pub(crate) mod entries;
+mod fitness;
 mod group_queries;
 pub mod groups;
 pub mod hosts;
@@ -47,6 +48,7 @@ pub use command::{
 pub use configs::TopicSettings;
 pub use demotion::Demotion;
 pub use encoding::DecodeError;
+pub use fitness::Fitness;
 pub use internal::{CONSUMER_OFFSETS, InternalTopic, TRANSACTION_STATE};
 pub use level::FeatureLevel;
 pub use listeners::ListenerAddresses;
