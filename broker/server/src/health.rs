@@ -117,7 +117,7 @@ pub(super) async fn send_alerts(
     loop {
         ticks.tick().await;
         let handle = backend.handle();
-        vitals.observe(handle, backend.registry());
+        vitals.observe(handle, backend.registry()).await;
 
         if pace.is_due(&backend.client) || repeated_elections.is_some() {
             stopped = stopped_partitions(handle);
@@ -127,8 +127,9 @@ pub(super) async fn send_alerts(
             disk = None;
         }
 
-        let Findings { problems, mut notices, .. } =
+        let Findings { mut problems, mut notices, .. } =
             Findings::gather(&backend, &port, &cleaner, &gateway, &groups);
+        problems.splice(..0, vitals.problem());
         notices.extend(flotilla_ops::memory::resident().and_then(|bytes| capacity.notice(bytes)));
         notices.extend(vitals.notice());
         let unconfirmed = unconfirmed.borrow().clone();

@@ -52,6 +52,11 @@ pub struct Alerts {
     pub has_expired_certificate: bool,
     /// Whether its syncs have been slow for a while.
     pub has_slow_disk: bool,
+    /// Whether its present sync, or its last one, has taken 10 seconds or more.
+    pub has_hanging_disk: bool,
+    /// How long its syncs took in the last second, including a sync that has not ended. `None` if the disk was idle,
+    /// and from a broker that does not know feature level 14.
+    pub sync_ms: Option<u64>,
     /// The bytes per second of the busiest partitions that it leads.
     pub traffic: Vec<(GroupId, u64)>,
     /// The first brokers that it is connected to. Empty unless all its partitions have leaders.

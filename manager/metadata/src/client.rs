@@ -219,6 +219,14 @@ impl ManagerClient {
         self.submit(Command::Demote { broker, before, after }, pick!(SetBrokerState)).await
     }
 
+    /// Submits one of the commands that [`Demotions::due`](crate::reassign::demotions::Demotions::due) returns.
+    ///
+    /// # Errors
+    /// [`RequestError`]. It is safe to repeat the call.
+    pub async fn change_fitness(&self, command: Command) -> Result<(), RequestError<BrokerRefused>> {
+        self.submit(command, pick!(SetBrokerState)).await
+    }
+
     /// Stores the addresses of this broker's named listeners.
     ///
     /// # Errors

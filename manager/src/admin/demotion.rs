@@ -49,7 +49,9 @@ async fn change(client: &ManagerClient, broker: NodeId, after: Option<Demotion>,
     };
 
     // The managers would demote a sick broker again at once.
-    if let (Some(why @ (Demotion::SlowDisk | Demotion::ExpiredCertificate)), None) = (before, after) {
+    if let (Some(why @ (Demotion::SlowDisk | Demotion::HangingDisk | Demotion::ExpiredCertificate)), None) =
+        (before, after)
+    {
         let why = format!(
             "broker {broker} is demoted {why}: that demotion ends by itself once the cause is fixed\n"
         );

@@ -986,7 +986,7 @@ components:
         state: {type: string, enum: [up, draining, away]}
         demoted:
           type: [string, 'null']
-          description: 'Why the broker is demoted: `maintenance`, `slow-disk` or `expired-certificate`'
+          description: 'Why the broker is demoted: `maintenance`, `slow-disk`, `hanging-disk` or `expired-certificate`'
         away_seconds: {type: [integer, 'null']}
         partitions: {type: integer, description: The number of partitions that are assigned to the broker}
         leads: {type: integer}

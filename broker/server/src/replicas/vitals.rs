@@ -1,11 +1,11 @@
-//! What the managers need to choose leaders: whether this broker's disk is slow, and the traffic of its partitions.
+//! What the managers need to choose leaders: whether this broker's disk is slow or hangs, and its traffic.
 
 use std::sync::atomic::Ordering;
 use std::time::Instant;
 
 use manager_metadata::Metadata;
 use manager_metadata::alerts::Alerts;
-use manager_metadata::reassign::demotions::DiskHealth;
+use manager_metadata::reassign::disk_health::{DiskHealth, Syncs};
 use manager_metadata::reassign::traffic::{SAMPLE_INTERVAL, TrafficMeter};
 use raft_core::{GroupId, NodeId};
 use raft_net::{NodeHandle, NodeStatus, Times};
@@ -36,11 +36,13 @@ impl Vitals {
     }
 
     /// Call this each second.
-    pub(crate) fn observe(&mut self, handle: &NodeHandle, registry: &Registry) {
+    pub(crate) async fn observe(&mut self, handle: &NodeHandle, registry: &Registry) {
+        let is_stalled = handle.load().await.is_some_and(|load| load.is_disk_stalled);
         let now = Instant::now();
         let before = std::mem::replace(&mut self.syncs, handle.counts().sync_times);
-        let syncs = self.syncs.count().saturating_sub(before.count());
-        self.disk.observe(now - self.observed_at, syncs, self.syncs.sum().saturating_sub(before.sum()));
+        let ended = self.syncs.count().saturating_sub(before.count());
+        let time = self.syncs.sum().saturating_sub(before.sum());
+        self.disk.observe(now - self.observed_at, Syncs { ended, time, is_stalled });
         self.observed_at = now;
 
         if now - self.sampled_at >= SAMPLE_INTERVAL {
@@ -57,7 +59,14 @@ impl Vitals {
     pub(crate) fn notice(&self) -> Option<String> {
         let text =
             "has a slow disk, whose syncs take 300 ms or more: check the disk, and the limits of its volume";
-        self.disk.is_slow().then(|| text.to_owned())
+        (self.disk.is_slow() && !self.disk.hangs()).then(|| text.to_owned())
+    }
+
+    /// Continues "broker 1 ".
+    pub(crate) fn problem(&self) -> Option<String> {
+        let text = "has a disk that hangs: a sync has taken 10 s or more, so the broker stores no records. \
+                    Check the disk, and the connection to its volume";
+        self.disk.hangs().then(|| text.to_owned())
     }
 
     /// Call this after each change of the metadata or the status.
@@ -66,7 +75,7 @@ impl Vitals {
     }
 
     pub(crate) fn add_to(&self, alerts: Alerts) -> Alerts {
-        let alerts = Alerts { has_slow_disk: self.disk.is_slow(), traffic: self.traffic.clone(), ..alerts };
+        let alerts = Alerts { traffic: self.traffic.clone(), ..self.disk.add_to(alerts) };
         alerts.with_reached(self.reached.iter().copied())
     }
 }

@@ -6,7 +6,7 @@ from paired import slow_disk
 
 from .node import Node
 
-SYNC_MS = 700
+SYNC_MS = 800
 
 
 def restart_on_switchable_disk(node: Node) -> Path:

@@ -73,11 +73,14 @@ pub(super) struct Assignments {
     pub(super) pinned: BTreeSet<GroupId>,
     /// The partitions that are being reassigned, with their replicas from before the reassignment.
     pub(super) original: BTreeMap<GroupId, Replicas>,
+    /// See [`Metadata::overridden_pins`]. From feature level 14 on, it is a part of its own in the encoded state.
+    #[serde(skip)]
+    pub(super) chosen: BTreeMap<GroupId, Replicas>,
 }
 
 impl Assignments {
     pub(super) fn groups(&self) -> impl Iterator<Item = GroupId> {
-        self.pinned.iter().chain(self.original.keys()).copied()
+        self.pinned.iter().chain(self.original.keys()).chain(self.chosen.keys()).copied()
     }
 }
 
@@ -129,13 +132,18 @@ impl Metadata {
     /// The same metadata as if no partition were pinned. `None` if none is.
     pub(crate) fn without_pins(&self) -> Option<Self> {
         let original = self.assignments.original.clone();
-        let assignments = Arc::new(Assignments { pinned: BTreeSet::new(), original });
+        let assignments = Arc::new(Assignments { original, ..Assignments::default() });
         (!self.assignments.pinned.is_empty()).then(|| Self { assignments, ..self.clone() })
     }
 
     /// Whether a user has chosen the brokers of this partition, or is reassigning it.
     pub fn is_pinned(&self, group: GroupId) -> bool {
         self.assignments.pinned.contains(&group) || self.assignments.original.contains_key(&group)
+    }
+
+    /// The pinned partitions to which the managers have given other brokers, each with the brokers that its user chose.
+    pub fn overridden_pins(&self) -> impl Iterator<Item = (GroupId, &Replicas)> {
+        self.assignments.chosen.iter().map(|(group, chosen)| (*group, chosen))
     }
 
     /// The groups of the partitions that users are reassigning, in ascending order.

@@ -178,6 +178,13 @@ pub enum Command {
         /// Its addresses.
         listeners: ListenerAddresses,
     },
+    /// Sets or removes the mark of a broker whose syncs are slow. The response is a [`Response::SetBrokerState`].
+    MarkSlowDisk {
+        /// The broker.
+        broker: BrokerId,
+        /// Whether its disk is slow.
+        is_slow: bool,
+    },
 }
 
 /// What a broker says about itself at each start.
@@ -345,6 +352,10 @@ impl Command {
                 ("use these defaults of queues", FeatureLevel::HELD_JOBS)
             }
             Self::BeginTimeline { .. } => ("begin a timeline", FeatureLevel::TIMELINES),
+            Self::MarkSlowDisk { .. } => ("mark a slow disk", FeatureLevel::SLOW_DISKS),
+            Self::Demote { before, after, .. } if [before, after].contains(&&Some(Demotion::HangingDisk)) => {
+                ("demote a broker whose disk hangs", FeatureLevel::SLOW_DISKS)
+            }
             Self::Demote { .. } => ("demote a broker", FeatureLevel::MOVES),
             Self::AdvertiseListeners { .. } => ("advertise named listeners", FeatureLevel::LISTENERS),
             Self::ChangeAccess(AccessChange::Quotas(changes))

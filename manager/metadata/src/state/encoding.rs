@@ -52,8 +52,8 @@ pub enum DecodeError {
 /// The state at level 1, after the level itself. From level 2 on, [`Access`] follows it, from level 3 on
 /// [`LastRecovery`], from level 5 on [`DynamicConfigs`] and [`Assignments`], from level 6 on the held topics, from
 /// level 9 on the groups, from level 10 on [`ClusterConfigs`], from level 11 on the timeline, from level 13 on
-/// the moves with the demotions and then the listeners, and from level 14 on the access keys. Empty parts of levels 13
-/// and 14 are left out at the end.
+/// the moves with the demotions and then the listeners, and from level 14 on the access keys, the overridden pins and
+/// the slow disks. Empty parts of levels 13 and 14 are left out at the end.
 #[derive(Serialize, Deserialize)]
 struct State {
     managers: Vec<(NodeId, FeatureLevel)>,
@@ -106,7 +106,9 @@ impl Metadata {
             changed_at: self.changed_at,
         };
         let moves: BTreeMap<_, _> = self.moves.iter().collect();
-        let has_keys = !self.access.keys.is_empty();
+        let has_slow_disks = !self.slow_disks.is_empty();
+        let has_choices = !self.assignments.chosen.is_empty() || has_slow_disks;
+        let has_keys = !self.access.keys.is_empty() || has_choices;
         let has_listeners = !self.listeners.is_empty() || has_keys;
         let has_moves = !moves.is_empty() || !self.demotions.is_empty() || has_listeners;
         let parts = [
@@ -129,6 +131,14 @@ impl Metadata {
             (
                 FeatureLevel::ACCESS_KEYS,
                 if has_keys { to_bytes(&self.access.keys) } else { Default::default() },
+            ),
+            (
+                FeatureLevel::ACCESS_KEYS,
+                if has_choices { to_bytes(&self.assignments.chosen) } else { Default::default() },
+            ),
+            (
+                FeatureLevel::SLOW_DISKS,
+                if has_slow_disks { to_bytes(&*self.slow_disks) } else { Default::default() },
             ),
         ];
         let parts = parts.iter().filter(|(since, _)| *since <= self.level);
@@ -201,7 +211,8 @@ impl State {
         let level = added.level;
         let mut access: Access = added.take(FeatureLevel::ACCESS)?;
         let recovery: LastRecovery = added.take(FeatureLevel::RECOVERY)?;
-        let (configs, assignments): (DynamicConfigs, Assignments) = added.take(FeatureLevel::KAFKA_PARITY)?;
+        let (configs, mut assignments): (DynamicConfigs, Assignments) =
+            added.take(FeatureLevel::KAFKA_PARITY)?;
         let held = added.take(FeatureLevel::COMPACTION)?;
         let groups = added.take(FeatureLevel::SHARE_GROUPS)?;
         let cluster: ClusterConfigs = added.take(FeatureLevel::CLUSTER_CONFIGS)?;
@@ -209,7 +220,9 @@ impl State {
         let (moves, demotions): (BTreeMap<GroupId, Replicas>, _) =
             added.take_optional(FeatureLevel::MOVES)?;
         let listeners = added.take_optional(FeatureLevel::LISTENERS)?;
-        access.keys = added.take_optional(FeatureLevel::ACCESS_KEYS).filter(|_| added.rest.is_empty())?;
+        access.keys = added.take_optional(FeatureLevel::ACCESS_KEYS)?;
+        assignments.chosen = added.take_optional(FeatureLevel::ACCESS_KEYS)?;
+        let slow_disks = added.take_optional(FeatureLevel::SLOW_DISKS).filter(|_| added.rest.is_empty())?;
         access.policy = Policy::of(&cluster);
         let founders = self.founders;
         let topics = self.topics.into_iter().map(|topic| topic.restore(&founders, &cluster).map(Arc::new));
@@ -243,6 +256,7 @@ impl State {
             timeline,
             moves: moves.into_iter().collect(),
             demotions: Arc::new(demotions),
+            slow_disks: Arc::new(slow_disks),
             listeners: Arc::new(listeners),
             changed_at: self.changed_at,
         })

@@ -47,7 +47,9 @@ impl Metadata {
             Some(BrokerState::Draining) | None => Fitness::UnfitToLead,
         };
         let of_demotion = match self.demotion(broker) {
+            None if self.has_slow_disk(broker) => Fitness::UnfitToReceive,
             None => Fitness::Fit,
+            Some(Demotion::HangingDisk) => Fitness::Hanging,
             Some(Demotion::Maintenance { .. } | Demotion::SlowDisk | Demotion::ExpiredCertificate) => {
                 Fitness::UnfitToLead
             }

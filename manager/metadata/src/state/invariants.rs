@@ -72,6 +72,10 @@ impl Metadata {
             "only registered brokers are demoted",
         )?;
         rule(
+            self.slow_disks().all(|id| self.broker(id).is_some()),
+            "only registered brokers have slow disks",
+        )?;
+        rule(
             self.listeners.iter().all(|(id, listeners)| self.broker(*id).is_some() && !listeners.is_empty()),
             "only registered brokers advertise listeners",
         )?;

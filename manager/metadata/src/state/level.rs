@@ -82,6 +82,9 @@ impl FeatureLevel {
     /// Adds access keys.
     pub const ACCESS_KEYS: Self = Self::LONG_NAMES;
 
+    /// Adds the marks of slow disks, and the demotion for a hanging disk.
+    pub const SLOW_DISKS: Self = Self::LONG_NAMES;
+
     /// The highest level that this program knows.
     pub const NEWEST: Self = Self::LONG_NAMES;
 

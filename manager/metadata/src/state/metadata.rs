@@ -58,6 +58,7 @@ pub struct Metadata {
     /// The partitions that the managers are moving, with their replicas from before the move.
     pub(super) moves: RedBlackTreeMapSync<GroupId, Replicas>,
     pub(super) demotions: Arc<BTreeMap<BrokerId, Demotion>>,
+    pub(super) slow_disks: Arc<BTreeSet<BrokerId>>,
     /// No entry is empty.
     pub(super) listeners: Arc<BTreeMap<BrokerId, ListenerAddresses>>,
     pub(super) changed_at: LogIndex,
@@ -88,6 +89,7 @@ impl Default for Metadata {
             timeline: Timeline::default(),
             moves: RedBlackTreeMapSync::new_sync(),
             demotions: Arc::default(),
+            slow_disks: Arc::default(),
             listeners: Arc::default(),
             changed_at: LogIndex::ZERO,
         }

@@ -158,6 +158,7 @@ impl Metadata {
         let is_rest_unchanged = self.level == earlier.level
             && Arc::ptr_eq(&self.brokers, &earlier.brokers)
             && Arc::ptr_eq(&self.demotions, &earlier.demotions)
+            && Arc::ptr_eq(&self.slow_disks, &earlier.slow_disks)
             && Arc::ptr_eq(&self.recovery, &earlier.recovery)
             && Arc::ptr_eq(&self.held, &earlier.held)
             && Arc::ptr_eq(&self.cluster_configs, &earlier.cluster_configs)

@@ -45,14 +45,36 @@ impl Metadata {
     ) -> Result<u64, SetReplicasRefused> {
         let original = self.original_replicas(group)?;
         let is_back = target.is_permutation_of(&original);
+        let chosen = self.overridden_choice(group, &target);
         let epoch = self.set_replicas(at, group, epoch, target)?;
 
+        self.remember_choice(group, chosen);
         if is_back {
             self.moves.remove_mut(&group);
         } else if self.level >= FeatureLevel::MOVES && !self.assignments.original.contains_key(&group) {
             self.moves.insert_mut(group, original);
         }
         Ok(epoch)
+    }
+
+    /// The brokers that a user has chosen for a partition, if `target` has other brokers.
+    fn overridden_choice(&self, group: GroupId, target: &Replicas) -> Option<Replicas> {
+        if self.level < FeatureLevel::ACCESS_KEYS || !self.is_pinned(group) {
+            return None;
+        }
+
+        let chosen = self.assignments.chosen.get(&group).unwrap_or(&self.partition(group)?.replicas);
+        target.without(chosen).next().map(|_| chosen.clone())
+    }
+
+    fn remember_choice(&mut self, group: GroupId, chosen: Option<Replicas>) {
+        if self.assignments.chosen.get(&group) == chosen.as_ref() {
+            return;
+        }
+
+        let all = &mut Arc::make_mut(&mut self.assignments).chosen;
+        all.remove(&group);
+        all.extend(chosen.map(|chosen| (group, chosen)));
     }
 
     /// The replicas of a partition from before its transition, if it is in one.
@@ -71,6 +93,7 @@ impl Metadata {
 
             let assignments = Arc::make_mut(&mut self.assignments);
             assignments.pinned.remove(&group);
+            assignments.chosen.remove(&group);
             if let Some(original) = assignments.original.remove(&group) {
                 self.moves.insert_mut(group, original);
             }
@@ -101,6 +124,7 @@ impl Metadata {
         let epoch = self.set_replicas(at, group, partition.epoch, target)?;
 
         self.moves.remove_mut(&group);
+        self.remember_choice(group, None);
         if is_complete {
             self.pin(at, [group]);
         } else {
@@ -117,6 +141,7 @@ impl Metadata {
         self.check_replicas(original, Some(original), &topic.kind).map_err(SetReplicasRefused::Placement)?;
         let (topic, original) = (Topic::clone(topic), original.clone());
         Arc::make_mut(&mut self.assignments).original.remove(&group);
+        self.remember_choice(group, None);
         Ok(self.put_replicas(at, topic, id, original))
     }
 
@@ -144,6 +169,7 @@ impl Metadata {
                 let assignments = Arc::make_mut(&mut self.assignments);
                 assignments.pinned.remove(&partition.group);
                 assignments.original.remove(&partition.group);
+                assignments.chosen.remove(&partition.group);
             }
         }
     }

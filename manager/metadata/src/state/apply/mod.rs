@@ -104,6 +104,9 @@ impl Metadata {
             Command::Demote { broker, before, after } => {
                 Response::SetBrokerState(self.demote(at, broker, before, after))
             }
+            Command::MarkSlowDisk { broker, is_slow } => {
+                Response::SetBrokerState(self.mark_slow_disk(at, broker, is_slow))
+            }
             Command::AdvertiseListeners { broker, listeners } => {
                 Response::SetBrokerState(self.advertise_listeners(at, broker, listeners))
             }

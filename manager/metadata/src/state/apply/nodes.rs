@@ -125,6 +125,7 @@ impl Metadata {
         self.put_cluster_configs(at, self.cluster_configs.with_file(broker, ConfigValues::new()));
         Arc::make_mut(&mut self.brokers).remove(&broker);
         Arc::make_mut(&mut self.demotions).remove(&broker);
+        Arc::make_mut(&mut self.slow_disks).remove(&broker);
         Arc::make_mut(&mut self.listeners).remove(&broker);
         Arc::make_mut(&mut self.retired).insert(replica);
         self.stop_waiting_for(at, broker);

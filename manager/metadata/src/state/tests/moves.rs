@@ -76,6 +76,29 @@ fn a_move_becomes_a_reassignment_and_a_move_again() {
 }
 
 #[test]
+fn a_pin_remembers_the_chosen_brokers_while_the_managers_override_them() {
+    let chosen = |metadata: &Metadata| metadata.overridden_pins().next().map(|(_, chosen)| chosen.clone());
+    let epoch = |metadata: &Metadata| metadata.partition(GROUP).unwrap().epoch;
+    let mut metadata = cluster();
+    apply(&mut metadata, reassign(&[3, 2, 1]));
+
+    for (target, is_overridden) in
+        [([4, 2, 1], true), ([3, 2, 1], false), ([4, 2, 1], true), ([4, 5, 1], true)]
+    {
+        let command = set(epoch(&metadata), &target);
+        apply(&mut metadata, command);
+        assert_eq!(chosen(&metadata), is_overridden.then(|| replicas(&[3, 2, 1])), "{target:?}");
+        assert_eq!(Metadata::decode(&metadata.encode()).as_ref(), Ok(&metadata));
+    }
+
+    for command in [unpin(), reassign(&[4, 5, 1])] {
+        let mut metadata = metadata.clone();
+        apply(&mut metadata, command);
+        assert_eq!(chosen(&metadata), None);
+    }
+}
+
+#[test]
 fn a_demotion_changes_only_from_the_one_that_its_proposer_knows() {
     let demote = |before, after| Command::Demote { broker: ONE, before, after };
     let maintenance = Some(Demotion::Maintenance { until_ms: 9 });
@@ -88,6 +111,24 @@ fn a_demotion_changes_only_from_the_one_that_its_proposer_knows() {
 
     apply(&mut metadata, Command::DecommissionBroker { broker: ONE });
     assert_eq!(metadata.demotions().count(), 0);
+}
+
+#[test]
+fn the_mark_of_a_slow_disk_is_stored_until_its_broker_leaves_and_needs_level_14() {
+    let mark = Command::MarkSlowDisk { broker: ONE, is_slow: true };
+    let hang = Command::Demote { broker: ONE, before: None, after: Some(Demotion::HangingDisk) };
+    assert_eq!([mark.level(), hang.level()], [FeatureLevel::new(14); 2]);
+
+    let mut metadata = newest_cluster(1, &[mark.clone(), hang]);
+    assert!(metadata.has_slow_disk(ONE));
+    assert_eq!(Metadata::decode(&metadata.encode()).as_ref(), Ok(&metadata));
+
+    apply(&mut metadata, Command::DecommissionBroker { broker: ONE });
+    assert_eq!(metadata.slow_disks().count(), 0);
+    assert_eq!(
+        refuse(&metadata, mark),
+        Response::SetBrokerState(Err(BrokerRefused::Unknown { broker: ONE }))
+    );
 }
 
 #[test]
