@@ -53,7 +53,9 @@ const LAST_SNAPSHOTS: Duration = Duration::from_secs(12);
 /// How long a starting broker keeps its clients waiting until the metadata has the addresses of its listeners.
 const FIRST_ADVERTISEMENT: Duration = Duration::from_secs(5);
 /// How long a stopping broker may take to hand its partitions over.
-const HANDING_OVER: Duration = Duration::from_secs(5);
+const HANDING_OVER: Duration = Duration::from_secs(6);
+/// How much of that time the broker may spend waiting for running jobs and choosing the next leaders.
+const ORDERLY_HANDOVERS: Duration = Duration::from_secs(4);
 
 /// A running broker. If it is dropped without [`Broker::stop`], it closes its ports for clients, and the rest
 /// keeps running until the runtime stops. Start it on a [`task::ServerRuntime`], so that it does not outlive a task
@@ -185,7 +187,7 @@ impl Broker {
         tasks.spawn("share-partitions", backend.clone().keep_share_partitions());
         tasks.spawn("log cleaner", cleaner.clone().run());
         tasks.spawn("replication throttles", crate::replicas::throttles::run(client.clone()));
-        tasks.spawn("membership changes", members::run(client.clone()));
+        tasks.spawn("membership changes", members::run(client.clone(), backend.shares.clone()));
         tasks.spawn("reassignments", reassignments::complete(client.clone()));
         tasks.spawn("leader balance", balance::run(client.clone(), backend.shares.clone()));
         tasks.spawn("uncommitted groups", groups.clone().run());
@@ -320,8 +322,12 @@ impl Broker {
     /// Lets other brokers lead the partitions that this one leads. Takes 6 seconds at most. Call it before
     /// [`Broker::stop`] if other brokers go on: their clients then need not wait for an election.
     pub async fn hand_over(&self) {
+        let start = tokio::time::Instant::now();
+        let orderly = balance::before_shutdown(&self.client, &self.backend.shares);
+        let _ = tokio::time::timeout(ORDERLY_HANDOVERS, orderly).await;
+
         let _handovers = self.backend.shares.prepare_handover(|_| true).await;
-        let left = self.handle().hand_over(HANDING_OVER).await;
+        let left = self.handle().hand_over(HANDING_OVER.saturating_sub(start.elapsed())).await;
         if left > 0 {
             tracing::info!(left, "stop: no other broker can lead these partitions");
         }

@@ -46,6 +46,22 @@ pub fn next_change(
     Some(MembershipChange::AddLearner(Learner { replica: new, replaces }))
 }
 
+/// Lets a new replica join beside the leader's replica instead of replacing it. A replacement takes effect whenever the
+/// copy is complete, whereas the leader can choose the moment of the change that then [`removes`] its replica.
+pub fn keeping_leader(change: MembershipChange, leader: NodeId) -> MembershipChange {
+    match change {
+        MembershipChange::AddLearner(Learner { replica, replaces: Some(old) }) if old.node == leader => {
+            MembershipChange::AddLearner(Learner { replica, replaces: None })
+        }
+        other => other,
+    }
+}
+
+/// Whether the change removes the voter on this node at once.
+pub fn removes(change: &MembershipChange, node: NodeId) -> bool {
+    matches!(change, MembershipChange::RemoveVoter(voter) if voter.node == node)
+}
+
 #[cfg(test)]
 mod tests {
     use raft_core::DiskId;
@@ -62,6 +78,20 @@ mod tests {
 
     fn add(new: (u64, u128), replaces: Option<(u64, u128)>) -> Option<MembershipChange> {
         Some(MembershipChange::AddLearner(Learner { replica: replica(new), replaces: replaces.map(replica) }))
+    }
+
+    #[test]
+    fn a_leader_can_remove_its_replica_in_a_step_of_its_own() {
+        let leader = NodeId::new(1);
+        let wanted = voters(&[(2, 1), (3, 1)]);
+        let next = |present: &[_]| {
+            next_change(&voters(present).into(), &wanted, |_| true)
+                .map(|change| keeping_leader(change, leader))
+        };
+
+        assert_eq!(next(&[(1, 1), (2, 1)]), add((3, 1), None));
+        assert!(next(&[(1, 1), (2, 1), (3, 1)]).is_some_and(|change| removes(&change, leader)));
+        assert_eq!(next(&[(2, 1), (4, 1)]), add((3, 1), Some((4, 1))), "a follower is replaced");
     }
 
     #[test]

@@ -59,7 +59,7 @@ pub use deduplication::queries::DeduplicationUsage;
 pub use epochs::EpochTable;
 pub use followed::Followed;
 pub use machine::{PartitionMachine, producers_of};
-pub use membership::next_change;
+pub use membership::{keeping_leader, next_change, removes};
 pub use producers::ages::AgeProducers;
 pub use producers::aging::{Aging, ProducerPolicy};
 pub use producers::history::ProducerHistory;

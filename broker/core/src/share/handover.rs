@@ -1,8 +1,9 @@
-//! Prepares a share-partition for a planned change of its leader, so that the next leader knows every running job of a
-//! lease.
+//! Prepares a share-partition for a planned change of its leader, so that no job is interrupted: the jobs of Kafka
+//! clients end first, and the next leader knows every running job of a lease.
 
 use std::sync::Arc;
 
+use super::pause::{Necessity, Readiness};
 use super::runtime::ShareRuntime;
 
 /// While this exists, the partition delivers no records. Keep it until the transfer of the leadership has ended.
@@ -14,6 +15,17 @@ pub struct Handover {
 }
 
 impl ShareRuntime {
+    /// See [`ShareLeader::ask_handover`](super::ShareLeader::ask_handover).
+    pub fn ask_handover(&self, necessity: Necessity) -> Readiness {
+        let (was_paused, readiness) = self
+            .with(|leader, now| (leader.is_paused_for_handover(), leader.ask_handover(now.time, necessity)));
+
+        if was_paused && readiness == Readiness::Staying {
+            self.has_records.notify_waiters();
+        }
+        readiness
+    }
+
     /// Stops all deliveries, and begins to store the locks.
     pub fn begin_handover(self: &Arc<Self>) -> Handover {
         Handover { runtime: self.clone(), number: self.with(|leader, _| leader.begin_handover()) }

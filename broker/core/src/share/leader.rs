@@ -15,6 +15,7 @@ use super::ledger::{GroupLedger, Ledger, count};
 use super::letter::Archiving;
 use super::moment::Moment;
 use super::offer::Offer;
+use super::pause::{Necessity, Pauses, Readiness};
 use super::policy::SharePolicy;
 use super::queue::Queue;
 use super::scan::Purpose;
@@ -50,6 +51,8 @@ pub struct ShareLeader {
     expired_locks: BTreeMap<u64, u64>,
     /// How many transfers of the leadership are under way. No record is acquired meanwhile.
     handovers: usize,
+    /// Nor is a record acquired while a planned handover waits for running jobs.
+    pauses: Pauses,
 }
 
 /// Asks the managers for the current configs of groups. One config check covers all decisions that were due when it
@@ -100,6 +103,7 @@ impl ShareLeader {
             is_unconfirmed: false,
             expired_locks: BTreeMap::new(),
             handovers: 0,
+            pauses: Pauses::default(),
         }
     }
 
@@ -198,7 +202,7 @@ impl ShareLeader {
 
     /// Whether the group has begun, and neither its policy nor a handover stops its deliveries.
     fn delivers(&self, group: u64) -> bool {
-        self.handovers == 0 && self.begun_queue(group).is_some_and(|queue| queue.policy.local.delivers())
+        !self.is_handing_over() && self.begun_queue(group).is_some_and(|queue| queue.policy.local.delivers())
     }
 
     /// The soft state of a group whose beginning is committed.
@@ -238,6 +242,31 @@ impl ShareLeader {
         (!acquired.records.is_empty()).then_some((acquired, ticket))
     }
 
+    fn is_handing_over(&self) -> bool {
+        self.handovers > 0 || self.pauses.is_paused()
+    }
+
+    /// Whether the leader can change without interrupting the job of a Kafka client. Pauses the deliveries for that.
+    /// Ask about once a second for as long as the handover is planned: otherwise the deliveries resume.
+    pub fn ask_handover(&mut self, now: Time, necessity: Necessity) -> Readiness {
+        let running: Vec<_> = self.busy().filter_map(|(_, group)| group.queue.running_jobs(now)).collect();
+        self.pauses.ask(now, necessity, &running)
+    }
+
+    /// Whether a Kafka client runs a job that a change of the leader would interrupt.
+    pub fn has_running_jobs(&self, now: Time) -> bool {
+        self.busy().any(|(_, group)| group.queue.running_jobs(now).is_some())
+    }
+
+    /// The kind of the planned handover that running jobs hold up, if there is one. It is only for reports.
+    pub fn held_up_handover(&self, now: Time) -> Option<Necessity> {
+        self.pauses.held_up(now).filter(|_| self.has_running_jobs(now))
+    }
+
+    pub(super) fn is_paused_for_handover(&self) -> bool {
+        self.pauses.is_paused()
+    }
+
     /// Stops all deliveries, and stores the locks that the next leader should know. Returns the number to wait for.
     pub(super) fn begin_handover(&mut self) -> u64 {
         self.handovers += 1;
@@ -247,6 +276,7 @@ impl ShareLeader {
 
     pub(super) fn end_handover(&mut self) {
         self.handovers -= 1;
+        self.pauses.end();
     }
 
     /// Like [`wanted`](Self::wanted), but also for a paused group, whose scheduled records must still be counted.
@@ -281,7 +311,7 @@ impl ShareLeader {
         offer: &Offer,
         limit: AcquireLimit,
     ) -> Acquired {
-        if self.handovers > 0 || self.begun_queue(group).is_none() {
+        if self.is_handing_over() || self.begun_queue(group).is_none() {
             return Acquired::default();
         }
         self.change(group, |queue| queue.acquire(now, owner, offer, limit)).unwrap_or_default()
@@ -333,9 +363,9 @@ impl ShareLeader {
     }
 
     /// Releases the locks that have expired, and ends the delays of records that are due or before the start of the log. Returns
-    /// whether records have come due.
+    /// whether records have come due, or paused deliveries resume.
     pub fn tick(&mut self, now: Moment, log_start: Offset) -> bool {
-        let mut has_due = false;
+        let mut has_due = self.pauses.lapse(now.time);
         self.change_all(|queue| has_due |= queue.tick(now, log_start));
         has_due
     }
@@ -345,9 +375,9 @@ impl ShareLeader {
         self.busy().filter_map(|(_, group)| group.queue.next_due_ms()).min()
     }
 
-    /// When to call [`tick`](Self::tick) for locks.
+    /// When to call [`tick`](Self::tick) for locks, or for the end of a pause.
     pub fn next_deadline(&self) -> Option<Time> {
-        self.busy().filter_map(|(_, group)| group.queue.next_tick()).min()
+        self.busy().filter_map(|(_, group)| group.queue.next_tick()).chain(self.pauses.lapses_at()).min()
     }
 
     /// How many records the members of a group have locked.

@@ -49,6 +49,7 @@ mod letter;
 mod moment;
 mod offer;
 mod ordered;
+mod pause;
 mod policy;
 mod portable;
 mod queue;
@@ -72,6 +73,7 @@ pub use ledger::{DeadlinesByGroup, DropCount, DropsByGroup, GroupLedger, Ledger,
 pub use letter::{Archiving, DeadLetters, LETTER_HEADERS, LetterOrigin};
 pub use moment::Moment;
 pub use offer::{Offer, Schedule};
+pub use pause::{Necessity, Readiness};
 pub use policy::{LocalPolicy, SharePolicy};
 pub use portable::{CapturedQueue, DownloadError, QueueChanges, QueueDownload, QueueState};
 pub use queue::ARCHIVING_RANGES_MAX;

@@ -2,20 +2,25 @@
 //!
 //! Managers write which brokers should hold a partition, and which disk each broker has. The partition's leader then adds,
 //! replaces or removes one replica after another. So a broker that got a new disk receives the logs of its partitions
-//! again.
+//! again. A leader that must remove its own replica first waits for the running jobs of Kafka clients.
 
 use std::collections::BTreeMap;
+use std::sync::Arc;
 use std::time::Duration;
 
-use broker_core::partition::next_change;
+use broker_core::partition::{keeping_leader, next_change, removes};
+use broker_core::share::Necessity;
 use flotilla_ops::rounds;
 use flotilla_ops::task;
+use manager_metadata::reassign::leadership::Cause;
 use manager_metadata::{ManagerClient, Metadata};
 use raft_core::{GroupId, Membership, MembershipChange, NodeId};
 use raft_net::{NodeStatus, Outcome};
 use tokio::task::JoinSet;
 
+use super::balance::hand_over_for;
 use crate::pace::Pace;
+use crate::share::state::Shares;
 
 /// How often to compare the members with the metadata.
 const INTERVAL: Duration = Duration::from_secs(1);
@@ -25,8 +30,8 @@ const TIMEOUT: Duration = Duration::from_secs(5);
 const AT_ONCE: usize = 64;
 
 /// Compares and changes until the node stops.
-pub(crate) async fn run(client: ManagerClient) {
-    tokio::join!(expect(&client), change(&client));
+pub(crate) async fn run(client: ManagerClient, shares: Arc<Shares>) {
+    tokio::join!(expect(&client), change(&client, &shares));
 }
 
 /// Tells the node which members its partitions lack. It may lead any of them next.
@@ -43,7 +48,7 @@ async fn expect(client: &ManagerClient) {
     }
 }
 
-async fn change(client: &ManagerClient) {
+async fn change(client: &ManagerClient, shares: &Arc<Shares>) {
     let mut ticks = rounds::every(INTERVAL);
     let mut pace = Pace::default();
     let mut has_work = false;
@@ -60,13 +65,32 @@ async fn change(client: &ManagerClient) {
 
         // A broker that was away sees old metadata first. It could put back a disk that was replaced.
         let Ok(metadata) = client.read_current().await else { continue };
+        let due = client.handle().read_status(|status| due(&metadata, me, status));
+
+        // The next leader removes this broker's replica. If there is none, the removal below causes an election.
+        let leaving: Vec<_> =
+            due.iter().filter(|(_, change)| removes(change, me)).map(|(group, _)| *group).collect();
+        if !leaving.is_empty() {
+            hand_over_for(Cause::Move, client, shares, &leaving).await;
+        }
+
         let mut changes = JoinSet::new();
-        for (group, change) in client.handle().read_status(|status| due(&metadata, me, status)) {
+        for (group, change) in due {
             if changes.len() >= AT_ONCE {
                 changes.join_next().await;
             }
+
+            let needs_handover = shares.runtime(group).is_some() || has_unfit_replica(&metadata, group);
+            let change = if needs_handover { keeping_leader(change, me) } else { change };
+            let steps_down = removes(&change, me);
+            if steps_down && !shares.is_ready_for_handover(group, Necessity::Required) {
+                continue;
+            }
+
             let handle = client.handle().clone();
+            let shares = shares.clone();
             changes.spawn(task::named("membership changes", async move {
+                let _handovers = shares.prepare_handover(|leaving| steps_down && leaving == group).await;
                 match handle.change_membership(group, change.clone(), TIMEOUT).await {
                     Outcome::Done(_) => tracing::info!(%group, ?change, "members: changed"),
                     other => tracing::debug!(%group, ?change, ?other, "members: cannot change them yet"),
@@ -75,6 +99,12 @@ async fn change(client: &ManagerClient) {
         }
         while changes.join_next().await.is_some() {}
     }
+}
+
+/// Whether an election could choose an unfit broker.
+fn has_unfit_replica(metadata: &Metadata, group: GroupId) -> bool {
+    let is_unfit = |broker: &NodeId| !metadata.fitness(*broker).is_fit();
+    metadata.partition(group).is_some_and(|partition| partition.replicas.as_slice().iter().any(is_unfit))
 }
 
 /// The brokers that should hold a partition together with this one, and are no members. One that the leader cannot reach does
@@ -92,7 +122,8 @@ fn expected(metadata: &Metadata, status: &NodeStatus) -> BTreeMap<GroupId, Vec<N
 
 /// The partitions that this broker leads and whose members differ from the metadata, each with its next change.
 fn due(metadata: &Metadata, me: NodeId, status: &NodeStatus) -> Vec<(GroupId, MembershipChange)> {
-    let is_live = |node| node == me || status.live.contains(&node);
+    let is_live =
+        |node| node == me || status.live.contains(&node) && !metadata.fitness(node).counts_as_away();
     let next = |group: GroupId| {
         let present = status.memberships.get(&group)?;
         let replicas = &metadata.partition(group)?.replicas;

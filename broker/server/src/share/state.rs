@@ -5,9 +5,10 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use broker_coordinators::share::{RecentUses, ShareCoordinator};
-use broker_core::share::{Handover, ShareRuntime};
+use broker_core::share::{Handover, Necessity, Readiness, ShareRuntime};
 use flotilla_ops::metrics::MetricsText;
 use futures_util::future::join_all;
+use manager_metadata::reassign::leadership::WAITS_FOR_JOBS;
 use parking_lot::{Mutex, MutexGuard};
 use raft_core::GroupId;
 use tokio::sync::Semaphore;
@@ -52,7 +53,33 @@ impl Shares {
         let mut notices = self.setbacks.notices();
         notices.extend(self.delays.notice());
         notices.extend(self.refusals.notice());
+        notices.extend(self.handover_notices());
         notices
+    }
+
+    fn handover_notices(&self) -> impl Iterator<Item = String> {
+        let held_up =
+            |runtime: &Arc<ShareRuntime>| runtime.with(|leader, now| leader.held_up_handover(now.time));
+        let held_up: Vec<_> = self.running().iter().filter_map(held_up).collect();
+
+        let notice = move |necessity| {
+            let partitions = match held_up.iter().filter(|it| **it == necessity).count() {
+                0 => return None,
+                1 => "1 partition".to_owned(),
+                count => format!("{count} partitions"),
+            };
+            Some(match necessity {
+                Necessity::Required => format!(
+                    "{WAITS_FOR_JOBS} before it hands over {partitions}, and delivers no further jobs from there. That \
+                     takes at most one lock duration"
+                ),
+                Necessity::Optional => format!(
+                    "keeps leading {partitions} that another broker should lead, because Kafka clients run long jobs \
+                     there. It hands over when no job is running"
+                ),
+            })
+        };
+        [Necessity::Required, Necessity::Optional].into_iter().filter_map(notice)
     }
 
     pub(crate) fn add_metrics(&self, page: &mut MetricsText) {
@@ -71,6 +98,24 @@ impl Shares {
         let mut runtimes = self.runtimes();
         runtimes.retain(|_, runtime| !runtime.has_ended());
         runtimes.values().cloned().collect()
+    }
+
+    /// The runtime of a partition that a share group has used under this leader.
+    pub(crate) fn runtime(&self, group: GroupId) -> Option<Arc<ShareRuntime>> {
+        self.runtimes().get(&group).filter(|runtime| !runtime.has_ended()).cloned()
+    }
+
+    /// Whether a partition can change its leader now. If not, ask again within a few seconds: see
+    /// [`ShareRuntime::ask_handover`].
+    pub(crate) fn is_ready_for_handover(&self, group: GroupId, necessity: Necessity) -> bool {
+        self.runtime(group).is_none_or(|runtime| runtime.ask_handover(necessity) == Readiness::Ready)
+    }
+
+    /// Pauses the deliveries of all partitions for a shutdown. Returns whether all are ready for a handover.
+    pub(crate) fn wind_down(&self) -> bool {
+        let is_waiting =
+            |runtime: &&Arc<ShareRuntime>| runtime.ask_handover(Necessity::Required) != Readiness::Ready;
+        self.running().iter().filter(is_waiting).count() == 0
     }
 
     /// Stores the locks of these partitions for their next leaders. The partitions deliver no records until the result

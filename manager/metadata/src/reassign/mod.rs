@@ -5,7 +5,9 @@
 pub mod advice;
 pub mod balance;
 pub mod demotions;
+pub mod disk_health;
 pub mod factor;
+pub mod leadership;
 pub mod offsets;
 pub mod plan;
 pub mod progress;

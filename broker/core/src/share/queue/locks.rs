@@ -11,6 +11,7 @@ use crate::service::share::{AcquiredRecords, LONGEST_LOCK, LockOwner, SessionEnd
 use crate::share::keys::KeyHash;
 use crate::share::ledger::{ALL, count};
 use crate::share::moment::{Moment, later};
+use crate::share::pause::RunningJobs;
 use crate::share::settle::{Outcome, Transition};
 use crate::share::stored_locks::{LockChange, OwnDeadline, StoredLock, StoredLocks};
 
@@ -86,6 +87,18 @@ impl Queue {
     /// When [`tick`](Self::tick) must expire or store locks.
     pub(in crate::share) fn next_tick(&self) -> Option<Time> {
         self.next_deadline.into_iter().chain(self.store_at).min()
+    }
+
+    /// The jobs that Kafka clients can acknowledge only at this leader, if there are any.
+    pub(in crate::share) fn running_jobs(&self, now: Time) -> Option<RunningJobs> {
+        let is_running = |lock: &&Lock| {
+            lock.owner.is_session() && lock.standing != Standing::Inherited && now < lock.deadline
+        };
+        let running = self.locks.iter().map(|(_, lock)| lock).filter(is_running);
+        let first_deadline = running.map(|lock| lock.deadline).min()?;
+
+        let lock_duration = self.policy.lock_duration;
+        Some(RunningJobs { lock_duration, oldest: lock_duration.saturating_sub(first_deadline.since(now)) })
     }
 
     /// Starts the locks that a request has taken with this ticket, and keeps only their records. Their locks are

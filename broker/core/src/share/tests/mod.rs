@@ -3,6 +3,7 @@
 mod confirming;
 mod delays;
 mod due;
+mod handover;
 mod jobs;
 mod letters;
 mod lock_limit;
