@@ -56,6 +56,14 @@ groups:
         annotations:
           summary: "{{ $value }} partitions are under-replicated: a replica is unavailable or out of sync. Run `flotilla cluster status`."
 
+      - alert: FlotillaCopiesPaused
+        expr: max by (job) (flotilla_cluster_partitions_without_all_copies) > 0 and on (job) flotilla_cluster_copies_paused == 1
+        for: 5m
+        labels: { severity: critical }
+        annotations:
+          summary: "{{ $value }} partitions are under-replicated, and no lost replica is replaced while copies are paused. Run `flotilla cluster config reset replica.copy.rate`."
+          manual: docs/operate/resize.md#watch-and-control-moves
+
       # Catches every problem that `flotilla cluster status` reports, even if no other rule covers it.
       - alert: FlotillaStatusProblem
         expr: max by (job) (flotilla_cluster_problems) > 0

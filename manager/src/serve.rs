@@ -275,7 +275,9 @@ async fn start(config: ManagerConfig, control: Option<DevControl>) -> Result<Man
         "registration",
         join::register_manager(client.clone(), FeatureLevel::at_most(max_feature_level)),
     );
-    tasks.spawn("reports", reports::send(client.clone()));
+    let latest = reassignment.clone();
+    let decisions = move || latest.read().iter().flat_map(|report| report.reorders.recent()).collect();
+    tasks.spawn("reports", reports::send(client.clone(), decisions));
     tasks.spawn("unlisted managers", flotilla_ops::unlisted::warn_of_unlisted_managers(handle.clone()));
     tasks.spawn("registered disks", join::prefer_registered_disks(client.clone()));
     tasks.spawn("log level", join::follow_log_level(view.clone(), flotilla_ops::log_level::set_for_cluster));

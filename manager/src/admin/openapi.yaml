@@ -992,7 +992,9 @@ components:
         leads: {type: integer}
         may_stop:
           type: boolean
-          description: Whether every partition keeps an in-sync majority without the broker, and the broker can rejoin
+          description: >-
+            Whether every partition keeps an in-sync majority without the broker, no write would have to wait for a slow
+            disk, and the broker can rejoin
         disk:
           type: [object, 'null']
           description: The broker's file system. Null while the broker is unavailable
@@ -1023,7 +1025,9 @@ components:
       properties:
         partitions: {type: integer, description: The partitions that are being copied}
         remaining_bytes: {type: integer, description: Includes the partitions that wait on lost and draining brokers}
-        is_estimate: {type: boolean, description: Whether `remaining_bytes` is only an upper limit}
+        is_estimate:
+          type: boolean
+          description: Whether `remaining_bytes` is only an upper limit, or is 0 because it is not measured yet
         bytes_per_second: {type: integer}
         remaining_seconds: {type: [integer, 'null'], description: Null while the copies do not advance}
         is_paused: {type: boolean}
@@ -1034,3 +1038,4 @@ components:
         partition: {type: string, description: '`TOPIC/NUMBER`'}
         from: {type: integer}
         to: {type: integer}
+        cause: {type: string, description: 'Why the leader changes, for people'}

@@ -9,6 +9,7 @@ use std::time::Duration;
 
 use anyhow::Context;
 use flotilla_ops::{note, output, progress, table};
+use manager_metadata::reassign::leadership::WAITS_FOR_JOBS;
 use raft_core::NodeId;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
@@ -172,7 +173,7 @@ pub(crate) fn tell(managers: &Managers, request: &str) -> anyhow::Result<ExitCod
 pub(crate) fn wait_until_drained(managers: &Managers, broker: NodeId) -> anyhow::Result<ExitCode> {
     let page = format!("/v1/brokers/{broker}/draining");
     let mut all = 0;
-    let mut printed = BTreeSet::new();
+    let mut printed = Printed::default();
     let mut was_in_service = false;
     loop {
         let left: u64 = managers
@@ -199,12 +200,7 @@ pub(crate) fn wait_until_drained(managers: &Managers, broker: NodeId) -> anyhow:
         anyhow::ensure!(!(was_in_service && is_in_service), "the drain of broker {broker} was cancelled");
         was_in_service = is_in_service;
 
-        // The texts contain changing numbers, so each kind is printed once while it lasts.
-        let reasons = reasons_to_wait(status, broker);
-        for reason in reasons.iter().filter(|it| !printed.contains(&(it.kind, it.broker))) {
-            note!("{}{}", if stderr().is_terminal() { "\n" } else { "" }, reason.text);
-        }
-        printed = reasons.iter().map(|reason| (reason.kind, reason.broker)).collect();
+        printed.update(reasons_to_wait(status, broker));
         sleep(INTERVAL);
     }
 }
@@ -213,6 +209,7 @@ pub(crate) fn wait_until_drained(managers: &Managers, broker: NodeId) -> anyhow:
 pub(crate) fn wait_until_handed_over(managers: &Managers, broker: NodeId) -> anyhow::Result<ExitCode> {
     let mut fewest = u64::MAX;
     let mut idle_rounds = 0;
+    let mut printed = Printed::default();
     loop {
         let (status, _) = read_current(managers)?;
         let leads = status.brokers.iter().find(|it| it.id == broker.as_u64()).map_or(0, |it| it.leads);
@@ -221,7 +218,9 @@ pub(crate) fn wait_until_handed_over(managers: &Managers, broker: NodeId) -> any
             return Ok(ExitCode::SUCCESS);
         }
 
-        idle_rounds = if leads < fewest { 0 } else { idle_rounds + 1 };
+        let jobs = running_jobs(&status, broker);
+        idle_rounds = if leads < fewest || jobs.is_some() { 0 } else { idle_rounds + 1 };
+        printed.update(jobs.into_iter().collect());
         fewest = fewest.min(leads);
         anyhow::ensure!(
             idle_rounds < HANDOVER_ROUNDS,
@@ -242,9 +241,44 @@ pub(super) fn typed_problems(status: Status) -> Vec<Problem> {
     status.problem_details
 }
 
-/// The problems that may hold up the drain of a broker.
-fn reasons_to_wait(status: Status, broker: NodeId) -> Vec<Problem> {
-    typed_problems(status).into_iter().filter(|problem| problem.blocks_drain_of(broker)).collect()
+/// What a command waits for.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+enum Reason {
+    Problem(ProblemKind, Option<u64>),
+    PausedCopies,
+    RunningJobs,
+}
+
+/// The reasons that a waiting command has printed. Their texts contain changing numbers, so each reason is printed once
+/// while it lasts.
+#[derive(Default)]
+struct Printed(BTreeSet<Reason>);
+
+impl Printed {
+    fn update(&mut self, reasons: Vec<(Reason, String)>) {
+        for (_, text) in reasons.iter().filter(|(reason, _)| !self.0.contains(reason)) {
+            note!("{}{text}", if stderr().is_terminal() { "\n" } else { "" });
+        }
+        self.0 = reasons.into_iter().map(|(reason, _)| reason).collect();
+    }
+}
+
+/// What may hold up the drain of a broker.
+fn reasons_to_wait(status: Status, broker: NodeId) -> Vec<(Reason, String)> {
+    let is_paused = status.move_progress.is_some_and(|progress| progress.is_paused);
+    let pause = is_paused.then(|| (Reason::PausedCopies, moves::PAUSED.to_owned()));
+    let jobs = running_jobs(&status, broker);
+
+    let problems = typed_problems(status).into_iter().filter(|problem| problem.blocks_drain_of(broker));
+    problems.map(|it| (Reason::Problem(it.kind, it.broker), it.text)).chain(pause).chain(jobs).collect()
+}
+
+/// The broker's notice that its handovers wait for running jobs, if it has one.
+fn running_jobs(status: &Status, broker: NodeId) -> Option<(Reason, String)> {
+    let subject = format!("broker {broker} ");
+    let notice = status.notices.iter().find(|it| it.starts_with(&subject) && it.contains(WAITS_FOR_JOBS))?;
+
+    Some((Reason::RunningJobs, notice.clone()))
 }
 
 fn show(moved: u64, all: u64, remaining: &str) {

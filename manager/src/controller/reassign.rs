@@ -14,7 +14,7 @@ use std::time::Duration;
 use flotilla_ops::rounds;
 use manager_metadata::alerts::Alerts;
 use manager_metadata::reassign::balance::Reorder;
-use manager_metadata::reassign::demotions;
+use manager_metadata::reassign::demotions::Demotions;
 use manager_metadata::reassign::offsets::{self, Growth};
 use manager_metadata::reassign::plan::{Move, Plan};
 use manager_metadata::reassign::progress::{MoveProgress, ProgressMeter};
@@ -25,8 +25,9 @@ use raft_core::{GroupId, ReplicaId};
 use tokio::time::Instant;
 
 use crate::events::now_ms;
-use crate::status::preview;
 use crate::status::reassignments::{NextMove, ReassignmentReport};
+use crate::status::reorders::{Decision, Reorders, evened_out};
+use crate::status::{preview, reports};
 
 /// How long a broker is away before its replicas move, unless the manager is told otherwise.
 pub const DEFAULT_RESTORE_AFTER: Duration = Duration::from_secs(300);
@@ -62,7 +63,9 @@ pub(crate) async fn run(client: ManagerClient, restore_after: Duration, latest: 
 struct Reassigner {
     client: ManagerClient,
     tracker: MoveTracker,
+    demotions: Demotions,
     progress: ProgressMeter,
+    reorders: Arc<Reorders>,
     looked_at: Instant,
     /// The brokers whose drain [`Self::cancel`] has paused.
     paused_drains: BTreeSet<BrokerId>,
@@ -73,7 +76,9 @@ impl Reassigner {
         Self {
             client,
             tracker: MoveTracker::new(restore_after),
+            demotions: Demotions::default(),
             progress: ProgressMeter::default(),
+            reorders: Arc::default(),
             looked_at: Instant::now(),
             paused_drains: BTreeSet::new(),
         }
@@ -101,20 +106,27 @@ impl Reassigner {
 
         let mut alerts = Alerts::received(self.client.handle());
         alerts.retain(|broker, _| live.contains(broker));
+        self.demotions.look(&metadata, &alerts, elapsed);
         let disks = alerts.iter_mut().filter_map(|(broker, alerts)| Some((*broker, alerts.disk.take()?)));
         self.tracker.hear_disks(&metadata, disks.collect(), elapsed);
         self.tracker.hear_traffic(alerts.values().flat_map(|alerts| &alerts.traffic).copied(), elapsed);
         let progress =
             self.progress.measure(&metadata, self.tracker.disks(), self.tracker.leaving(), elapsed);
 
+        self.hear_reorders(&metadata, elapsed);
+
         let said = self.ask(self.tracker.moving().into_iter().collect()).await;
-        let leader_of = |group| self.client.handle().leader(group);
-        let is_led = |group| leader_of(group).is_some_and(|(_, node)| live.contains(&node));
+        let leader_of = |group| self.client.handle().leader(group).map(|(_, node)| node);
+        self.tracker.hear_leaders(&metadata, leader_of);
+
+        let can_lead = |node| live.contains(&node) && !metadata.fitness(node).counts_as_away();
+        let is_led = |group| leader_of(group).is_some_and(can_lead);
         for (group, to) in self.tracker.hear(&said, elapsed, is_led) {
             tracing::warn!(%group, %to, "restore: the target broker is not copying the partition: see that broker's log");
         }
         self.tracker.has_leaders(&metadata, is_led);
         let plan = self.tracker.plan(&metadata);
+        let progress = self.progress.bridge(progress, plan.moves.len());
         let report = self.report(&plan, leader, progress, &alerts);
         self.cancel(&metadata, plan.cancellations).await;
         if leader == Leader::Me {
@@ -127,6 +139,15 @@ impl Reassigner {
             self.reorder(plan.orders).await;
         }
         Some(report)
+    }
+
+    /// Learns why the leading manager has changed preferred leaders.
+    fn hear_reorders(&mut self, metadata: &Metadata, elapsed: Duration) {
+        let handle = self.client.handle();
+        let reorders = Arc::make_mut(&mut self.reorders);
+
+        reports::decisions(handle).for_each(|decision| reorders.add(decision));
+        reorders.advance(metadata, |group| Some(handle.leader(group)?.1), elapsed);
     }
 
     /// The brokers that are connected with their registered disks. One that has lost its disk holds no replica.
@@ -194,11 +215,12 @@ impl Reassigner {
         }
     }
 
-    /// Demotes the brokers that report a sickness, and ends the demotions that are over.
+    /// Marks slow disks, demotes the brokers that are sick, and ends the demotions that are over.
     async fn demote(&self, metadata: &Metadata, alerts: &BTreeMap<BrokerId, Alerts>) {
-        for (broker, demotion) in demotions::due(metadata, alerts, now_ms()) {
-            if let Err(why) = self.client.demote(broker, metadata.demotion(broker), demotion).await {
-                tracing::debug!(%broker, %why, "restore: cannot change the broker's demotion yet");
+        for command in self.demotions.due(metadata, alerts, now_ms()) {
+            if let Err(why) = self.client.change_fitness(command).await {
+                tracing::debug!(%why, "restore: cannot change a broker's fitness yet");
+                break;
             }
         }
     }
@@ -230,16 +252,19 @@ impl Reassigner {
     /// All replicas must say that they have a vote, because any of them may be the new leader.
     async fn reorder(&mut self, orders: Vec<Reorder>) {
         let settled = settled(&self.client, orders.iter().map(|order| (order.group, &order.replicas))).await;
-        for Reorder { group, epoch, replicas } in orders {
+        for Reorder { group, epoch, replicas, cause } in orders {
             if !settled.contains(&group) {
                 self.tracker.keeps_leader(group);
                 continue;
             }
             let leader = replicas.as_slice().first().copied();
             match self.client.set_replicas(group, epoch, replicas).await {
-                Ok(_) => {
+                Ok(epoch) => {
                     self.tracker.reordered(group);
-                    tracing::info!(%group, ?leader, "restore: changed the preferred leader of the partition")
+                    Arc::make_mut(&mut self.reorders).add(Decision { group, epoch, cause });
+
+                    let evens_out = evened_out(cause);
+                    tracing::info!(%group, ?leader, evens_out, "restore: changed the preferred leader of the partition")
                 }
                 Err(why) => {
                     self.tracker.keeps_leader(group);
@@ -262,6 +287,8 @@ impl Reassigner {
     ) -> ReassignmentReport {
         // The reports about a broker that has just died are still on their way.
         let missed = self.tracker.away().iter().filter(|(_, time)| **time >= CUT_OFF_AFTER);
+        // A broker whose disk hangs is away, but still reports to this manager.
+        let missed = missed.filter(|(broker, _)| !alerts.contains_key(broker));
         let witnesses = |broker: &BrokerId| {
             let reaching = alerts.iter().filter(|(_, alerts)| alerts.reached.contains(broker));
             (*broker, reaching.map(|(witness, _)| *witness).collect::<BTreeSet<_>>())
@@ -286,6 +313,7 @@ impl Reassigner {
             advice: plan.advice(self.tracker.away()),
             disks: self.tracker.disks().clone(),
             traffic: self.tracker.traffic().clone(),
+            reorders: self.reorders.clone(),
             progress,
             pinned: plan.pinned.clone(),
             cut_off: cut_off.collect(),

@@ -5,10 +5,13 @@ use std::sync::Arc;
 
 use manager_metadata::access::Access;
 use manager_metadata::config_history::{ConfigRecord, Subject};
+use manager_metadata::disks::{Disks, NEARLY_FULL};
 use manager_metadata::{Broker, BrokerState, FeatureLevel, Metadata, Topic};
 use raft_core::{GroupId, NodeId, Term};
 
 use super::Kind;
+use super::causes::Cause;
+use crate::status::reorders::Reorders;
 use crate::status::view::ClusterView;
 
 /// How many events of one sort are told one by one. More at once are counted.
@@ -28,6 +31,8 @@ pub struct Seen {
     away: BTreeSet<NodeId>,
     /// The brokers that hold no replica now: those in `away`, and those with a disk that is not registered.
     lost: BTreeSet<NodeId>,
+    disks: Arc<Disks>,
+    reorders: Arc<Reorders>,
     metadata: Arc<Metadata>,
 }
 
@@ -89,6 +94,8 @@ impl Seen {
             live,
             away: BTreeSet::new(),
             lost: lost.copied().map(NodeId::new).collect(),
+            disks: view.reassignment.as_ref().map(|it| it.disks.clone()).unwrap_or_default(),
+            reorders: view.reassignment.as_ref().map(|it| it.reorders.clone()).unwrap_or_default(),
             metadata: view.metadata.clone(),
         }
     }
@@ -289,8 +296,14 @@ impl Changes {
         self.one_by_one(Kind::Replicas, reassigned, |count| format!("{count} partitions are reassigned"));
         self.one_by_one(Kind::Replicas, cancelled, |count| format!("{count} moves are cancelled"));
         let reason = |from: NodeId| match after.metadata.broker(from) {
+            Some(_) if after.metadata.fitness(from).counts_as_away() => {
+                format!("the disk of broker {from} hangs")
+            }
             _ if after.away.contains(&from) || after.lost.contains(&from) => format!("broker {from} is lost"),
             Some(broker) if broker.state == BrokerState::Draining => format!("broker {from} is draining"),
+            _ if after.disks.exceeds(from, NEARLY_FULL) => {
+                format!("the disk of broker {from} is nearly full")
+            }
             _ => format!("broker {from} has more replicas than other brokers"),
         };
         let partitions = moves.len();
@@ -310,7 +323,7 @@ impl Changes {
             return;
         }
 
-        let mut moved = Vec::new();
+        let mut moved: BTreeMap<Option<Cause>, Vec<_>> = BTreeMap::new();
         for (group, (term, leader)) in &after.leaders {
             let last = before.leaders.get(group);
             if last == Some(&(*term, *leader)) {
@@ -320,17 +333,29 @@ impl Changes {
             let Some((topic, id)) = after.metadata.partition_of(*group) else { continue };
             self.elections.push(Election { group: *group, term: *term, leader: *leader });
             if let Some((_, last)) = last {
-                moved.push((format!("{}/{id}", topic.name), (*last, *leader)));
+                let pair = (*last, *leader);
+                let is_handover = last != leader && after.live.contains(last) && !before.away.contains(last);
+                let cause = Cause::of(&after.metadata, &after.reorders, *group, pair).filter(|_| is_handover);
+                moved.entry(cause).or_default().push((format!("{}/{id}", topic.name), pair));
             }
         }
+
+        for (cause, moved) in moved {
+            self.new_leaders(moved, cause);
+        }
+    }
+
+    fn new_leaders(&mut self, moved: Vec<(String, (NodeId, NodeId))>, cause: Option<Cause>) {
         let partitions = moved.len();
+        let why = cause.map(|cause| format!(": {cause}")).unwrap_or_default();
+
         let leaders = by_pair(moved).into_iter().map(|((last, leader), names)| {
             let last =
                 if last == leader { "re-elected".to_owned() } else { format!("previously broker {last}") };
-            format!("broker {leader} now leads {} ({last})", list(&names))
+            format!("broker {leader} now leads {} ({last}){why}", list(&names))
         });
         self.one_by_one(Kind::Leader, leaders.collect(), |_| {
-            format!("{partitions} partitions have new leaders")
+            format!("{partitions} partitions have new leaders{why}")
         });
     }
 

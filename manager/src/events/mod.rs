@@ -3,6 +3,7 @@
 //! Each manager tells what it has seen itself since it started, and keeps the last events in memory. [`changes`] derives
 //! them from two looks at the cluster, without I/O.
 
+mod causes;
 pub mod changes;
 
 use std::collections::VecDeque;

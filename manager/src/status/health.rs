@@ -33,8 +33,9 @@ impl<'a> ReplicaHealth<'a> {
         let behind = view.behind.get(&partition.group).map_or(&[][..], Vec::as_slice);
 
         let leader = view.leaders.get(&partition.group).map(|(_, node)| *node);
-        let leader =
-            leader.filter(|node| view.live.contains(node)).or_else(|| unreached_leader(view, there, voters));
+        let can_lead =
+            |node: &NodeId| view.live.contains(node) && !view.metadata.fitness(*node).counts_as_away();
+        let leader = leader.filter(can_lead).or_else(|| unreached_leader(view, there, voters));
         // A leader whose metadata has stopped does not hear of a move, so it has copied nothing.
         let has_stopped =
             |node: NodeId| view.behind.get(&GroupId::ROOT).is_some_and(|all| all.contains(&node));
@@ -106,14 +107,22 @@ impl<'a> ReplicaHealth<'a> {
         self.live >= majority && self.with_room < majority
     }
 
-    /// The brokers that it cannot do without. If a majority with room is there now, that must remain, too.
-    pub(super) fn needed(&self, full: &BTreeSet<BrokerId>) -> impl Iterator<Item = BrokerId> {
+    /// The brokers that it cannot do without. If a majority has free space now, or fast disks, that must remain so.
+    pub(super) fn needed(
+        &self,
+        full: &BTreeSet<BrokerId>,
+        slow: &BTreeSet<BrokerId>,
+    ) -> impl Iterator<Item = BrokerId> {
         let counts_room = !full.is_empty() && !self.lacks_room();
+        let has_room = move |id: &BrokerId| !(counts_room && full.contains(id));
+        let fast = self.in_sync().filter(move |id| has_room(id) && !slow.contains(id));
+        let counts_speed = !slow.is_empty() && fast.count() >= self.voters.majority();
+
         let has_majority = move |replicas: &Replicas, without: BrokerId| {
-            let good =
-                self.in_sync().chain(self.promoted.iter().copied()).filter(|id| replicas.contains(*id));
-            good.filter(|id| *id != without && !(counts_room && full.contains(id))).count()
-                >= replicas.majority()
+            let in_sync = self.in_sync().chain(self.promoted.iter().copied());
+            let remaining = in_sync.filter(|id| replicas.contains(*id) && *id != without);
+            let good = remaining.filter(|id| has_room(id) && !(counts_speed && slow.contains(id)));
+            good.count() >= replicas.majority()
         };
 
         // Only the leader knows how far the voters have changed, so both ends of a move must keep a majority.

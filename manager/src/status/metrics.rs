@@ -55,6 +55,11 @@ fn add_cluster(page: &mut MetricsText, view: &ClusterView, handle: &NodeHandle) 
         progress.remaining_seconds.unwrap_or(0),
     );
     page.gauge(
+        "flotilla_cluster_copies_paused",
+        "1 while `replica.copy.rate` is 0, so that no lost replica is replaced.",
+        u64::from(moves::is_paused(view)),
+    );
+    page.gauge(
         "flotilla_cluster_brokers_demoted",
         "Demoted brokers.",
         view.metadata.demotions().count() as u64,

@@ -12,10 +12,12 @@ pub mod lists;
 pub(crate) mod metrics;
 pub(crate) mod moves;
 mod notices;
+mod pins;
 pub mod preview;
 mod problem;
 mod problems;
 pub mod reassignments;
+pub mod reorders;
 pub(crate) mod reports;
 pub(crate) mod settling;
 mod storage;
@@ -91,12 +93,13 @@ pub struct BrokerStatus {
     pub partitions: u64,
     /// How many partitions it leads.
     pub leads: u64,
-    /// Whether every partition keeps a majority of good copies if this broker stops now, and it can rejoin.
+    /// Whether every partition keeps a majority of good copies if this broker stops now, and it can rejoin. A copy on a
+    /// full or slow disk is not good.
     pub may_stop: bool,
     /// Its disk. `None` while the broker is away, and for a broker of an earlier version.
     #[serde(default)]
     pub disk: Option<DiskUse>,
-    /// Why it is demoted: `maintenance`, `slow-disk` or `expired-certificate`.
+    /// Why it is demoted: `maintenance`, `slow-disk`, `hanging-disk` or `expired-certificate`.
     #[serde(default)]
     pub demoted: Option<String>,
 }
@@ -178,7 +181,8 @@ impl Status {
         let (up, down): (Vec<NodeId>, Vec<NodeId>) =
             view.managers.ids().partition(|id| *id == view.manager || view.live.contains(id));
         let number = |ids: Vec<NodeId>| ids.into_iter().map(NodeId::as_u64).collect();
-        let mut tallies = tallies(&partitions, &view.full);
+        let slow = storage::slow_disks(view, alerts);
+        let mut tallies = tallies(&partitions, &view.full, &slow);
         let is_copying = partitions.iter().any(|(_, _, health)| health.is_copying());
         let needy =
             || partitions.iter().map(|(_, _, health)| health).filter(|health| health.may_need_others());
@@ -196,11 +200,12 @@ impl Status {
             broker_status(view, broker, tally)
         });
         let brokers: Vec<BrokerStatus> = brokers.collect();
+        let slow_commits = storage::slow_commits(&partitions, &view.full, &slow);
         let problem_details = problems(view, alerts, &down, &brokers, &partitions);
         Self {
             problems: problem_details.iter().map(|problem| problem.text.clone()).collect(),
             problem_details,
-            notices: notices::notices(view, alerts),
+            notices: notices::notices(view, alerts).into_iter().chain(slow_commits).collect(),
             backup: BackupStatus::of(
                 view,
                 alerts,
@@ -241,6 +246,7 @@ struct Tally {
 fn tallies(
     partitions: &[(&Topic, u32, ReplicaHealth<'_>)],
     full: &BTreeSet<BrokerId>,
+    slow: &BTreeSet<BrokerId>,
 ) -> BTreeMap<BrokerId, Tally> {
     let mut tallies: BTreeMap<BrokerId, Tally> = BTreeMap::new();
     for (_, _, health) in partitions {
@@ -248,7 +254,7 @@ fn tallies(
         for broker in replicas.as_slice() {
             tallies.entry(*broker).or_default().partitions += 1;
         }
-        for broker in health.needed(full) {
+        for broker in health.needed(full, slow) {
             tallies.entry(broker).or_default().is_needed = true;
         }
         if let Some(leader) = health.leader {
@@ -286,6 +292,7 @@ fn broker_status(view: &ClusterView, broker: &Broker, tally: Tally) -> BrokerSta
             match demotion {
                 Demotion::Maintenance { .. } => "maintenance",
                 Demotion::SlowDisk => "slow-disk",
+                Demotion::HangingDisk => "hanging-disk",
                 Demotion::ExpiredCertificate => "expired-certificate",
             }
             .to_owned()

@@ -8,11 +8,12 @@ use flotilla_ops::table::count;
 use manager_metadata::disks::BALANCE_LIMIT;
 use manager_metadata::reassign::plan::{COPIES_AT_ONCE, Plan, Situation};
 use manager_metadata::reassign::progress::MoveProgress;
-use manager_metadata::{BrokerId, BrokerState, Metadata};
+use manager_metadata::{BrokerId, BrokerState, Demotion, Metadata};
 use raft_core::{GroupId, NodeId};
 use serde::{Deserialize, Serialize};
 
 use super::moves;
+use super::reorders::evened_out;
 use super::view::ClusterView;
 
 /// The next moves. The names of the fields are a contract.
@@ -40,6 +41,9 @@ pub struct PlannedMove {
     pub from: u64,
     /// The broker that gets it.
     pub to: u64,
+    /// Why the leader changes, for people. `None` for a replica.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub cause: Option<String>,
 }
 
 impl Preview {
@@ -60,7 +64,8 @@ impl Preview {
         let away: BTreeMap<BrokerId, Duration> = away.collect();
         let moving = copying(metadata, &view.behind, |broker| !away.contains_key(broker));
         let moving = &moving.into_iter().collect();
-        let leaders = view.leaders.iter().filter(|(_, (_, node))| view.live.contains(node));
+        let can_lead = |node: &NodeId| view.live.contains(node) && !metadata.fitness(*node).counts_as_away();
+        let leaders = view.leaders.iter().filter(|(_, (_, node))| can_lead(node));
         let led = &leaders.map(|(group, _)| *group).collect();
         let (none, stuck) = (&BTreeSet::new(), &BTreeMap::new());
         let plan = Situation {
@@ -79,10 +84,11 @@ impl Preview {
         .plan();
         let (replicas, leaders) = named(metadata, &plan);
         let reasons = plan.advice(&away).iter().map(ToString::to_string).collect();
-        let move_progress = reassignment.progress;
+        let move_progress = moves::progress(view);
         let mut preview = Self { replicas, leaders, copying: moving.len(), move_progress, reasons };
         preview.reasons.extend(moves::notices(view));
         preview.reasons.extend(waits_for(metadata, &away, restore_after));
+        preview.reasons.extend(unfit(metadata, &away));
         let full = view.full.iter().filter(|id| metadata.broker(**id).is_some());
         preview.reasons.extend(
             full.map(|id| format!("the disk of broker {id} is nearly full, so no replicas move to it")),
@@ -113,13 +119,12 @@ format!("the disk of broker {id} is more than {BALANCE_LIMIT} % full, so balanci
                 "leaders are rebalanced after the replicas have moved: {partitions} remaining"
             ));
         }
+
+        if self.is_empty() && metadata.brokers().any(|broker| broker.state == BrokerState::Draining) {
+            self.reasons.push("replicas are rebalanced only while no broker is draining".to_owned());
+        }
         if self.is_empty() && self.reasons.is_empty() {
-            let is_draining = metadata.brokers().any(|broker| broker.state == BrokerState::Draining);
-            let reason = match is_draining {
-                false => "replicas and leaders are spread evenly",
-                true => "replicas are rebalanced only while no broker is draining",
-            };
-            self.reasons.push(reason.to_owned());
+            self.reasons.push("replicas and leaders are spread evenly".to_owned());
         }
     }
 
@@ -138,12 +143,14 @@ fn named(metadata: &Metadata, plan: &Plan) -> (Vec<PlannedMove>, Vec<PlannedMove
         partition: name(next.group),
         from: next.from.as_u64(),
         to: next.to.as_u64(),
+        cause: None,
     });
     let leaders = plan.orders.iter().filter_map(|order| {
         Some(PlannedMove {
             partition: name(order.group),
             from: metadata.partition(order.group)?.replicas.preferred_leader().as_u64(),
             to: order.replicas.preferred_leader().as_u64(),
+            cause: Some(format!("to even out {}", evened_out(order.cause))),
         })
     });
     (replicas.collect(), leaders.collect())
@@ -166,29 +173,47 @@ pub(crate) fn copying(
     copying
 }
 
-/// The partitions of a broker that is away stay until it is lost.
+/// The partitions of a broker that is away stay until it is lost, and balancing waits for as long.
 fn waits_for(
     metadata: &Metadata,
     away: &BTreeMap<BrokerId, Duration>,
     after: Duration,
 ) -> impl Iterator<Item = String> {
-    let away = away.iter().filter(|(broker, _)| metadata.demotion(**broker).is_none());
-    away.filter(move |(_, time)| **time < after).map(move |(broker, time)| {
+    away.iter().filter_map(move |(broker, time)| {
+        let replacement = match metadata.demotion(*broker) {
+            Some(Demotion::Maintenance { .. }) => "it keeps its replicas during its maintenance".to_owned(),
+            _ if *time < after => format!("its replicas move to other brokers after {} s", after.as_secs()),
+            _ => return None,
+        };
+
+        Some(format!(
+            "broker {broker} has been unavailable for {} s: {replacement}. Balancing waits until the broker is back or \
+             replaced",
+            time.as_secs()
+        ))
+    })
+}
+
+/// The live brokers in service that balancing leaves out.
+fn unfit(metadata: &Metadata, away: &BTreeMap<BrokerId, Duration>) -> impl Iterator<Item = String> {
+    let in_service = metadata.brokers().filter(|it| it.state == BrokerState::InService).map(|it| it.id());
+
+    in_service.filter(|id| !away.contains_key(id) && !metadata.fitness(*id).is_fit()).map(|id| {
+        let state = if metadata.demotion(id).is_some() { "is demoted" } else { "has a slow disk" };
         format!(
-            "broker {broker} has been unavailable for {} s: its replicas move to other brokers after {} s",
-            time.as_secs(),
-            after.as_secs()
+            "while broker {id} {state}, balancing gives it nothing, and no leaders are swapped for traffic"
         )
     })
 }
 
 impl fmt::Display for Preview {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        for PlannedMove { partition, from, to } in &self.replicas {
+        for PlannedMove { partition, from, to, .. } in &self.replicas {
             writeln!(f, "{partition}: a replica moves from broker {from} to broker {to}")?;
         }
-        for PlannedMove { partition, from, to } in &self.leaders {
-            writeln!(f, "{partition}: leadership moves from broker {from} to broker {to}")?;
+        for PlannedMove { partition, from, to, cause } in &self.leaders {
+            let why = cause.as_ref().map(|cause| format!(", {cause}")).unwrap_or_default();
+            writeln!(f, "{partition}: leadership moves from broker {from} to broker {to}{why}")?;
         }
         if self.is_empty() {
             writeln!(f, "{} moves now.", if self.copying == 0 { "Nothing" } else { "Nothing else" })?;
@@ -201,7 +226,8 @@ impl fmt::Display for Preview {
 mod tests {
     use std::sync::Arc;
 
-    use manager_metadata::testing::{apply_all, create, register};
+    use manager_metadata::Command;
+    use manager_metadata::testing::{apply_all, create, newest_cluster, register};
 
     use super::*;
     use crate::status::reassignments::ReassignmentReport;
@@ -265,9 +291,26 @@ mod tests {
     }
 
     #[test]
+    fn balancing_waits_for_a_demoted_broker_that_is_down() {
+        for (demotion, seconds) in
+            [(Demotion::Maintenance { until_ms: i64::MAX }, 900), (Demotion::SlowDisk, 41)]
+        {
+            let demote = Command::Demote { broker: NodeId::new(3), before: None, after: Some(demotion) };
+            let metadata = newest_cluster(4, &[create("lines", 7, &[&[1, 2, 3][..]; 4]), demote]).into();
+            let away = [(3, seconds)].into();
+            let reassignment = Some(ReassignmentReport { away, after_seconds: 300, ..Default::default() });
+
+            let text = Preview::of(&ClusterView { metadata, reassignment, ..cluster_view() }).to_string();
+
+            assert!(text.starts_with("Nothing moves now.") && text.contains("Balancing waits"), "{text}");
+        }
+    }
+
+    #[test]
     fn leaders_move_without_a_copy() {
         let text = preview(3, &[], &[&[1, 2, 3], &[1, 2, 3], &[1, 3, 2]]);
         assert!(text.contains("leadership moves from broker 1"), "{text}");
+        assert!(text.contains(", to even out the number of partitions that each broker leads"), "{text}");
     }
 
     #[test]

@@ -6,7 +6,7 @@ use flotilla_ops::table;
 use manager_metadata::alerts::{Alerts, Offender};
 use manager_metadata::reassign::advice::{Advice, Obstacle};
 use manager_metadata::usage::Usage;
-use manager_metadata::{BrokerId, BrokerState, Rack, Topic};
+use manager_metadata::{BrokerId, BrokerState, FeatureLevel, Rack, Topic};
 use raft_core::{GroupId, NodeId};
 
 use super::problem::{Problem, ProblemKind as Kind};
@@ -47,7 +47,6 @@ pub(super) fn problems(
     );
     problems.extend(full_disks(view, partitions));
 
-    let is_settled = partitions.iter().all(|(_, _, health)| health.leader.is_some() && !health.is_copying());
     let mut advice: Vec<&Advice> =
         view.reassignment.iter().flat_map(|reassignment| &reassignment.advice).collect();
     for broker in brokers.iter().filter(|broker| !is_there(view, NodeId::new(broker.id))) {
@@ -55,6 +54,7 @@ pub(super) fn problems(
         let own =
             advice.extract_if(.., |it| it.broker == id && it.obstacle == Obstacle::NoBrokerToReplace).next();
         let own = own.map(Advice::without_replacement);
+        let is_settled = !may_hold_moving_replica(view, id, partitions);
         problems.push(Kind::BrokerDown.of_broker(id, broker_away(view, broker, is_settled, own.as_deref())));
     }
     problems.extend(of_managers(view, managers_down).into_iter().map(|text| Kind::Metadata.of_cluster(text)));
@@ -83,9 +83,29 @@ pub(super) fn problems(
     }
     problems.extend(super::access::problem(view.metadata.access()));
     problems.extend(view.foreign.iter().filter(|_| !brokers.is_empty()).map(foreign_node));
+
+    let slow = storage::slow_disks(view, alerts);
+    problems.extend(under_replicated(partitions, &slow, |health, id| {
+        is_there(view, *id) && !has_stopped(health, id)
+    }));
     problems
-        .extend(under_replicated(partitions, |health, id| is_there(view, *id) && !has_stopped(health, id)));
-    problems
+}
+
+/// Whether a partition that is no longer assigned to this broker may still depend on it.
+fn may_hold_moving_replica(
+    view: &ClusterView,
+    broker: BrokerId,
+    partitions: &[(&Topic, u32, ReplicaHealth<'_>)],
+) -> bool {
+    let are_moves_recorded = view.metadata.level() >= FeatureLevel::MOVES;
+
+    partitions.iter().any(|(_, _, health)| {
+        if are_moves_recorded {
+            health.voters.contains(broker) || health.may_need_others()
+        } else {
+            health.leader.is_none() || health.is_copying()
+        }
+    })
 }
 
 fn blocked_move(advice: &Advice) -> Problem {
@@ -115,20 +135,41 @@ fn foreign_node(node: &NodeId) -> Problem {
     ))
 }
 
+/// One problem for the partitions that a slow disk holds back, and one for the others.
 fn under_replicated(
     partitions: &[(&Topic, u32, ReplicaHealth<'_>)],
+    slow: &BTreeSet<BrokerId>,
     catches_up: impl Fn(&ReplicaHealth<'_>, &BrokerId) -> bool,
-) -> Option<Problem> {
-    let behind = partitions.iter().filter(|(_, _, health)| {
-        health.leader.is_some() && health.missing.iter().any(|broker| catches_up(health, broker))
-    });
-    let count = Some(behind.count()).filter(|count| *count > 0)?;
+) -> Vec<Problem> {
+    let mut disks: BTreeSet<BrokerId> = BTreeSet::new();
+    let mut behind_disks = 0;
+    let mut others = 0;
+    for (_, _, health) in partitions.iter().filter(|(_, _, health)| health.leader.is_some()) {
+        let behind = health.missing.iter().copied().filter(|broker| catches_up(health, broker));
+        let (on_slow, on_fast): (Vec<_>, Vec<_>) = behind.partition(|broker| slow.contains(broker));
 
-    Some(Kind::UnderReplicated.of_cluster(format!(
-        "{} under-replicated: wait for the replicas to catch up. If this persists, check the logs and the network of \
-         the brokers that are out of sync. To find them, run: flotilla cluster partitions --problems",
-        partitions_are(count)
-    )))
+        behind_disks += usize::from(!on_slow.is_empty());
+        others += usize::from(!on_fast.is_empty());
+        disks.extend(on_slow);
+    }
+
+    let mut texts = Vec::new();
+    if behind_disks > 0 {
+        texts.push(format!(
+            "{} under-replicated, because the disk of broker {} is slow or hangs: check the disk, and the limits of \
+             its volume",
+            partitions_are(behind_disks),
+            either(&disks)
+        ));
+    }
+    if others > 0 {
+        texts.push(format!(
+            "{} under-replicated: wait for the replicas to catch up. If this persists, check the logs and the network \
+             of the brokers that are out of sync. To find them, run: flotilla cluster partitions --problems",
+            partitions_are(others)
+        ));
+    }
+    texts.into_iter().map(|text| Kind::UnderReplicated.of_cluster(text)).collect()
 }
 
 fn full_disks(view: &ClusterView, partitions: &[(&Topic, u32, ReplicaHealth<'_>)]) -> Vec<Problem> {
@@ -272,6 +313,15 @@ fn without_leader(
         *stopped.entry(away.copied().collect()).or_default() += 1;
     }
     for (away, count) in stopped {
+        if away.iter().all(|broker| has_hanging_disk(view, *broker)) {
+            problems.push(format!(
+                "{} no majority of replicas available, so writes are rejected: repair the hanging disk of broker {}",
+                partitions_have(count),
+                either(&away)
+            ));
+            continue;
+        }
+
         problems.push(format!(
             "{} no majority of replicas available, so writes are rejected: restart broker {}. If most of the replicas' disks \
              are permanently lost, see: flotilla log recover --help. If the brokers are running, check their network \
@@ -308,6 +358,11 @@ fn without_leader(
     problems
 }
 
+/// Whether a broker counts as away only because of its disk.
+fn has_hanging_disk(view: &ClusterView, broker: BrokerId) -> bool {
+    view.live.contains(&broker) && view.metadata.fitness(broker).counts_as_away()
+}
+
 fn disk_full(view: &ClusterView, node: NodeId) -> String {
     if view.managers.contains(node) {
         return format!("the disk of manager {node} is nearly full: free some space");
@@ -318,13 +373,20 @@ fn disk_full(view: &ClusterView, node: NodeId) -> String {
     )
 }
 
-/// `is_settled` says that no partition can be on its way from one broker to another.
+/// `is_settled` says that no partition can be on its way from this broker to another.
 /// `advice` is the rest of the sentence in which the managers say that its partitions cannot move.
 fn broker_away(view: &ClusterView, broker: &BrokerStatus, is_settled: bool, advice: Option<&str>) -> String {
     let since = broker.away_seconds.map_or(String::new(), |seconds| format!(" (for {seconds} s)"));
     let id = broker.id;
     let is_cut_off = view.reassignment.as_ref().is_some_and(|it| it.cut_off.contains_key(&NodeId::new(id)));
     match broker.partitions {
+        _ if has_hanging_disk(view, NodeId::new(id)) => {
+            let advice = advice.unwrap_or(
+                ". Like a broker that is down, it loses its replicas after `restore-after`: repair the disk, or see: \
+                 flotilla cluster replace --help",
+            );
+            format!("broker {id} is unavailable{since} because its disk hangs{advice}")
+        }
         // The controller notices a new connection only in its next round.
         _ if view.live.contains(&NodeId::new(id))
             && broker.away_seconds.is_some_and(|seconds| seconds < 2) =>
@@ -415,7 +477,7 @@ fn of_managers(view: &ClusterView, managers_down: &[NodeId]) -> Vec<String> {
 }
 
 /// For example `2 or 3`.
-fn either<'a>(nodes: impl IntoIterator<Item = &'a NodeId>) -> String {
+pub(super) fn either<'a>(nodes: impl IntoIterator<Item = &'a NodeId>) -> String {
     nodes.into_iter().map(NodeId::to_string).collect::<Vec<_>>().join(" or ")
 }
 

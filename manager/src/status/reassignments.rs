@@ -10,6 +10,8 @@ use manager_metadata::reassign::traffic::Traffic;
 use manager_metadata::{BrokerId, TopicName};
 use serde::Serialize;
 
+use super::reorders::Reorders;
+
 /// What a manager sees of lost and draining brokers, and what the leading one does about them.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize)]
 pub struct ReassignmentReport {
@@ -29,6 +31,9 @@ pub struct ReassignmentReport {
     /// The traffic of the busiest partitions.
     #[serde(skip)]
     pub traffic: Arc<Traffic>,
+    /// Why partitions have got other preferred leaders.
+    #[serde(skip)]
+    pub reorders: Arc<Reorders>,
     /// `None` while no partition moves.
     #[serde(skip)]
     pub progress: Option<MoveProgress>,

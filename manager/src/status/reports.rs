@@ -1,4 +1,5 @@
-//! What a manager tells the others about itself: whom it is connected to, and its alerts.
+//! What a manager tells the others about itself: whom it is connected to, its alerts, and why it has changed
+//! preferred leaders.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -11,6 +12,7 @@ use raft_core::{GroupId, NodeId};
 use raft_net::NodeHandle;
 use serde::{Deserialize, Serialize};
 
+use super::reorders::Decision;
 use super::view::ClusterView;
 
 pub(crate) const REPORT_EVERY: Duration = Duration::from_millis(500);
@@ -19,6 +21,9 @@ pub(crate) const REPORT_EVERY: Duration = Duration::from_millis(500);
 #[derive(Serialize, Deserialize)]
 pub(crate) struct Report {
     pub(crate) connected: BTreeSet<NodeId>,
+    /// Only the leading manager lists its recent decisions.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    decisions: Vec<Decision>,
     #[serde(flatten)]
     alerts: Alerts,
 }
@@ -28,6 +33,16 @@ pub(crate) fn all(handle: &NodeHandle) -> BTreeMap<NodeId, Alerts> {
     let mut all = Alerts::received(handle);
     all.insert(handle.id(), own(handle));
     all
+}
+
+/// The decisions that the other managers have reported lately.
+pub(crate) fn decisions(handle: &NodeHandle) -> impl Iterator<Item = Decision> {
+    let managers = voters(handle);
+    let reports = handle.peer_reports().into_iter().filter(move |(node, _)| managers.contains(node));
+
+    reports
+        .filter_map(|(_, report)| serde_json::from_slice::<Report>(&report).ok())
+        .flat_map(|it| it.decisions)
 }
 
 fn own(handle: &NodeHandle) -> Alerts {
@@ -53,15 +68,19 @@ pub(super) fn has_refused_certificate(
     nodes.any(|node| alerts.get(&node).is_some_and(|alerts| alerts.has_refused_certificate))
 }
 
-/// Reports whenever this manager has alerts or no vote, as long as it is polled.
-pub(crate) async fn send(client: ManagerClient) {
+/// Reports whenever this manager has alerts, `recent` decisions or no vote, as long as it is polled.
+pub(crate) async fn send(client: ManagerClient, recent: impl Fn() -> Vec<Decision>) {
     let (handle, mut ticks) = (client.handle(), rounds::every(REPORT_EVERY));
     loop {
         ticks.tick().await;
         let alerts = own(handle);
-        let has_news = alerts != Alerts::default() || !voters(handle).contains(&handle.id());
+        let leads = handle.status(GroupId::ROOT).is_some_and(|root| root.serving);
+        let decisions = if leads { recent() } else { Vec::new() };
+
+        let has_news =
+            alerts != Alerts::default() || !decisions.is_empty() || !voters(handle).contains(&handle.id());
         if has_news && client.view().current().level() >= FeatureLevel::KAFKA_PARITY {
-            let report = Report { connected: handle.live().into_iter().collect(), alerts };
+            let report = Report { connected: handle.live().into_iter().collect(), decisions, alerts };
             handle.report_to_founders(serde_json::to_vec(&report).unwrap_or_default().into()).await;
         }
     }

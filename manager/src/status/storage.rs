@@ -1,13 +1,15 @@
-//! What the status says about disks that fill up, and about damage in a partition's only replica.
+//! What the status says about disks that fill up or are slow, and about damage in a partition's only replica.
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use flotilla_ops::input::units::show_size;
 use manager_metadata::alerts::Alerts;
 use manager_metadata::disks::{COPY_LIMIT, Disks, NEARLY_FULL};
-use manager_metadata::{BrokerId, BrokerState, Metadata};
+use manager_metadata::{BrokerId, BrokerState, Demotion, Metadata, Topic};
 
+use super::ReplicaHealth;
 use super::problem::{Problem, ProblemKind};
+use super::problems::either;
 use super::view::ClusterView;
 
 /// The disks that are nearly full, or will be after a user's reassignments, and harmless damage.
@@ -30,6 +32,40 @@ pub(super) fn notices(view: &ClusterView, alerts: &BTreeMap<BrokerId, Alerts>) -
         }
     }
     notices
+}
+
+/// The connected brokers whose disks are slow or hang.
+pub(super) fn slow_disks(view: &ClusterView, alerts: &BTreeMap<BrokerId, Alerts>) -> BTreeSet<BrokerId> {
+    let is_slow = |broker: &BrokerId| {
+        alerts.get(broker).is_some_and(|alerts| alerts.has_slow_disk || alerts.has_hanging_disk)
+            || view.metadata.has_slow_disk(*broker)
+            || matches!(view.metadata.demotion(*broker), Some(Demotion::SlowDisk | Demotion::HangingDisk))
+    };
+    view.live.iter().copied().filter(is_slow).collect()
+}
+
+/// Explains why brokers may not stop, if only slow disks are the reason.
+pub(super) fn slow_commits(
+    partitions: &[(&Topic, u32, ReplicaHealth<'_>)],
+    full: &BTreeSet<BrokerId>,
+    slow: &BTreeSet<BrokerId>,
+) -> Option<String> {
+    if slow.is_empty() {
+        return None;
+    }
+
+    let needed = |slow: &BTreeSet<BrokerId>| -> BTreeSet<BrokerId> {
+        partitions.iter().flat_map(|(_, _, health)| health.needed(full, slow)).collect()
+    };
+    let for_speed = &needed(slow) - &needed(&BTreeSet::new());
+
+    (!for_speed.is_empty()).then(|| {
+        format!(
+            "do not stop broker {} now, because writes would then wait for the slow disk of broker {}",
+            either(&for_speed),
+            either(slow)
+        )
+    })
 }
 
 fn oversized_reassignments(metadata: &Metadata, disks: &Disks) -> Vec<String> {

@@ -16,6 +16,21 @@ tests:
           - { labels: '{alertname="FlotillaCertificateExpiring", instance="c"}', value: 1 }
           - { labels: '{alertname="FlotillaCertificateAboutToExpire", instance="c"}', value: 1 }
 
+  - name: a pause of the copies with and without missing replicas, and missing replicas without a pause
+    interval: 1m
+    input_series:
+      - { series: 'flotilla_cluster_copies_paused{job="both"}', values: 1x10 }
+      - { series: 'flotilla_cluster_partitions_without_all_copies{job="both"}', values: 4x10 }
+      - { series: 'flotilla_cluster_copies_paused{job="paused"}', values: 1x10 }
+      - { series: 'flotilla_cluster_partitions_without_all_copies{job="paused"}', values: 0x10 }
+      - { series: 'flotilla_cluster_copies_paused{job="missing"}', values: 0x10 }
+      - { series: 'flotilla_cluster_partitions_without_all_copies{job="missing"}', values: 4x10 }
+    promql_expr_test:
+      - expr: count by (alertname, job) (ALERTS{alertstate="firing"})
+        eval_time: 10m
+        exp_samples:
+          - { labels: '{alertname="FlotillaCopiesPaused", job="both"}', value: 1 }
+
   - name: a storm of elections in one of two clusters, which ends
     interval: 1m
     input_series:

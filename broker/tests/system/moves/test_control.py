@@ -32,7 +32,9 @@ def wait_copying(nodes, count):
 def test_a_drain_is_a_notice_with_progress_and_the_old_replicas_count(start_nodes):
     nodes = start_nodes(4)
     partitions = paused_topic(nodes)
+    nodes.wait_notice("all copies are paused")
     drain = nodes.spawn("drain", "cluster", "drain", 4)
+    until("the drain says why it waits", lambda: "replica.copy.rate is 0" in drain.log_since(), WITHIN)
 
     wait_copying(nodes, 3)
     status = nodes.wait_status("broker 4 leads nothing", lambda it: not (broker_of(it, 4)["leads"] or it["problems"]))
@@ -44,6 +46,7 @@ def test_a_drain_is_a_notice_with_progress_and_the_old_replicas_count(start_node
     metrics = http_get(f"{nodes[status['leader'] - 100].url('manager-http')}/metrics", WITHIN)[1]
     assert "flotilla_cluster_partitions_without_all_copies 0\n" in metrics
     assert "flotilla_cluster_move_remaining_bytes 31" in metrics
+    assert "flotilla_cluster_copies_paused 1\n" in metrics
 
     for node in nodes.running():
         admin = AdminClient({"bootstrap.servers": nodes[node].bootstrap})
@@ -59,6 +62,7 @@ def test_a_drain_is_a_notice_with_progress_and_the_old_replicas_count(start_node
     until("the drain ends", lambda: not drain.alive, WITHIN)
     assert drain.child.returncode == 0
     nodes.wait_status("the notice ends", lambda status: is_emptied(status, 4))
+    assert "(previously broker 4): broker 4 is draining" in nodes.run("cluster", "events").stdout
 
     nodes[4].stop()
     assert [partition.missing() for partition in partitions] == [[]] * PARTITIONS

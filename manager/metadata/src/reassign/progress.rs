@@ -12,6 +12,8 @@ use crate::state::{BrokerId, Metadata};
 
 /// The rate is the mean over so many rounds.
 const ROUNDS: usize = 15;
+/// For so many rounds after a move has ended, the planned moves count as moving.
+const BRIDGED_ROUNDS: u8 = 3;
 
 /// The progress of all moves and reassignments. The names of the fields are a contract.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -21,6 +23,7 @@ pub struct MoveProgress {
     /// What their copies lack, and what still waits on lost and draining brokers.
     pub remaining_bytes: u64,
     /// Whether that is only an upper limit, because a broker reports the sizes of only its 200 largest replicas.
+    /// With no remaining bytes, it means that the size is not measured yet.
     pub is_estimate: bool,
     /// How fast the remaining bytes have shrunk lately.
     pub bytes_per_second: u64,
@@ -37,6 +40,8 @@ pub struct ProgressMeter {
     missing: BTreeMap<(GroupId, BrokerId), u64>,
     /// The gain and the length of the last rounds.
     rounds: VecDeque<(i128, Duration)>,
+    /// For how many more rounds [`Self::bridge`] fills a gap.
+    bridged_rounds: u8,
 }
 
 impl ProgressMeter {
@@ -75,6 +80,22 @@ impl ProgressMeter {
         let seconds = progress.remaining_bytes.checked_div(progress.bytes_per_second);
         progress.remaining_seconds = seconds.filter(|_| !progress.is_paused);
         Some(progress)
+    }
+
+    /// Fills the gap between the end of some moves and the start of the `planned` ones, in which a script would take
+    /// all moves for complete. Call this once in each round.
+    pub fn bridge(&mut self, measured: Option<MoveProgress>, planned: usize) -> Option<MoveProgress> {
+        if measured.is_some() {
+            self.bridged_rounds = BRIDGED_ROUNDS;
+            return measured;
+        }
+
+        self.bridged_rounds = self.bridged_rounds.checked_sub(1)?;
+        (planned > 0).then(|| MoveProgress {
+            partitions: planned,
+            is_estimate: true,
+            ..MoveProgress::default()
+        })
     }
 
     /// Ends a round in which the copies lack these bytes.
@@ -122,6 +143,19 @@ mod tests {
     use crate::disks::DiskReport;
     use crate::state::Command;
     use crate::testing::{create, newest_cluster, replicas};
+
+    #[test]
+    fn the_gap_before_the_next_moves_has_a_progress_unless_they_never_begin() {
+        let mut meter = ProgressMeter::default();
+        assert_eq!(meter.bridge(None, 8), None);
+
+        meter.bridge(Some(MoveProgress::default()), 8);
+        let bridged = [8; 4].map(|planned| meter.bridge(None, planned).map(|it| it.partitions));
+        assert_eq!(bridged, [Some(8), Some(8), Some(8), None]);
+
+        meter.bridge(Some(MoveProgress::default()), 0);
+        assert_eq!(meter.bridge(None, 0), None);
+    }
 
     #[test]
     fn the_remaining_bytes_include_the_partitions_that_wait_for_their_turn() {

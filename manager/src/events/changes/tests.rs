@@ -1,10 +1,12 @@
 //! What two looks at a cluster of three managers and some brokers tell.
 
-use manager_metadata::Command;
-use manager_metadata::testing::{apply_all, create, delete, disk, register, replicas};
+use manager_metadata::reassign::balance::Imbalance;
+use manager_metadata::testing::{apply_all, create, delete, disk, newest_cluster, register, replicas};
+use manager_metadata::{Command, Demotion};
 
 use super::*;
 use crate::status::reassignments::ReassignmentReport;
+use crate::status::reorders::Decision;
 use crate::status::view::tests::cluster_view;
 
 fn node(id: u64) -> NodeId {
@@ -49,6 +51,39 @@ fn a_broker_leaves_and_its_partitions_get_another_leader() {
         ["broker 1 is unavailable", "broker 2 now leads lines/0 (previously broker 1)"]
     );
     assert_eq!(said(&after, &before)[0], "broker 1 is back");
+}
+
+#[test]
+fn each_planned_change_of_a_leader_has_its_cause() {
+    let set = |brokers| Command::SetReplicas { group: group(1), epoch: 0, replicas: replicas(brokers) };
+    let drain = Command::SetBrokerState { broker: node(1), state: BrokerState::Draining };
+    let demote = Command::Demote { broker: node(1), before: None, after: Some(Demotion::SlowDisk) };
+    let counts = ": the managers even out the number of partitions that each broker leads";
+
+    for (command, imbalance, expected) in [
+        (drain, None, ": broker 1 is draining"),
+        (demote, None, ": broker 1 is demoted because its disk is slow"),
+        (set(&[2, 1, 3]), Some(Imbalance::Traffic), ": the managers even out the traffic of the brokers"),
+        (set(&[2, 1, 3]), Some(Imbalance::Counts), counts),
+        (set(&[2, 1, 3]), None, ": the leadership returns to the preferred leader"),
+        (set(&[4, 2, 3]), None, ": the previous leader's replica moves to another broker"),
+        (set(&[1, 3, 2]), None, ""),
+    ] {
+        let mut reorders = Reorders::default();
+        imbalance.into_iter().for_each(|cause| reorders.add(Decision { group: group(1), epoch: 1, cause }));
+        let before = ClusterView {
+            metadata: newest_cluster(4, &[create("lines", 7, &[&[1, 2, 3]]), command]).into(),
+            reassignment: Some(ReassignmentReport { reorders: reorders.into(), ..Default::default() }),
+            ..cluster(&[])
+        };
+        let mut after = before.clone();
+        after.leaders.insert(group(1), (Term::new(3), node(2)));
+
+        assert_eq!(
+            said(&before, &after),
+            [format!("broker 2 now leads lines/0 (previously broker 1){expected}")]
+        );
+    }
 }
 
 #[test]

@@ -1,0 +1,87 @@
+//! What the status and the dry run say about pinned partitions.
+
+use std::collections::BTreeSet;
+
+use flotilla_ops::table::count;
+use manager_metadata::{BrokerId, Metadata, Partition, Replicas, Topic, TopicName};
+
+use super::notices::names;
+use super::view::ClusterView;
+
+/// How many pinned topics a text names.
+const MAX_PINNED: usize = 20;
+
+pub(super) fn notices(view: &ClusterView) -> impl Iterator<Item = String> {
+    let in_one_rack = topics_sharing_racks(view);
+    let notices = [shared_racks(&in_one_rack), overridden(&view.metadata), unbalanced(view, &in_one_rack)];
+
+    notices.into_iter().flatten()
+}
+
+/// The topics with a pinned partition that a fit broker could spread over more racks.
+fn topics_sharing_racks(view: &ClusterView) -> Vec<&Topic> {
+    let metadata = &*view.metadata;
+    let racks = metadata.racks();
+    let is_target = |broker: &BrokerId| metadata.fitness(*broker).is_fit() && !view.full.contains(broker);
+    let targets: Vec<BrokerId> = view.live.iter().copied().filter(is_target).collect();
+
+    let could_separate = |replicas: &[BrokerId]| {
+        let neighbours = |broker: &BrokerId| racks.count(racks.of(*broker), replicas.iter().copied());
+        let most = replicas.iter().map(neighbours).max().unwrap_or(0);
+        most > 1 && targets.iter().any(|to| !replicas.contains(to) && neighbours(to) + 1 < most)
+    };
+    let is_exposed = |partition: &Partition| {
+        metadata.is_pinned(partition.group) && could_separate(partition.replicas.as_slice())
+    };
+
+    metadata.topics().map(|topic| &**topic).filter(|topic| topic.partitions.iter().any(is_exposed)).collect()
+}
+
+fn shared_racks(topics: &[&Topic]) -> Option<String> {
+    Some(format!(
+        "these topics have a pinned partition with several replicas in one rack, so the loss of that rack can make the \
+         partition unavailable: {}. To let the managers move a replica to another rack: flotilla topic alter NAME \
+         --unpin",
+        names(topics.iter().copied(), MAX_PINNED)?
+    ))
+}
+
+/// The pins that hold brokers which their users never chose.
+fn overridden(metadata: &Metadata) -> Option<String> {
+    let mut pins = metadata.overridden_pins();
+    let (group, chosen) = pins.next()?;
+    let (topic, id) = metadata.partition_of(group)?;
+    let others = match pins.count() {
+        0 => String::new(),
+        others => format!(", and replicas of {}", count(others, "other pinned partition")),
+    };
+
+    Some(format!(
+        "the managers have replaced a replica of {}/{id}{others}. {0}/{id} is pinned to brokers {}, although you chose \
+         brokers {}. To keep or change the brokers, reassign the partition. To let the managers choose: flotilla topic \
+         alter {0} --unpin",
+        topic.name,
+        list(&metadata.partition(group)?.replicas),
+        list(chosen)
+    ))
+}
+
+/// The topics whose pins prevent a move, without those that have a more urgent notice.
+fn unbalanced(view: &ClusterView, in_one_rack: &[&Topic]) -> Option<String> {
+    let reported: BTreeSet<&TopicName> = in_one_rack.iter().map(|topic| &topic.name).collect();
+    let pinned = view.reassignment.iter().flat_map(|reassignment| &reassignment.pinned);
+    let topics = pinned.filter(|name| !reported.contains(name));
+    let topics = topics.filter_map(|name| view.metadata.topic(name.as_str())).map(|topic| &**topic);
+
+    Some(format!(
+        "these topics are not balanced, because their partitions are pinned to brokers: {}. To let the managers move \
+         them: flotilla topic alter NAME --unpin",
+        names(topics, MAX_PINNED)?
+    ))
+}
+
+/// For example `[1, 2, 3]`.
+fn list(replicas: &Replicas) -> String {
+    let brokers: Vec<String> = replicas.as_slice().iter().map(ToString::to_string).collect();
+    format!("[{}]", brokers.join(", "))
+}
