@@ -67,7 +67,25 @@ def test_a_broker_with_a_slow_disk_is_named_and_leads_nothing_until_the_disk_is_
     nodes.wait_status("broker 3 leads nothing", after_writes(lambda broker: broker["leads"] == 0))
     is_back = after_writes(lambda broker: broker["leads"] == 1 and not broker["demoted"])
     nodes.wait_status("broker 3 leads again", is_back, 2 * WITHIN)
-    assert nodes.run("cluster", "events").stdout.count("broker 3 is demoted because its disk is slow") == 1
+    assert nodes.run("cluster", "events").stdout.count("broker 3 is no longer demoted") == 1
+
+
+@pytest.mark.long
+@pytest.mark.needs("cc")
+def test_a_hanging_disk_is_named_and_its_replicas_are_replaced(start_nodes):
+    nodes = start_nodes(4, restore_after=5)
+    partitions = create_topic(nodes, "orders", 4, 3)
+    hang = restart_on_switchable_disk(nodes[4], sync_ms=600_000)
+    nodes.wait_healthy()
+
+    hang.touch()
+    # Every broker syncs a change of the metadata.
+    nodes.run("cluster", "demote", 1, "--for", "1s", check=False)
+    nodes.wait_status("broker 4 is demoted", lambda status: broker_of(status, 4)["demoted"] == "hanging-disk")
+    nodes.wait_problem("broker 4 has a disk that hangs")
+
+    nodes.wait_status("broker 4 is replaced", lambda status: broker_of(status, 4)["partitions"] == 0)
+    assert [partition.write(b"x") for partition in partitions] == [0] * 4
 
 
 def test_a_broker_whose_certificate_has_expired_hands_over(stage, start_nodes):
