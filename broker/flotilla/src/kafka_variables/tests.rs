@@ -60,7 +60,7 @@ fn the_usual_listeners_become_kafka_and_outside() {
 fn the_http_port_is_open_to_other_containers_if_a_kafka_port_is() {
     for (text, file, expected) in [
         ("", "", "0.0.0.0:8001"),
-        ("KAFKA_LISTENERS=PLAINTEXT://kafka:9", "", "0.0.0.0:8001"),
+        ("KAFKA_LISTENERS=PLAINTEXT://192.0.2.1:9", "", "0.0.0.0:8001"),
         ("KAFKA_LISTENERS=PLAINTEXT://127.0.0.1:9", "", "null"),
         ("", "bind = '127.0.0.1'", "null"),
         ("", "http = '127.0.0.1:9'", "127.0.0.1:9"),
