@@ -30,3 +30,6 @@ def test_three_busy_partitions_of_one_broker_get_three_leaders(start_nodes):
 
     until("each broker leads one busy partition", are_spread, 300, every=0.5)
     assert not nodes.status()["move_progress"]
+
+    cause = "the managers even out the traffic of the brokers"
+    until("the events name the traffic", lambda: cause in nodes.run("cluster", "events").stdout, 30)
