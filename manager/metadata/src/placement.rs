@@ -12,7 +12,8 @@
 //! The seed decides between equal brokers. So the partitions of one broker have their other replicas on many brokers,
 //! not always on the same two.
 //!
-//! A broker with a nearly full disk gets a replica only if the racks or the number of brokers leave no other choice.
+//! A broker that is not [fit](Fitness), or has a nearly full disk, gets a replica only if the racks or the number of
+//! brokers leave no other choice. It is a preferred leader only if no other replica of the partition is better.
 //! [`crate::reassign`] moves existing replicas.
 
 use std::collections::{BTreeSet, VecDeque};
@@ -23,7 +24,9 @@ use crate::state::configs::cluster::limits;
 use crate::state::hosts::HostNumber;
 use crate::state::racks::RackNumber;
 pub use crate::state::topic_index::Load;
-use crate::state::{BrokerId, BrokerState, MAX_REPLICAS, Metadata, Partition, Replicas, ReplicasError};
+use crate::state::{
+    BrokerId, BrokerState, Fitness, MAX_REPLICAS, Metadata, Partition, Replicas, ReplicasError,
+};
 
 /// The default of `max.replicas.per.broker`. Lost copies are restored beyond it.
 pub const MAX_REPLICAS_PER_BROKER: u64 = 12_000;
@@ -64,10 +67,19 @@ pub struct Candidate {
     pub rack: Option<RackNumber>,
     /// Its host, if it shares that with other brokers.
     pub host: Option<HostNumber>,
-    /// Whether it is up. A broker that is down gets its copy when it returns.
+    /// Whether it is up, and its disk does not hang. Any other broker gets its copy when it returns.
     pub is_live: bool,
     /// Whether its disk is [nearly full](crate::disks::NEARLY_FULL).
     pub is_nearly_full: bool,
+    /// See [`Metadata::fitness`].
+    pub fitness: Fitness,
+}
+
+impl Candidate {
+    /// What speaks against giving this broker more work. The least is best.
+    pub(crate) fn drawbacks(&self) -> (Fitness, bool) {
+        (self.fitness, self.is_nearly_full)
+    }
 }
 
 /// Why the replicas could not be placed.
@@ -193,12 +205,13 @@ pub fn place_beside(
         held.iter_mut().for_each(|count| count.in_topic = count.in_total);
         sets = place_replicas(partitions, replicas, &brokers, held, seed);
     }
-    if check_room(&sets, &brokers).is_err() && brokers.iter().any(|it| it.host.is_some() || it.is_nearly_full)
-    {
-        // Separate hosts and emptier disks are only preferences, so no topic is refused for them.
+    let is_avoided = |it: &Candidate| it.host.is_some() || it.is_nearly_full || !it.fitness.is_fit();
+    if check_room(&sets, &brokers).is_err() && brokers.iter().any(is_avoided) {
+        // Separate hosts, emptier disks and fit brokers are only preferences, so no topic is refused for them.
         for broker in &mut brokers {
             broker.host = None;
             broker.is_nearly_full = false;
+            broker.fitness = Fitness::Fit;
         }
         return place_beside(existing, partitions, replicas, &brokers, seed);
     }
@@ -221,7 +234,7 @@ fn place_replicas(
         let mut set: Vec<usize> = Vec::with_capacity(replicas);
         for _ in 0..replicas {
             let rank = |&broker: &usize| {
-                let Candidate { rack, host, is_live, is_nearly_full, .. } = brokers[broker];
+                let Candidate { rack, host, is_live, .. } = brokers[broker];
                 let in_rack =
                     set.iter().filter(|&&other| rack.is_some() && brokers[other].rack == rack).count();
                 let on_host =
@@ -229,7 +242,7 @@ fn place_replicas(
                 (
                     !is_live,
                     in_rack,
-                    is_nearly_full,
+                    brokers[broker].drawbacks(),
                     on_host,
                     held[broker],
                     mix(seed, partition, broker as u64),
@@ -298,8 +311,7 @@ impl<'a> Leaders<'a> {
         let mut led = vec![Vec::new(); load.len()];
         for (partition, set) in sets.iter_mut().enumerate() {
             let live = (0..set.len()).filter(|&place| brokers[set[place]].is_live);
-            if let Some(place) =
-                live.min_by_key(|&place| (brokers[set[place]].is_nearly_full, load[set[place]]))
+            if let Some(place) = live.min_by_key(|&place| (brokers[set[place]].drawbacks(), load[set[place]]))
             {
                 set.swap(0, place);
                 load[set[0]] = load[set[0]].plus_one();
@@ -332,8 +344,8 @@ impl<'a> Leaders<'a> {
             for &partition in &self.led[broker] {
                 for &next in &self.sets[partition] {
                     let is_new = next != from && next != broker && reached_over[next].is_none();
-                    let is_fuller = self.brokers[next].is_nearly_full && !self.brokers[broker].is_nearly_full;
-                    if is_new && self.brokers[next].is_live && !is_fuller {
+                    let is_worse = self.brokers[next].drawbacks() > self.brokers[broker].drawbacks();
+                    if is_new && self.brokers[next].is_live && !is_worse {
                         reached_over[next] = Some(partition);
                         queue.push_back(next);
                     }
@@ -378,15 +390,16 @@ impl Metadata {
         let hosts = self.hosts();
         let replicas_max = self.cluster_number(&limits::MAX_REPLICAS_PER_BROKER).unsigned_abs();
         let candidate = |broker| {
-            let (rack, is_live) = (racks.of(broker), live.contains(&broker));
+            let fitness = self.fitness(broker);
             Candidate {
                 broker,
                 load: self.load_of(broker),
                 replicas_max,
-                rack,
+                rack: racks.of(broker),
                 host: hosts.of(broker),
-                is_live,
+                is_live: live.contains(&broker) && !fitness.counts_as_away(),
                 is_nearly_full: false,
+                fitness,
             }
         };
         in_service.map(|broker| candidate(broker.id())).collect()
@@ -409,6 +422,7 @@ mod tests {
             host: None,
             is_live: true,
             is_nearly_full: false,
+            fitness: Fitness::Fit,
         }
     }
 

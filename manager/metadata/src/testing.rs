@@ -93,7 +93,7 @@ pub fn recovered() -> Metadata {
 pub(crate) const RECOVERY_TERM: Term = Term::new(1_234_567);
 
 /// Brokers 1 to 3 in a cluster of this level.
-pub(crate) fn cluster_at(level: FeatureLevel) -> Metadata {
+pub fn cluster_at(level: FeatureLevel) -> Metadata {
     let manager = NodeId::new(101);
     let mut commands = vec![Command::RegisterManager { manager, knows: level }];
     commands.extend(

@@ -1,8 +1,8 @@
 //! ElectLeaders: lets the preferred brokers lead partitions (KIP-183, KIP-460).
 //!
 //! Leaders hand partitions over by themselves, some seconds after the preferred broker is ready. This request makes them do so
-//! at once. It does not wait for brokers that are away or draining. A broker without all records can never be elected (an
-//! unclean election).
+//! at once. It does not wait for brokers that are away or not fit. A broker without all records can never be elected
+//! (an unclean election).
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -163,7 +163,8 @@ fn result(partition: i32, before: Lead, now: Lead, is_preferred: bool) -> Partit
         _ if !is_preferred => Some((ResponseError::ElectionNotNeeded, "the partition already has a leader")),
         _ => Some((
             ResponseError::PreferredLeaderNotAvailable,
-            "the preferred replica is down, draining or not in sync: it becomes the leader as soon as it can",
+            "the preferred replica is down, draining, demoted, slow or not in sync: it becomes the leader as soon \
+             as it can",
         )),
     };
     let result = PartitionResult::default().with_partition_id(partition).with_error_message(None);

@@ -223,14 +223,15 @@ impl Partitions for ClusterBackend {
         let Partition { group, replicas, .. } = with_records(&metadata, topic, partition)?;
         let is_near = |node: &NodeId| metadata.broker(*node).is_some_and(|broker| is_in(broker, rack));
         let near = replicas.as_slice().iter().copied().filter(is_near);
-        self.handle().read_status(|status| followers::choose(status, metadata.level(), *group, near))
+        self.handle().read_status(|status| followers::choose(status, &metadata, *group, near))
     }
 
     fn serve_as_follower(&self, topic: TopicKey<'_>, partition: i32) -> Option<LeaderEpoch> {
         let (metadata, me) = (self.metadata(), self.handle().id());
         let Partition { group, replicas, .. } = with_records(&metadata, topic, partition)?;
-        let epoch =
-            self.handle().read_status(|status| followers::epoch(status, *group, replicas.as_slice(), me))?;
+        let epoch = self
+            .handle()
+            .read_status(|status| followers::epoch(status, &metadata, *group, replicas.as_slice(), me))?;
         self.registry.get(*group)?.state().followed.note_reader();
         Some(epoch)
     }

@@ -13,7 +13,7 @@ use raft_core::{GroupId, NodeId};
 
 use super::ClusterBackend;
 use crate::leaders;
-use crate::replicas::balance::{hand_over_now, should_not_lead};
+use crate::replicas::balance::hand_over_now;
 
 /// So many groups fit into a call. The next one has the rest.
 const GROUPS_PER_CALL: usize = 10_000;
@@ -72,7 +72,7 @@ async fn ask(backend: &ClusterBackend, leader: NodeId, mut groups: Vec<GroupId>)
 
 /// Whether leaders hand partitions over to this broker. `live` is sorted.
 fn can_lead(metadata: &Metadata, live: &[NodeId], broker: NodeId) -> bool {
-    live.binary_search(&broker).is_ok() && !should_not_lead(metadata, broker)
+    live.binary_search(&broker).is_ok() && metadata.fitness(broker).is_fit()
 }
 
 #[cfg(test)]

@@ -9,6 +9,7 @@ use std::cmp::Reverse;
 use std::collections::BTreeMap;
 
 use raft_core::GroupId;
+use serde::{Deserialize, Serialize};
 
 use super::plan::{Move, Situation, exchange};
 use super::space::{FreeSpace, Need};
@@ -29,12 +30,24 @@ pub struct Reorder {
     pub epoch: u64,
     /// Its brokers, the new preferred leader first.
     pub replicas: Replicas,
+    /// What the change evens out.
+    pub cause: Imbalance,
+}
+
+/// Why a partition gets another preferred leader.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum Imbalance {
+    /// The brokers lead different numbers of partitions.
+    Counts,
+    /// The brokers lead different amounts of traffic.
+    Traffic,
 }
 
 impl Reorder {
     /// Makes one of a partition's brokers its preferred leader.
-    pub(super) fn of(partition: &Partition, leader: BrokerId) -> Self {
-        Self { group: partition.group, epoch: partition.epoch, replicas: partition.replicas.led_by(leader) }
+    pub(super) fn of(partition: &Partition, leader: BrokerId, cause: Imbalance) -> Self {
+        let replicas = partition.replicas.led_by(leader);
+        Self { group: partition.group, epoch: partition.epoch, replicas, cause }
     }
 }
 
@@ -46,7 +59,7 @@ pub fn topics_sharing_hosts<'a>(metadata: &'a Metadata, ready: &[BrokerId]) -> V
     }
 
     let mut brokers = metadata.candidates(ready);
-    brokers.retain(|broker| broker.is_live);
+    brokers.retain(|broker| broker.is_live && broker.fitness.is_fit());
     let targets = Targets::new(&brokers, metadata, std::iter::empty(), FreeSpace::default());
 
     let could_separate =
@@ -71,6 +84,11 @@ impl Situation<'_> {
     pub(super) fn topics(&self, class: Class) -> impl Iterator<Item = &Topic> {
         let coordinators = class == Class::Coordinators;
         self.metadata.topics().map(|topic| &**topic).filter(move |it| it.kind.is_internal() == coordinators)
+    }
+
+    /// Whether a share group reads this topic. A new leader then has to wait for the running jobs.
+    pub(super) fn is_queue(&self, topic: &Topic) -> bool {
+        self.metadata.share_groups_of(topic.id).next().is_some()
     }
 
     /// The partitions of a topic that may move.
@@ -201,11 +219,14 @@ impl Situation<'_> {
     }
 
     /// Lets other replicas lead partitions of brokers that should lead too many, at most `room` partitions.
+    /// Queues come last, so that other topics even out the totals if they can.
     pub(super) fn level_leaders(&self, class: Class, room: usize, brokers: &[Candidate]) -> Vec<Reorder> {
         let mut totals: BTreeMap<BrokerId, u64> =
             brokers.iter().map(|broker| (broker.broker, broker.load.leaders)).collect();
+        let (queues, others): (Vec<_>, Vec<_>) = self.topics(class).partition(|topic| self.is_queue(topic));
+
         let mut orders = Vec::new();
-        for topic in self.topics(class) {
+        for topic in others.into_iter().chain(queues) {
             let mut in_topic = Load::of(topic.partitions.iter().map(|partition| &partition.replicas));
             for partition in self.partitions(topic).filter(|it| !self.keep_leader.contains(&it.group)) {
                 if orders.len() >= room {
@@ -225,7 +246,7 @@ impl Situation<'_> {
                     in_topic.entry(broker).or_default().leaders = count.in_topic;
                     totals.insert(broker, count.in_total);
                 }
-                orders.push(Reorder::of(partition, next));
+                orders.push(Reorder::of(partition, next, Imbalance::Counts));
             }
         }
         orders

@@ -6,7 +6,7 @@
 use std::collections::BTreeMap;
 
 use crate::placement::{Candidate, Count, Load, PlacementError};
-use crate::state::{BrokerId, MAX_REPLICAS, Partition, Replicas, ReplicasError, Topic};
+use crate::state::{BrokerId, Fitness, MAX_REPLICAS, Partition, Replicas, ReplicasError, Topic};
 
 /// The partitions that do not have `factor` replicas, each with its new replicas. `is_in_sync` tells which present
 /// replicas are worth keeping.
@@ -60,9 +60,17 @@ impl Brokers {
     }
 
     fn remove_worst(&mut self, replicas: &mut Vec<BrokerId>, is_in_sync: impl Fn(BrokerId) -> bool) {
+        let fitness = |id: &BrokerId| self.0.get(id).map_or(Fitness::UnfitToLead, |(it, _)| it.fitness);
+        let best = replicas.iter().map(fitness).min();
+
         let rank = |(place, id): &(usize, &BrokerId)| {
-            let known = self.0.get(id).map(|(broker, count)| (self.neighbours(broker, replicas), *count));
-            (!is_in_sync(**id), known.is_none(), *place > 0, known)
+            let known = self.0.get(id).map(|(broker, count)| {
+                let (in_rack, on_host) = self.neighbours(broker, replicas);
+                (in_rack, broker.fitness, on_host, *count)
+            });
+            let is_useless = !is_in_sync(**id) || fitness(id).counts_as_away();
+            let stays_leader = *place == 0 && Some(fitness(id)) == best;
+            (is_useless, known.is_none(), !stays_leader, known)
         };
         let Some((place, _)) = replicas.iter().enumerate().max_by_key(rank) else { return };
 
@@ -73,7 +81,7 @@ impl Brokers {
         let free = self.0.values().filter(|(broker, _)| broker.is_live && !replicas.contains(&broker.broker));
         let best = free.min_by_key(|(broker, count)| {
             let (in_rack, on_host) = self.neighbours(broker, replicas);
-            (count.in_total >= broker.replicas_max, in_rack, broker.is_nearly_full, on_host, *count)
+            (count.in_total >= broker.replicas_max, in_rack, broker.drawbacks(), on_host, *count)
         });
 
         let (broker, count) = *best.ok_or_else(|| self.too_few(wanted))?;

@@ -38,15 +38,18 @@ pub fn grow(metadata: &Metadata, is_ready: impl Fn(BrokerId) -> bool) -> Vec<Gro
             continue;
         }
         let all = metadata.brokers().map(|broker| broker.id());
-        let mut free: Vec<_> =
-            all.filter(|id| is_in_service(id) && is_ready(*id) && !brokers.contains(id)).collect();
+        let can_take =
+            |id: &BrokerId| is_in_service(id) && is_ready(*id) && !metadata.fitness(*id).counts_as_away();
+        let mut free: Vec<_> = all.filter(|id| can_take(id) && !brokers.contains(id)).collect();
         // Spreads the new replicas if several brokers join at once. Balancing does the rest, and minds the racks.
         let Some(first) = number.checked_rem(free.len()) else { continue };
         free.rotate_left(first);
 
+        let rank = |id: BrokerId, others: &[BrokerId]| {
+            (metadata.fitness(id), hosts.count(id, others.iter().copied()))
+        };
         while brokers.len() < OFFSETS_REPLICAS
-            && let Some(best) =
-                (0..free.len()).min_by_key(|nth| hosts.count(free[*nth], brokers.iter().copied()))
+            && let Some(best) = (0..free.len()).min_by_key(|nth| rank(free[*nth], &brokers))
         {
             brokers.push(free.remove(best));
         }

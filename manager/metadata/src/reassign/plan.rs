@@ -33,7 +33,7 @@ pub struct Situation<'a> {
     pub disks: &'a Disks,
     /// The traffic of the busiest partitions.
     pub traffic: &'a Traffic,
-    /// The registered brokers that are not connected, and for how long. All others are live.
+    /// The registered brokers that are not connected or whose disks hang, and for how long. All others are live.
     pub away: &'a BTreeMap<BrokerId, Duration>,
     /// The partitions that are being copied, each with the broker that gets the copy.
     pub moving: &'a BTreeMap<GroupId, BrokerId>,
@@ -93,7 +93,8 @@ pub struct Plan {
     pub homeless: BTreeMap<BrokerId, usize>,
     /// For each lost or draining broker: how many of its partitions fit on no other disk, and how many bytes are missing.
     pub too_large: BTreeMap<BrokerId, (usize, u64)>,
-    /// Moves that cancel a copy, because its disk is full or its reason is gone. They copy nothing.
+    /// Moves back to a broker that still has its replica, so they copy nothing. A copy's disk is full, or its reason is
+    /// gone, or the copy should replace another broker.
     pub cancellations: Vec<Move>,
     /// For each lost or draining broker: how many of its partitions have too few live replicas to change anything.
     pub stopped: BTreeMap<BrokerId, usize>,
@@ -126,7 +127,7 @@ impl Situation<'_> {
 
         if plan.moves.is_empty() && brokers.len() > 1 && self.may_balance(&leaving) {
             let mut brokers = brokers.clone();
-            brokers.retain(|it| self.metadata.demotion(it.broker).is_none());
+            brokers.retain(|it| it.fitness.is_fit());
 
             // Coordinators go first, because their moves change the load that the other partitions even out.
             let coordinators = self.coordinator_loads(&brokers);
@@ -178,11 +179,17 @@ impl Situation<'_> {
         for partition in self.metadata.topics().flat_map(|topic| &topic.partitions) {
             let Partition { group, epoch, ref replicas, .. } = *partition;
             let Some(from) = self.replica_to_move(partition, leaving) else { continue };
-            if self.moving.contains_key(&group) || relieved.contains(&group) {
+            if relieved.contains(&group) {
                 continue;
             }
 
             let move_to = |to| Some(Move { group, epoch, from, to, replicas: exchange(replicas, from, to)? });
+            if self.moving.contains_key(&group) {
+                let kept = self.replica_to_keep(partition, from, leaving, targets);
+                plan.cancellations.extend(kept.and_then(move_to));
+                continue;
+            }
+
             let stuck = self.stuck.get(&group).filter(|copy| copy.on == from);
             if let Some(back) = stuck.and_then(|copy| move_to(copy.cancel_to?)) {
                 plan.cancellations.push(back);
@@ -222,6 +229,34 @@ impl Situation<'_> {
         }
 
         self.explain(unplaced, leaving, targets.space.clone(), plan);
+    }
+
+    /// The broker that a partition's unfinished move would remove, if that broker should take the place of `from`.
+    /// The copy then replaces `from`, and no second copy is needed.
+    fn replica_to_keep(
+        &self,
+        partition: &Partition,
+        from: BrokerId,
+        leaving: &BTreeSet<BrokerId>,
+        targets: &Targets,
+    ) -> Option<BrokerId> {
+        let Partition { group, ref replicas, .. } = *partition;
+        let is_target = self.moving.get(&group) == Some(&from);
+        if is_target || self.metadata.is_pinned(group) || !self.may_lose(partition, from) {
+            return None;
+        }
+
+        let need = Need { bytes: self.disks.size(partition), limit: COPY_LIMIT };
+        let rank = |broker| targets.rank(replicas, from, broker);
+        let best = targets.find(replicas, from, need).map(rank);
+
+        self.metadata.transition(group)?.removing().find(|old| {
+            self.metadata.broker(*old).is_some()
+                && self.is_live(*old)
+                && !leaving.contains(old)
+                && !self.disks.exceeds(*old, NEARLY_FULL)
+                && best.is_none_or(|best| rank(*old) <= best)
+        })
     }
 
     /// Records for each replica without a target whether a broker is missing, or disk space.

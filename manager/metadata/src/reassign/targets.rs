@@ -7,7 +7,7 @@ use super::space::{FreeSpace, Need};
 use crate::placement::{Candidate, Count, Load};
 use crate::state::hosts::Hosts;
 use crate::state::racks::{RackNumber, Racks};
-use crate::state::{BrokerId, Metadata, Partition, Replicas};
+use crate::state::{BrokerId, Fitness, Metadata, Partition, Replicas};
 
 /// See the module's documentation.
 #[derive(Debug)]
@@ -19,6 +19,8 @@ pub(super) struct Targets {
     /// Also of brokers that take nothing.
     racks: Racks,
     hosts: Hosts,
+    /// Only of the brokers that are not fit.
+    unfit: BTreeMap<BrokerId, Fitness>,
     /// `max.replicas.per.broker`
     replicas_max: u64,
     /// How many copies each broker is getting.
@@ -32,6 +34,14 @@ pub(super) struct Targets {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) struct Neighbours {
     pub(super) in_rack: usize,
+    on_host: usize,
+}
+
+/// How good a broker is for a replica of a partition, whatever the broker's load. The least is best.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) struct Rank {
+    in_rack: usize,
+    fitness: Fitness,
     on_host: usize,
 }
 
@@ -60,12 +70,14 @@ impl Targets {
         copying.for_each(|broker| *copies.entry(broker).or_default() += 1);
         let count =
             |it: &Candidate| (it.broker, Count { in_topic: it.load.replicas, in_total: it.load.replicas });
+        let fitness = metadata.brokers().map(|it| (it.id(), metadata.fitness(it.id())));
 
         let unloaded = Self {
             loads: BTreeMap::new(),
             by_rack: BTreeMap::new(),
             racks: metadata.racks(),
             hosts: metadata.hosts(),
+            unfit: fitness.filter(|(_, fitness)| !fitness.is_fit()).collect(),
             replicas_max: brokers.first().map_or(0, |broker| broker.replicas_max),
             copies,
             share: 0,
@@ -93,6 +105,7 @@ impl Targets {
             by_rack,
             racks: self.racks.clone(),
             hosts: self.hosts.clone(),
+            unfit: self.unfit.clone(),
             replicas_max: self.replicas_max,
             copies: self.copies.clone(),
             space: self.space.clone(),
@@ -118,7 +131,7 @@ impl Targets {
         self.copies.get(&broker).is_some_and(|copies| *copies >= COPIES_AT_ONCE)
     }
 
-    /// The best broker for a replica that leaves `from`: the one with the fewest [`Neighbours`], and then the one
+    /// The best broker for a replica that leaves `from`: the one with the best [`Rank`], and then the one
     /// with the fewest replicas. It is busy only if all such brokers are. Brokers without the needed space are skipped.
     pub(super) fn find(&self, replicas: &Replicas, from: BrokerId, need: Need) -> Option<BrokerId> {
         let best = self.by_rack.iter().filter_map(|(rack, brokers)| {
@@ -128,14 +141,31 @@ impl Targets {
                 .filter(|(_, broker)| !replicas.contains(*broker) && self.space.fits(*broker, need));
             let ranks = free.map(|(load, broker)| {
                 let on_host = self.hosts.count(*broker, others(replicas, from));
-                (Neighbours { in_rack, on_host }, self.is_busy(*broker), *load, *broker)
+                (
+                    Rank { in_rack, fitness: self.fitness(*broker), on_host },
+                    self.is_busy(*broker),
+                    *load,
+                    *broker,
+                )
             });
 
             // The brokers are sorted by load, so the search usually ends at the first one.
-            let ideal = ranks.clone().find(|(neighbours, is_busy, ..)| neighbours.on_host == 0 && !is_busy);
+            let ideal = ranks
+                .clone()
+                .find(|(rank, is_busy, ..)| rank.fitness.is_fit() && rank.on_host == 0 && !is_busy);
             ideal.or_else(|| ranks.min())
         });
         best.min().map(|(.., broker)| broker)
+    }
+
+    /// How good `broker` is for the replica that leaves `from`.
+    pub(super) fn rank(&self, replicas: &Replicas, from: BrokerId, broker: BrokerId) -> Rank {
+        let Neighbours { in_rack, on_host } = self.neighbours(replicas, from, broker);
+        Rank { in_rack, fitness: self.fitness(broker), on_host }
+    }
+
+    fn fitness(&self, broker: BrokerId) -> Fitness {
+        self.unfit.get(&broker).copied().unwrap_or_default()
     }
 
     /// How many replicas are in the rack and on the host of `broker`, without the one on `from`.

@@ -93,7 +93,8 @@ impl Copying {
 }
 
 /// See the module's documentation. Each round calls [`Self::look`], [`Self::hear_disks`], [`Self::hear_traffic`],
-/// [`Self::hear`] and [`Self::plan`]. The leading manager then begins the moves for which [`Self::may_begin`].
+/// [`Self::hear_leaders`], [`Self::hear`] and [`Self::plan`]. The leading manager then begins the moves for which
+/// [`Self::may_begin`].
 #[derive(Clone, Debug)]
 pub struct MoveTracker {
     restore_after: Duration,
@@ -216,6 +217,11 @@ impl MoveTracker {
     /// Takes the latest reports of the partitions' traffic.
     pub fn hear_traffic(&mut self, reported: impl Iterator<Item = (GroupId, u64)>, elapsed: Duration) {
         Arc::make_mut(&mut self.traffic).hear(reported, elapsed.min(MAX_STEP));
+    }
+
+    /// Notes who really leads the busy partitions.
+    pub fn hear_leaders(&mut self, metadata: &Metadata, leader_of: impl Fn(GroupId) -> Option<BrokerId>) {
+        Arc::make_mut(&mut self.traffic).hear_leaders(metadata, leader_of);
     }
 
     /// The traffic of the busiest partitions.
@@ -484,16 +490,18 @@ pub fn replicas_of(metadata: &Metadata, moves: &[Move]) -> Vec<(GroupId, BrokerI
         .collect()
 }
 
-/// Notes which brokers are away, and for how long.
+/// Notes which brokers are away, and for how long. A broker whose disk hangs is away even while it is connected.
 fn observe(
     away: &mut BTreeMap<BrokerId, Duration>,
     metadata: &Metadata,
     live: &BTreeSet<BrokerId>,
     elapsed: Duration,
 ) {
-    away.retain(|broker, _| metadata.broker(*broker).is_some() && !live.contains(broker));
+    let is_away = |broker: &BrokerId| !live.contains(broker) || metadata.fitness(*broker).counts_as_away();
+
+    away.retain(|broker, _| metadata.broker(*broker).is_some() && is_away(broker));
     away.values_mut().for_each(|time| *time = time.saturating_add(elapsed.min(MAX_STEP)));
-    for broker in metadata.brokers().map(|broker| broker.id()).filter(|broker| !live.contains(broker)) {
+    for broker in metadata.brokers().map(|broker| broker.id()).filter(is_away) {
         away.entry(broker).or_default();
     }
 }

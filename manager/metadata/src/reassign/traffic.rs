@@ -2,18 +2,21 @@
 //!
 //! A swap copies nothing, and keeps the leaders as evenly spread as they were, so [balancing](super::balance) never
 //! undoes it. Each swap brings two brokers closer together by more than the usual noise, so the swaps end.
+//!
+//! The plan adds each partition's traffic to its preferred leader. So nothing is swapped while that would be wrong:
+//! while other brokers lead a noticeable part of the traffic, or while a broker is not fit.
 
 use std::cmp::Reverse;
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::time::Duration;
 
 use raft_core::GroupId;
 
-use super::balance::{Class, Reorder};
+use super::balance::{Class, Imbalance, Reorder};
 use super::plan::Situation;
 use crate::disks::NEARLY_FULL;
 use crate::placement::{Candidate, Load};
-use crate::state::{BrokerId, Partition};
+use crate::state::{BrokerId, Metadata, Partition};
 
 /// A broker with less traffic than this keeps its leaders, in bytes per second.
 const QUIET: u64 = 1 << 20;
@@ -82,6 +85,8 @@ pub struct Traffic {
     rates: BTreeMap<GroupId, (u64, Duration)>,
     /// The swapped partitions, and the time since their swap.
     resting: BTreeMap<GroupId, Duration>,
+    /// The partitions of `rates` that their preferred leaders do not lead.
+    displaced: BTreeSet<GroupId>,
 }
 
 impl Traffic {
@@ -95,6 +100,16 @@ impl Traffic {
         self.rates.extend(reported.map(|(group, rate)| (group, (rate, Duration::ZERO))));
     }
 
+    /// Notes who really leads the busy partitions.
+    pub fn hear_leaders(&mut self, metadata: &Metadata, leader_of: impl Fn(GroupId) -> Option<BrokerId>) {
+        let is_displaced = |group: &GroupId| {
+            metadata
+                .partition(*group)
+                .is_some_and(|it| leader_of(*group) != Some(it.replicas.preferred_leader()))
+        };
+        self.displaced = self.rates.keys().copied().filter(is_displaced).collect();
+    }
+
     /// A partition has got another preferred leader.
     pub fn rest(&mut self, group: GroupId) {
         self.resting.insert(group, Duration::ZERO);
@@ -102,6 +117,11 @@ impl Traffic {
 
     fn rate(&self, group: GroupId) -> u64 {
         self.rates.get(&group).map_or(0, |(rate, _)| *rate)
+    }
+
+    /// The traffic that other brokers than the preferred ones lead.
+    fn displaced_rate(&self) -> u64 {
+        self.displaced.iter().map(|group| self.rate(*group)).fold(0, u64::saturating_add)
     }
 }
 
@@ -111,6 +131,7 @@ struct Movable<'a> {
     rate: u64,
     /// The position of its topic in [`Leaders::topics`].
     topic: usize,
+    is_queue: bool,
 }
 
 /// What the brokers should lead.
@@ -124,6 +145,11 @@ struct Leaders<'a> {
 impl Situation<'_> {
     /// The two halves of the best swap for one of the busiest brokers. Empty if no swap is worth it.
     pub(super) fn level_traffic(&self, brokers: &[Candidate]) -> Vec<Reorder> {
+        let mut live = self.metadata.brokers().map(|it| it.id()).filter(|id| self.is_live(*id));
+        if !live.all(|id| self.metadata.fitness(id).is_fit()) {
+            return Vec::new();
+        }
+
         let brokers = brokers.iter().filter(|it| !self.disks.exceeds(it.broker, NEARLY_FULL));
         let mut traffic: BTreeMap<BrokerId, u64> = brokers.map(|it| (it.broker, 0)).collect();
         for (group, (rate, _)) in &self.traffic.rates {
@@ -136,7 +162,8 @@ impl Situation<'_> {
         let mean = traffic.values().map(|sum| sum / traffic.len() as u64).sum::<u64>();
         let limit = QUIET.max(mean.saturating_add(mean / 100 * TOLERANCE));
         let mut busy: Vec<BrokerId> = traffic.keys().copied().filter(|id| traffic[id] > limit).collect();
-        if busy.is_empty() || !self.metadata.cluster_configs().balances_traffic() {
+        let is_miscounted = self.traffic.displaced_rate() > mean / 100 * LEAST_GAIN;
+        if busy.is_empty() || is_miscounted || !self.metadata.cluster_configs().balances_traffic() {
             return Vec::new();
         }
 
@@ -152,11 +179,13 @@ impl Situation<'_> {
         };
 
         for topic in self.topics(Class::Records) {
+            let is_queue = self.is_queue(topic);
             for partition in self.partitions(topic).filter(may_swap) {
                 let movable = Movable {
                     partition,
                     rate: self.traffic.rate(partition.group),
                     topic: leaders.topics.len(),
+                    is_queue,
                 };
                 leaders.movable.entry(partition.replicas.preferred_leader()).or_default().push(movable);
             }
@@ -167,10 +196,11 @@ impl Situation<'_> {
 }
 
 impl Leaders<'_> {
-    /// The swap after which the busier one of `from` and its partner has the least traffic.
+    /// Among the swaps that move the fewest queues, the one after which the busier one of `from` and its partner has
+    /// the least traffic.
     fn best_swap(&self, from: BrokerId) -> Option<Vec<Reorder>> {
         let least_gain = self.mean / 100 * LEAST_GAIN;
-        let mut best: Option<(u64, &Partition, &Partition, BrokerId)> = None;
+        let mut best: Option<((Reverse<u8>, u64), &Partition, &Partition, BrokerId)> = None;
 
         for hot in self.movable.get(&from)?.iter().filter(|it| it.rate > least_gain) {
             for &to in &hot.partition.replicas.as_slice()[1..] {
@@ -184,16 +214,17 @@ impl Leaders<'_> {
                         continue;
                     }
 
-                    let relief = gain.min(difference - gain);
-                    if best.is_none_or(|(most, ..)| relief > most) {
-                        best = Some((relief, hot.partition, cold.partition, to));
+                    let queues = u8::from(hot.is_queue) + u8::from(cold.is_queue);
+                    let worth = (Reverse(queues), gain.min(difference - gain));
+                    if best.is_none_or(|(most, ..)| worth > most) {
+                        best = Some((worth, hot.partition, cold.partition, to));
                     }
                 }
             }
         }
 
         let (_, hot, cold, to) = best?;
-        Some(vec![Reorder::of(hot, to), Reorder::of(cold, from)])
+        Some(vec![Reorder::of(hot, to, Imbalance::Traffic), Reorder::of(cold, from, Imbalance::Traffic)])
     }
 
     /// Whether the leaders of both topics stay as evenly spread.

@@ -2,6 +2,7 @@
 
 mod control;
 mod disks;
+mod fitness;
 mod hosts;
 
 use proptest::prelude::*;

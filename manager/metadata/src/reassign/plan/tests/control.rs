@@ -114,16 +114,6 @@ fn only_maintenance_delays_the_replacement_of_a_broker() {
 }
 
 #[test]
-fn balancing_gives_nothing_to_a_demoted_broker() {
-    let lines = create("lines", 7, &[&[1, 2, 3], &[2, 3, 1], &[3, 1, 2]]);
-    let mut metadata = newest_cluster(4, &[lines]);
-    assert!(!plan(&metadata, &away(&[])).moves.is_empty());
-
-    apply(&mut metadata, Command::Demote { broker: node(4), before: None, after: Some(Demotion::SlowDisk) });
-    assert_eq!(plan(&metadata, &away(&[])), Plan::default());
-}
-
-#[test]
 fn a_pin_is_named_only_if_it_prevents_a_move() {
     let blocked = |brokers| {
         let partitions = [[1, 2, 3], [2, 3, 1], [3, 1, 2]].map(|ids| replicas(&ids)).into();
