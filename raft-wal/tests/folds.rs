@@ -130,6 +130,45 @@ fn a_large_write_and_further_small_ones_may_overtake_a_spill() {
 }
 
 #[test]
+fn busy_logs_reach_the_disk_one_by_one_in_small_pieces_and_survive_crashes() {
+    let disk = MemoryDisk::new();
+    let options = Options { journal_bytes: 4096 * KIB, format_as: small().format_as, ..Options::default() };
+    let (mut wal, _) = open(&disk, options).unwrap();
+    let mut turns = Turns::new(&mut wal, &disk, 3, 3, 8 * KIB as usize);
+
+    let mut written_behind = 0;
+    let mut folds = 0;
+    while folds < 2 {
+        assert!(turns.flush(&mut wal, &disk));
+        let Some(maintenance) = wal.maintenance() else { continue };
+
+        let requests = Mutex::new(Vec::new());
+        let execute = |request: &DiskRequest| {
+            requests.lock().unwrap().push(request.clone());
+            disk.execute(request)
+        };
+        maintenance.run(&Watched { disk: disk.clone(), execute }).unwrap();
+        wal.maintained(maintenance);
+
+        let requests = requests.into_inner().unwrap();
+        let bytes = requests.iter().filter(|request| is_segment(request)).map(|request| match request {
+            DiskRequest::Write { data, .. } => data.iter().map(|piece| piece.len() as u64).sum(),
+            _ => 0,
+        });
+        let bytes: u64 = bytes.sum();
+        assert!(bytes < 300 * KIB, "{bytes} bytes in one maintenance");
+
+        let names: Vec<_> = requests.iter().map(DiskRequest::name).collect();
+        folds += u64::from(names.contains(&"rename"));
+        if names == ["write", "sync-data"] && bytes >= 256 * KIB {
+            written_behind += 1;
+            assert!(written_behind % 16 != 1 || survives_crashes(&disk, &turns, written_behind));
+        }
+    }
+    assert!(written_behind >= 20, "{written_behind}");
+}
+
+#[test]
 fn a_fold_skips_the_logs_that_were_removed_since_their_spill() {
     let disk = MemoryDisk::new();
     let (mut wal, _) = open(&disk, Options { journal_bytes: 256 * KIB, ..small() }).unwrap();

@@ -17,6 +17,7 @@ mod migrate;
 mod model;
 mod opening;
 mod readers;
+mod removals;
 mod scrub;
 mod states;
 mod verify;

@@ -3,13 +3,19 @@
 //! A small write goes only into the journal at first, and readers find its entries in memory. The segment gets the bytes
 //! later, together with those of the next small writes: in a *spill* when memory is short, in a fold, or before a large
 //! write to the same log. A spill is not synced, so the bytes stay durable only in the journal until their file is folded.
+//!
+//! A busy log would collect megabytes until the fold, and every flush would wait while a slow disk takes them at once. So
+//! a log that has collected [`WRITE_BEHIND_BYTES`] is written and synced by itself, which is called *write-behind*.
 
-use std::collections::{BTreeMap, HashSet};
+use std::collections::{BTreeMap, BTreeSet, HashSet};
 use std::ops::Bound::{Excluded, Unbounded};
 
 use super::flush::Life;
 use crate::disk::fs::DiskRequest;
 use crate::segment::writer::SegmentWrite;
+
+/// The largest request of a cloud volume, and the smallest write for which direct I/O pays.
+const WRITE_BEHIND_BYTES: usize = 256 << 10;
 
 /// The delayed writes of all logs.
 #[derive(Debug, Default)]
@@ -21,6 +27,8 @@ pub(super) struct Delayed {
     bytes: usize,
     /// The log that was spilled last. The logs take turns, so that each spill of a log is as large as possible.
     spilled_last: Option<Life>,
+    /// The logs in `waiting` that have reached [`WRITE_BEHIND_BYTES`].
+    long: BTreeSet<Life>,
 }
 
 #[derive(Debug, Default)]
@@ -44,6 +52,10 @@ impl Delayed {
             self.bytes += write.len;
             SegmentWrite::append(&mut log.writes, write);
         }
+
+        if len(&log.writes) >= WRITE_BEHIND_BYTES {
+            self.long.insert(life);
+        }
     }
 
     /// The delayed writes to a log, in order, including those that a maintenance may not have finished.
@@ -59,8 +71,23 @@ impl Delayed {
     pub(super) fn take_log(&mut self, life: Life) -> usize {
         let Some(log) = self.waiting.remove(&life) else { return 0 };
         let bytes = len(&log.writes);
+        self.long.remove(&life);
         self.taken.insert(life, log);
         bytes
+    }
+
+    /// Assigns the writes of one log that has collected many bytes to the next maintenance, and returns these writes with
+    /// their syncs. Without a sync, the kernel would collect the bytes instead. No maintenance may run.
+    pub(super) fn write_behind(&mut self) -> Vec<DiskRequest> {
+        // A log has no writes left if its files are being removed.
+        while let Some(life) = self.long.pop_first() {
+            if self.take_log(life) > 0 {
+                let writes = &self.taken[&life].writes;
+                let syncs = writes.iter().map(|write| DiskRequest::SyncData { path: write.path.clone() });
+                return writes.iter().cloned().map(DiskRequest::from).chain(syncs).collect();
+            }
+        }
+        Vec::new()
     }
 
     /// Assigns the writes of further logs to the next maintenance, until at most `keep` bytes wait. No maintenance may run.
@@ -89,6 +116,7 @@ impl Delayed {
 
     /// The segments of a log have all its bytes.
     pub(super) fn log_written(&mut self, life: Life) {
+        self.long.remove(&life);
         for logs in [&mut self.taken, &mut self.waiting] {
             let written = logs.remove(&life).unwrap_or_default();
             self.bytes -= len(&written.writes);

@@ -473,6 +473,7 @@ impl Wal {
         self.delayed.drop_removed(&dirs);
         self.pinned_removals.extend(pinned);
         self.remove_files(removals);
+        self.removals.flush_completed();
         self.unwritten_bytes -= bytes;
         self.durable = round;
         self.tail.evict(round);

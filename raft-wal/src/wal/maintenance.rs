@@ -1,11 +1,12 @@
-//! Work that no round waits for: spills, the steps of a fold, the growth of the journal, a slow check of old entries, and
-//! the removal of files.
+//! Work that no round waits for: spills, write-behind, the steps of a fold, the growth of the journal, a slow check of
+//! old entries, and the removal of files.
 
 use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use super::Wal;
+use super::removals::RemovalStep;
 use super::unsynced::{Pace, Unsynced, UnsyncedLog};
 use crate::disk::execute;
 use crate::disk::fs::{DiskRequest, Fs};
@@ -29,7 +30,7 @@ pub struct Maintenance {
 #[derive(Debug, Default)]
 struct Work {
     growth: Option<Growth>,
-    /// Delayed writes to segments, log by log.
+    /// Delayed writes to segments, log by log. The writes of a write-behind are followed by their syncs.
     writes: Vec<DiskRequest>,
     /// The logs that this step of a fold syncs.
     syncs: Vec<UnsyncedLog>,
@@ -40,7 +41,7 @@ struct Work {
     /// Old entries to read again.
     scrub: Option<Piece>,
     /// Removals of files and directories that nothing needs any more.
-    removals: Vec<DiskRequest>,
+    removals: RemovalStep,
 }
 
 #[derive(Debug)]
@@ -92,8 +93,7 @@ impl Maintenance {
         to_merge.iter().try_for_each(|rounds| rounds.merge(&self.dir))?;
 
         scrub.iter().for_each(Piece::read);
-        // If a removal is lost, the next opening finds the files and removes them.
-        removals.iter().try_for_each(|removal| execute(fs, removal.clone()))
+        removals.run(fs)
     }
 
     /// Syncs each file by itself. A [`DiskRequest::SyncAll`] might sync the whole file system, with the spills of all logs.
@@ -193,13 +193,16 @@ impl Wal {
             self.delayed.take_all_but(spill_bytes - spill_bytes / 4);
         }
         work.writes = self.delayed.taken();
+        if work.is_empty() {
+            work.writes = self.delayed.write_behind();
+        }
         work.to_merge = self.journal.take_rounds_to_merge();
 
         // Rounds may soon wait for the other work, so the check of old entries comes last.
         if work.is_empty() {
             work.scrub = self.take_piece();
         }
-        work.removals = std::mem::take(&mut self.removals);
+        work.removals = self.removals.take_step();
         if work.is_empty() {
             // A log can be left with no writes, because its files are being removed.
             self.delayed_written();
@@ -212,9 +215,10 @@ impl Wal {
 
     /// The work from [`Wal::maintenance`] has succeeded.
     pub fn maintained(&mut self, done: Maintenance) {
-        let Work { growth, fold_end, to_merge, scrub, .. } = *done.work;
+        let Work { growth, fold_end, to_merge, scrub, removals, .. } = *done.work;
         self.is_in_maintenance = false;
         self.delayed_written();
+        self.removals.step_done(removals, self.in_flight.is_some());
 
         if let Some(lens) = growth.and_then(|growth| growth.lens()) {
             self.journal.grown(lens);

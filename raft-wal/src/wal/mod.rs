@@ -8,6 +8,7 @@ mod flush;
 mod hole_repair;
 pub(crate) mod maintenance;
 mod open;
+mod removals;
 mod salvage;
 mod scrub;
 mod submit;
@@ -46,6 +47,7 @@ use crate::state_id::StateId;
 
 use delayed::Delayed;
 use flush::{InFlight, Life, Pending, Pinned};
+use removals::Removals;
 use scrub::Scrub;
 use unsynced::Unsynced;
 
@@ -105,7 +107,7 @@ pub struct Wal {
     /// Whether the last round of the journal was that of a clean exit.
     is_closed: bool,
     /// Removals of files that nothing needs any more, and of those that other threads may still use.
-    removals: Vec<DiskRequest>,
+    removals: Removals,
     pinned_removals: Vec<Pinned>,
     is_in_maintenance: bool,
     scrub: Scrub,
@@ -279,7 +281,7 @@ impl Wal {
         }
     }
 
-    /// Removes files that nothing needs any more, with the next maintenance.
+    /// Removes files that nothing needs any more, with the next maintenances.
     fn remove_files(&mut self, removals: Vec<DiskRequest>) {
         self.delayed.drop_removed(&removals);
         self.removals.extend(removals);
