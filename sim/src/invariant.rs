@@ -192,6 +192,12 @@ invariants! {
     X52 = "a deleted message is never delivered again",
     /// Only a rejection sends a job to the dead-letter topic or drops the job.
     X53 = "a group without a limit on deliveries gives up no job",
+    /// The same seed without demotions, swaps and handovers is the baseline.
+    X54 = "automatic actions slow no write by more than one handover",
+    /// Unless the leader's disk hangs.
+    X55 = "no job runs twice because of a handover",
+    /// A broker whose disk was slow more than once may stay demoted for longer.
+    X56 = "a hanging disk is noticed, and a broker with a healthy disk is fit",
 }
 
 impl fmt::Display for Invariant {

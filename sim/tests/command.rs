@@ -144,6 +144,20 @@ fn mistakes_with_deadlines_deletes_and_unlimited_deliveries_are_found() {
 
 #[test]
 #[ignore = "slow: .ci/run runs it"]
+fn automatic_actions_leave_no_client_worse_off() {
+    // A hanging disk, and skewed traffic with a swap of a queue.
+    let (code, out) = sim(&["swarm", "--seeds", "2..4", "--workload", "leaders"]);
+    assert_eq!(code, Some(0), "{out}");
+}
+
+#[test]
+#[ignore = "slow: .ci/run runs it"]
+fn mistakes_with_demotions_and_handovers_are_found() {
+    assert_found(0, &[("m160", 0, "X56"), ("m253", 0, "X54"), ("m254", 0, "X55")]);
+}
+
+#[test]
+#[ignore = "slow: .ci/run runs it"]
 fn a_partition_that_believes_the_timestamps_of_its_producers_forgets_them_too_early() {
     let (code, out) = sim(&["swarm", "--seeds", "0..200", "--mutant", "m180"]);
     assert!(code == Some(1) && out.contains("X25"), "{out}");

@@ -3,6 +3,9 @@
 //! Traffic is averaged over minutes, so this check runs an hour without a network. It drives the brokers' real meters
 //! and the managers' real planner, for 60 partitions with Zipf-distributed traffic on five brokers. Each swap must
 //! bring the brokers' real traffic closer together, so that no later swap undoes it, and the swaps must end.
+//!
+//! In two thirds of the seeds, other brokers lead the partitions of the first broker for a while. That broker is then
+//! either demoted, or fit while the partitions wait for their jobs.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -12,8 +15,8 @@ use manager_metadata::reassign::balance::Reorder;
 use manager_metadata::reassign::tracker::{Leader, MoveTracker};
 use manager_metadata::reassign::traffic::{SAMPLE_INTERVAL, TrafficMeter};
 use manager_metadata::{
-    BrokerId, BrokerRegistration, Command, FeatureLevel, Metadata, Partition, TopicId, TopicKind, TopicName,
-    TopicSettings,
+    BrokerId, BrokerRegistration, Command, Demotion, FeatureLevel, Metadata, Partition, TopicId, TopicKind,
+    TopicName, TopicSettings,
 };
 use raft_core::{DiskId, GroupId, NodeId, ReplicaId};
 use raft_net::HostPort;
@@ -30,6 +33,8 @@ const HOTTEST: u64 = 10_000_000;
 /// A sample differs from its partition's rate by up to this percentage.
 const NOISE: u64 = 5;
 const ROUND: Duration = Duration::from_secs(2);
+const DISPLACED: BrokerId = NodeId::new(1);
+const DISPLACED_FOR: Duration = Duration::from_secs(5 * 60);
 const SETTLED_AFTER: Duration = Duration::from_secs(45 * 60);
 const END: Duration = Duration::from_secs(60 * 60);
 
@@ -37,11 +42,35 @@ pub(super) fn check(seed: u64, mutant: Option<Mutant>) -> Checked {
     World::new(seed).run(mutant)
 }
 
+/// The metadata of a cluster with the newest feature level, and with brokers from 1 on.
+pub(super) fn cluster_of(brokers: u64) -> Metadata {
+    let knows = FeatureLevel::NEWEST;
+    let manager = NodeId::new(101);
+    let mut metadata = Metadata::default();
+    apply(&mut metadata, Command::RegisterManager { manager, knows });
+    apply(&mut metadata, Command::RaiseLevel { to: knows, managers: vec![manager] });
+
+    for broker in 1..=brokers {
+        let address = HostPort::new("broker", 9092).expect("a valid address");
+        let replica = ReplicaId::new(NodeId::new(broker), DiskId::new(broker.into()));
+        let registration =
+            BrokerRegistration { replica, kafka: address.clone(), peer: address, rack: None, knows };
+        apply(&mut metadata, Command::RegisterBroker(registration));
+    }
+    metadata
+}
+
+pub(super) fn apply(metadata: &mut Metadata, command: Command) {
+    metadata.apply(metadata.changed_at().next(), command);
+}
+
 struct World {
     metadata: Metadata,
     /// The bytes per second of each partition, and its bytes so far.
     traffic: BTreeMap<GroupId, (u64, u64)>,
     meters: BTreeMap<BrokerId, TrafficMeter>,
+    /// Whether the second replica leads each partition that [`DISPLACED`] should lead.
+    is_displaced: bool,
     rng: Rng,
 }
 
@@ -49,22 +78,13 @@ impl World {
     fn new(seed: u64) -> Self {
         let brokers: Vec<BrokerId> = (1..=BROKERS).map(NodeId::new).collect();
         let mut world = Self {
-            metadata: Metadata::default(),
+            metadata: cluster_of(BROKERS),
+            is_displaced: !seed.is_multiple_of(3),
             traffic: BTreeMap::new(),
             meters: brokers.iter().map(|broker| (*broker, TrafficMeter::default())).collect(),
             rng: Rng::new(seed, Stream::Moves),
         };
 
-        for &broker in &brokers {
-            let address = HostPort::new("broker", 9092).expect("a valid address");
-            world.apply(Command::RegisterBroker(BrokerRegistration {
-                replica: ReplicaId::new(broker, DiskId::new(broker.as_u64().into())),
-                kafka: address.clone(),
-                peer: address,
-                rack: None,
-                knows: FeatureLevel::NEWEST,
-            }));
-        }
         world.apply(Command::CreateTopic {
             name: TopicName::new("skewed").expect("a valid name"),
             id: TopicId::new(Uuid::from_u128(1)),
@@ -72,6 +92,10 @@ impl World {
             partitions: place(PARTITIONS, 3, &world.metadata.candidates(&brokers), seed)
                 .expect("enough brokers"),
         });
+
+        if seed % 3 == 2 {
+            world.apply(Command::Demote { broker: DISPLACED, before: None, after: Some(Demotion::SlowDisk) });
+        }
 
         let mut groups: Vec<GroupId> = world.partitions().map(|partition| partition.group).collect();
         groups.sort_by_cached_key(|_| world.rng.any());
@@ -81,7 +105,12 @@ impl World {
     }
 
     fn apply(&mut self, command: Command) {
-        self.metadata.apply(self.metadata.changed_at().next(), command);
+        apply(&mut self.metadata, command);
+    }
+
+    fn leader_of(&self, partition: &Partition) -> BrokerId {
+        let is_displaced = self.is_displaced && partition.replicas.preferred_leader() == DISPLACED;
+        partition.replicas.as_slice()[usize::from(is_displaced)]
     }
 
     fn partitions(&self) -> impl Iterator<Item = &Partition> {
@@ -89,7 +118,7 @@ impl World {
     }
 
     fn led_by(&self, broker: BrokerId) -> impl Iterator<Item = GroupId> {
-        self.partitions().filter(move |it| it.replicas.preferred_leader() == broker).map(|it| it.group)
+        self.partitions().filter(move |it| self.leader_of(it) == broker).map(|it| it.group)
     }
 
     fn run(&mut self, mutant: Option<Mutant>) -> Checked {
@@ -99,6 +128,11 @@ impl World {
         let mut sampled_at = Duration::ZERO;
 
         for now in (1..).map(|round| ROUND * round).take_while(|now| *now <= END) {
+            if now == DISPLACED_FOR {
+                let before = self.metadata.demotion(DISPLACED);
+                self.apply(Command::Demote { broker: DISPLACED, before, after: None });
+                self.is_displaced = false;
+            }
             if now - sampled_at >= SAMPLE_INTERVAL {
                 reported = self.sample(now - sampled_at);
                 sampled_at = now;
@@ -109,11 +143,16 @@ impl World {
                 tracker.hear_traffic(self.traffic.keys().map(|group| (*group, 0)), Duration::ZERO);
             }
             tracker.hear_traffic(reported.iter().copied(), ROUND);
+            tracker.hear_leaders(&self.metadata, |group| {
+                let partition = self.metadata.partition(group)?;
+                let is_blind = mutant == Some(Mutant::TrafficOfPreferredLeader);
+                Some(if is_blind { partition.replicas.preferred_leader() } else { self.leader_of(partition) })
+            });
 
             let orders = tracker.plan(&self.metadata).orders;
             let Some(first) = orders.first().map(|order| order.group) else { continue };
             let before = self.unevenness();
-            for Reorder { group, epoch, replicas } in orders {
+            for Reorder { group, epoch, replicas, .. } in orders {
                 self.apply(Command::SetReplicas { group, epoch, replicas });
                 tracker.reordered(group);
             }
@@ -160,6 +199,12 @@ impl World {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn leaders_are_swapped_by_the_traffic_that_brokers_really_lead() {
+        let violation = check(1, Some(Mutant::TrafficOfPreferredLeader)).unwrap_err();
+        assert!(violation.seen.contains("less even"), "{violation}");
+    }
 
     /// No placement with 12 leaders on each broker does better than the busiest partition with the 11 quietest.
     #[test]

@@ -8,6 +8,7 @@
 //! | `host`, `disk` | what a node runs on; the network is shared with the test kit of `raft-net` |
 //! | `app`, `machine`, `worker` | the real state machines, and a model of each |
 //! | `oracle` | checks what the nodes send, store and apply; `journal` and `content` decode it |
+//! | `twins`, `leaders` | check that automatic changes of leaders leave no client worse off |
 //! | `mutant` | known bugs that the oracle must find |
 //! | `report`, `trace`, `marks` | the result of a seed |
 
@@ -26,6 +27,7 @@ mod oracle;
 mod plan;
 mod report;
 mod trace;
+mod twins;
 mod worker;
 mod workload;
 
@@ -40,5 +42,8 @@ pub use workload::Workload;
 
 /// Runs one seed in the full tier. `sink` gets a line for each event.
 pub fn run(options: &RunOptions, sink: Option<Box<dyn FnMut(String)>>) -> Summary {
-    cluster::Cluster::new(options, sink).run()
+    match options.chosen_workload() {
+        Workload::Leaders => twins::run(options, sink),
+        _ => cluster::Cluster::new(options, sink).run(),
+    }
 }

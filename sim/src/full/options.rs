@@ -37,7 +37,7 @@ impl RunOptions {
         let plan = Plan::draw(seed, self.hosts());
 
         match self.chosen_workload() {
-            Workload::Applications | Workload::Compaction => plan,
+            Workload::Applications | Workload::Compaction | Workload::Leaders => plan,
             Workload::Lanes => plan.with_lanes(),
             Workload::SlowLinks => plan.with_slow_links(seed),
             Workload::Copies => plan.with_copies(seed),
@@ -86,7 +86,7 @@ impl RunOptions {
         (self.chosen_workload() == Workload::Buckets).then_some(usage)
     }
 
-    fn hosts(&self) -> usize {
+    pub(super) fn hosts(&self) -> usize {
         self.nodes.clamp(1, raft_core::MAX_VOTERS)
     }
 }

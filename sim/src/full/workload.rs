@@ -37,6 +37,8 @@ pub enum Workload {
     JobIds,
     /// Moves compete with clients for limited links or disks, at first without any other fault
     Copies,
+    /// Slow disks or skewed traffic, once with and once without automatic demotions and handovers
+    Leaders,
 }
 
 /// A part of a workload that only some seeds run, unless a mutant needs that part.
@@ -70,6 +72,16 @@ pub(crate) enum Feature {
     Tiering,
     /// See [`BucketUse::Transactional`].
     TransactionalBackup,
+    /// All disks become slow, a few seconds apart.
+    SlowStorage,
+    /// One disk becomes so slow that its broker is demoted.
+    HarmfulDisk,
+    /// All disks become slow shortly before partitions return to a broker.
+    SlowReturn,
+    /// One disk hangs.
+    HangingDisk,
+    /// One broker leads all busy partitions, and all other partitions are queues.
+    SkewedTraffic,
 }
 
 /// What a history does with its bucket.
@@ -99,6 +111,7 @@ impl Workload {
             15 if is_below_ranges => Self::JobIds,
             19 => Self::ConsumerProtocol,
             21 if is_below_ranges => Self::Lanes,
+            25 if is_below_ranges => Self::Leaders,
             27 if is_below_ranges => Self::Shares,
             29 if is_below_ranges => Self::Buckets,
             31 if is_below_ranges => Self::SlowLinks,
@@ -119,7 +132,7 @@ impl Workload {
 
     /// The fewest hosts that can run this workload. Fewer hosts run [`Workload::Applications`] instead.
     pub fn min_nodes(self) -> usize {
-        if matches!(self, Self::Moves | Self::SlowLinks | Self::Copies) { 3 } else { 1 }
+        if matches!(self, Self::Moves | Self::SlowLinks | Self::Copies | Self::Leaders) { 3 } else { 1 }
     }
 }
 

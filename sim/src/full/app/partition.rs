@@ -184,10 +184,10 @@ fn is_of_bucket(command: &[u8]) -> bool {
 
 /// A batch of a producer.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub(super) struct Batch {
-    pub(super) producer: i64,
-    pub(super) sequence: i32,
-    pub(super) records: i32,
+pub(crate) struct Batch {
+    pub(crate) producer: i64,
+    pub(crate) sequence: i32,
+    pub(crate) records: i32,
 }
 
 impl Batch {
@@ -213,7 +213,7 @@ impl Batch {
     }
 
     /// Its records under any header.
-    pub(super) fn encode_as(
+    pub(crate) fn encode_as(
         self,
         sender: ProducerIdentity,
         sequence: i32,

@@ -372,6 +372,18 @@ mutants! {
     InheritedLettersNotWritten = 159, "inherited letters not written",
         workload: Shares, invariant: "X19", origin: "KIP-1191, on the archiving state";
 
+    /// A broker counts only the syncs that have ended, so it never reports a disk that hangs.
+    OnlyEndedSyncsCounted = 160, "only ended syncs counted",
+        workload: Leaders + HangingDisk, invariant: "X56", origin: "Flotilla's first demotions";
+
+    /// The managers never end a demotion, so a broker whose disk has recovered leads nothing.
+    DemotionNeverEnds = 161, "demotion never ends",
+        workload: Leaders + HarmfulDisk, invariant: "X56", origin: "the design of demotions";
+
+    /// The managers add each partition's traffic to its preferred leader, although another broker leads the partition.
+    TrafficOfPreferredLeader = 162, "traffic counted for the preferred leader",
+        workload: Copies, invariant: "X45", origin: "Flotilla's first balancing of traffic";
+
     /// A coordinator takes the silence of a broker to mean that no client uses a share group there.
     SilentBrokerTakenForIdle = 170, "silent broker taken for idle",
         workload: ConsumerProtocol + IdleShares, invariant: "X21", origin: "the design of expiry";
@@ -655,4 +667,16 @@ mutants! {
     /// A group without a limit on deliveries gets the default limit, and gives up a job after five deliveries.
     UnlimitedTakenForDefault = 252, "unlimited taken for the default",
         workload: Shares + Receipts, invariant: "X53", origin: "the design of the SQS endpoint";
+
+    /// The managers demote the first broker that reports a slow disk, although the other disks are slow too.
+    DemotedAmongSlowDisks = 253, "demoted among slow disks",
+        workload: Leaders + SlowStorage, invariant: "X54", origin: "Flotilla's first demotions";
+
+    /// A handover does not wait for the running jobs of Kafka clients, so the next leader delivers them again.
+    HandoverIgnoresRunningJobs = 254, "handover ignores running jobs",
+        workload: Leaders + SkewedTraffic, invariant: "X55", origin: "Flotilla's first handovers";
+
+    /// A partition returns to its preferred leader although that broker's disk is slow.
+    HandoverToSlowDisk = 255, "handover to a slow disk",
+        workload: Leaders + SlowReturn, invariant: "X54", origin: "Flotilla's first handovers";
 }
