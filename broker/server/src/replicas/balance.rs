@@ -13,7 +13,7 @@ use flotilla_ops::{rounds, task};
 use manager_metadata::ManagerClient;
 use manager_metadata::reassign::leadership::{self, AT_ONCE, Cause, Handovers, Planned, Transfer};
 use raft_core::GroupId;
-use raft_net::{NodeHandle, Outcome};
+use raft_net::{NodeHandle, Outcome, Times};
 use tokio::task::JoinSet;
 
 use crate::pace::Pace;
@@ -25,6 +25,8 @@ const INTERVAL: Duration = Duration::from_secs(1);
 const SHUTDOWN_INTERVAL: Duration = Duration::from_millis(100);
 /// How long a transfer may take.
 const TIMEOUT: Duration = Duration::from_secs(2);
+/// No partition returns to its preferred leader while this broker's syncs take this long.
+const SLOW_SYNC: Duration = Duration::from_millis(300);
 
 /// Looks and hands over until the node stops.
 pub(crate) async fn run(client: ManagerClient, shares: Arc<Shares>) {
@@ -33,19 +35,36 @@ pub(crate) async fn run(client: ManagerClient, shares: Arc<Shares>) {
     let mut pace = Pace::default();
     let mut has_work = false;
     let handle = client.handle();
+    let mut syncs = handle.counts().sync_times;
     loop {
         ticks.tick().await;
+        let earlier_syncs = std::mem::replace(&mut syncs, handle.counts().sync_times);
         if !pace.is_due(&client) && !has_work {
             continue;
         }
 
         let metadata = client.view().current();
-        let due = handle.read_status(|status| handovers.due(&metadata, handle.id(), status));
+        let mut due = handle.read_status(|status| handovers.due(&metadata, handle.id(), status));
+        has_work = !due.is_empty();
+
+        // The managers mark a slow disk after 3 seconds. Until then, the own disk is the only sign that shared storage
+        // has become slow, and that an election would fail.
+        if has_work && is_disk_slow(handle, &earlier_syncs, &syncs).await {
+            due.retain(|planned| planned.cause != Cause::Balance);
+        }
+
         for group in hand_over(&client, &shares, &due).await {
             handovers.postpone(group);
         }
-        has_work = !due.is_empty() || handovers.has_work();
+        has_work |= handovers.has_work();
     }
+}
+
+/// Whether the syncs between two counts were slow, or the present sync is.
+async fn is_disk_slow(handle: &NodeHandle, before: &Times, now: &Times) -> bool {
+    let count = u32::try_from(now.count().saturating_sub(before.count())).unwrap_or(u32::MAX);
+    let mean = now.sum().saturating_sub(before.sum()) / count.max(1);
+    mean >= SLOW_SYNC || handle.load().await.is_some_and(|load| load.is_disk_stalled)
 }
 
 /// Hands these partitions to their preferred leaders, for ElectLeaders. The caller repeats this while its client waits,
@@ -108,10 +127,7 @@ async fn hand_over(client: &ManagerClient, shares: &Arc<Shares>, due: &[Planned]
     for chosen @ Transfer { group, cause, .. } in choose(client, due).await {
         let necessity = if cause.is_optional() { Necessity::Optional } else { Necessity::Required };
         if cause.is_urgent() || shares.is_ready_for_handover(group, necessity) {
-            transfers.spawn(task::named(
-                "leader balance",
-                transfer(client.handle().clone(), shares.clone(), chosen),
-            ));
+            transfers.spawn(task::named("leader balance", transfer(client.clone(), shares.clone(), chosen)));
         } else {
             held_up.push(group);
         }
@@ -135,10 +151,15 @@ async fn choose(client: &ManagerClient, due: &[Planned]) -> Vec<Transfer> {
     client.handle().read_status(|status| leadership::choose(due, &metadata, status, can_lead))
 }
 
-async fn transfer(handle: NodeHandle, shares: Arc<Shares>, Transfer { group, to, cause }: Transfer) {
+async fn transfer(client: ManagerClient, shares: Arc<Shares>, Transfer { group, to, cause }: Transfer) {
     let _handovers = shares.prepare_handover(|leaving| leaving == group).await;
 
-    match handle.transfer_leadership(group, Some(to), TIMEOUT).await {
+    // On a slow disk, that preparation takes long enough for the successor to be marked.
+    if cause.is_optional() && !client.view().current().fitness(to).is_fit() {
+        return;
+    }
+
+    match client.handle().transfer_leadership(group, Some(to), TIMEOUT).await {
         Outcome::Done(_) => {
             let cause = cause.to_string();
             tracing::info!(%group, %to, cause, "balance: moved the partition's leadership to another broker")
