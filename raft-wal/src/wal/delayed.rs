@@ -4,8 +4,8 @@
 //! later, together with those of the next small writes: in a *spill* when memory is short, in a fold, or before a large
 //! write to the same log. A spill is not synced, so the bytes stay durable only in the journal until their file is folded.
 //!
-//! A busy log would collect megabytes until the fold, and every flush would wait while a slow disk takes them at once. So
-//! a log that has collected [`WRITE_BEHIND_BYTES`] is written and synced by itself, which is called *write-behind*.
+//! A busy log would collect megabytes until the fold, and every flush would wait while a slow disk takes them at once.
+//! So a log that has collected [`WRITE_BEHIND_BYTES`] is written and synced by itself, which is called *write-behind*.
 
 use std::collections::{BTreeMap, BTreeSet, HashSet};
 use std::ops::Bound::{Excluded, Unbounded};
@@ -76,8 +76,8 @@ impl Delayed {
         bytes
     }
 
-    /// Assigns the writes of one log that has collected many bytes to the next maintenance, and returns these writes with
-    /// their syncs. Without a sync, the kernel would collect the bytes instead. No maintenance may run.
+    /// Assigns the writes of one log that has collected many bytes to the next maintenance, and returns these writes
+    /// with their syncs. Without a sync, the kernel would collect the bytes instead. No maintenance may run.
     pub(super) fn write_behind(&mut self) -> Vec<DiskRequest> {
         // A log has no writes left if its files are being removed.
         while let Some(life) = self.long.pop_first() {

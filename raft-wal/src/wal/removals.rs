@@ -1,9 +1,9 @@
 //! Removes the files that nothing needs any more, in steps.
 //!
-//! Freeing blocks keeps a disk busy, above all if the file system discards them. And only one maintenance runs at a time,
-//! so a long removal would delay the fold until the journal is full and all writes wait. So a maintenance removes about one
-//! full segment, and the next step waits for the flush that this step has delayed. A step frees more than a flush writes,
-//! and without flushes the steps follow each other at once.
+//! Freeing blocks keeps a disk busy, above all if the file system discards them. And only one maintenance runs at a
+//! time, so a long removal would delay the fold until the journal is full and all writes wait. So a maintenance removes
+//! about one full segment, and the next step waits for the flush that this step has delayed. A step frees more than a
+//! flush writes, and without flushes the steps follow each other at once.
 //!
 //! A removal is queued only when the durable metadata does not name its files. So a crash between two steps leaves no
 //! shorter log, but only files that the next opening queues again.
