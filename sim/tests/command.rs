@@ -145,9 +145,11 @@ fn mistakes_with_deadlines_deletes_and_unlimited_deliveries_are_found() {
 #[test]
 #[ignore = "slow: .ci/run runs it"]
 fn automatic_actions_leave_no_client_worse_off() {
-    // A hanging disk, and skewed traffic with a swap of a queue.
-    let (code, out) = sim(&["swarm", "--seeds", "2..4", "--workload", "leaders"]);
-    assert_eq!(code, Some(0), "{out}");
+    // A hanging disk, and skewed traffic. A seed without these actions would prove nothing.
+    for (seed, action) in [("2", "HangingDisk"), ("11", "(Traffic)")] {
+        let (code, out) = sim(&["run", "--seed", seed, "--workload", "leaders", "--trace"]);
+        assert!(code == Some(0) && out.contains(action) && out.contains("transfer"), "{out}");
+    }
 }
 
 #[test]
