@@ -6,6 +6,7 @@ use axum::extract::{Path, State};
 use axum::http::{StatusCode, Uri};
 use axum::response::{IntoResponse, Response};
 use flotilla_ops::http::query;
+use manager_metadata::alerts::Alerts;
 use manager_metadata::{Demotion, ManagerClient};
 use raft_core::NodeId;
 
@@ -23,14 +24,40 @@ pub(super) async fn begin(State(client): State<ManagerClient>, Path(id): Path<u6
     };
 
     let until_ms = now_ms().saturating_add_unsigned(seconds * 1_000);
-    let text = format!(
-        "broker {id} is demoted for {seconds} s: other brokers lead its partitions, and it is not replaced\n"
-    );
+    let text = |_| {
+        format!(
+            "broker {id} is demoted for {seconds} s: it is not replaced, and hands over each leadership that a fit \
+             broker can take\n"
+        )
+    };
     change(&client, NodeId::new(id), Some(Demotion::Maintenance { until_ms }), text).await
 }
 
 pub(super) async fn end(State(client): State<ManagerClient>, Path(id): Path<u64>) -> Response {
-    change(&client, NodeId::new(id), None, format!("broker {id} is no longer demoted\n")).await
+    let broker = NodeId::new(id);
+    let report = Alerts::received(client.handle()).remove(&broker).unwrap_or_default();
+
+    change(&client, broker, None, |before| ended(broker, before, &report)).await
+}
+
+/// What `--undo` has achieved. A maintenance can hide a reason for an automatic demotion.
+fn ended(broker: NodeId, before: Option<Demotion>, report: &Alerts) -> String {
+    let ailments = [
+        (report.has_hanging_disk, Demotion::HangingDisk),
+        (report.has_expired_certificate, Demotion::ExpiredCertificate),
+        (report.has_slow_disk, Demotion::SlowDisk),
+    ];
+    let ailment = ailments.into_iter().find_map(|(is_reported, why)| is_reported.then_some(why));
+
+    match (before, ailment) {
+        (None, _) => format!("broker {broker} is not demoted, so nothing has changed\n"),
+        (Some(_), None) => format!("broker {broker} is no longer demoted\n"),
+        (Some(_), Some(why)) => {
+            format!(
+                "the maintenance of broker {broker} has ended, but the managers may demote it again {why}\n"
+            )
+        }
+    }
 }
 
 fn seconds(uri: &Uri) -> Option<u64> {
@@ -42,7 +69,13 @@ fn seconds(uri: &Uri) -> Option<u64> {
     (1..=LONGEST.as_secs()).contains(&seconds).then_some(seconds)
 }
 
-async fn change(client: &ManagerClient, broker: NodeId, after: Option<Demotion>, text: String) -> Response {
+/// `text` makes the response from the previous demotion.
+async fn change(
+    client: &ManagerClient,
+    broker: NodeId,
+    after: Option<Demotion>,
+    text: impl FnOnce(Option<Demotion>) -> String,
+) -> Response {
     let before = match client.read_current().await {
         Ok(metadata) => metadata.demotion(broker),
         Err(why) => return (StatusCode::SERVICE_UNAVAILABLE, format!("{why}\n")).into_response(),
@@ -57,5 +90,24 @@ async fn change(client: &ManagerClient, broker: NodeId, after: Option<Demotion>,
         );
         return (StatusCode::CONFLICT, why).into_response();
     }
-    answer(client.demote(broker, before, after).await, text)
+    answer(client.demote(broker, before, after).await, text(before))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn undo_says_what_it_has_changed() {
+        let broker = NodeId::new(3);
+        let maintenance = Some(Demotion::Maintenance { until_ms: 1 });
+        let well = Alerts::default();
+        let slow = Alerts { has_slow_disk: true, ..Alerts::default() };
+
+        assert_eq!(ended(broker, maintenance, &well), "broker 3 is no longer demoted\n");
+        assert_eq!(ended(broker, None, &slow), "broker 3 is not demoted, so nothing has changed\n");
+        assert!(
+            ended(broker, maintenance, &slow).ends_with("may demote it again because its disk is slow\n")
+        );
+    }
 }

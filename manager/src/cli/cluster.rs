@@ -74,6 +74,9 @@ pub enum ClusterCommand {
     Drain(Drain),
     /// Let other brokers lead the partitions of a broker, and delay its replacement, so that maintenance copies
     /// nothing.
+    ///
+    /// The command waits for the handovers. Each handover waits for the running jobs of Kafka clients, which can pause
+    /// a queue for one lock duration.
     Demote(Demote),
     /// Remove a drained broker from the cluster. Its data directory can never rejoin the cluster.
     Decommission(Node),
@@ -250,7 +253,7 @@ pub struct Demote {
     /// How long the demotion lasts, at most 7 days.
     #[arg(long = "for", value_name = "DURATION", default_value = "1h", value_parser = demotion_time)]
     time: Duration,
-    /// End the demotion now.
+    /// End the demotion now. An automatic demotion ends only when its cause is fixed.
     #[arg(long, conflicts_with = "time")]
     undo: bool,
 }

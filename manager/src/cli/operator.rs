@@ -19,7 +19,7 @@ use crate::admin::client::Managers;
 use crate::events::Event;
 use crate::status::lists::{BrokerDetails, Brokers, MAX_ITEMS, PartitionPage};
 use crate::status::preview::Preview;
-use crate::status::{PartitionStatus, Partitions, Problem, ProblemKind, Status, moves};
+use crate::status::{BrokerStatus, PartitionStatus, Partitions, Problem, ProblemKind, Status, moves};
 
 /// How often `drain` looks, and the pause before `events` asks again.
 const INTERVAL: Duration = Duration::from_secs(1);
@@ -205,10 +205,11 @@ pub(crate) fn wait_until_drained(managers: &Managers, broker: NodeId) -> anyhow:
     }
 }
 
-/// Returns when a demoted broker leads nothing, or has stopped handing over.
+/// Returns when a demoted broker leads nothing, has stopped handing over, or its demotion has ended.
 pub(crate) fn wait_until_handed_over(managers: &Managers, broker: NodeId) -> anyhow::Result<ExitCode> {
     let mut fewest = u64::MAX;
     let mut idle_rounds = 0;
+    let mut is_first_look = true;
     let mut printed = Printed::default();
     loop {
         let (status, _) = read_current(managers)?;
@@ -218,17 +219,35 @@ pub(crate) fn wait_until_handed_over(managers: &Managers, broker: NodeId) -> any
             return Ok(ExitCode::SUCCESS);
         }
 
+        // At the first look, this manager may not have applied the demotion yet.
+        if !is_first_look {
+            ensure_demoted(&status.brokers, broker)?;
+        }
+        is_first_look = false;
+
         let jobs = running_jobs(&status, broker);
         idle_rounds = if leads < fewest || jobs.is_some() { 0 } else { idle_rounds + 1 };
         printed.update(jobs.into_iter().collect());
         fewest = fewest.min(leads);
         anyhow::ensure!(
             idle_rounds < HANDOVER_ROUNDS,
-            "broker {broker} is demoted, but still leads {}, because no other replica can lead. See: flotilla cluster \
-             partitions",
+            "broker {broker} is demoted, but still leads {}, because no other replica can lead, or the other replicas \
+             are on unfit brokers. See: flotilla cluster partitions",
             table::count(leads, "partition")
         );
         sleep(INTERVAL);
+    }
+}
+
+/// Fails if the demotion of this broker has expired or was undone.
+fn ensure_demoted(brokers: &[BrokerStatus], broker: NodeId) -> anyhow::Result<()> {
+    match brokers.iter().find(|it| it.id == broker.as_u64() && it.demoted.is_none()) {
+        None => Ok(()),
+        Some(ended) => anyhow::bail!(
+            "the demotion of broker {broker} ended before the handover, so the broker still leads {}. To try again, \
+             run the command with a longer --for",
+            table::count(ended.leads, "partition")
+        ),
     }
 }
 
@@ -285,5 +304,30 @@ fn show(moved: u64, all: u64, remaining: &str) {
     progress::show(moved.into(), all.into(), "-", format_args!("{moved} of {all} partitions{remaining}"));
     if moved == all {
         progress::finish();
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn demote_stops_waiting_when_the_demotion_has_ended() {
+        let ended = BrokerStatus {
+            id: 1,
+            state: "up".to_owned(),
+            away_seconds: None,
+            partitions: 3,
+            leads: 2,
+            may_stop: true,
+            disk: None,
+            demoted: None,
+        };
+        let demoted = BrokerStatus { id: 2, demoted: Some("maintenance".to_owned()), ..ended.clone() };
+        let brokers = [ended, demoted];
+
+        let why = ensure_demoted(&brokers, NodeId::new(1)).unwrap_err().to_string();
+        assert!(why.contains("ended before the handover, so the broker still leads 2 partitions"), "{why}");
+        assert!(ensure_demoted(&brokers, NodeId::new(2)).is_ok());
     }
 }

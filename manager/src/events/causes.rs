@@ -37,11 +37,18 @@ impl Cause {
             Some(Self::Demotion(from, demotion.to_string()))
         } else if !replicas.contains(from) {
             Some(Self::Move)
-        } else if to == replicas.preferred_leader() {
-            Some(reorders.cause(group).map_or(Self::Return, Self::balancing))
+        } else if to == replicas.preferred_leader() && metadata.fitness(to).is_fit() {
+            // A leader with a slow disk has more likely lost an election than returned the partition.
+            let returned = metadata.fitness(from).is_fit().then_some(Self::Return);
+            reorders.cause(group).map(Self::balancing).or(returned)
         } else {
             None
         }
+    }
+
+    /// Whether only a healthy leader hands over for this cause.
+    pub(super) fn is_optional(&self) -> bool {
+        matches!(self, Self::Balancing(_) | Self::Return)
     }
 
     fn balancing(cause: Imbalance) -> Self {

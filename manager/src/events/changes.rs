@@ -26,6 +26,10 @@ pub struct Seen {
     leader: Option<(Term, NodeId)>,
     /// The last known leader of each partition.
     leaders: BTreeMap<GroupId, (Term, NodeId)>,
+    /// The partitions without a leader whose last leader, or whose majority, has been away meanwhile.
+    failed: BTreeSet<GroupId>,
+    /// The members of each group that are behind, as its leader says.
+    behind: BTreeMap<GroupId, Vec<NodeId>>,
     live: BTreeSet<NodeId>,
     /// The managers and brokers that were connected, or should have been when this manager looked first.
     away: BTreeSet<NodeId>,
@@ -73,7 +77,12 @@ impl Seen {
             let is_between = |group: &GroupId| {
                 !view.leaders.contains_key(group) && view.metadata.partition_of(*group).is_some()
             };
-            seen.leaders.extend(self.leaders.iter().filter(|(group, _)| is_between(group)));
+            for (&group, &(term, last)) in self.leaders.iter().filter(|(group, _)| is_between(group)) {
+                seen.leaders.insert(group, (term, last));
+                if self.failed.contains(&group) || !seen.can_lead(last, group) {
+                    seen.failed.insert(group);
+                }
+            }
         }
 
         let was_there = |node: &NodeId| self.live.contains(node) || self.away.contains(node);
@@ -91,6 +100,8 @@ impl Seen {
             managers: view.managers.ids().collect(),
             leader: leader.or(last_leader),
             leaders: view.leaders.clone(),
+            failed: BTreeSet::new(),
+            behind: view.behind.clone(),
             live,
             away: BTreeSet::new(),
             lost: lost.copied().map(NodeId::new).collect(),
@@ -102,6 +113,19 @@ impl Seen {
 
     fn nodes(&self) -> impl Iterator<Item = NodeId> {
         self.managers.iter().copied().chain(self.metadata.brokers().map(|broker| broker.id()))
+    }
+
+    /// Whether this broker and a majority of the partition's replicas are up.
+    fn can_lead(&self, broker: NodeId, group: GroupId) -> bool {
+        let is_up = |node: &NodeId| self.live.contains(node) && !self.lost.contains(node);
+        let Some(partition) = self.metadata.partition(group) else { return false };
+        let up = partition.replicas.as_slice().iter().filter(|node| is_up(node)).count();
+
+        is_up(&broker) && up >= partition.replicas.majority()
+    }
+
+    fn is_behind(&self, broker: NodeId, group: GroupId) -> bool {
+        self.behind.get(&group).is_some_and(|behind| behind.contains(&broker))
     }
 
     /// The metadata at that time.
@@ -335,7 +359,12 @@ impl Changes {
             if let Some((_, last)) = last {
                 let pair = (*last, *leader);
                 let is_handover = last != leader && after.live.contains(last) && !before.away.contains(last);
-                let cause = Cause::of(&after.metadata, &after.reorders, *group, pair).filter(|_| is_handover);
+                let was_well = before.can_lead(*last, *group)
+                    && !before.failed.contains(group)
+                    && !after.is_behind(*last, *group);
+
+                let cause = Cause::of(&after.metadata, &after.reorders, *group, pair);
+                let cause = cause.filter(|cause| is_handover && (was_well || !cause.is_optional()));
                 moved.entry(cause).or_default().push((format!("{}/{id}", topic.name), pair));
             }
         }

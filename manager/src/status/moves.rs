@@ -101,7 +101,9 @@ fn demoted(broker: BrokerId, demotion: Demotion, now_ms: i64) -> String {
         Demotion::HangingDisk => ". Until the disk responds, the broker counts as down".to_owned(),
         Demotion::ExpiredCertificate => ". The demotion ends when you renew the certificate".to_owned(),
     };
-    format!("broker {broker} is demoted {demotion}, so it leads only what no other broker can lead{remedy}")
+    format!(
+        "broker {broker} is demoted {demotion}, so it leads only what no fit broker can take over{remedy}"
+    )
 }
 
 fn roughly(seconds: u64) -> String {

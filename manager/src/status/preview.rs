@@ -216,7 +216,8 @@ impl fmt::Display for Preview {
             writeln!(f, "{partition}: leadership moves from broker {from} to broker {to}{why}")?;
         }
         if self.is_empty() {
-            writeln!(f, "{} moves now.", if self.copying == 0 { "Nothing" } else { "Nothing else" })?;
+            let is_moving = self.copying > 0 || self.move_progress.is_some();
+            writeln!(f, "{} moves now.", if is_moving { "Nothing else" } else { "Nothing" })?;
         }
         self.reasons.iter().try_for_each(|reason| writeln!(f, "- {reason}"))
     }
@@ -304,6 +305,13 @@ mod tests {
 
             assert!(text.starts_with("Nothing moves now.") && text.contains("Balancing waits"), "{text}");
         }
+    }
+
+    #[test]
+    fn a_move_without_a_running_copy_is_still_a_move() {
+        let move_progress = Some(MoveProgress { partitions: 1, ..Default::default() });
+
+        assert_eq!(Preview { move_progress, ..Preview::default() }.to_string(), "Nothing else moves now.\n");
     }
 
     #[test]

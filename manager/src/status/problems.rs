@@ -42,9 +42,8 @@ pub(super) fn problems(
     let has_stopped = |health: &ReplicaHealth<'_>, broker: &BrokerId| {
         alerts.get(broker).is_some_and(|alerts| alerts.stopped_replicas.contains(&health.partition.group))
     };
-    problems.extend(
-        without_leader(view, partitions, has_stopped).into_iter().map(|text| Kind::NoLeader.of_cluster(text)),
-    );
+    let leaderless = without_leader(view, partitions, &storage::stalling_disks(view, alerts), has_stopped);
+    problems.extend(leaderless.into_iter().map(|text| Kind::NoLeader.of_cluster(text)));
     problems.extend(full_disks(view, partitions));
 
     let mut advice: Vec<&Advice> =
@@ -304,6 +303,7 @@ fn drains_that_wait_for_racks(
 fn without_leader(
     view: &ClusterView,
     partitions: &[(&Topic, u32, ReplicaHealth<'_>)],
+    slow: &BTreeSet<BrokerId>,
     has_stopped: impl Fn(&ReplicaHealth<'_>, &BrokerId) -> bool,
 ) -> Vec<String> {
     let mut problems = Vec::new();
@@ -340,7 +340,29 @@ fn without_leader(
     let leaderless = partitions
         .iter()
         .filter(|(_, _, health)| health.leader.is_none() && !health.is_stopped() && !is_reported(health));
-    match leaderless.count() {
+
+    let mut disks: BTreeSet<BrokerId> = BTreeSet::new();
+    let mut on_slow_disks = 0;
+    let mut others = 0;
+    for (_, _, health) in leaderless {
+        let voters = health.voters.as_slice();
+        if voters.iter().any(|broker| slow.contains(broker)) {
+            disks.extend(voters.iter().filter(|broker| slow.contains(broker)));
+            on_slow_disks += 1;
+        } else {
+            others += 1;
+        }
+    }
+
+    if on_slow_disks > 0 {
+        problems.push(format!(
+            "{} no leader, probably because the disk of broker {} is slow or hangs: a broker cannot lead while a sync \
+             takes a second or more. Check the disks, and the limits of their volumes",
+            partitions_have(on_slow_disks),
+            either(&disks)
+        ));
+    }
+    match others {
         0 => {}
         count if view.metadata.brokers().count() == 1 => problems.push(format!(
             "{} no leader: wait until the broker has loaded its logs. If this persists, check the broker's log",
@@ -476,9 +498,14 @@ fn of_managers(view: &ClusterView, managers_down: &[NodeId]) -> Vec<String> {
     problems
 }
 
-/// For example `2 or 3`.
+/// For example `1, 2 or 3`.
 pub(super) fn either<'a>(nodes: impl IntoIterator<Item = &'a NodeId>) -> String {
-    nodes.into_iter().map(NodeId::to_string).collect::<Vec<_>>().join(" or ")
+    let nodes: Vec<String> = nodes.into_iter().map(NodeId::to_string).collect();
+
+    match nodes.split_last() {
+        Some((last, others)) if !others.is_empty() => format!("{} or {last}", others.join(", ")),
+        _ => nodes.concat(),
+    }
 }
 
 fn partitions_are(count: usize) -> String {

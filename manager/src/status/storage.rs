@@ -12,6 +12,9 @@ use super::problem::{Problem, ProblemKind};
 use super::problems::either;
 use super::view::ClusterView;
 
+/// A sync of this many milliseconds holds up its broker's appends.
+const STALLING_SYNC_MS: u64 = 500;
+
 /// The disks that are nearly full, or will be after a user's reassignments, and harmless damage.
 pub(super) fn notices(view: &ClusterView, alerts: &BTreeMap<BrokerId, Alerts>) -> Vec<String> {
     let damage =
@@ -42,6 +45,13 @@ pub(super) fn slow_disks(view: &ClusterView, alerts: &BTreeMap<BrokerId, Alerts>
             || matches!(view.metadata.demotion(*broker), Some(Demotion::SlowDisk | Demotion::HangingDisk))
     };
     view.live.iter().copied().filter(is_slow).collect()
+}
+
+/// The [`slow_disks`], and those whose syncs stall now. Such a disk costs leaders seconds before it counts as slow.
+pub(super) fn stalling_disks(view: &ClusterView, alerts: &BTreeMap<BrokerId, Alerts>) -> BTreeSet<BrokerId> {
+    let stalls = |broker: &BrokerId| alerts.get(broker).and_then(|it| it.sync_ms) >= Some(STALLING_SYNC_MS);
+
+    view.live.iter().copied().filter(stalls).chain(slow_disks(view, alerts)).collect()
 }
 
 /// Explains why brokers may not stop, if only slow disks are the reason.

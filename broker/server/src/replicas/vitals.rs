@@ -57,8 +57,8 @@ impl Vitals {
 
     /// Continues "broker 1 ".
     pub(crate) fn notice(&self) -> Option<String> {
-        let text =
-            "has a slow disk, whose syncs take 300 ms or more: check the disk, and the limits of its volume";
+        let text = "has a slow disk: recent syncs took 300 ms or more. Check the disk, and the limits of its \
+                    volume. This notice ends after a minute of fast syncs";
         (self.disk.is_slow() && !self.disk.hangs()).then(|| text.to_owned())
     }
 

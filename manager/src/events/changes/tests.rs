@@ -86,6 +86,54 @@ fn each_planned_change_of_a_leader_has_its_cause() {
     }
 }
 
+/// Broker 1 leads a partition whose preferred leader is broker 2.
+fn led_by_another(more: &[Command]) -> ClusterView {
+    let commands = [&[create("lines", 7, &[&[2, 1, 3]])], more].concat();
+    ClusterView { metadata: newest_cluster(4, &commands).into(), ..cluster(&[]) }
+}
+
+/// Whether the events call it a return when broker 2 leads in `last`, after the `earlier` looks.
+fn is_return(earlier: &[&ClusterView], last: &ClusterView) -> bool {
+    let before = earlier.iter().fold(Seen::first(earlier[0]), |seen, view| seen.next(view));
+    let mut last = last.clone();
+    last.leaders.insert(group(1), (Term::new(3), node(2)));
+
+    let changes = Changes::between(&before, &before.next(&last));
+    let (_, text) = changes.events.last().unwrap();
+    assert!(text.starts_with("broker 2 now leads lines/0"), "{text}");
+    text.contains("returns to the preferred leader")
+}
+
+#[test]
+fn an_election_with_an_unfit_broker_is_no_return() {
+    for ailment in [
+        Command::MarkSlowDisk { broker: node(1), is_slow: true },
+        Command::MarkSlowDisk { broker: node(2), is_slow: true },
+        Command::Demote { broker: node(2), before: None, after: Some(Demotion::Maintenance { until_ms: 1 }) },
+    ] {
+        let view = led_by_another(&[ailment]);
+        assert!(!is_return(&[&view], &view));
+    }
+}
+
+#[test]
+fn an_election_after_a_failure_is_no_return() {
+    let well = led_by_another(&[]);
+    let mut between = well.clone();
+    between.leaders.remove(&group(1));
+    assert!(is_return(&[&well, &between], &well));
+
+    for down in [&[1][..], &[2, 3]] {
+        let mut failed = between.clone();
+        failed.live.retain(|id| !down.contains(&id.as_u64()));
+        assert!(!is_return(&[&well, &failed, &between], &well));
+    }
+
+    let mut hung = well.clone();
+    hung.behind.insert(group(1), vec![node(1)]);
+    assert!(!is_return(&[&well], &hung));
+}
+
 #[test]
 fn a_manager_leaves_and_another_one_leads() {
     let (before, mut between) = (cluster(&[]), cluster(&[]));

@@ -173,6 +173,23 @@ fn the_network_is_not_blamed_for_a_slow_or_hanging_disk() {
 }
 
 #[test]
+fn slow_disks_are_named_as_the_cause_of_a_missing_leader() {
+    let view = ClusterView { leaders: BTreeMap::new(), ..after(&[]) };
+    let stalled = [(NodeId::new(2), Alerts { sync_ms: Some(1_000), ..Alerts::default() })].into();
+
+    for (status, brokers) in
+        [(with_slow_disks(&view, &[1, 2, 3]), "1, 2 or 3"), (Status::with_alerts(&view, &stalled), "2")]
+    {
+        let [only] = &status.problems[..] else { panic!("{:?}", status.problems) };
+        assert!(only.contains(&format!("no leader, probably because the disk of broker {brokers} is slow")));
+        assert!(!only.contains("recover") && !only.contains("delete"), "{only}");
+    }
+
+    let elsewhere = with_slow_disks(&view, &[4]);
+    assert!(elsewhere.problems[0].contains("no leader: wait for an election"), "{:?}", elsewhere.problems);
+}
+
+#[test]
 fn a_pin_with_a_broker_that_the_user_never_chose_is_a_notice() {
     let replace = Command::SetReplicas { group: GROUP, epoch: 1, replicas: replicas(&[4, 2, 1]) };
     let complete = Command::Assign(AssignmentChange::Complete { group: GROUP, epoch: 2 });
