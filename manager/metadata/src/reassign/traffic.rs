@@ -199,8 +199,10 @@ impl Leaders<'_> {
     /// Among the swaps that move the fewest queues, the one after which the busier one of `from` and its partner has
     /// the least traffic.
     fn best_swap(&self, from: BrokerId) -> Option<Vec<Reorder>> {
+        type Rank = (Reverse<u8>, u64);
+
         let least_gain = self.mean / 100 * LEAST_GAIN;
-        let mut best: Option<((Reverse<u8>, u64), &Partition, &Partition, BrokerId)> = None;
+        let mut best: Option<(Rank, &Partition, &Partition, BrokerId)> = None;
 
         for hot in self.movable.get(&from)?.iter().filter(|it| it.rate > least_gain) {
             for &to in &hot.partition.replicas.as_slice()[1..] {

@@ -25,9 +25,11 @@ use super::world::World;
 
 const SETTLE_TIMEOUT: Duration = Duration::from_secs(5);
 
+type Runtimes = BTreeMap<(usize, GroupId), Arc<ShareRuntime>>;
+
 /// The latest runtime of each queue on each host.
 #[derive(Clone, Default)]
-pub(super) struct Queues(Rc<RefCell<BTreeMap<(usize, GroupId), Arc<ShareRuntime>>>>);
+pub(super) struct Queues(Rc<RefCell<Runtimes>>);
 
 /// The product's defaults.
 pub(super) fn policy() -> SharePolicy {
