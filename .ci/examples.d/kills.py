@@ -5,76 +5,17 @@ Usage: kills.py DIRECTORY_OF_THE_EXAMPLES [SEED]
 
 import random
 import shutil
-import socket
 import sqlite3
 import subprocess
 import sys
 import tempfile
-import threading
-import time
 from collections.abc import Iterator
-from contextlib import ExitStack, closing, contextmanager
+from contextlib import ExitStack, closing
 from pathlib import Path
 
-DEADLINE = 120
+from harness import DEADLINE, Node, conclude, free_address, freezing, killing, report
+
 KEYS = 12
-
-
-class Node:
-    """A process that answers each line with a line."""
-
-    def __init__(self, stack: ExitStack, *argv: object) -> None:
-        self.argv = [str(word) for word in argv]
-        self.start()
-        stack.callback(self.kill)
-
-    def start(self) -> None:
-        self.process = subprocess.Popen(self.argv, stdin=subprocess.PIPE, stdout=subprocess.PIPE, bufsize=0)
-
-    def kill(self) -> None:
-        self.process.kill()
-        self.process.wait()
-
-    def ask(self, line: str) -> str | None:
-        """The answer. None if the command has failed, or the process has died."""
-        assert self.process.stdin and self.process.stdout
-        try:
-            self.process.stdin.write(f"{line}\n".encode())
-        except BrokenPipeError:
-            return None
-        self.last = self.process.stdout.readline().decode().strip()
-        return self.last.removeprefix("ok ") if self.last.startswith("ok ") else None
-
-    def insist(self, line: str) -> str:
-        end = time.monotonic() + DEADLINE
-        while (answer := self.ask(line)) is None:
-            assert self.process.poll() is None and time.monotonic() < end, f"{self.argv}: {line}: {self.last}"
-        return answer
-
-
-@contextmanager
-def killing(victims: list[Node], luck: random.Random) -> Iterator[None]:
-    """Kills the nodes at a random moment during the block, or at its end, and restarts them."""
-
-    def kill() -> None:
-        for victim in victims:
-            victim.kill()
-
-    timer = threading.Timer(luck.expovariate(50), kill)
-    timer.start()
-    yield
-    timer.join()
-    for victim in victims:
-        victim.start()
-
-
-def free_address() -> str:
-    """Below the ports of outgoing connections, so that none takes it during a restart."""
-    while True:
-        with closing(socket.socket()) as probe:
-            port = random.randrange(12_000, 20_000)
-            if probe.connect_ex(("127.0.0.1", port)):
-                return f"127.0.0.1:{port}"
 
 
 def refuses_damaged(program: Path, backup: Path, founder: str) -> bool:
@@ -98,10 +39,10 @@ def ledger(program: Path, home: Path, luck: random.Random) -> Iterator[tuple[str
         nodes = [Node(stack, program, number, home / str(number), founder) for number in (1, 2, 3)]
         for number in (2, 3):
             nodes[0].insist(f"add {number}")
-        for kill in range(12):
-            victims = nodes if kill % 4 == 3 else [luck.choice(nodes)]
+        for fault in range(16):
+            victims = nodes if fault % 4 == 3 else [luck.choice(nodes)]
             client, payments = luck.choice(nodes), range(paid + 1, paid + 21)
-            with killing(victims, luck):
+            with freezing(victims, luck, 1.5) if fault % 5 == 0 else killing(victims, luck):
                 unknown = [number for number in payments if client.ask(f"pay {number} 1") is None]
             for number in unknown:
                 client.insist(f"pay {number} 1")
@@ -158,17 +99,14 @@ def shards(program: Path, home: Path, luck: random.Random) -> Iterator[tuple[str
     yield f"after 2 splits and 6 moves, the counts have all {sum(least)} acknowledged additions", fits and any(least)
 
 
-def main() -> bool:
+def main() -> int:
     examples, seed = Path(sys.argv[1]), int(sys.argv[2]) if sys.argv[2:] else random.randrange(1 << 30)
     print(f"seed {seed}")
     results = []
     for name, play in (("sqlite", ledger), ("shards", shards)):
         with tempfile.TemporaryDirectory() as home:
-            for claim, holds in play(examples / name, Path(home), random.Random(seed)):
-                print(f"{'ok  ' if holds else 'FAIL'} {name}: {claim}", flush=True)
-                results.append(holds)
-    print(f"{sum(results)} passed, {results.count(False)} failed")
-    return not all(results)
+            results += report(name, play(examples / name, Path(home), random.Random(seed)))
+    return conclude(results)
 
 
 if __name__ == "__main__":

@@ -19,7 +19,7 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import Any
 
-from kills import DEADLINE, Node, free_address
+from harness import DEADLINE, Node, free_address
 
 CLIENTS = 6
 WATCHERS = 3
