@@ -6,7 +6,8 @@
 //! # Where to start
 //!
 //! **Start with [`NodeBuilder::start`]**, as the example below does. The call returns a [`NodeHandle`], which manages the node, and
-//! a [`Group`], which accepts commands and reads.
+//! a [`Group`], which accepts commands and reads. This page lists the ten types that every program uses, and one
+//! [module](#where-to-go-next) for each further task.
 //!
 //! Depend on a clone of Flotilla's repository, here in `../flotilla`. You need Rust 1.88 or later.
 //! **Do not run `cargo add raft-core`: that command installs another project from crates.io.**
@@ -85,6 +86,7 @@
 //! - **The first start needs all founders.** From then on a majority is enough.
 //! - **Once means once for each call.** The node retries by itself. If you submit again after an unknown outcome, that is a
 //!   second command. To make that safe, put an id into the command, and let [`Sessions`] remember it.
+//! - **A restore rolls counters back.** Read [`recovery`] before you give clients ids or fencing tokens.
 //! - **Types are formats.** Read about [versions](StateMachine#versions) before you change a command or the state.
 //! - **A failed disk ends the process**, and [`NodeBuilder::disk`] can change that. Install a [`tracing`] subscriber to see
 //!   the node's log.
@@ -92,25 +94,25 @@
 //!
 //! # Where to go next
 //!
-//! | you want to | read |
-//! |---|---|
-//! | see three nodes on TCP, one of which fails and returns | the example `kv`: `cargo run -p raft-net --example kv` |
-//! | write a state machine | [`StateMachine`], with its rules about snapshots and versions |
-//! | replicate a database, or any state that is larger than memory | [`DiskMachine`], the examples `database` and `sqlite` |
-//! | begin with existing data, back it up, restore it | [`NodeBuilder::adopt_state`], [`Group::export`], [`read_backup`] |
-//! | follow what is applied, or check a replica | [`Group::applied`], [`Group::wait_applied`], [`Group::health`] |
-//! | upgrade so that you can go back | [`NodeBuilder::write_version`] |
-//! | test your state machine under faults | the module `testing`, behind the feature of that name |
-//! | run a task only on the leader | [`Leadership`], [`Group::submit_as_leader`], the example `locks` |
-//! | serve clients that retry at another node | [`Sessions`] |
-//! | know what an answer promises | [`Group`]: done, refused or unknown |
-//! | host many groups on each node | [`NodeHandle::host_group`], [`NodeHandle::remote`], the example `shards` |
-//! | use the log itself as data, as a queue does | [`LogMachine`], [`NodeHandle::propose`], [`NodeHandle::open_log`] |
-//! | run nodes on a network that others use | [`Trust`], [`Authority`] |
-//! | connect nodes through Unix sockets, a mesh, a tunnel or QUIC | [`NodeBuilder::transport`], the example `unix_sockets` |
-//! | add, replace or move a node | [`NodeConfig::learner`], [`NodeHandle::add_voter`], [`NodeHandle::advertise`] |
-//! | choose who leads, or add a member without a vote | [`NodeHandle::set_priority`], [`NodeHandle::add_observer`], [`NodeHandle::observers`] |
-//! | drive a node without this runtime | [`sans_io`], without promises |
+//! Each item of these modules, apart from `testing` and `sans_io`, can also be imported from the root:
+//! `raft_net::Sessions` is `raft_net::clients::Sessions`. Run an example with `cargo run -p raft-net --example kv`.
+//!
+//! | you want to | read | example |
+//! |---|---|---|
+//! | write a state machine, submit commands and read | [`StateMachine`], [`Group`] | `seats`, `kv` |
+//! | test your state machine under faults | `testing`, behind the feature of that name | `seats` |
+//! | run nodes on several machines | [`security`] | |
+//! | add, replace or remove a node | [Members](NodeHandle#members) | `sqlite` |
+//! | replicate a database, or a state that is larger than memory | [`on_disk`] | `database`, `sqlite` |
+//! | serve clients that retry, hold leases or watch | [`clients`] | `locks` |
+//! | run many groups on each node | [`sharding`] | `shards` |
+//! | begin with existing data, back up, restore or repair | [`NodeBuilder::adopt_state`], [`recovery`] | `sqlite` |
+//! | change your types, and keep a rollback possible | [`upgrades`] | `upgrade` |
+//! | export metrics, or answer a readiness probe | [`monitoring`] | |
+//! | replace TCP, or send your own requests between nodes | [`network`] | `unix_sockets` |
+//! | choose the reaction to a failed disk | [`storage`] | |
+//! | use the log itself as data, as a queue does | [`log_machine`] | |
+//! | drive a node without this runtime | [`sans_io`], whose API may change | |
 #![forbid(unsafe_code)]
 
 mod address;
@@ -152,52 +154,167 @@ mod tls;
 mod transfer;
 mod versions;
 
-pub use address::{AddressError, HostPort};
-pub use applied::{Applied, AppliedStream};
-pub use backup::{BackupError, read_backup, restore_backup};
-pub use disk_machine::{Batch, DiskMachine};
-pub use founders::{Founders, FoundersError};
-pub use logged::{Logged, LoggedEntry};
-pub use machine::checkpoint::Checkpoint;
-pub use machine::{Body, CannotApply, LogMachine, Prepared, WriteState};
-pub use metrics::counters::Counts;
-pub use metrics::histogram::{Histogram, Times};
-pub use metrics::load::{Load, Queue, QueueUnit};
-pub use node::{CopyRate, GroupSpec, GroupStatus, Health, NodeStatus, OpenGroupError, Throttle};
-pub use offline::migrate_log::migrate_log;
-pub use offline::stored::{StoredError, StoredGroup, read_snapshot, read_stored};
-pub use offline::verify_log::verify_log;
-pub use older_copy::OlderCopy;
-pub use outcome::{Consistency, Outcome, Refusal, RequestError, UnknownReason};
-pub use places::{Place, Places};
-pub use progress::Progress;
-pub use raft_wal::{DiskRoom, Space, open_files};
-pub use recover::{Recovery, RecoveryTerms, recover_log, recover_log_in, recover_log_with};
-pub use runtime::{
-    CallError, ClusterRole, Connection, Connector, Cut, DiskFailure, DiskGroup, DiskHooks, FoundLog, Group,
-    Heard, IncomingCall, IncomingConnection, Leadership, Listener, NodeBuilder, NodeConfig, NodeHandle,
-    Proposal, ProposeOptions, Remote, ResolveError, Resolver, StartError, TransportError, start,
-    start_log_machine, start_on_disk, start_with,
-};
-pub use schema::SchemaError;
-pub use sessions::{ClientRequest, RequestTooOld, SessionId, Sessions};
+// The root shows only what every program needs. Add any other public item to the module of its task.
+pub use founders::Founders;
+pub use outcome::{Refusal, RequestError, UnknownReason};
+pub use runtime::{Group, NodeBuilder, NodeConfig, NodeHandle, StartError};
 pub use state_machine::StateMachine;
-pub use tls::authority::{AUTHORITY_KEY_FILE, Authority, AuthorityError};
-pub use tls::certificates::{
-    AUTHORITY_FILE, CertificateError, Certificates, Owner, Trust, client_config, node_files, node_name,
-};
-pub use tls::expiry::CertificateExpiry;
-pub use tls::limits::explaining_verifier;
-pub use tls::subject::Subject;
-pub use versions::{Downgraded, Stored};
 pub use {bytes, raft_core, raft_wal};
 
-/// The former name of [`NodeStatus`].
-#[deprecated(note = "renamed to `NodeStatus`")]
-pub type Board = NodeStatus;
-/// The former name of [`UnknownReason`].
-#[deprecated(note = "renamed to `UnknownReason`")]
-pub type Doubt = UnknownReason;
-/// The former name of [`ClusterRole`].
-#[deprecated(note = "renamed to `ClusterRole`")]
-pub type Membership = ClusterRole;
+// Each of those items also has a path at the root. rustdoc shows a glob as a single line.
+#[doc(no_inline)]
+pub use self::{
+    aliases::*, clients::*, log_machine::*, monitoring::*, network::*, on_disk::*, recovery::*, security::*,
+    sharding::*, storage::*, upgrades::*,
+};
+
+/// Replicate a database, or any state that is larger than memory.
+///
+/// Implement [`DiskMachine`], and pass the machine to [`NodeBuilder::start_on_disk`]. The call returns a [`DiskGroup`],
+/// which accepts commands and reads as a [`Group`] does. The examples `database` and `sqlite` are whole programs.
+pub mod on_disk {
+    pub use crate::disk_machine::{Batch, DiskMachine};
+    pub use crate::machine::checkpoint::Checkpoint;
+    pub use crate::runtime::DiskGroup;
+}
+
+/// Serve clients: retries, leases and watches.
+///
+/// | to | use |
+/// |---|---|
+/// | apply a request once, although the client repeats the request at another node | [`Sessions`] |
+/// | run a task only on the leader, such as a timer for leases | [`Leadership`], from [`Group::leadership`] |
+/// | follow the applied commands | [`AppliedStream`], from [`Group::applied`] |
+///
+/// The example `locks` is a whole service.
+pub mod clients {
+    pub use crate::applied::{Applied, AppliedStream};
+    pub use crate::runtime::Leadership;
+    pub use crate::sessions::{ClientRequest, RequestTooOld, SessionId, Sessions};
+}
+
+/// Run many groups on each node.
+///
+/// Open a group with [`NodeHandle::host_group`]. To reach a group that may have no replica on this node, get a
+/// [`Remote`] from [`NodeHandle::remote`]. The section [Groups](NodeHandle#groups) lists the other calls, and the
+/// example `shards` splits and moves its groups.
+pub mod sharding {
+    pub use crate::node::OpenGroupError;
+    pub use crate::runtime::{FoundLog, Remote};
+}
+
+/// Restore a backup, and check or repair a data directory.
+///
+/// | to | use |
+/// |---|---|
+/// | restore what [`Group::export`] has written | [`read_backup`], then [`NodeBuilder::adopt_state`] |
+/// | restore what [`DiskGroup::export`] has written | [`restore_backup`], then [`NodeBuilder::adopt_state`] |
+/// | find damage in the directory of a stopped node | [`verify_log`] |
+/// | read the state in such a directory | [`read_stored`] |
+/// | continue after a majority of the disks is lost | [`recover_log`] |
+///
+/// A restore or a recovery can roll the state back. Ids, fencing tokens and other numbers that clients have seen are then
+/// issued again, unless you raise their counters first.
+pub mod recovery {
+    pub use crate::backup::{BackupError, read_backup, restore_backup};
+    pub use crate::offline::migrate_log::migrate_log;
+    pub use crate::offline::stored::{StoredError, StoredGroup, read_snapshot, read_stored};
+    pub use crate::offline::verify_log::verify_log;
+    pub use crate::older_copy::OlderCopy;
+    pub use crate::recover::{Recovery, RecoveryTerms, recover_log, recover_log_in, recover_log_with};
+}
+
+/// Change the types of commands and states.
+///
+/// Start with the section [Versions](StateMachine#versions) of [`StateMachine`]. To keep a rollback possible, see
+/// [`NodeBuilder::write_version`].
+pub mod upgrades {
+    pub use crate::schema::SchemaError;
+    pub use crate::versions::{Downgraded, Stored};
+}
+
+/// Watch a node: health, status and metrics.
+///
+/// | to | use |
+/// |---|---|
+/// | answer a readiness probe | [`Health`], from [`Group::health`] |
+/// | see a replica's role, term and indexes | [`GroupStatus`], from [`Group::status`] |
+/// | export metrics | [`Counts`] and [`Load`], from [`NodeHandle::counts`] and [`NodeHandle::load`] |
+/// | show the last entries of a log | [`LoggedEntry`], from [`Group::log`] |
+pub mod monitoring {
+    pub use crate::logged::{Logged, LoggedEntry};
+    pub use crate::metrics::counters::Counts;
+    pub use crate::metrics::histogram::{Histogram, Times};
+    pub use crate::metrics::load::{Load, Queue, QueueUnit};
+    pub use crate::node::{GroupStatus, Health, NodeStatus};
+    pub use crate::progress::Progress;
+    pub use crate::runtime::Heard;
+}
+
+/// Authenticate and encrypt the connections between machines.
+///
+/// Create a certificate for each node with an [`Authority`], load the node's files as [`Certificates`], and set
+/// [`NodeConfig::trust`] to [`Trust::Certificates`]. The other items serve programs that use the same authority for
+/// their own clients.
+pub mod security {
+    pub use crate::tls::authority::{AUTHORITY_KEY_FILE, Authority, AuthorityError};
+    pub use crate::tls::certificates::{
+        AUTHORITY_FILE, CertificateError, Certificates, Owner, Trust, client_config, node_files, node_name,
+    };
+    pub use crate::tls::expiry::CertificateExpiry;
+    pub use crate::tls::limits::explaining_verifier;
+    pub use crate::tls::subject::Subject;
+}
+
+/// Address the nodes, replace TCP, and send your own requests between nodes.
+///
+/// | to | use |
+/// |---|---|
+/// | connect through Unix sockets, a mesh, a tunnel or QUIC | a [`Connector`] and a [`Listener`], with [`NodeBuilder::transport`] |
+/// | reach your program on another node | [`NodeHandle::call`], which arrives as an [`IncomingCall`] |
+/// | try a network partition | [`Cut`], with [`NodeHandle::cut`] |
+/// | limit the connections to a port of your own | [`Places`] |
+pub mod network {
+    pub use crate::address::{AddressError, HostPort};
+    pub use crate::founders::FoundersError;
+    pub use crate::places::{Place, Places};
+    pub use crate::runtime::{
+        CallError, ClusterRole, Connection, Connector, Cut, IncomingCall, IncomingConnection, Listener,
+        ResolveError, Resolver, TransportError,
+    };
+}
+
+/// React to a failed disk, and measure free space.
+///
+/// By default, a failed write ends the process. To choose another reaction, pass [`DiskHooks`] to [`NodeBuilder::disk`].
+pub mod storage {
+    pub use crate::runtime::{DiskFailure, DiskHooks};
+    pub use raft_wal::{DiskRoom, Space, open_files};
+}
+
+/// Use the log itself as data, as a message broker does.
+///
+/// Implement [`LogMachine`], whose requests and responses are bytes. The section
+/// [Logs as data](NodeHandle#logs-as-data) has an example. A [`StateMachine`] needs nothing from this module, except for
+/// the [`Outcome`] that a few methods of [`NodeHandle`] return.
+pub mod log_machine {
+    pub use crate::machine::{Body, CannotApply, LogMachine, Prepared, WriteState};
+    pub use crate::node::{CopyRate, GroupSpec, Throttle};
+    pub use crate::outcome::{Consistency, Outcome};
+    pub use crate::runtime::{Proposal, ProposeOptions};
+}
+
+/// Short forms of [`NodeBuilder`], and former names. A new program needs none of these.
+pub mod aliases {
+    pub use crate::runtime::{start, start_log_machine, start_on_disk, start_with};
+
+    /// The former name of [`NodeStatus`](crate::NodeStatus).
+    #[deprecated(note = "renamed to `NodeStatus`")]
+    pub type Board = crate::NodeStatus;
+    /// The former name of [`UnknownReason`](crate::UnknownReason).
+    #[deprecated(note = "renamed to `UnknownReason`")]
+    pub type Doubt = crate::UnknownReason;
+    /// The former name of [`ClusterRole`](crate::ClusterRole).
+    #[deprecated(note = "renamed to `ClusterRole`")]
+    pub type Membership = crate::ClusterRole;
+}

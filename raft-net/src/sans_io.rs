@@ -1,6 +1,7 @@
 //! The parts below the runtime, for simulators and for programs that bring their own sockets, disks and clocks.
 //!
-//! **No promises:** names and behaviour here change without notice. To embed a node, use [`start`](crate::start).
+//! **No promises:** names and behaviour here change without notice. To embed a node, use
+//! [`NodeBuilder`](crate::NodeBuilder).
 //!
 //! - [`Node`] is a node with all its groups. Its documentation states the contract.
 //! - [`Frame`] is a message between two nodes. [`encode`] and [`Decoder`] turn frames into bytes and back.

@@ -45,6 +45,7 @@ mod listener;
 mod machine_tasks;
 mod member;
 mod opening;
+mod ordered;
 mod outbox;
 mod proposal;
 mod published;
@@ -104,19 +105,7 @@ use transport::Transport;
 /// The most events of connections that wait for the driver.
 const EVENTS: usize = 4096;
 
-/// Starts a node, with `state` as the first state of the root group. Returns the node, and that group.
-///
-/// Pass the same `state` on every founder and at every start: it is the state before the first command, and the log does not hold
-/// it. The node compares a digest: a founder whose state differs from the leader's is fenced, and a start with another state is refused
-/// until the group has a snapshot. A node that joins later gets its state from the leader. To begin with existing data, use
-/// [`NodeBuilder::adopt_state`].
-///
-/// Returns as soon as the log is recovered. The node goes on to form or join its cluster. Requests to the root group wait
-/// for that.
-///
-/// The node runs until [`NodeHandle::stop`], or until its last handle is dropped. If its disk fails, or if its data
-/// directory is an older copy of itself ([`OlderCopy`](crate::OlderCopy)), the process exits with code 74. The node reports
-/// its troubles through [`tracing`]. Without a subscriber, only that reason goes to stderr.
+/// Short for [`NodeBuilder::start`] with the default options.
 ///
 /// # Errors
 /// See [`StartError`].
@@ -127,8 +116,7 @@ pub async fn start<M: StateMachine>(
     NodeBuilder::new(config).start(state).await
 }
 
-/// Like [`start`], for a state that lives on disk. The node reads the machine's checkpoint after this has returned, and fences
-/// the replica if it cannot continue from there.
+/// Short for [`NodeBuilder::start_on_disk`] with the default options.
 ///
 /// # Errors
 /// See [`StartError`].
@@ -139,7 +127,7 @@ pub async fn start_on_disk<M: DiskMachine>(
     NodeBuilder::new(config).start_on_disk(machine).await
 }
 
-/// Like [`start`], but with another disk, or another reaction to its failure than to end the process.
+/// Short for [`NodeBuilder::start`] with the option [`disk`](NodeBuilder::disk).
 ///
 /// # Errors
 /// See [`StartError`].
@@ -151,7 +139,7 @@ pub async fn start_with<M: StateMachine>(
     NodeBuilder::new(config).disk(disk).start(state).await
 }
 
-/// Like [`start_with`], but with a state machine that sees the whole log.
+/// Short for [`NodeBuilder::start_log_machine`] with the option [`disk`](NodeBuilder::disk).
 ///
 /// # Errors
 /// See [`StartError`].

@@ -3,13 +3,13 @@
 // The documentation shows the blocks in this order. The blank lines keep rustfmt from sorting the modules.
 mod stopping;
 
-pub(super) mod watching;
-
 mod members;
 
-mod leaders;
-
 mod groups;
+
+pub(super) mod watching;
+
+mod leaders;
 
 mod observers;
 
@@ -57,21 +57,46 @@ pub struct FoundLog {
 /// A handle to a running node. Clones are cheap and can be used from any task.
 ///
 /// [`NodeBuilder::start`](crate::NodeBuilder::start) returns this handle and a [`Group`](crate::Group). Submit commands and read
-/// the state through the group, and manage the node through this handle. Most programs need only the first four sections:
+/// the state through the group, and manage the node through this handle.
+///
+/// # The usual way
+///
+/// A service with one group needs five methods: [`add_voter`](Self::add_voter) and [`remove_voter`](Self::remove_voter)
+/// change the members, [`health`](Self::health) answers a readiness probe, and [`hand_over`](Self::hand_over) and
+/// [`stop`](Self::stop) end the node.
+///
+/// ```
+#[doc = include_str!("example_setup.txt")]
+/// # let (node_2, counter_2) = start_node_2().await?;
+/// node.add_voter(GroupId::ROOT, node_2.id(), None, timeout).await?;
+/// assert_eq!(counter_2.submit(5).await?, 5);
+///
+/// let health = node_2.health(GroupId::ROOT).await.ok_or("node 2 has stopped")?;
+/// assert_eq!(health.fenced, None);
+///
+/// node.remove_voter(GroupId::ROOT, node_2.id(), timeout).await?;
+/// node_2.hand_over(timeout).await;
+/// node_2.stop().await;
+/// # node.stop().await;
+/// # Ok(()) }
+/// ```
+///
+/// # All methods by task
 ///
 /// | to | see | start with |
 /// |---|---|---|
 /// | stop, restart or upgrade the node | [Stopping and upgrading](#stopping-and-upgrading) | [`stop`](Self::stop) |
-/// | monitor the node | [Status](#status) | [`health`](Self::health) |
 /// | add, replace or remove a voter | [Members](#members) | [`add_voter`](Self::add_voter) |
+/// | shard the state | [Groups](#groups) | [`host_group`](Self::host_group), [`remote`](Self::remote) |
+/// | monitor the node | [Status](#status) | [`health`](Self::health) |
 /// | find or choose the leader | [Leaders](#leaders) | [`leadership`](Self::leadership) |
-/// | shard the state | [Groups](#groups) | [`host_group`](Self::host_group) |
 /// | add a replica without a vote | [Observers](#observers) | [`add_observer`](Self::add_observer) |
 /// | move or retire a node | [Addresses](#addresses) | [`advertise`](Self::advertise) |
 /// | reach your program on another node | [Calls between nodes](#calls-between-nodes) | [`call`](Self::call) |
 /// | try a network partition | [Faults for tests](#faults-for-tests) | [`cut`](Self::cut) |
 ///
-/// The last three sections serve programs such as a message broker: [Logs as data](#logs-as-data),
+/// With a [`StateMachine`](crate::StateMachine) or a [`DiskMachine`](crate::DiskMachine), you can skip the last three
+/// sections, which serve programs such as a message broker: [Logs as data](#logs-as-data),
 /// [Segments and disk space](#segments-and-disk-space) and [Placing replicas](#placing-replicas).
 ///
 /// In the examples, `node` is the only founder, was started with `config`, and admits learners. `node_2` has joined as a learner.
