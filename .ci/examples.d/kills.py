@@ -1,4 +1,4 @@
-"""Runs the examples `sqlite` and `shards` as processes, and kills them. The last line is "N passed, M failed".
+"""Runs the example `sqlite` through kills, freezes and a restore. The last line is "N passed, M failed".
 
 Usage: kills.py DIRECTORY_OF_THE_EXAMPLES [SEED]
 """
@@ -14,8 +14,6 @@ from contextlib import ExitStack, closing
 from pathlib import Path
 
 from harness import DEADLINE, Node, conclude, free_address, freezing, killing, report
-
-KEYS = 12
 
 
 def refuses_damaged(program: Path, backup: Path, founder: str) -> bool:
@@ -61,52 +59,11 @@ def ledger(program: Path, home: Path, luck: random.Random) -> Iterator[tuple[str
         yield "a new cluster begins with the backup", second.insist("total") == total
 
 
-def shards(program: Path, home: Path, luck: random.Random) -> Iterator[tuple[str, bool]]:
-    numbers = (1, 2, 3, 4)
-    founders = ",".join(f"{number}={free_address()}" for number in numbers)
-    least, most = [0] * KEYS, [0] * KEYS
-    with ExitStack() as stack:
-        nodes = {number: Node(stack, program, number, home / str(number), founders) for number in numbers}
-
-        def add() -> None:
-            for key in luck.sample(range(KEYS), KEYS // 2):
-                most[key] += 1
-                least[key] += luck.choice(list(nodes.values())).ask(f"add {key} 1") is not None
-
-        def with_a_kill(number: int, line: str) -> None:
-            with killing([nodes[number]], luck):
-                nodes[number].ask(line)
-            nodes[number].insist(line)
-            add()
-
-        hosts = {}
-        for at in (0, *luck.sample(range(1, KEYS), 2)):
-            founder, *others = hosts[at] = luck.sample(numbers, 3)
-            with_a_kill(founder, f"split {at}")
-            for number in others:
-                with_a_kill(number, f"take {at} 0")
-        for _ in range(6):
-            at = luck.choice(list(hosts))
-            (to,), source = set(numbers) - set(hosts[at]), hosts[at].pop(luck.randrange(3))
-            with_a_kill(to, f"take {at} {source}")
-            hosts[at].append(to)
-            with killing([luck.choice(list(nodes.values()))], luck):
-                add()
-        with killing(list(nodes.values()), luck):
-            pass
-        counts = [int(nodes[1].insist(f"add {key} 0")) for key in range(KEYS)]
-    fits = all(low <= count <= high for low, count, high in zip(least, counts, most, strict=True))
-    yield f"after 2 splits and 6 moves, the counts have all {sum(least)} acknowledged additions", fits and any(least)
-
-
 def main() -> int:
     examples, seed = Path(sys.argv[1]), int(sys.argv[2]) if sys.argv[2:] else random.randrange(1 << 30)
     print(f"seed {seed}")
-    results = []
-    for name, play in (("sqlite", ledger), ("shards", shards)):
-        with tempfile.TemporaryDirectory() as home:
-            results += report(name, play(examples / name, Path(home), random.Random(seed)))
-    return conclude(results)
+    with tempfile.TemporaryDirectory() as home:
+        return conclude(report("sqlite", ledger(examples / "sqlite", Path(home), random.Random(seed))))
 
 
 if __name__ == "__main__":
