@@ -32,12 +32,15 @@ class Node:
 
     def ask(self, line: str) -> str | None:
         """The answer. None if the command has failed, or the process has died."""
-        assert self.process.stdin and self.process.stdout
+        # Another thread may restart the node meanwhile.
+        process = self.process
+        assert process.stdin and process.stdout
+        self.last = ""
         try:
-            self.process.stdin.write(f"{line}\n".encode())
+            process.stdin.write(f"{line}\n".encode())
         except BrokenPipeError:
             return None
-        self.last = self.process.stdout.readline().decode().strip()
+        self.last = process.stdout.readline().decode().strip()
         return self.last.removeprefix("ok ") if self.last.startswith("ok ") else None
 
     def insist(self, line: str) -> str:
