@@ -64,6 +64,27 @@ const DEFAULT_ANSWERS: u32 = 8;
 /// The table has a limit on its sessions, and on the answers of each. A new session evicts the session that was idle
 /// for longest, and a new answer evicts the session's answer with the lowest sequence. The table needs no clock, so all
 /// replicas evict alike.
+///
+/// # Upgrades
+///
+/// The stored answers are part of your state. If their type changes, convert them with [`map`](Self::map).
+///
+/// **Never clear the table in [`upgrade_state`](crate::StateMachine::upgrade_state).** The replicas take their
+/// snapshots at different entries, and an empty table refuses the requests after the snapshot, although they were
+/// acknowledged. After three deposits of 10, three replicas can end with the balances 10, 20 and 30.
+///
+/// # Shards
+///
+/// - Keep a table in each shard. A client opens a session in each shard that it uses. Two tables cannot be merged.
+/// - When a shard splits, give a clone of the table to the new shard. A request that was applied before the split then
+///   gets its first answer in either half.
+/// - Check that a request belongs to this shard before you call [`apply`](Self::apply). Otherwise the table stores
+///   "wrong shard" as the answer, and a later split copies that answer to a shard that should apply the request.
+///
+/// # A state on disk
+///
+/// A [`DiskMachine`](crate::DiskMachine) would have to write the whole table in each transaction. Store one row for
+/// each session instead, and change that row in the transaction of the request. The example `sqlite` does so.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Sessions<A> {
     max_sessions: u32,
@@ -123,6 +144,9 @@ impl<A> Default for Sessions<A> {
 impl<A> Sessions<A> {
     /// A table for so many sessions. A client may send a request only after those whose sequence is lower by `answers`
     /// or more have ended. Both limits are at least 1.
+    ///
+    /// The limits are part of the state, so a snapshot overrides these arguments. To change the limits of a running
+    /// group, use [`set_limits`](Self::set_limits).
     pub fn with_limits(sessions: u32, answers: u32) -> Self {
         Self {
             max_sessions: sessions.max(1),
@@ -133,14 +157,63 @@ impl<A> Sessions<A> {
         }
     }
 
+    /// Changes the limits of [`with_limits`](Self::with_limits). Lower limits evict the idlest sessions and the lowest
+    /// answers at once. An evicted request gets [`RequestTooOld`], also after the limits have risen again, so it is
+    /// never applied twice.
+    ///
+    /// **Call this method in [`StateMachine::apply`](crate::StateMachine::apply), for a command of its own**, and keep
+    /// the limits of the initial state. Every replica then changes the limits at the same entry. In
+    /// [`upgrade_state`](crate::StateMachine::upgrade_state), each replica would change them at its own snapshot, and
+    /// a replica could apply a request that the others refuse.
+    pub fn set_limits(&mut self, sessions: u32, answers: u32) {
+        self.max_sessions = sessions.max(1);
+        self.max_answers = answers.max(1);
+
+        self.keep_sessions(self.max_sessions);
+        for session in self.sessions.values_mut() {
+            session.keep_answers(self.max_answers);
+        }
+    }
+
+    /// Converts the stored answers, and keeps the sessions, the limits and the order of eviction. Use this method in
+    /// [`upgrade_state`](crate::StateMachine::upgrade_state) and
+    /// [`downgrade_state`](crate::StateMachine::downgrade_state).
+    ///
+    /// `convert` must return the answer that the other version stores when it applies the same command. The example
+    /// `upgrade` is a whole program.
+    ///
+    /// ```
+    /// use raft_net::{ClientRequest, Sessions};
+    ///
+    /// #[derive(Clone, Debug, PartialEq)]
+    /// struct Receipt {
+    ///     balance: u64,
+    ///     fee: u64,
+    /// }
+    ///
+    /// let mut old = Sessions::<u64>::default();
+    /// let request = ClientRequest { session: old.open(4711), sequence: 1 };
+    /// old.apply(request, || 20)?;
+    ///
+    /// let mut new = old.map(|balance| Receipt { balance, fee: 0 });
+    /// assert_eq!(new.apply(request, || unreachable!())?, Receipt { balance: 20, fee: 0 });
+    /// # Ok::<(), raft_net::RequestTooOld>(())
+    /// ```
+    #[must_use]
+    pub fn map<B>(self, mut convert: impl FnMut(A) -> B) -> Sessions<B> {
+        let Self { max_sessions, max_answers, uses, sessions, by_use } = self;
+        let sessions = sessions.into_iter().map(|(number, session)| (number, session.map(&mut convert)));
+
+        Sessions { max_sessions, max_answers, uses, sessions: sessions.collect(), by_use }
+    }
+
     /// Opens a session. The client chooses `random`, which tells its session from one that gets the same number after a
     /// backup is restored. Repeating this command only leaves an unused session behind.
+    ///
+    /// Draw `random` afresh for each session, outside `apply`. After a restore, two clients with the same `random` could
+    /// get each other's answers.
     pub fn open(&mut self, random: u64) -> SessionId {
-        if self.sessions.len() >= self.max_sessions as usize
-            && let Some((_, idlest)) = self.by_use.pop_first()
-        {
-            self.sessions.remove(&idlest);
-        }
+        self.keep_sessions(self.max_sessions.saturating_sub(1));
 
         self.uses += 1;
         let number = self.uses;
@@ -158,16 +231,14 @@ impl<A> Sessions<A> {
     where
         A: Clone,
     {
-        let max_answers = self.max_answers as usize;
+        let max_answers = self.max_answers;
         let session = self.touch(request.session).ok_or(RequestTooOld::SessionEnded)?;
         if Some(request.sequence) <= session.evicted {
             return Err(RequestTooOld::AnswerEvicted);
         }
 
         let answer = session.answers.entry(request.sequence).or_insert_with(apply).clone();
-        if session.answers.len() > max_answers {
-            session.evicted = session.answers.pop_first().map(|(sequence, _)| sequence);
-        }
+        session.keep_answers(max_answers);
         Ok(answer)
     }
 
@@ -189,6 +260,15 @@ impl<A> Sessions<A> {
         self.sessions.is_empty()
     }
 
+    /// Evicts the idlest sessions until at most `count` are left.
+    fn keep_sessions(&mut self, count: u32) {
+        while self.sessions.len() > count as usize
+            && let Some((_, idlest)) = self.by_use.pop_first()
+        {
+            self.sessions.remove(&idlest);
+        }
+    }
+
     /// Finds a session, and makes it the last one to be evicted.
     fn touch(&mut self, id: SessionId) -> Option<&mut Session<A>> {
         let session = self.sessions.get_mut(&id.number).filter(|session| session.random == id.random)?;
@@ -197,6 +277,22 @@ impl<A> Sessions<A> {
         self.by_use.remove(&std::mem::replace(&mut session.last_use, self.uses));
         self.by_use.insert(self.uses, id.number);
         Some(session)
+    }
+}
+
+impl<A> Session<A> {
+    /// Evicts the lowest answers until at most `count` are left.
+    fn keep_answers(&mut self, count: u32) {
+        while self.answers.len() > count as usize {
+            self.evicted = self.answers.pop_first().map(|(sequence, _)| sequence);
+        }
+    }
+
+    fn map<B>(self, mut convert: impl FnMut(A) -> B) -> Session<B> {
+        let Self { random, last_use, evicted, answers } = self;
+        let answers = answers.into_iter().map(|(sequence, answer)| (sequence, convert(answer))).collect();
+
+        Session { random, last_use, evicted, answers }
     }
 }
 
@@ -236,10 +332,44 @@ mod tests {
         assert_eq!(restored.apply(request(lost, 1), || "lost"), Err(RequestTooOld::SessionEnded));
     }
 
+    #[test]
+    fn lower_limits_evict_at_once_and_higher_limits_bring_no_request_back() {
+        let mut sessions = Sessions::with_limits(3, 4);
+        let [busy, idle, idlest] = [1, 2, 3].map(|random| sessions.open(random));
+        for (session, sequence) in [(idle, 1), (busy, 1), (busy, 2), (busy, 3)] {
+            sessions.apply(request(session, sequence), || sequence).unwrap();
+        }
+
+        sessions.set_limits(0, 0);
+        sessions.set_limits(2, 2);
+
+        assert_eq!(sessions.apply(request(idle, 1), || 9), Err(RequestTooOld::SessionEnded));
+        assert_eq!(sessions.apply(request(idlest, 1), || 9), Err(RequestTooOld::SessionEnded));
+        assert_eq!(sessions.apply(request(busy, 2), || 9), Err(RequestTooOld::AnswerEvicted));
+
+        sessions.open(4);
+        assert_eq!(sessions.apply(request(busy, 4), || 4), Ok(4));
+        assert_eq!(sessions.apply(request(busy, 3), || 9), Ok(3));
+    }
+
+    #[test]
+    fn a_converted_table_equals_a_table_that_has_stored_the_new_answers() {
+        fn used<A: Clone>(answer: fn(u64) -> A) -> Sessions<A> {
+            let mut sessions = Sessions::with_limits(2, 3);
+            let ids = [1, 2].map(|random| sessions.open(random));
+            for sequence in 0..9 {
+                sessions.apply(request(ids[sequence as usize % 2], sequence), || answer(sequence)).unwrap();
+            }
+            sessions
+        }
+
+        assert_eq!(used(|number| number).map(|number| number.to_string()), used(|number| number.to_string()));
+    }
+
     proptest! {
         #[test]
         fn no_request_is_applied_twice_and_the_table_keeps_its_limits(
-            actions in prop::collection::vec((0..10_u8, any::<prop::sample::Index>(), 0..8_u64), 0..200),
+            actions in prop::collection::vec((0..11_u8, any::<prop::sample::Index>(), 0..8_u64), 0..200),
         ) {
             let mut sessions = Sessions::with_limits(3, 2);
             let mut ids = vec![sessions.open(0)];
@@ -250,6 +380,7 @@ mod tests {
                 match action {
                     0 => ids.push(sessions.open(0)),
                     1 => sessions.close(request.session),
+                    2 => sessions.set_limits(pick.index(5) as u32, sequence as u32),
                     _ => {
                         let answer = sessions.apply(request, || {
                             assert_eq!(first_answers.insert(request, step), None);
@@ -259,8 +390,10 @@ mod tests {
                     }
                 }
 
-                prop_assert!(sessions.len() <= 3 && sessions.by_use.len() == sessions.len());
-                prop_assert!(sessions.sessions.values().all(|session| session.answers.len() <= 2));
+                let max_answers = sessions.max_answers as usize;
+                prop_assert!(sessions.len() <= sessions.max_sessions as usize);
+                prop_assert_eq!(sessions.by_use.len(), sessions.len());
+                prop_assert!(sessions.sessions.values().all(|session| session.answers.len() <= max_answers));
             }
         }
     }
