@@ -199,7 +199,7 @@ pub mod clients {
 /// [`Remote`] from [`NodeHandle::remote`]. The section [Groups](NodeHandle#groups) lists the other calls, and the
 /// example `shards` splits and moves its groups.
 pub mod sharding {
-    pub use crate::node::OpenGroupError;
+    pub use crate::node::{OpenGroupError, Release};
     pub use crate::runtime::{FoundLog, Remote};
 }
 

@@ -133,9 +133,10 @@ impl Node {
         self.recovered.extend(closed.filter_map(|closing| Some((closing.group, closing.kept?.1))));
     }
 
-    /// Whether the group is open, and its log has no later entry than `last`.
+    /// Whether this node has a log of the group, and that log has no later entry than `last`.
     pub(crate) fn ends_by(&self, group: GroupId, last: LogId) -> bool {
-        self.core(group).is_some_and(|core| core.log().last_id() <= last)
+        let open = self.core(group).map(|core| core.log().last_id());
+        open.or_else(|| self.wal.last(group)).is_some_and(|end| end <= last)
     }
 
     /// Removes a group and its log. Answers `ticket` when that is durable.

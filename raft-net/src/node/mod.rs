@@ -57,6 +57,7 @@ pub use output::{Output, Ticket};
 pub use peer::copy_budget::CopyRate;
 pub(crate) use peer::inquiry::{Inquiry, Part, Report};
 pub use peer::progress::Question;
+pub use peer::release::Release;
 pub use peer::throttles::Throttle;
 pub(crate) use request::commands::Route;
 pub(crate) use request::leader_types::Caller;

@@ -38,7 +38,7 @@ pub struct GroupStatus {
     /// data stays on the disk until the group is removed from this node.
     ///
     /// Do not remove the log because of this alone: a replica that is added again also passes its earlier removal while it
-    /// catches up. [`NodeHandle::remove_replica`](crate::NodeHandle::remove_replica) checks for that.
+    /// catches up. [`NodeHandle::release_group`](crate::NodeHandle::release_group) checks for that.
     pub removed: bool,
 }
 

@@ -6,6 +6,7 @@
 //! | `throttles.rs`, `copy_budget.rs`, `yielding.rs` | how fast learners receive their logs |
 //! | `delays.rs`, `congestion.rs`, `stretch.rs` | how slow the peers and their links are, and how far that stretches timeouts |
 //! | `removed.rs` | telling a replica that it was removed while it was away |
+//! | `release.rs` | when a node may delete its replica |
 //! | `progress.rs`, `behind.rs` | asking the other members how far they are; telling all nodes who is behind |
 //! | `commits.rs` | asking the leader to tell commits at once |
 //! | `versions.rs` | which versions of commands and states the other replicas read |
@@ -32,6 +33,7 @@ pub(super) mod neighbours;
 pub(super) mod note;
 mod observing;
 pub(super) mod progress;
+pub(super) mod release;
 mod removed;
 mod standing;
 pub(super) mod standing_state;

@@ -39,6 +39,7 @@ impl Group {
             Observing::Stopped if self.is_certainly_member() => Observing::Unasked,
             unchanged => unchanged,
         };
+        self.standings.was_member |= self.is_certainly_member();
     }
 
     pub(super) fn part(&self) -> Part {
@@ -86,6 +87,7 @@ impl Node {
     fn set_observing(&mut self, group: GroupId, observing: Observing) {
         if let Some(open) = self.groups.get_mut(&group) {
             open.standings.observing = observing;
+            open.standings.was_member &= observing != Observing::Asked;
             self.host.unpublished.insert(group);
             self.ready.insert(group);
         }

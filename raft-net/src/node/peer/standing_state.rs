@@ -37,6 +37,8 @@ pub(crate) struct Standings {
     /// The last entry that was in the log when the group was opened, or that its leader had committed until it caught up.
     pub(super) recovered: LogIndex,
     pub(super) observing: Observing,
+    /// Whether this replica has been a member since it was opened, or since it was last asked to observe.
+    pub(super) was_member: bool,
     pub(in crate::node) freshness: Freshness,
     /// On a leader, the voter to which it has last handed over for its higher priority. The test kit checks that choice.
     pub(in crate::node) preferred: Option<NodeId>,
@@ -73,6 +75,7 @@ impl Standings {
             priority: DEFAULT_PRIORITY,
             recovered,
             observing: Observing::default(),
+            was_member: false,
             freshness: Freshness::default(),
             preferred: None,
             told: None,

@@ -1,13 +1,13 @@
 //! Opening, closing and removing groups.
 
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use raft_core::{Configuration, GroupId};
 use raft_wal::DiskRequest;
 use tokio::sync::oneshot;
 
 use crate::disk_machine::DiskMachine;
-use crate::node::{Caller, OpenGroupError};
+use crate::node::{Caller, OpenGroupError, Release};
 use crate::opening::Beginning;
 use crate::runtime::disk_group::DiskGroup;
 use crate::runtime::group::Group;
@@ -18,10 +18,14 @@ use crate::runtime::remote::Remote;
 use crate::schema;
 use crate::state_machine::StateMachine;
 
+/// How often [`NodeHandle::release_group`] asks a leader whose answer is older than the log on this node.
+const RELEASE_ATTEMPTS: usize = 3;
+
 /// # Groups
 ///
 /// A node hosts any number of groups beside the root group. Start with [`host_group`](Self::host_group). Do not cancel a call that
-/// opens a group: the group may still open, and you would have no handle.
+/// opens a group: the group may still open, and you would have no handle. After a group has moved to other nodes,
+/// delete the old replica with [`release_group`](Self::release_group).
 ///
 /// ```
 #[doc = include_str!("example_setup.txt")]
@@ -136,8 +140,8 @@ impl NodeHandle {
         open(self, group, Beginning::Adopted, unopened).await.map(finish)
     }
 
-    /// Like [`NodeHandle::open_group`], for a state on disk. After [`remove_group`](Self::remove_group), delete that state
-    /// yourself.
+    /// Like [`NodeHandle::open_group`], for a state on disk. After [`remove_group`](Self::remove_group), or after
+    /// [`release_group`](Self::release_group) has removed the replica, delete that state yourself.
     ///
     /// # Errors
     /// See [`OpenGroupError`]. Nothing has changed then.
@@ -167,13 +171,85 @@ impl NodeHandle {
         self.wait_while(Duration::MAX, move |node| node.is_closing(group)).await;
     }
 
-    /// Removes a group and its log from this node. Durable on return, unless the node is stopping: then the next start
-    /// finds the log again. A typed machine has been dropped on return, so you can delete its files.
+    /// Deletes the replica on this node, but only if the group continues without it. Use this call after a move, and
+    /// for every group that your own records place on other nodes. The group need not be open.
+    ///
+    /// The call is safe however old your records are. It never deletes the log of a voter, or of a replica that is
+    /// becoming a voter, so it never deletes a group's only copy. It asks the group's leader, and keeps the replica
+    /// unless that leader's committed members are all on other nodes. The root group is always kept.
+    ///
+    /// If the replica is kept, repeat the call later, for example every second, for as long as your records say so. If
+    /// this node has no replica or reaches no leader, the call returns at once. Otherwise it waits at most `timeout`
+    /// for the leader. Run at most 64 calls at a time, because further calls end earlier ones as
+    /// [`Release::Unconfirmed`].
+    ///
+    /// [`Release::Removed`] gives the same guarantees as the return of [`remove_group`](Self::remove_group).
+    ///
+    /// ```
+    #[doc = include_str!("example_setup.txt")]
+    /// # use raft_net::Release;
+    /// # let (node_2, counter_2) = start_node_2().await?;
+    /// let group = GroupId::new(1, 1);
+    /// node.open_group_from(group, Counter(5)).await?;
+    /// assert!(!node.release_group(group, timeout).await.is_gone(), "node 1 has the only copy");
+    ///
+    /// // Move the group to node 2.
+    /// node_2.host_group(group, &Configuration::none(), Counter(0)).await?;
+    /// node_2.add_voter(group, node_2.id(), Some(node.id()), timeout).await?;
+    ///
+    /// while !node.release_group(group, timeout).await.is_gone() {
+    ///     tokio::time::sleep(std::time::Duration::from_millis(100)).await;
+    /// }
+    /// assert_eq!(node_2.release_group(group, timeout).await, Release::Member);
+    /// # node_2.stop().await;
+    /// # node.stop().await;
+    /// # Ok(()) }
+    /// ```
+    pub async fn release_group(&self, group: GroupId, timeout: Duration) -> Release {
+        let began = Instant::now();
+
+        for _ in 0..RELEASE_ATTEMPTS {
+            match self.try_release(group, timeout.saturating_sub(began.elapsed())).await {
+                Ok(true) => return Release::Removed,
+                Ok(false) => {}
+                Err(result) => return result,
+            }
+        }
+        Release::Unconfirmed
+    }
+
+    /// Returns `false` if the log on this node has entries that the leader's answer does not cover.
+    async fn try_release(&self, group: GroupId, timeout: Duration) -> Result<bool, Release> {
+        let leader = self.look(move |node, _| node.leader_for_release(group)).await;
+        let leader = leader.ok_or(Release::Unconfirmed)??;
+
+        let mut answers = self.ask_replicas(vec![(group, leader)], timeout).await;
+        let answer = answers.remove(&(group, leader)).ok_or(Release::Unconfirmed)?;
+
+        let _claim = self.claims.claim(group).await;
+        let committed = self.look(move |node, _| node.prepare_release(group, &answer)).await;
+        let committed = committed.ok_or(Release::Unconfirmed)??;
+
+        Ok(self.remove_if_ends_by(group, committed).await)
+    }
+
+    /// Removes a group and its log from this node, without any check. Use it only to delete a whole group.
+    ///
+    /// <div class="warning">
+    ///
+    /// This call also deletes the log of a voter, and a group's only copy. Do not use it because your records place the
+    /// group on other nodes: the group may have moved to this node since you read them. Use
+    /// [`release_group`](Self::release_group) for that.
+    ///
+    /// </div>
+    ///
+    /// Durable on return, unless the node is stopping: then the next start finds the log again. A typed machine has
+    /// been dropped on return, so you can delete its files.
     ///
     /// The root group, [`GroupId::new(0, 0)`](GroupId::ROOT), cannot be removed. The call then logs an error and does nothing.
     ///
-    /// Call it only after the deletion of exactly this group is committed, or after [`Self::remove_voter`] of this node: a
-    /// majority of removed replicas loses the group.
+    /// Call it only after the deletion of exactly this group is committed. A group that is merely missing from your
+    /// records may have been founded since you read them.
     ///
     /// The disk remembers that it has lost these entries, so a new group with the same id would elect no leader. Give that
     /// one another incarnation ([`GroupId::new`]).

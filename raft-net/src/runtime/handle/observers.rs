@@ -89,7 +89,7 @@ impl NodeHandle {
     }
 
     /// Lets a node stop following a group that it observes. Returns when the node has confirmed that. It then refuses commands and
-    /// reads ([`Refusal::Removed`]), and keeps its log until [`remove_group`](Self::remove_group).
+    /// reads ([`Refusal::Removed`]), and keeps its log until [`release_group`](Self::release_group).
     ///
     /// Any node takes the call. A typed replica observes again when its node opens the group again, so stop opening it there.
     ///

@@ -75,11 +75,19 @@ impl NodeHandle {
     ///
     /// `committed` has the term and the commit index of a leader whose [members](crate::Progress::members) are others. If the log
     /// here has a later entry, that answer is out of date: the group may have added this node again. Then the log stays.
+    /// [`release_group`](Self::release_group) asks the leader and makes this check in one call.
     pub async fn remove_replica(&self, group: GroupId, committed: LogId) -> bool {
         if group == GroupId::ROOT {
             return false;
         }
         let _claim = self.claims.claim(group).await;
+        let is_open = self.look(move |node, _| node.core(group).is_some()).await;
+
+        is_open == Some(true) && self.remove_if_ends_by(group, committed).await
+    }
+
+    /// Removes a log unless it has an entry after `committed`. The caller holds the group's claim.
+    pub(super) async fn remove_if_ends_by(&self, group: GroupId, committed: LogId) -> bool {
         let (answer, removed) = oneshot::channel();
         let is_sent = self.inbox.send(Request::RemoveReplica { group, committed, answer }).await.is_ok();
         let is_removed = is_sent && removed.await.is_ok();
