@@ -1,7 +1,8 @@
 //! Leadership transfer (thesis §3.10): on request, or because the leader's disk is full or too slow.
 
 use raft_core::{
-    ChangeError, HardState, Message, ProposeError, ReadId, RoleKind, StorageHealth, TimeoutNow, TransferError,
+    ChangeError, HardState, Liveness, Message, ProposeError, ReadId, RoleKind, StorageHealth, TimeoutNow,
+    TransferError,
 };
 
 use crate::cluster::{self, Cluster, id, ms, node, replica, term};
@@ -40,6 +41,19 @@ fn without_a_choice_it_is_the_voter_that_holds_most() {
     c.heal();
     c.settle();
     assert_eq!(c.leader(), Some(2));
+}
+
+/// braft#264: the voter holds the whole log, so the leader would step down for it at once.
+#[test]
+fn a_voter_on_a_silent_node_is_neither_accepted_nor_chosen() {
+    let mut c = led(3);
+    let now = c.now;
+    c.raft(1).node_liveness(now, node(3), Liveness::Silent);
+    assert_eq!(transfer(&mut c, 1, Some(3)), Err(TransferError::Unreachable(node(3))));
+
+    c.raft(1).node_liveness(now, node(2), Liveness::Silent);
+    assert_eq!(transfer(&mut c, 1, None), Err(TransferError::NoSuccessor));
+    assert_eq!(c.leader(), Some(1));
 }
 
 /// Thesis §3.10: the prior leader brings the target's log up to date first.

@@ -173,6 +173,34 @@ pub enum Refusal {
     /// The command was submitted with a [`Leadership`](crate::Leadership) that this node does not hold in this group.
     #[error("this node no longer leads the group in that term: nothing was done")]
     LeadershipLost,
+    /// An earlier command of the same [list](crate::Group::submit_in_order) was refused, or has an unknown outcome.
+    #[error("an earlier command of the list was refused or has an unknown outcome: nothing was done")]
+    EarlierCommandFailed,
+    /// Another call has cancelled the change of this node's vote, before the change took effect.
+    #[error("another call has cancelled the membership change for node {0}")]
+    Superseded(NodeId),
+    /// The leader answers no [queries](crate::Remote::query): it runs an older release of this library, or has no typed machine.
+    #[error(
+        "the leader of group {0} answers no queries, because it runs an older raft-net or has no typed state machine: upgrade it, \
+         or submit the command"
+    )]
+    NoQueries(GroupId),
+    /// The [`query`](crate::StateMachine::query) method of the leader's machine has returned `None`.
+    #[error(
+        "the leader's state machine does not answer this command in its method `query`: submit the command"
+    )]
+    NotAQuery,
+    /// A [query](crate::Remote::query) has panicked or failed, or its answer cannot be read. Holds the reason.
+    #[error("the query failed: {0}")]
+    QueryFailed(String),
+    /// The answer to a [query](crate::Remote::query) is too large to be sent.
+    #[error("the answer to the query has {size} bytes, but at most {limit} are allowed: read it in parts")]
+    AnswerTooLarge {
+        /// Its size in bytes.
+        size: usize,
+        /// The largest size allowed, inclusive, in bytes.
+        limit: usize,
+    },
 }
 
 /// Why the outcome of a request is unknown.
@@ -199,6 +227,23 @@ pub enum UnknownReason {
     /// The node stopped before it had the answer.
     #[error("unknown outcome: this node stopped")]
     Stopped,
+    /// Another call has overridden the change of this node's vote, which may have taken effect in part.
+    #[error(
+        "unknown outcome: another call has changed the membership of node {0}, so check the group's members"
+    )]
+    Superseded(NodeId),
+    /// A [remote](crate::Remote::submit) command is done, but its answer is too large to be sent. A command that is submitted through a
+    /// [`Group`](crate::Group) has no such limit.
+    #[error(
+        "the command was applied, but its answer has {size} bytes, and a leader sends at most {limit} to another node: submit \
+         such commands on a member of the group"
+    )]
+    AnswerTooLarge {
+        /// Its size in bytes.
+        size: usize,
+        /// The largest size allowed, inclusive, in bytes.
+        limit: usize,
+    },
 }
 
 /// How fresh the answer to a query must be.

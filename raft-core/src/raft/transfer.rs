@@ -4,6 +4,7 @@
 //! to campaign, and steps down. If the voter has not caught up within an election timeout, the leader accepts proposals
 //! again.
 
+use crate::Liveness;
 use crate::effect::Effect;
 use crate::health::StorageHealth;
 use crate::id::{NodeId, ReplicaId, Time};
@@ -31,6 +32,8 @@ pub enum TransferError {
     NoSuccessor,
     /// The group is fenced on this replica; see [`Raft::fault`].
     Fenced,
+    /// The host has reported this node as [silent](Raft::node_liveness), and its voter has not answered since.
+    Unreachable(NodeId),
 }
 
 impl core::fmt::Display for TransferError {
@@ -43,6 +46,9 @@ impl core::fmt::Display for TransferError {
             Self::NoSuchVoter(node) => write!(f, "node {node} is not another voter of this group"),
             Self::NoSuccessor => f.write_str("no other voter answers the leader"),
             Self::Fenced => f.write_str("the group is fenced on this node; the node's log says why"),
+            Self::Unreachable(node) => {
+                write!(f, "node {node} is unreachable; start it or choose another voter")
+            }
         }
     }
 }
@@ -76,8 +82,21 @@ impl Raft {
             }
             None => self.best_successor(now).ok_or(TransferError::NoSuccessor)?,
         };
+        if self.is_unreachable(to) {
+            return Err(TransferError::Unreachable(to.node));
+        }
+
         self.begin_transfer(now, to);
         Ok(to.node)
+    }
+
+    /// Whether a voter could not campaign because its node is down. Its log may still be complete, so a leader would
+    /// step down for it at once.
+    fn is_unreachable(&self, voter: ReplicaId) -> bool {
+        let Role::Leader(leader) = &self.role else { return false };
+        let is_answering = leader.peer(voter).is_some_and(|progress| progress.is_answering);
+
+        self.nodes.liveness(voter.node) == Some(Liveness::Silent) && !is_answering
     }
 
     /// Tells this leader how much it should prefer a peer as its successor. The default is 1. A peer with 0 gets no leadership:
@@ -130,7 +149,7 @@ impl Raft {
             self.is_present(leader, progress, now, timeout).then_some((rank, *voter))
         };
         let others = self.membership().voters().voters().iter().filter(|voter| **voter != self.me);
-        others.filter_map(held).max().map(|(_, voter)| voter)
+        others.filter(|voter| !self.is_unreachable(**voter)).filter_map(held).max().map(|(_, voter)| voter)
     }
 
     pub(super) fn begin_transfer(&mut self, now: Time, to: ReplicaId) {

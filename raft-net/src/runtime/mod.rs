@@ -34,6 +34,7 @@ mod disk_group;
 mod driver;
 mod event;
 mod foreign;
+mod goal;
 mod greet;
 mod group;
 mod handle;

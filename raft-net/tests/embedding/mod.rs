@@ -4,12 +4,17 @@ mod deployments;
 mod first_state;
 mod following;
 mod founding;
+mod hopeless;
 mod isolation;
 mod leading;
 mod observers;
 mod operations;
+mod ordered;
+mod releasing;
+mod queries;
 mod remote;
 mod reserved_ids;
+mod simulated_queries;
 mod upgrades;
 
 use std::io::{self, Read};

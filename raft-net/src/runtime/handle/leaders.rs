@@ -83,7 +83,8 @@ impl NodeHandle {
     /// - *Done*: this node has stopped leading. Normally the chosen voter wins the election that follows.
     ///   [`NodeHandle::leader`] shows it.
     /// - *Refused*: this node still leads. [`Refusal::Transfer`](crate::Refusal::Transfer) or
-    ///   [`Refusal::NotHandedOver`](crate::Refusal::NotHandedOver) says why.
+    ///   [`Refusal::NotHandedOver`](crate::Refusal::NotHandedOver) says why. A transfer to a node that is not
+    ///   [live](Self::live) is refused at once, and no write waits for it.
     /// - *Unknown*: this node may have stopped leading.
     pub async fn transfer_leadership(
         &self,

@@ -4,11 +4,12 @@ use std::time::{Duration, Instant};
 
 use bytes::Bytes;
 use raft_core::{
-    ChangeError, Configuration, ConfigurationError, GroupId, Learner, Membership, MembershipChange, NodeId,
+    ChangeError, ConfigurationError, GroupId, Learner, LogIndex, Membership, MembershipChange, NodeId,
     ReplicaId,
 };
 
 use crate::outcome::{Consistency, Outcome, Refusal, RequestError, UnknownReason};
+use crate::runtime::goal::Goal;
 use crate::runtime::handle::NodeHandle;
 use crate::runtime::inbox::Request;
 
@@ -55,10 +56,11 @@ impl NodeHandle {
     ///
     /// # Errors
     /// *Refused*: nothing changes, for example because `replaces` is no voter, or a majority of the new voters is not there.
-    /// A node that only follows the root group may not know its voters ([`Refusal::VotersUnknown`]).
+    /// A node that only follows the root group may not know its voters ([`Refusal::VotersUnknown`]). If
+    /// [`remove_voter`](Self::remove_voter) cancels the call, it ends at once with [`Refusal::Superseded`].
     ///
     /// *Unknown*: the node has not caught up in time, or the leader was replaced before it answered. The node may still
-    /// become a voter.
+    /// become a voter. With [`UnknownReason::Superseded`], another call has changed the node's part in the meantime.
     pub async fn add_voter(
         &self,
         group: GroupId,
@@ -80,7 +82,7 @@ impl NodeHandle {
         let left = || timeout.saturating_sub(began.elapsed());
         let connected = tokio::time::timeout(timeout, self.replica_on(node)).await;
         let replica = connected.ok().flatten().ok_or(Refusal::NotConnected(node))?;
-        let present = self.current_membership(group, left()).await?;
+        let (since, present) = self.latest_membership(group, left()).await?;
         if replaces.is_some() {
             check_voters_are_known(&present)?;
         }
@@ -89,16 +91,16 @@ impl NodeHandle {
         if let Some(stranger) = replaces.filter(|named| *named != node && old.is_none() && !has_begun) {
             return Err(Refusal::Change(ConfigurationError::NoSuchVoter(stranger).into()).into());
         }
-        let is_done =
-            |voters: &Configuration| voters.is_voter(replica) && old.is_none_or(|old| !voters.is_voter(old));
         let learner = Learner { replica, replaces: old };
+        let goal = Goal::Promote(learner);
+
         // An earlier call may have begun the change.
-        if !is_done(present.voters()) && !present.learners().contains(&learner) {
+        if !goal.is_reached(&present) && !present.learners().contains(&learner) {
             self.change_membership(group, MembershipChange::AddLearner(learner), left())
                 .await
                 .into_result()?;
         }
-        self.wait_for_voters(group, left(), is_done).await
+        self.wait_for_goal(group, goal, since, left()).await
     }
 
     /// Removes a voter from a group. Returns when it has no vote any more. Any member takes the call, also the one that is
@@ -106,9 +108,9 @@ impl NodeHandle {
     ///
     /// First it cancels an unfinished [`add_voter`](Self::add_voter) of that node, even if the rest is refused.
     ///
-    /// The removed node keeps its log until [`remove_group`](Self::remove_group). It refuses commands and reads of the
-    /// group ([`Refusal::Removed`]), unless that is the root group, which it follows as long as it runs. After a restart,
-    /// it may refuse them for want of a majority instead. An observer has no vote to remove: see
+    /// The removed node keeps its log until [`release_group`](Self::release_group). It refuses commands and reads of
+    /// the group ([`Refusal::Removed`]), unless that is the root group, which it follows as long as it runs. After a
+    /// restart, it may refuse them for want of a majority instead. An observer has no vote to remove: see
     /// [`remove_observer`](Self::remove_observer).
     ///
     /// # Errors
@@ -130,7 +132,7 @@ impl NodeHandle {
     ) -> Result<(), RequestError> {
         let began = Instant::now();
         let left = || timeout.saturating_sub(began.elapsed());
-        let present = self.current_membership(group, left()).await?;
+        let (since, present) = self.latest_membership(group, left()).await?;
         check_voters_are_known(&present)?;
         if let Some(learner) = present.learners().iter().find(|learner| learner.replica.node == node) {
             let change = MembershipChange::RemoveLearner(learner.replica);
@@ -141,7 +143,7 @@ impl NodeHandle {
                 .await
                 .into_result()?;
         }
-        self.wait_for_voters(group, left(), |voters| voters.voter_on(node).is_none()).await
+        self.wait_for_goal(group, Goal::Remove(node), since, left()).await
     }
 
     /// The latest membership in the log of a group on this node, committed or not.
@@ -192,29 +194,47 @@ impl NodeHandle {
         group: GroupId,
         timeout: Duration,
     ) -> Result<Membership, RequestError> {
-        self.query(group, Bytes::new(), Consistency::Linearizable, timeout).await.into_result()?;
-        let membership = self.look(move |node, _| node.core(group).map(|core| core.membership().clone()));
-        Ok(membership.await.ok_or(Refusal::Stopping)?.ok_or(Refusal::NoSuchGroup(group))?)
+        Ok(self.latest_membership(group, timeout).await?.1)
     }
 
-    async fn wait_for_voters(
+    /// Like [`Self::current_membership`], with the index of the membership.
+    async fn latest_membership(
         &self,
         group: GroupId,
         timeout: Duration,
-        is_done: impl Fn(&Configuration) -> bool,
+    ) -> Result<(LogIndex, Membership), RequestError> {
+        self.query(group, Bytes::new(), Consistency::Linearizable, timeout).await.into_result()?;
+
+        let latest = self.look(move |node, _| {
+            node.core(group).map(|core| (core.membership_index(), core.membership().clone()))
+        });
+        Ok(latest.await.ok_or(Refusal::Stopping)?.ok_or(Refusal::NoSuchGroup(group))?)
+    }
+
+    /// Waits until the log on this node decides a call that has begun with the membership at `since`.
+    async fn wait_for_goal(
+        &self,
+        group: GroupId,
+        goal: Goal,
+        since: LogIndex,
+        timeout: Duration,
     ) -> Result<(), RequestError> {
         let mut changes = self.changes();
         let waiting = async {
             loop {
-                let voters = self.look(move |node, _| node.settled_voters(group).cloned()).await;
-                if voters.flatten().is_some_and(|voters| is_done(&voters)) {
-                    return Ok(());
+                let result = self.look(move |node, _| match node.core(group) {
+                    Some(core) => goal.result(core, since),
+                    None => Some(Err(UnknownReason::Fenced(group).into())),
+                });
+                if let Some(result) = result.await.flatten() {
+                    return result;
                 }
                 if changes.changed().await.is_err() {
                     return Err(RequestError::Unknown(UnknownReason::Stopped));
                 }
             }
         };
+
         let timed_out = Err(RequestError::Unknown(UnknownReason::TimedOut(timeout)));
         tokio::time::timeout(timeout, waiting).await.unwrap_or(timed_out)
     }
@@ -242,14 +262,17 @@ async fn after_other_changes<F: Future<Output = Result<(), RequestError>>>(
 
     loop {
         match attempt(left()).await {
-            Err(RequestError::Refused(Refusal::Change(ChangeError::InProgress { .. })))
-                if left() > 2 * CHANGE_RETRY =>
-            {
+            Err(RequestError::Refused(Refusal::Change(why))) if is_race(why) && left() > 2 * CHANGE_RETRY => {
                 tokio::time::sleep(CHANGE_RETRY).await;
             }
             result => return result,
         }
     }
+}
+
+/// Whether another change is in progress, or has promoted or removed a learner since the members were read.
+fn is_race(why: ChangeError) -> bool {
+    matches!(why, ChangeError::InProgress { .. } | ChangeError::Invalid(ConfigurationError::NoSuchLearner(_)))
 }
 
 /// The first voters are in no entry of the log, so a node that joins later does not learn them from there.
