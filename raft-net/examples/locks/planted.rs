@@ -1,4 +1,4 @@
-//! Plants four bugs in the service, and checks that the test of `tests.rs` finds and shrinks each.
+//! Plants six bugs in the service, and checks that the test of `tests.rs` finds and shrinks each.
 //!
 //! `PLANTED_SEEDS=10` repeats each search with so many seeds of proptest. Nine in ten must succeed.
 
@@ -10,12 +10,12 @@ use proptest::prelude::*;
 use proptest::test_runner::{RngSeed, TestError, TestRunner};
 use raft_core::LogId;
 use raft_net::StateMachine;
-use raft_net::testing::{Violation, stories};
+use raft_net::testing::{Step, Violation, stories};
 use serde::{Deserialize, Serialize};
 
 use crate::machine::{Answer, Command, Locks};
 use crate::table::Operation;
-use crate::tests::{commands, config, first, service};
+use crate::tests::{Service, answers, commands, config, first, retries_agree, service, tokens_are_unique};
 
 const MAX_STEPS: usize = 15;
 
@@ -23,6 +23,9 @@ const EXPIRES_IN_HASH_ORDER: u8 = 0;
 const CACHES_SHORTEST_TTL: u8 = 1;
 const EXPIRED_LEASE_KEEPS_WAITING: u8 = 2;
 const TOKENS_FROM_THE_INDEX: u8 = 3;
+const FORGETS_REQUESTS: u8 = 4;
+/// The machine is sound, but the restore adopts the backup unchanged.
+const COUNTERS_NOT_RAISED: u8 = 5;
 
 thread_local! {
     /// Each `HashSet` has another key. Unlike their keys, these repeat in each run of the test.
@@ -60,6 +63,7 @@ impl<const BUG: u8> StateMachine for Planted<BUG> {
             }
             // An entry gives fewer than 100 tokens.
             (TOKENS_FROM_THE_INDEX, _) => table.last_token = 100 * at.index.as_u64(),
+            (FORGETS_REQUESTS, _) => self.locks.sessions = first().0.sessions,
             _ => {}
         }
 
@@ -68,12 +72,18 @@ impl<const BUG: u8> StateMachine for Planted<BUG> {
 }
 
 fn assert_found<const BUG: u8>(is_expected: fn(&Violation) -> bool) {
+    assert_shrunk::<BUG>(|mut cluster, steps| {
+        cluster.run(steps);
+        cluster.check().is_err_and(|violation| is_expected(&violation))
+    });
+}
+
+fn assert_shrunk<const BUG: u8>(shows_bug: impl Fn(Service, Vec<Step<Command>>) -> bool) {
     let seeds: u64 = std::env::var("PLANTED_SEEDS").map_or(1, |seeds| seeds.parse().unwrap());
     let run = |seed, steps| {
         let first = || Planted::<BUG> { locks: first().0, shortest_ttl: None };
-        let mut cluster = service(seed, first, |planted| planted.locks.clone());
-        cluster.run(steps);
-        cluster.check().err().filter(is_expected).map_or(Ok(()), Err)
+        prop_assert!(!shows_bug(service(seed, first, |planted| planted.locks.clone()), steps));
+        Ok(())
     };
 
     let is_found = |search: &u64| {
@@ -81,7 +91,7 @@ fn assert_found<const BUG: u8>(is_expected: fn(&Violation) -> bool) {
         let config =
             ProptestConfig { rng_seed: RngSeed::Fixed(*search), failure_persistence: None, ..config() };
         let inputs = (any::<u64>().no_shrink(), stories(3, commands()));
-        let result = TestRunner::new(config).run(&inputs, |(seed, steps)| Ok(run(seed, steps)?));
+        let result = TestRunner::new(config).run(&inputs, |(seed, steps)| run(seed, steps));
 
         let Err(TestError::Fail(_, (_, steps))) = result else { return false };
         println!("bug {BUG}, seed {search}: {} steps after {:.1?}: {steps:?}", steps.len(), began.elapsed());
@@ -122,5 +132,17 @@ fn an_expired_waiter_that_gets_the_lock_is_found() {
 fn tokens_that_fall_after_a_restore_are_found() {
     assert_found::<TOKENS_FROM_THE_INDEX>(|violation| {
         matches!(violation, Violation::Invariant { number: 2, .. })
+    });
+}
+
+#[test]
+fn a_retry_that_is_applied_again_is_found() {
+    assert_shrunk::<FORGETS_REQUESTS>(|mut cluster, steps| !retries_agree(&answers(&mut cluster, steps)));
+}
+
+#[test]
+fn tokens_that_a_restore_issues_again_are_found() {
+    assert_shrunk::<COUNTERS_NOT_RAISED>(|mut cluster, steps| {
+        !tokens_are_unique(&answers(&mut cluster, steps))
     });
 }

@@ -8,6 +8,9 @@ use serde::{Deserialize, Serialize};
 /// How many events a watcher can be behind.
 const KEPT_EVENTS: usize = 1_000;
 
+/// The limit on a lease's time to live. A restore waits this long for the leases that its backup lacks.
+pub(crate) const MAX_TTL_MILLIS: u64 = 10_000;
+
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 pub(crate) struct Table {
     pub(crate) leases: BTreeMap<String, Lease>,
@@ -15,6 +18,7 @@ pub(crate) struct Table {
     pub(crate) events: VecDeque<Event>,
     /// Tokens come from a counter, because the indexes of the log begin again after a backup is restored.
     pub(crate) last_token: u64,
+    pub(crate) last_event: u64,
     last_renewal: u64,
 }
 
@@ -43,10 +47,19 @@ pub(crate) struct Hold {
 /// A lock has got another holder, or is free.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub(crate) struct Event {
-    /// Counts from 1.
+    /// One higher than the number of the previous event, except after a restore.
     pub(crate) number: u64,
     pub(crate) lock: String,
     pub(crate) holder: Option<Hold>,
+}
+
+/// Why a watch cannot resume. The client must read the holders again, and watch from there.
+#[derive(Clone, Copy, Debug, PartialEq, Serialize)]
+pub(crate) enum PositionLost {
+    /// Later events or a restore have deleted the next event.
+    Deleted,
+    /// The client has seen an event that this state never had.
+    Ahead,
 }
 
 /// What a client can ask for. The client chooses the name of its lease.
@@ -81,12 +94,18 @@ pub(crate) enum Reply {
     Waiting,
     NoSuchLease,
     LeaseExists,
+    TtlTooLong {
+        max_millis: u64,
+    },
 }
 
 impl Table {
     pub(crate) fn operate(&mut self, operation: Operation) -> Reply {
         match operation {
             Operation::Grant { lease, .. } if self.leases.contains_key(&lease) => Reply::LeaseExists,
+            Operation::Grant { ttl_millis, .. } if ttl_millis > MAX_TTL_MILLIS => {
+                Reply::TtlTooLong { max_millis: MAX_TTL_MILLIS }
+            }
             Operation::Grant { lease, ttl_millis } => self.renew(lease, ttl_millis),
             Operation::Renew { lease } => match self.leases.get(&lease) {
                 Some(&Lease { ttl_millis, .. }) => self.renew(lease, ttl_millis),
@@ -113,11 +132,28 @@ impl Table {
         }
     }
 
-    /// The events after the one with this number. `None` if some of them are no longer kept.
-    pub(crate) fn events_after(&self, number: u64) -> Option<Vec<Event>> {
-        let is_complete = self.events.front().is_none_or(|oldest| oldest.number - 1 <= number);
+    /// The events after the one with this number, without a gap.
+    pub(crate) fn events_after(&self, number: u64) -> Result<Vec<Event>, PositionLost> {
+        let missed = self.last_event.checked_sub(number).ok_or(PositionLost::Ahead)?;
+        if missed > self.events.len() as u64 {
+            return Err(PositionLost::Deleted);
+        }
 
-        is_complete.then(|| self.events.iter().filter(|event| event.number > number).cloned().collect())
+        Ok(self.events.iter().filter(|event| event.number > number).cloned().collect())
+    }
+
+    /// Lets the tokens and the events of a restored table continue above `floor`.
+    pub(crate) fn raise_counters(&mut self, floor: u64) {
+        self.last_token = floor;
+        self.last_event = floor;
+
+        // Every watcher may have missed events, or have seen events that the backup lacks.
+        self.events.clear();
+
+        // A storage may have seen the token of a later holder, and would refuse the holder's old token.
+        for (name, lock) in std::mem::take(&mut self.locks) {
+            self.give(name, lock.holder.lease, lock.waiting);
+        }
     }
 
     fn renew(&mut self, lease: String, ttl_millis: u64) -> Reply {
@@ -166,8 +202,8 @@ impl Table {
     }
 
     fn report(&mut self, lock: String, holder: Option<Hold>) {
-        let number = self.events.back().map_or(1, |last| last.number + 1);
-        self.events.push_back(Event { number, lock, holder });
+        self.last_event += 1;
+        self.events.push_back(Event { number: self.last_event, lock, holder });
 
         if self.events.len() > KEPT_EVENTS {
             self.events.pop_front();

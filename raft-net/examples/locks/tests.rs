@@ -1,14 +1,17 @@
 //! Tests the service and its timer in the test kit.
 
 use std::cell::Cell;
+use std::collections::BTreeMap;
 use std::time::Duration;
 
 use proptest::prelude::*;
-use raft_net::testing::{Cluster, Step, stories};
-use raft_net::{ClientRequest, SessionId, Sessions, StateMachine};
+use raft_core::LogId;
+use raft_net::testing::{Called, Cluster, Step, stories};
+use raft_net::{ClientRequest, RequestTooOld, SessionId, Sessions, StateMachine};
 
 use crate::machine::{Answer, Command, Locks};
-use crate::table::{Operation, Reply, Table};
+use crate::restore::prepare;
+use crate::table::{MAX_TTL_MILLIS, Operation, PositionLost, Reply, Table};
 use crate::timer::Timer;
 
 pub(crate) type Service = Cluster<Command, Answer, Locks>;
@@ -64,7 +67,60 @@ where
 }
 
 fn sound(seed: u64) -> Service {
-    service(seed, || first().0, Locks::clone)
+    let mut cluster = service(seed, || first().0, Locks::clone);
+    cluster.before_adoption(|state: &mut Locks, restores| {
+        prepare(state, Duration::from_secs(restores)).unwrap();
+        // The client of the test opens a new session.
+        state.sessions = first().0.sessions;
+    });
+    cluster
+}
+
+/// A request, and the answer that its client has received.
+pub(crate) struct Answered {
+    earlier_restores: usize,
+    request: ClientRequest,
+    operation: Operation,
+    answer: Answer,
+}
+
+/// Takes the steps, and returns what the clients have received.
+pub(crate) fn answers(cluster: &mut Service, steps: Vec<Step<Command>>) -> Vec<Answered> {
+    let mut restores = Vec::new();
+    for step in steps {
+        if matches!(step, Step::Restore(_)) {
+            restores.push(cluster.history().len());
+        }
+        cluster.step(step);
+    }
+
+    let mut answers = Vec::new();
+    for (position, call) in cluster.history().into_iter().enumerate() {
+        if let Called::Submit(Command::Request(request, operation), Some(Ok(answer))) = call.called {
+            let earlier_restores = restores.partition_point(|restore| *restore <= position);
+            answers.push(Answered { earlier_restores, request, operation, answer });
+        }
+    }
+    answers
+}
+
+/// Whether every retry has got the first answer. Only a restore may lose that answer.
+pub(crate) fn retries_agree(answers: &[Answered]) -> bool {
+    let mut first = BTreeMap::new();
+
+    answers.iter().all(|Answered { earlier_restores, request, answer, .. }| {
+        *first.entry((earlier_restores, request)).or_insert(answer) == answer
+    })
+}
+
+/// Whether each token belongs to one lease and one lock, also across restores.
+pub(crate) fn tokens_are_unique(answers: &[Answered]) -> bool {
+    let mut first = BTreeMap::new();
+
+    answers.iter().all(|Answered { operation, answer, .. }| match answer {
+        Answer::Reply(Reply::Held { token }) => *first.entry(token).or_insert(operation) == operation,
+        _ => true,
+    })
 }
 
 pub(crate) fn config() -> ProptestConfig {
@@ -77,8 +133,11 @@ proptest! {
     #[test]
     fn the_rules_hold_through_any_story(seed in any::<u64>().no_shrink(), steps in stories(3, commands())) {
         let mut cluster = sound(seed);
-        cluster.run(steps);
+        let answers = answers(&mut cluster, steps);
+
         cluster.check()?;
+        prop_assert!(retries_agree(&answers));
+        prop_assert!(tokens_are_unique(&answers));
     }
 }
 
@@ -101,7 +160,7 @@ fn answer(cluster: &mut Service, node: u64, command: Command) -> Answer {
 #[test]
 fn a_lock_passes_to_the_next_lease_when_its_lease_ends_and_then_nothing_is_written() {
     let mut cluster = sound(1);
-    for command in [grant("ann", 1_000), grant("bob", 60_000), acquire("ann"), acquire("bob")] {
+    for command in [grant("ann", 1_000), grant("bob", MAX_TTL_MILLIS), acquire("ann"), acquire("bob")] {
         answer(&mut cluster, 1, command);
     }
 
@@ -111,19 +170,19 @@ fn a_lock_passes_to_the_next_lease_when_its_lease_ends_and_then_nothing_is_writt
     assert_eq!(answer(&mut cluster, 2, acquire("bob")), Answer::Reply(Reply::Held { token: 2 }));
 
     let applied = cluster.health(2).unwrap().applied;
-    cluster.step(Step::Run(30_000));
+    cluster.step(Step::Run(8_000));
     assert_eq!(cluster.health(2).unwrap().applied, applied);
 }
 
 #[test]
 fn a_retry_at_another_node_gets_the_first_answer() {
     let mut cluster = sound(1);
-    let command = grant("ann", 60_000);
+    let command = grant("ann", MAX_TTL_MILLIS);
     answer(&mut cluster, 1, command.clone());
     cluster.run([Step::Snapshot(2), Step::Run(100), Step::PowerCut(1), Step::PowerCut(2), Step::Restart(2)]);
 
     assert_eq!(answer(&mut cluster, 2, command), Answer::Reply(Reply::Done));
-    assert_eq!(answer(&mut cluster, 2, grant("ann", 60_000)), Answer::Reply(Reply::LeaseExists));
+    assert_eq!(answer(&mut cluster, 2, grant("ann", MAX_TTL_MILLIS)), Answer::Reply(Reply::LeaseExists));
 }
 
 #[test]
@@ -159,7 +218,61 @@ fn a_watch_resumes_only_without_a_gap() {
         table.operate(Operation::Release { lease: "ann".into(), lock: "door".into() });
     }
 
-    assert_eq!(table.events_after(1), None);
+    assert_eq!(table.events_after(1), Err(PositionLost::Deleted));
     assert_eq!(table.events_after(2).unwrap()[0].number, 3);
-    assert_eq!(table.events_after(1_002), Some(Vec::new()));
+    assert_eq!(table.events_after(1_002), Ok(Vec::new()));
+    assert_eq!(table.events_after(1_003), Err(PositionLost::Ahead));
+}
+
+#[test]
+fn a_lease_that_would_outlast_a_restore_is_refused() {
+    let reply = first().0.apply(LogId::ZERO, grant("ann", 10_001));
+
+    assert_eq!(reply, Answer::Reply(Reply::TtlTooLong { max_millis: 10_000 }));
+}
+
+/// Ann holds the door with token 1, and Bob waits.
+fn backup() -> Locks {
+    let mut state = first().0;
+    for command in [grant("ann", 1_000), grant("bob", 1_000), acquire("ann"), acquire("bob")] {
+        state.apply(LogId::ZERO, command);
+    }
+    state
+}
+
+#[test]
+fn each_restore_of_a_backup_issues_higher_tokens_and_ends_all_earlier_watches() {
+    let mut previous = backup();
+
+    for seconds in [1, 2] {
+        previous.table.operate(Operation::Release { lease: "ann".into(), lock: "door".into() });
+        let mut restored = backup();
+        prepare(&mut restored, Duration::from_secs(seconds)).unwrap();
+
+        let door = &restored.table.locks["door"];
+        assert_eq!(door.holder.lease, "ann");
+        assert_eq!(door.waiting, ["bob"]);
+        assert!(door.holder.token > previous.table.locks["door"].holder.token);
+        for seen in [0, 1, previous.table.last_event] {
+            assert_eq!(restored.table.events_after(seen), Err(PositionLost::Deleted));
+        }
+        previous = restored;
+    }
+}
+
+#[test]
+fn a_restore_ends_the_sessions_of_its_backup() {
+    let mut restored = backup();
+    prepare(&mut restored, Duration::from_secs(1)).unwrap();
+    restored.apply(LogId::ZERO, Command::Open { random: 1 });
+
+    assert_eq!(restored.apply(LogId::ZERO, acquire("ann")), Answer::TooOld(RequestTooOld::SessionEnded));
+}
+
+#[test]
+fn a_restore_with_a_clock_behind_the_counters_is_refused() {
+    let mut restored = backup();
+    prepare(&mut restored, Duration::from_secs(2)).unwrap();
+
+    assert!(prepare(&mut restored, Duration::from_secs(1)).is_err());
 }

@@ -71,6 +71,14 @@ pub(crate) fn write_backup<M: StateMachine>(
 /// result to a new group with [`NodeBuilder::adopt_state`](crate::NodeBuilder::adopt_state) or
 /// [`NodeHandle::open_group_from`](crate::NodeHandle::open_group_from). Blocks on `from`.
 ///
+/// # Numbers that clients have seen
+/// A restore rolls back every counter in the state, so the new group would issue some fencing tokens, ids and event
+/// numbers again. Raise each such counter before the adoption, above anything that an earlier group can have issued. A
+/// fixed margin repeats numbers if you restore the same backup twice. The example `locks` therefore raises its counters
+/// to the microseconds since 1970.
+///
+/// Clients may also rely on leases that the backup lacks. Stop the old group, and wait for the longest lease to end.
+///
 /// # Errors
 /// See [`BackupError`].
 pub fn read_backup<M: StateMachine>(mut from: impl Read) -> Result<M, BackupError> {
@@ -102,6 +110,8 @@ pub(crate) fn write_disk_backup(write: WriteState, to: impl Write) -> io::Result
 /// The machine reads only bytes whose checksum is right, and gets an error at the first damage. Restore into a new database, so
 /// that a damaged backup does not replace a part of your data. A backup of an earlier version has no checksums, and is passed on as
 /// it is.
+///
+/// Before the adoption, raise the counters of [numbers that clients have seen](read_backup#numbers-that-clients-have-seen).
 ///
 /// # Errors
 /// [`BackupError::Damaged`], also for an empty file. The errors of the machine's [`restore`](DiskMachine::restore) and

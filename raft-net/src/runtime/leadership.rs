@@ -29,6 +29,8 @@ use crate::node::NodeStatus;
 ///   next leader, even after the task has ended.
 /// - To another system, pass the [`term`](Self::term) as a fencing token, and let that system refuse any token below
 ///   the highest that it has seen. Such a check stops the old leader only after the new leader has used its own token.
+///   A group that adopts a backup begins with term 1 again, so add an offset from the state to the term, and
+///   [raise the offset](crate::read_backup#numbers-that-clients-have-seen) at each restore.
 #[derive(Clone, Debug)]
 pub struct Leadership {
     pub(super) group: GroupId,
