@@ -7,7 +7,7 @@ use raft_core::durable::{RestoreError, StateMachine};
 const PAGE: usize = 100;
 
 #[derive(Default)]
-pub(super) struct List(Vec<u64>);
+pub(super) struct List(pub(super) Vec<u64>);
 
 impl List {
     /// Some numbers from `position` on. Empty at the end of the list.

@@ -18,6 +18,10 @@
 //! $list add $new 127.0.0.1:700{1,2,3}
 //! ```
 //!
+//! The output of `show` is a backup. To restore the backup, stop all nodes, and format new directories. Start a single
+//! founder with `restore` in place of `serve`, and add the other nodes. The new list reuses the positions of the numbers
+//! that the backup lacks, so a position cannot serve as an id or as a fencing token.
+//!
 //! The nodes trust every datagram, so run them only on loopback or in a network that you trust.
 
 pub(crate) mod client;
@@ -43,6 +47,7 @@ use self::list::List;
 
 const USAGE: &str = "usage: udp_list format DIRECTORY NODE
        udp_list serve DIRECTORY NODE NODE[:DISK]@ADDRESS...
+       udp_list restore BACKUP DIRECTORY NODE NODE[:DISK]@ADDRESS...
        udp_list add NODE:DISK ADDRESS...
        udp_list append NUMBER ADDRESS...
        udp_list show ADDRESS...";
@@ -63,7 +68,15 @@ fn run(arguments: &[&str]) -> Result<(), Box<dyn Error>> {
     match arguments {
         ["format", directory, node] => format(Path::new(directory), NodeId::new(node.parse()?))?,
         ["serve", directory, node, nodes @ ..] => {
-            serve(Path::new(directory), NodeId::new(node.parse()?), nodes)?
+            serve(Path::new(directory), NodeId::new(node.parse()?), nodes, List::default())?
+        }
+        ["restore", backup, directory, node, nodes @ ..] => {
+            if parse_nodes(nodes)?.0.voters().len() != 1 {
+                return Err(
+                    "a restored list needs a single founder; list the other nodes without their disks".into(),
+                );
+            }
+            serve(Path::new(directory), NodeId::new(node.parse()?), nodes, read_backup(backup)?)?
         }
         ["add", replica, nodes @ ..] => match connect(nodes)?.add(parse_replica(replica)?)? {
             true => println!("added {replica}"),
@@ -75,7 +88,7 @@ fn run(arguments: &[&str]) -> Result<(), Box<dyn Error>> {
         },
         ["append", number, nodes @ ..] => match connect(nodes)?.append(number.parse()?)? {
             Some(position) => println!("appended at position {position}"),
-            None => return Err("the number may or may not be appended; check with `show`".into()),
+            None => return Err("the number may or may not be appended, now or later".into()),
         },
         ["show", nodes @ ..] => println!("{:?}", connect(nodes)?.list()?),
         _ => return Err(USAGE.into()),
@@ -91,7 +104,17 @@ fn format(directory: &Path, node: NodeId) -> Result<(), Box<dyn Error>> {
     Ok(())
 }
 
-fn serve(directory: &Path, node: NodeId, nodes: &[&str]) -> Result<(), Box<dyn Error>> {
+/// Reads what `show` has printed.
+fn read_backup(path: &str) -> Result<List, Box<dyn Error>> {
+    let text = std::fs::read_to_string(path)?;
+    let numbers = text.trim().strip_prefix('[').and_then(|rest| rest.strip_suffix(']'));
+    let numbers = numbers.ok_or(format!("{path} is not the complete output of `show`"))?;
+
+    Ok(List(numbers.split_terminator(", ").map(str::parse).collect::<Result<_, _>>()?))
+}
+
+/// Only a founder with a new journal begins with `first`.
+fn serve(directory: &Path, node: NodeId, nodes: &[&str], first: List) -> Result<(), Box<dyn Error>> {
     let (founders, addresses) = parse_nodes(nodes)?;
 
     let mut settings = Settings::default();
@@ -107,7 +130,7 @@ fn serve(directory: &Path, node: NodeId, nodes: &[&str]) -> Result<(), Box<dyn E
     let socket =
         UdpSocket::bind(addresses.get(&node).ok_or(format!("no address is given for node {node}"))?)?;
     let (journal, records) = Journal::open(directory)?;
-    let replica = DurableReplica::open(records, List::default(), &founders, settings, random(), Time::ZERO)?;
+    let replica = DurableReplica::open(records, first, &founders, settings, random(), Time::ZERO)?;
     if replica.raft().me().node != node {
         return Err(format!("{} belongs to node {}", directory.display(), replica.raft().me().node).into());
     }
