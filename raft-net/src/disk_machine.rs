@@ -13,11 +13,11 @@ use tokio::sync::{Mutex, MutexGuard};
 
 use crate::machine::checkpoint::Checkpoint;
 use crate::machine::feed::{Event, Feed, Publisher};
-use crate::machine::worker::{Run, Worker};
+use crate::machine::worker::{NoAnswer, Run, Worker};
 use crate::machine::{Body, CannotApply, LogMachine, WriteState};
 use crate::opening::{Inspect, StoredTypes, Unopened};
 use crate::schema::{FirstState, Schema, Type, Types};
-use crate::state_machine::apply_command;
+use crate::state_machine::{answer_query, apply_command};
 use crate::versions::{Codec, Downgraded, Stored};
 
 /// A replicated state that lives on disk, and may be larger than memory. The example `database` replicates a redb file.
@@ -75,6 +75,16 @@ pub trait DiskMachine: Send + Sized + 'static {
     /// node fences the replica, and the others go on. After a restart it continues from the stored checkpoint. A panic has
     /// the same effect.
     fn apply(&mut self, batch: Batch<'_, '_, Self>) -> io::Result<()>;
+
+    /// See [`StateMachine::query`](crate::StateMachine::query). It runs between two transactions.
+    ///
+    /// # Errors
+    /// The caller gets [`Refusal::QueryFailed`](crate::Refusal::QueryFailed) with the error's message, and the replica
+    /// goes on.
+    fn query(&self, command: Self::Command) -> io::Result<Option<Self::Answer>> {
+        let _ = command;
+        Ok(None)
+    }
 
     /// Makes all transactions durable. The node calls it before it drops entries. The default does nothing, which is right
     /// if each commit is durable.
@@ -256,6 +266,10 @@ impl<M: DiskMachine> Worker for OnDisk<M> {
         let skipped = || CannotApply("DiskMachine::apply returned Ok, but has not applied its batch".into());
         self.publisher.publish(events.ok_or_else(skipped)?);
         Ok(())
+    }
+
+    fn query(&mut self, command: &[u8]) -> Result<Bytes, NoAnswer> {
+        answer_query(commands::<M>(), command, |command| self.with(|machine| M::query(machine, command)))
     }
 
     fn snapshot(&mut self) -> io::Result<WriteState> {

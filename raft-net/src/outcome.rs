@@ -179,10 +179,11 @@ pub enum Refusal {
     /// Another call has cancelled the change of this node's vote, before the change took effect.
     #[error("another call has cancelled the membership change for node {0}")]
     Superseded(NodeId),
-    /// The leader answers no [queries](crate::Remote::query): it runs an older release of this library, or has no typed machine.
+    /// The leader answers no [queries](crate::Remote::query): it runs an older release of this library, or has no typed
+    /// machine.
     #[error(
-        "the leader of group {0} answers no queries, because it runs an older raft-net or has no typed state machine: upgrade it, \
-         or submit the command"
+        "the leader of group {0} answers no queries, because it runs an older raft-net or has no typed state \
+         machine: upgrade it, or submit the command"
     )]
     NoQueries(GroupId),
     /// The [`query`](crate::StateMachine::query) method of the leader's machine has returned `None`.
@@ -232,11 +233,11 @@ pub enum UnknownReason {
         "unknown outcome: another call has changed the membership of node {0}, so check the group's members"
     )]
     Superseded(NodeId),
-    /// A [remote](crate::Remote::submit) command is done, but its answer is too large to be sent. A command that is submitted through a
-    /// [`Group`](crate::Group) has no such limit.
+    /// A [remote](crate::Remote::submit) command is done, but its answer is too large to be sent. A command that is
+    /// submitted through a [`Group`](crate::Group) has no such limit.
     #[error(
-        "the command was applied, but its answer has {size} bytes, and a leader sends at most {limit} to another node: submit \
-         such commands on a member of the group"
+        "the command was applied, but its answer has {size} bytes, and a leader sends at most {limit} to another \
+         node: submit such commands on a member of the group"
     )]
     AnswerTooLarge {
         /// Its size in bytes.

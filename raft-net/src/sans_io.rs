@@ -24,7 +24,7 @@ pub use crate::handshake::{
     Admitted, Greeting, GreetingError, HandshakeRefusal, Hello, PREAMBLE_BYTES, Policy, Purpose, RefusalCode,
     RefusalReason, admit, founders_digest,
 };
-pub use crate::machine::worker::{Run, Worker};
+pub use crate::machine::worker::{NoAnswer, Run, Worker};
 pub use crate::node::{
     Limits, LogRead, LogReadDone, Node, NodeOptions, Output, Question, StateWork, StateWorkDone, Ticket,
 };

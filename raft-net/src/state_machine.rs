@@ -12,7 +12,7 @@ use serde::de::DeserializeOwned;
 
 use crate::machine::checkpoint::Checkpoint;
 use crate::machine::feed::{Event, Feed, Publisher};
-use crate::machine::worker::{Run, Worker};
+use crate::machine::worker::{NoAnswer, Run, Worker};
 use crate::machine::{Body, CannotApply, LogMachine, WriteState};
 use crate::opening::{Inspect, StoredTypes, Unopened};
 use crate::schema::{FirstState, Schema, Type, Types};
@@ -140,8 +140,10 @@ pub trait StateMachine: Clone + Serialize + DeserializeOwned + Send + Sync + 'st
     /// The [version](#versions) of the command and state types. Each command and snapshot is stored with it.
     const VERSION: u32 = 0;
 
-    /// Applies a committed command. `at` is its place in the log: unique and rising within this group. A group that adopts a backup
-    /// or half of a shard has a new log, which begins with entry 1 again. For ids that must stay unique then, keep a counter in the state.
+    /// Applies a committed command. `at` is its place in the log: unique and rising within this group. A group that
+    /// adopts a backup or half of a shard has a new log, which begins with entry 1 again. Take ids and fencing tokens
+    /// from a counter in the state instead. A restore rolls that counter back too, so
+    /// [raise it](crate::read_backup#numbers-that-clients-have-seen) before the adoption.
     ///
     /// It runs on another thread than the node, so a slow command delays only this group. Tasks that it spawns run on a
     /// further thread, which they share with those of the node's other machines.
@@ -150,6 +152,16 @@ pub trait StateMachine: Clone + Serialize + DeserializeOwned + Send + Sync + 'st
     /// map. A panic stops this member. The command is committed, so the others meet it, too, also after a restart: the
     /// group stands still until you fix the program.
     fn apply(&mut self, at: LogId, command: Self::Command) -> Self::Answer;
+
+    /// Answers a command that only reads, for [`Remote::query`](crate::Remote::query). Returns `None` for a command
+    /// that needs the log. The default returns `None` for all commands.
+    ///
+    /// Only the leader calls it, between two commands and on their thread. Keep it short, because the group's next
+    /// command waits for it. A panic refuses the query, and the member goes on.
+    fn query(&self, command: Self::Command) -> Option<Self::Answer> {
+        let _ = command;
+        None
+    }
 
     /// Converts a command of an older version, also if only the state's type has changed since. The result must have the
     /// effect that the command has on a member of that version. `None`, the default, if this program cannot read it.
@@ -242,6 +254,18 @@ pub(crate) fn apply_command<C: Serialize + DeserializeOwned, A: Serialize, E>(
     let decoded = commands.decode(&command).map_err(|why| fail(why.to_string()))?;
     let answer = encode_answer(commands.version, &apply(decoded)?);
     Ok((answer.clone(), Some(Event::Command { at, command, answer })))
+}
+
+/// Decodes a query, runs it, and encodes the answer.
+pub(crate) fn answer_query<C: Serialize + DeserializeOwned, A: Serialize>(
+    commands: Codec<C>,
+    command: &[u8],
+    query: impl FnOnce(C) -> io::Result<Option<A>>,
+) -> Result<Bytes, NoAnswer> {
+    let command = commands.decode(command).map_err(|_| NoAnswer::UnknownCommand)?;
+    let answer = query(command).map_err(|error| NoAnswer::Failed(error.to_string()))?;
+
+    Ok(encode_answer(commands.version, &answer.ok_or(NoAnswer::NotAQuery)?))
 }
 
 /// What the machine shares with its readers.
@@ -409,6 +433,13 @@ impl<M: StateMachine> Worker for TypedWorker<M> {
                 is_starving.store(false, Ordering::Relaxed);
             }
             self.0.apply_entry(id, body)
+        })
+    }
+
+    fn query(&mut self, command: &[u8]) -> Result<Bytes, NoAnswer> {
+        answer_query(commands::<M>(), command, |command| {
+            let state = self.0.shared.state.read().map_err(|_| io::Error::other("a command has panicked"))?;
+            Ok(M::query(&state, command))
         })
     }
 

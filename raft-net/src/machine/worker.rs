@@ -5,15 +5,22 @@
 
 use std::collections::VecDeque;
 use std::io::{self, Read};
+use std::panic::{AssertUnwindSafe, catch_unwind};
 
 use bytes::Bytes;
-use raft_core::LogId;
+use raft_core::{LogId, ReadId};
 use raft_wal::Entry;
+use serde::{Deserialize, Serialize};
 
 use crate::machine::checkpoint::{Checkpoint, Owner};
 use crate::machine::dedup::{Applied, Dedup, version_of};
-use crate::machine::{Body, CannotApply, WriteState, catch_panic};
+use crate::machine::{Body, CannotApply, WriteState, catch_panic, panic_message};
 use crate::schema::Types;
+
+/// Once a worker's answers to queries have this many bytes, it returns them before it answers further queries.
+const QUERY_RUN_BYTES: usize = 1 << 20;
+/// The most characters of the reason why a query has failed.
+const FAILURE_CHARS: usize = 1_024;
 
 /// Applies the commands of a group, and writes and reads its snapshots. Every method may block, and the node calls one at a
 /// time. See [`LogMachine::worker`](crate::LogMachine::worker).
@@ -23,6 +30,15 @@ pub trait Worker: Send + 'static {
     /// # Errors
     /// The node fences the replica, as it does after a panic.
     fn apply(&mut self, run: &mut Run<'_>) -> Result<(), CannotApply>;
+
+    /// Answers a [remote query](crate::Remote::query) from the applied state.
+    ///
+    /// # Errors
+    /// The node refuses the query, as it does after a panic.
+    fn query(&mut self, command: &[u8]) -> Result<Bytes, NoAnswer> {
+        let _ = command;
+        Err(NoAnswer::NotAQuery)
+    }
 
     /// Captures the state. The result writes it while further entries are applied.
     ///
@@ -84,6 +100,29 @@ pub trait Worker: Send + 'static {
         Ok(())
     }
 }
+
+/// Why a leader sends no answer to a remote command or query.
+// It travels between nodes, so add new variants at the end.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[non_exhaustive]
+pub enum NoAnswer {
+    /// The answer does not fit into a frame.
+    TooLarge {
+        /// Its size in bytes.
+        size: usize,
+        /// The largest size allowed, inclusive, in bytes.
+        limit: usize,
+    },
+    /// The machine cannot decode the query.
+    UnknownCommand,
+    /// The machine answers this command only through the log.
+    NotAQuery,
+    /// The query has panicked or returned an error, with this message.
+    Failed(String),
+}
+
+/// The result of one query in [`Runner::answer_queries`].
+pub(crate) type Queried = (ReadId, Result<Bytes, NoAnswer>);
 
 /// Consecutive committed entries, for [`Worker::apply`].
 pub struct Run<'a> {
@@ -194,6 +233,38 @@ impl Runner {
                 Ran { applied, failure: Some((entry, why)) }
             }
         }
+    }
+
+    /// Answers at least one query, and further ones until the answers are large or `is_over` says so.
+    pub(crate) fn answer_queries(
+        &mut self,
+        queries: Vec<(ReadId, Bytes)>,
+        is_over: &mut dyn FnMut() -> bool,
+    ) -> Vec<Queried> {
+        let mut answers = Vec::new();
+        let mut bytes = 0;
+
+        for (read, command) in queries {
+            let answer = self.query(&command);
+            bytes += answer.as_ref().map_or(FAILURE_CHARS, Bytes::len);
+            answers.push((read, answer));
+            if bytes >= QUERY_RUN_BYTES || is_over() {
+                break;
+            }
+        }
+        answers
+    }
+
+    /// A panic counts against the query instead of the replica: it has changed nothing, and the next leader would panic
+    /// too.
+    pub(crate) fn query(&mut self, command: &[u8]) -> Result<Bytes, NoAnswer> {
+        let why = match catch_unwind(AssertUnwindSafe(|| self.worker.query(command))) {
+            Ok(Err(NoAnswer::Failed(why))) => why,
+            Ok(answer) => return answer,
+            Err(panic) => format!("the state machine panicked: {}", panic_message(&*panic)),
+        };
+
+        Err(NoAnswer::Failed(why.chars().take(FAILURE_CHARS).collect()))
     }
 
     /// Makes all applied entries durable, if the machine is on disk.

@@ -19,8 +19,11 @@ use crate::node::applier::Applier;
 use crate::node::founding::GivenState;
 use crate::node::host::Host;
 use crate::node::output::Ticket;
+use crate::node::peer::log_sync::LogSyncs;
 use crate::node::peer::standing_state::Standings;
 use crate::node::request::offered::Offered;
+use crate::node::request::remote_queries::RemoteQueries;
+use crate::node::request::requests::Kind;
 use crate::node::request::waiting::Waiting;
 use crate::node::status::GroupStatus;
 use crate::node::storage::disk::Owed;
@@ -106,10 +109,12 @@ pub(crate) struct Group {
     pub(crate) contest: Contest,
     pub(crate) versions: Versions,
     pub(crate) standings: Standings,
+    pub(crate) log_syncs: LogSyncs,
     /// On a leader, the commands that wait for a worker's check.
     pub(crate) unchecked: Vec<Offered>,
     /// On a leader, the commands in the log whose origins need their responses sent.
     pub(crate) remote: BTreeSet<(Origin, u64)>,
+    pub(crate) queries: RemoteQueries,
     /// Why the machine or the log has failed, if that has fenced the group.
     pub(crate) failure: Option<String>,
     /// The first voters and the note, which the log was created with.
@@ -165,7 +170,9 @@ impl Group {
             waits_for_turn: false,
             contest: Contest::default(),
             versions: Versions::default(),
+            log_syncs: LogSyncs::default(),
             unchecked: Vec::new(),
+            queries: RemoteQueries::default(),
             remote: BTreeSet::new(),
             failure: None,
             created,
@@ -314,7 +321,10 @@ impl Group {
                 }
             }
             LogChange::Restart { after } => match self.snapshots.take_received(after) {
-                Some(state) => self.log_restarted(host, state),
+                Some(state) => {
+                    self.log_syncs.snapshot_installed(after.index);
+                    self.log_restarted(host, state);
+                }
                 None => {
                     tracing::error!(group = %self.id, %after, "the core starts the log after an unknown snapshot");
                     return self.core.fence(Fault::HostContract);
@@ -363,6 +373,7 @@ impl Group {
             host.heard_behind(self.id, term, host.id, self.behind.clone());
             host.leads(self.id);
             self.was_last_leader = true;
+            self.log_syncs.abandon();
         } else {
             host.led.remove(&self.id);
 
@@ -392,6 +403,7 @@ impl Group {
     /// outcome of the requests that wait for them is unknown.
     fn truncated(&mut self, host: &mut Host, after: LogIndex) {
         self.applier.truncated(after);
+        self.log_syncs.truncated(after);
         for ticket in self.waiting.truncated(after) {
             host.end(ticket, Outcome::Unknown(UnknownReason::LeaderChanged));
         }
@@ -433,6 +445,8 @@ impl Group {
     }
 
     fn read_ready(&mut self, host: &mut Host, read: ReadId, index: LogIndex) {
+        self.queries.confirm(read, index);
+
         let Some(ticket) = host.requests.ticket_of_read(read) else { return }; // Its time ran out.
         host.requests.query_mut(ticket).into_iter().for_each(|query| query.is_confirmed = true);
 
@@ -446,6 +460,8 @@ impl Group {
     }
 
     pub(crate) fn read_failed(&mut self, host: &mut Host, now: Time, read: ReadId) {
+        self.return_query(host, read);
+
         match host.requests.ticket_of_read(read) {
             Some(ticket) if host.requests.refusal(ticket).is_some() => {
                 let leader = self.core.soft_state().leader;
@@ -474,11 +490,21 @@ impl Group {
 
     /// Ends all requests, because the group is fenced or removed.
     pub(crate) fn end_all(&mut self, host: &mut Host) {
-        for (ticket, pending) in host.requests.take_group(self.id) {
+        for (ticket, mut pending) in host.requests.take_group(self.id) {
+            // A remote query needs no replica here, so it follows a group that moves away.
+            if let Kind::Command(query) = &mut pending.kind
+                && query.is_query()
+            {
+                query.holder = None;
+                host.requests.add(ticket, pending);
+                continue;
+            }
+
             let outcome = pending.abandoned(Refusal::Fenced(self.id), UnknownReason::Fenced(self.id));
             host.answer(ticket, outcome);
         }
         self.waiting = Waiting::default();
+        self.queries = RemoteQueries::default();
     }
 
     /// A leader that steps down keeps its proposals waiting, because the next leader nearly always commits them.

@@ -32,4 +32,12 @@ pub enum Mutant {
     ElectionIgnoresCongestion,
     /// A command that only its leader may append is forwarded to the next leader.
     ForwardsLeaderCommands,
+    /// A leader appends a command of a list although its log lacks the previous one.
+    IgnoresOrder,
+    /// A node keeps sending the commands of a list after a leader has refused an earlier one.
+    KeepsFollowingCommands,
+    /// A leader answers a remote query without asking a majority whether it still leads.
+    QueriesWithoutReadIndex,
+    /// A leader answers a remote query before it has applied the entry that the query must see.
+    QueriesBeforeApplying,
 }

@@ -11,7 +11,6 @@ use crate::node::peer::heard::Told;
 use crate::node::peer::note::Note;
 use crate::node::request::offered::Offered;
 use crate::older_copy::OlderCopy;
-use crate::outcome::Outcome;
 
 impl Node {
     /// A frame has arrived from the node that it names as its sender.
@@ -153,11 +152,15 @@ impl Node {
             (Note::Command { request, term, command }, _) => {
                 self.on_submit(now, from, id, Offered::new(request, bytes.slice_ref(command), Some(term)));
             }
-            (Note::Answer { request, response }, _) => {
-                if let Some(ticket) = self.host.requests.ticket_of_command(id, request) {
-                    self.host.end(ticket, Outcome::Done(Bytes::copy_from_slice(response)));
-                }
+            (Note::Following { request, remote, command }, _) => {
+                let offered = Offered::new(request, bytes.slice_ref(command), remote);
+                self.on_submit(now, from, id, Offered { follows: true, ..offered });
             }
+            (Note::Answer { request, response }, _) => {
+                self.host.take_answer(id, request, Ok(Bytes::copy_from_slice(response)));
+            }
+            (Note::Query { request, command }, _) => self.on_query(now, from, id, request, command),
+            (Note::NoAnswer { request, why }, _) => self.on_no_answer(from, id, request, why),
             (Note::AnswerAgain { request }, _) => self.on_answer_again(from, id, request),
             (Note::TooLarge { request, limit }, _) => self.on_too_large(from, id, request, limit),
         }
@@ -220,10 +223,17 @@ impl Node {
             group.stretch_timeouts(&self.host);
         }
 
+        let last_before = group.core.log().last_index();
+        let is_offer = matches!(told, Some(Told::Snapshot { .. }));
         group.check_for_twin(&mut self.host, now, from, &message);
         group.core.receive(now, from, message);
 
         let leader = if is_reply { self.me.node } else { from.node };
+        let is_from_leader = is_contact && !is_reply && group.core.soft_state().leader == Some(from.node);
+        if is_from_leader {
+            let is_returning = group.is_returning_to(&self.host, from.node);
+            group.log_syncs.heard_leader(last_before, is_returning);
+        }
         if is_contact && group.core.soft_state().leader == Some(leader) {
             group.standings.contact = Some(now);
         }
@@ -244,6 +254,9 @@ impl Node {
         group.drain(&mut self.host, now, entries);
         if let Some(told) = told.filter(|_| group.core.soft_state().leader == Some(from.node)) {
             group.heard_from_leader(told);
+        }
+        if is_from_leader && !is_offer {
+            group.complete_log_sync();
         }
         self.ready.insert(id);
     }

@@ -1,4 +1,4 @@
-//! Typed commands, for a group with or without a replica on this node.
+//! Typed commands and queries, for a group with or without a replica on this node.
 
 use std::marker::PhantomData;
 use std::time::{Duration, Instant};
@@ -8,21 +8,22 @@ use serde::Serialize;
 use serde::de::DeserializeOwned;
 
 use crate::node::{Caller, Route};
-use crate::outcome::{Outcome, Refusal, RequestError};
+use crate::outcome::{Outcome, Refusal, RequestError, UnknownReason};
 use crate::runtime::handle::NodeHandle;
 use crate::versions::{Codec, Downgraded, decode_answer};
 
 /// The timeout of a request, unless `with_timeout` sets another.
 pub(super) const TIMEOUT: Duration = Duration::from_secs(10);
 
-/// Submits commands of the type `C` to a group that needs no replica on this node. See [`NodeHandle::remote`]. Cheap to clone.
+/// Submits commands of the type `C` to a group that needs no replica on this node, and reads that group. See
+/// [`NodeHandle::remote`]. Cheap to clone.
 pub struct Remote<C, A> {
     pub(super) node: NodeHandle,
     pub(super) id: GroupId,
     pub(super) timeout: Duration,
     pub(super) route: Route,
-    commands: Codec<C>,
-    downgrade: fn(C) -> Option<Downgraded>,
+    pub(super) commands: Codec<C>,
+    pub(super) downgrade: fn(C) -> Option<Downgraded>,
     answers: PhantomData<fn() -> A>,
 }
 
@@ -56,8 +57,9 @@ impl<C: Serialize + DeserializeOwned, A: DeserializeOwned> Remote<C, A> {
         Self { timeout, ..self.clone() }
     }
 
-    /// Like [`Group::submit`](crate::Group::submit): the command is applied once, also if the leader changes meanwhile. The answer
-    /// comes from the leader, and may have up to 15 MiB.
+    /// Like [`Group::submit`](crate::Group::submit): the command is applied once, also if the leader changes meanwhile.
+    /// The answer comes from the leader, and may have up to 15 MiB. If the answer is larger, the command is applied all
+    /// the same, and the call returns [`UnknownReason::AnswerTooLarge`].
     ///
     /// Before its first command to each leader, the node compares the types. If the leader would misread the command, or this program
     /// the answer, the command is refused with [`Refusal::OtherTypes`].
@@ -66,6 +68,74 @@ impl<C: Serialize + DeserializeOwned, A: DeserializeOwned> Remote<C, A> {
     /// See [`RequestError`]. A group that no connected node leads looks like one without a majority.
     pub fn submit(&self, command: C) -> impl Future<Output = Result<A, RequestError>> + Send + use<C, A> {
         self.clone().submit_once(&command)
+    }
+
+    /// Reads the group's state, with the effect of every command that was done before this call (ReadIndex, thesis
+    /// §6.4). The leader passes `command` to its machine's [`query`](crate::StateMachine::query) method, so the read
+    /// costs no log entry and no fsync. If the leader changes or the group moves meanwhile, the node asks the new
+    /// leader.
+    ///
+    /// A query is a value of the command type, so the types are compared and the versions are converted as for
+    /// [`submit`](Self::submit). The query and its answer may each have up to 15 MiB.
+    ///
+    /// ```
+    /// # use raft_core::{GroupId, LogId};
+    /// # use raft_net::{NodeHandle, RequestError, StateMachine};
+    /// # use serde::{Deserialize, Serialize};
+    /// #[derive(Clone, Serialize, Deserialize)]
+    /// struct Account(u64);
+    ///
+    /// #[derive(Serialize, Deserialize)]
+    /// enum Request {
+    ///     Deposit(u64),
+    ///     Balance,
+    /// }
+    ///
+    /// impl StateMachine for Account {
+    ///     type Command = Request;
+    ///     type Answer = u64;
+    ///
+    ///     fn apply(&mut self, _: LogId, request: Request) -> u64 {
+    ///         if let Request::Deposit(cents) = request {
+    ///             self.0 = self.0.saturating_add(cents);
+    ///         }
+    ///         self.0
+    ///     }
+    ///
+    ///     fn query(&self, request: Request) -> Option<u64> {
+    ///         matches!(request, Request::Balance).then_some(self.0)
+    ///     }
+    /// }
+    ///
+    /// async fn balance(node: &NodeHandle, group: GroupId) -> Result<u64, RequestError> {
+    ///     node.remote::<Account>(group).query(Request::Balance).await
+    /// }
+    /// ```
+    ///
+    /// # Errors
+    /// Always [`RequestError::Refused`], because a query changes nothing. Besides the refusals of a command, these are
+    /// [`Refusal::NotAQuery`], [`Refusal::QueryFailed`], [`Refusal::AnswerTooLarge`] and [`Refusal::NoQueries`]. After
+    /// `NoQueries`, for example during a rolling upgrade of this library, you can submit the same command instead.
+    pub fn query(&self, command: C) -> impl Future<Output = Result<A, RequestError>> + Send + use<C, A> {
+        let Route::Remote(Some(caller)) = self.route else {
+            unreachable!("only the handles of members use other routes, and they never query")
+        };
+        let answer =
+            Self { route: Route::Remote(Some(caller.querying())), ..self.clone() }.submit_once(&command);
+
+        async move {
+            let refusal = match answer.await {
+                Err(RequestError::Unknown(UnknownReason::Stopped)) => Refusal::Stopping,
+                Err(RequestError::Unknown(UnknownReason::AnswerType(why))) => {
+                    Refusal::QueryFailed(format!("its answer is lost. Change the answer type {why}"))
+                }
+                Err(RequestError::Unknown(_)) => Refusal::QueryFailed(
+                    "its answer cannot be read; run the same version on all nodes".to_owned(),
+                ),
+                known => return known,
+            };
+            Err(refusal.into())
+        }
     }
 
     /// Submits a command. If the group does not take its version yet, submits what `downgrade` makes of it.

@@ -55,6 +55,10 @@ impl<V: PartialEq + Debug> Era<V> {
             }
 
             let index = match (&call.outcome, &call.view, place) {
+                (_, _, Some(index)) if call.is_query() => {
+                    return Err(wrong(format!("sent a query, which has become entry {index}")));
+                }
+                _ if call.is_query() => 0,
                 (Some(Outcome::Refused(_)), _, Some(index)) => {
                     return Err(wrong(format!("was refused, and its command is entry {index}")));
                 }

@@ -13,7 +13,8 @@ use super::conversions::{check_commands, check_states};
 use super::difference::differ;
 use super::history::{Called, Era, Operation, Recorded, Request};
 use super::leader_tasks::LeaderTasks;
-use super::program::Program;
+use super::program::{Program, preparing};
+use super::queries::check_queries;
 use super::replay::{Machine, Replay, Start};
 use super::step::Step;
 use super::violation::Violation;
@@ -31,6 +32,19 @@ const SETTLE_STEP: Micros = 10_000;
 const SETTLE_MAX: Micros = 60_000_000;
 
 /// A simulated cluster with the command type `C` and the answer type `A`. `V` is what the test sees of a state.
+///
+/// Most tests call only [`new`](Self::new), [`run`](Self::run) with the steps of [`stories`](super::stories()), and
+/// [`check`](Self::check).
+///
+/// | to | call |
+/// |---|---|
+/// | test a state without `PartialEq`, or on disk | [`with_view`](Self::with_view), [`on_disk`](Self::on_disk) |
+/// | check your own rules | [`invariant`](Self::invariant), [`history`](Self::history) |
+/// | run a leader's task | [`leaders_run`](Self::leaders_run) |
+/// | raise counters at a restore | [`before_adoption`](Self::before_adoption) |
+/// | mix programs | [`upgrades_run`](Self::upgrades_run), [`newcomers_run`](Self::newcomers_run) |
+/// | script a scenario | [`step`](Self::step), [`submit`](Self::submit), [`outcome`](Self::outcome) |
+/// | inspect the nodes | [`state`](Self::state), [`health`](Self::health), [`leader`](Self::leader) |
 ///
 /// Nodes count from 1. All methods panic at the number of a node that does not exist.
 pub struct Cluster<C, A, V> {
@@ -129,6 +143,18 @@ impl<C: Serialize + DeserializeOwned, A: Serialize + DeserializeOwned, V: Partia
         T: FnMut(Duration, &V) -> Vec<C> + 'static,
     {
         self.tasks = LeaderTasks::new(Box::new(move || Box::new(start())));
+    }
+
+    /// Lets each [`Step::Restore`] change a state in memory between [`read_backup`](crate::read_backup) and the
+    /// adoption, for example to raise a counter above every number that a client has seen.
+    ///
+    /// `prepare` also receives the number of the restore, counted from 1. The same backup can be restored twice, so a
+    /// fixed margin would repeat numbers.
+    ///
+    /// A backup that `M` cannot read is adopted unchanged. To test an upgrade, call this method for the old machine and
+    /// then for the new machine.
+    pub fn before_adoption<M: StateMachine>(&mut self, prepare: impl Fn(&mut M, u64) + 'static) {
+        self.world.preparations.push(preparing(prepare));
     }
 
     /// Adds a rule that [`check`](Self::check) tests on the first state, and on the one after each entry of the log.
@@ -259,6 +285,15 @@ impl<C: Serialize + DeserializeOwned, A: Serialize + DeserializeOwned, V: Partia
         Call(self.world.submit(self.host(node), self.commands.encode_checked(&command), Route::Replica))
     }
 
+    /// Sends a [query](crate::Remote::query) from a node to the leader. It ends like a [command](Self::submit).
+    /// [`check`](Self::check) makes sure that the answer belongs to a state that the group had during the call.
+    pub fn query(&mut self, node: u64, command: C) -> Call {
+        let host = self.host(node);
+        let route = Route::Remote(Some(self.world.program(host).caller.querying()));
+
+        Call(self.world.submit(host, self.commands.encode_checked(&command), route))
+    }
+
     /// What [`Group::submit`](crate::Group::submit) would have returned. `None` while the command is pending.
     pub fn outcome(&self, call: Call) -> Option<Result<A, RequestError>> {
         let answer = self.world.history.calls[call.0].outcome.clone()?.into_result();
@@ -273,6 +308,10 @@ impl<C: Serialize + DeserializeOwned, A: Serialize + DeserializeOwned, V: Partia
     {
         let operation = |(number, call): (usize, &Recorded<V>)| {
             let called = match call.request {
+                Request::Command(_) if call.is_query() => Called::Query(
+                    self.commands.decode(call.command.as_ref()?).ok()?,
+                    self.outcome(Call(number)),
+                ),
                 Request::Command(_) => Called::Submit(
                     self.commands.decode(call.command.as_ref()?).ok()?,
                     self.outcome(Call(number)),
@@ -368,6 +407,7 @@ impl<C: Serialize + DeserializeOwned, A: Serialize + DeserializeOwned, V: Partia
             }
         }
         era.check(&replay, &world.history.calls)?;
+        check_queries(era, &start, &world.history.calls)?;
         check_commands(&era.log, &start, &world.history.meant())?;
 
         let has_old_states = newest.version > world.first.version && !newest.is_on_disk;

@@ -36,6 +36,8 @@ pub enum Called<C, A, V> {
     Submit(C, Option<Result<A, RequestError>>),
     /// A read, linearizable or local.
     Read(Option<Result<V, RequestError>>),
+    /// A remote query. See [`Cluster::query`](super::Cluster::query).
+    Query(C, Option<Result<A, RequestError>>),
 }
 
 #[derive(Clone, Copy, Debug)]
@@ -59,6 +61,12 @@ pub(super) struct Recorded<V> {
     pub(super) outcome: Option<Outcome>,
     /// The state that a read has returned.
     pub(super) view: Option<V>,
+}
+
+impl<V> Recorded<V> {
+    pub(super) fn is_query(&self) -> bool {
+        matches!(self.route, Route::Remote(Some(caller)) if caller.is_querying())
+    }
 }
 
 /// What has happened in a cluster.

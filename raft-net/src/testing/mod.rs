@@ -50,6 +50,7 @@ mod leader_tasks;
 mod operator;
 mod program;
 mod promises;
+mod queries;
 mod replay;
 mod shrinking;
 mod step;

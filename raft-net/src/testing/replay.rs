@@ -161,6 +161,10 @@ impl<V> Machine<V> {
         ran.failure.map_or_else(|| Ok(ran.applied.remove(0).response), |(_, why)| Err(why))
     }
 
+    pub(super) fn query(&mut self, command: &[u8]) -> Option<Bytes> {
+        self.runner.query(command).ok()
+    }
+
     pub(super) fn snapshot(&mut self) -> Result<WriteState, CannotApply> {
         Ok(self.runner.snapshot(false)?.1)
     }

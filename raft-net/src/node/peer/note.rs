@@ -8,6 +8,7 @@ use raft_core::{GroupId, NodeId, Term};
 use serde::{Deserialize, Serialize};
 
 use crate::control::ControlMessage;
+use crate::machine::worker::NoAnswer;
 use crate::node::host::Host;
 use crate::node::peer::inquiry::{Inquiry, Report};
 use crate::node::peer::standing_state::Standing;
@@ -39,6 +40,13 @@ pub(in crate::node) enum Note<'a> {
     NoVoterMayLead { request: u64 },
     /// To the leader that has appended a large [`Note::Command`]: the answer is lost, so send it again.
     AnswerAgain { request: RequestId },
+    /// To the leader: a command that must [follow](crate::node::request::ordered) its origin's previous one. `remote`
+    /// is the term of a [`Note::Command`], and `None` for the command of a replica.
+    Following { request: RequestId, remote: Option<Term>, command: &'a [u8] },
+    /// To a leader that answers queries: a command that it answers with [`Note::Answer`], without a log entry.
+    Query { request: RequestId, command: &'a [u8] },
+    /// In place of a [`Note::Answer`].
+    NoAnswer { request: RequestId, why: NoAnswer },
 }
 
 impl Host {

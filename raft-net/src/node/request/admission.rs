@@ -77,6 +77,9 @@ impl Node {
         match (&pending.kind, self.groups.get(&id)) {
             (Kind::Query(query), _) if query.is_confirmed => Refusal::Behind(id),
             (Kind::Command(command), _) if is_led && command.was_put_off() => Refusal::LeaderBusy(id),
+            (Kind::Command(query), _) if is_led && query.is_query() && query.holder.is_some() => {
+                Refusal::LeaderBusy(id)
+            }
             (Kind::Command(command), _) if command.is_remote => Refusal::NoMajority,
             (Kind::Command(_), Some(group)) if group.core.is_serving() => Refusal::LeaderBusy(id),
             (_, Some(group)) if group.core.soft_state().leader.is_none() => {

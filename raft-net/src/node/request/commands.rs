@@ -11,6 +11,7 @@ use raft_core::{GroupId, LogId, LogIndex, NodeId, ProposeError, SoftState, Term,
 use raft_wal::{Entry, EntryKind};
 
 use crate::frame::{FrameBody, Taken};
+use crate::machine::worker::NoAnswer;
 use crate::node::group::Group;
 use crate::node::host::Host;
 use crate::node::mutant::Mutant;
@@ -28,8 +29,6 @@ use crate::versions::Stored;
 
 /// The most bytes of commands that wait in a group until a worker has checked them, besides one of any size.
 const UNCHECKED_BYTES_MAX: usize = 4 << 20;
-/// The largest response that a leader sends to another node.
-const RESPONSE_BYTES_MAX: usize = 15 << 20;
 
 /// How a command reaches the log.
 #[derive(Clone, Copy, Debug)]
@@ -66,9 +65,23 @@ impl Node {
         now: Time,
         ticket: Ticket,
         group: GroupId,
-        (command, route): (Bytes, Route),
+        command: (Bytes, Route),
         timeout: Duration,
     ) {
+        if self.admit_command(now, ticket, group, command, timeout) {
+            self.forward_command(now, ticket, group);
+        }
+    }
+
+    /// Makes a command pending, or refuses it. Returns whether it is pending.
+    pub(super) fn admit_command(
+        &mut self,
+        now: Time,
+        ticket: Ticket,
+        group: GroupId,
+        (command, route): (Bytes, Route),
+        timeout: Duration,
+    ) -> bool {
         let admitted = match route {
             // The command must still fit into a frame after it is wrapped in a note.
             Route::Remote(_) => self.admit_remote(group, command.len() + 2 * request::ENVELOPE_BYTES),
@@ -79,6 +92,7 @@ impl Node {
             Ok(()) => self.begin_command(now, ticket, group, (command, route), timeout),
             Err(refusal) => self.host.answer(ticket, Outcome::Refused(refusal)),
         }
+        self.host.requests.command_mut(ticket).is_some()
     }
 
     fn begin_command(
@@ -111,7 +125,6 @@ impl Node {
 
         let kind = Kind::Command(command);
         self.host.requests.add(ticket, Pending { group, deadline: now.after(timeout), timeout, kind });
-        self.forward_command(now, ticket, group);
     }
 
     /// Gives a command to the leader, if one is known and can be reached.
@@ -122,8 +135,10 @@ impl Node {
         let request = pending.request;
         let command = pending.command.clone();
         let is_remote = pending.is_remote;
+        let is_query = pending.is_query();
         let caller = pending.caller;
         let own_term = pending.own_term;
+        let follows = pending.follows;
 
         if let Some(term) = own_term
             && !self.leads_in(id, term)
@@ -144,20 +159,27 @@ impl Node {
             None => None,
             Some(None) => return,
             Some(Some(Ok(relabel))) => relabel,
-            Some(Some(Err(difference))) => {
-                return self.refuse_command(ticket, Refusal::OtherTypes(difference));
-            }
+            Some(Some(Err(refusal))) => return self.refuse_command(ticket, refusal),
         };
         self.host.requests.command_mut(ticket).into_iter().for_each(|pending| pending.relabel = relabel);
 
-        if leader == self.me.node {
+        if is_query && leader == self.me.node {
+            if self.accept_query(now, id, request, &command) != Taken::Appended {
+                return;
+            }
+        } else if is_query {
+            self.host.send_note(id, leader, &Note::Query { request, command: &command });
+        } else if leader == self.me.node {
             // The term also binds a command that waits for a worker's check.
             let offered = Offered::new(request, command, own_term.or(is_remote.then_some(term)));
-            match self.append_command(now, id, offered) {
+            match self.append_command(now, id, Offered { follows, ..offered }) {
                 Taken::Appended => {}
                 Taken::UnknownCommand => return self.refuse_command(ticket, Refusal::UnknownCommand),
                 Taken::NotLeader | Taken::Overloaded => return,
             }
+        } else if follows {
+            let remote = is_remote.then_some(term);
+            self.host.send_note(id, leader, &Note::Following { request, remote, command: &command });
         } else if is_remote {
             self.host.send_note(id, leader, &Note::Command { request, term, command: &command });
         } else {
@@ -288,6 +310,11 @@ impl Node {
             return Taken::UnknownCommand;
         }
 
+        let previous = RequestId { sequence: request.sequence.wrapping_sub(1), ..request };
+        if offered.follows && !group.applier.has_command(previous) && !self.host.has(Mutant::IgnoresOrder) {
+            return Taken::Overloaded;
+        }
+
         if let Err(taken) = group.admit_version(&mut self.host, now, &offered.command) {
             return taken;
         }
@@ -402,6 +429,7 @@ impl Node {
     /// The leader will never take the command. It is refused, unless an earlier leader may have appended it.
     fn refuse_command(&mut self, ticket: Ticket, refusal: Refusal) {
         if let Some(pending) = self.host.requests.take(ticket) {
+            self.abandon_followers(&pending);
             self.host.answer(ticket, pending.abandoned(refusal, UnknownReason::LeaderChanged));
         }
     }
@@ -446,8 +474,8 @@ impl Group {
 
         if let Some(own) = host.requests.ticket_of_command(self.id, request) {
             host.end(own, Outcome::Done(response.clone()));
-        } else if response.len() <= RESPONSE_BYTES_MAX {
-            host.send_note(self.id, request.origin.node, &Note::Answer { request, response });
+        } else {
+            host.send_answer(self.id, request, NoAnswer::unless_it_fits(response.clone()));
         }
     }
 }

@@ -6,23 +6,39 @@ use std::collections::BTreeMap;
 use bytes::Bytes;
 use raft_core::{GroupId, NodeId, Term, Time};
 
+use crate::outcome::Refusal;
 use crate::schema::{Relabel, Types};
 
-/// The machine type with which a program submits remote commands.
+/// The machine type with which a program submits remote commands, or sends queries.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Caller {
-    pub(super) id: TypeId,
+    pub(super) id: CallerId,
     pub(super) types: fn() -> Types,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) struct CallerId {
+    machine: TypeId,
+    is_querying: bool,
 }
 
 impl Caller {
     pub(crate) fn of<M: 'static>(types: fn() -> Types) -> Self {
-        Self { id: TypeId::of::<M>(), types }
+        Self { id: CallerId { machine: TypeId::of::<M>(), is_querying: false }, types }
+    }
+
+    /// The same caller, whose commands are [queries](super::remote_queries).
+    pub(crate) fn querying(self) -> Self {
+        Self { id: CallerId { is_querying: true, ..self.id }, ..self }
+    }
+
+    pub(crate) fn is_querying(self) -> bool {
+        self.id.is_querying
     }
 }
 
-/// Whether a leader reads a caller's commands, and what to do with its answers. The error says how the types differ.
-pub(super) type Verdict = Result<Option<Relabel>, String>;
+/// Whether a leader reads a caller's commands, and what to do with its answers.
+pub(super) type Verdict = Result<Option<Relabel>, Refusal>;
 
 /// The types of the leaders to which this node has sent remote commands.
 #[derive(Debug, Default)]
@@ -33,7 +49,7 @@ pub(super) struct Leader {
     leads: (Term, NodeId),
     pub(super) asked_at: Option<Time>,
     pub(super) described: Option<Bytes>,
-    pub(super) verdicts: Vec<(TypeId, Verdict)>,
+    pub(super) verdicts: Vec<(CallerId, Verdict)>,
 }
 
 impl LeaderTypes {

@@ -8,6 +8,8 @@ use raft_core::{GroupId, NodeId, Term, Time};
 use crate::node::peer::note::Note;
 use crate::node::request::leader_types::{Caller, Verdict};
 use crate::node::{Mutant, Node, limits};
+use crate::outcome::Refusal;
+use crate::schema::Types;
 
 impl Node {
     /// Compares a caller's types with those of a leader. `None` until that leader has described them.
@@ -40,7 +42,12 @@ impl Node {
             return None;
         };
 
-        let verdict = (caller.types)().check_as_caller(described, node == self.me.node);
+        // A leader of an earlier release would drop a query without a reply.
+        let verdict = if caller.is_querying() && !Types::answers_queries(described) {
+            Err(Refusal::NoQueries(id))
+        } else {
+            (caller.types)().check_as_caller(described, node == self.me.node).map_err(Refusal::OtherTypes)
+        };
         leader.verdicts.push((caller.id, verdict.clone()));
         Some(verdict)
     }

@@ -73,6 +73,10 @@ pub(crate) struct Command {
     pub(crate) is_remote: bool,
     /// The only term in which the command may be appended, and then only by this node.
     pub(crate) own_term: Option<Term>,
+    /// Whether a leader may append it only behind the command with the previous number: see [`super::ordered`].
+    pub(crate) follows: bool,
+    /// The command that follows this one.
+    pub(crate) next: Option<Ticket>,
     /// When this node last asked the holder to repeat its answer.
     pub(crate) asked_at: Time,
     /// The types of a remote caller, if it has any.
@@ -106,6 +110,8 @@ impl Command {
             command,
             is_remote,
             own_term: None,
+            follows: false,
+            next: None,
             asked_at: Time::ZERO,
             caller: None,
             relabel: None,
@@ -124,19 +130,31 @@ impl Command {
         self.refusals += 1;
     }
 
+    /// Lets the next retry forward the command. Returns whether it was waiting after a refusal.
+    pub(super) fn end_pause(&mut self) -> bool {
+        let was_paused = self.holder.is_none() && self.not_before != Time::ZERO;
+        self.not_before = Time::ZERO;
+        was_paused
+    }
+
     /// Whether the present leader has said that it is overloaded.
     pub(crate) fn was_put_off(&self) -> bool {
         self.refusals > 0
     }
 
     /// Forgets the holder, so that the command is forwarded again. The old holder may have appended it.
-    fn take_back(&mut self) {
+    pub(super) fn take_back(&mut self) {
         self.is_open |= self.holder.take().is_some();
+    }
+
+    /// Whether the leader answers the command from its state, without a log entry.
+    pub(crate) fn is_query(&self) -> bool {
+        self.caller.is_some_and(Caller::is_querying)
     }
 
     /// Whether the command may be in some replica's log. If so, it may still be applied.
     pub(crate) fn may_happen(&self) -> bool {
-        self.is_open || self.holder.is_some()
+        !self.is_query() && (self.is_open || self.holder.is_some())
     }
 }
 

@@ -130,6 +130,7 @@ impl Group {
             (Kind::Take, Finished::Written(state, bytes)) => self.state_taken(host, state, bytes),
             (Kind::Take, Finished::NotTaken(why)) => self.state_not_taken(now, why),
             (Kind::Work, Finished::Ran(runner, ran)) => self.worker_ran(host, now, runner, ran),
+            (Kind::Work, Finished::Queried(runner, answers)) => self.queries_ran(host, runner, answers),
             (Kind::Work, Finished::Captured(runner, file, capture)) => {
                 self.state_captured(host, now, runner, file, capture);
             }

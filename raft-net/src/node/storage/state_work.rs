@@ -10,12 +10,12 @@ use std::io::{self, Write};
 use std::panic::{AssertUnwindSafe, catch_unwind};
 
 use bytes::{BufMut, Bytes, BytesMut};
-use raft_core::{GroupId, LogId, NodeId};
+use raft_core::{GroupId, LogId, NodeId, ReadId};
 use raft_wal::{StateError, StateFile, StateWriter, StoredState, UnsyncedState};
 
 use crate::frame::StatePiece;
 use crate::machine::dedup::Dedup;
-use crate::machine::worker::{Ran, Runner};
+use crate::machine::worker::{Queried, Ran, Runner};
 use crate::machine::{CannotApply, LogMachine, WriteState, catch_panic};
 use crate::node::request::offered::Offered;
 use crate::node::storage::load::{Loadable, Loaded, load};
@@ -72,7 +72,9 @@ impl Remains {
 
     pub(crate) fn add(&mut self, result: Finished) {
         match result {
-            Finished::Ran(runner, _) | Finished::Captured(runner, ..) => self.runner = Some(runner),
+            Finished::Ran(runner, _) | Finished::Queried(runner, _) | Finished::Captured(runner, ..) => {
+                self.runner = Some(runner)
+            }
             Finished::Loaded(Loaded { machine: Loadable { machine, runner, .. }, .. }) => {
                 *self = Self { machine: Some(machine), runner };
             }
@@ -101,6 +103,8 @@ pub(crate) struct Written {
 pub(crate) enum Task {
     /// Applies the entries that the runner has.
     Apply(Box<Runner>),
+    /// Answers remote queries.
+    Query(Box<Runner>, Vec<(ReadId, Bytes)>),
     /// Syncs the worker, and lets it capture its state.
     Capture {
         runner: Box<Runner>,
@@ -157,6 +161,7 @@ pub struct StateWorkDone {
 
 pub(crate) enum Finished {
     Ran(Box<Runner>, Ran),
+    Queried(Box<Runner>, Vec<Queried>),
     Captured(Box<Runner>, NewState, Capture),
     /// A complete file, with the length of its content in bytes.
     Written(StateFile, u64),
@@ -230,6 +235,10 @@ impl StateWork {
             Task::Apply(mut runner) => {
                 let ran = runner.apply(&mut is_over);
                 Finished::Ran(runner, ran)
+            }
+            Task::Query(mut runner, queries) => {
+                let answers = runner.answer_queries(queries, &mut is_over);
+                Finished::Queried(runner, answers)
             }
             Task::Capture { mut runner, file, form } => {
                 let capture = match runner.sync() {

@@ -1,0 +1,187 @@
+//! Remote queries: commands that the leader answers from its state, without a log entry.
+//!
+//! The caller finds the leader, compares the types and resends as it does for a remote command. The leader confirms
+//! that it still leads (ReadIndex, thesis §6.4), waits until it has applied the confirmed entry, and lets its worker
+//! answer. A query has no effect, so it may be answered twice, and any failure is a refusal.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use bytes::Bytes;
+use raft_core::{GroupId, LogIndex, NodeId, ReadId, Time};
+
+use crate::frame::{FrameBody, Taken};
+use crate::machine::worker::{NoAnswer, Queried, Runner};
+use crate::node::group::Group;
+use crate::node::host::Host;
+use crate::node::peer::note::Note;
+use crate::node::storage::state_work::{Kind, Task};
+use crate::node::{Mutant, Node};
+use crate::request::{Origin, RequestId};
+
+/// The most bytes of queries that a group holds, besides one query of any size.
+const HELD_BYTES_MAX: usize = 4 << 20;
+
+/// The queries that a leader has accepted and not answered yet.
+#[derive(Debug, Default)]
+pub(crate) struct RemoteQueries {
+    by_read: BTreeMap<ReadId, Held>,
+    requests: BTreeSet<(Origin, u64)>,
+    bytes: usize,
+}
+
+#[derive(Debug)]
+struct Held {
+    request: RequestId,
+    command: Bytes,
+    /// The entry that must be applied first. `None` until a majority has confirmed the leader.
+    index: Option<LogIndex>,
+}
+
+impl Held {
+    fn bytes(&self) -> usize {
+        size_of::<Self>() + self.command.len()
+    }
+}
+
+impl RemoteQueries {
+    fn contains(&self, request: RequestId) -> bool {
+        self.requests.contains(&(request.origin, request.sequence))
+    }
+
+    fn add(&mut self, read: ReadId, held: Held) {
+        self.bytes += held.bytes();
+        self.requests.insert((held.request.origin, held.request.sequence));
+        self.by_read.insert(read, held);
+    }
+
+    fn take(&mut self, read: ReadId) -> Option<RequestId> {
+        let held = self.by_read.remove(&read)?;
+        self.bytes -= held.bytes();
+        self.requests.remove(&(held.request.origin, held.request.sequence));
+        Some(held.request)
+    }
+
+    /// The core has confirmed a read, which may belong to a query here.
+    pub(crate) fn confirm(&mut self, read: ReadId, index: LogIndex) {
+        if let Some(held) = self.by_read.get_mut(&read) {
+            held.index.get_or_insert(index);
+        }
+    }
+
+    /// The queries that the state after the entry `applied` may answer.
+    fn ready(&self, applied: LogIndex) -> Vec<(ReadId, Bytes)> {
+        let ready = self.by_read.iter().filter(|(_, held)| held.index.is_some_and(|index| index <= applied));
+        ready.map(|(read, held)| (*read, held.command.clone())).collect()
+    }
+}
+
+impl Node {
+    /// Another node sends a query. If this node accepts the query, the answer is the only reply.
+    pub(in crate::node) fn on_query(
+        &mut self,
+        now: Time,
+        from: NodeId,
+        id: GroupId,
+        request: RequestId,
+        command: &[u8],
+    ) {
+        let limit = self.options.limits.command_bytes;
+        if request.origin.node != from {
+            return;
+        }
+        if command.len() > limit {
+            return self.host.send_note(id, from, &Note::TooLarge { request, limit: limit as u64 });
+        }
+
+        let taken = self.accept_query(now, id, request, command);
+        if taken != Taken::Appended {
+            self.host.send(id, from, FrameBody::SubmitReply { request, taken });
+        }
+    }
+
+    /// Begins to confirm a query, if this node leads the group. [`Taken::Appended`] means that this node holds the
+    /// query.
+    pub(super) fn accept_query(
+        &mut self,
+        now: Time,
+        id: GroupId,
+        request: RequestId,
+        command: &[u8],
+    ) -> Taken {
+        let Some(group) = self.groups.get_mut(&id).filter(|group| group.is_leader()) else {
+            return Taken::NotLeader;
+        };
+
+        if !group.applier.has_worker() {
+            return Taken::UnknownCommand;
+        }
+        if group.queries.contains(request) {
+            return Taken::Appended;
+        }
+
+        self.last_read = self.last_read.wrapping_add(1);
+        let read = ReadId(self.last_read);
+        if group.queries.bytes > HELD_BYTES_MAX || group.is_adopting() || group.core.read(now, read).is_err()
+        {
+            return Taken::Overloaded;
+        }
+
+        // The copy releases the connection's read buffer.
+        let command = Bytes::copy_from_slice(command);
+        let index = self.host.has(Mutant::QueriesWithoutReadIndex).then_some(LogIndex::ZERO);
+        group.queries.add(read, Held { request, command, index });
+
+        group.drain(&mut self.host, now, Vec::new());
+        self.ready.insert(id);
+        Taken::Appended
+    }
+}
+
+impl Group {
+    /// The core could not confirm a read. If the read belongs to a query, the query's caller looks for the leader
+    /// again.
+    pub(in crate::node) fn return_query(&mut self, host: &mut Host, read: ReadId) {
+        let Some(request) = self.queries.take(read) else { return };
+
+        match host.requests.ticket_of_command(self.id, request) {
+            Some(own) => host.requests.command_mut(own).into_iter().for_each(|query| query.holder = None),
+            None => {
+                let reply = FrameBody::SubmitReply { request, taken: Taken::NotLeader };
+                host.send(self.id, request.origin.node, reply);
+            }
+        }
+    }
+
+    /// Gives the worker the queries that are ready. They cannot starve the commands, because each later query waits for
+    /// the entries that were committed before it.
+    pub(in crate::node) fn begin_queries(&mut self, host: &mut Host) {
+        if self.queries.by_read.is_empty() || !self.applier.is_idle() || self.core.fault().is_some() {
+            return;
+        }
+
+        let applied =
+            if host.has(Mutant::QueriesBeforeApplying) { self.core.commit() } else { self.applier.applied() };
+        let ready = self.queries.ready(applied);
+        if !ready.is_empty()
+            && let Some(runner) = self.applier.lend()
+        {
+            host.states.request(self.state_purpose(Kind::Work), Task::Query(runner, ready));
+        }
+    }
+
+    /// Takes the worker back after it has answered queries, and sends the answers.
+    pub(in crate::node) fn queries_ran(
+        &mut self,
+        host: &mut Host,
+        runner: Box<Runner>,
+        answers: Vec<Queried>,
+    ) {
+        self.applier.take_back(runner);
+
+        for (read, answer) in answers {
+            if let Some(request) = self.queries.take(read) {
+                host.send_answer(self.id, request, answer.and_then(NoAnswer::unless_it_fits));
+            }
+        }
+    }
+}
