@@ -56,7 +56,7 @@ impl Library {
             Library::RaftCore => "raft-core",
             Library::RaftCoreSameLog => "raft-core, same log as the others",
             Library::RaftRs => "raft-rs 0.7.0",
-            Library::OpenRaft => "openraft 0.9.25",
+            Library::OpenRaft => "openraft 0.10.2",
         }
     }
 

@@ -1,17 +1,23 @@
 //! Three nodes of the crate `openraft`, on a single-threaded tokio runtime. Nodes call each other directly.
 //!
-//! Each of these settings was at least as fast here as its alternative:
+//! The settings are chosen for speed:
 //!
 //! - one thread, because two threads keep waking each other;
-//! - the features `singlethreaded` (no locks), `storage-v2` and `single-term-leader` (smaller ids);
+//! - the feature `single-threaded` (no locks), and the leader ids of standard Raft (smaller ids);
 //! - nodes without data, and a [`Responder`] without its own channel;
 //! - proposals that do not wait for each other (`client_write_ff`), and appends of up to 4,096 entries;
+//! - pipelined appends (`stream_append`), which take 2 to 4 % less CPU time than one append after the other;
 //! - no snapshots, rare heartbeats, and no log level compiled in.
+//!
+//! `broadcast_submitted_on_append` and `enable_unbounded_state_machine_buffer` change the CPU time by less than 1 %, so
+//! they keep their defaults.
 
+use std::any::Any;
 use std::cell::RefCell;
 use std::collections::VecDeque;
-use std::fmt::Debug;
+use std::fmt::{self, Debug, Display};
 use std::future::Future;
+use std::io;
 use std::ops::{Bound, RangeBounds};
 use std::rc::Rc;
 use std::sync::Arc;
@@ -19,18 +25,22 @@ use std::task::{Poll, Waker};
 use std::time::Duration;
 
 use bytes::Bytes;
-use openraft::error::{
-    Fatal, RPCError, RaftError, RemoteError, ReplicationClosed, StreamingError, Unreachable,
-};
-use openraft::network::{RPCOption, RaftNetwork, RaftNetworkFactory};
+use futures_util::{Stream, StreamExt};
+use openraft::base::{BoxFuture, BoxStream};
+use openraft::errors::{RPCError, ReplicationClosed, StreamingError, Unreachable};
+use openraft::impls::leader_id_std::LeaderId;
+use openraft::network::{RPCOption, RaftNetworkFactory, RaftNetworkV2};
+use openraft::raft::responder::Responder;
 use openraft::raft::{
-    AppendEntriesRequest, AppendEntriesResponse, ClientWriteResult, SnapshotResponse, VoteRequest,
-    VoteResponse, responder::Responder,
+    AppendEntriesRequest, AppendResult, ClientWriteResult, SnapshotResponse, VoteRequest, VoteResponse,
 };
-use openraft::storage::{LogFlushed, RaftLogStorage, RaftStateMachine, Snapshot};
+use openraft::storage::{EntryResponder, IOFlushed, RaftLogStorage, RaftStateMachine};
+use openraft::type_config::alias::{
+    EntryOf, LogIdOf, SnapshotMetaOf, SnapshotOf, StoredMembershipOf, VoteOf,
+};
 use openraft::{
-    Config, EmptyNode, Entry, EntryPayload, LogId, LogState, RaftLogId, RaftLogReader, RaftSnapshotBuilder,
-    SnapshotMeta, SnapshotPolicy, StorageError, StoredMembership, Vote,
+    Config, EmptyNode, EntryPayload, LogState, RaftLogReader, RaftSnapshotBuilder, SnapshotPolicy,
+    StoredMembership,
 };
 use tokio::runtime::Runtime;
 use tokio::task::LocalSet;
@@ -45,8 +55,8 @@ openraft::declare_raft_types!(
         D = Payload,
         R = u64,
         Node = EmptyNode,
-        SnapshotData = (),
-        Responder = Completion,
+        LeaderId = LeaderId<u64, NodeId>,
+        Responder<T> = Completion,
 );
 
 thread_local! {
@@ -63,16 +73,13 @@ struct Completed {
 /// Completes one proposal. Everything runs on one thread, so it needs no channel.
 pub struct Completion(());
 
-impl Responder<Types> for Completion {
-    type Receiver = ();
+impl<T: 'static> Responder<Types, T> for Completion {
+    fn on_complete(self, result: T) {
+        // openraft asks for a responder of any result. The compiler resolves this check.
+        let result = (&result as &dyn Any).downcast_ref::<ClientWriteResult<Types>>().expect("a write");
 
-    fn from_app_data(payload: Payload) -> (Payload, Self, ()) {
-        (payload, Self(()), ())
-    }
-
-    fn send(self, result: ClientWriteResult<Types>) {
         COMPLETED.with_borrow_mut(|completed| {
-            completed.answers.push_back(result.expect("a leader").data);
+            completed.answers.push_back(result.as_ref().expect("a leader").data);
             if let Some(waiting) = completed.waiting.take() {
                 waiting.wake();
             }
@@ -98,17 +105,22 @@ async fn completed() -> u64 {
 #[derive(Clone, Debug)]
 pub struct Payload(Bytes);
 
+impl Display for Payload {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{} bytes", self.0.len())
+    }
+}
+
 type NodeId = u64;
-type Failure = StorageError<NodeId>;
-type Raft = openraft::Raft<Types>;
+type Raft = openraft::Raft<Types, Applier>;
 
 /// The log of one node. Clones share it.
 #[derive(Clone, Default)]
 pub struct Store(Rc<RefCell<Inner>>);
 
 struct Inner {
-    log: Log<Entry<Types>>,
-    vote: Option<Vote<NodeId>>,
+    log: Log<EntryOf<Types>>,
+    vote: Option<VoteOf<Types>>,
     leads: bool,
 }
 
@@ -122,7 +134,7 @@ impl RaftLogReader<Types> for Store {
     async fn try_get_log_entries<RB: RangeBounds<u64> + Clone + Debug>(
         &mut self,
         range: RB,
-    ) -> Result<Vec<Entry<Types>>, Failure> {
+    ) -> io::Result<Vec<EntryOf<Types>>> {
         let inner = self.0.borrow();
         let start = match range.start_bound() {
             Bound::Included(&start) => start,
@@ -140,33 +152,33 @@ impl RaftLogReader<Types> for Store {
         }
         Ok(inner.log.range(start..end).cloned().collect())
     }
+
+    async fn read_vote(&mut self) -> io::Result<Option<VoteOf<Types>>> {
+        Ok(self.0.borrow().vote)
+    }
 }
 
 impl RaftLogStorage<Types> for Store {
     type LogReader = Self;
 
-    async fn get_log_state(&mut self) -> Result<LogState<Types>, Failure> {
+    async fn get_log_state(&mut self) -> io::Result<LogState<Types>> {
         let inner = self.0.borrow();
         let last = inner.log.next().checked_sub(1).and_then(|last| inner.log.get(last));
-        Ok(LogState { last_purged_log_id: None, last_log_id: last.map(|entry| *entry.get_log_id()) })
+        Ok(LogState { last_purged_log_id: None, last_log_id: last.map(|entry| entry.log_id) })
     }
 
     async fn get_log_reader(&mut self) -> Self {
         self.clone()
     }
 
-    async fn save_vote(&mut self, vote: &Vote<NodeId>) -> Result<(), Failure> {
+    async fn save_vote(&mut self, vote: &VoteOf<Types>) -> io::Result<()> {
         self.0.borrow_mut().vote = Some(*vote);
         Ok(())
     }
 
-    async fn read_vote(&mut self) -> Result<Option<Vote<NodeId>>, Failure> {
-        Ok(self.0.borrow().vote)
-    }
-
-    async fn append<I>(&mut self, entries: I, callback: LogFlushed<Types>) -> Result<(), Failure>
+    async fn append<I>(&mut self, entries: I, callback: IOFlushed<Types>) -> io::Result<()>
     where
-        I: IntoIterator<Item = Entry<Types>>,
+        I: IntoIterator<Item = EntryOf<Types>>,
     {
         {
             let inner = &mut *self.0.borrow_mut();
@@ -180,16 +192,16 @@ impl RaftLogStorage<Types> for Store {
                 inner.log.push(entry);
             }
         }
-        callback.log_io_completed(Ok(()));
+        callback.io_completed(Ok(()));
         Ok(())
     }
 
-    async fn truncate(&mut self, log_id: LogId<NodeId>) -> Result<(), Failure> {
-        self.0.borrow_mut().log.truncate_from(log_id.index);
+    async fn truncate_after(&mut self, last: Option<LogIdOf<Types>>) -> io::Result<()> {
+        self.0.borrow_mut().log.truncate_from(last.map_or(0, |last| last.index + 1));
         Ok(())
     }
 
-    async fn purge(&mut self, _: LogId<NodeId>) -> Result<(), Failure> {
+    async fn purge(&mut self, _: LogIdOf<Types>) -> io::Result<()> {
         Ok(())
     }
 }
@@ -201,64 +213,60 @@ pub struct Applier(Rc<RefCell<Applied>>);
 #[derive(Default)]
 struct Applied {
     machine: Machine,
-    last: Option<LogId<NodeId>>,
-    membership: StoredMembership<NodeId, EmptyNode>,
+    last: Option<LogIdOf<Types>>,
+    membership: StoredMembershipOf<Types>,
 }
 
 impl RaftStateMachine<Types> for Applier {
+    type SnapshotData = ();
     type SnapshotBuilder = Self;
 
-    async fn applied_state(
-        &mut self,
-    ) -> Result<(Option<LogId<NodeId>>, StoredMembership<NodeId, EmptyNode>), Failure> {
+    async fn applied_state(&mut self) -> io::Result<(Option<LogIdOf<Types>>, StoredMembershipOf<Types>)> {
         let applied = self.0.borrow();
         Ok((applied.last, applied.membership.clone()))
     }
 
-    async fn apply<I>(&mut self, entries: I) -> Result<Vec<u64>, Failure>
+    async fn apply<S>(&mut self, mut entries: S) -> io::Result<()>
     where
-        I: IntoIterator<Item = Entry<Types>>,
+        S: Stream<Item = io::Result<EntryResponder<Types>>> + Unpin,
     {
-        let applied = &mut *self.0.borrow_mut();
-        let entries = entries.into_iter();
-        let mut answers = Vec::with_capacity(entries.size_hint().0);
-        for entry in entries {
+        while let Some(next) = entries.next().await {
+            let (entry, responder) = next?;
+            let applied = &mut *self.0.borrow_mut();
             applied.last = Some(entry.log_id);
-            answers.push(match entry.payload {
+
+            let answer = match entry.payload {
                 EntryPayload::Normal(Payload(bytes)) => applied.machine.apply(&bytes),
                 EntryPayload::Blank => 0,
                 EntryPayload::Membership(membership) => {
                     applied.membership = StoredMembership::new(Some(entry.log_id), membership);
                     0
                 }
-            });
+            };
+            if let Some(responder) = responder {
+                responder.send(answer);
+            }
         }
-        Ok(answers)
+        Ok(())
     }
 
     async fn get_snapshot_builder(&mut self) -> Self {
         self.clone()
     }
 
-    async fn begin_receiving_snapshot(&mut self) -> Result<Box<()>, Failure> {
-        Ok(Box::new(()))
-    }
-
-    async fn install_snapshot(
-        &mut self,
-        _: &SnapshotMeta<NodeId, EmptyNode>,
-        _: Box<()>,
-    ) -> Result<(), Failure> {
+    async fn install_snapshot(&mut self, _: &SnapshotMetaOf<Types>, (): ()) -> io::Result<()> {
         Ok(())
     }
 
-    async fn get_current_snapshot(&mut self) -> Result<Option<Snapshot<Types>>, Failure> {
+    async fn get_current_snapshot(&mut self) -> io::Result<Option<SnapshotOf<Types, ()>>> {
         Ok(None)
     }
 }
 
 impl RaftSnapshotBuilder<Types> for Applier {
-    async fn build_snapshot(&mut self) -> Result<Snapshot<Types>, Failure> {
+    type SnapshotData = ();
+
+    async fn build_snapshot(&mut self) -> io::Result<SnapshotOf<Types, ()>> {
         unreachable!("the policy never asks for one")
     }
 }
@@ -287,35 +295,42 @@ impl Link {
     }
 }
 
-type RpcError = RPCError<NodeId, EmptyNode, RaftError<NodeId>>;
+type Reply<T> = Result<T, RPCError<Types>>;
+type Answers<'s> = BoxStream<'s, Reply<AppendResult<Types>>>;
 
-impl RaftNetwork<Types> for Link {
+impl RaftNetworkV2<Types> for Link {
+    type SnapshotData = ();
+
     async fn append_entries(
         &mut self,
         rpc: AppendEntriesRequest<Types>,
         _: RPCOption,
-    ) -> Result<AppendEntriesResponse<NodeId>, RpcError> {
-        let target = self.target;
-        self.raft().append_entries(rpc).await.map_err(|e| RPCError::RemoteError(RemoteError::new(target, e)))
+    ) -> Reply<AppendResult<Types>> {
+        self.raft().append_entries(rpc).await.map_err(|error| Unreachable::new(&error).into())
     }
 
-    async fn vote(
-        &mut self,
-        rpc: VoteRequest<NodeId>,
-        _: RPCOption,
-    ) -> Result<VoteResponse<NodeId>, RpcError> {
-        let target = self.target;
-        self.raft().vote(rpc).await.map_err(|e| RPCError::RemoteError(RemoteError::new(target, e)))
+    fn stream_append<'s, S>(&'s mut self, appends: S, _: RPCOption) -> BoxFuture<'s, Reply<Answers<'s>>>
+    where
+        S: Stream<Item = AppendEntriesRequest<Types>> + Unpin + 'static,
+    {
+        let answers = self.raft().stream_append(appends);
+        let answers = answers.map(|answer| answer.map_err(|error| Unreachable::new(&error).into()));
+
+        Box::pin(async move { Ok(Box::pin(answers) as Answers<'s>) })
+    }
+
+    async fn vote(&mut self, rpc: VoteRequest<Types>, _: RPCOption) -> Reply<VoteResponse<Types>> {
+        self.raft().vote(rpc).await.map_err(|error| Unreachable::new(&error).into())
     }
 
     async fn full_snapshot(
         &mut self,
-        _: Vote<NodeId>,
-        _: Snapshot<Types>,
+        _: VoteOf<Types>,
+        _: SnapshotOf<Types, ()>,
         _: impl Future<Output = ReplicationClosed> + 'static,
         _: RPCOption,
-    ) -> Result<SnapshotResponse<NodeId>, StreamingError<Types, Fatal<NodeId>>> {
-        Err(StreamingError::Unreachable(Unreachable::new(&std::io::Error::other("there are no snapshots"))))
+    ) -> Result<SnapshotResponse<Types>, StreamingError<Types>> {
+        Err(Unreachable::new(&io::Error::other("there are no snapshots")).into())
     }
 }
 
@@ -379,7 +394,10 @@ impl Group for Cluster {
             while client.proposed() < end || client.outstanding() > 0 {
                 while client.proposed() < end && client.outstanding() < depth {
                     let bytes = stores[0].0.borrow_mut().log.keep(client.propose());
-                    leader.client_write_ff(Payload(bytes)).await.expect("a running leader");
+                    leader
+                        .client_write_ff(Payload(bytes), Some(Completion(())))
+                        .await
+                        .expect("a running leader");
                 }
                 client.complete(completed().await);
             }
