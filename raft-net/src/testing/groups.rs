@@ -146,6 +146,9 @@ impl<V> World<V> {
     /// Moves on to a new group, in which one node adopts the last backup. The others join it.
     pub(super) fn restore(&mut self, founder: usize) {
         let Some(backup) = self.backup.clone() else { return };
+        let number = self.history.eras.iter().filter(|era| era.backup.is_some()).count() as u64 + 1;
+        let backup = self.preparations.iter().find_map(|prepare| prepare(&backup, number)).unwrap_or(backup);
+
         let program =
             self.upgraded.as_ref().filter(|_| self.hosts[founder].is_upgraded).unwrap_or(&self.first);
         let Some(restored) = self.restored(program, &backup) else { return };

@@ -44,6 +44,21 @@ pub(super) struct Backup {
     pub(super) version: u32,
 }
 
+/// Changes a backup before the restore with the given number. `None` if it cannot read or write the state.
+pub(super) type Prepare = Box<dyn Fn(&Backup, u64) -> Option<Backup>>;
+
+/// Reads a backup as `M`, lets `prepare` change the state, and writes the state back.
+pub(super) fn preparing<M: StateMachine>(prepare: impl Fn(&mut M, u64) + 'static) -> Prepare {
+    Box::new(move |backup, restore| {
+        let mut state = read_backup::<M>(&backup.bytes[..]).ok()?;
+        prepare(&mut state, restore);
+
+        let mut bytes = Vec::new();
+        write_backup(state, false, &mut bytes).ok()?;
+        Some(Backup { bytes: bytes.into(), version: M::VERSION })
+    })
+}
+
 /// A command of the test, as a program submits it.
 pub(super) struct Translated {
     pub(super) command: Bytes,

@@ -67,8 +67,12 @@ impl<T: Clone + Debug> ValueTree for Tree<T> {
     type Value = Vec<T>;
 
     fn current(&self) -> Vec<T> {
+        // Each episode is evaluated once. A strategy may number its commands with a counter, and a repeated command
+        // must keep its number.
+        let episodes: Vec<Vec<T>> = self.episodes.iter().map(|episode| episode.current()).collect();
+
         // A simpler episode may have fewer steps.
-        let step = |(episode, step): &Place| self.episodes[*episode].current().get(*step).cloned();
+        let step = |(episode, step): &Place| episodes[*episode].get(*step).cloned();
         self.kept.iter().filter_map(step).collect()
     }
 

@@ -8,7 +8,7 @@ use raft_core::{Configuration, GroupId, LogIndex, NodeId, Raft, Term, Time};
 
 use super::history::{History, Request};
 use super::host::{Host, Process, replica_id};
-use super::program::{Backup, Program};
+use super::program::{Backup, Prepare, Program};
 use super::violation::Violation;
 use crate::machine::panic_message;
 use crate::node::{Caller, Health, Mutant, Node, Output, Route, Ticket};
@@ -42,6 +42,8 @@ pub(super) struct World<V> {
     pub(super) mutant: Option<Mutant>,
     /// The last backup.
     pub(super) backup: Option<Backup>,
+    /// What the operator does to a backup before its adoption. The first one that can read the backup applies.
+    pub(super) preparations: Vec<Prepare>,
     agenda: Agenda<Event>,
     snapshot_interval: u64,
     /// The last number of a piece of work, or of an untracked request.
@@ -67,6 +69,7 @@ impl<V> World<V> {
             violation: None,
             mutant: None,
             backup: None,
+            preparations: Vec::new(),
             agenda: Agenda::new(Rng::new(seed, 2_u64)),
             snapshot_interval: [200, 600, 1 << 20][rng.below(3) as usize],
             serial: 0,
