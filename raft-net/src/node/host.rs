@@ -19,7 +19,7 @@ use crate::node::peer::delays::Delays;
 use crate::node::peer::neighbours::Neighbours;
 use crate::node::peer::throttles::Throttles;
 use crate::node::request::leader_types::LeaderTypes;
-use crate::node::request::requests::Requests;
+use crate::node::request::requests::{Pending, Requests};
 use crate::node::storage::disk::Owed;
 use crate::node::storage::lanes::StateWorks;
 use crate::node::storage::log_reads::LogReads;
@@ -159,7 +159,7 @@ impl Host {
     /// Ends a request, unless it has ended already.
     pub(crate) fn end(&mut self, ticket: Ticket, outcome: Outcome) {
         match (self.requests.take(ticket), outcome) {
-            (Some(pending), Outcome::Done(response)) => self.answer(ticket, pending.done(response)),
+            (Some(pending), Outcome::Done(response)) => self.done(ticket, &pending, response),
             (Some(_), outcome) => self.answer(ticket, outcome),
             (None, _) => {}
         }
@@ -174,8 +174,13 @@ impl Host {
                     yielding.committed(now, pending.began());
                 }
             }
-            self.answer(ticket, pending.done(response));
+            self.done(ticket, &pending, response);
         }
+    }
+
+    fn done(&mut self, ticket: Ticket, pending: &Pending, response: Bytes) {
+        self.requests.release_follower(pending);
+        self.answer(ticket, pending.done(response));
     }
 
     pub(crate) fn leads(&mut self, group: GroupId) {

@@ -29,6 +29,8 @@ pub(crate) enum Request {
     Remove { group: GroupId, answer: oneshot::Sender<()> },
     RemoveReplica { group: GroupId, committed: LogId, answer: oneshot::Sender<()> },
     Submit(Write),
+    // The first command of a list, with the shares for the whole list, and the other commands.
+    SubmitInOrder(Write, Vec<(Bytes, Answer)>),
     Propose(Write),
     Query { group: GroupId, query: Bytes, consistency: Consistency, timeout: Duration, answer: Answer },
     Change { group: GroupId, change: MembershipChange, timeout: Duration, answer: Answer },

@@ -14,6 +14,7 @@ use crate::opening::Checked;
 use crate::outcome::{Consistency, Refusal, RequestError};
 use crate::runtime::handle::NodeHandle;
 use crate::runtime::leadership::Leadership;
+use crate::runtime::ordered::Outcomes;
 use crate::runtime::remote::{Remote, TIMEOUT};
 
 /// The member of a group on this node.
@@ -76,6 +77,24 @@ impl Member {
             }
             submitted.await
         }
+    }
+
+    /// Submits commands in order through this member.
+    pub(super) fn submit_in_order<C, A, I>(
+        &self,
+        mut group: Remote<C, A>,
+        commands: I,
+    ) -> impl Future<Output = Outcomes<A>> + Send + use<C, A, I>
+    where
+        C: Serialize + DeserializeOwned,
+        A: DeserializeOwned,
+        I: IntoIterator<Item = C>,
+    {
+        group.timeout = self.timeout;
+        group.route = Route::Replica;
+
+        let member = self.clone();
+        group.submit_list(commands, move || member.check_open())
     }
 
     pub(super) async fn wait_applied(&self, index: LogIndex) -> Result<(), RequestError> {

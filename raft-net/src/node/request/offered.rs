@@ -13,6 +13,8 @@ pub(crate) struct Offered {
     /// For a node that may have no replica: the term in which it takes this one for the leader. It needs the response sent.
     /// A command of this node's own leadership is bound to its term in the same way.
     pub(crate) remote: Option<Term>,
+    /// Whether the log must already hold the origin's previous command: see [`super::ordered`].
+    pub(crate) follows: bool,
     /// Whether the machine reads it. `None` until a worker has checked that.
     pub(crate) is_known: Option<bool>,
     /// The connection on which it came, while it waits for that.
@@ -21,6 +23,6 @@ pub(crate) struct Offered {
 
 impl Offered {
     pub(crate) fn new(request: RequestId, command: Bytes, remote: Option<Term>) -> Self {
-        Self { request, command, remote, is_known: None, life: None }
+        Self { request, command, remote, follows: false, is_known: None, life: None }
     }
 }

@@ -13,7 +13,9 @@ impl Driver {
     pub(super) fn on_request(&mut self, request: Request) {
         let is_behind = !self.backlog.is_empty() || !self.node.has_room();
         match &request {
-            Request::Submit(write) | Request::Propose(write) if is_behind && self.stopping.is_none() => {
+            Request::Submit(write) | Request::SubmitInOrder(write, _) | Request::Propose(write)
+                if is_behind && self.stopping.is_none() =>
+            {
                 self.backlog.push(self.now().after(write.timeout), request);
             }
             _ => self.pass(request),
@@ -29,7 +31,9 @@ impl Driver {
         while self.node.has_room()
             && let Some((deadline, mut request)) = self.backlog.pop()
         {
-            if let Request::Submit(write) | Request::Propose(write) = &mut request {
+            if let Request::Submit(write) | Request::SubmitInOrder(write, _) | Request::Propose(write) =
+                &mut request
+            {
                 write.timeout = deadline.since(now);
             }
             self.pass(request);
@@ -61,6 +65,13 @@ impl Driver {
                 if let Some(ticket) = self.admit(group, answer, None) {
                     self.node.submit_as(now, ticket, group, (payload, route), timeout);
                 }
+            }
+            Request::SubmitInOrder(Write { group, payload, route, timeout, answer, _shares, .. }, rest) => {
+                let list = std::iter::once((payload, answer)).chain(rest);
+                let admitted =
+                    list.map_while(|(command, answer)| Some((self.admit(group, answer, None)?, command)));
+                let commands = admitted.collect();
+                self.node.submit_in_order_as(now, group, (commands, route), timeout);
             }
             Request::Propose(write) => {
                 if let Some(ticket) = self.admit(write.group, write.answer, write.guard) {
@@ -105,13 +116,13 @@ impl Driver {
         Some(self.callers.request(answer, guard))
     }
 
-    /// Ends a request that the node does not get.
+    /// Ends a request that the node does not get. The caller of a list waits for no outcome behind a refusal.
     pub(super) fn refuse(&mut self, request: Request, refusal: Refusal) {
         match request {
             Request::Open { answer, .. } => {
                 let _ = answer.send(Err(OpenGroupError::Stopping));
             }
-            Request::Submit(write) | Request::Propose(write) => {
+            Request::Submit(write) | Request::SubmitInOrder(write, _) | Request::Propose(write) => {
                 let _ = write.answer.send(Outcome::Refused(refusal));
             }
             Request::Query { answer, .. }
