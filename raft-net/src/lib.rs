@@ -246,7 +246,7 @@ pub mod monitoring {
     pub use crate::metrics::counters::Counts;
     pub use crate::metrics::histogram::{Histogram, Times};
     pub use crate::metrics::load::{Load, Queue, QueueUnit};
-    pub use crate::node::{GroupStatus, Health, NodeStatus};
+    pub use crate::node::{GroupStatus, Health, LogSync, NodeStatus};
     pub use crate::progress::Progress;
     pub use crate::runtime::Heard;
 }

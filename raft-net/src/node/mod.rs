@@ -58,6 +58,7 @@ pub use peer::copy_budget::CopyRate;
 pub(crate) use peer::inquiry::{Inquiry, Part, Report};
 pub use peer::progress::Question;
 pub use peer::release::Release;
+pub use peer::log_sync::LogSync;
 pub use peer::throttles::Throttle;
 pub(crate) use request::commands::Route;
 pub(crate) use request::leader_types::Caller;
@@ -344,6 +345,7 @@ impl Node {
                 .fault()
                 .map(|fault| group.failure.clone().unwrap_or_else(|| fault.to_string())),
             snapshot_failure: group.snapshots.failure.clone(),
+            last_sync: group.log_syncs.completed(),
         })
     }
 

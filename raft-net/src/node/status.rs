@@ -6,6 +6,8 @@ use std::time::Duration;
 use raft_core::{Fault, GroupId, LogIndex, Membership, NodeId, ReplicaId, RoleKind, Term};
 use raft_wal::ClusterId;
 
+use crate::node::peer::log_sync::LogSync;
+
 /// The state of one group on this node, as of the last change. It may be out of date at any moment, so do not base a
 /// decision on it that must be linearizable.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -85,6 +87,10 @@ pub struct Health {
     pub fenced: Option<String>,
     /// Why its last attempt to take a snapshot has failed. Its log grows until one succeeds.
     pub snapshot_failure: Option<String>,
+    /// How this replica last caught up as a follower: after it was opened, after it reconnected to the leader, or after
+    /// the leader overwrote entries or sent a snapshot. Ordinary replication does not change this. `None` until the
+    /// first sync is complete.
+    pub last_sync: Option<LogSync>,
 }
 
 /// The state of a node. [`Node::publish`](crate::sans_io::Node::publish) writes the first six fields, the runtime the

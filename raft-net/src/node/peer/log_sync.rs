@@ -1,0 +1,147 @@
+//! Records how a replica's log became the same as its leader's again. Nothing in the node depends on the record.
+
+use raft_core::{LogIndex, NodeId};
+
+use crate::node::group::Group;
+use crate::node::host::Host;
+
+/// How the log of a follower caught up with its leader's log. See [`Health::last_sync`](crate::Health::last_sync).
+///
+/// For example, a log ends with an uncommitted entry 3, and the new leader sends its own entries 3 and 4. Then
+/// `previous_last` is 3, `first_conflict` is `Some(3)`, and `last` is 4.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct LogSync {
+    /// Numbers the syncs since the group was opened, starting at 1.
+    pub number: u64,
+    /// The last entry of the log before the sync.
+    pub previous_last: LogIndex,
+    /// The first entry that conflicted with the leader's log. The follower dropped this entry and all later ones.
+    pub first_conflict: Option<LogIndex>,
+    /// The last entry of the snapshot that replaced the log, if the leader sent a snapshot.
+    pub snapshot: Option<LogIndex>,
+    /// The last entry of the log after the sync.
+    pub last: LogIndex,
+}
+
+/// The syncs of one replica.
+#[derive(Debug, Default)]
+pub(crate) struct LogSyncs {
+    /// The last entry of the log before the leader's latest message.
+    last_before_message: LogIndex,
+    under_way: Option<Box<LogSync>>,
+    completed: Option<Box<LogSync>>,
+}
+
+impl LogSyncs {
+    pub(in crate::node) fn completed(&self) -> Option<LogSync> {
+        self.completed.as_deref().copied()
+    }
+
+    /// The leader's message has found a log that ends with `last`.
+    pub(in crate::node) fn heard_leader(&mut self, last: LogIndex, is_returning: bool) {
+        self.last_before_message = last;
+        if is_returning {
+            self.begin();
+        }
+    }
+
+    pub(in crate::node) fn truncated(&mut self, after: LogIndex) {
+        let sync = self.begin();
+
+        // A second leader may overwrite entries that arrived during this sync. They were never part of the earlier log.
+        if after < sync.previous_last && sync.first_conflict.is_none_or(|first| after < first) {
+            sync.first_conflict = Some(after.next());
+        }
+    }
+
+    pub(in crate::node) fn snapshot_installed(&mut self, last: LogIndex) {
+        self.begin().snapshot = Some(last);
+    }
+
+    /// A replica that becomes the leader has no log to catch up with.
+    pub(in crate::node) fn abandon(&mut self) {
+        self.under_way = None;
+    }
+
+    fn begin(&mut self) -> &mut LogSync {
+        let previous_last = self.last_before_message;
+        self.under_way.get_or_insert_with(|| Box::new(LogSync { previous_last, ..LogSync::default() }))
+    }
+
+    fn complete(&mut self, last: LogIndex) {
+        let Some(mut sync) = self.under_way.take() else { return };
+
+        sync.number = self.completed().map_or(1, |previous| previous.number + 1);
+        sync.last = last;
+        self.completed = Some(sync);
+    }
+}
+
+impl Group {
+    /// Whether the connection to `leader` is newer than this replica's last contact with any leader. After an ordinary
+    /// election, it is not.
+    pub(in crate::node) fn is_returning_to(&self, host: &Host, leader: NodeId) -> bool {
+        let connected_at = host.peers.get(&leader).map(|peer| peer.connected_at);
+        self.standings.contact < connected_at
+    }
+
+    /// Completes the sync if the log has all that the leader has committed. Call it after an append or a request to
+    /// sleep, because the offer of a snapshot does not contain the leader's commit index.
+    pub(in crate::node) fn complete_log_sync(&mut self) {
+        if self.log_syncs.under_way.is_none() {
+            return;
+        }
+
+        // Only an entry of the leader's own term proves that no conflicting entry is left.
+        let commit = self.core.commit();
+        let is_of_this_term = self.core.log().term_at(commit) == Some(self.core.hard_state().term);
+        if self.core.is_asleep() || is_of_this_term && self.standings.freshness.is_reached_by(commit) {
+            self.log_syncs.complete(self.core.log().last_index());
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn index(index: u64) -> LogIndex {
+        LogIndex::new(index)
+    }
+
+    #[test]
+    fn ordinary_replication_is_no_sync() {
+        let mut syncs = LogSyncs::default();
+        syncs.heard_leader(index(3), false);
+        syncs.complete(index(4));
+
+        assert_eq!(syncs.completed(), None);
+    }
+
+    #[test]
+    fn a_sync_under_several_leaders_is_measured_against_the_log_before_it() {
+        let mut syncs = LogSyncs::default();
+        syncs.heard_leader(index(5), true);
+        syncs.heard_leader(index(8), false);
+        syncs.truncated(index(6));
+        syncs.complete(index(9));
+        let first = LogSync { number: 1, previous_last: index(5), last: index(9), ..LogSync::default() };
+        assert_eq!(syncs.completed(), Some(first));
+
+        syncs.heard_leader(index(12), false);
+        syncs.truncated(index(10));
+        syncs.heard_leader(index(14), true);
+        syncs.truncated(index(11));
+        syncs.snapshot_installed(index(80));
+        syncs.complete(index(82));
+        let second = LogSync {
+            number: 2,
+            previous_last: index(12),
+            first_conflict: Some(index(11)),
+            snapshot: Some(index(80)),
+            last: index(82),
+        };
+        assert_eq!(syncs.completed(), Some(second));
+    }
+}
