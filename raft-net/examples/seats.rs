@@ -69,6 +69,10 @@ async fn main() -> Result<(), Box<dyn Error>> {
     assert_eq!(seats_1.read(|seats| seats.0.len()).await?, 3);
     println!("node 1 is back, and knows all 3 bookings");
 
+    let outcomes = seats_3.submit_in_order([book(10, "eve"), book(11, "eve"), book(11, "fay")]).await;
+    let answers: Result<Vec<bool>, RequestError> = outcomes.into_iter().collect();
+    assert_eq!(answers?, [true, true, false], "eve comes before fay");
+
     tokio::join!(node_1.stop(), node_3.stop());
     Ok(())
 }

@@ -64,6 +64,7 @@ pub(super) fn run(
                     wire::send(&socket, client, &Datagram::Reply(id, reply));
                 }
                 Output::Fenced { fault, .. } => return Err(io::Error::other(fault.to_string())),
+                Output::ForeignPacket { sender, .. } => eprintln!("node {} is in another group", sender.node),
                 _ => {}
             }
         }
