@@ -11,7 +11,7 @@ use crate::map::{Change, Map, group_of};
 use crate::shard::Shard;
 
 /// How long a replica may take to copy a shard.
-const COPY_TIMEOUT: Duration = Duration::from_secs(30);
+const COPY_TIMEOUT: Duration = Duration::from_secs(60);
 /// How long the node waits for a group to confirm that it does not need a replica.
 const DROP_TIMEOUT: Duration = Duration::from_secs(1);
 
@@ -88,7 +88,7 @@ impl Host {
 
         // A replica that has lost its vote follows the group again only after this call.
         match self.node.add_observer(shard.id(), self.node.id(), COPY_TIMEOUT).await {
-            Ok(()) | Err(RequestError::Refused(Refusal::IsVoter(_))) => Ok(shard),
+            Ok(()) | Err(RequestError::Refused(Refusal::IsVoter(_))) => Ok(shard.with_timeout(COPY_TIMEOUT)),
             Err(error) => Err(error.into()),
         }
     }
