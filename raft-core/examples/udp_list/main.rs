@@ -18,9 +18,9 @@
 //! $list add $new 127.0.0.1:700{1,2,3}
 //! ```
 //!
-//! The output of `show` is a backup. To restore the backup, stop all nodes, and format new directories. Start a single
-//! founder with `restore` in place of `serve`, and add the other nodes. The new list reuses the positions of the numbers
-//! that the backup lacks, so a position cannot serve as an id or as a fencing token.
+//! The output of a successful `show` is a backup. Write each backup to a new file. To restore a backup, stop all nodes,
+//! and format new directories. Start a single founder with `restore` in place of `serve`, and add the other nodes. The
+//! new list reuses the positions of the numbers that the backup lacks, so a position is no id and no fencing token.
 //!
 //! The nodes trust every datagram, so run them only on loopback or in a network that you trust.
 

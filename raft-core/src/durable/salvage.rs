@@ -20,6 +20,7 @@ pub struct Salvaged<M> {
 ///
 /// A replica does not know which of its last entries are committed, so this function applies them all. The state can therefore
 /// contain a command that was never acknowledged. The state lacks any acknowledged command that only the lost replicas had stored.
+/// If clients have received ids or fencing tokens from a counter in the state, raise that counter by a wide margin.
 ///
 /// # Errors
 /// See [`OpenError`].

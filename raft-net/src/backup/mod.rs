@@ -111,7 +111,7 @@ pub(crate) fn write_disk_backup(write: WriteState, to: impl Write) -> io::Result
 /// that a damaged backup does not replace a part of your data. A backup of an earlier version has no checksums, and is passed on as
 /// it is.
 ///
-/// Before the adoption, raise the counters of [numbers that clients have seen](read_backup#numbers-that-clients-have-seen).
+/// Before the adoption, raise the [counters that clients have seen](read_backup#numbers-that-clients-have-seen).
 ///
 /// # Errors
 /// [`BackupError::Damaged`], also for an empty file. The errors of the machine's [`restore`](DiskMachine::restore) and

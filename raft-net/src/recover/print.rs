@@ -14,6 +14,10 @@ use super::{Need, RecoverError, Recovered, Recovery, StoredCopy, recover};
 /// Shows which groups on a disk have lost their majority. With [`Recovery::yes`], they go on with the copy on this disk.
 /// `then` says what to do afterwards. The owner of the directory must be stopped.
 ///
+/// The copy may lack acknowledged commands, so its counters may issue
+/// [numbers that clients have seen](crate::read_backup#numbers-that-clients-have-seen). Raise such counters with a
+/// command before you serve clients again.
+///
 /// Exit codes: 0 done or shown, 1 no group needs this disk, 2 the directory, or the copy of a group, cannot be used.
 pub fn recover_log(data_dir: &Path, recovery: &Recovery, then: &str) -> ExitCode {
     recover_log_with(data_dir, recovery, then, str::to_owned)
