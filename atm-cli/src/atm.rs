@@ -14,12 +14,14 @@ use flotilla_ops::process::StopSignals;
 use flotilla_ops::table::count;
 use raft_core::NodeId;
 use raft_net::{Founders, NodeConfig, NodeHandle, StartError, Trust};
+use tokio::task::JoinSet;
 use tokio::time::timeout;
 
 use crate::bank::Bank;
 use crate::command::{Command, CommandError, commands_in};
 use crate::console::{Console, Typed, read_lines};
 use crate::control::{BindError, ControlSocket, Identity, hand_over};
+use crate::log_sync;
 use crate::news::News;
 use crate::operation::{Operation, Ticket};
 use crate::prompt::{Announcer, Colors, Editor};
@@ -157,13 +159,10 @@ pub async fn run(config: Config) -> Result<u8, RunError> {
 
     let mut terminal = Terminal::open(&handle, &session)?;
     let ending = tokio::select! {
-        () = terminal.converse(&session, &config) => Ok(()),
-        () = signals.next() => Ok(()),
+        ending = terminal.converse(&session, &config) => Ok(ending),
+        () = signals.next() => Ok(Ending::Stop),
         () = handle.ended() => Err(RunError::NodeStopped),
-        () = session.crashed() => {
-            let _ = timeout(STOP_TIME, terminal.close()).await;
-            std::process::exit(CRASHED);
-        }
+        () = session.crashed() => Ok(Ending::Crash),
         never = control.serve(config.identity(), session.clone()) => match never {},
         never = session.stay_fresh() => match never {},
     };
@@ -171,10 +170,21 @@ pub async fn run(config: Config) -> Result<u8, RunError> {
     if timeout(STOP_TIME, terminal.close()).await.is_err() {
         tracing::warn!("the terminal did not close in time");
     }
+    if let Ok(Ending::Crash) = ending {
+        std::process::exit(CRASHED);
+    }
     if timeout(STOP_TIME, handle.stop()).await.is_err() {
         tracing::warn!("the node did not stop in time; everything it confirmed is on disk");
     }
-    ending.map(|()| code)
+    ending.map(|_| code)
+}
+
+/// How an ATM ends.
+enum Ending {
+    /// The node stops in good order.
+    Stop,
+    /// The process exits without stopping the node.
+    Crash,
 }
 
 /// Sends one command to the running ATM that was started with the same flags, and returns its reply.
@@ -193,6 +203,21 @@ fn left_over((ticket, operation): (Ticket, &Operation)) -> String {
         "This ATM stopped before it knew whether \"{operation}\" was done. \"retry {ticket}\" repeats the operation, which \
          takes effect at most once."
     )
+}
+
+/// Starts the tasks that print news.
+fn reporters(
+    handle: &NodeHandle,
+    session: &Arc<Session>,
+    announcer: Announcer,
+    redraw: impl Fn() + Send + 'static,
+) -> JoinSet<()> {
+    let mut tasks = JoinSet::new();
+    tasks.spawn(report(handle.clone(), session.clone(), announcer.clone(), redraw));
+
+    let session = session.clone();
+    tasks.spawn(async move { log_sync::report(&session, move |line| announcer.say(line)).await });
+    tasks
 }
 
 /// Prints what happens in the network, and redraws the prompt when its text changes. Returns when the node stops.
@@ -237,6 +262,7 @@ struct Terminal {
     script: Script,
     /// The command that runs if the person answers yes.
     asked: Option<Command>,
+    reporters: JoinSet<()>,
 }
 
 /// How far a script is, and what has failed in it.
@@ -279,23 +305,29 @@ impl Terminal {
     fn open(handle: &NodeHandle, session: &Arc<Session>) -> io::Result<Self> {
         if io::stdin().is_terminal() && io::stderr().is_terminal() {
             let mut editor = Editor::new(session.clone(), Colors::from_environment());
-            tokio::spawn(report(handle.clone(), session.clone(), editor.announcer(), editor.redraw()));
+            let reporters = reporters(handle, session, editor.announcer(), editor.redraw());
             editor.announcer().say("Type help for the commands, quit or Ctrl-D to stop this ATM.".to_owned());
             let console = Console::open(move |typing, hang_up| editor.read(&typing, hang_up))?;
-            Ok(Self { console, kind: TerminalKind::Prompt, script: Script::default(), asked: None })
+            Ok(Self {
+                console,
+                kind: TerminalKind::Prompt,
+                script: Script::default(),
+                asked: None,
+                reporters,
+            })
         } else {
-            tokio::spawn(report(handle.clone(), session.clone(), Announcer::default(), || {}));
+            let reporters = reporters(handle, session, Announcer::default(), || {});
             let console = Console::open(|typing, _| {
                 if let Err(error) = read_lines(io::stdin().lock(), &typing) {
                     tracing::warn!(%error, "cannot read standard input");
                 }
             })?;
-            Ok(Self { console, kind: TerminalKind::Pipe, script: Script::default(), asked: None })
+            Ok(Self { console, kind: TerminalKind::Pipe, script: Script::default(), asked: None, reporters })
         }
     }
 
     /// Executes the commands that are typed. Returns when the ATM should stop.
-    async fn converse(&mut self, session: &Session, config: &Config) {
+    async fn converse(&mut self, session: &Session, config: &Config) -> Ending {
         while let Some(Typed { line, answered }) = self.console.next().await {
             self.script.line += 1;
             for command in self.commands(line) {
@@ -310,7 +342,8 @@ impl Terminal {
                 let reply = match command {
                     Ok(Command::Quit) => {
                         self.script.end();
-                        return self.console.hang_up();
+                        self.console.hang_up();
+                        return Ending::Stop;
                     }
                     Ok(command) => session.execute(command, config.timeout).await,
                     Err(error) => Reply::usage(error),
@@ -319,17 +352,18 @@ impl Terminal {
                 if self.kind == TerminalKind::Pipe {
                     self.script.note(&reply);
                 }
-                session.delivered(&reply);
                 if let Reply::Done(Report::Crash) = reply {
                     self.console.hang_up();
+                    return Ending::Crash;
                 }
             }
             drop(answered);
         }
         self.script.end();
         if self.kind == TerminalKind::Pipe && !config.strict {
-            std::future::pending().await
+            return std::future::pending().await;
         }
+        Ending::Stop
     }
 
     /// The commands that a line stands for. After a question, any line but yes means no.
@@ -347,8 +381,12 @@ impl Terminal {
         line.map_or_else(|error| vec![Err(error)], |line| commands_in(&line).map(str::parse).collect())
     }
 
-    /// Restores the terminal. A thread that reads a pipe is abandoned, because nothing can interrupt it.
-    async fn close(self) {
+    /// Ends the news, and restores the terminal. A thread that reads a pipe is abandoned, because nothing can
+    /// interrupt it.
+    async fn close(mut self) {
+        // A node that stops closes its connections, which would look as if the other ATMs had failed.
+        self.reporters.shutdown().await;
+
         match self.kind {
             TerminalKind::Prompt => self.console.close().await,
             TerminalKind::Pipe => {}

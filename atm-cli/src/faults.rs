@@ -2,8 +2,8 @@
 
 use std::time::Duration;
 
-use raft_core::{GroupId, NodeId};
-use raft_net::{Cut, Outcome, Refusal, RequestError};
+use raft_core::{GroupId, NodeId, RoleKind};
+use raft_net::{Cut, GroupStatus, Outcome, Refusal, RequestError};
 
 use crate::command::{Direction, Failure};
 use crate::reply::{RefusedBy, Reply, Report};
@@ -95,24 +95,20 @@ impl Session {
     pub(crate) async fn take_snapshot(&self, timeout: Duration) -> Reply {
         let node = self.bank.node();
         let mut changes = node.changes();
-        let Some(applied) = self.bank.status().map(|status| status.applied) else {
+        let Some(before) = self.bank.status() else {
             return Reply::refused(RefusedBy::Group, "refused: this ATM has not joined the bank yet");
         };
         let taken = async {
             node.take_snapshot(GroupId::ROOT).await;
             loop {
                 match self.bank.status() {
-                    Some(status) if status.snapshot >= applied => return Some(status),
+                    Some(status) if status.snapshot >= before.applied => return Some(status),
                     _ => changes.changed().await.ok()?,
                 }
             }
         };
         match tokio::time::timeout(timeout, taken).await {
-            Ok(Some(status)) => note(format_args!(
-                "The snapshot contains the bank as of entry {}. The log begins with entry {}.",
-                status.snapshot,
-                status.start.next()
-            )),
+            Ok(Some(after)) => note(describe_snapshot(&before, &after)),
             _ => Reply::Unknown {
                 sentence: "unknown outcome: the snapshot is not on disk yet".to_owned(),
                 ticket: None,
@@ -122,6 +118,59 @@ impl Session {
     }
 }
 
+/// What `snapshot` has done, given the status before and after it.
+fn describe_snapshot(before: &GroupStatus, after: &GroupStatus) -> String {
+    let done = format!(
+        "The snapshot contains the bank as of entry {}. The log begins with entry {}.",
+        after.snapshot,
+        after.start.next()
+    );
+    let why = if after.start > before.start {
+        return done;
+    } else if after.snapshot == before.snapshot {
+        "the log has no new entry since the last snapshot. Type a deposit, and then snapshot again"
+    } else if before.snapshot <= before.start {
+        "a snapshot deletes only the entries that the previous snapshot contains. Type a deposit, and then \
+         snapshot again"
+    } else if after.role == RoleKind::Leader {
+        "the leader keeps the entries that another ATM still lacks. They are deleted once that ATM has caught up, \
+         or has been silent for about 5 seconds"
+    } else {
+        return done;
+    };
+
+    format!("{done} No entry was deleted, because {why}.")
+}
+
 fn note(sentence: impl std::fmt::Display) -> Reply {
     Reply::Done(Report::Note { sentence: sentence.to_string() })
+}
+
+#[cfg(test)]
+mod tests {
+    use raft_core::LogIndex;
+
+    use super::*;
+
+    fn leader(start: u64, snapshot: u64) -> GroupStatus {
+        let start = LogIndex::new(start);
+        let snapshot = LogIndex::new(snapshot);
+        GroupStatus { role: RoleKind::Leader, start, snapshot, ..GroupStatus::default() }
+    }
+
+    #[test]
+    fn a_snapshot_that_deletes_nothing_says_why() {
+        let deleting = describe_snapshot(&leader(0, 4), &leader(4, 6));
+        assert_eq!(deleting, "The snapshot contains the bank as of entry 6. The log begins with entry 5.");
+
+        for (before, after, why) in [
+            (leader(0, 0), leader(0, 4), "a snapshot deletes only the entries that the previous snapshot"),
+            (leader(4, 4), leader(4, 6), "a snapshot deletes only the entries that the previous snapshot"),
+            (leader(0, 4), leader(0, 4), "the log has no new entry"),
+            (leader(0, 4), leader(0, 6), "the leader keeps the entries that another ATM still lacks"),
+        ] {
+            let said = describe_snapshot(&before, &after);
+            assert!(said.contains(&format!(" No entry was deleted, because {why}")), "{said}");
+        }
+    }
 }

@@ -23,7 +23,7 @@
 //! - [`command`]: the commands that a person types.
 //! - [`session`]: executes a command and returns its [`reply`].
 //! - [`console`], [`prompt`], [`control`]: commands from a pipe, from a terminal, and from `atm ... exec`.
-//! - [`news`]: what happens in the network, in sentences.
+//! - [`news`], [`log_sync`]: what happens in the network, and how a returning ATM catches up, in sentences.
 //! - [`atm`]: one ATM from start to stop.
 //!
 //! Every reply says *done*, *refused* (nothing happened) or *unknown* (it may have happened). An ATM shows a balance
@@ -40,6 +40,7 @@ pub mod command;
 pub mod console;
 pub mod control;
 mod faults;
+pub mod log_sync;
 pub mod members;
 pub mod news;
 pub mod operation;

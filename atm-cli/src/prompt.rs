@@ -204,6 +204,7 @@ impl Prompt for AtmPrompt {
 
     fn get_prompt_color(&self) -> Color {
         let view = self.session.view();
-        if view.majority && view.leader.is_some() { Color::Green } else { Color::Red }
+        let is_led = view.leader.is_some() && view.unreachable_leader.is_none();
+        if view.majority && is_led { Color::Green } else { Color::Red }
     }
 }

@@ -83,13 +83,13 @@ impl Session {
             Command::Balance(account) => match self.read(timeout, |bank| bank.balance(&account)).await {
                 Ok(Ok(balance)) => Reply::Done(Report::Balance(Balance { account, balance })),
                 Ok(Err(refusal)) => self.refused(&refusal),
-                Err(error) => not_read(error),
+                Err(error) => self.not_read(error),
             },
             Command::LocalBalance(account) => self.local_balance(account),
             Command::History { account, last } => {
                 let last = MAX_PAGE.min(last as usize);
                 let page = self.read(timeout, |bank| bank.history(account.as_ref(), last)).await;
-                page.map_or_else(not_read, |page| Reply::Done(page.into()))
+                page.map_or_else(|error| self.not_read(error), |page| Reply::Done(page.into()))
             }
             Command::HistoryOfNumber(word) => {
                 match self.read(timeout, |bank| history_of_number(bank, &word)).await {
@@ -97,12 +97,12 @@ impl Session {
                     Ok(Err(error)) => {
                         Reply::usage(format_args!("there is no account {word}; as a count: {error}"))
                     }
-                    Err(error) => not_read(error),
+                    Err(error) => self.not_read(error),
                 }
             }
             Command::Accounts => {
                 let page = self.read(timeout, |bank| bank.accounts(MAX_PAGE)).await;
-                page.map_or_else(not_read, |page| Reply::Done(page.into()))
+                page.map_or_else(|error| self.not_read(error), |page| Reply::Done(page.into()))
             }
             Command::Status => self.status(timeout).await,
             Command::Log(last) => self.log(last, timeout).await,
@@ -194,7 +194,7 @@ impl Session {
                 Reply::Done(Report::Log { entries: entries.into_iter().map(Into::into).collect() })
             }
             Ok(Err(error)) => Reply::refused(RefusedBy::Atm, format_args!("refused: {error}")),
-            Err(_) => not_read(UnknownReason::TimedOut(timeout).into()),
+            Err(_) => self.not_read(UnknownReason::TimedOut(timeout).into()),
         }
     }
 
@@ -208,7 +208,7 @@ impl Session {
         let order = Order::Operate { id, operation: operation.clone() };
         let result = answered(timeout, self.bank.with_timeout(timeout).submit(order)).await;
         let refusal = result.as_ref().ok().and_then(|applied| applied.result.clone().err());
-        match judge(result, attempt) {
+        match judge(result, attempt, &self.view()) {
             Verdict::Settled(reply) => {
                 self.with_unsettled(move |unsettled| unsettled.settle(ticket)).await;
                 refusal.map_or(reply, |refusal| self.refused(&refusal))
@@ -251,7 +251,7 @@ impl Session {
                     ),
                 ),
             },
-            Err(error) => not_read(error),
+            Err(error) => self.not_read(error),
         }
     }
 
@@ -263,6 +263,10 @@ impl Session {
                 tokio::join!(self.read(FRESH, |_| ()), self.bank.node().ask_members(GroupId::ROOT, FRESH),);
             tokio::time::sleep(FRESH).await;
         }
+    }
+
+    fn not_read(&self, error: RequestError) -> Reply {
+        not_read(error, &self.view())
     }
 
     /// The reply to a command that the bank has refused.
@@ -305,7 +309,9 @@ fn why_outdated(view: &View, age: Option<Duration>) -> Option<&'static str> {
         _ if view.replica.as_ref().is_some_and(|replica| replica.stopped) => Some("its replica has stopped"),
         _ if view.has_new_disk => Some("it does not find its data"),
         None => Some("it has not caught up since it started"),
-        Some(age) => (age > RECENT).then_some("it has lost contact with the majority"),
+        Some(age) if age <= RECENT => None,
+        Some(_) if view.majority => Some("it has lost contact with the leader"),
+        Some(_) => Some("it has lost contact with the majority"),
     }
 }
 
@@ -341,14 +347,15 @@ enum Verdict {
     Open { sentence: String },
 }
 
-fn judge(result: Result<Applied, RequestError>, attempt: Attempt) -> Verdict {
+fn judge(result: Result<Applied, RequestError>, attempt: Attempt, view: &View) -> Verdict {
     match result {
         Ok(applied) => Verdict::Settled(applied.into()),
         Err(RequestError::Refused(refusal)) => match attempt {
-            Attempt::First => Verdict::NotSent(refused_by_group(&refusal)),
+            Attempt::First => Verdict::NotSent(refused_by_group(&refusal, view)),
             Attempt::Again => Verdict::Open {
                 sentence: format!(
-                    "unknown outcome: this retry did nothing ({refusal}), but an earlier attempt may have succeeded"
+                    "unknown outcome: this retry did nothing ({}), but an earlier attempt may have succeeded",
+                    missing_leader(&refusal, view).unwrap_or_else(|| refusal.to_string())
                 ),
             },
         },
@@ -357,9 +364,9 @@ fn judge(result: Result<Applied, RequestError>, attempt: Attempt) -> Verdict {
 }
 
 /// The reply to a command that should read the bank.
-fn not_read(error: RequestError) -> Reply {
+fn not_read(error: RequestError, view: &View) -> Reply {
     match error {
-        RequestError::Refused(refusal) => refused_by_group(&refusal),
+        RequestError::Refused(refusal) => refused_by_group(&refusal, view),
         RequestError::Unknown(reason) => Reply::Unknown {
             sentence: reason.to_string(),
             ticket: None,
@@ -368,7 +375,24 @@ fn not_read(error: RequestError) -> Reply {
     }
 }
 
-fn refused_by_group(refusal: &Refusal) -> Reply {
+/// Explains [`Refusal::NoMajority`] at an ATM that sees a majority: the ATM that it does not see may be the leader.
+fn missing_leader(refusal: &Refusal, view: &View) -> Option<String> {
+    if *refusal != Refusal::NoMajority || !view.majority {
+        return None;
+    }
+
+    let misses_an_atm = view.live.len() + 1 < view.of;
+    match view.unreachable_leader {
+        Some(leader) => Some(format!("this ATM cannot reach the leader, ATM {leader}")),
+        None => (misses_an_atm && view.leader.is_none()).then(|| "this ATM cannot reach a leader".to_owned()),
+    }
+}
+
+fn refused_by_group(refusal: &Refusal, view: &View) -> Reply {
+    if let Some(why) = missing_leader(refusal, view) {
+        return Reply::refused(RefusedBy::Group, format_args!("{why}: nothing was done"));
+    }
+
     let sentence = match refusal {
         Refusal::NoMajority => "no majority: nothing was done".to_owned(),
         Refusal::Forming { waiting_for } => {
@@ -399,6 +423,11 @@ mod tests {
     use crate::amount::Cents;
     use crate::bank::Bank;
     use crate::view::Replica;
+    use crate::view::tests::look;
+
+    fn alone() -> View {
+        look(1, &[], None, 1)
+    }
 
     fn deposit() -> Operation {
         Operation::Deposit { account: "alice".parse().unwrap(), amount: Cents::new(5000) }
@@ -407,7 +436,7 @@ mod tests {
     #[test]
     fn an_applied_operation_is_done_and_shows_the_balance() {
         let applied = Bank::default().operate(OperationId::new(1), deposit()).clone();
-        let Verdict::Settled(reply) = judge(Ok(applied), Attempt::First) else {
+        let Verdict::Settled(reply) = judge(Ok(applied), Attempt::First, &alone()) else {
             panic!("the operation was applied")
         };
         assert_eq!((reply.to_string().as_str(), reply.exit_code()), ("done: alice has 50.00", 0));
@@ -416,7 +445,7 @@ mod tests {
     #[test]
     fn without_a_majority_nothing_was_done() {
         for refusal in [Refusal::NoMajority, Refusal::Forming { waiting_for: vec![NodeId::new(2)] }] {
-            let Verdict::NotSent(reply) = judge(Err(refusal.into()), Attempt::First) else {
+            let Verdict::NotSent(reply) = judge(Err(refusal.into()), Attempt::First, &alone()) else {
                 panic!("a refused first attempt did nothing")
             };
             assert!(reply.to_string().starts_with("no majority: nothing was done"), "{reply}");
@@ -425,8 +454,25 @@ mod tests {
     }
 
     #[test]
+    fn an_atm_that_sees_a_majority_blames_the_missing_leader() {
+        let refusal = |view: &View| not_read(Refusal::NoMajority.into(), view).to_string();
+        let cut = View { unreachable_leader: Some(1), ..look(2, &[3], None, 1) };
+        assert_eq!(refusal(&cut), "this ATM cannot reach the leader, ATM 1: nothing was done");
+        assert_eq!(refusal(&look(2, &[3], None, 1)), "this ATM cannot reach a leader: nothing was done");
+        assert_eq!(
+            refusal(&View { unreachable_leader: Some(2), ..alone() }),
+            "no majority: nothing was done"
+        );
+
+        let sentence = "unknown outcome: this retry did nothing (this ATM cannot reach the leader, ATM 1), but \
+                        an earlier attempt may have succeeded";
+        let retried = judge(Err(Refusal::NoMajority.into()), Attempt::Again, &cut);
+        assert_eq!(retried, Verdict::Open { sentence: sentence.to_owned() });
+    }
+
+    #[test]
     fn a_refused_retry_leaves_the_outcome_of_the_operation_unknown() {
-        let verdict = judge(Err(Refusal::NoMajority.into()), Attempt::Again);
+        let verdict = judge(Err(Refusal::NoMajority.into()), Attempt::Again, &alone());
         let Verdict::Open { sentence } = verdict else { panic!("the first attempt may have been applied") };
         assert!(sentence.starts_with("unknown outcome: "), "{sentence}");
     }
@@ -434,7 +480,7 @@ mod tests {
     #[test]
     fn after_a_timeout_the_reply_says_what_to_do_next() {
         let timed_out = UnknownReason::TimedOut(Duration::from_secs(5)).into();
-        let Verdict::Open { sentence } = judge(Err(timed_out), Attempt::First) else {
+        let Verdict::Open { sentence } = judge(Err(timed_out), Attempt::First, &alone()) else {
             panic!("the outcome is unknown")
         };
         let reply = unknown_operation(sentence, Ticket::new(3), &deposit());
@@ -454,8 +500,11 @@ mod tests {
 
     #[test]
     fn a_read_that_is_not_confirmed_is_refused_or_unknown() {
-        assert_eq!(not_read(Refusal::NoMajority.into()).to_string(), "no majority: nothing was done");
-        assert_eq!(not_read(UnknownReason::LeaderChanged.into()).exit_code(), 3);
+        assert_eq!(
+            not_read(Refusal::NoMajority.into(), &alone()).to_string(),
+            "no majority: nothing was done"
+        );
+        assert_eq!(not_read(UnknownReason::LeaderChanged.into(), &alone()).exit_code(), 3);
     }
 
     #[test]

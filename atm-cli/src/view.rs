@@ -23,6 +23,8 @@ pub struct View {
     pub majority: bool,
     /// The leading ATM, if known.
     pub leader: Option<u64>,
+    /// The last leader that this ATM has heard of, if this ATM has no connection to that leader.
+    pub unreachable_leader: Option<u64>,
     /// Whether this ATM has lost its data, so that it has no vote: see [`crate::command::Command::Replace`].
     pub has_new_disk: bool,
     /// This ATM's replica of the bank. `None` until this ATM has joined the bank.
@@ -61,6 +63,10 @@ impl View {
             .map(|node| node.as_u64())
             .collect();
         let status = node_status.groups.get(&GroupId::ROOT);
+        let last_leader = node_status.leaders.get(&GroupId::ROOT).map(|(_, leader)| *leader);
+        let unreachable_leader =
+            last_leader.filter(|leader| *leader != me.node && !node_status.live.contains(leader));
+
         Self {
             id: me.node.as_u64(),
             of: founders.len(),
@@ -69,6 +75,7 @@ impl View {
             live,
             has_new_disk: node_status.awaits_vote(me),
             leader: status.and_then(|status| status.leader).map(NodeId::as_u64),
+            unreachable_leader: unreachable_leader.map(NodeId::as_u64),
             replica: status.map(Replica::from),
         }
     }
@@ -81,7 +88,7 @@ impl View {
     /// What the prompt says in parentheses.
     pub(crate) fn summary(&self) -> String {
         let seen = format!("sees {} of {}", self.live.len() + 1, self.of);
-        match self.leader {
+        match self.unreachable_leader.or(self.leader) {
             _ if self.replica.as_ref().is_some_and(|replica| replica.stopped) => {
                 "out of order: see its log".to_owned()
             }
@@ -89,6 +96,9 @@ impl View {
             _ if !self.waiting_for.is_empty() => format!("{seen}, waiting for {}", list(&self.waiting_for)),
             _ if !self.majority => format!("{seen}, no majority"),
             None => format!("{seen}, no leader yet"),
+            Some(leader) if self.unreachable_leader.is_some() => {
+                format!("{seen}, cannot reach leader {leader}")
+            }
             Some(leader) if leader == self.id => format!("{seen}, leads"),
             Some(leader) => format!("{seen}, led by {leader}"),
         }

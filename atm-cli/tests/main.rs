@@ -3,6 +3,7 @@
 mod support;
 
 mod demo;
+mod explanations;
 mod input;
 mod linearizable;
 mod three_atms;

@@ -4,24 +4,20 @@ use std::fs;
 use std::io::{BufRead, BufReader};
 use std::time::Instant;
 
+use atm_cli::log_sync::SYNCED;
 use serde_json::Value;
 
-use crate::support::{Atms, Ended, until};
+use crate::support::{Atms, Ended, is_leaderless, others, until};
 
 /// Checks the reply of an ATM that cannot reach a majority: it confirms nothing and shows no balance.
 fn assert_confirms_nothing(ended: &Ended) {
-    let refused = ended.code == 1 && ended.out.starts_with("no majority: nothing was done");
+    let refused = ended.code == 1 && is_leaderless(&ended.out);
     let unknown = ended.code == 3 && ended.out.starts_with("unknown outcome: ");
     assert!(refused || unknown, "{ended:?}");
     assert!(
         refused || ended.err.starts_with("Hint: "),
         "after an unknown outcome, the ATM must say what to do next: {ended:?}"
     );
-}
-
-/// The two other ATMs.
-fn others(id: usize) -> [usize; 2] {
-    [id % 3 + 1, (id + 1) % 3 + 1]
 }
 
 #[test]
@@ -276,6 +272,13 @@ fn an_atm_that_has_lost_its_data_gets_it_back_from_the_others() {
     assert_eq!(atms.exec(lost, &replace).code, 2, "it cannot decide that itself");
     until("another ATM sees it", || (atms.exec(second, &replace).code == 0).then_some(()));
     assert_eq!(atms.read(lost, "balance alice"), "alice has 30.00");
+    until("it says how it got its log", || {
+        let printed = fs::read_to_string(atms.log(lost)).unwrap();
+        printed
+            .lines()
+            .any(|line| line.starts_with(SYNCED) && line.ends_with(" entries were added."))
+            .then_some(())
+    });
     // Two of three are a majority only if it votes.
     atms.kill(third);
     assert_eq!(atms.settle(lost, "deposit alice 1").0, "done: alice has 31.00");

@@ -287,7 +287,7 @@ def _cut_one_off(bank, report, money, alone):
 
 
 def _no_majority(said):
-    return "no majority: nothing was done" in said or "unknown outcome" in said
+    return ": nothing was done" in said or "unknown outcome" in said
 
 
 def _sentence(said):

@@ -9,7 +9,9 @@ use std::time::{Duration, Instant};
 use anyhow::{Context, Result, bail, ensure};
 use atm_cli::command::Command;
 use atm_cli::control::{Identity, hand_over};
+use atm_cli::log_sync::SYNCED;
 use atm_cli::reply::{LogLine, Reply, Report};
+use atm_cli::session::MAX_PAGE;
 use atm_cli::timeout::Timeout;
 use raft_core::NodeId;
 use tempfile::TempDir;
@@ -84,12 +86,19 @@ impl Atms {
         }
     }
 
-    /// The last entries in the log of an ATM.
+    /// The whole log of an ATM. Logs of different lengths must begin at the same entry in the picture.
     pub(super) async fn log(&self, id: usize) -> Result<Vec<LogLine>> {
-        match self.exec(id, "log 6").await? {
+        match self.exec(id, &format!("log {MAX_PAGE}")).await? {
             Reply::Done(Report::Log { entries }) => Ok(entries),
             other => bail!("ATM {id} does not show its log: {other}"),
         }
+    }
+
+    /// The lines that an ATM has printed about syncs of its log.
+    pub(super) fn syncs(&self, id: usize) -> Result<Vec<String>> {
+        let printed = fs::read_to_string(self.log_file(id))?;
+        let whole_lines = printed.split_inclusive('\n').filter_map(|line| line.strip_suffix('\n'));
+        Ok(whole_lines.filter(|line| line.starts_with(SYNCED)).map(str::to_owned).collect())
     }
 
     /// Waits until all running ATMs have the same log, and know it to be committed.

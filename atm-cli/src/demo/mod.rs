@@ -76,7 +76,9 @@ impl Story {
         self.draw().await?;
 
         self.title("The killed ATM restarts and catches up").await;
+        let earlier = self.atms.syncs(first)?.len();
         self.atms.spawn(first)?;
+        self.shows_sync(first, earlier).await?;
         self.settles(first, "balance bob", "bob has 25.00").await?;
         self.draw().await?;
 
@@ -97,7 +99,9 @@ impl Story {
         let Some(lost) = self.atms.log(alone).await?.pop() else { bail!("the log of ATM {alone} is empty") };
 
         self.title("The network heals, and the entry is overwritten").await;
+        let earlier = self.atms.syncs(alone)?.len();
         self.types(alone, "heal", "").await?;
+        self.shows_sync(alone, earlier).await?;
         self.settles(alone, "balance alice", "alice has 20.00").await?;
         self.draw().await?;
         let log = self.atms.log(alone).await?;
@@ -165,6 +169,18 @@ impl Story {
 
     fn shows(&self, id: usize, line: &str, reply: &Reply) {
         outln!("atm {id}> {line}\n{reply}");
+    }
+
+    /// Shows the line that a returning ATM prints. The ATM had printed `earlier` such lines before it returned.
+    async fn shows_sync(&self, id: usize, earlier: usize) -> Result<()> {
+        let mut deadline = Deadline::new("the ATM has synced its log");
+        loop {
+            if let Some(line) = self.atms.syncs(id)?.get(earlier) {
+                outln!("ATM {id} prints: {line}");
+                return Ok(());
+            }
+            deadline.wait().await?;
+        }
     }
 
     /// Draws the logs as soon as they are the same.

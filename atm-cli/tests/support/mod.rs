@@ -108,6 +108,11 @@ impl Atms {
     /// Sends an ATM SIGTERM and returns its exit code.
     pub(crate) fn terminate(&mut self, id: usize) -> Option<i32> {
         self.signal(id, "TERM");
+        self.exit_code(id)
+    }
+
+    /// Waits until an ATM has ended, and returns its exit code.
+    pub(crate) fn exit_code(&mut self, id: usize) -> Option<i32> {
         let mut child = self.running[id - 1].take().expect("only a running ATM is stopped");
         until("the ATM ends", || child.try_wait().unwrap()).code()
     }
@@ -157,7 +162,7 @@ impl Atms {
             let ended = self.exec(id, words);
             match ended.code {
                 3 => words = "retry",
-                1 if ended.out.starts_with("no majority") => {}
+                1 if is_leaderless(&ended.out) => {}
                 0 | 1 => return Some((ended.out, ended.code)),
                 _ => panic!("{words}: {ended:?}"),
             }
@@ -267,6 +272,17 @@ impl From<Output> for Ended {
             err: String::from_utf8(output.stderr).unwrap(),
         }
     }
+}
+
+/// The two other ATMs.
+pub(crate) fn others(id: usize) -> [usize; 2] {
+    [id % 3 + 1, (id + 1) % 3 + 1]
+}
+
+/// Whether a reply says that nothing was done, for lack of a majority or of a leader.
+pub(crate) fn is_leaderless(reply: &str) -> bool {
+    reply.starts_with("no majority: nothing was done")
+        || reply.starts_with("this ATM cannot reach") && reply.ends_with(": nothing was done")
 }
 
 /// Calls `look` until it returns something. Fails after [`LONG`].
