@@ -4,21 +4,39 @@ use std::fs::File;
 use std::io::{self, Read};
 use std::path::{Path, PathBuf};
 
-use raft_net::{Batch, Checkpoint, DiskMachine, WriteState};
+use raft_net::{Batch, Checkpoint, DiskMachine, RequestTooOld, WriteState};
 use rusqlite::backup::{Backup, StepResult};
 use rusqlite::{Connection, OptionalExtension};
 use serde::{Deserialize, Serialize};
 use tempfile::NamedTempFile;
 
+use crate::sessions::{self, Request};
+
 const TABLES: &str = "
     CREATE TABLE IF NOT EXISTS payments (id INTEGER PRIMARY KEY, cents INTEGER NOT NULL);
+    CREATE TABLE IF NOT EXISTS tips (cents INTEGER NOT NULL);
     CREATE TABLE IF NOT EXISTS raft_checkpoint (id INTEGER PRIMARY KEY, bytes BLOB NOT NULL);";
 
-/// A payment is safe to repeat, because its id counts once.
 #[derive(Serialize, Deserialize)]
-pub(crate) struct Pay {
-    pub(crate) id: i64,
-    pub(crate) cents: i32,
+pub(crate) enum Command {
+    /// A payment is safe to repeat, because its id counts once.
+    Pay { id: i64, cents: i32 },
+    /// Opens a session.
+    Open { random: i64 },
+    /// A tip has no id of its own, so only a session makes it safe to repeat.
+    Tip { request: Request, cents: i32 },
+}
+
+#[derive(Serialize, Deserialize)]
+pub(crate) enum Answer {
+    Paid {
+        is_new: bool,
+    },
+    Opened {
+        session: i64,
+    },
+    /// How many tips the ledger contains with this one.
+    Tipped(Result<i64, RequestTooOld>),
 }
 
 pub(crate) struct Ledger {
@@ -35,6 +53,7 @@ impl Ledger {
         connection.execute_batch("PRAGMA fullfsync = ON")?;
         connection
             .execute_batch(&format!("PRAGMA journal_mode = WAL; PRAGMA synchronous = FULL; {TABLES}"))?;
+        connection.execute_batch(sessions::TABLE)?;
 
         Ok(Self { connection, path: path.to_owned() })
     }
@@ -45,15 +64,20 @@ impl Ledger {
             .query_row("SELECT count(*), coalesce(sum(cents), 0) FROM payments", [], |row| row.try_into())
     }
 
+    /// The number of tips, and their sum.
+    pub(crate) fn tips(&self) -> rusqlite::Result<(i64, i64)> {
+        self.connection
+            .query_row("SELECT count(*), coalesce(sum(cents), 0) FROM tips", [], |row| row.try_into())
+    }
+
     fn temporary_file(&self) -> io::Result<NamedTempFile> {
         NamedTempFile::new_in(self.path.parent().unwrap_or(Path::new(".")))
     }
 }
 
 impl DiskMachine for Ledger {
-    type Command = Pay;
-    /// Whether the payment is new.
-    type Answer = bool;
+    type Command = Command;
+    type Answer = Answer;
 
     fn checkpoint(&mut self) -> io::Result<Option<Checkpoint>> {
         let bytes = self
@@ -64,10 +88,8 @@ impl DiskMachine for Ledger {
 
     fn apply(&mut self, batch: Batch<'_, '_, Self>) -> io::Result<()> {
         let transaction = self.connection.transaction().map_err(io::Error::other)?;
-        let checkpoint = batch.apply(|_, Pay { id, cents }| {
-            let inserted = transaction.execute("INSERT OR IGNORE INTO payments VALUES (?, ?)", (id, cents));
-            Ok(inserted.map_err(io::Error::other)? == 1)
-        })?;
+        let checkpoint =
+            batch.apply(|_, command| execute(&transaction, command).map_err(io::Error::other))?;
         store(&transaction, &checkpoint)?;
         transaction.commit().map_err(io::Error::other)
     }
@@ -96,6 +118,24 @@ impl DiskMachine for Ledger {
         let copy = Connection::open(&file).map_err(io::Error::other)?;
         store(&copy, &checkpoint)?;
         copy_all(&copy, &mut self.connection)
+    }
+}
+
+fn execute(transaction: &Connection, command: Command) -> rusqlite::Result<Answer> {
+    match command {
+        Command::Pay { id, cents } => {
+            let inserted =
+                transaction.execute("INSERT OR IGNORE INTO payments VALUES (?, ?)", (id, cents))?;
+            Ok(Answer::Paid { is_new: inserted == 1 })
+        }
+        Command::Open { random } => Ok(Answer::Opened { session: sessions::open(transaction, random)? }),
+        Command::Tip { request, cents } => {
+            let tip = || {
+                transaction
+                    .query_row("INSERT INTO tips VALUES (?) RETURNING rowid", [cents], |row| row.get(0))
+            };
+            sessions::apply_once(transaction, request, tip).map(Answer::Tipped)
+        }
     }
 }
 
