@@ -210,8 +210,8 @@ impl<A> Sessions<A> {
     /// Opens a session. The client chooses `random`, which tells its session from one that gets the same number after a
     /// backup is restored. Repeating this command only leaves an unused session behind.
     ///
-    /// Draw `random` afresh for each session, outside `apply`. After a restore, two clients with the same `random` could
-    /// get each other's answers.
+    /// Draw `random` afresh for each session, outside `apply`. After a restore, two clients with the same `random`
+    /// could get each other's answers.
     pub fn open(&mut self, random: u64) -> SessionId {
         self.keep_sessions(self.max_sessions.saturating_sub(1));
 
