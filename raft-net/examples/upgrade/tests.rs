@@ -33,7 +33,10 @@ proptest! {
     #![proptest_config(ProptestConfig { max_shrink_iters: 1_000, ..ProptestConfig::with_cases(20) })]
 
     #[test]
-    fn the_upgrade_survives_any_story(seed in any::<u64>().no_shrink(), steps in stories(3, (0..100_u64).prop_map(pay))) {
+    fn the_upgrade_survives_any_story(
+        seed in any::<u64>().no_shrink(),
+        steps in stories(3, (0..100_u64).prop_map(pay)),
+    ) {
         let mut cluster = cluster(seed, Program::in_memory(new::Account::default, new::Account::without_fees));
 
         for (node, part) in (1..).zip(steps.chunks(steps.len() / 3 + 1)) {
