@@ -74,6 +74,7 @@ class Cluster:
             self.tally["repeated commands"] += 1
             assert time.monotonic() < end, f"node {number}: {line}: {node.last}"
             assert not self.is_aborted.wait(0.1), "the run was aborted"
+        self.tally["commands"] += 1
         return answer
 
     def type_on_all(self, commands: list[tuple[int, str]]) -> None:
@@ -121,10 +122,17 @@ class Cluster:
             self.nodes[number].start()
         self.tally["kills"] += len(numbers)
 
-    def disturb(self, seed: float, is_over: threading.Event) -> None:
-        """Kills or freezes one node or all nodes, again and again."""
+    def disturb(self, spacing: int, seed: float, is_over: threading.Event) -> None:
+        """Kills or freezes one node or all nodes, again and again, at most `spacing` commands apart."""
         luck = random.Random(seed)
-        while not is_over.wait(luck.uniform(0.5, 4)):
+        while True:
+            # Faults that came by the clock could outpace the operator on a busy machine.
+            due = self.tally["commands"] + luck.randint(1, spacing)
+            while self.tally["commands"] < due and not is_over.wait(0.05):
+                pass
+            if is_over.wait(luck.uniform(0, 0.2)):
+                return
+
             victims = NODES if luck.random() < 0.15 else (luck.choice(NODES),)
             if luck.random() < 0.5:
                 self.restart(victims)
@@ -132,12 +140,6 @@ class Cluster:
                 with frozen([self.nodes[number] for number in victims]):
                     time.sleep(luck.uniform(0.1, 3))
                 self.tally["freezes"] += len(victims)
-
-            # However slow the machine is, the victims get to serve before the next fault.
-            for number in victims:
-                while self.nodes[number].process.poll() is None and not is_over.wait(0.1):
-                    if self.request(number, "get 0").startswith("ok "):
-                        break
 
     def use(self, keys: dict[int, Key], seed: float, is_over: threading.Event) -> None:
         """One client. It checks each answer, and never repeats an addition."""
@@ -192,9 +194,10 @@ def under_faults(cluster: Cluster, keys: list[Key], luck: random.Random) -> Iter
         own = {name: key for name, key in enumerate(keys) if name % CLIENTS == number}
         return lambda is_over: cluster.use(own, seed, is_over)
 
+    spacing = max(len(keys) // 50, 5)
     seed = luck.random()
     clients = [client(number, luck.random()) for number in range(CLIENTS)]
-    with beside(cluster, [*clients, lambda is_over: cluster.disturb(seed, is_over)]):
+    with beside(cluster, [*clients, lambda is_over: cluster.disturb(spacing, seed, is_over)]):
         yield
 
 
