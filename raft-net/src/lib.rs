@@ -213,8 +213,8 @@ pub mod sharding {
 /// | read the state in such a directory | [`read_stored`] |
 /// | continue after a majority of the disks is lost | [`recover_log`] |
 ///
-/// A restore or a recovery can roll the state back. Ids, fencing tokens and other numbers that clients have seen are then
-/// issued again, unless you raise their counters first.
+/// A restore or a recovery can roll the state back. Ids, fencing tokens and other numbers that clients have seen are
+/// then issued again, unless you raise their counters first.
 pub mod recovery {
     pub use crate::backup::{BackupError, read_backup, restore_backup};
     pub use crate::offline::migrate_log::migrate_log;
@@ -270,7 +270,7 @@ pub mod security {
 ///
 /// | to | use |
 /// |---|---|
-/// | connect through Unix sockets, a mesh, a tunnel or QUIC | a [`Connector`] and a [`Listener`], with [`NodeBuilder::transport`] |
+/// | use Unix sockets, a mesh or QUIC | a [`Connector`] and a [`Listener`], with [`NodeBuilder::transport`] |
 /// | reach your program on another node | [`NodeHandle::call`], which arrives as an [`IncomingCall`] |
 /// | try a network partition | [`Cut`], with [`NodeHandle::cut`] |
 /// | limit the connections to a port of your own | [`Places`] |
@@ -286,7 +286,8 @@ pub mod network {
 
 /// React to a failed disk, and measure free space.
 ///
-/// By default, a failed write ends the process. To choose another reaction, pass [`DiskHooks`] to [`NodeBuilder::disk`].
+/// By default, a failed write ends the process. To choose another reaction, pass [`DiskHooks`] to
+/// [`NodeBuilder::disk`].
 pub mod storage {
     pub use crate::runtime::{DiskFailure, DiskHooks};
     pub use raft_wal::{DiskRoom, Space, open_files};
@@ -295,8 +296,8 @@ pub mod storage {
 /// Use the log itself as data, as a message broker does.
 ///
 /// Implement [`LogMachine`], whose requests and responses are bytes. The section
-/// [Logs as data](NodeHandle#logs-as-data) has an example. A [`StateMachine`] needs nothing from this module, except for
-/// the [`Outcome`] that a few methods of [`NodeHandle`] return.
+/// [Logs as data](NodeHandle#logs-as-data) has an example. A [`StateMachine`] needs nothing from this module, except
+/// for the [`Outcome`] that a few methods of [`NodeHandle`] return.
 pub mod log_machine {
     pub use crate::machine::{Body, CannotApply, LogMachine, Prepared, WriteState};
     pub use crate::node::{CopyRate, GroupSpec, Throttle};

@@ -93,9 +93,9 @@ impl NodeBuilder {
     /// Starts the node, with `state` as the first state of the root group. Returns the node and that group.
     ///
     /// Pass the same `state` on every founder and at every start: it is the state before the first command, and the log
-    /// does not contain it. The node compares a digest. A founder whose state differs from the leader's is fenced, and a
-    /// start with another state is refused until the group has a snapshot. A node that joins later gets its state from
-    /// the leader. To begin with existing data, use [`adopt_state`](Self::adopt_state).
+    /// does not contain it. The node compares a digest. A founder whose state differs from the leader's is fenced, and
+    /// a start with another state is refused until the group has a snapshot. A node that joins later gets its state
+    /// from the leader. To begin with existing data, use [`adopt_state`](Self::adopt_state).
     ///
     /// Returns as soon as the log is recovered. The node goes on to form or join its cluster. Requests to the root
     /// group wait for that.
