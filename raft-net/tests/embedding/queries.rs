@@ -309,3 +309,25 @@ async fn a_resent_command_learns_that_its_answer_is_too_large() {
     assert_eq!(balance(outsider).await, 1);
     stop(roots.iter().map(Group::node)).await;
 }
+
+#[tokio::test]
+async fn all_answers_arrive_although_they_exceed_the_send_queue() {
+    let cluster = Cluster::new(3);
+    let roots = three_sums(&cluster).await;
+    let (leader, caller) = (roots[0].node(), roots[1].node());
+    let _accounts = host(&[leader]).await;
+    let mut balance = 0;
+
+    for (count, bytes) in [(8, 10 << 20), (100, 1 << 20)] {
+        let answers = remote(caller).submit_in_order(vec![Request::Statement(bytes); count]).await;
+        assert_eq!(answers.len(), count);
+
+        for answer in answers {
+            balance += 1;
+            assert_eq!(answer.map(|(balance, text)| (balance, text.len())), Ok((balance, bytes)));
+        }
+    }
+
+    assert_eq!(leader.counts().dropped_frames, 0, "the answers have overfilled the queue");
+    stop(roots.iter().map(Group::node)).await;
+}

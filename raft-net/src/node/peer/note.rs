@@ -5,7 +5,7 @@
 
 use bytes::Bytes;
 use raft_core::{GroupId, NodeId, Term};
-use serde::{Deserialize, Serialize};
+use serde::{Deserialize, Serialize, Serializer};
 
 use crate::control::ControlMessage;
 use crate::machine::worker::NoAnswer;
@@ -23,11 +23,24 @@ pub(in crate::node) enum Note<'a> {
     /// To the leader of `term`, from a replica with an empty log or a remote caller: see [`super::joining`].
     Join { term: Term, has_first_state: bool },
     /// The answer to that.
-    Types { term: Term, described: &'a [u8] },
+    Types {
+        term: Term,
+        #[serde(serialize_with = "in_one_piece")]
+        described: &'a [u8],
+    },
     /// To the leader of `term`: a command of a node that may have no replica.
-    Command { request: RequestId, term: Term, command: &'a [u8] },
+    Command {
+        request: RequestId,
+        term: Term,
+        #[serde(serialize_with = "in_one_piece")]
+        command: &'a [u8],
+    },
     /// The response to that, once it is applied.
-    Answer { request: RequestId, response: &'a [u8] },
+    Answer {
+        request: RequestId,
+        #[serde(serialize_with = "in_one_piece")]
+        response: &'a [u8],
+    },
     /// The leader takes no command of more than `limit` bytes.
     TooLarge { request: RequestId, limit: u64 },
     /// To any node: see [`super::inquiry`]. `is_founding` says that the sender is about to found the group.
@@ -42,11 +55,26 @@ pub(in crate::node) enum Note<'a> {
     AnswerAgain { request: RequestId },
     /// To the leader: a command that must [follow](crate::node::request::ordered) its origin's previous one. `remote`
     /// is the term of a [`Note::Command`], and `None` for the command of a replica.
-    Following { request: RequestId, remote: Option<Term>, command: &'a [u8] },
+    Following {
+        request: RequestId,
+        remote: Option<Term>,
+        #[serde(serialize_with = "in_one_piece")]
+        command: &'a [u8],
+    },
     /// To a leader that answers queries: a command that it answers with [`Note::Answer`], without a log entry.
-    Query { request: RequestId, command: &'a [u8] },
+    Query {
+        request: RequestId,
+        #[serde(serialize_with = "in_one_piece")]
+        command: &'a [u8],
+    },
     /// In place of a [`Note::Answer`].
     NoAnswer { request: RequestId, why: NoAnswer },
+}
+
+/// Serde writes a slice byte by byte, which for megabytes would block the node until its peers take it for dead. In
+/// postcard, both ways give the same encoding.
+fn in_one_piece<S: Serializer>(bytes: &[u8], serializer: S) -> Result<S::Ok, S::Error> {
+    serializer.serialize_bytes(bytes)
 }
 
 impl Host {
@@ -55,5 +83,54 @@ impl Host {
         let join_term = if let Note::Join { term, .. } = note { Some(*term) } else { None };
         let note = Bytes::from(postcard::to_allocvec(note).expect("these types encode"));
         self.send_control(to, ControlMessage::Note { group, join_term, note });
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use postcard::ser_flavors::Flavor;
+
+    use super::*;
+    use crate::request::Origin;
+
+    const REQUEST: RequestId =
+        RequestId { origin: Origin { node: NodeId::new(1), boot: 2 }, sequence: 3, answered_below: 0 };
+
+    /// Finds the length of the longest write.
+    struct LongestWrite(usize);
+
+    impl Flavor for LongestWrite {
+        type Output = usize;
+
+        fn try_push(&mut self, byte: u8) -> postcard::Result<()> {
+            self.try_extend(&[byte])
+        }
+
+        fn try_extend(&mut self, bytes: &[u8]) -> postcard::Result<()> {
+            self.0 = self.0.max(bytes.len());
+            Ok(())
+        }
+
+        fn finalize(self) -> postcard::Result<usize> {
+            Ok(self.0)
+        }
+    }
+
+    #[test]
+    fn a_payload_is_copied_in_one_piece_and_encoded_as_a_sequence_of_bytes() {
+        let payload: &[u8] = &[200; 300];
+        let as_sequence = postcard::to_allocvec(payload).unwrap();
+        let notes = [
+            Note::Types { term: Term::new(1), described: payload },
+            Note::Command { request: REQUEST, term: Term::new(1), command: payload },
+            Note::Answer { request: REQUEST, response: payload },
+            Note::Following { request: REQUEST, remote: None, command: payload },
+            Note::Query { request: REQUEST, command: payload },
+        ];
+
+        for note in notes {
+            assert_eq!(postcard::serialize_with_flavor(&note, LongestWrite(0)), Ok(300), "{note:?}");
+            assert!(postcard::to_allocvec(&note).unwrap().ends_with(&as_sequence), "{note:?}");
+        }
     }
 }

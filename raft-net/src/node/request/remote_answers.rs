@@ -48,9 +48,16 @@ impl Host {
         let origin = request.origin.node;
         match answer {
             answer if origin == self.id => self.take_answer(group, request, answer),
+            // The origin asks again once the answers before this one have arrived.
+            Ok(response) if !self.has_room_for_answer(origin, &response) => {}
             Ok(response) => self.send_note(group, origin, &Note::Answer { request, response: &response }),
             Err(why) => self.send_note(group, origin, &Note::NoAnswer { request, why }),
         }
+    }
+
+    /// An answer may take half of the free room in the queue, so that many answers cannot crowd out the heartbeats.
+    fn has_room_for_answer(&self, to: NodeId, answer: &Bytes) -> bool {
+        self.peers.get(&to).is_some_and(|peer| answer.len() <= peer.room().1 / 2)
     }
 
     /// Ends a remote request of this node, unless it has ended already.
