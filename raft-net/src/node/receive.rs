@@ -232,7 +232,7 @@ impl Node {
         let is_from_leader = is_contact && !is_reply && group.core.soft_state().leader == Some(from.node);
         if is_from_leader {
             let is_returning = group.is_returning_to(&self.host, from.node);
-            group.log_syncs.heard_leader(last_before, is_returning);
+            group.log_syncs.heard_leader(now, last_before, is_returning);
         }
         if is_contact && group.core.soft_state().leader == Some(leader) {
             group.standings.contact = Some(now);

@@ -1,9 +1,10 @@
 //! Records how a replica's log became the same as its leader's again. Nothing in the node depends on the record.
 
-use raft_core::{LogIndex, NodeId};
+use raft_core::{LogIndex, NodeId, Time};
 
 use crate::node::group::Group;
 use crate::node::host::Host;
+use crate::node::limits::SILENCE;
 
 /// How the log of a follower caught up with its leader's log. See [`Health::last_sync`](crate::Health::last_sync).
 ///
@@ -27,8 +28,12 @@ pub struct LogSync {
 /// The syncs of one replica.
 #[derive(Debug, Default)]
 pub(crate) struct LogSyncs {
-    /// The last entry of the log before the leader's latest message.
-    last_before_message: LogIndex,
+    /// The [`LogSync::previous_last`] of a sync that begins with the leader's latest message.
+    previous_last: LogIndex,
+    /// When that message arrived.
+    heard_at: Option<Time>,
+    /// When a leader's message ended the last silence, unless a sync has completed since.
+    resumed_at: Option<Time>,
     under_way: Option<Box<LogSync>>,
     completed: Option<Box<LogSync>>,
 }
@@ -39,8 +44,19 @@ impl LogSyncs {
     }
 
     /// The leader's message has found a log that ends with `last`.
-    pub(in crate::node) fn heard_leader(&mut self, last: LogIndex, is_returning: bool) {
-        self.last_before_message = last;
+    pub(in crate::node) fn heard_leader(&mut self, now: Time, last: LogIndex, is_returning: bool) {
+        let is_recent = |at: Option<Time>| at.is_some_and(|at| now.since(at) < SILENCE);
+
+        // A node that was frozen first reads the entries that wait in its old connection, and then connects again.
+        // Those entries belong to the sync too.
+        if !is_recent(self.resumed_at) {
+            self.previous_last = last;
+        }
+        if !is_recent(self.heard_at) {
+            self.resumed_at = Some(now);
+        }
+        self.heard_at = Some(now);
+
         if is_returning {
             self.begin();
         }
@@ -65,7 +81,7 @@ impl LogSyncs {
     }
 
     fn begin(&mut self) -> &mut LogSync {
-        let previous_last = self.last_before_message;
+        let previous_last = self.previous_last;
         self.under_way.get_or_insert_with(|| Box::new(LogSync { previous_last, ..LogSync::default() }))
     }
 
@@ -75,6 +91,7 @@ impl LogSyncs {
         sync.number = self.completed().map_or(1, |previous| previous.number + 1);
         sync.last = last;
         self.completed = Some(sync);
+        self.resumed_at = None;
     }
 }
 
@@ -110,10 +127,37 @@ mod tests {
         LogIndex::new(index)
     }
 
+    fn at(millis: u64) -> Time {
+        Time::from_micros(millis * 1_000)
+    }
+
+    #[test]
+    fn entries_that_waited_in_the_old_connection_of_a_frozen_node_belong_to_the_sync() {
+        let mut syncs = LogSyncs::default();
+        syncs.heard_leader(at(0), index(13), false);
+        syncs.heard_leader(at(5_000), index(14), false);
+        syncs.heard_leader(at(5_001), index(15), false);
+        syncs.heard_leader(at(5_050), index(15), true);
+        syncs.complete(index(16));
+
+        let sync = LogSync { number: 1, previous_last: index(14), last: index(16), ..LogSync::default() };
+        assert_eq!(syncs.completed(), Some(sync));
+    }
+
+    #[test]
+    fn entries_that_arrived_before_the_absence_do_not_belong_to_the_sync() {
+        let mut syncs = LogSyncs::default();
+        syncs.heard_leader(at(0), index(13), false);
+        syncs.heard_leader(at(5_000), index(14), true);
+        syncs.complete(index(16));
+
+        assert_eq!(syncs.completed().unwrap().previous_last, index(14));
+    }
+
     #[test]
     fn ordinary_replication_is_no_sync() {
         let mut syncs = LogSyncs::default();
-        syncs.heard_leader(index(3), false);
+        syncs.heard_leader(at(0), index(3), false);
         syncs.complete(index(4));
 
         assert_eq!(syncs.completed(), None);
@@ -122,16 +166,16 @@ mod tests {
     #[test]
     fn a_sync_under_several_leaders_is_measured_against_the_log_before_it() {
         let mut syncs = LogSyncs::default();
-        syncs.heard_leader(index(5), true);
-        syncs.heard_leader(index(8), false);
+        syncs.heard_leader(at(0), index(5), true);
+        syncs.heard_leader(at(0), index(8), false);
         syncs.truncated(index(6));
         syncs.complete(index(9));
         let first = LogSync { number: 1, previous_last: index(5), last: index(9), ..LogSync::default() };
         assert_eq!(syncs.completed(), Some(first));
 
-        syncs.heard_leader(index(12), false);
+        syncs.heard_leader(at(0), index(12), false);
         syncs.truncated(index(10));
-        syncs.heard_leader(index(14), true);
+        syncs.heard_leader(at(0), index(14), true);
         syncs.truncated(index(11));
         syncs.snapshot_installed(index(80));
         syncs.complete(index(82));
