@@ -59,7 +59,8 @@ impl<C: Serialize + DeserializeOwned, A: DeserializeOwned> Remote<C, A> {
 
     /// Like [`Group::submit`](crate::Group::submit): the command is applied once, also if the leader changes meanwhile.
     /// The answer comes from the leader, and may have up to 15 MiB. If the answer is larger, the command is applied all
-    /// the same, and the call returns [`UnknownReason::AnswerTooLarge`].
+    /// the same, and the call returns [`UnknownReason::AnswerTooLarge`]. The limit does not apply while this node is a
+    /// member of the group, because its own replica then gives the answer.
     ///
     /// Before its first command to each leader, the node compares the types. If the leader would misread the command, or this program
     /// the answer, the command is refused with [`Refusal::OtherTypes`].
@@ -76,7 +77,8 @@ impl<C: Serialize + DeserializeOwned, A: DeserializeOwned> Remote<C, A> {
     /// leader.
     ///
     /// A query is a value of the command type, so the types are compared and the versions are converted as for
-    /// [`submit`](Self::submit). The query and its answer may each have up to 15 MiB.
+    /// [`submit`](Self::submit). The query and its answer may each have up to 15 MiB, even if this node is the
+    /// leader.
     ///
     /// ```
     /// # use raft_core::{GroupId, LogId};

@@ -84,7 +84,8 @@ impl NodeHandle {
     ///   [`NodeHandle::leader`] shows it.
     /// - *Refused*: this node still leads. [`Refusal::Transfer`](crate::Refusal::Transfer) or
     ///   [`Refusal::NotHandedOver`](crate::Refusal::NotHandedOver) says why. A transfer to a node that is not
-    ///   [live](Self::live) is refused at once, and no write waits for it.
+    ///   [live](Self::live) is refused at once, and no write waits for it. So is a transfer to the leader itself:
+    ///   `to` must name another voter.
     /// - *Unknown*: this node may have stopped leading.
     pub async fn transfer_leadership(
         &self,
