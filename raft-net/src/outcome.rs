@@ -144,6 +144,7 @@ pub enum Refusal {
     )]
     UnknownCommand,
     /// This replica is fenced: it found a violation of Raft's rules, or an entry that it could not read or apply.
+    /// A request also ends this way if the replica is closed, released or removed while the request waits.
     #[error(
         "the replica of group {0} on this node has stopped, and the node's log says why: use another node"
     )]
@@ -214,7 +215,7 @@ pub enum UnknownReason {
     /// The leader that took the request was replaced, and the next one may or may not have it.
     #[error("unknown outcome: the leader changed")]
     LeaderChanged,
-    /// The replica on this node was fenced, or its group was removed, before it had the answer.
+    /// The replica on this node was fenced, closed, released or removed before it had the answer.
     #[error(
         "unknown outcome: the replica of group {0} on this node has stopped, and the node's log says why"
     )]

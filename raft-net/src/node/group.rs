@@ -23,7 +23,6 @@ use crate::node::peer::log_sync::LogSyncs;
 use crate::node::peer::standing_state::Standings;
 use crate::node::request::offered::Offered;
 use crate::node::request::remote_queries::RemoteQueries;
-use crate::node::request::requests::Kind;
 use crate::node::request::waiting::Waiting;
 use crate::node::status::GroupStatus;
 use crate::node::storage::disk::Owed;
@@ -488,18 +487,20 @@ impl Group {
         }
     }
 
-    /// Ends all requests, because the group is fenced or removed.
+    /// Ends the requests that need this replica, because it is fenced, closed or removed.
     pub(crate) fn end_all(&mut self, host: &mut Host) {
-        for (ticket, mut pending) in host.requests.take_group(self.id) {
-            // A remote query needs no replica here, so it follows a group that moves away.
-            if let Kind::Command(query) = &mut pending.kind
-                && query.is_query()
+        let is_fenced = self.core.fault().is_some();
+
+        for ticket in host.requests.tickets_of(self.id) {
+            // A remote request follows a group that moves away. A command that may have fenced the replica ends here.
+            if let Some(command) = host.requests.command_mut(ticket)
+                && (command.is_query() || command.is_remote && !is_fenced)
             {
-                query.holder = None;
-                host.requests.add(ticket, pending);
+                command.take_back();
                 continue;
             }
 
+            let Some(pending) = host.requests.take(ticket) else { continue };
             let outcome = pending.abandoned(Refusal::Fenced(self.id), UnknownReason::Fenced(self.id));
             host.answer(ticket, outcome);
         }

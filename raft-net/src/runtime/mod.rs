@@ -20,6 +20,7 @@
 //! serving an accepted connection closes only that connection.
 
 mod acceptor;
+mod additions;
 mod backlog;
 mod builder;
 mod callers;
@@ -321,6 +322,7 @@ async fn set_up(
         reports,
         calls,
         claims: Arc::default(),
+        additions: Arc::default(),
         founders,
         certificates: shared.certificates.clone(),
         found,

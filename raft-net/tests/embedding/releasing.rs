@@ -1,6 +1,6 @@
 //! `release_group` deletes a replica only if its group can do without it, whatever the caller believes.
 
-use raft_net::Release;
+use raft_net::{Refusal, Release};
 
 use super::*;
 
@@ -16,6 +16,11 @@ async fn released(node: &NodeHandle) -> Release {
         }
     };
     tokio::time::timeout(DEADLINE, confirmed).await.expect("a leader answers")
+}
+
+/// Programs spawn these calls, so their futures must be `Send`.
+fn sendable<F: Future + Send>(future: F) -> F {
+    future
 }
 
 async fn join(node: &NodeHandle) -> Group<Sum> {
@@ -127,5 +132,83 @@ async fn an_observer_is_deleted_after_it_has_lost_its_vote_or_was_stopped() {
     assert_eq!(released(other).await, Release::Joining, "its earlier vote belonged to the deleted replica");
     other.remove_observer(SHARD, other.id(), DEADLINE).await.unwrap();
     assert_eq!(released(other).await, Release::Removed);
+    stop(roots.iter().map(Group::node)).await;
+}
+
+#[tokio::test]
+async fn the_leader_of_a_second_founding_releases_no_only_copy() {
+    let cluster = Cluster::new(3);
+    let roots = three_sums(&cluster).await;
+    stop([roots[1].node(), roots[2].node()]).await;
+    roots[0].node().open_group_from(SHARD, Sum(100)).await.unwrap();
+    roots[0].node().stop().await;
+
+    let second = in_memory(&cluster, 2, Sum(0)).await;
+    let twin = second.node().open_group_from(SHARD, Sum(0)).await.unwrap().with_timeout(DEADLINE);
+    for _ in 0..5 {
+        twin.submit(1).await.unwrap();
+    }
+
+    // The remote command shows that node 1 knows the other leader.
+    let first = in_memory(&cluster, 1, Sum(0)).await;
+    assert_eq!(first.node().remote::<Sum>(SHARD).with_timeout(DEADLINE).submit(1).await, Ok(6));
+    assert_eq!(first.node().release_group(SHARD, DEADLINE).await, Release::Unconfirmed);
+
+    second.node().stop().await;
+    assert_eq!(join(first.node()).await.submit(1).await, Ok(101));
+    first.node().stop().await;
+}
+
+#[tokio::test]
+async fn a_remote_command_outlasts_the_replica_on_its_node() {
+    let cluster = Cluster::new(3);
+    let roots = three_sums(&cluster).await;
+    let old = roots[0].node();
+    let new = roots[1].node();
+    old.open_group_from(SHARD, Sum(7)).await.unwrap();
+    join(new).await;
+    new.add_voter(SHARD, new.id(), Some(old.id()), DEADLINE).await.unwrap();
+
+    // The command waits, because the group has no leader.
+    new.close_group(SHARD).await;
+    let command = old.remote::<Sum>(SHARD).with_timeout(DEADLINE).submit(1);
+    let remove = async {
+        roots[0].submit(0).await.unwrap();
+        old.remove_group(SHARD).await;
+        join(new).await
+    };
+    let (answer, shard) = tokio::join!(command, remove);
+
+    assert_eq!(answer, Ok(8));
+    assert_eq!(shard.submit(1).await, Ok(9));
+    stop(roots.iter().map(Group::node)).await;
+}
+
+#[tokio::test]
+async fn a_joining_node_gives_up_a_move_that_waits_for_the_snapshot() {
+    let cluster = Cluster::new(3);
+    let roots = three_sums(&cluster).await;
+    let old = roots[0].node();
+    let new = roots[1].node();
+    old.open_group_from(SHARD, Sum(7)).await.unwrap();
+    old.close_group(SHARD).await;
+    join(new).await;
+
+    // The snapshot can arrive only after `add_voter` has ended.
+    let add = async {
+        let added = new.add_voter(SHARD, new.id(), Some(old.id()), DEADLINE).await;
+        (added, join(old).await)
+    };
+    let cancel = async {
+        roots[1].read_barrier().await.unwrap();
+        new.remove_voter(SHARD, new.id(), DEADLINE).await
+    };
+    let ((added, shard), removed) = tokio::join!(sendable(add), sendable(cancel));
+    assert_eq!(added, Err(Refusal::Superseded(new.id()).into()));
+    assert_eq!(removed, Ok(()));
+
+    new.remove_observer(SHARD, new.id(), DEADLINE).await.unwrap();
+    assert_eq!(released(new).await, Release::Removed);
+    assert_eq!(shard.submit(1).await, Ok(8));
     stop(roots.iter().map(Group::node)).await;
 }

@@ -7,7 +7,8 @@
 //! replica again by a later entry, and it promotes a learner only after that entry is on the learner's disk. The node
 //! compares the log in the same step in which it deletes the log, so it sees such an entry.
 
-use raft_core::{GroupId, Liveness, LogId, NodeId, RoleKind};
+use raft_core::{GroupId, Liveness, LogId, Membership, NodeId, RoleKind};
+use raft_wal::GroupState;
 
 use crate::node::Node;
 use crate::progress::Progress;
@@ -25,11 +26,16 @@ pub enum Release {
     /// The replica is kept, because it follows the group as an [observer](crate::NodeHandle#observers), and has not
     /// been a member since it was opened or added as an observer. A move begins that way.
     ///
-    /// To give up the move, call [`remove_voter`](crate::NodeHandle::remove_voter) and then
-    /// [`remove_observer`](crate::NodeHandle::remove_observer) for this node.
+    /// The replica stays in this state until it gets a vote, or until you call
+    /// [`remove_observer`](crate::NodeHandle::remove_observer) for this node. To give up a move, first call
+    /// [`remove_voter`](crate::NodeHandle::remove_voter) for this node, on the node that has called `add_voter`. If the
+    /// move has already replaced the group's only voter, `remove_voter` is refused.
     Joining,
     /// The replica is kept, because no leader has confirmed that the group can do without it. For example, the other
     /// replicas are down, or the members are changing. A damaged log may be kept until the group elects another leader.
+    ///
+    /// A log that lists this node as the only voter is kept whatever another leader says, because that leader may
+    /// belong to a second group that was founded with the same id.
     Unconfirmed,
 }
 
@@ -69,6 +75,11 @@ impl Node {
             return Err(Release::Member);
         }
 
+        // No group replaces its only voter without an entry in that voter's log. The leader may be of another founding.
+        if self.may_be_only_voter(id) {
+            return Err(Release::Unconfirmed);
+        }
+
         // A damaged log may have lost the entry that added the replica again.
         let committed = LogId::new(leader.term, leader.commit);
         if self.wal.doubt(id).is_some_and(|lost| lost > committed) {
@@ -80,7 +91,24 @@ impl Node {
         Ok(committed)
     }
 
+    /// Judges by the log on this node. The members of a group that is still closing are unknown.
+    fn may_be_only_voter(&self, id: GroupId) -> bool {
+        let open = self.core(id).map(|core| core.membership().clone());
+        let latest = open.or_else(|| self.recovered(id).map(last_membership));
+
+        latest.is_none_or(|latest| !latest.is_joint() && latest.voters().voters() == [self.me])
+    }
+
     fn is_joining(&self, id: GroupId) -> bool {
         self.groups.get(&id).is_some_and(|group| group.observes() && !group.standings.was_member)
     }
+}
+
+/// The latest membership of a log that is not open.
+fn last_membership(log: &GroupState) -> Membership {
+    let of_states = log.states.iter().map(|state| (state.last.index, &state.membership));
+    let of_entries = log.memberships.iter().map(|(index, membership)| (*index, membership));
+    let latest = of_states.chain(of_entries).max_by_key(|(index, _)| *index);
+
+    latest.map_or_else(|| log.genesis.clone().into(), |(_, membership)| membership.clone())
 }

@@ -143,7 +143,7 @@ impl Command {
     }
 
     /// Forgets the holder, so that the command is forwarded again. The old holder may have appended it.
-    pub(super) fn take_back(&mut self) {
+    pub(crate) fn take_back(&mut self) {
         self.is_open |= self.holder.take().is_some();
     }
 
@@ -281,10 +281,9 @@ impl Requests {
         tickets.filter_map(request).collect()
     }
 
-    /// Takes out all requests to a group.
-    pub(crate) fn take_group(&mut self, group: GroupId) -> Vec<(Ticket, Pending)> {
-        let tickets: Vec<Ticket> = self.by_group.get(&group).into_iter().flatten().copied().collect();
-        tickets.into_iter().map(|ticket| self.take_indexed(ticket)).collect()
+    /// The tickets of all requests to a group.
+    pub(crate) fn tickets_of(&self, group: GroupId) -> Vec<Ticket> {
+        self.by_group.get(&group).into_iter().flatten().copied().collect()
     }
 
     /// Takes out all requests.

@@ -162,7 +162,7 @@ impl NodeHandle {
     }
 
     /// Closes a group on this node and keeps its log, as a restart of the node would. Returns when its machine has been dropped.
-    /// Pending requests end as refused or unknown.
+    /// Pending requests end as refused or unknown, except those of a [`Remote`], which need no replica.
     ///
     /// Use it to repair or replace a machine, for example one that is fenced. Then open the group again, with
     /// [`open_group`](Self::open_group) or its like. That holds for the root group, too.
@@ -177,6 +177,9 @@ impl NodeHandle {
     /// The call is safe however old your records are. It never deletes the log of a voter, or of a replica that is
     /// becoming a voter, so it never deletes a group's only copy. It asks the group's leader, and keeps the replica
     /// unless that leader's committed members are all on other nodes. The root group is always kept.
+    ///
+    /// Found each group id only once. If two groups have the same id, the call keeps the log of a sole voter, but may
+    /// take the leader of one group for the leader of the other and delete any other log.
     ///
     /// If the replica is kept, repeat the call later, for example every second, for as long as your records say so. If
     /// this node has no replica or reaches no leader, the call returns at once. Otherwise it waits at most `timeout`

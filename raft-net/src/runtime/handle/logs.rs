@@ -158,6 +158,9 @@ impl NodeHandle {
 
     /// Reads the state machine on this node. With [`Consistency::Linearizable`], the leader first confirms that its
     /// state is new enough. A query of the root group waits while the cluster forms, as in [`NodeHandle::submit`].
+    ///
+    /// This call passes raw bytes to a local replica. To read a typed group from any node, use
+    /// [`Remote::query`](crate::Remote::query).
     pub async fn query(
         &self,
         group: GroupId,

@@ -9,6 +9,7 @@ use raft_core::{
 };
 
 use crate::outcome::{Consistency, Outcome, Refusal, RequestError, UnknownReason};
+use crate::runtime::additions::Addition;
 use crate::runtime::goal::Goal;
 use crate::runtime::handle::NodeHandle;
 use crate::runtime::inbox::Request;
@@ -54,6 +55,9 @@ impl NodeHandle {
     /// fails to, or whose types would misread the log, is never promoted: its [`health`](Self::health) says why. It is safe to
     /// repeat the call. If another change of the members is in progress, the call waits for it.
     ///
+    /// Dropping the future does not stop a change that has reached the leader: the node still becomes a voter. To stop
+    /// the change, call [`remove_voter`](Self::remove_voter) on the node that has called `add_voter`.
+    ///
     /// # Errors
     /// *Refused*: nothing changes, for example because `replaces` is no voter, or a majority of the new voters is not there.
     /// A node that only follows the root group may not know its voters ([`Refusal::VotersUnknown`]). If
@@ -68,21 +72,30 @@ impl NodeHandle {
         replaces: Option<NodeId>,
         timeout: Duration,
     ) -> Result<(), RequestError> {
-        after_other_changes(timeout, |left| self.try_add_voter(group, node, replaces, left)).await
+        let began = Instant::now();
+        let addition = self.additions.begin(group, node);
+        let attempt = |left| self.try_add_learner(&addition, group, node, replaces, left);
+        let (goal, since) = after_other_changes(timeout, attempt).await?;
+
+        self.wait_for_goal(group, goal, since, timeout.saturating_sub(began.elapsed())).await
     }
 
-    async fn try_add_voter(
+    /// Begins a promotion. Returns its goal, and the index of the membership that it has begun with.
+    async fn try_add_learner(
         &self,
+        addition: &Addition,
         group: GroupId,
         node: NodeId,
         replaces: Option<NodeId>,
         timeout: Duration,
-    ) -> Result<(), RequestError> {
+    ) -> Result<(Goal, LogIndex), RequestError> {
         let began = Instant::now();
         let left = || timeout.saturating_sub(began.elapsed());
-        let connected = tokio::time::timeout(timeout, self.replica_on(node)).await;
+        let connected = addition.prepare(tokio::time::timeout(timeout, self.replica_on(node))).await?;
         let replica = connected.ok().flatten().ok_or(Refusal::NotConnected(node))?;
-        let (since, present) = self.latest_membership(group, left()).await?;
+
+        // On a joining node, this read waits for the group's snapshot.
+        let (since, present) = addition.prepare(self.latest_membership(group, left())).await??;
         if replaces.is_some() {
             check_voters_are_known(&present)?;
         }
@@ -96,17 +109,19 @@ impl NodeHandle {
 
         // An earlier call may have begun the change.
         if !goal.is_reached(&present) && !present.learners().contains(&learner) {
-            self.change_membership(group, MembershipChange::AddLearner(learner), left())
-                .await
-                .into_result()?;
+            let change = self.change_membership(group, MembershipChange::AddLearner(learner), left());
+            addition.propose(change).await?.into_result()?;
         }
-        self.wait_for_goal(group, goal, since, left()).await
+        Ok((goal, since))
     }
 
     /// Removes a voter from a group. Returns when it has no vote any more. Any member takes the call, also the one that is
     /// to be removed.
     ///
-    /// First it cancels an unfinished [`add_voter`](Self::add_voter) of that node, even if the rest is refused.
+    /// First it cancels an unfinished [`add_voter`](Self::add_voter) of that node, even if the rest is refused. That
+    /// is certain only for an `add_voter` that was called on this node. A call on another node may not have reached the
+    /// leader yet, for example because that node still waits for the group's snapshot. Such a call continues, and can
+    /// add the voter after `remove_voter` has returned `Ok`.
     ///
     /// The removed node keeps its log until [`release_group`](Self::release_group). It refuses commands and reads of
     /// the group ([`Refusal::Removed`]), unless that is the root group, which it follows as long as it runs. After a
@@ -121,7 +136,12 @@ impl NodeHandle {
         node: NodeId,
         timeout: Duration,
     ) -> Result<(), RequestError> {
-        after_other_changes(timeout, |left| self.try_remove_voter(group, node, left)).await
+        let began = Instant::now();
+        let cancelled = tokio::time::timeout(timeout, self.additions.cancel(group, node)).await;
+        cancelled.map_err(|_| UnknownReason::TimedOut(timeout))?;
+
+        let left = timeout.saturating_sub(began.elapsed());
+        after_other_changes(left, |left| self.try_remove_voter(group, node, left)).await
     }
 
     async fn try_remove_voter(
@@ -253,20 +273,20 @@ impl NodeHandle {
 
 /// Repeats a change while another one is in progress. Each attempt gets the time that is left, and reads the members
 /// again.
-async fn after_other_changes<F: Future<Output = Result<(), RequestError>>>(
+async fn after_other_changes<T, F: Future<Output = Result<T, RequestError>>>(
     timeout: Duration,
     attempt: impl Fn(Duration) -> F,
-) -> Result<(), RequestError> {
+) -> Result<T, RequestError> {
     let began = Instant::now();
     let left = || timeout.saturating_sub(began.elapsed());
 
     loop {
         match attempt(left()).await {
             Err(RequestError::Refused(Refusal::Change(why))) if is_race(why) && left() > 2 * CHANGE_RETRY => {
-                tokio::time::sleep(CHANGE_RETRY).await;
             }
             result => return result,
         }
+        tokio::time::sleep(CHANGE_RETRY).await;
     }
 }
 

@@ -32,6 +32,7 @@ use tokio_util::sync::CancellationToken;
 use crate::metrics::counters::Counters;
 use crate::node::{Node, NodeStatus};
 use crate::outcome::{Outcome, Refusal, UnknownReason};
+use crate::runtime::additions::Additions;
 use crate::runtime::calls::Calls;
 use crate::runtime::claims::Claims;
 use crate::runtime::event::InlineTurns;
@@ -123,6 +124,7 @@ pub struct NodeHandle {
     pub(crate) reports: Arc<Reports>,
     pub(crate) calls: Arc<Calls>,
     pub(crate) claims: Arc<Claims>,
+    pub(crate) additions: Arc<Additions>,
     pub(crate) founders: Arc<[NodeId]>,
     pub(crate) certificates: Option<Arc<Certificates>>,
     pub(crate) found: Arc<[FoundLog]>,

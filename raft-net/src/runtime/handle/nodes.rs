@@ -93,7 +93,7 @@ impl NodeHandle {
     /// Sends a request to the program on another node, and waits for its response. That program takes it from
     /// [`incoming_calls`](Self::incoming_calls). The request is delivered at most once. Each direction takes up to 128 KiB.
     ///
-    /// Use it to reach the leader of a group that this node has no replica of.
+    /// To send a command or a query to a group that has no replica on this node, use [`remote`](Self::remote) instead.
     ///
     /// # Errors
     /// See [`CallError`].
