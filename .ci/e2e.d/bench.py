@@ -19,6 +19,7 @@ sys.dont_write_bytecode = True
 import bench_at_scale  # noqa: E402
 import bench_bucket  # noqa: E402
 import bench_compaction  # noqa: E402
+import bench_jobs  # noqa: E402
 import bench_kafka_tools  # noqa: E402
 import bench_links  # noqa: E402
 import bench_moves  # noqa: E402
@@ -53,6 +54,7 @@ PARTS = {
     "kafka": beside_kafka.PARTS,
     "floor": beside_kafka.PARTS,
     "queue": bench_queue.PARTS,
+    "jobs": bench_jobs.PARTS,
     "scheduled": bench_scheduled.PARTS,
     "sqs": bench_sqs.PARTS,
     "compaction": bench_compaction.PARTS,
@@ -105,7 +107,7 @@ def main():
         "--bucket", type=int, metavar="N", help="only measure backups and tiered storage, in N rounds; needs micromamba and 20 GB"
     )
     words.add_argument(
-        "--scale", type=float, default=1, metavar="F", help="with --compaction: a factor for the records and keys; with --kafka-tools: for the records; with --queue: for the backlogs; with --scheduled: for the jobs; with --sqs: for the messages in flight; with --links: for the first copy; with --bucket: for the gigabytes; with --at-scale: for the partitions, the data and the volumes (default: 1)"
+        "--scale", type=float, default=1, metavar="F", help="with --compaction: a factor for the records and keys; with --kafka-tools: for the records; with --queue: for the backlogs; with --jobs or --scheduled: for the jobs; with --sqs: for the messages in flight; with --links: for the first copy; with --bucket: for the gigabytes; with --at-scale: for the partitions, the data and the volumes (default: 1)"
     )
     words.add_argument(
         "--transactions", type=int, metavar="N", help="only measure transactions beside Apache Kafka, in N rounds; needs Java and Maven"
@@ -113,6 +115,10 @@ def main():
     words.add_argument(
         "--queue", type=int, metavar="N", help="only measure share groups beside Apache Kafka and RabbitMQ, in N rounds; needs Go, Java and Maven"
     )
+    words.add_argument(
+        "--jobs", type=int, metavar="N", help="only measure single jobs beside PostgreSQL, Redis and NATS JetStream, in N rounds; needs Go and micromamba"
+    )
+    words.add_argument("--no-peers", action="store_true", help="with --jobs: measure only Flotilla")
     words.add_argument(
         "--scheduled", type=int, metavar="N", help="only measure a queue with a million scheduled jobs, in N rounds; needs Go"
     )
@@ -123,7 +129,7 @@ def main():
     words.add_argument("--parts", nargs="+", metavar="PART", help=f"what to measure (default: all); {choices}")
     words.add_argument("--no-mirror", action="store_true", help="with --links: do not run MirrorMaker 2")
     words.add_argument("--at-scale", type=int, metavar="N", help="only measure the loads of a large deployment, in N rounds; see below")
-    words.add_argument("--baseline", metavar="DIR", help="with --kafka, --floor, --start, --topics, --moves, --scheduled or --at-scale: also measure the program flotilla in DIR")
+    words.add_argument("--baseline", metavar="DIR", help="with --kafka, --floor, --start, --topics, --moves, --jobs, --scheduled or --at-scale: also measure the program flotilla in DIR")
     words.add_argument("--slow-disk", type=int, metavar="N", help="only compare a disk with the latency of a network volume with the local one, in N rounds")
     words.add_argument(
         "--network", type=int, metavar="N", help="only produce over limited links, beside Apache Kafka and plain TCP, in N rounds; needs root, Java and Maven"
@@ -155,9 +161,9 @@ def main():
         words.error(f"{given.against[0]} lacks the program broker or manager")
     if (given.network or given.moves) and (os.geteuid() != 0 or not shutil.which("tc")):
         words.error("--network and --moves need root, and the program tc from iproute2")
-    accepts_baseline = given.kafka or given.floor or given.start or given.topics or given.moves or given.scheduled or given.at_scale
+    accepts_baseline = given.kafka or given.floor or given.start or given.topics or given.moves or given.jobs or given.scheduled or given.at_scale
     if given.baseline and not (accepts_baseline and shutil.which("flotilla", path=given.baseline)):
-        words.error("--baseline needs --kafka, --floor, --start, --topics, --moves, --scheduled or --at-scale, and a directory with the program flotilla")
+        words.error("--baseline needs --kafka, --floor, --start, --topics, --moves, --jobs, --scheduled or --at-scale, and a directory with the program flotilla")
     known_parts = next((parts for option, parts in PARTS.items() if getattr(given, option.replace("-", "_"))), ())
     if given.parts and not known_parts:
         words.error(f"--parts needs one of --{', --'.join(PARTS)}")
@@ -176,6 +182,9 @@ def main():
     if given.bucket:
         say(machine)
         return print(bench_bucket.measure(given.bucket, given.scale, given.parts))
+    if given.jobs:
+        say(machine)
+        return print(bench_jobs.measure(given.jobs, given.scale, given.parts, given.baseline, not given.no_peers))
     if given.start:
         say(machine)
         return print(bench_start.measure(given.start, given.seconds, given.baseline))

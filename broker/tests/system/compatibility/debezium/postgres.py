@@ -22,12 +22,15 @@ def install() -> Path | None:
 
 
 class Postgres:
-    """`settings` are lines for postgresql.conf. The server runs within a `with` block."""
+    """The server runs within a `with` block.
+
+    `packages` contains PostgreSQL from Debian or conda-forge, and `settings` are lines for postgresql.conf.
+    """
 
     def __init__(self, stage: Stage, packages: Path, settings: str) -> None:
-        self.programs = max(packages.glob("usr/lib/postgresql/*/bin"))
+        self.programs = max(packages.glob("**/bin/initdb")).parent
         self.port = stage.port()
-        (libpq,) = packages.glob("usr/lib/*/libpq.so.5")
+        (libpq,) = packages.glob("**/libpq.so.5")
         # With these variables, psql logs in as the superuser.
         self.env = {
             "LD_LIBRARY_PATH": str(libpq.parent),

@@ -1,0 +1,1 @@
+"""The servers and the clients that bench_jobs.py measures."""

@@ -1,0 +1,56 @@
+"""Runs the clients in go/ on one queue."""
+
+import os
+import select
+import subprocess
+from collections.abc import Iterator
+from contextlib import contextmanager
+from dataclasses import dataclass
+
+from . import programs
+from .servers import System, process_cpu_seconds
+
+# Fails the benchmark if the clients wait for a job that was lost.
+WITHIN = 600
+
+
+@dataclass(frozen=True)
+class Sample:
+    """The CPU times are for one job."""
+
+    rate: float
+    server_us: float
+    client_us: float
+
+
+class Clients:
+    def __init__(self, system: System, process: "subprocess.Popen[str]") -> None:
+        self._system = system
+        self._process = process
+
+    def run(self, phase: str, jobs: int) -> Sample:
+        """`phase` is "send" or "work". Raises if a request fails, or if a job is lost or delivered twice."""
+        server_before = self._system.cpu_seconds()
+        client_before = process_cpu_seconds(self._process.pid)
+
+        print(phase, jobs, file=self._process.stdin, flush=True)
+        has_ended = select.select([self._process.stdout], [], [], WITHIN)[0]
+        seconds = self._process.stdout.readline() if has_ended else ""
+        if not seconds:
+            raise RuntimeError(f"the clients of {self._system.protocol} could not {phase} {jobs:,} jobs")
+
+        client = process_cpu_seconds(self._process.pid) - client_before
+        server = self._system.cpu_seconds() - server_before
+        return Sample(jobs / float(seconds), server * 1e6 / jobs, client * 1e6 / jobs)
+
+
+@contextmanager
+def connected(system: System, queue: str, count: int) -> Iterator[Clients]:
+    """Creates the queue, and starts `count` clients."""
+    argv = [programs.clients(), system.protocol, system.create_queue(queue), queue, str(count)]
+    env = {**os.environ, **system.client_env}
+    with subprocess.Popen(argv, stdin=subprocess.PIPE, stdout=subprocess.PIPE, env=env, text=True) as process:
+        try:
+            yield Clients(system, process)
+        finally:
+            process.kill()

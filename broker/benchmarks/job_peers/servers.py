@@ -1,0 +1,157 @@
+"""Starts each system on the loopback address, and creates its queues."""
+
+import json
+import os
+import socket
+import time
+from collections.abc import Callable, Iterator, Mapping
+from contextlib import contextmanager, suppress
+from dataclasses import dataclass, field
+from pathlib import Path
+from typing import Any
+
+from stage import CommandFailed, Stage, run
+from system.compatibility.debezium.postgres import Postgres
+from system.harness.nodes import Nodes
+from until import until
+
+from . import programs
+
+WITHIN = 120
+HOST = "127.0.0.1"
+POSTGRES_SETTINGS = """
+fsync = on
+synchronous_commit = on
+shared_buffers = 512MB
+# The statements are prepared while the table is empty. Their plans must use the indexes nevertheless.
+plan_cache_mode = force_generic_plan
+enable_seqscan = off
+enable_bitmapscan = off
+"""
+POSTGRES_QUEUE = """
+CREATE TABLE {0} (id bigint GENERATED ALWAYS AS IDENTITY PRIMARY KEY, job text NOT NULL, locked_until timestamptz);
+CREATE INDEX ON {0} (id) WHERE locked_until IS NULL;
+"""
+
+
+@dataclass(frozen=True)
+class System:
+    """Running servers. `protocol` and `client_env` are for the clients in go/."""
+
+    protocol: str
+    stage: Stage
+    # Takes the name of a new queue, and returns the address for its clients.
+    create_queue: Callable[[str], str]
+    client_env: Mapping[str, str] = field(default_factory=dict)
+
+    def cpu_seconds(self) -> float:
+        """Includes the servers' children, because PostgreSQL starts a process for each connection."""
+        servers = {process.pid for process in self.stage.processes}
+        seconds = 0.0
+        for stat in Path("/proc").glob("[0-9]*/stat"):
+            with suppress(OSError):  # The process has ended.
+                pid = int(stat.parent.name)
+                fields = stat.read_text().rpartition(")")[2].split()
+                if pid in servers or int(fields[1]) in servers:
+                    ended_children = sum(map(int, fields[13:15])) / os.sysconf("SC_CLK_TCK")
+                    seconds += process_cpu_seconds(pid) + ended_children
+        return seconds
+
+
+def process_cpu_seconds(pid: int) -> float:
+    # The clock that clock_getcpuclockid(3) returns. The ticks in /proc are too coarse for short loads.
+    return time.clock_gettime(~pid << 3 | 2)
+
+
+@contextmanager
+def flotilla(count: int, program: Path | None = None) -> Iterator[System]:
+    with Stage("bench-jobs") as stage, Nodes(stage, count, restore_after=600, program=program) as nodes:
+
+        def leader(queue: str) -> int | None:
+            (partition,) = nodes.json("topic", "describe", queue)["partitions"]
+            return partition["leader"] if partition["leader"] in nodes.members else None
+
+        def create_queue(name: str) -> str:
+            nodes.run("queue", "create", name, "--replicas", count)
+            leading = until(f"{name} has a leader", lambda: leader(name), WITHIN)
+            return nodes[leading % count + 1].address("http")
+
+        yield System("flotilla", stage, create_queue)
+
+
+@contextmanager
+def postgresql() -> Iterator[System]:
+    with Stage("bench-jobs") as stage, Postgres(stage, programs.conda_servers(), POSTGRES_SETTINGS) as server:
+
+        def create_queue(name: str) -> str:
+            server.execute("postgres", POSTGRES_QUEUE.format(name))
+            return f"{HOST}:{server.port}"
+
+        yield System("postgresql", stage, create_queue, server.env)
+
+
+@contextmanager
+def redis() -> Iterator[System]:
+    folder = programs.conda_servers() / "bin"
+    with Stage("bench-jobs") as stage:
+        port = stage.port()
+        durability = ["--appendonly", "yes", "--appendfsync", "always", "--save", ""]
+        argv = [folder / "redis-server", "--bind", HOST, "--port", port, "--dir", stage.dir, *durability]
+        stage.process("redis", argv).start()
+
+        def execute(*words: str) -> object:
+            return run([folder / "redis-cli", "-e", "-h", HOST, "-p", port, *words], check=True)
+
+        def create_queue(name: str) -> str:
+            execute("XGROUP", "CREATE", name, name, "0", "MKSTREAM")
+            return f"{HOST}:{port}"
+
+        until("Redis answers", lambda: execute("PING"), WITHIN, ignoring=CommandFailed)
+        yield System("redis", stage, create_queue)
+
+
+@contextmanager
+def nats(syncs: bool) -> Iterator[System]:
+    with Stage("bench-jobs") as stage:
+        ports = {f"nats-{number}": stage.port() for number in (1, 2, 3)}
+        routes = {server: f"{HOST}:{stage.port()}" for server in ports}
+        for server, port in ports.items():
+            urls = [f"nats://{address}" for address in routes.values()]
+            settings = {
+                "server_name": server,
+                "listen": f"{HOST}:{port}",
+                "jetstream": {"store_dir": str(stage.dir / server), **({"sync_interval": "always"} if syncs else {})},
+                "cluster": {"name": "jobs", "listen": routes[server], "routes": urls},
+            }
+            config = stage.dir / f"{server}.conf"
+            config.write_text(json.dumps(settings))
+            stage.process(server, [programs.nats_server(), "--config", config]).start()
+
+        def create(subject: str, request: object) -> str:
+            """Returns the server that leads the new stream or consumer. A repeated request changes nothing."""
+            return until(
+                f"NATS answers {subject}",
+                lambda: _ask_nats(ports["nats-1"], f"$JS.API.{subject}", request)["cluster"]["leader"],
+                WITHIN,
+                ignoring=(OSError, KeyError, ValueError),
+            )
+
+        def create_queue(name: str) -> str:
+            stream = {"name": name, "subjects": [name], "retention": "workqueue", "storage": "file", "num_replicas": 3}
+            consumer = {"stream_name": name, "config": {"durable_name": name, "ack_policy": "explicit"}}
+            leaders = {create(f"STREAM.CREATE.{name}", stream), create(f"CONSUMER.CREATE.{name}.{name}", consumer)}
+            return next(f"{HOST}:{port}" for server, port in ports.items() if server not in leaders)
+
+        yield System("nats", stage, create_queue)
+
+
+def _ask_nats(port: int, subject: str, request: object) -> Any:
+    body = json.dumps(request)
+    commands = ['CONNECT {"verbose":false}', "SUB answer 1", f"PUB {subject} answer {len(body)}", body]
+    with socket.create_connection((HOST, port), timeout=2) as connection, connection.makefile() as lines:
+        connection.sendall("".join(f"{command}\r\n" for command in commands).encode())
+        answer = json.loads(next((line for line in lines if line.startswith("{")), ""))
+
+    if "error" in answer:
+        raise ValueError(answer["error"])
+    return answer
