@@ -48,6 +48,10 @@ class Servers:
         """What the processes have read from files, also from the page cache."""
         return sum(map(read_bytes, self.stage.processes))
 
+    def disk_read_bytes(self) -> int:
+        """What the processes have caused the disk to read."""
+        return sum(_io_counter(process, "read_bytes") for process in self.stage.processes)
+
     def written_bytes(self) -> int:
         """What the processes have caused the disk to write."""
         return sum(_io_counter(process, "write_bytes") for process in self.stage.processes)
