@@ -23,14 +23,18 @@ POSTGRES_SETTINGS = """
 fsync = on
 synchronous_commit = on
 shared_buffers = 512MB
-# The statements are prepared while the table is empty. Their plans must use the indexes nevertheless.
+# The statements are prepared while the table is empty. Their plans must use the index nevertheless.
 plan_cache_mode = force_generic_plan
 enable_seqscan = off
 enable_bitmapscan = off
 """
+# With free space in the pages and no index on `locked_until`, locking a job changes no index.
 POSTGRES_QUEUE = """
-CREATE TABLE {0} (id bigint GENERATED ALWAYS AS IDENTITY PRIMARY KEY, job text NOT NULL, locked_until timestamptz);
-CREATE INDEX ON {0} (id) WHERE locked_until IS NULL;
+CREATE TABLE {} (
+    id bigint GENERATED ALWAYS AS IDENTITY PRIMARY KEY,
+    job text NOT NULL,
+    locked_until timestamptz NOT NULL DEFAULT '-infinity'
+) WITH (fillfactor = 80)
 """
 
 

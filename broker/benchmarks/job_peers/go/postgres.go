@@ -12,7 +12,7 @@ var statements = map[string]string{
 	"send":   `INSERT INTO %[1]s (job) VALUES ($1)`,
 	"finish": `DELETE FROM %[1]s WHERE id = $1`,
 	"take": `UPDATE %[1]s SET locked_until = now() + interval '30 seconds'
-		WHERE id = (SELECT id FROM %[1]s WHERE locked_until IS NULL ORDER BY id LIMIT 1 FOR UPDATE SKIP LOCKED)
+		WHERE id = (SELECT id FROM %[1]s WHERE locked_until < now() ORDER BY id LIMIT 1 FOR UPDATE SKIP LOCKED)
 		RETURNING id, job`,
 }
 
