@@ -20,25 +20,22 @@ import bench_at_scale  # noqa: E402
 import bench_bucket  # noqa: E402
 import bench_compaction  # noqa: E402
 import bench_jobs  # noqa: E402
-import bench_kafka_tools  # noqa: E402
 import bench_links  # noqa: E402
 import bench_moves  # noqa: E402
 import bench_network  # noqa: E402
 import bench_queue  # noqa: E402
 import bench_scheduled  # noqa: E402
-import bench_schemas  # noqa: E402
 import bench_sick_disks  # noqa: E402
 import bench_sqs  # noqa: E402
 import bench_start  # noqa: E402
 import bench_topics  # noqa: E402
 import bench_transactions  # noqa: E402
-import beside_etcd  # noqa: E402
 import beside_kafka  # noqa: E402
 import text  # noqa: E402
 import wire  # noqa: E402
-from clients import EAGER, PythonProducer, consumer  # noqa: E402
+from clients import EAGER, PythonProducer  # noqa: E402
 from cluster import NOT_YET, Cluster  # noqa: E402
-from confluent_kafka import Producer, TopicPartition  # noqa: E402
+from confluent_kafka import Producer  # noqa: E402
 from paired import against, over_http, slow_disk, sustained  # noqa: E402
 from stage import Stage, binary, run, target_directory  # noqa: E402
 from until import until  # noqa: E402
@@ -57,8 +54,6 @@ PARTS = {
     "jobs": bench_jobs.PARTS,
     "scheduled": bench_scheduled.PARTS,
     "sqs": bench_sqs.PARTS,
-    "compaction": bench_compaction.PARTS,
-    "links": bench_links.PARTS,
     "bucket": bench_bucket.PARTS,
     "at-scale": bench_at_scale.PARTS,
     "against": against.PARTS,
@@ -76,41 +71,32 @@ def main():
     words.add_argument("--partitions", type=int, default=6, help="of the topic for throughput (default: 6)")
     words.add_argument("--failovers", type=int, default=5, help="how often a leader is killed (default: 5)")
     words.add_argument(
-        "--backlog", type=int, metavar="N", help="only read the first records of a log of N small batches, beside a short log"
-    )
-    words.add_argument(
         "--idle", type=int, metavar="N", help="only measure what N idle partitions cost, and how long they have no leader when a broker dies"
     )
     words.add_argument(
         "--restart", type=int, metavar="GIB", help="only kill all servers and restart them, with empty logs and with this much data on each broker"
     )
     words.add_argument(
-        "--etcd", type=int, metavar="N", help="only compare the ATMs with etcd, in N rounds; needs Go"
-    )
-    words.add_argument(
         "--kafka", type=int, metavar="N", help="only compare with Apache Kafka and the floor, in N rounds; needs Java and Maven"
-    )
-    words.add_argument(
-        "--kafka-tools", type=int, metavar="N", help="only run Apache Kafka's performance tools against both systems, in N rounds; needs Java and Maven"
     )
     words.add_argument("--floor", type=int, metavar="N", help="the same loads as --kafka, without Kafka")
     words.add_argument(
         "--sustained", type=int, metavar="N", help="only produce for a minute, beside the disk's rate and Apache Kafka, in N rounds"
     )
     words.add_argument(
-        "--compaction", type=int, metavar="N", help="only measure compaction beside Apache Kafka, in N rounds; needs Java and Maven"
+        "--compaction", type=int, metavar="N", help="only measure the traffic of compaction, in N rounds"
     )
     words.add_argument(
-        "--links", type=int, metavar="N", help="only measure links beside MirrorMaker 2, in N rounds; needs Java, Maven and 25 GB"
+        "--links", type=int, metavar="N", help="only measure how a link copies from Apache Kafka, in N rounds; needs Java, Maven and 25 GB"
     )
     words.add_argument(
         "--bucket", type=int, metavar="N", help="only measure backups and tiered storage, in N rounds; needs micromamba and 20 GB"
     )
     words.add_argument(
-        "--scale", type=float, default=1, metavar="F", help="with --compaction: a factor for the records and keys; with --kafka-tools: for the records; with --queue: for the backlogs; with --jobs or --scheduled: for the jobs; with --sqs: for the messages in flight; with --links: for the first copy; with --bucket: for the gigabytes; with --at-scale: for the partitions, the data and the volumes (default: 1)"
+        "--scale", type=float, default=1, metavar="F", help="with --compaction: a factor for the records and keys; with --jobs or --scheduled: for the jobs; with --sqs: for the messages in flight; with --links: for the first copy; with --bucket: for the gigabytes; with --at-scale: for the partitions, the data and the volumes (default: 1)"
     )
     words.add_argument(
-        "--transactions", type=int, metavar="N", help="only measure transactions beside Apache Kafka, in N rounds; needs Java and Maven"
+        "--transactions", type=int, metavar="N", help="only measure transactions, in N rounds; needs Java and Maven"
     )
     words.add_argument(
         "--queue", type=int, metavar="N", help="only measure share groups beside Apache Kafka and RabbitMQ, in N rounds; needs Go, Java and Maven"
@@ -127,9 +113,8 @@ def main():
     )
     choices = "; ".join(f"with --{option}: {', '.join(parts)}" for option, parts in PARTS.items())
     words.add_argument("--parts", nargs="+", metavar="PART", help=f"what to measure (default: all); {choices}")
-    words.add_argument("--no-mirror", action="store_true", help="with --links: do not run MirrorMaker 2")
     words.add_argument("--at-scale", type=int, metavar="N", help="only measure the loads of a large deployment, in N rounds; see below")
-    words.add_argument("--baseline", metavar="DIR", help="with --kafka, --floor, --start, --topics, --moves, --jobs, --scheduled or --at-scale: also measure the program flotilla in DIR")
+    words.add_argument("--baseline", metavar="DIR", help="with --kafka, --floor, --start, --topics, --jobs, --scheduled or --at-scale: also measure the program flotilla in DIR")
     words.add_argument("--slow-disk", type=int, metavar="N", help="only compare a disk with the latency of a network volume with the local one, in N rounds")
     words.add_argument(
         "--network", type=int, metavar="N", help="only produce over limited links, beside Apache Kafka and plain TCP, in N rounds; needs root, Java and Maven"
@@ -143,16 +128,15 @@ def main():
     words.add_argument("--encrypted", action="store_true", help="with --network: use TLS for clients and for replication")
     words.add_argument("--samples", type=int, default=0, metavar="N", help="with --network: measure at least N latencies of each system")
     words.add_argument("--in-memory", action="store_true", help="with --network: keep the data in memory, so that no sync waits for a disk")
-    words.add_argument("--schemas", type=int, metavar="N", help="only compare a filter over Avro and Protobuf with one over JSON, in N rounds")
     words.add_argument("--start", type=int, metavar="N", help="only compare the start and the idle memory of one node with Apache Kafka's, in N rounds")
     words.add_argument("--topics", type=int, metavar="N", help="only measure what 10,000 topics cost one node, in N rounds")
     words.add_argument("--http", type=int, metavar="N", help="only compare producing over HTTP with the Kafka port, in N rounds")
     words.add_argument("--tls", type=int, metavar="N", help="only measure what encryption costs, in N rounds")
     words.add_argument(
-        "--warm", type=float, default=60, metavar="S", help="with --kafka, --kafka-tools, --sustained, --transactions, --queue, --sqs, --network or --at-scale: the longest warm-up of Kafka or ElasticMQ under one load (default: 60)"
+        "--warm", type=float, default=60, metavar="S", help="with --kafka, --sustained, --queue, --sqs, --network or --at-scale: the longest warm-up of Kafka or ElasticMQ under one load (default: 60)"
     )
     words.add_argument(
-        "--against", nargs=2, metavar=("DIR", "ROUNDS"), help="only compare the CPU per record, the rate and the failover with those of the programs in DIR"
+        "--against", nargs=2, metavar=("DIR", "ROUNDS"), help="only compare the CPU per record, the rate, the memory and the failover with those of the programs in DIR"
     )
     given = words.parse_args()
     if given.against and not (given.against[1].isdecimal() and int(given.against[1]) >= against.MIN_ROUNDS):
@@ -161,9 +145,9 @@ def main():
         words.error(f"{given.against[0]} lacks the program broker or manager")
     if (given.network or given.moves) and (os.geteuid() != 0 or not shutil.which("tc")):
         words.error("--network and --moves need root, and the program tc from iproute2")
-    accepts_baseline = given.kafka or given.floor or given.start or given.topics or given.moves or given.jobs or given.scheduled or given.at_scale
+    accepts_baseline = given.kafka or given.floor or given.start or given.topics or given.jobs or given.scheduled or given.at_scale
     if given.baseline and not (accepts_baseline and shutil.which("flotilla", path=given.baseline)):
-        words.error("--baseline needs --kafka, --floor, --start, --topics, --moves, --jobs, --scheduled or --at-scale, and a directory with the program flotilla")
+        words.error("--baseline needs --kafka, --floor, --start, --topics, --jobs, --scheduled or --at-scale, and a directory with the program flotilla")
     known_parts = next((parts for option, parts in PARTS.items() if getattr(given, option.replace("-", "_"))), ())
     if given.parts and not known_parts:
         words.error(f"--parts needs one of --{', --'.join(PARTS)}")
@@ -178,7 +162,7 @@ def main():
     machine = f"{os.cpu_count()} cores, {platform.machine()}, Linux {platform.release()}"
     if given.compaction:
         say(machine)
-        return print(bench_compaction.measure(given.compaction, given.scale, given.parts))
+        return print(bench_compaction.measure(given.compaction, given.scale))
     if given.bucket:
         say(machine)
         return print(bench_bucket.measure(given.bucket, given.scale, given.parts))
@@ -191,30 +175,21 @@ def main():
     if given.topics:
         say(machine)
         return print(bench_topics.measure(given.topics, given.seconds, given.baseline))
-    if given.kafka_tools:
-        say(machine)
-        options = bench_at_scale.Options(given.kafka_tools, given.seconds, given.warm, given.scale, baseline=None)
-        sys.exit(0 if bench_kafka_tools.measure(options) else 1)
-    if given.schemas:
-        say(machine)
-        return print(bench_schemas.measure(given.schemas))
     if given.moves:
         say(machine)
-        return bench_moves.measure(given.moves, given.mbit or [10, 100, 400], given.parts, given.baseline)
+        return bench_moves.measure(given.moves, given.mbit or [10, 100, 400], given.parts)
     if given.sick_disks:
         say(machine)
         return print(bench_sick_disks.measure(given.sick_disks, given.parts))
     if given.links:
         say(machine)
-        return print(bench_links.measure(given.links, given.scale, given.parts, not given.no_mirror))
+        return print(bench_links.measure(given.links, given.scale))
     say(f"{machine}; loads of {given.seconds:g} s")
     if given.at_scale:
         options = bench_at_scale.Options(given.at_scale, given.seconds, given.warm, given.scale, given.baseline)
         sys.exit(0 if bench_at_scale.measure(options, given.parts) else 1)
-    if given.etcd:
-        return print(beside_etcd.measure(round(given.seconds), given.etcd))
     if given.queue:
-        return print(bench_queue.measure(given.seconds, given.queue, given.warm, given.scale, given.parts))
+        return print(bench_queue.measure(given.seconds, given.queue, given.warm, given.parts))
     if given.scheduled:
         return print(bench_scheduled.measure(given.seconds, given.scheduled, given.scale, given.parts, given.baseline))
     if given.sqs:
@@ -225,7 +200,7 @@ def main():
     if given.sustained:
         return print(sustained.measure(given.seconds, given.sustained, given.warm))
     if given.transactions:
-        return print(bench_transactions.measure(given.seconds, given.transactions, given.warm))
+        return print(bench_transactions.measure(given.seconds, given.transactions))
     if given.against:
         return print(against.measure(given.against[0], int(given.against[1]), given.seconds, given.parts))
     if given.slow_disk:
@@ -237,8 +212,6 @@ def main():
         return print(over_http.measure(given.seconds, given.http))
     if given.tls:
         return print(measure_tls(given.tls, given.partitions, given.seconds))
-    if given.backlog:
-        return print(measure_backlog(given.backlog))
     if given.idle:
         return print(measure_idle(given.idle, given.seconds))
     if given.restart:
@@ -461,41 +434,6 @@ def _takes_a_record(cluster, leader):
     with wire.Connection(cluster.kafka(leader)) as connection:
         connection.produce("one", 0, b"the next record")
     return True
-
-
-def measure_backlog(batches, first=100_000, repeats=9):
-    """Reads the first records of a short and of a long log. Both should take the same time."""
-    topics = {"short": first, "long": batches}
-    with Stage("bench") as stage:
-        cluster = Cluster(stage).start().wait_ready()
-        for topic, count in topics.items():
-            cluster.create_topic(topic, 1)
-            leader = cluster.wait_led(topic, 1)[0]
-            say(f"{topic}: {count} batches of one record of 100 bytes")
-            with wire.Connection(cluster.kafka(leader), within=120) as connection:
-                connection.fill(topic, 0, b"x" * 100, count)
-        times = {topic: [] for topic in topics}
-        for _ in range(repeats):
-            for topic in topics:
-                times[topic].append(_read_first(cluster.bootstrap, topic, first))
-    medians = {topic: quantile(taken, 0.5) for topic, taken in times.items()}
-    rows = [f"| {topics[topic]:,} | {taken:.3f} s | {taken / medians['short']:.2f} |" for topic, taken in medians.items()]
-    head = f"| batches in the log | first {first:,} read in (median of {repeats}) | beside the short log |\n|---|---|---|\n"
-    return head + "\n".join(rows)
-
-
-def _read_first(bootstrap, topic, count):
-    """Returns the seconds from the first record to the last."""
-    reader = consumer(bootstrap)
-    try:
-        reader.assign([TopicPartition(topic, 0, 0)])
-        read, begin = 0, None
-        while read < count:
-            read += sum(message.error() is None for message in reader.consume(10_000, timeout=1))
-            begin = begin or (read and time.monotonic())
-        return time.monotonic() - begin
-    finally:
-        reader.close()
 
 
 # Opens a connection, begins to agree on encryption, sends nonsense, and begins again.

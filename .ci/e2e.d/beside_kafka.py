@@ -8,15 +8,11 @@ until its CPU per record stops falling, since Java compiles what runs often.
 import statistics
 from collections.abc import Collection
 
-import joining
 from paired import counts, floor, loads, side, warmup
 from stage import Stage
 
-PARTS = ("single", "end-to-end", "each", "large", "consume", "small", "fetch")
-PARTITIONS = (1, 16)
-WIDE = 1000
-# Records of a topic that is read. They fit the page cache, and are more than our brokers keep in their own memory.
-READ = 400_000
+PARTS = ("single", "large", "small")
+PARTITIONS = 16
 # Our brokers compile nothing, and need only their connections and first files.
 OUR_WARM_UP_SECONDS = 2
 COUNTED_SECONDS = 1
@@ -60,27 +56,18 @@ def measure(seconds, rounds, warm, parts, with_kafka=True, baseline=None):
                 for load in turns:
                     record(load.side.name, load, counts.per_record(load.side, lambda: load.records(COUNTED_SECONDS)))
                 record("the floor", ours, _floor_counts(ours))
-            if isinstance(ours, loads.Consume) and ours.partitions > 1:
-                for load in turns:
-                    joined = joining.measure(load.side.bootstrap, load.topic.name, load.partitions)
-                    measured[load.side.name] |= {f"{what}: s": [taken] for what, taken in joined.items()}
         for one in sides:
             measured[one.name]["the most memory of a server: MB"] = [one.peak_memory_bytes() / 1e6]
     return "\n\n".join([_table(measured), *notes])
 
 
 def _loads(one: side.Side, parts: Collection[str]) -> list[loads.Load]:
-    fetches = ((1, True), (WIDE, True), (WIDE, False))
-    by_part: dict[str, list[loads.Load]] = {
-        "single": [loads.ProduceSingly(one)],
-        "end-to-end": [loads.EndToEnd(one)],
-        "each": [loads.OneInEach(one, PARTITIONS[-1])],
-        "large": [loads.Produce(one, count, loads.batch(loads.LARGE)) for count in PARTITIONS],
-        "consume": [loads.Consume(one, count, READ) for count in PARTITIONS],
-        "small": [loads.ManyProducers(one)],
-        "fetch": [loads.FetchSingly(one, count, session) for count, session in fetches],
+    by_part: dict[str, loads.Load] = {
+        "single": loads.ProduceSingly(one),
+        "large": loads.Produce(one, PARTITIONS, loads.batch(loads.LARGE)),
+        "small": loads.ManyProducers(one),
     }
-    return [load for part in parts for load in by_part[part]]
+    return [by_part[part] for part in parts]
 
 
 def _figures(load, sides, seconds, notes):

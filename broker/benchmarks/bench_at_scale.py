@@ -5,7 +5,7 @@ import traceback
 from collections.abc import Collection
 from contextlib import closing
 
-from at_scale import producing, raft_thread, reading, restart, volumes
+from at_scale import fresh_records, producing, reading, volumes
 from at_scale.clusters import Clusters, Options
 from at_scale.comparison import Comparison
 
@@ -14,16 +14,10 @@ PARTS = {
     "writes": volumes.writes,
     "budget": volumes.budget,
     "p99": volumes.p99,
-    "restart": restart.measure,
-    "thread": raft_thread.measure,
-    "flush": producing.slow_flush,
-    "single": producing.single,
     "first": reading.first_reads,
+    "fresh": fresh_records.measure,
     "end": reading.at_the_end,
     "small": reading.small_batches,
-    "groups": reading.lagging_groups,
-    "tls": reading.with_tls,
-    "tls-produce": producing.with_tls,
     "acks": producing.acks_one,
     "active": producing.active_partitions,
 }
@@ -32,9 +26,9 @@ HELP = "\n".join(
         "the parts of --at-scale, in the order in which they run:",
         *(f"  {name:<12} {part.__doc__.splitlines()[0]}" for name, part in PARTS.items()),
         "",
-        "The first three parts need root, and the last eight need Java and Maven. A part needs up to 20 GB of disk.",
+        "The first three parts need root, and the others need Java and Maven. A part needs up to 20 GB of disk.",
         "Each part prints its table when it ends. If a part fails, the others still run, and the exit status is 1.",
-        "For example: .ci/bench --at-scale 5 --baseline ../old/target/release --warm 20 --parts writes restart",
+        "For example: .ci/bench --at-scale 5 --baseline ../old/target/release --warm 20 --parts writes first",
     ]
 )
 

@@ -6,7 +6,6 @@ The topics for reads have one replica, to leave the disk to the store.
 import itertools
 import json
 import os
-import shutil
 import statistics
 import time
 from collections.abc import Callable, Collection, Iterator
@@ -21,7 +20,7 @@ from stage import Stage, run
 from stores import KEY, SECRET, Rclone
 from until import until
 
-PARTS = ("produce", "read", "grow")
+PARTS = ("produce", "read")
 WITHIN = 900
 LOAD_SECONDS, PARTITIONS = 15, 10
 TIERED = ("--config=remote.storage.enable=true", "--config=segment.bytes=16000000")
@@ -52,9 +51,7 @@ def measure(rounds: int, scale: float, parts: Collection[str]) -> str:
 def _round(part: str, number: int, scale: float) -> Rows:
     if part == "produce":
         return _producing(is_bucket_first=number % 2 == 0)
-    if part == "read":
-        return _reading(int(5_000 * scale))
-    return _growing(int(10_000 * scale))
+    return _reading(int(5_000 * scale))
 
 
 def _timed(work: Callable[[], object]) -> float:
@@ -87,14 +84,12 @@ def _producing(is_bucket_first: bool) -> Rows:
         yield f"producing with and without a bucket: {name}", ours, other
 
 
-def _fill_bucket(cluster: Cluster, megabytes: int, local: float, partitions: int) -> None:
+def _fill_bucket(cluster: Cluster, megabytes: int) -> None:
     """In portions, so that the disks never have much."""
     for done in range(0, megabytes, 1_000):
-        for partition in range(partitions):
-            stores.fill(cluster.bootstrap, f"large -p {partition}", min(1_000, megabytes - done) // partitions)
-        until(
-            "the disks drop it", lambda: max(stores.metric(cluster, "flotilla_log_bytes")) <= local, WITHIN, every=0.5
-        )
+        for partition in range(PARTITIONS):
+            stores.fill(cluster.bootstrap, f"large -p {partition}", min(1_000, megabytes - done) // PARTITIONS)
+        until("the disks drop it", lambda: max(stores.metric(cluster, "flotilla_log_bytes")) == 0, WITHIN, every=0.5)
 
 
 def _reading(megabytes: int) -> Rows:
@@ -104,7 +99,7 @@ def _reading(megabytes: int) -> Rows:
         stores.wait_bucket(cluster)
         sizes = ("--partitions", PARTITIONS, "--replicas", 1, "--config=local.retention.bytes=0")
         flotilla(cluster.bootstrap, "topic", "create", "large", *sizes, *TIERED)
-        _fill_bucket(cluster, megabytes, 0, PARTITIONS)
+        _fill_bucket(cluster, megabytes)
         os.sync()
         names = [file.relative_to(bucket.files) for file in bucket.files.glob("*/partitions/*/*")]
         curl = ["curl", "-fsS", "--aws-sigv4", "aws:amz:us-east-1:s3", "--user", f"{KEY}:{SECRET}"]
@@ -130,27 +125,3 @@ def _reading(megabytes: int) -> Rows:
         with Stage("bench") as own:
             restore = bucket.argv("--bootstrap", Cluster(own).start().wait_ready().bootstrap)
             yield "a restore and plain GETs, MB/s", megabytes / _timed(partial(run, restore, WITHIN, check=True)), plain
-
-
-def _growing(megabytes: int) -> Rows:
-    with Stage("bench") as stage:
-        cluster = Rclone(stage).give_to(Cluster(stage), "5s").start().wait_ready()
-        stores.wait_bucket(cluster)
-        flotilla(cluster.bootstrap, "topic", "create", "large", "-p", 1, "-c", "local.retention.bytes=100M", *TIERED)
-        found = []
-        for part in (megabytes // 10, megabytes - megabytes // 10):
-            _fill_bucket(cluster, part, 102e6, 1)
-            os.sync()
-            found.append((_peak(cluster), statistics.median(_replace(cluster) for _ in range(3))))
-        sizes = f"with {megabytes / 1000:g} and {megabytes / 10_000:g} GB in the bucket"
-        yield f"a broker's memory {sizes}, MB", found[1][0], found[0][0]
-        yield f"replacing a replica {sizes}, s", found[1][1], found[0][1]
-
-
-def _replace(cluster: Cluster) -> float:
-    node = cluster.leaders("large")[0] % 3 + 1
-    cluster.brokers[node].kill()
-    shutil.rmtree(cluster.data(node))
-    cluster.brokers[node].start()
-    until("the disk is replaced", lambda: cluster.manager("replace", node).returncode == 0, WITHIN, every=0.2)
-    return _timed(lambda: cluster.wait_ready().wait_no_problems("with the new disk"))

@@ -27,7 +27,7 @@ from stage import Stage
 from system.harness.status import broker_of, is_healthy, is_moving
 from until import until
 
-PARTS = ("replacement", "drain", "balancing", "disk", "idle")
+PARTS = ("replacement", "drain", "balancing", "disk")
 BROKERS = (1, 2, 3, 4)
 TOPIC = "orders"
 PARTITIONS = 12
@@ -70,12 +70,12 @@ class Limit:
 class Site:
     """Four brokers, with a topic that has a backlog."""
 
-    def __init__(self, stack: ExitStack, limit: Limit, programs: str | None, leaves_one_empty: bool) -> None:
+    def __init__(self, stack: ExitStack, limit: Limit, leaves_one_empty: bool) -> None:
         stage = stack.enter_context(Stage("bench-moves"))
         network = Network(stage, BROKERS)
         self.cluster = Nodes(stage, network, tls=False, brokers=BROKERS)
         for node in self.cluster.nodes:
-            self.cluster.install(node, programs)
+            self.cluster.install(node)
         for manager in self.cluster.managers.values():
             manager.argv += ["--restore-after", "5"]
 
@@ -128,7 +128,7 @@ class Site:
         self.wait("the backlog is replicated", is_healthy)
 
 
-def measure(rounds: int, mbits: Sequence[float], parts: Sequence[str], baseline: str | None) -> None:
+def measure(rounds: int, mbits: Sequence[float], parts: Sequence[str]) -> None:
     """Prints the tables row by row."""
     rows = [(Limit(mbit), move) for mbit in mbits for move in PARTS[:3] if move in parts]
     rows += [(Limit(None), "replacement")] if "disk" in parts else []
@@ -138,25 +138,10 @@ def measure(rounds: int, mbits: Sequence[float], parts: Sequence[str], baseline:
         columns = zip(*(_move_under_load(limit, move) for _ in range(rounds)), strict=True)
         print(f"| {limit} | {move} | {' | '.join(map(spread, columns))} |", flush=True)
 
-    for mbit in mbits if "idle" in parts else ():
-        sides = {"ours": None} | ({"the baseline": baseline} if baseline else {})
-        turns = [[_idle_drain(Limit(mbit), programs) for programs in sides.values()] for _ in range(rounds)]
-        times = [f"{name} {spread(seconds)} s" for name, seconds in zip(sides, zip(*turns, strict=True), strict=True)]
-        print(f"A drain without clients at {mbit:g} Mbit/s: {', '.join(times)}", flush=True)
-
-
-def _idle_drain(limit: Limit, programs: str | None) -> float:
-    with ExitStack() as stack:
-        site = Site(stack, limit, programs, leaves_one_empty=False)
-        begin = time.monotonic()
-        site.command("drain", 4)
-        site.wait_moved(0)
-        return time.monotonic() - begin
-
 
 def _move_under_load(limit: Limit, move: str) -> tuple[float, float, float, float]:
     with ExitStack() as stack:
-        site = Site(stack, limit, None, leaves_one_empty=move == "balancing")
+        site = Site(stack, limit, leaves_one_empty=move == "balancing")
         original = [set(partition["replicas"]) for partition in site.partitions()]
         site.command("config", "set", "replica.copy.rate=0")
         if move == "replacement":

@@ -71,18 +71,14 @@ class Clusters:
         return sides
 
     @contextmanager
-    def both(
-        self, env: dict[str, str] | None = None, is_encrypted: bool = False, disks: Disks = LOCAL
-    ) -> Iterator[list[Side]]:
+    def both(self, is_encrypted: bool = False, disks: Disks = LOCAL) -> Iterator[list[Side]]:
         """Runs a cluster of our programs, and one of the baseline if there is a baseline."""
         names = [OURS, BASELINE] if self.options.baseline else [OURS]
         with ExitStack() as stack:
-            yield [stack.enter_context(self.one(name, env, is_encrypted, disks)) for name in names]
+            yield [stack.enter_context(self.one(name, is_encrypted, disks)) for name in names]
 
     @contextmanager
-    def one(
-        self, name: str, env: dict[str, str] | None = None, is_encrypted: bool = False, disks: Disks = LOCAL
-    ) -> Iterator[Side]:
+    def one(self, name: str, is_encrypted: bool = False, disks: Disks = LOCAL) -> Iterator[Side]:
         """Runs three brokers and three managers. Every name but `BASELINE` stands for our programs."""
         programs = Path(self.options.baseline) if name == BASELINE else None
         with ExitStack() as stack:
@@ -95,7 +91,7 @@ class Clusters:
             stack.callback(stage.kill_all)
 
             slowing = slow_disk.wrapper(stage.dir, disks.sync_ms) if disks.sync_ms else []
-            yield side.flotilla(name, stage, programs, env, is_encrypted, slowing)
+            yield side.flotilla(name, stage, programs, is_encrypted=is_encrypted, wrapper=slowing)
 
     def warm_up(self, each: Sequence[loads.Load], notes: list[str]) -> None:
         """Runs Kafka until its CPU per record stops falling, and the other sides until their journals stop growing."""

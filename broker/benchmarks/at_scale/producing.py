@@ -1,50 +1,13 @@
 """The parts that measure producers on the disk of the target directory."""
 
-import os
 from collections.abc import Sequence
 from statistics import median
 
-import flow
 from paired import loads, slow_disk
 
 from .clusters import BROKERS, LOCAL, Clusters, Disks
 from .comparison import Comparison, Figures
 from .sweep import Shape, Sweeping
-
-SLOW_SYNC_MS = 60
-
-
-def slow_flush(clusters: Clusters, comparison: Comparison) -> None:
-    """batches per second of one broker whose syncs take 60 ms"""
-    partitions = 100
-    shape = Shape(partitions, connections=32)
-    batch = flow.Batch(os.urandom(100), 1)
-    offered = shape.batches_per_request * shape.in_flight * shape.connections
-    comparison.notes.append(
-        f"One broker leads all {partitions} partitions. The producers keep {offered:,} batches in flight, each with one"
-        " record of 100 bytes."
-    )
-
-    with clusters.both(disks=Disks(SLOW_SYNC_MS)) as sides:
-        each = [Sweeping(one, partitions, batch, shape, on_one_broker=True) for one in sides]
-        _compare(f"syncs of {SLOW_SYNC_MS} ms", each, clusters, comparison)
-
-
-def single(clusters: Clusters, comparison: Comparison) -> None:
-    """the latency and the CPU of one record at a time"""
-    with clusters.both() as sides:
-        _compare("one record at a time", [loads.ProduceSingly(one) for one in sides], clusters, comparison)
-
-
-def with_tls(clusters: Clusters, comparison: Comparison) -> None:
-    """producing large batches with TLS"""
-    comparison.notes.append("Our brokers also encrypt what they replicate. Kafka's brokers replicate without TLS.")
-
-    with clusters.both(is_encrypted=True) as ours:
-        sides = [*ours, clusters.kafka(is_encrypted=True)]
-        each = [loads.Produce(one, 16, loads.batch(loads.LARGE)) for one in sides]
-        _compare("TLS, 512 KiB", each, clusters, comparison)
-        each[-1].release()
 
 
 def acks_one(clusters: Clusters, comparison: Comparison) -> None:

@@ -160,34 +160,6 @@ def small_batches(clusters: Clusters, comparison: Comparison) -> None:
             comparison.take_turns("consume", [of_side[large] for of_side in by_side.values()], run)
 
 
-def lagging_groups(clusters: Clusters, comparison: Comparison) -> None:
-    """five groups that lag by 1 GB, with `memory` of 16 GiB"""
-    lag = clusters.options.scaled(1_000_000_000)
-    comparison.notes.append(
-        "In each round, five consumers read the same records once, at the same time. Reads from files include those"
-        " from the page cache, Kafka's sendfile, and up to 2 MiB/s with which each of our nodes checks its old entries."
-    )
-
-    with clusters.both({"FLOTILLA_MEMORY": "16GiB"}) as ours:
-        each = [CatchingUp(one, loads.batch(64), lag, groups=5) for one in [*ours, clusters.kafka()]]
-        with _stored(each):
-            # Our brokers get no warm-up, so that their first round reads records that no consumer has read before.
-            clusters.warm_up(each[-1:], comparison.notes)
-            comparison.take_turns(f"five groups, {lag / 1e6:,.0f} MB behind", each, lambda load: load.figures(0))
-
-
-def with_tls(clusters: Clusters, comparison: Comparison) -> None:
-    """consuming from the page cache with TLS"""
-    stored_bytes = clusters.options.scaled(200_000_000)
-
-    with clusters.both(is_encrypted=True) as ours:
-        each = [CatchingUp(one, loads.batch(64), stored_bytes) for one in [*ours, clusters.kafka(is_encrypted=True)]]
-        with _stored(each):
-            _evict(ours)
-            clusters.warm_up(each, comparison.notes)
-            comparison.take_turns("TLS, 64 KiB", each, lambda load: load.figures(clusters.options.seconds))
-
-
 @contextmanager
 def _stored(each: list[CatchingUp]) -> Iterator[None]:
     """Fills the topics. Afterwards it deletes those of Kafka, which continues to run."""

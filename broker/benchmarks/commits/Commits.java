@@ -1,29 +1,24 @@
 import java.io.BufferedReader;
 import java.io.InputStreamReader;
-import java.time.Duration;
 import java.util.ArrayList;
-import java.util.HashMap;
 import java.util.List;
 import java.util.Map;
-import java.util.concurrent.Callable;
 import java.util.concurrent.ConcurrentHashMap;
 import java.util.concurrent.ExecutorService;
 import java.util.concurrent.Executors;
 import java.util.concurrent.Future;
-import java.util.concurrent.Semaphore;
 import java.util.concurrent.atomic.AtomicInteger;
-import java.util.stream.Collectors;
-import java.util.stream.IntStream;
 
-import org.apache.kafka.clients.consumer.KafkaConsumer;
 import org.apache.kafka.clients.producer.KafkaProducer;
 import org.apache.kafka.clients.producer.ProducerRecord;
-import org.apache.kafka.common.TopicPartition;
-import org.apache.kafka.common.errors.WakeupException;
-import org.apache.kafka.common.serialization.ByteArrayDeserializer;
 import org.apache.kafka.common.serialization.ByteArraySerializer;
 
-/** The commands of README.md with Apache Kafka's own client. */
+/**
+ * Commits transactions of 10 records of 1 KiB over 3 partitions, with Apache Kafka's own client and its defaults.
+ *
+ * <p>Each line of the input is a command: BOOTSTRAP TOPIC SECONDS PRODUCERS. Each producer has a thread, and is kept for
+ * the next command. The answer is a line "done COMMITS SECONDS".
+ */
 public class Commits {
     private static final int RECORDS = 10;
     private static final int PARTITIONS = 3;
@@ -34,25 +29,22 @@ public class Commits {
     private final String bootstrap;
     private final String topic;
     private final double seconds;
+    private final int producers;
     private final AtomicInteger commits = new AtomicInteger();
-    private long begin;
-    private double lasted;
 
     private Commits(List<String> words) {
-        bootstrap = words.get(1);
-        topic = words.get(2);
-        seconds = Double.parseDouble(words.get(3));
+        bootstrap = words.get(0);
+        topic = words.get(1);
+        seconds = Double.parseDouble(words.get(2));
+        producers = Integer.parseInt(words.get(3));
     }
 
     public static void main(String[] args) {
         try (var input = new BufferedReader(new InputStreamReader(System.in))) {
             for (String line = input.readLine(); line != null; line = input.readLine()) {
-                List<String> words = List.of(line.split(" "));
-                List<String> ids = words.subList(4, words.size());
-                Commits run = new Commits(words);
-                List<Double> times = words.get(0).equals("deliver") ? run.deliver(ids.get(0)) : run.commit(ids);
-                String listed = times.stream().map(String::valueOf).collect(Collectors.joining(" "));
-                System.out.println("done " + run.commits + " " + run.lasted + " " + listed);
+                Commits run = new Commits(List.of(line.split(" ")));
+                double lasted = run.commit();
+                System.out.println("done " + run.commits + " " + lasted);
             }
         } catch (Exception error) {
             error.printStackTrace();
@@ -60,68 +52,29 @@ public class Commits {
         System.exit(1);
     }
 
-    private List<Double> commit(List<String> ids) throws Exception {
-        List<Callable<Double>> loops = new ArrayList<>();
-        for (String id : ids) {
-            var producer = producer(id);
-            loops.add(() -> {
+    /** Returns the seconds that the commits took. */
+    private double commit() throws Exception {
+        List<KafkaProducer<byte[], byte[]>> clients = new ArrayList<>();
+        for (int number = 0; number < producers; number++) {
+            clients.add(producer("producer-" + number));
+        }
+
+        long begin = System.nanoTime();
+        List<Future<?>> loops = new ArrayList<>();
+        for (var producer : clients) {
+            loops.add(THREADS.submit(() -> {
                 do {
                     send(producer);
                     producer.commitTransaction();
                     commits.incrementAndGet();
                 } while (since(begin) < seconds);
-                return since(begin);
-            });
+            }));
         }
-        begin = System.nanoTime();
-        List<Double> times = new ArrayList<>();
-        for (Future<Double> loop : THREADS.invokeAll(loops)) {
-            times.add(loop.get());
-        }
-        lasted = since(begin);
-        return times;
-    }
 
-    private List<Double> deliver(String id) throws Exception {
-        var producer = producer(id);
-        Map<String, Object> config = Map.of("bootstrap.servers", bootstrap, "isolation.level", "read_committed");
-        try (var consumer = new KafkaConsumer<>(config, new ByteArrayDeserializer(), new ByteArrayDeserializer())) {
-            var partitions = IntStream.range(0, PARTITIONS).mapToObj(it -> new TopicPartition(topic, it)).toList();
-            consumer.assign(partitions);
-            partitions.forEach(consumer::position);
-            // The last transaction of an earlier run may become stable only now.
-            long started = System.currentTimeMillis();
-            Semaphore arrived = new Semaphore(0);
-            Future<?> reader = THREADS.submit(() -> {
-                try {
-                    while (true) {
-                        for (var record : consumer.poll(Duration.ofMinutes(1))) {
-                            arrived.release(record.timestamp() >= started ? 1 : 0);
-                        }
-                    }
-                } catch (WakeupException enough) {
-                    // The run has ended.
-                }
-            });
-            List<Double> times = new ArrayList<>();
-            begin = System.nanoTime();
-            do {
-                send(producer);
-                long called = System.nanoTime();
-                // In another thread, because the records may arrive before the answer.
-                Future<Double> delivered = THREADS.submit(() -> {
-                    arrived.acquire(RECORDS);
-                    return since(called);
-                });
-                producer.commitTransaction();
-                times.add(delivered.get());
-                commits.incrementAndGet();
-            } while (since(begin) < seconds);
-            lasted = since(begin);
-            consumer.wakeup();
-            reader.get();
-            return times;
+        for (Future<?> loop : loops) {
+            loop.get();
         }
+        return since(begin);
     }
 
     private void send(KafkaProducer<byte[], byte[]> producer) {
@@ -136,11 +89,7 @@ public class Commits {
 
     private KafkaProducer<byte[], byte[]> producer(String id) {
         return PRODUCERS.computeIfAbsent(bootstrap + " " + id, key -> {
-            Map<String, Object> config = new HashMap<>(Map.of("bootstrap.servers", bootstrap, "transactional.id", id));
-            if (id.startsWith("eager")) {
-                config.putAll(Map.of("retry.backoff.ms", 20, "retry.backoff.max.ms", 100));
-                config.putAll(Map.of("reconnect.backoff.ms", 20, "reconnect.backoff.max.ms", 100));
-            }
+            Map<String, Object> config = Map.of("bootstrap.servers", bootstrap, "transactional.id", id);
             var producer = new KafkaProducer<>(config, new ByteArraySerializer(), new ByteArraySerializer());
             producer.initTransactions();
             return producer;

@@ -1,4 +1,4 @@
-"""Compares the CPU per record, the rate and the failover of our programs with those of another build.
+"""Compares the CPU per record, the rate, the memory and the failover of our programs with those of another build.
 
 The speed of a shared machine drifts, so each round runs a load briefly on both sides, and only their ratio counts.
 """
@@ -41,7 +41,8 @@ def measure(programs: str, rounds: int, seconds: float, parts: Collection[str]) 
     for name, pairs in costs.items():
         ours, theirs = map(median, zip(*pairs, strict=True))
         ratio, low, high = paired_ratio(pairs)
-        lines.append(f"| {name} | {ours:,.2f} | {theirs:,.2f} | {ratio:.3f} | {low:.3f} to {high:.3f} |")
+        interval = f"{low:.3f} to {high:.3f}" if len(pairs) >= MIN_ROUNDS else ""
+        lines.append(f"| {name} | {ours:,.2f} | {theirs:,.2f} | {ratio:.3f} | {interval} |")
     return "\n".join(lines)
 
 
@@ -71,6 +72,9 @@ def _rounds(programs: Path, count: int, seconds: float) -> Iterator[tuple[str, f
                 figures = {load: load.report(load.sample(seconds)) for load in order}
                 for what, value in figures[ours].items():
                     yield f"{ours.name}: {what}", value, figures[theirs][what]
+
+        our_peak, their_peak = (one.peak_memory_bytes() / 1e6 for one in sides)
+        yield "the most memory of a server: MB", our_peak, their_peak
 
 
 def _job_rounds(programs: Path, count: int, seconds: float) -> Iterator[tuple[str, float, float]]:

@@ -24,7 +24,7 @@ SMALL, LARGE = 64, 512
 MAX_TOPIC_BYTES = 1 << 30
 LZ4 = 3
 RATE, CPU = "records/s", "us of the servers' CPU for each record"
-P50, P99 = "p50 in ms", "p99 in ms"
+P50 = "p50 in ms"
 
 Result = TypeVar("Result")
 
@@ -129,26 +129,6 @@ class ProduceSingly(Load):
         return flow.write_singly(self.topic, self.batch, seconds)
 
 
-class EndToEnd(Load):
-    """From the producer's send until a consumer has the record. The floor has no consumer, and only acknowledges."""
-
-    floor_figures = (P50, P99)
-    RATE = 1000
-
-    def __init__(self, side: Side) -> None:
-        super().__init__(side, f"end to end at {self.RATE:,} records/s", 1, batch(1))
-
-    def report(self, sample: Sample) -> dict[str, float]:
-        times = sorted(sample.latencies)
-        return {P50: median(times) * 1e3, P99: times[len(times) * 99 // 100] * 1e3}
-
-    def run_floor(self, topic: flow.Topic, seconds: float) -> flow.Load:
-        return traffic.paced(topic, self.batch, self.RATE, seconds, consume=False)
-
-    def _run(self, seconds: float) -> flow.Load:
-        return traffic.paced(self.topic, self.batch, self.RATE, seconds, consume=True)
-
-
 class OneInEach(Load):
     def __init__(self, side: Side, partitions: int) -> None:
         super().__init__(side, "produce with one record in flight in each partition", partitions, batch(1))
@@ -169,28 +149,6 @@ class ManyProducers(Load):
     def _run(self, seconds: float) -> flow.Load:
         senders = traffic.scattered(self.topic, self.PRODUCERS, self.BATCHES)
         return traffic.closed_loop(self.topic, self.batch, senders, seconds)
-
-
-class FetchSingly(Load):
-    """Each request returns one record of one partition, and all other partitions are idle."""
-
-    on_one_broker = True
-    STORED = 100
-
-    def __init__(self, side: Side, partitions: int, session: bool) -> None:
-        super().__init__(side, f"fetch one record {'in' if session else 'without'} a session", partitions, batch(1))
-        self._session = session
-
-    def report(self, sample: Sample) -> dict[str, float]:
-        return {CPU: sample.serving_us}
-
-    def _fill(self) -> int:
-        (address,) = self.topic.leaders
-        first = flow.Topic(self.topic.name, lambda: {address: [0]})
-        return flow.write_each(first, [self.batch.bytes] * self.STORED).records
-
-    def _run(self, seconds: float) -> flow.Load:
-        return traffic.fetch_singly(self.topic, self.STORED, self.partitions - 1, self._session, seconds)
 
 
 class Produce(Load):

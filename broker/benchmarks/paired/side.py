@@ -122,15 +122,13 @@ def flotilla(
     name: str,
     stage: Stage,
     programs: Path | None = None,
-    env: dict[str, str] | None = None,
     is_encrypted: bool = False,
     wrapper: Sequence[str] = (),
 ) -> Side:
-    """Starts our programs, or those in the folder `programs`. `env` adds variables, and `wrapper` runs each node."""
+    """Starts our programs, or those in the folder `programs`. `wrapper` runs each node."""
     cluster = Cluster(stage)
     for node in cluster.nodes:
         cluster.install(node, programs)
-        cluster.nodes[node].env.update(env or {})
         cluster.nodes[node].argv[:0] = wrapper
     if is_encrypted:
         certs = cluster.encrypt()
@@ -141,8 +139,8 @@ def flotilla(
     return side
 
 
-def kafka(stage: Stage, settings: str = "", java_flags: Sequence[str] = ()) -> Side:
-    return _kafka_side(stage, KafkaNodes(stage, settings, java_flags))
+def kafka(stage: Stage) -> Side:
+    return _kafka_side(stage, KafkaNodes(stage))
 
 
 def kafka_with_tls(stage: Stage) -> tuple[Side, Side]:
