@@ -3,8 +3,9 @@
 The pages are written for readers of the repository, so they link to files outside docs/. The site gets a page for each
 of these files, and needs no repository. If SUMMARY.md names a folder, the site lists all pages in it.
 
-Each link must reach its file and its heading; links to other sites are not followed. Each block of Rust must be a part
-of an example. Each command line of our programs, in any Markdown file but the changelog, must fit their --help.
+Each link must reach its file and its heading; links to other sites are not followed. Each block of Rust, and of Go in
+the guide on workers, must be a part of an example. Each command line of our programs, in any Markdown file but the
+changelog, must fit their --help.
 """
 
 import argparse
@@ -48,7 +49,9 @@ def main():
     report.check("mdbook has no warning", not built.returncode and not built.stderr, built.stderr)
     report.check_none("SUMMARY.md lists every page of docs/", unlisted)
     report.check_none("links reach their files and headings", list(broken_links(home / "html")))
-    report.check_none("each block of Rust is a part of an example", list(untested_rust()))
+    report.check_none("each block of Rust is a part of an example", list(untested("rust", "*/examples/*.rs", "docs/*.md")))
+    untested_go = untested("go", "docs/workers/*.go", "docs/job-workers.md")
+    report.check_none("each block of Go in job-workers.md is a part of a worker", list(untested_go))
     report.check_none("job-workers.md links to the tested workers", list(workers_not_linked()))
     if checks_commands:
         check_commands(report)
@@ -154,11 +157,11 @@ def broken_links(site):
                 yield f"{path.relative_to(site)}: {link}"
 
 
-def untested_rust():
-    examples = " ".join(word for path in pages.files("*/examples/*.rs") for word in pages.read(path).split())
-    for path in pages.files("docs/*.md"):
+def untested(wanted: str, sources: str, documents: str) -> Iterator[str]:
+    examples = " ".join(word for path in pages.files(sources) for word in pages.read(path).split())
+    for path in pages.files(documents):
         for language, code in pages.blocks(pages.read(path)):
-            if language == "rust" and " ".join(code.split()) not in examples:
+            if language == wanted and " ".join(code.split()) not in examples:
                 yield f"{path}: {code.splitlines()[0]}"
 
 
