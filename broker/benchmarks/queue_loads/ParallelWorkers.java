@@ -33,7 +33,7 @@ public class ParallelWorkers {
             switch (words[0]) {
                 case "shape" -> {
                     keys = Integer.parseInt(words[1]);
-                    jobMillis = Long.parseLong(words[4].replace("ms", ""));
+                    jobMillis = Long.parseLong(words[2].replace("ms", ""));
                 }
                 case "fill" -> fill(bootstrap, topic, Integer.parseInt(words[1]));
                 case "join" -> join(bootstrap, topic, workers);

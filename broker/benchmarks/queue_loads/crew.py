@@ -50,9 +50,9 @@ class Crew:
     def __str__(self) -> str:
         return f"{self.side.name}, {self.name}"
 
-    def shape(self, keys: int, exponent: float = 0, codec: str = "none", job_ms: int = 0) -> None:
-        """Gives later jobs keys with a Zipf distribution, which is uniform for the exponent 0, and a duration."""
-        self._ask(f"shape {keys} {exponent} {codec} {job_ms}ms")
+    def shape(self, keys: int, job_ms: int = 0) -> None:
+        """Gives later jobs one of `keys` equally frequent keys, and a duration."""
+        self._ask(f"shape {keys} {job_ms}ms")
 
     def fill(self, jobs: float) -> None:
         """Adds jobs until so many wait."""
@@ -71,13 +71,13 @@ class Crew:
         self.prepare(seconds)
         return self.drain(seconds)
 
-    def drain(self, seconds: float, left: int = 0) -> loads.Sample:
-        """Works without adding jobs. It ends early if they run out, or if only `left` remain."""
+    def drain(self, seconds: float) -> loads.Sample:
+        """Works without adding jobs. It ends early if they run out."""
         if self._waiting < 2 * self._reserve:
             raise RuntimeError(f"{self} has too few jobs: {self._waiting}")
 
         def work() -> flow.Load:
-            jobs, lasted, failures = self._ask(f"work {seconds} {max(left, self._reserve)}", seconds)
+            jobs, lasted, failures = self._ask(f"work {seconds} {self._reserve}", seconds)
             self.failures += int(failures)
             return flow.Load(int(jobs), float(lasted), [])
 

@@ -21,7 +21,7 @@ type queue interface {
 }
 
 type worker interface {
-	// take waits for jobs, accepts each, and returns their number. With skewed keys, it may return none.
+	// take waits for jobs, accepts each, and returns their number.
 	take() int
 	// flush sends the last acceptances. It returns the number of failures since the last call.
 	flush() int
@@ -44,8 +44,7 @@ func serve(q queue, workers int) {
 		answer := ""
 		switch words := strings.Fields(lines.Text()); words[0] {
 		case "shape":
-			exponent := must(strconv.ParseFloat(words[2], 64))
-			shape = newShape(number(words[1]), exponent, words[3], must(time.ParseDuration(words[4])))
+			shape = jobShape{number(words[1]), must(time.ParseDuration(words[2]))}
 		case "fill":
 			begin := time.Now()
 			q.fill(number(words[1]))

@@ -36,17 +36,13 @@ func (q *shareQueue) client(options ...kgo.Opt) *kgo.Client {
 func (q *shareQueue) fill(jobs int) {
 	// Kafka sends whole batches, also to a worker that gets one record of them.
 	batchBytes := int32(16 << 10)
-	codec := kgo.NoCompression()
-	if shape.isZstd {
-		batchBytes = 1 << 20
-		codec = kgo.ZstdCompression()
-	} else if q.held == 1 {
+	if q.held == 1 {
 		batchBytes = 1 << 10
 	}
 	client := q.client(
 		kgo.DefaultProduceTopic(q.name),
 		kgo.ProducerBatchMaxBytes(batchBytes),
-		kgo.ProducerBatchCompression(codec),
+		kgo.ProducerBatchCompression(kgo.NoCompression()),
 	)
 	defer client.Close()
 	for range jobs {
@@ -75,19 +71,8 @@ func (q *shareQueue) newWorker() worker {
 
 // take sends the acceptances of the last call with its ShareFetch.
 func (w *shareWorker) take() int {
-	waiting := context.Background()
-	if shape.isSkewed {
-		// All remaining jobs may wait for a job that another worker has fetched before it stopped.
-		var cancel func()
-		waiting, cancel = context.WithTimeout(waiting, 500*time.Millisecond)
-		defer cancel()
-	}
-
 	for {
-		polled := w.client.PollFetches(waiting)
-		if polled.NumRecords() == 0 && waiting.Err() != nil {
-			return 0
-		}
+		polled := w.client.PollFetches(context.Background())
 		w.note(polled.Err())
 		polled.EachRecord(func(job *kgo.Record) {
 			time.Sleep(shape.lasts)
