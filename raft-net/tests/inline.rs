@@ -15,19 +15,30 @@ use tokio::sync::Semaphore;
 use crate::common::{Cluster, DEADLINE, TIMEOUT, leader};
 use crate::disk::TestDisk;
 
-/// Answers a batch with its index. `where` answers whether the test's thread prepares it.
-struct Machine(ThreadId);
+/// Answers a batch with its index. `where` answers whether the test's thread prepares it. A command gets
+/// `inline` if that thread has appended it.
+struct Machine {
+    test: ThreadId,
+    is_appended_inline: bool,
+}
 
 impl LogMachine for Machine {
     fn prepare(&mut self, _: LogId, batch: Bytes) -> Prepared {
-        let is_inline = std::thread::current().id() == self.0;
+        let is_inline = std::thread::current().id() == self.test;
         match &batch[..] {
             b"where" => Prepared::Answer(vec![u8::from(is_inline)].into()),
             _ => Prepared::Append(batch),
         }
     }
 
-    fn apply(&mut self, id: LogId, _: &Body) -> Result<Bytes, CannotApply> {
+    fn appended(&mut self, _: LogId, _: &Body) {
+        self.is_appended_inline = std::thread::current().id() == self.test;
+    }
+
+    fn apply(&mut self, id: LogId, body: &Body) -> Result<Bytes, CannotApply> {
+        if self.is_appended_inline && matches!(body, Body::Command(_)) {
+            return Ok(Bytes::from_static(b"inline"));
+        }
         Ok(Bytes::copy_from_slice(&id.index.as_u64().to_be_bytes()))
     }
 
@@ -39,7 +50,7 @@ impl LogMachine for Machine {
 async fn start() -> (Cluster, NodeHandle, Arc<TestDisk>) {
     let (cluster, disk) = (Cluster::new(1), Arc::new(TestDisk::default()));
     let hooks = DiskHooks { fs: disk.clone(), ..DiskHooks::default() };
-    let machine = Box::new(Machine(std::thread::current().id()));
+    let machine = Box::new(Machine { test: std::thread::current().id(), is_appended_inline: false });
     let node = start_log_machine(cluster.config(1), machine, hooks).await.unwrap();
     leader(std::slice::from_ref(&node)).await;
     (cluster, node, disk)
@@ -71,6 +82,20 @@ async fn a_machine_runs_on_the_thread_of_a_proposer_only_if_that_asks_for_it() {
         }
     };
     tokio::time::timeout(DEADLINE, tries).await.expect("an idle node lets the proposer run its turn");
+}
+
+#[tokio::test]
+async fn a_command_is_appended_on_the_thread_of_its_caller_only_if_that_asks_for_it() {
+    let (_cluster, node, _) = start().await;
+    let command = || Bytes::from_static(b"command");
+    let is_inline = |outcome: Outcome| outcome.into_result().unwrap() == b"inline"[..];
+
+    let tries = async { while !is_inline(node.submit_inline(GroupId::ROOT, command(), TIMEOUT).await) {} };
+    tokio::time::timeout(DEADLINE, tries).await.expect("an idle node lets the caller run its turn");
+
+    assert!(!is_inline(node.submit(GroupId::ROOT, command(), TIMEOUT).await));
+    let large = vec![0; 16 << 10].into();
+    assert!(!is_inline(node.submit_inline(GroupId::ROOT, large, TIMEOUT).await));
 }
 
 #[tokio::test]

@@ -7,7 +7,7 @@ use tokio::sync::OwnedSemaphorePermit;
 
 use crate::frame::Frame;
 use crate::handshake::Hello;
-use crate::runtime::inbox::Write;
+use crate::runtime::inbox::Request;
 use crate::runtime::outbox::Outbox;
 
 /// Runs the node's turn for an input on the caller's thread, if that is possible now. Otherwise the caller queues the input.
@@ -15,8 +15,8 @@ pub(crate) trait InlineTurns: Send + Sync {
     /// Takes all frames of a connection, or none. They never overtake a queued event.
     fn receive(&self, serial: u64, frames: &mut Vec<Frame>);
 
-    /// Takes a batch, or returns it. It never overtakes a queued request.
-    fn propose(&self, write: Write) -> Option<Write>;
+    /// Takes a batch or a command, or returns it. It never overtakes a queued request.
+    fn write(&self, request: Request) -> Option<Request>;
 }
 
 pub(crate) enum Event {

@@ -5,7 +5,7 @@ use tokio::sync::oneshot;
 use crate::outcome::{Outcome, Refusal, UnknownReason};
 use crate::runtime::inbox::Guard;
 
-/// A larger batch is never proposed inline, since the node's thread must send it anyway.
+/// A larger batch or command is never appended inline, since the node's thread must send it anyway.
 pub(super) const INLINE_BYTES: usize = 15 << 10;
 
 /// A record batch that has its place in the node. See [`NodeHandle::start_propose`](crate::NodeHandle::start_propose). Dropping it does not cancel the

@@ -52,7 +52,7 @@ impl ShareHost for Host {
 
     async fn settle(&self, settle: &Settle) -> bool {
         let Some(backend) = self.backend.upgrade() else { return false };
-        let outcome = backend.handle().submit(self.group, settle.to_bytes(), SETTLE_TIMEOUT).await;
+        let outcome = backend.handle().submit_inline(self.group, settle.to_bytes(), SETTLE_TIMEOUT).await;
 
         // A leader can delay a million records between two rounds of the upkeep.
         backend.count_delays_of(self.group);

@@ -14,7 +14,7 @@ use raft_wal::Round;
 use super::{Driver, Input};
 use crate::frame::Frame;
 use crate::runtime::event::InlineTurns;
-use crate::runtime::inbox::{Request, Write};
+use crate::runtime::inbox::Request;
 
 /// After inline turns have taken this long together, inputs queue until the task has run. So a busy connection cannot keep the
 /// node's thread from the other connections.
@@ -66,16 +66,16 @@ impl InlineTurns for SharedDriver {
         }
     }
 
-    fn propose(&self, write: Write) -> Option<Write> {
+    fn write(&self, request: Request) -> Option<Request> {
         let mut driver = self.0.try_lock();
-        let Ok(Some(driver)) = driver.as_deref_mut() else { return Some(write) };
-        // While other requests are in flight, batches queue, so that one turn sends several.
+        let Ok(Some(driver)) = driver.as_deref_mut() else { return Some(request) };
+        // While other requests are in flight, writes queue, so that one turn sends several.
         if driver.allowance.is_none() || !driver.inputs.requests.is_empty() || !driver.callers.is_empty() {
-            return Some(write);
+            return Some(request);
         }
         let (runtime, span) = (driver.runtime.clone(), driver.shared.span.clone());
         let _context = (runtime.enter(), span.enter());
-        driver.inline_turn(|driver| driver.on_request(Request::Propose(write)));
+        driver.inline_turn(|driver| driver.on_request(request));
         None
     }
 }

@@ -77,6 +77,29 @@ impl NodeHandle {
         self.submit_to(group, command, timeout, Route::Replica).await
     }
 
+    /// Like [`NodeHandle::submit`], but lets the caller's thread append and send a command of at most 15 KiB if no other
+    /// request is in flight, which saves a wake-up. Use it if the next command waits for the outcome of this one.
+    ///
+    /// The call may run the [`LogMachine`](crate::LogMachine) of any group, so do not hold a lock that one of them takes.
+    pub async fn submit_inline(&self, group: GroupId, command: Bytes, timeout: Duration) -> Outcome {
+        let is_inline = command.len() <= INLINE_BYTES && *self.is_formed.borrow();
+        let Some(shares) = is_inline.then(|| self.inbox.try_reserve(command.len())).flatten() else {
+            return self.submit(group, command, timeout).await;
+        };
+
+        let (answer, outcome) = oneshot::channel();
+        let write = Write {
+            group,
+            payload: command,
+            timeout,
+            answer,
+            guard: None,
+            route: Route::Replica,
+            _shares: shares,
+        };
+        self.start_write(Request::Submit(write), true, outcome).await.outcome().await
+    }
+
     pub(in crate::runtime) async fn submit_to(
         &self,
         group: GroupId,
@@ -150,9 +173,20 @@ impl NodeHandle {
             route: Route::Replica,
             _shares: shares,
         };
-        let queued = if is_inline { self.inline.propose(write) } else { Some(write) };
+        self.start_write(Request::Propose(write), is_inline, outcome).await
+    }
+
+    /// Hands a batch or a command to the node. With `is_inline`, this thread runs the node's turn if it can.
+    async fn start_write(
+        &self,
+        write: Request,
+        is_inline: bool,
+        outcome: oneshot::Receiver<Outcome>,
+    ) -> Proposal {
+        let queued = if is_inline { self.inline.write(write) } else { Some(write) };
         let Some(write) = queued else { return Proposal(Ok(outcome)) };
-        let sent = self.inbox.send(Request::Propose(write)).await;
+
+        let sent = self.inbox.send(write).await;
         Proposal(sent.map(|()| outcome).map_err(|_| Refusal::Stopping))
     }
 
