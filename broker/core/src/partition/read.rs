@@ -20,9 +20,12 @@ use crate::record::{BatchHeader, Batches, Isolation, Offset};
 use crate::service::transaction::AbortedTxn;
 use crate::service::{CommittedRead, Fetched, Part, ReadLimit};
 
-/// The smallest and the largest number of bytes that are read from the log at once.
+/// The usual least and the most bytes that are read from the log at once.
 pub(super) const PIECE_MIN: usize = 64 * 1024;
 const PIECE_MAX: usize = 4 * 1024 * 1024;
+/// The first piece of a read that wants at most half as much, such as the lease of one job. Such reads follow each other
+/// closely, and a piece of the usual size would copy each small batch hundreds of times.
+const SMALL_PIECE: usize = 4 * 1024;
 /// Small batches are returned together, in slices of about this size. To find the last batch, a caller parses the last slice.
 const RUN_BYTES: usize = 32 * 1024;
 
@@ -52,6 +55,8 @@ pub struct BatchRead<'a> {
     /// Stops before a batch that ends after this offset, unless that has begun before it.
     until: Offset,
     limit: ReadLimit,
+    /// The least size of the next piece.
+    least_piece: usize,
     /// Where to go on. `None` once the read is complete.
     place: Option<Source>,
     batches: Vec<Part>,
@@ -65,8 +70,21 @@ pub struct BatchRead<'a> {
 impl<'a> BatchRead<'a> {
     /// A read from the batch that contains `from`, up to `until`: the high watermark, or the last stable offset.
     pub fn new(state: &'a PartitionState, from: Offset, until: Offset, limit: ReadLimit) -> Self {
-        let (place, batches) = (state.locate(from), Vec::new());
-        Self { state, asked_from: from, from, until, limit, place, batches, bytes: 0, first: None, end: None }
+        let (ReadLimit::AtMost(most) | ReadLimit::AtLeastOneBatch(most)) = limit;
+
+        Self {
+            state,
+            asked_from: from,
+            from,
+            until,
+            limit,
+            least_piece: if most <= SMALL_PIECE / 2 { SMALL_PIECE } else { PIECE_MIN },
+            place: state.locate(from),
+            batches: Vec::new(),
+            bytes: 0,
+            first: None,
+            end: None,
+        }
     }
 
     /// The entries to pass to [`take`](Self::take) next. `None` once the read is complete.
@@ -230,6 +248,7 @@ impl<'a> BatchRead<'a> {
         run: &mut Option<PayloadRun<'e>>,
     ) -> Result<Option<Source>, MissingRecords> {
         let (piece, mut read, mut has_passed) = (self.piece(), 0, false);
+        self.least_piece = PIECE_MIN;
         self.from = self.from.max(range.dirty_from);
 
         for entry in entries {
@@ -318,7 +337,7 @@ impl<'a> BatchRead<'a> {
     }
 
     fn piece(&self) -> usize {
-        self.room().clamp(PIECE_MIN, PIECE_MAX)
+        self.room().clamp(self.least_piece, PIECE_MAX)
     }
 
     fn fits(&self, bytes: usize) -> bool {

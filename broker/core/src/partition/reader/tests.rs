@@ -240,6 +240,24 @@ fn only_the_first_read_of_a_consumer_skips_a_part_of_a_block() {
     assert_eq!([15, 16, 16, 18].map(skipped_by_read_at), [5, 0, 0, 1]);
 }
 
+#[test]
+fn a_read_of_one_small_batch_begins_with_a_small_piece_and_still_skips_to_any_offset() {
+    for tail_cache_bytes in [0, 1 << 30] {
+        let dir = tempfile::tempdir().expect("a directory");
+        let (partition, committed, _machine) = partition(dir.path(), &[(1, 100); 2_000], 0, tail_cache_bytes);
+        let limit = ReadLimit::AtLeastOneBatch(200);
+
+        // The index has no exact position for the first four offsets, so their reads may skip batches.
+        for offset in [300, 301, 5, 700, 1_999] {
+            let from = Offset::ZERO.plus(offset);
+            let wanted = BatchRead::new(partition.state(), from, from.plus(1), limit).wanted();
+
+            assert_eq!(wanted.expect("a committed offset").bytes, 4_096);
+            assert_eq!(wait(partition.read(from, limit)), Ok(vec![committed[offset as usize].1.clone()]));
+        }
+    }
+}
+
 #[tokio::test(start_paused = true)]
 async fn only_a_read_from_the_disk_waits_for_the_limit_on_cold_reads() {
     for (tail_cache_bytes, waits) in [(0, true), (1 << 20, false)] {
