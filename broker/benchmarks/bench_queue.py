@@ -26,6 +26,8 @@ ORDERED = {"share.delivery.order": "key", "share.record.lock.duration.ms": 600_0
 SLOW_PARTITIONS = 6
 SLOW_WORKERS = 200
 SLOW_JOB_MS = 10
+# How many jobs the worker with batches leases ahead.
+PREFETCHES = (0, 100)
 KILLS = {"eager": "backoffs of 20 to 100 ms", "default": "franz-go's default backoffs"}
 KILLS_PER_ROUND = {"eager": 3, "default": 1}
 HEAD = ["| | Flotilla | beside | its figure | ratio | target |", "|---|---|---|---|---|---|"]
@@ -110,18 +112,17 @@ class Bench:
         topic = kafka.create_topic(SLOW_PARTITIONS).name
         command = ["java", "-cp", libraries, "ParallelWorkers"]
 
-        with (
-            closing(Crew(self._clients, kafka, "java", topic, SLOW_WORKERS, 1, command)) as theirs,
-            closing(BatchCrew(self._clients, ours, SLOW_WORKERS, ORDERED, SLOW_PARTITIONS)) as batches,
-        ):
+        with closing(Crew(self._clients, kafka, "java", topic, SLOW_WORKERS, 1, command)) as theirs:
             theirs.shape(KEYS, job_ms=SLOW_JOB_MS)
             theirs.join()
             warmup.warm_up(theirs, warm, self.notes)
 
-            batches.name += f", ordered, jobs of {SLOW_JOB_MS} ms"
-            batches.shape(KEYS, job_ms=SLOW_JOB_MS)
-            warm_briefly(batches)
-            self._compare(batches, theirs, "Parallel Consumer on Kafka", "at least 0.8")
+            for prefetch in PREFETCHES:
+                with closing(BatchCrew(self._clients, ours, SLOW_WORKERS, ORDERED, SLOW_PARTITIONS, prefetch)) as crew:
+                    crew.name += f", ordered, jobs of {SLOW_JOB_MS} ms"
+                    crew.shape(KEYS, job_ms=SLOW_JOB_MS)
+                    warm_briefly(crew)
+                    self._compare(crew, theirs, "Parallel Consumer on Kafka", "at least 0.8")
 
             with closing(self._slow_ordered(ours)) as crew:
                 self._compare(crew, theirs, "Parallel Consumer on Kafka", "")

@@ -60,16 +60,18 @@ type worker struct {
 	brokers  []string
 	failures atomic.Uint32 // Selects the broker, so each failure moves on to the next one.
 	client   http.Client
-	slots    chan struct{}  // Contains an element for each job that is running or being leased.
+	slots    chan struct{}  // Contains an element for each job that is leased or being leased.
+	permits  chan struct{}  // Contains an element for each job that is running.
 	running  sync.WaitGroup // The leases and the jobs.
 	finished chan string    // The receipts that wait to be accepted.
 }
 
 func main() {
 	concurrency := flag.Int("concurrency", 200, "how many jobs run at the same time")
+	prefetch := flag.Int("prefetch", 0, "how many further jobs are leased before they can start")
 	flag.Parse()
-	if flag.NArg() != 1 || *concurrency < 1 {
-		log.Fatal("usage: batch_worker [-concurrency N] QUEUE")
+	if flag.NArg() != 1 || *concurrency < 1 || *prefetch < 0 {
+		log.Fatal("usage: batch_worker [-concurrency N] [-prefetch N] QUEUE")
 	}
 
 	http.DefaultTransport.(*http.Transport).MaxIdleConnsPerHost = 16
@@ -77,7 +79,8 @@ func main() {
 		queue:    flag.Arg(0),
 		brokers:  strings.Split(cmp.Or(os.Getenv("FLOTILLA_URL"), "http://127.0.0.1:8001"), ","),
 		client:   http.Client{Timeout: requestTimeout},
-		slots:    make(chan struct{}, *concurrency),
+		slots:    make(chan struct{}, *concurrency+*prefetch),
+		permits:  make(chan struct{}, *concurrency),
 		finished: make(chan string, *concurrency),
 	}
 
@@ -160,7 +163,9 @@ func (w *worker) run(job job, lock time.Duration) {
 	renewal := time.AfterFunc(lock/3, func() { w.keepLock(ctx, cancel, job, lock/3) })
 	defer renewal.Stop()
 
+	w.permits <- struct{}{}
 	err := processOrRecover(ctx, job)
+	<-w.permits
 	isLost := ctx.Err() != nil
 	cancel()
 
@@ -182,6 +187,11 @@ func processOrRecover(ctx context.Context, job job) (err error) {
 			err = fmt.Errorf("panic: %v", cause)
 		}
 	}()
+
+	// A prefetched job can lose its lock before it starts.
+	if ctx.Err() != nil {
+		return ctx.Err()
+	}
 	return process(ctx, job)
 }
 

@@ -26,17 +26,20 @@ class BatchCrew(Crew):
     The Go program of `Crew` only adds the jobs, which need a duration from `shape`.
     """
 
-    def __init__(self, stage: Stage, side: Side, concurrency: int, configs: dict[str, object], partitions: int) -> None:
+    def __init__(
+        self, stage: Stage, side: Side, concurrency: int, configs: dict[str, object], partitions: int, prefetch: int = 0
+    ) -> None:
         topic = side.create_topic(partitions)
         groups.configure(side.admin, topic.name, configs)
         super().__init__(stage, side, "default", topic.name, 1, concurrency)
         self.name = f"one process that runs {concurrency} jobs, with batches over HTTP"
+        self.name += f", prefetch {prefetch}" if prefetch else ""
         self._concurrency = concurrency
         self._reserve *= RAMP_UP_JOBS
         self._finished = 0
 
         self._address = side.http[next(iter(topic.leaders))]
-        command = [batch_worker(), "-concurrency", concurrency, topic.name]
+        command = [batch_worker(), "-concurrency", concurrency, "-prefetch", prefetch, topic.name]
         self._worker = stage.process(f"batches-{topic.name}", command, env={"FLOTILLA_URL": f"http://{self._address}"})
 
     def join(self) -> None:

@@ -21,8 +21,8 @@ pytestmark = pytest.mark.needs("go")
 QUEUE = "naps"
 
 
-def _start(stage: Stage, urls: Sequence[str], concurrency: int) -> Process:
-    command = [batch_worker(), "-concurrency", concurrency, QUEUE]
+def _start(stage: Stage, urls: Sequence[str], concurrency: int, *flags: str) -> Process:
+    command = [batch_worker(), "-concurrency", concurrency, *flags, QUEUE]
     return stage.process("worker", command, env={"FLOTILLA_URL": ",".join(urls)}).start()
 
 
@@ -80,6 +80,19 @@ def test_the_worker_leases_only_for_free_slots_and_stops_jobs_whose_locks_are_lo
     assert _done(worker) == ["0", "0"]
     assert worker.terminate(WITHIN) == 0
     assert worker.log_since().count("has lost its lock") == 3
+
+
+def test_a_prefetched_job_is_locked_but_does_not_start(stage, start_node):
+    node = start_node()
+    node.run("queue", "create", QUEUE, "--max-fetch=0", "--lock=3s", "--attempts=1")
+    queue = HttpQueue([node], QUEUE)
+    _send(queue, "3600")
+    worker = _start(stage, [node.url()], 1, "-prefetch=2")
+    queue.wait_counts(waiting=0, running=1)
+
+    _send(queue, "0", "0", "0")
+    queue.wait_counts(waiting=1, running=3)
+    assert _done(worker) == []
 
 
 def test_the_worker_fails_without_its_queue(stage, start_node):
