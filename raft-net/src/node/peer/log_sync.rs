@@ -1,9 +1,7 @@
 //! Records how a replica's log became the same as its leader's again. Nothing in the node depends on the record.
 
-use raft_core::{LogIndex, NodeId, Time};
+use raft_core::{LogIndex, Time};
 
-use crate::node::group::Group;
-use crate::node::host::Host;
 use crate::node::limits::SILENCE;
 
 /// How the log of a follower caught up with its leader's log. See [`Health::last_sync`](crate::Health::last_sync).
@@ -85,37 +83,17 @@ impl LogSyncs {
         self.under_way.get_or_insert_with(|| Box::new(LogSync { previous_last, ..LogSync::default() }))
     }
 
-    fn complete(&mut self, last: LogIndex) {
+    pub(super) fn is_under_way(&self) -> bool {
+        self.under_way.is_some()
+    }
+
+    pub(super) fn complete(&mut self, last: LogIndex) {
         let Some(mut sync) = self.under_way.take() else { return };
 
         sync.number = self.completed().map_or(1, |previous| previous.number + 1);
         sync.last = last;
         self.completed = Some(sync);
         self.resumed_at = None;
-    }
-}
-
-impl Group {
-    /// Whether the connection to `leader` is newer than this replica's last contact with any leader. After an ordinary
-    /// election, it is not.
-    pub(in crate::node) fn is_returning_to(&self, host: &Host, leader: NodeId) -> bool {
-        let connected_at = host.peers.get(&leader).map(|peer| peer.connected_at);
-        self.standings.contact < connected_at
-    }
-
-    /// Completes the sync if the log has all that the leader has committed. Call it after an append or a request to
-    /// sleep, because the offer of a snapshot does not contain the leader's commit index.
-    pub(in crate::node) fn complete_log_sync(&mut self) {
-        if self.log_syncs.under_way.is_none() {
-            return;
-        }
-
-        // Only an entry of the leader's own term proves that no conflicting entry is left.
-        let commit = self.core.commit();
-        let is_of_this_term = self.core.log().term_at(commit) == Some(self.core.hard_state().term);
-        if self.core.is_asleep() || is_of_this_term && self.standings.freshness.is_reached_by(commit) {
-            self.log_syncs.complete(self.core.log().last_index());
-        }
     }
 }
 

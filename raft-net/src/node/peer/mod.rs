@@ -12,7 +12,7 @@
 //! | `versions.rs` | which versions of commands and states the other replicas read |
 //! | `standing.rs`, `standing_state.rs` | which replicas may lead |
 //! | `freshness.rs` | how old the state of a replica is |
-//! | `log_sync.rs` | how the log of a returning replica caught up |
+//! | `log_sync.rs`, `returning.rs` | how the log of a returning replica caught up |
 //! | `observing.rs` | which replicas follow without a vote |
 //! | `inquiry.rs`, `survey.rs` | asking all nodes what they have of a group, for example before founding it |
 //! | `joining.rs` | what a typed replica with an empty log asks its leader |
@@ -37,6 +37,7 @@ mod observing;
 pub(super) mod progress;
 pub(super) mod release;
 mod removed;
+mod returning;
 mod standing;
 pub(super) mod standing_state;
 mod stretch;

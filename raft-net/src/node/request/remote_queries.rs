@@ -4,8 +4,6 @@
 //! that it still leads (ReadIndex, thesis §6.4), waits until it has applied the confirmed entry, and lets its worker
 //! answer. A query has no effect, so it may be answered twice, and any failure is a refusal.
 
-use std::collections::{BTreeMap, BTreeSet};
-
 use bytes::Bytes;
 use raft_core::{GroupId, LogIndex, NodeId, ReadId, Time};
 
@@ -14,66 +12,10 @@ use crate::machine::worker::{NoAnswer, Queried, Runner};
 use crate::node::group::Group;
 use crate::node::host::Host;
 use crate::node::peer::note::Note;
+use crate::node::request::held_queries::Held;
 use crate::node::storage::state_work::{Kind, Task};
 use crate::node::{Mutant, Node};
-use crate::request::{Origin, RequestId};
-
-/// The most bytes of queries that a group holds, besides one query of any size.
-const HELD_BYTES_MAX: usize = 4 << 20;
-
-/// The queries that a leader has accepted and not answered yet.
-#[derive(Debug, Default)]
-pub(crate) struct RemoteQueries {
-    by_read: BTreeMap<ReadId, Held>,
-    requests: BTreeSet<(Origin, u64)>,
-    bytes: usize,
-}
-
-#[derive(Debug)]
-struct Held {
-    request: RequestId,
-    command: Bytes,
-    /// The entry that must be applied first. `None` until a majority has confirmed the leader.
-    index: Option<LogIndex>,
-}
-
-impl Held {
-    fn bytes(&self) -> usize {
-        size_of::<Self>() + self.command.len()
-    }
-}
-
-impl RemoteQueries {
-    fn contains(&self, request: RequestId) -> bool {
-        self.requests.contains(&(request.origin, request.sequence))
-    }
-
-    fn add(&mut self, read: ReadId, held: Held) {
-        self.bytes += held.bytes();
-        self.requests.insert((held.request.origin, held.request.sequence));
-        self.by_read.insert(read, held);
-    }
-
-    fn take(&mut self, read: ReadId) -> Option<RequestId> {
-        let held = self.by_read.remove(&read)?;
-        self.bytes -= held.bytes();
-        self.requests.remove(&(held.request.origin, held.request.sequence));
-        Some(held.request)
-    }
-
-    /// The core has confirmed a read, which may belong to a query here.
-    pub(crate) fn confirm(&mut self, read: ReadId, index: LogIndex) {
-        if let Some(held) = self.by_read.get_mut(&read) {
-            held.index.get_or_insert(index);
-        }
-    }
-
-    /// The queries that the state after the entry `applied` may answer.
-    fn ready(&self, applied: LogIndex) -> Vec<(ReadId, Bytes)> {
-        let ready = self.by_read.iter().filter(|(_, held)| held.index.is_some_and(|index| index <= applied));
-        ready.map(|(read, held)| (*read, held.command.clone())).collect()
-    }
-}
+use crate::request::RequestId;
 
 impl Node {
     /// Another node sends a query. If this node accepts the query, the answer is the only reply.
@@ -121,8 +63,7 @@ impl Node {
 
         self.last_read = self.last_read.wrapping_add(1);
         let read = ReadId(self.last_read);
-        if group.queries.bytes > HELD_BYTES_MAX || group.is_adopting() || group.core.read(now, read).is_err()
-        {
+        if group.queries.is_full() || group.is_adopting() || group.core.read(now, read).is_err() {
             return Taken::Overloaded;
         }
 
@@ -155,7 +96,7 @@ impl Group {
     /// Gives the worker the queries that are ready. They cannot starve the commands, because each later query waits for
     /// the entries that were committed before it.
     pub(in crate::node) fn begin_queries(&mut self, host: &mut Host) {
-        if self.queries.by_read.is_empty() || !self.applier.is_idle() || self.core.fault().is_some() {
+        if self.queries.is_empty() || !self.applier.is_idle() || self.core.fault().is_some() {
             return;
         }
 
