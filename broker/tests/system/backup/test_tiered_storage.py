@@ -7,7 +7,7 @@ from functools import partial
 from pathlib import Path
 
 import pytest
-from confluent_kafka import TopicPartition
+from confluent_kafka import KafkaException, TopicPartition
 from confluent_kafka.admin import AdminClient
 
 import compacted
@@ -173,7 +173,8 @@ def _ends(cluster: Cluster, bucket: Rclone, report: Report) -> None:
         lambda: len(compacted.read(here, "history")) == 400,
         WITHIN,
         every=1,
-        ignoring=NOT_YET,
+        # The deletion can overtake a read, whose offset is then out of range.
+        ignoring=(*NOT_YET, KafkaException),
     )
 
 
