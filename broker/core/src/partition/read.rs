@@ -23,8 +23,8 @@ use crate::service::{CommittedRead, Fetched, Part, ReadLimit};
 /// The usual least and the most bytes that are read from the log at once.
 pub(super) const PIECE_MIN: usize = 64 * 1024;
 const PIECE_MAX: usize = 4 * 1024 * 1024;
-/// The first piece of a read that wants at most half as much, such as the lease of one job. Such reads follow each other
-/// closely, and a piece of the usual size would copy each small batch hundreds of times.
+/// The first piece of a read that wants at most half as much, such as the lease of one job. Such reads follow each
+/// other closely, and a piece of the usual size would copy each small batch hundreds of times.
 const SMALL_PIECE: usize = 4 * 1024;
 /// Small batches are returned together, in slices of about this size. To find the last batch, a caller parses the last slice.
 const RUN_BYTES: usize = 32 * 1024;
