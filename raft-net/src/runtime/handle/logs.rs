@@ -77,8 +77,8 @@ impl NodeHandle {
         self.submit_to(group, command, timeout, Route::Replica).await
     }
 
-    /// Like [`NodeHandle::submit`], but lets the caller's thread append and send a command of at most 15 KiB if no other
-    /// request is in flight, which saves a wake-up. Use it if the next command waits for the outcome of this one.
+    /// Like [`NodeHandle::submit`], but lets the caller's thread append and send a command of at most 15 KiB if no
+    /// other request is in flight, which saves a wake-up. Use it if the next command waits for this outcome.
     ///
     /// The call may run the [`LogMachine`](crate::LogMachine) of any group, so do not hold a lock that one of them takes.
     pub async fn submit_inline(&self, group: GroupId, command: Bytes, timeout: Duration) -> Outcome {
