@@ -80,7 +80,7 @@ impl NodeHandle {
     /// Like [`NodeHandle::submit`], but lets the caller's thread append and send a command of at most 15 KiB if no
     /// other request is in flight, which saves a wake-up. Use it if the next command waits for this outcome.
     ///
-    /// The call may run the [`LogMachine`](crate::LogMachine) of any group, so do not hold a lock that one of them takes.
+    /// The call may run the [`LogMachine`](crate::LogMachine) of any group, so hold no lock that one of them takes.
     pub async fn submit_inline(&self, group: GroupId, command: Bytes, timeout: Duration) -> Outcome {
         let is_inline = command.len() <= INLINE_BYTES && *self.is_formed.borrow();
         let Some(shares) = is_inline.then(|| self.inbox.try_reserve(command.len())).flatten() else {
