@@ -32,16 +32,16 @@ impl StateMachine for Account {
     type Command = Request;
     type Answer = (u64, String);
 
-    fn apply(&mut self, at: LogId, request: Request) -> (u64, String) {
+    fn apply(&mut self, _: LogId, request: Request) -> (u64, String) {
+        if matches!(request, Request::SlowStatement(_)) {
+            APPLYING.pass();
+        }
+
         match request {
             Request::Deposit(cents) => self.0 += cents,
-            Request::Statement(bytes) => {
+            Request::Statement(bytes) | Request::SlowStatement(bytes) => {
                 self.0 += 1;
                 return (self.0, "x".repeat(bytes));
-            }
-            Request::SlowStatement(bytes) => {
-                APPLYING.pass();
-                return self.apply(at, Request::Statement(bytes));
             }
             _ => {}
         }
