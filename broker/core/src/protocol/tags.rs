@@ -54,6 +54,10 @@ pub const LOCK_DURATION_TAG: i32 = 10_050;
 /// [`Remarks::names_record`](crate::service::share::Remarks::names_record).
 pub const NAMES_RECORD_TAG: i32 = 10_051;
 
+/// In a partition of a ShareAcknowledge without a session: the owner of its locks, in place of the member id. A request
+/// may list a partition once for each owner, and each entry has its own result.
+pub const LOCK_OWNER_TAG: i32 = 10_052;
+
 /// In a ShareAcknowledge without a session. It asks to [purge](crate::service::share::SharePartition::purge) the
 /// request's only partition, and has the [scope](crate::service::share::Purge::tag). The response has the number of
 /// cancelled records, in 8 big-endian bytes.

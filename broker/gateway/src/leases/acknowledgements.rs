@@ -146,15 +146,15 @@ impl Acknowledgements {
 /// The error of a request with these outcomes, unless all are done. Status 503 promises that nothing has changed.
 pub(super) fn error_of(outcomes: &[Outcome], trouble: Option<HttpError>) -> Option<HttpError> {
     let has = |outcome| outcomes.contains(&outcome);
-    let trouble = trouble.unwrap_or_else(|| unavailable("the leaders did not respond in time"));
+    let trouble = || trouble.unwrap_or_else(|| unavailable("the leaders did not respond in time"));
     if has(Outcome::Unknown) || has(Outcome::Refused) && has(Outcome::Done) {
         let why = format!(
             "some acknowledgements may not have been applied, so check each result: {}",
-            trouble.message
+            trouble().message
         );
         Some(HttpError::new(StatusCode::GATEWAY_TIMEOUT, why))
     } else if has(Outcome::Refused) {
-        Some(trouble)
+        Some(trouble())
     } else {
         let why = "a lock is lost, because it expired or ended, or the partition's leader changed: the message will be \
                    delivered again unless it is already settled";

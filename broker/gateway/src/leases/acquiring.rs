@@ -102,7 +102,7 @@ impl Gateway {
             round.note(failed);
         }
         let (mut first_locked, mut bytes_left) = (None::<Instant>, FETCH_BYTES);
-        for (leader, partitions) in leaders_from(queue.topic, Uuid::new_v4().as_fields().0 as usize) {
+        for (leader, partitions) in leaders_from(queue.topic, owner.as_fields().0 as usize) {
             let missing = most.saturating_sub(round.acquired.jobs.len());
             let is_full = missing == 0 || bytes_left == 0 || round.acquired.bytes >= FETCH_BYTES;
             if is_full || first_locked.is_some_and(|at| at.elapsed() > FILL_WITHIN) {

@@ -1,5 +1,6 @@
 //! Lets workers that ask at the same time share one visit to the leaders, and then one request for their acknowledgements.
 
+use std::collections::BTreeMap;
 use std::ops::Deref;
 use std::sync::Arc;
 use std::time::Duration;
@@ -8,7 +9,8 @@ use broker_core::service::TopicInfo;
 use broker_core::service::share::Remarks;
 use flotilla_ops::task;
 use futures_util::future::BoxFuture;
-use manager_metadata::TopicId;
+use manager_metadata::{FeatureLevel, TopicId};
+use uuid::Uuid;
 
 use super::acknowledgements::{AckBatch, AcknowledgeType, Answer};
 use super::acquired::Acquired;
@@ -52,8 +54,22 @@ struct Lease {
     most: usize,
 }
 
+/// Acknowledgements share a request only if all of this is equal.
+#[derive(Clone, PartialEq, Eq, Hash)]
+struct AcksKey {
+    topic: TopicId,
+    consumer: String,
+    partition: i32,
+    /// With the term in the key, no lock of a new leader waits behind a call to an earlier leader that hangs.
+    term: i32,
+    /// Set while some leaders accept only one owner in a request.
+    owner: Option<Uuid>,
+    remarks: Remarks,
+}
+
 struct Acks {
     topic: Arc<TopicInfo>,
+    holder: Holder,
     acks: Vec<(Receipt, AcknowledgeType)>,
 }
 
@@ -61,6 +77,8 @@ impl Part for Lease {
     type Key = LeaseKey;
     /// `None` if the others have got all that the round has brought. There may be more.
     type Outcome = Option<Round>;
+    /// One commit finishes the jobs of many workers, and they all ask for their next jobs at once.
+    const GATHERS: bool = true;
 
     fn size(&self) -> usize {
         self.most
@@ -115,9 +133,13 @@ fn split(round: Round, wanted: impl Iterator<Item = usize>) -> Vec<Option<Round>
 }
 
 impl Part for Acks {
-    type Key = (TopicId, String, Holder, Remarks);
-    /// `None` if the leader has refused all, perhaps because of another worker's.
+    type Key = AcksKey;
+    /// `None` if the leader has refused all of this holder, perhaps because of another worker's.
     type Outcome = Option<Result<Answer, Failed>>;
+    /// An acknowledgement that waits for an earlier call misses the leader's next commit. With workers on three brokers
+    /// and a sync of 2 ms, a single call in flight would cost two fifths of the rate.
+    const IN_FLIGHT: usize = 8;
+    const GATHERS: bool = true;
 
     fn size(&self) -> usize {
         self.acks.len()
@@ -133,17 +155,25 @@ impl Part for Acks {
         parts: Vec<Self>,
     ) -> BoxFuture<'a, Vec<Self::Outcome>> {
         Box::pin(async move {
-            let (_, consumer, holder, remarks) = key;
             let mut all: Vec<_> = parts.iter().flat_map(|part| part.acks.iter().copied()).collect();
-            all.sort_unstable_by_key(|(receipt, _)| receipt.offset);
+            all.sort_unstable_by_key(|(receipt, _)| (receipt.holder, receipt.offset));
             // Two workers can finish the same record.
-            if remarks.names_record {
+            if key.remarks.names_record {
                 all.dedup();
             }
-            let answer = gateway.send_acks(&parts[0].topic, consumer, *holder, &all, remarks).await;
-            let is_known =
-                parts.len() == 1 || !matches!(answer, Ok(Answer::LockLost) | Err(Failed::Refused(_)));
-            vec![is_known.then_some(answer); parts.len()]
+
+            let holders = all.chunk_by(|(one, _), (next, _)| one.holder == next.holder);
+            let holders: Vec<_> = holders.map(|acks| (acks[0].0.holder, acks)).collect();
+            let answers = gateway.send_acks(&parts[0].topic, &key.consumer, &holders, &key.remarks).await;
+            let answers: BTreeMap<_, _> = holders.iter().map(|(holder, _)| holder).zip(answers).collect();
+
+            let is_alone = |holder| parts.iter().filter(|part| part.holder == holder).nth(1).is_none();
+            let outcome = |part: &Self| {
+                let answer = answers.get(&part.holder)?;
+                let is_refused = matches!(answer, Ok(Answer::LockLost) | Err(Failed::Refused(_)));
+                (!is_refused || is_alone(part.holder)).then(|| answer.clone())
+            };
+            parts.iter().map(outcome).collect()
         })
     }
 }
@@ -163,7 +193,7 @@ impl Leases {
         lock: Option<Duration>,
     ) -> Round {
         if most > SHARED_MESSAGES {
-            return self.acquire(client, Queue { topic, consumer }, most, lock).await;
+            return Box::pin(self.acquire(client, Queue { topic, consumer }, most, lock)).await;
         }
 
         let key =
@@ -179,7 +209,7 @@ impl Leases {
         round.unwrap_or_else(|| Round { failed: failed(), ..Round::default() })
     }
 
-    /// Sends a batch, together with others for the same holder and with the same remarks.
+    /// Sends a batch, together with others for the same partition and with the same remarks.
     pub(super) async fn send_shared(
         &self,
         topic: &Arc<TopicInfo>,
@@ -187,13 +217,27 @@ impl Leases {
         batch: &AckBatch,
         remarks: &Remarks,
     ) -> Result<Answer, Failed> {
-        let acks = Acks { topic: topic.clone(), acks: batch.acks.clone() };
-        match self.acks.run(self, (topic.id, consumer.to_owned(), batch.holder, remarks.clone()), acks).await
-        {
-            Some(Some(answer)) => answer,
-            Some(None) => self.send_acks(topic, consumer, batch.holder, &batch.acks, remarks).await,
-            None => Err(Failed::Unknown("the request that carried the acknowledgement failed".to_owned())),
-        }
+        let holder = batch.holder;
+        let key = AcksKey {
+            topic: topic.id,
+            consumer: consumer.to_owned(),
+            partition: holder.partition,
+            term: holder.term,
+            owner: (self.backend.feature_level() < FeatureLevel::HELD_JOBS).then_some(holder.owner),
+            remarks: remarks.clone(),
+        };
+        let acks = Acks { topic: topic.clone(), holder, acks: batch.acks.clone() };
+
+        let answer = match self.acks.run(self, key, acks).await {
+            // The box keeps this rare call out of the future of every request.
+            Some(None) => {
+                Box::pin(self.send_acks(topic, consumer, &[(holder, &batch.acks)], remarks)).await.pop()
+            }
+            shared => shared.flatten(),
+        };
+        answer.unwrap_or_else(|| {
+            Err(Failed::Unknown("the request that carried the acknowledgement failed".to_owned()))
+        })
     }
 }
 
@@ -201,7 +245,6 @@ impl Leases {
 mod tests {
     use broker_core::record::builder::{self, NewRecord};
     use kafka_protocol::messages::share_fetch_response::{AcquiredRecords, PartitionData};
-    use uuid::Uuid;
 
     use super::*;
     use crate::appending::UNNUMBERED;

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use broker_client::text;
-use broker_core::protocol::tags::LEASE_EPOCH_TAG;
+use broker_core::protocol::tags::{LEASE_EPOCH_TAG, LOCK_OWNER_TAG};
 use broker_core::service::TopicInfo;
 use broker_core::service::share::{NO_SESSION, Remarks};
 use bytes::Bytes;
@@ -13,9 +13,10 @@ use kafka_protocol::ResponseError;
 use kafka_protocol::messages::share_acknowledge_request::{
     AcknowledgePartition, AcknowledgeTopic, AcknowledgementBatch, ShareAcknowledgeRequest,
 };
+use kafka_protocol::messages::share_acknowledge_response::PartitionData;
 use tokio::time::{Instant, sleep};
 
-use super::acknowledgements::{AcknowledgeType, Acknowledgements, Answer, Outcome, Outcomes};
+use super::acknowledgements::{AckBatch, AcknowledgeType, Acknowledgements, Answer, Outcome, Outcomes};
 use super::coalescing::Leases;
 use super::receipt::{Holder, Receipt};
 use crate::auth::Principal;
@@ -23,7 +24,7 @@ use crate::error::HttpError;
 use crate::failed::{Failed, RETRY_BACKOFF, RETRY_TIMEOUT};
 use crate::gateway::{Gateway, REQUEST_TIMEOUT};
 
-/// How many batches of one request are on their way at the same time. Each takes a connection.
+/// How many batches of one request are on their way at the same time. Each may take a connection.
 const BATCHES_AT_ONCE: usize = 8;
 
 impl Leases {
@@ -60,19 +61,22 @@ impl Leases {
     ) -> (Outcomes, Option<HttpError>) {
         let (mut acks, deadline) = (Acknowledgements::new(acks), Instant::now() + RETRY_TIMEOUT);
         while Instant::now() < deadline {
-            let batches = acks.take_unsent();
-            if batches.is_empty() {
-                break;
-            }
-            let attempts = stream::iter(batches).map(|batch| async move {
+            let attempt = |batch: AckBatch| async move {
                 let answer = if Instant::now() < deadline {
                     self.send_shared(topic, consumer, &batch, remarks).await
                 } else {
                     Err(Failed::Again("the leaders did not respond in time".to_owned()))
                 };
                 (batch, answer)
-            });
-            let answers: Vec<_> = attempts.buffer_unordered(BATCHES_AT_ONCE).collect().await;
+            };
+            let answers = match <[_; 1]>::try_from(acks.take_unsent()) {
+                Ok([only]) => vec![attempt(only).await],
+                Err(none) if none.is_empty() => break,
+                Err(several) => {
+                    stream::iter(several).map(attempt).buffer_unordered(BATCHES_AT_ONCE).collect().await
+                }
+            };
+
             let has_failed = answers.iter().any(|(_, answer)| answer.is_err());
             answers.into_iter().for_each(|(batch, answer)| acks.answered(batch, answer));
             if has_failed {
@@ -83,54 +87,87 @@ impl Leases {
     }
 }
 
+/// The acknowledgements of one holder, in the order of their offsets. The leader takes all or none.
+pub(super) type OfHolder<'a> = (Holder, &'a [(Receipt, AcknowledgeType)]);
+
 impl Gateway {
-    /// Sends acknowledgements of one holder, in the order of their offsets. The leader takes all or none.
+    /// Sends the acknowledgements of different holders in one partition, and returns the answer to each holder. Below
+    /// feature level 14, a request must have only one holder.
     pub(super) async fn send_acks(
         &self,
         topic: &TopicInfo,
         consumer: &str,
-        holder: Holder,
-        acks: &[(Receipt, AcknowledgeType)],
+        holders: &[OfHolder<'_>],
         remarks: &Remarks,
-    ) -> Result<Answer, Failed> {
-        let Holder { partition, term, owner } = holder;
-        let leader = self.leader(&topic.name, partition)?;
-        let ranges = acks.iter().map(|(receipt, ack_type)| {
-            AcknowledgementBatch::default()
-                .with_first_offset(receipt.offset)
-                .with_last_offset(receipt.offset)
-                .with_acknowledge_types(vec![*ack_type as i8])
-        });
-        let acknowledged = AcknowledgePartition::default()
-            .with_partition_index(partition)
-            .with_acknowledgement_batches(ranges.collect())
-            .with_unknown_tagged_fields(remarks.tags().collect())
-            .with_unknown_tagged_field(LEASE_EPOCH_TAG, Bytes::copy_from_slice(&term.to_be_bytes()));
+    ) -> Vec<Result<Answer, Failed>> {
+        let Some((first, _)) = holders.first() else { return Vec::new() };
+        let entries = holders.iter().map(|of_holder| entry(*of_holder, *first, remarks));
         let acknowledged =
-            AcknowledgeTopic::default().with_topic_id(topic.id.as_uuid()).with_partitions(vec![acknowledged]);
+            AcknowledgeTopic::default().with_topic_id(topic.id.as_uuid()).with_partitions(entries.collect());
         let request = ShareAcknowledgeRequest::default()
             .with_group_id(Some(text(consumer).into()))
-            .with_member_id(Some(text(&owner.simple().to_string())))
+            .with_member_id(Some(text(&first.owner.simple().to_string())))
             .with_share_session_epoch(NO_SESSION)
             .with_topics(vec![acknowledged]);
+
+        let failed = match self.share_acknowledge(&topic.name, first.partition, &request).await {
+            Ok(results) if results.len() == holders.len() => return results.iter().map(answer).collect(),
+            Ok(_) => Failed::Unknown("the leader's response is incomplete".to_owned()),
+            Err(failed) => failed,
+        };
+        vec![Err(failed); holders.len()]
+    }
+
+    /// Sends a ShareAcknowledge to the leader of a partition, and returns the result of each entry.
+    async fn share_acknowledge(
+        &self,
+        topic: &str,
+        partition: i32,
+        request: &ShareAcknowledgeRequest,
+    ) -> Result<Vec<PartitionData>, Failed> {
+        let leader = self.leader(topic, partition)?;
         let response = tokio::select! {
-            response = self.call(leader, &request, REQUEST_TIMEOUT) => response?,
-            () = self.leader_becomes(&topic.name, partition, |now| now.is_some_and(|now| now != leader)) => {
+            response = self.call(leader, request, REQUEST_TIMEOUT) => response?,
+            () = self.leader_becomes(topic, partition, |now| now.is_some_and(|now| now != leader)) => {
                 return Err(Failed::Unknown(format!("broker {leader} no longer leads partition {partition}")));
             }
         };
-        if let Some(failed) = Failed::from_code(response.error_code, response.error_message.as_deref()) {
-            return Err(failed);
+
+        match Failed::from_code(response.error_code, response.error_message.as_deref()) {
+            Some(failed) => Err(failed),
+            None => Ok(response.responses.into_iter().flat_map(|topic| topic.partitions).collect()),
         }
-        let answered = response.responses.iter().flat_map(|topic| &topic.partitions).next();
-        let answered =
-            answered.ok_or_else(|| Failed::Unknown("the leader's response is empty".to_owned()))?;
-        match ResponseError::try_from_code(answered.error_code) {
-            Some(ResponseError::InvalidRecordState) => Ok(Answer::LockLost),
-            // It may have lost the leadership while the acknowledgement was being replicated.
-            Some(error @ ResponseError::NotLeaderOrFollower) => Err(Failed::Unknown(error.to_string())),
-            _ => Failed::from_code(answered.error_code, answered.error_message.as_deref())
-                .map_or(Ok(Answer::Taken), Err),
-        }
+    }
+}
+
+/// A holder's entry in a request whose member id names `sender`.
+fn entry((holder, acks): OfHolder<'_>, sender: Holder, remarks: &Remarks) -> AcknowledgePartition {
+    // The leader accepts consecutive offsets fastest as one range.
+    let runs = acks.chunk_by(|(one, one_type), (next, next_type)| {
+        [*one_type, *next_type] == [AcknowledgeType::Accept; 2]
+            && one.offset.checked_add(1) == Some(next.offset)
+    });
+    let ranges = runs.map(|run| {
+        AcknowledgementBatch::default()
+            .with_first_offset(run[0].0.offset)
+            .with_last_offset(run[run.len() - 1].0.offset)
+            .with_acknowledge_types(vec![run[0].1 as i8])
+    });
+
+    let epoch = (LEASE_EPOCH_TAG, Bytes::copy_from_slice(&holder.term.to_be_bytes()));
+    let owner = (holder != sender).then(|| (LOCK_OWNER_TAG, holder.owner.simple().to_string().into()));
+    AcknowledgePartition::default()
+        .with_partition_index(holder.partition)
+        .with_acknowledgement_batches(ranges.collect())
+        .with_unknown_tagged_fields(remarks.tags().chain([epoch]).chain(owner).collect())
+}
+
+fn answer(result: &PartitionData) -> Result<Answer, Failed> {
+    match ResponseError::try_from_code(result.error_code) {
+        Some(ResponseError::InvalidRecordState) => Ok(Answer::LockLost),
+        // It may have lost the leadership while the acknowledgement was being replicated.
+        Some(error @ ResponseError::NotLeaderOrFollower) => Err(Failed::Unknown(error.to_string())),
+        _ => Failed::from_code(result.error_code, result.error_message.as_deref())
+            .map_or(Ok(Answer::Taken), Err),
     }
 }

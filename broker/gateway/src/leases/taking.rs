@@ -101,7 +101,7 @@ impl Leases {
             }
 
             drop(turn);
-            self.settle(&topic, consumer, unused, &wanted.remarks_on_unused()).await;
+            Box::pin(self.settle(&topic, consumer, unused, &wanted.remarks_on_unused())).await;
             if let Some((partition, offset)) = unreadable {
                 return Err(too_large(partition, offset));
             }
@@ -136,7 +136,7 @@ impl Leases {
 
             let watching =
                 self.watch(Queue { topic: &topic, consumer }, deadline.min(Instant::now() + watch));
-            if self.stopping.run_until_cancelled(watching).await.is_none() {
+            if self.stopping.run_until_cancelled(Box::pin(watching)).await.is_none() {
                 return Ok(None);
             }
         }

@@ -1,8 +1,12 @@
 //! What the gateway itself decides about leases. `.ci/e2e job-queue-http` tests the queue with real partitions.
 
+use broker_core::service::share::Remarks;
 use broker_gateway::auth::Principal;
-use broker_gateway::leases::LeaseRequest;
+use broker_gateway::leases::{AcknowledgeType, LeaseRequest, Outcome, Receipt};
+use flotilla_ops::metrics::MetricsText;
 use futures_util::FutureExt;
+use futures_util::future::join_all;
+use manager_metadata::FeatureLevel;
 
 use super::*;
 
@@ -57,9 +61,79 @@ async fn a_message_that_is_locked_for_a_worker_who_has_left_goes_back_without_a_
     let turns = server.gateway.reading.acquire(&Principal::Node.client(), LIMITS.readers).await;
     let mut leaving = Box::pin(leases.take(&Principal::Node, wanted));
     assert!(leaving.as_mut().now_or_never().is_none());
-    tokio::task::yield_now().await;
+    for _ in 0..3 {
+        tokio::task::yield_now().await;
+    }
     drop((leaving, turns));
 
     let taken = leases.take(&Principal::Node, wanted).await.expect("a response").expect("the message");
     assert_eq!(taken.jobs[0].deliveries, 1);
+}
+
+/// Leases four jobs in three rounds, and returns their receipts. The last two have the same owner.
+async fn four_receipts(server: &Server, leases: &Leases) -> Vec<Receipt> {
+    let registration = json!({"topic": "lines", "consumer": "workers", "shared": true});
+    assert_eq!(server.post("/consumers", &registration.to_string()).await.0, 201);
+    for _ in 0..4 {
+        assert_eq!(server.post("/topics/lines/messages?partition=0", "job").await.0, 201);
+    }
+
+    let mut receipts = Vec::new();
+    for most in [1, 1, 2] {
+        let wanted = LeaseRequest { topic: "lines", consumer: "workers", most, wait: DEADLINE, lock: None };
+        let taken = leases.take(&Principal::Node, wanted).await.expect("a response").expect("messages");
+        receipts.extend(taken.jobs.iter().map(|job| job.receipt));
+    }
+    receipts
+}
+
+/// Lets a worker for each receipt acknowledge at the same time.
+async fn acknowledge_together(
+    leases: &Leases,
+    receipts: &[Receipt],
+    ack_type: AcknowledgeType,
+) -> Vec<Outcome> {
+    let topic = leases.topic("lines").await.expect("the topic");
+    let acknowledge = async |receipt: &Receipt| {
+        let acks = [(*receipt, ack_type)].into();
+        let results =
+            leases.acknowledge(&Principal::Node, (&topic, "workers"), acks, &Remarks::default()).await;
+        results.expect("a response").0[receipt]
+    };
+    join_all(receipts.iter().map(acknowledge)).await
+}
+
+#[tokio::test]
+async fn workers_with_different_leases_share_a_request_only_if_every_leader_understands_it() {
+    for (level, requests) in [(FeatureLevel::HELD_JOBS, 1), (FeatureLevel::ORDERED_JOBS, 3)] {
+        let server = Server::with_lines().await;
+        server.broker.start_at(level);
+        let leases = Leases::new(server.gateway.clone());
+        let receipts = four_receipts(&server, &leases).await;
+
+        assert_eq!(
+            acknowledge_together(&leases, &receipts, AcknowledgeType::Accept).await,
+            [Outcome::Done; 4]
+        );
+
+        let mut page = MetricsText::default();
+        server.gateway.port.add_metrics(&mut page);
+        let line = format!("flotilla_kafka_requests_total{{api=\"ShareAcknowledge\"}} {requests}");
+        assert!(page.as_str().lines().any(|it| it == line), "{line}: {}", page.as_str());
+    }
+}
+
+#[tokio::test]
+async fn a_lost_lock_fails_no_other_worker_in_the_same_request() {
+    for lost in 0..4 {
+        let server = Server::with_lines().await;
+        let leases = Leases::new(server.gateway.clone());
+        let receipts = four_receipts(&server, &leases).await;
+        let released = acknowledge_together(&leases, &receipts[lost..=lost], AcknowledgeType::Release).await;
+        assert_eq!(released, [Outcome::Done]);
+
+        let mut expected = [Outcome::Done; 4];
+        expected[lost] = Outcome::Lost;
+        assert_eq!(acknowledge_together(&leases, &receipts, AcknowledgeType::Accept).await, expected);
+    }
 }

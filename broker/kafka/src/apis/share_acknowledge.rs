@@ -1,7 +1,7 @@
 //! ShareAcknowledge: a member of a share group accepts, releases, rejects or renews records (KIP-932). The response waits until that
 //! is committed.
 
-use broker_core::protocol::tags::{DUE_TAG, PURGE_TAG, QUEUE_STATE_TAG};
+use broker_core::protocol::tags::{DUE_TAG, LOCK_OWNER_TAG, PURGE_TAG, QUEUE_STATE_TAG};
 use broker_core::service::share::Purge;
 use kafka_protocol::messages::share_acknowledge_response::{
     LeaderIdAndEpoch, NodeEndpoint, PartitionData, ShareAcknowledgeResponse, ShareAcknowledgeTopicResponse,
@@ -59,7 +59,9 @@ async fn acknowledge(
             let batches =
                 batches.map(|it| (it.first_offset, it.last_offset, &it.acknowledge_types[..])).collect();
             let key = (TopicId::new(topic.topic_id), partition.partition_index);
-            Named::new(key, batches, &partition.unknown_tagged_fields)
+            let tags = &partition.unknown_tagged_fields;
+            let owner = tags.get(&LOCK_OWNER_TAG).filter(|_| consumer.session.is_none());
+            Named::new(key, batches, tags).with_owner(owner)
         })
     }));
     if let Some(scope) = request.unknown_tagged_fields.get(&PURGE_TAG).map(|value| Purge::from_tag(value)) {

@@ -197,7 +197,8 @@ impl ShareConsumer {
             opened => opened,
         }?;
         let leased_in = named.leased_in.filter(|_| self.session.is_none());
-        Ok(partition.acknowledge(&Acknowledgements { owner: self.owner, leased_in, ranges, remarks }).await?)
+        let owner = named.owner.map_or(self.owner, |name| LockOwner::named(&String::from_utf8_lossy(name)));
+        Ok(partition.acknowledge(&Acknowledgements { owner, leased_in, ranges, remarks }).await?)
     }
 }
 
@@ -215,6 +216,8 @@ fn check_queues(call: &Call<'_>) -> Result<(), Failure> {
 pub(super) struct Named<'a> {
     pub(super) key: PartitionKey,
     pub(super) batches: Vec<AcknowledgementBatch<'a>>,
+    /// The name of the lease that holds the locks, unless the sender holds them.
+    owner: Option<&'a Bytes>,
     leased_in: Option<LeaderEpoch>,
     /// `None` if they are invalid.
     remarks: Option<Remarks>,
@@ -228,14 +231,19 @@ impl<'a> Named<'a> {
     ) -> Self {
         let epoch = tags.get(&LEASE_EPOCH_TAG).and_then(|bytes| bytes[..].try_into().ok());
         let leased_in = epoch.map(i32::from_be_bytes).and_then(LeaderEpoch::from_wire);
-        Self { key, batches, leased_in, remarks: Remarks::from_tags(tags) }
+        Self { key, batches, owner: None, leased_in, remarks: Remarks::from_tags(tags) }
     }
 
-    /// Each partition once, in the order of the request.
+    /// The same for the locks of another lease.
+    pub(super) fn with_owner(self, owner: Option<&'a Bytes>) -> Self {
+        Self { owner, ..self }
+    }
+
+    /// Each partition once for each owner, in the order of the request.
     pub(super) fn merged(all: impl Iterator<Item = Self>) -> Vec<Self> {
         let (mut merged, mut positions) = (Vec::<Self>::new(), BTreeMap::new());
         for named in all {
-            let position = *positions.entry(named.key).or_insert(merged.len());
+            let position = *positions.entry((named.key, named.owner)).or_insert(merged.len());
             match merged.get_mut(position) {
                 Some(first) => first.batches.extend(named.batches),
                 None => merged.push(named),

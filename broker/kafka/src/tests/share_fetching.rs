@@ -3,7 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use broker_core::protocol::tags::{LEASE_EPOCH_TAG, MERGED_LEASES_TAG};
+use broker_core::protocol::tags::{LEASE_EPOCH_TAG, LOCK_OWNER_TAG, MERGED_LEASES_TAG};
 use broker_core::service::share::{NO_SESSION, RETURN_TYPE};
 use broker_core::service::{Catalog, Leadership};
 use broker_core::testing::sample::{Sample, batch};
@@ -331,6 +331,45 @@ async fn the_locks_of_a_lease_outlive_its_connection() {
     for _ in 0..2 {
         assert_eq!(queue.connect("lease", NO_SESSION).acknowledge(accepting, false).await, None);
     }
+}
+
+#[tokio::test(start_paused = true)]
+async fn each_owner_in_a_request_has_its_own_result_and_a_session_acts_only_for_itself() {
+    let queue = Queue::new();
+    queue.produce(0, 4);
+    for name in ["ann", "bob", "eve", "joe"] {
+        queue.connect(name, NO_SESSION).fetch(1, &[]).await;
+    }
+    let accept = async |sender: &mut Member, locks: &[(i64, Option<&'static str>)]| {
+        let entries = locks.iter().map(|(offset, owner)| {
+            let batch =
+                ack::AcknowledgementBatch::default().with_first_offset(*offset).with_last_offset(*offset);
+            AcknowledgePartition::default()
+                .with_acknowledgement_batches(vec![batch.with_acknowledge_types(vec![ACCEPT])])
+                .with_unknown_tagged_fields(
+                    owner.iter().map(|name| (LOCK_OWNER_TAG, (*name).into())).collect(),
+                )
+        });
+        let topic =
+            AcknowledgeTopic::default().with_topic_id(sender.topic).with_partitions(entries.collect());
+        let request = ShareAcknowledgeRequest::default()
+            .with_group_id(Some(text("workers").into()))
+            .with_member_id(Some(text(sender.id)))
+            .with_share_session_epoch(sender.next_epoch())
+            .with_topics(vec![topic]);
+        let response = sender.client.call(1, &request).await;
+        let results = response.responses[0].partitions.iter();
+        results.map(|it| ResponseError::try_from_code(it.error_code)).collect::<Vec<_>>()
+    };
+
+    let locks = [(2, Some("eve")), (3, Some("bob")), (0, None), (1, Some("stranger"))];
+    let lost = Some(InvalidRecordState);
+    assert_eq!(accept(&mut queue.connect("ann", NO_SESSION), &locks).await, [None, lost, None, lost]);
+
+    let mut member = queue.connect("member", 0);
+    member.fetch(0, &[]).await;
+    assert_eq!(accept(&mut member, &[(1, Some("bob"))]).await, [lost]);
+    assert_eq!(queue.connect("bob", NO_SESSION).acknowledge(&[(1, 1, &[RELEASE])], false).await, None);
 }
 
 #[tokio::test(start_paused = true)]
