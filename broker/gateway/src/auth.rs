@@ -5,7 +5,7 @@
 use std::net::SocketAddr;
 use std::sync::Arc;
 
-use axum::extract::{Request, State};
+use axum::extract::Request;
 use axum::http::header::{AUTHORIZATION, WWW_AUTHENTICATE};
 use axum::http::{HeaderMap, HeaderValue, StatusCode};
 use axum::middleware::Next;
@@ -263,11 +263,7 @@ impl Gateway {
 }
 
 /// Finds out who sends a request, before any page sees it.
-pub(crate) async fn identify(
-    State(gateway): State<Arc<Gateway>>,
-    mut request: Request,
-    next: Next,
-) -> Response {
+pub(crate) async fn identify(gateway: &Gateway, mut request: Request, next: Next) -> Response {
     let accepts_tokens = gateway.auth.authenticator.tokens.is_some();
     match gateway.principal(&mut request).await {
         Ok(principal) => {

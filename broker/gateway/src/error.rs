@@ -1,7 +1,8 @@
 //! Errors as JSON: a status, and a sentence that says what to do.
 
-use axum::http::StatusCode;
+use axum::body::Bytes;
 use axum::http::header::CONTENT_TYPE;
+use axum::http::{HeaderValue, StatusCode};
 use axum::response::{IntoResponse, Response};
 use broker_core::service::{SecurityError, TopicError};
 use serde::Serialize;
@@ -74,7 +75,15 @@ impl From<SecurityError> for HttpError {
 /// A JSON response that ends with a line feed, so that the next prompt of a terminal begins a new line.
 pub fn json(status: StatusCode, body: &impl Serialize) -> Response {
     match serde_json::to_string(body) {
-        Ok(text) => (status, [(CONTENT_TYPE, "application/json")], text + "\n").into_response(),
+        Ok(text) => with_json(status, (text + "\n").into()),
         Err(why) => (StatusCode::INTERNAL_SERVER_ERROR, format!("{why}\n")).into_response(),
     }
+}
+
+/// A response whose body is JSON already.
+pub(crate) fn with_json(status: StatusCode, body: Bytes) -> Response {
+    let mut response = Response::new(body.into());
+    *response.status_mut() = status;
+    response.headers_mut().insert(CONTENT_TYPE, HeaderValue::from_static("application/json"));
+    response
 }

@@ -51,10 +51,10 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 
 use axum::Router;
-use axum::extract::Request;
+use axum::extract::{Request, State};
 use axum::http::StatusCode;
 use axum::middleware::{Next, from_fn, from_fn_with_state};
-use axum::response::{IntoResponse, Response};
+use axum::response::Response;
 use axum::routing::{get, post};
 use flotilla_ops::http::guard::{self, AllowedHost};
 use flotilla_ops::http::{HttpServer, openapi};
@@ -132,17 +132,51 @@ pub fn serve(
     Box::pin(HttpServer::serve(address, routes, limits, certificates))
 }
 
-/// Refuses requests that a foreign web page sends through a user's browser.
-async fn refuse_foreign(request: Request, next: Next) -> Response {
-    match guard::check_request(&request) {
-        Ok(()) => next.run(request).await,
-        Err(why) => HttpError::new(StatusCode::FORBIDDEN, why).into_response(),
-    }
+/// Refuses a request that a foreign web page sends through a user's browser.
+fn check_site(request: &Request) -> Result<(), HttpError> {
+    guard::check_request(request).map_err(|why| HttpError::new(StatusCode::FORBIDDEN, why))
+}
+
+async fn refuse_foreign(request: Request, next: Next) -> Result<Response, HttpError> {
+    check_site(&request)?;
+    Ok(next.run(request).await)
+}
+
+async fn count_unsent(State(gateway): State<Arc<Gateway>>, request: Request, next: Next) -> Response {
+    unsent_lists::count(&gateway, unsent_lists::reader(&request), next.run(request).await).await
+}
+
+/// Runs every check around an authenticated endpoint. The checks form one layer, because each layer copies all layers
+/// beneath it for every request.
+async fn guard_endpoint(
+    State(gateway): State<Arc<Gateway>>,
+    request: Request,
+    next: Next,
+) -> Result<Response, HttpError> {
+    check_site(&request)?;
+
+    let reader = unsent_lists::reader(&request);
+    let response = auth::identify(&gateway, request, next).await;
+    Ok(unsent_lists::count(&gateway, reader, response).await)
+}
+
+async fn refuse_method(request: Request) -> HttpError {
+    let why = "this endpoint does not support this method: GET / lists the endpoints and their methods";
+    check_site(&request).err().unwrap_or_else(|| HttpError::new(StatusCode::METHOD_NOT_ALLOWED, why))
 }
 
 /// The endpoints of the queue. Requests for `admin` are authenticated like its own, and `probes` are harmless to read.
 pub fn routes(shared: Arc<Leases>, admin: Router, probes: Router) -> Router {
     let gateway = Arc::<Gateway>::clone(&shared);
+    let public = Router::new()
+        .route("/", get(async || INDEX))
+        .route("/openapi.yaml", get(async || openapi(include_str!("openapi.yaml"))))
+        .method_not_allowed_fallback(refuse_method)
+        .fallback(async || HttpError::new(StatusCode::NOT_FOUND, "no such endpoint: GET / lists them all"))
+        .layer(from_fn(refuse_foreign))
+        .merge(probes)
+        .layer(from_fn_with_state(gateway.clone(), count_unsent));
+
     Router::new()
         .route("/topics/{topic}/search", post(search::search))
         .route("/topics/{topic}/messages", get(consuming::messages).post(producing::produce))
@@ -154,17 +188,7 @@ pub fn routes(shared: Arc<Leases>, admin: Router, probes: Router) -> Router {
         .route("/producers", post(producing::register))
         .with_state(gateway.clone())
         .merge(admin)
-        .layer(from_fn_with_state(gateway.clone(), auth::identify))
-        .route("/", get(async || INDEX))
-        .route("/openapi.yaml", get(async || openapi(include_str!("openapi.yaml"))))
-        .method_not_allowed_fallback(async || {
-            HttpError::new(
-                StatusCode::METHOD_NOT_ALLOWED,
-                "this endpoint does not support this method: GET / lists the endpoints and their methods",
-            )
-        })
-        .fallback(async || HttpError::new(StatusCode::NOT_FOUND, "no such endpoint: GET / lists them all"))
-        .layer(from_fn(refuse_foreign))
-        .merge(probes)
-        .layer(from_fn_with_state(gateway, unsent_lists::count))
+        .layer(from_fn_with_state(gateway, guard_endpoint))
+        .method_not_allowed_fallback(refuse_method)
+        .merge(public)
 }

@@ -9,8 +9,12 @@ use serde::Serialize;
 
 use crate::ack;
 use crate::error::HttpError;
+use crate::gateway::SMALL_BYTES;
 use crate::message::Message;
 use crate::permits::Permit;
+
+/// Enough for a response with one small job.
+const USUAL_BYTES: usize = 1024;
 
 /// Messages, and the `ack` that confirms them.
 #[derive(Serialize)]
@@ -49,10 +53,15 @@ fn write(page: &impl Serialize, to: &mut impl Write) -> Result<(), HttpError> {
 }
 
 /// The length of a page's body, in bytes.
-pub(crate) fn length(page: &impl Serialize) -> Result<usize, HttpError> {
-    let mut length = Length(0);
-    write(page, &mut length)?;
-    Ok(length.0)
+fn length(page: &impl Serialize) -> Result<usize, HttpError> {
+    Ok(measure(page)?.length)
+}
+
+/// Measures the body of a page, and builds it if it is too small to wait for memory.
+pub(crate) fn measure(page: &impl Serialize) -> Result<Measured, HttpError> {
+    let mut measured = Measured { length: 0, small: Some(Vec::with_capacity(USUAL_BYTES)) };
+    write(page, &mut measured)?;
+    Ok(measured)
 }
 
 /// Builds the body of a page with this `length`. The permit ends when the client has read it, or is gone.
@@ -79,11 +88,19 @@ impl AsRef<[u8]> for Unsent {
 }
 
 /// Counts the bytes that are written to it.
-struct Length(usize);
+pub(crate) struct Measured {
+    pub(crate) length: usize,
+    /// The bytes, unless they exceed [`SMALL_BYTES`].
+    pub(crate) small: Option<Vec<u8>>,
+}
 
-impl Write for Length {
+impl Write for Measured {
     fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
-        self.0 += bytes.len();
+        self.length += bytes.len();
+        match &mut self.small {
+            Some(small) if self.length <= SMALL_BYTES => small.extend_from_slice(bytes),
+            _ => self.small = None,
+        }
         Ok(bytes.len())
     }
 

@@ -4,13 +4,10 @@
 //! memory instead: see [`super::response`].
 
 use std::net::SocketAddr;
-use std::sync::Arc;
 
-use axum::Extension;
 use axum::body::{Body, HttpBody, to_bytes};
-use axum::extract::{Request, State};
+use axum::extract::Request;
 use axum::http::{Method, StatusCode};
-use axum::middleware::Next;
 use axum::response::{IntoResponse, Response};
 
 use crate::error::HttpError;
@@ -23,20 +20,25 @@ use crate::response;
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Counted;
 
-/// Only a GET is refused, because any other request may have changed something.
-pub(crate) async fn count(
-    State(gateway): State<Arc<Gateway>>,
-    Extension(from): Extension<SocketAddr>,
-    request: Request,
-    next: Next,
-) -> Response {
-    let is_get = request.method() == Method::GET;
-    let built = next.run(request).await;
+/// The client against whose share the response counts. Only a GET is refused, because any other request may have
+/// changed something.
+pub(crate) fn reader(request: &Request) -> Option<ClientKey> {
+    if request.method() != Method::GET {
+        return None;
+    }
+
+    request.extensions().get::<SocketAddr>().map(|from| ClientKey::of_address(from.ip()))
+}
+
+/// Returns the response with a permit for its memory, or a refusal.
+pub(crate) async fn count(gateway: &Gateway, reader: Option<ClientKey>, built: Response) -> Response {
+    let Some(reader) = reader else { return built };
     let length = usize::try_from(built.body().size_hint().lower()).unwrap_or(usize::MAX);
-    if !is_get || length <= SMALL_BYTES || built.extensions().get::<Counted>().is_some() {
+    if length <= SMALL_BYTES || built.extensions().get::<Counted>().is_some() {
         return built;
     }
-    let Some(permit) = gateway.listed.try_acquire(&ClientKey::of_address(from.ip()), length) else {
+
+    let Some(permit) = gateway.listed.try_acquire(&reader, length) else {
         return unavailable("too many large responses are waiting for their clients to read them")
             .into_response();
     };

@@ -5,9 +5,8 @@ use std::time::Duration;
 
 use axum::Extension;
 use axum::extract::{Path, State};
-use axum::http::header::CONTENT_TYPE;
 use axum::http::{StatusCode, Uri};
-use axum::response::{IntoResponse, Response};
+use axum::response::Response;
 use broker_core::record::named::identity;
 use broker_core::service::share::LONGEST_LOCK;
 use serde::Serialize;
@@ -19,12 +18,12 @@ use super::coalescing::Leases;
 use super::taking::{LeaseRequest, Taken};
 use crate::auth::Principal;
 use crate::consuming::{LONGEST_WAIT, MESSAGES_MAX};
-use crate::error::{HttpError, json};
+use crate::error::{HttpError, json, with_json};
 use crate::failed::unavailable;
-use crate::gateway::{DISPLAY_TIMEOUT, SMALL_BYTES};
+use crate::gateway::DISPLAY_TIMEOUT;
 use crate::offsets::consumer;
 use crate::query::Query;
-use crate::response;
+use crate::response::{self, Measured};
 
 #[derive(Serialize)]
 struct Leased<'a> {
@@ -142,21 +141,22 @@ async fn respond(
     }
 
     let leased = Leased { queue, results, messages: &taken.jobs, lock_ms: taken.lock_ms };
-    let length = response::length(&leased)?;
-    let memory = match length {
-        ..=SMALL_BYTES => Ok(None),
-        _ => timeout(DISPLAY_TIMEOUT, gateway.unsent.acquire(&principal.client(), length)).await.map(Some),
+    let body = match response::measure(&leased)? {
+        Measured { small: Some(body), .. } => Some(Ok(body.into())),
+        Measured { length, .. } => {
+            let memory = timeout(DISPLAY_TIMEOUT, gateway.unsent.acquire(&principal.client(), length)).await;
+            memory.ok().map(|memory| response::body(&leased, length, Some(memory)))
+        }
     };
-    let Ok(memory) = memory else {
+    let Some(body) = body else {
         taken.turn = None;
         gateway.give_back(wanted, &mut taken).await;
         return Err(unavailable("too many responses are waiting for their clients to read them"));
     };
 
-    let body = response::body(&leased, length, memory);
     taken.jobs.clear();
     taken.turn = None;
     gateway.hand_out(principal, wanted, &mut taken).await;
 
-    Ok(([(CONTENT_TYPE, "application/json")], body?).into_response())
+    Ok(with_json(StatusCode::OK, body?))
 }

@@ -13,9 +13,22 @@ async fn status_of(stream: &mut TcpStream) -> String {
 #[tokio::test]
 async fn only_allowed_host_names_are_accepted() {
     let server = Server::with_lines().await;
-    for (host, status) in [("queue.allowed.example:8001", "200"), ("other.example", "403")] {
-        let request = format!("GET /topics HTTP/1.1\r\nHost: {host}\r\n\r\n");
-        assert_eq!(status_of(&mut server.open_from(1, request.as_bytes()).await).await, status, "{host}");
+    let pages = [
+        ("GET /topics", "200"),
+        ("GET /", "200"),
+        ("PUT /topics", "405"),
+        ("PUT /", "405"),
+        ("GET /no", "404"),
+    ];
+    for (page, status) in pages {
+        for (host, status) in [("queue.allowed.example:8001", status), ("other.example", "403")] {
+            let request = format!("{page} HTTP/1.1\r\nHost: {host}\r\n\r\n");
+            assert_eq!(
+                status_of(&mut server.open_from(1, request.as_bytes()).await).await,
+                status,
+                "{page}, {host}"
+            );
+        }
     }
 }
 
