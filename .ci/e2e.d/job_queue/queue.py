@@ -23,6 +23,12 @@ class Queue:
         until("all brokers know the topic", lambda: self._all_say(200, f"/topics/{self.topic}"), WITHIN)
         return self
 
+    def delete(self) -> None:
+        """Deletes the topic. Until a broker has heard of that, it refuses a new topic with this name."""
+        path = f"/topics/{self.topic}"
+        self.send("DELETE", path)
+        until("no broker knows the topic", lambda: self._all_say(404, path), WITHIN)
+
     def register(self, **settings):
         return self.send("POST", "/consumers", topic=self.topic, consumer=self.consumer, shared=True, **settings)
 

@@ -167,7 +167,7 @@ def _refusals(report, cluster):
 
     queue.add(["old"])
     old = queue.lease()
-    queue.send("DELETE", f"/topics/{queue.topic}")
+    queue.delete()
     queue.create().register()
     queue.add(["new"])
     new = queue.lease()

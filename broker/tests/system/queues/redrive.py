@@ -89,7 +89,7 @@ def _without_originals(report, operator, queue, letters):
     operator.json("alter", queue.consumer, "-c", "errors.deadletterqueue.copy.record.enable=false")
     queue.add(["bare"], partition=0)
     _fail(report, queue, letters)
-    queue.send("DELETE", f"/topics/{queue.topic}")
+    queue.delete()
     queue.create(partitions=3)
     for partition in range(3):
         queue.add(["innocent"] * 5, partition)
