@@ -71,8 +71,8 @@ def docker_run(stage: Stage) -> None:
     report.check("the steps of the workflow write and read", sh("\n".join(steps)) == "paid\n")
 
     sockets = [line.split()[3] for line in sh("docker exec kafka netstat -ltn").splitlines()[2:]]
-    opened = [socket for socket in sockets if not socket.startswith("127.")]
-    report.check("only the Kafka port is open", opened == ["0.0.0.0:9092"], opened)
+    opened = sorted(socket for socket in sockets if not socket.startswith("127."))
+    report.check("only the ports for Kafka and SQS are open", opened == ["0.0.0.0:8001", "0.0.0.0:9092"], opened)
 
     sh("docker exec --detach kafka zookeeper-server-start")
     probe = "docker exec kafka nc -z localhost 2181; echo"
