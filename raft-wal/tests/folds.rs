@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 use std::path::Path;
 use std::sync::Mutex;
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
+use std::time::Duration;
 
 use raft_core::DiskId;
 use raft_wal::memory_disk::{MemoryDisk, Survival};
@@ -166,6 +167,28 @@ fn busy_logs_reach_the_disk_one_by_one_in_small_pieces_and_survive_crashes() {
         }
     }
     assert!(written_behind >= 20, "{written_behind}");
+}
+
+#[test]
+fn busy_logs_are_not_written_behind_while_the_disk_is_fast() {
+    let disk = MemoryDisk::new();
+    let options = Options { journal_bytes: 32_768 * KIB, format_as: small().format_as, ..Options::default() };
+    let (mut wal, _) = open(&disk, options).unwrap();
+    let mut turns = Turns::new(&mut wal, &disk, 5, 20, 8 * KIB as usize);
+
+    // A flush has 160 KiB, so each of the five logs collects 288 KiB in nine flushes.
+    for (micros, expected_syncs) in [(5_000, 5), (500, 0), (5_000, 0), (30_000, 5), (5_000, 5)] {
+        turns.flush_time = Some(Duration::from_micros(micros));
+        (0..9).for_each(|_| assert!(turns.flush(&mut wal, &disk)));
+
+        let syncs = AtomicU64::new(0);
+        let execute = |request: &DiskRequest| {
+            syncs.fetch_add(u64::from(request.name() == "sync-data" && is_segment(request)), Relaxed);
+            disk.execute(request)
+        };
+        maintain(&mut wal, &Watched { disk: disk.clone(), execute });
+        assert_eq!(syncs.into_inner(), expected_syncs, "with flushes of {micros} us");
+    }
 }
 
 #[test]

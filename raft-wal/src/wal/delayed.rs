@@ -6,9 +6,11 @@
 //!
 //! A busy log would collect megabytes until the fold, and every flush would wait while a slow disk takes them at once.
 //! So a log that has collected [`WRITE_BEHIND_BYTES`] is written and synced by itself, which is called *write-behind*.
+//! A fast disk needs no write-behind, whose syncs would cost a sixth more CPU for batches of medium size.
 
 use std::collections::{BTreeMap, BTreeSet, HashSet};
 use std::ops::Bound::{Excluded, Unbounded};
+use std::time::Duration;
 
 use super::flush::Life;
 use crate::disk::fs::DiskRequest;
@@ -16,6 +18,12 @@ use crate::segment::writer::SegmentWrite;
 
 /// The largest request of a cloud volume, and the smallest write for which direct I/O pays.
 const WRITE_BEHIND_BYTES: usize = 256 << 10;
+/// A disk is fast once a flush of at least [`TELLING_BYTES`] has exceeded 200 MB/s.
+const FAST_NANOS_PER_BYTE: u64 = 5;
+/// A volume with a low budget may still take a smaller flush in a burst.
+const TELLING_BYTES: usize = 128 << 10;
+/// A disk is slow again once a flush has fallen this far behind that rate.
+const SLOW_DELAY: Duration = Duration::from_millis(20);
 
 /// The delayed writes of all logs.
 #[derive(Debug, Default)]
@@ -29,6 +37,7 @@ pub(super) struct Delayed {
     spilled_last: Option<Life>,
     /// The logs in `waiting` that have reached [`WRITE_BEHIND_BYTES`].
     long: BTreeSet<Life>,
+    is_disk_fast: bool,
 }
 
 #[derive(Debug, Default)]
@@ -76,9 +85,23 @@ impl Delayed {
         bytes
     }
 
+    /// Decides from the size and the duration of a flush whether the disk needs write-behind.
+    pub(super) fn note_flush(&mut self, bytes: usize, took: Duration) {
+        let on_fast_disk = Duration::from_nanos(bytes as u64 * FAST_NANOS_PER_BYTE);
+        self.is_disk_fast = if self.is_disk_fast {
+            took < on_fast_disk + SLOW_DELAY
+        } else {
+            took < on_fast_disk && bytes >= TELLING_BYTES
+        };
+    }
+
     /// Assigns the writes of one log that has collected many bytes to the next maintenance, and returns these writes
     /// with their syncs. Without a sync, the kernel would collect the bytes instead. No maintenance may run.
     pub(super) fn write_behind(&mut self) -> Vec<DiskRequest> {
+        if self.is_disk_fast {
+            return Vec::new();
+        }
+
         // A log has no writes left if its files are being removed.
         while let Some(life) = self.long.pop_first() {
             if self.take_log(life) > 0 {

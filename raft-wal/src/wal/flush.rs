@@ -429,12 +429,15 @@ impl Wal {
     }
 
     /// Tells how long the flush in flight has taken. Call it before [`Wal::completed`]. Flushes then grow on a fast disk, which
-    /// otherwise idles while the last requests of each one end.
+    /// otherwise idles while the last requests of each one end. A fast disk also gets fewer syncs of busy logs.
     pub fn note_flush_time(&mut self, took: Duration) {
-        // The time of a small flush says nothing about the disk's rate.
-        let Some(flight) = self.in_flight.as_ref().filter(|flight| flight.bytes >= FLUSH_BYTES / 2) else {
+        let Some(flight) = &self.in_flight else { return };
+        self.delayed.note_flush(flight.bytes, took);
+
+        // The time of a small flush is mostly latency, so it would understate the disk's rate.
+        if flight.bytes < FLUSH_BYTES / 2 {
             return;
-        };
+        }
         let fits = flight.bytes as u128 * FLUSH_TIME.as_nanos() / took.as_nanos().max(1);
         self.flush_bytes = fits.clamp(FLUSH_BYTES as u128, FAST_FLUSH_BYTES as u128) as usize;
     }

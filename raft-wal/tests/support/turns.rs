@@ -1,5 +1,7 @@
 //! A load in which many groups take turns to append small entries.
 
+use std::time::Duration;
+
 use bytes::Bytes;
 use raft_core::Configuration;
 use raft_wal::{Entry, Fs, Wal};
@@ -14,6 +16,8 @@ pub struct Turns {
     entry_bytes: usize,
     /// The entries that are acknowledged.
     written: u64,
+    /// The duration that is reported for each flush.
+    pub flush_time: Option<Duration>,
 }
 
 impl Turns {
@@ -22,7 +26,7 @@ impl Turns {
         for number in 0..groups {
             run(wal, fs, |batch| batch.create(group(number as u32), &Configuration::none(), Bytes::new()));
         }
-        Self { groups, width, entry_bytes, written: 0 }
+        Self { groups, width, entry_bytes, written: 0, flush_time: None }
     }
 
     /// Writes one flush, and runs no maintenance. Returns `false` if the flush must wait for a maintenance.
@@ -36,6 +40,9 @@ impl Turns {
         }
 
         let Some(flush) = wal.flush() else { return false };
+        if let Some(took) = self.flush_time {
+            wal.note_flush_time(took);
+        }
         complete(wal, fs, flush);
         assert!(wal.is_idle(), "the entries fit into one flush");
         self.written += self.width;
