@@ -15,6 +15,7 @@ use broker_kafka::Port;
 use broker_schemas::Registry;
 use manager_metadata::TopicName;
 use manager_metadata::usage::Usage;
+use parking_lot::Mutex;
 use raft_core::NodeId;
 use raft_net::{Certificates, Queue};
 use tokio::sync::watch;
@@ -57,6 +58,8 @@ pub struct Gateway {
     pub(crate) is_encrypted: bool,
     /// This broker's Kafka port, which keeps the quotas.
     pub port: Port,
+    /// Without encryption, the leaders apply a quota to this broker's leases. Until this time, they would hold the next.
+    throttled_until: Mutex<Instant>,
     /// Lets a search decode records.
     pub(crate) schemas: Option<Arc<Registry>>,
     /// Holds true once the backend knows the cluster.
@@ -121,6 +124,7 @@ impl Gateway {
             is_encrypted,
             auth: HttpAuth::new(port.authenticator()),
             port,
+            throttled_until: Mutex::new(Instant::now()),
             schemas: None,
             waiters: Waiters::default(),
             is_serving,
@@ -244,10 +248,18 @@ impl Gateway {
     /// Counts bytes that a worker has leased against its quota. Returns how long its next permit waits.
     pub(crate) fn count_read(&self, principal: &Principal, bytes: u64) -> Duration {
         match principal {
-            // Without encryption, the leader takes this broker for an anonymous client, and counts them itself.
             Principal::Client(session) if self.is_encrypted => self.port.count_read(session, bytes),
-            _ => Duration::ZERO,
+            // Without encryption, the leader takes this broker for an anonymous client, and counts the bytes itself.
+            _ => self.throttled_until.lock().saturating_duration_since(Instant::now()),
         }
+    }
+
+    /// Makes the next leases wait in this broker, where a worker that gives up has locked nothing yet.
+    pub(crate) fn note_throttle(&self, throttle_time_ms: i32) {
+        let Ok(millis @ 1..) = u64::try_from(throttle_time_ms) else { return };
+
+        let mut until = self.throttled_until.lock();
+        *until = (Instant::now() + Duration::from_millis(millis)).max(*until);
     }
 
     /// Lets a request wait for messages while it keeps the result.

@@ -172,6 +172,8 @@ impl Gateway {
                 return Err(Failed::Again(format!("broker {leader} no longer leads partition {first}")));
             }
         };
+        self.note_throttle(response.throttle_time_ms);
+
         let failed = Failed::from_code(response.error_code, response.error_message.as_deref());
         repeatable(failed.map_or(Ok(response), Err))
     }

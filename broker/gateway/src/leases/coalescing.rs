@@ -192,14 +192,12 @@ impl Leases {
         most: usize,
         lock: Option<Duration>,
     ) -> Round {
-        if most > SHARED_MESSAGES {
-            return Box::pin(self.acquire(client, Queue { topic, consumer }, most, lock)).await;
-        }
-
         let key =
             || LeaseKey { topic: topic.id, consumer: consumer.to_owned(), client: client.clone(), lock };
         let lease = || Lease { topic: topic.clone(), most };
-        if let Some(round) = self.leases.run(self, key(), lease()).await.flatten() {
+        if most <= SHARED_MESSAGES
+            && let Some(round) = self.leases.run(self, key(), lease()).await.flatten()
+        {
             return round;
         }
 

@@ -1,4 +1,10 @@
-"""A worker over HTTP chooses how long its locks last."""
+"""How long the locks of a worker over HTTP last."""
+
+import json
+from contextlib import suppress
+from urllib.request import urlopen
+
+import pytest
 
 from .http_queue import HttpQueue
 
@@ -34,3 +40,22 @@ def test_a_lease_and_a_renewal_replace_the_queues_lock_and_its_backoff(start_nod
         status, answer = queue.call("POST", path, body)
         assert status == 400 and "lock_ms" in answer["error"], (path, body)
     queue.wait_counts(running=1)
+
+
+@pytest.mark.parametrize("most", [1, 100])
+def test_a_worker_that_gives_up_on_a_throttled_lease_leaves_no_lock(start_node, most):
+    node = start_node()
+    node.run("queue", "create", "mail", "--lock=1h", "--max-fetch=0")
+    queue = HttpQueue([node], "mail")
+    # This job uses the burst of 10 seconds, and overdraws the quota for 5 more.
+    queue.send({"value": "x" * 300_000})
+    node.run("quota", "set", "ANONYMOUS", "--read", 20_000)
+    assert len(queue.lease()) == 1
+    queue.send({"value": "small"})
+
+    # On a slow machine, the quota may allow the lease before the timeout.
+    with suppress(TimeoutError), urlopen(f"{node.url()}{LEASES}&max={most}", b"", timeout=1) as response:
+        queue.ack("postpone", *json.load(response)["messages"], delay_ms=0)
+
+    (job,) = queue.take("small")
+    assert job["deliveries"] == 1
