@@ -13,6 +13,7 @@ import (
 	"fmt"
 	"io"
 	"log"
+	"maps"
 	"net/http"
 	"os"
 	"os/signal"
@@ -51,15 +52,15 @@ const (
 )
 
 type job struct {
-	ID, Key, Value, Receipt string
-	Binary                  []byte `json:"value_base64"` // Replaces Value if the job is not UTF-8.
+	ID, Identity, Key, Value, Receipt string
+	Binary                            []byte `json:"value_base64"` // Replaces Value if the job is not UTF-8.
 }
 
 type worker struct {
 	queue    string
 	brokers  []string
-	failures atomic.Uint32 // Selects the broker, so each failure moves on to the next one.
-	client   http.Client
+	failures atomic.Uint32  // Selects the broker, so each failure moves on to the next one.
+	lockMs   atomic.Int64   // The duration of the latest lease's locks.
 	slots    chan struct{}  // Contains an element for each job that is leased or being leased.
 	permits  chan struct{}  // Contains an element for each job that is running.
 	running  sync.WaitGroup // The leases and the jobs.
@@ -77,8 +78,7 @@ func main() {
 	http.DefaultTransport.(*http.Transport).MaxIdleConnsPerHost = 16
 	w := &worker{
 		queue:    flag.Arg(0),
-		brokers:  strings.Split(cmp.Or(os.Getenv("FLOTILLA_URL"), "http://127.0.0.1:8001"), ","),
-		client:   http.Client{Timeout: requestTimeout},
+		brokers:  brokers(),
 		slots:    make(chan struct{}, *concurrency+*prefetch),
 		permits:  make(chan struct{}, *concurrency),
 		finished: make(chan string, *concurrency),
@@ -99,6 +99,18 @@ func main() {
 	}
 }
 
+// brokers returns the addresses in FLOTILLA_URL.
+func brokers() []string {
+	addresses := strings.Split(cmp.Or(os.Getenv("FLOTILLA_URL"), "http://127.0.0.1:8001"), ",")
+	for i, address := range addresses {
+		addresses[i] = strings.TrimRight(strings.TrimSpace(address), "/")
+		if !strings.Contains(address, "://") {
+			log.Fatalf("address %d in FLOTILLA_URL must begin with http:// or https://", i+1)
+		}
+	}
+	return addresses
+}
+
 // runJobs keeps the slots filled, until the worker is stopped or a lease fails permanently. It returns that cause when
 // all jobs have ended.
 func (w *worker) runJobs(stop context.Context) error {
@@ -115,16 +127,17 @@ func (w *worker) runJobs(stop context.Context) error {
 		}
 
 		w.running.Go(func() {
-			w.lease(free, fail)
+			w.lease(stop, free, fail)
 			<-leases
 		})
 	}
 }
 
 // lease starts up to `free` jobs, and frees the slots that get no job.
-func (w *worker) lease(free int, fail func(error)) {
+func (w *worker) lease(stop context.Context, free int, fail func(error)) {
 	// A signal does not cancel this request, because the jobs of a lost response would wait until their locks expire.
-	got, err := w.post("leases", fmt.Sprintf("&max=%d&wait_ms=%d", free, leaseWait.Milliseconds()), nil)
+	query := fmt.Sprintf("&max=%d&wait_ms=%d", free, leaseWait.Milliseconds())
+	got, err := w.post("leases", query, nil, requestTimeout)
 	if got.isPermanentError() {
 		fail(err)
 	} else if err != nil {
@@ -133,8 +146,9 @@ func (w *worker) lease(free int, fail func(error)) {
 	}
 
 	for _, job := range got.Messages {
+		w.lockMs.Store(got.LockMs)
 		w.running.Go(func() {
-			w.run(job, time.Duration(got.LockMs)*time.Millisecond)
+			w.run(stop, job, time.Duration(got.LockMs)*time.Millisecond)
 			<-w.slots
 		})
 	}
@@ -155,7 +169,7 @@ func (w *worker) takeSlots() int {
 }
 
 // run processes one job. A failed job is released in its own request, because a request has only one reason.
-func (w *worker) run(job job, lock time.Duration) {
+func (w *worker) run(stop context.Context, job job, lock time.Duration) {
 	ctx, cancel := context.WithCancel(context.Background())
 	defer cancel()
 
@@ -163,7 +177,13 @@ func (w *worker) run(job job, lock time.Duration) {
 	renewal := time.AfterFunc(lock/3, func() { w.keepLock(ctx, cancel, job, lock/3) })
 	defer renewal.Stop()
 
-	w.permits <- struct{}{}
+	if !w.takePermit(stop) {
+		cancel()
+		// Unlike a release, a postponement uses up no attempt.
+		w.acknowledge("postpone", []string{job.Receipt}, map[string]any{"delay_ms": 0})
+		return
+	}
+
 	err := processOrRecover(ctx, job)
 	<-w.permits
 	isLost := ctx.Err() != nil
@@ -174,10 +194,24 @@ func (w *worker) run(job job, lock time.Duration) {
 		log.Printf("job %s has lost its lock, and may run again", job.ID)
 	case err != nil:
 		log.Printf("job %s has failed: %v", job.ID, err)
-		w.acknowledge("release", []string{job.Receipt}, err.Error())
+		// The broker refuses a large request, and keeps only 512 bytes of a reason.
+		w.acknowledge("release", []string{job.Receipt}, map[string]any{"reason": fmt.Sprintf("%.4096s", err)})
 	default:
 		w.finished <- job.Receipt
 	}
+}
+
+// takePermit waits until a job may start, and reports false if the worker stops first.
+func (w *worker) takePermit(stop context.Context) bool {
+	select {
+	case w.permits <- struct{}{}:
+		if stop.Err() == nil {
+			return true
+		}
+		<-w.permits
+	case <-stop.Done():
+	}
+	return false
 }
 
 // processOrRecover turns a panic into a failure, so that one job cannot end the others.
@@ -198,7 +232,7 @@ func processOrRecover(ctx context.Context, job job) (err error) {
 // keepLock renews a lock until the job ends, and cancels the job if the lock is lost.
 func (w *worker) keepLock(ctx context.Context, cancel func(), job job, interval time.Duration) {
 	for ctx.Err() == nil {
-		if lost := w.acknowledge("renew", []string{job.Receipt}, ""); lost > 0 {
+		if lost := w.acknowledge("renew", []string{job.Receipt}, nil); lost > 0 {
 			cancel()
 			return
 		}
@@ -218,7 +252,7 @@ func (w *worker) acceptJobs() {
 		}
 
 		requests.Go(func() {
-			if lost := w.acknowledge("accept", batch, ""); lost > 0 {
+			if lost := w.acknowledge("accept", batch, nil); lost > 0 {
 				log.Printf("%d finished jobs have lost their locks, and may run again", lost)
 			}
 		})
@@ -228,14 +262,16 @@ func (w *worker) acceptJobs() {
 
 // acknowledge sends each receipt until its result is "done" or "lost", and returns the number of lost locks.
 // Repeating an acknowledgement with an unknown outcome is safe.
-func (w *worker) acknowledge(verdict string, receipts []string, reason string) (lost int) {
+func (w *worker) acknowledge(verdict string, receipts []string, remarks map[string]any) (lost int) {
+	// If a broker hangs, the request must reach the next broker before the lock expires.
+	lock := time.Duration(w.lockMs.Load()) * time.Millisecond
+	timeout := min(max(lock/4, time.Second), requestTimeout)
+
 	deadline := time.Now().Add(retryFor)
 	for {
 		body := map[string]any{verdict: receipts}
-		if reason != "" {
-			body["reason"] = reason
-		}
-		got, err := w.post("acks", "", body)
+		maps.Copy(body, remarks)
+		got, err := w.post("acks", "", body, timeout)
 
 		receipts = slices.DeleteFunc(receipts, func(receipt string) bool {
 			result := got.Results[receipt]
@@ -270,12 +306,12 @@ func (r response) isPermanentError() bool {
 }
 
 // post sends one request. If the broker is unavailable, later requests go to the next broker.
-func (w *worker) post(route, query string, body map[string]any) (response, error) {
+func (w *worker) post(route, query string, body map[string]any, timeout time.Duration) (response, error) {
 	failures := w.failures.Load()
 	broker := w.brokers[failures%uint32(len(w.brokers))]
 	url := fmt.Sprintf("%s/topics/%s/%s?consumer=%s%s", broker, w.queue, route, w.queue, query)
 
-	got, err := w.exchange(url, body)
+	got, err := exchange(url, body, timeout)
 	if got.status == 0 || got.status >= 500 {
 		// Requests that fail together skip only one broker.
 		w.failures.CompareAndSwap(failures, failures+1)
@@ -283,7 +319,7 @@ func (w *worker) post(route, query string, body map[string]any) (response, error
 	return got, err
 }
 
-func (w *worker) exchange(url string, body map[string]any) (response, error) {
+func exchange(url string, body map[string]any, timeout time.Duration) (response, error) {
 	var content bytes.Buffer
 	if body != nil {
 		if err := json.NewEncoder(&content).Encode(body); err != nil {
@@ -291,7 +327,8 @@ func (w *worker) exchange(url string, body map[string]any) (response, error) {
 		}
 	}
 
-	reply, err := w.client.Post(url, "application/json", &content)
+	client := http.Client{Timeout: timeout}
+	reply, err := client.Post(url, "application/json", &content)
 	if err != nil {
 		return response{}, err
 	}

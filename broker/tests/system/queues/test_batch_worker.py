@@ -95,6 +95,52 @@ def test_a_prefetched_job_is_locked_but_does_not_start(stage, start_node):
     assert _done(worker) == []
 
 
+def test_sigterm_returns_the_prefetched_jobs_without_using_an_attempt(stage, start_node):
+    node = start_node()
+    node.run("queue", "create", QUEUE, "--max-fetch=0", "--lock=1h", "--attempts=1")
+    queue = HttpQueue([node], QUEUE)
+    _send(queue, "3600")
+    worker = _start(stage, [f" {node.url()}/"], 1, "-prefetch=2")
+    queue.wait_counts(waiting=0, running=1)
+    _send(queue, "0.1", "0.2")
+    queue.wait_counts(waiting=0, running=3)
+
+    worker.child.terminate()
+    queue.wait_counts(waiting=2, running=1, failed=0)
+    assert [job["deliveries"] for job in queue.take("0.1", "0.2")] == [1, 1]
+    assert _done(worker) == []
+
+
+def test_a_lock_is_renewed_at_the_next_broker_if_a_broker_hangs(stage, start_nodes):
+    nodes = start_nodes(3)
+    nodes.run("queue", "create", QUEUE, "--lock=8s", "--attempts=1")
+    partition = HttpQueue([nodes[1]], QUEUE).call("GET", f"/topics/{QUEUE}")[1]["partitions"][0]
+    leader = nodes[partition["leader"]]
+    follower = next(node for node in nodes.members.values() if node is not leader)
+    queue = HttpQueue([leader], QUEUE)
+    _send(queue, "12")
+
+    worker = _start(stage, [follower.url(), leader.url()], 1)
+    queue.wait_counts(running=1)
+    follower.process.pause()
+    until("the job ends", lambda: _done(worker) or "lost its lock" in worker.log_since(), WITHIN)
+    follower.process.resume()
+
+    queue.wait_counts(running=0, failed=0)
+    assert _done(worker) == ["12"]
+
+
+def test_a_long_error_is_shortened(stage, start_node):
+    node = start_node()
+    node.run("queue", "create", QUEUE, "--lock=1h", "--attempts=1")
+    queue = HttpQueue([node], QUEUE)
+    # The error quotes the job, and JSON needs six bytes for each of these characters.
+    _send(queue, "<" * 400_000)
+
+    _start(stage, [node.url()], 1)
+    queue.wait_counts(running=0, failed=1)
+
+
 def test_the_worker_fails_without_its_queue(stage, start_node):
     worker = _start(stage, [start_node().url()], 1)
     worker.expect_exit(1)
