@@ -58,7 +58,7 @@ pub struct Gateway {
     pub(crate) is_encrypted: bool,
     /// This broker's Kafka port, which keeps the quotas.
     pub port: Port,
-    /// Without encryption, the leaders apply a quota to this broker's leases. Until this time, they would hold the next.
+    /// Without encryption, the leaders apply a quota to leases. They would hold a lease until this time.
     throttled_until: Mutex<Instant>,
     /// Lets a search decode records.
     pub(crate) schemas: Option<Arc<Registry>>,
