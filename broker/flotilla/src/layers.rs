@@ -9,6 +9,7 @@ use std::fmt::{self, Write};
 use std::path::{Path, PathBuf};
 
 use broker::cli::ListenerSetting;
+use broker::dev::InitialTopic;
 use clap::builder::Resettable;
 use clap::error::{ContextKind, ErrorKind};
 use clap::parser::ValueSource;
@@ -129,6 +130,8 @@ pub(crate) struct Layers {
     /// By their keys in the config file.
     listeners: BTreeMap<String, (ListenerSetting, Source)>,
     cluster_configs: BTreeMap<&'static str, (String, Source)>,
+    /// The topics that Kafka's variables ask for.
+    pub(crate) topics: Vec<InitialTopic>,
     /// Messages to print at the start, and not again for a reload.
     pub(crate) notes: Vec<String>,
 }
@@ -231,7 +234,7 @@ impl Layers {
             add_listener(setting.clone(), Source::Flag(LISTENER.to_owned()));
         }
 
-        Ok(Self { definition, values, listeners, cluster_configs, notes: Vec::new() })
+        Ok(Self { definition, values, listeners, cluster_configs, topics: Vec::new(), notes: Vec::new() })
     }
 
     /// Adds Kafka's variables below all other layers, if the setting `kafka-variables` is on.
@@ -261,6 +264,7 @@ impl Layers {
             }
         }
 
+        self.topics = translation.topics;
         self.notes.extend(translation.notes);
         Ok(())
     }

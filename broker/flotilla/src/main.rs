@@ -175,14 +175,17 @@ fn run() -> Result<ExitCode, String> {
             started.print_notes();
 
             let settings = started.settings()?;
+            let topics = [topic, started.topics.clone()].concat();
             let default_log_level = ephemeral::default_log_level().filter(|_| ephemeral);
             let reloader = Reloader { started, read: Box::new(read), default_log_level };
 
             if ephemeral {
-                ephemeral::run(settings, topic, &reloader)?
+                ephemeral::run(settings, topics, &reloader)?
             } else {
                 let ready = settings.kafka_variables.then(|| kafka_variables::ready_line(settings.id));
-                serve::run(Plan::new(settings)?, &reloader, ready)
+                let mut plan = Plan::new(settings)?;
+                plan.topics = topics;
+                serve::run(plan, &reloader, ready)
             }
         }
         Command::Config(ConfigCommand::Check(Check { config, json })) => {

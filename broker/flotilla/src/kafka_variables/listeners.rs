@@ -11,6 +11,12 @@ pub(super) const NO_PROTECTION: &str = "Flotilla cannot take certificates, users
 const PROTOCOLS: [&str; 4] = ["PLAINTEXT", "SSL", "SASL_PLAINTEXT", "SASL_SSL"];
 const ALL_INTERFACES: &str = "0.0.0.0";
 
+/// The listener of a Kafka broker without settings.
+const DEFAULT_NAME: &str = "PLAINTEXT";
+const DEFAULT_PORT: u16 = 9092;
+/// The image `confluentinc/confluent-local` supplies this map if a file has none.
+const DEFAULT_PROTOCOLS: &str = "PLAINTEXT_HOST:PLAINTEXT";
+
 /// An item of `listeners` or `advertised.listeners`.
 #[derive(Clone)]
 struct Endpoint {
@@ -33,6 +39,11 @@ impl Endpoint {
             port: port.parse().ok().filter(|port| *port != 0)?,
             source: source.clone(),
         })
+    }
+
+    /// The default listener, on all interfaces.
+    fn default_on(port: u16) -> Self {
+        Self { name: DEFAULT_NAME.to_owned(), host: String::new(), port, source: Variable::default_of("") }
     }
 
     fn is_loopback(&self) -> bool {
@@ -67,14 +78,22 @@ pub(super) fn translate(
     translation: &mut Translation,
 ) -> Result<(), String> {
     let (mut listening, advertised) = client_endpoints(variables)?;
-    let is_default = advertised.is_empty() && listening.is_empty();
-    if is_default {
-        listening = parse_list(Some(Variable::default_of("PLAINTEXT://:9092")))?;
+    if variables.has_hostname_command && advertised.is_empty() {
+        let warning =
+            "Warning: HOSTNAME_COMMAND is not run. Set KAFKA_ADVERTISED_HOST_NAME to this broker's host";
+        translation.notes.push(warning.to_owned());
+    }
+
+    // Without any listener, Apache's image advertises a loopback address, and Bitnami's the container's host name.
+    let is_default = listening.is_empty() && !variables.is_for_bitnami;
+    if listening.is_empty() {
+        listening.push(Endpoint::default_on(DEFAULT_PORT));
     }
 
     let protocols = variables.take("listener.security.protocol.map");
+    let protocols = protocols.unwrap_or_else(|| Variable::default_of(DEFAULT_PROTOCOLS));
     for endpoint in &listening {
-        check_plaintext(endpoint, protocols.as_ref())?;
+        check_plaintext(endpoint, &protocols)?;
     }
 
     let internal = variables.take("inter.broker.listener.name").map(|name| name.value.to_ascii_uppercase());
@@ -131,10 +150,11 @@ fn client_endpoints(variables: &mut KafkaVariables) -> Result<(Vec<Endpoint>, Ve
 
     let mut advertised = parse_list(variables.take("advertised.listeners"))?;
     let mut listening = parse_list(variables.take("listeners"))?;
+    if advertised.is_empty() {
+        advertised.extend(advertise_old_settings(variables, &mut listening)?);
+    }
     if listening.is_empty() {
-        // Confluent's image derives the listeners in the same way.
-        listening
-            .extend(advertised.iter().map(|endpoint| Endpoint { host: String::new(), ..endpoint.clone() }));
+        listening = derive_listeners(&advertised, variables.is_for_bitnami);
     }
 
     if let Some(first) = listening.first().filter(|_| !listening.iter().any(is_for_clients)) {
@@ -146,6 +166,44 @@ fn client_endpoints(variables: &mut KafkaVariables) -> Result<(Vec<Endpoint>, Ve
     match advertised.iter().find(|endpoint| listening.iter().all(|other| other.name != endpoint.name)) {
         Some(missing) => Err(missing.error("is advertised, but is missing from the list of listeners")),
         None => Ok((listening, advertised)),
+    }
+}
+
+/// Before version 3.0, Kafka advertised its default listener under `advertised.host.name` and `advertised.port`. Files
+/// for `wurstmeister/kafka` rely on that. Adds the listener if the file has none.
+fn advertise_old_settings(
+    variables: &mut KafkaVariables,
+    listening: &mut Vec<Endpoint>,
+) -> Result<Option<Endpoint>, String> {
+    let listener = listening.iter().find(|endpoint| endpoint.name == DEFAULT_NAME);
+    if listener.is_none() && !listening.is_empty() {
+        return Ok(None);
+    }
+
+    let host = variables.take("advertised.host.name");
+    let port = variables.take("advertised.port");
+    let Some(source) = port.as_ref().or(host.as_ref()) else { return Ok(None) };
+
+    let own_port = listener.map(|listener| listener.port).unwrap_or_else(|| {
+        // Kubernetes sets KAFKA_PORT to a URL if a service is named kafka.
+        let chosen = variables.take("port").and_then(|port| port.value.parse().ok());
+        chosen.filter(|port| *port != 0).unwrap_or(DEFAULT_PORT)
+    });
+    if listening.is_empty() {
+        listening.push(Endpoint::default_on(own_port));
+    }
+
+    let host = host.as_ref().map_or("", |host| &host.value);
+    let port = port.as_ref().map_or_else(|| own_port.to_string(), |port| port.value.clone());
+    let endpoint = Endpoint::parse(&format!("{DEFAULT_NAME}://{host}:{port}"), source);
+    endpoint.map(Some).ok_or_else(|| format!("{}: invalid port {port:?}: use 1 to 65535", source.name))
+}
+
+/// Bitnami's image listens on the default port, whatever it advertises. Confluent's listens on the advertised ports.
+fn derive_listeners(advertised: &[Endpoint], is_for_bitnami: bool) -> Vec<Endpoint> {
+    match advertised {
+        [only] if is_for_bitnami && only.name == DEFAULT_NAME => vec![Endpoint::default_on(DEFAULT_PORT)],
+        _ => advertised.iter().map(|endpoint| Endpoint { host: String::new(), ..endpoint.clone() }).collect(),
     }
 }
 
@@ -170,8 +228,8 @@ fn parse_list(variable: Option<Variable>) -> Result<Vec<Endpoint>, String> {
 }
 
 /// The map decides, so a listener with the name PLAINTEXT can require a login.
-fn check_plaintext(endpoint: &Endpoint, protocols: Option<&Variable>) -> Result<(), String> {
-    let pairs = protocols.into_iter().flat_map(Variable::items).map(|item| item.split_once(':').ok_or(item));
+fn check_plaintext(endpoint: &Endpoint, protocols: &Variable) -> Result<(), String> {
+    let pairs = protocols.items().map(|item| item.split_once(':').ok_or(item));
     let pairs: Vec<_> = pairs
         .collect::<Result<_, _>>()
         .map_err(|item| format!("invalid item {item:?} in the listeners' protocol map: use NAME:PROTOCOL"))?;

@@ -1,15 +1,18 @@
-//! Translates the variables of the Kafka images from Apache, Confluent and Bitnami into settings of a single node.
+//! Translates the variables of the Kafka images from Apache, Confluent, Bitnami and wurstmeister into settings of a
+//! single node.
 //!
 //! Only the setting `kafka-variables` turns the translation on, because developers set `KAFKA_*` for clients too.
 
 mod listeners;
 #[cfg(test)]
 mod tests;
+mod topics;
 
 use std::collections::BTreeMap;
 use std::path::Path;
 
 use broker::cli::ListenerSetting;
+use broker::dev::InitialTopic;
 use manager_metadata::configs::{ConfigDef, cluster};
 
 /// Where Compose files mount a volume without setting `log.dirs`.
@@ -57,6 +60,7 @@ pub(crate) struct Translation {
     /// The settings of named listeners, each with its variable.
     pub(crate) listeners: Vec<(ListenerSetting, String)>,
     pub(crate) cluster_configs: Vec<(&'static ConfigDef, Variable)>,
+    pub(crate) topics: Vec<InitialTopic>,
     pub(crate) notes: Vec<String>,
 }
 
@@ -64,15 +68,24 @@ pub(crate) struct KafkaVariables {
     /// By Kafka's key, such as `log.dirs`. The translation removes each variable that it has used.
     unused: BTreeMap<String, Variable>,
     hostname: String,
+    /// Whether a variable is peculiar to Bitnami's image, which has its own default listener.
+    is_for_bitnami: bool,
+    /// Whether the file expects wurstmeister's image to run a command that finds the advertised host.
+    has_hostname_command: bool,
 }
 
 impl KafkaVariables {
     pub(crate) fn new(environment: impl IntoIterator<Item = (String, String)>) -> Self {
         let mut unused = BTreeMap::new();
         let mut hostname = "localhost".to_owned();
+        let mut is_for_bitnami = false;
+        let mut has_hostname_command = false;
 
         for (name, value) in environment {
             let of_bitnami = name.strip_prefix("KAFKA_CFG_");
+            is_for_bitnami |= of_bitnami.is_some() || name == "ALLOW_PLAINTEXT_LISTENER";
+            has_hostname_command |= name == "HOSTNAME_COMMAND";
+
             if let Some(key) = of_bitnami.or(name.strip_prefix("KAFKA_")) {
                 let key = key.to_ascii_lowercase().replace('_', ".");
                 if of_bitnami.is_some() || !unused.contains_key(&key) {
@@ -83,7 +96,7 @@ impl KafkaVariables {
             }
         }
 
-        Self { unused, hostname }
+        Self { unused, hostname, is_for_bitnami, has_hostname_command }
     }
 
     /// The warning of a node that does not translate. Clients have no listeners, so their variables cause no warning.
@@ -111,6 +124,7 @@ impl KafkaVariables {
 
         listeners::translate(&mut self, own, own.get("id").copied().unwrap_or(&id.value), &mut translation)?;
         translation.notes.extend(self.check_authorizer()?);
+        translation.topics = topics::translate(&mut self)?;
 
         translation.settings.insert("id", id);
         translation.settings.insert("data", self.data_directory(mounts));

@@ -57,6 +57,48 @@ fn the_usual_listeners_become_kafka_and_outside() {
 }
 
 #[test]
+fn a_file_gets_the_defaults_of_its_image() {
+    for (text, expected) in [
+        ("ALLOW_PLAINTEXT_LISTENER=yes", "0.0.0.0:9092 abc:9092"),
+        ("KAFKA_CFG_ZOOKEEPER_CONNECT=z", "0.0.0.0:9092 abc:9092"),
+        ("KAFKA_CFG_ADVERTISED_LISTENERS=PLAINTEXT://localhost:29092", "0.0.0.0:9092 localhost:29092"),
+        ("ALLOW_PLAINTEXT_LISTENER=yes KAFKA_ADVERTISED_LISTENERS=PLAINTEXT://a:1", "0.0.0.0:9092 a:1"),
+        ("KAFKA_ADVERTISED_LISTENERS=PLAINTEXT://localhost:29092", "0.0.0.0:29092 localhost:29092"),
+        ("KAFKA_ADVERTISED_LISTENERS=PLAINTEXT_HOST://a:1", "0.0.0.0:1 a:1"),
+        ("KAFKA_ADVERTISED_HOST_NAME=kafka", "0.0.0.0:9092 kafka:9092"),
+        ("KAFKA_ADVERTISED_PORT=7", "0.0.0.0:9092 abc:7"),
+        ("KAFKA_ADVERTISED_HOST_NAME=kafka KAFKA_ADVERTISED_PORT=7", "0.0.0.0:9092 kafka:7"),
+        ("KAFKA_ADVERTISED_HOST_NAME=kafka KAFKA_PORT=7", "0.0.0.0:7 kafka:7"),
+        ("KAFKA_ADVERTISED_HOST_NAME=kafka KAFKA_PORT=tcp://192.0.2.1:7", "0.0.0.0:9092 kafka:9092"),
+        ("KAFKA_ADVERTISED_HOST_NAME=kafka KAFKA_LISTENERS=PLAINTEXT://:7", "0.0.0.0:7 kafka:7"),
+        ("KAFKA_ADVERTISED_HOST_NAME=kafka KAFKA_ADVERTISED_LISTENERS=PLAINTEXT://a:1", "0.0.0.0:1 a:1"),
+    ] {
+        let layers = translated(&format!("HOSTNAME=abc {text}"), "").unwrap();
+        assert_eq!(shown(&layers, "kafka advertise"), expected, "{text}");
+    }
+
+    let notes = translated("HOSTNAME_COMMAND=hostname", "").unwrap().notes;
+    assert!(matches!(&notes[..], [note] if note.contains("HOSTNAME_COMMAND is not run")), "{notes:?}");
+}
+
+#[test]
+fn the_topics_to_create_may_have_any_separator() {
+    let expected = ["a:3", "b:1:cleanup.policy=compact"].map(|text| text.parse::<InitialTopic>().unwrap());
+
+    for (list, separator) in [
+        ("a:3:1,b:1:1:compact", None),
+        ("a:3:3, b:1:1:compact,", None),
+        ("a:3;b:1:1:compact", Some(";")),
+        ("a:3:1\r\nb:1:1:compact\n", Some(r"$'\n'")),
+    ] {
+        let pairs = [("KAFKA_CREATE_TOPICS", Some(list)), ("KAFKA_CREATE_TOPICS_SEPARATOR", separator)];
+        let pairs = pairs.into_iter().filter_map(|(name, value)| Some((name.to_owned(), value?.to_owned())));
+        let found = topics::translate(&mut KafkaVariables::new(pairs)).unwrap();
+        assert_eq!(format!("{found:?}"), format!("{expected:?}"), "{list}");
+    }
+}
+
+#[test]
 fn the_http_port_is_open_to_other_containers_if_a_kafka_port_is() {
     for (text, file, expected) in [
         ("", "", "0.0.0.0:8001"),
@@ -119,6 +161,17 @@ fn what_cannot_be_reproduced_is_refused() {
         ("KAFKA_LISTENERS=CONTROLLER://:1", "add a listener for clients"),
         ("KAFKA_LISTENERS=PLAINTEXT://:1,PLAINTEXT://:2", "listed twice"),
         ("KAFKA_LISTENERS=a:9092", "use NAME://HOST:PORT"),
+        (
+            "KAFKA_ADVERTISED_LISTENERS=PLAINTEXT_HOST://a:1 KAFKA_LISTENER_SECURITY_PROTOCOL_MAP=A:SSL",
+            "no known",
+        ),
+        ("KAFKA_ADVERTISED_PORT=0", "KAFKA_ADVERTISED_PORT: invalid port"),
+        (
+            "KAFKA_CREATE_TOPICS=a:0:1",
+            r#"KAFKA_CREATE_TOPICS: invalid topic "a:0:1": the number of partitions"#,
+        ),
+        ("KAFKA_CREATE_TOPICS=a:1:compact", "write NAME:PARTITIONS:REPLICAS"),
+        ("KAFKA_CREATE_TOPICS=a:1:1:squash", "cleanup.policy"),
         ("KAFKA_NODE_ID=one", "KAFKA_NODE_ID: invalid id"),
         ("KAFKA_NUM_PARTITIONS=0", "KAFKA_NUM_PARTITIONS: invalid value"),
     ] {
