@@ -58,6 +58,7 @@ use clap::{CommandFactory, Parser};
 use flotilla_ops::flags::data_dir::{self, BROKER};
 use flotilla_ops::task::ServerRuntime;
 
+pub(crate) use args::setting;
 pub use args::{
     AclCommand, BackupCommand, BackupLocation, BenchArgs, Bootstrap, BrokerCli, BrokerOptions, BucketArgs,
     ClusterArgs, Command, ConsumeArgs, CreateQueueArgs, DevArgs, DevCommand, DevNodeArgs, GroupCommand,

@@ -1,4 +1,4 @@
-//! The flag `--topic` of `dev` and `serve --ephemeral`.
+//! A topic to create at the start, as with the flag `--topic` of `dev` and `serve --ephemeral`.
 
 use std::ffi::OsString;
 use std::str::FromStr;
@@ -6,9 +6,11 @@ use std::time::Duration;
 
 use broker_core::service::{Admin, Intent, NewTopic, TopicError};
 use broker_server::Broker;
-use flotilla_ops::input::{trim, units};
+use flotilla_ops::input::trim;
 use manager_metadata::configs::ConfigChange;
 use manager_metadata::{MAX_PARTITIONS_PER_TOPIC, TopicName, TopicSettings};
+
+use crate::cli::setting;
 
 const TIMEOUT: Duration = Duration::from_secs(30);
 
@@ -45,7 +47,8 @@ impl FromStr for InitialTopic {
         let name = TopicName::new(parts.next().unwrap_or_default()).map_err(|why| why.to_string())?;
         let partitions = parts.next_if(|part| !part.contains('=')).map(partitions).transpose()?;
 
-        let changes: Vec<ConfigChange> = parts.map(config).collect::<Result<_, _>>()?;
+        let configs: Vec<_> = parts.map(setting).collect::<Result<_, _>>()?;
+        let changes: Vec<_> = configs.iter().map(|(name, value)| ConfigChange::set(name, value)).collect();
         let settings = TopicSettings::default().altered(&changes).map_err(|why| why.to_string())?;
 
         Ok(Self { topic: NewTopic { name, partitions, replicas: None, settings }, typed: text.to_owned() })
@@ -55,12 +58,6 @@ impl FromStr for InitialTopic {
 fn partitions(text: &str) -> Result<u32, String> {
     let count = text.parse().ok().filter(|count| (1..=MAX_PARTITIONS_PER_TOPIC as u32).contains(count));
     count.ok_or_else(|| format!("the number of partitions must be from 1 to {MAX_PARTITIONS_PER_TOPIC}"))
-}
-
-fn config(text: &str) -> Result<ConfigChange, String> {
-    let (name, value) = text.split_once('=').ok_or("write each config as NAME=VALUE")?;
-    let value = units::config_value(trim(name), value).map_err(|why| why.to_string())?;
-    Ok(ConfigChange::set(trim(name), &value))
 }
 
 #[cfg(test)]

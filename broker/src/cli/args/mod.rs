@@ -43,6 +43,7 @@ pub use records::{ConsumeArgs, ProduceArgs};
 pub use schemas::SchemaArgs;
 pub use serve::{BrokerOptions, ServeArgs};
 pub use tokens::TokenArgs;
+pub(crate) use topics::setting;
 pub use topics::{TopicCommand, TrimArgs};
 pub use transactions::TransactionCommand;
 pub use users::{KeyCommand, UserCommand};

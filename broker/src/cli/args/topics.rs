@@ -140,7 +140,7 @@ fn first_kept(text: &str) -> Result<Target, &'static str> {
 }
 
 /// Splits NAME=VALUE, and converts a duration or a size to Kafka's number.
-pub(super) fn setting(text: &str) -> Result<(String, String), String> {
+pub(crate) fn setting(text: &str) -> Result<(String, String), String> {
     let (name, value) = text.split_once('=').ok_or("write NAME=VALUE")?;
     Ok((trim(name).to_owned(), units::config_value(trim(name), value).map_err(|why| why.to_string())?))
 }
