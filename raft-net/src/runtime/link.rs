@@ -172,6 +172,7 @@ async fn read_frames(
     let mut incomplete: Option<IncompleteFrame> = None;
     // Fires at or before the deadline. Each read moves the deadline, and the timer follows only when it fires.
     let mut timer = pin!(sleep_until(heard));
+
     loop {
         let late = incomplete.as_ref().map(|frame| frame.deadline);
         let silence = shared.tolerated_silence();
@@ -179,6 +180,7 @@ async fn read_frames(
         if deadline < timer.deadline() {
             timer.as_mut().reset(deadline);
         }
+
         let received = tokio::select! {
             biased;
             received = read.read_buf(decoder.buffer_for_peer()) => received,
@@ -196,6 +198,7 @@ async fn read_frames(
             Ok(bytes) => bytes,
             Err(error) => return error.into(),
         };
+
         let mut has_whole = false;
         let error = loop {
             match decoder.next_frame() {
@@ -208,6 +211,7 @@ async fn read_frames(
             }
             has_whole = true;
         };
+
         if !frames.is_empty() {
             shared.inline.receive(serial, &mut frames);
         }
@@ -219,6 +223,7 @@ async fn read_frames(
         if let Some(error) = error {
             return error.into();
         }
+
         // After the delivery, because the peer is not silent while this node is behind.
         heard = Instant::now();
         if decoder.is_between_frames() {

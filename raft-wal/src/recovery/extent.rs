@@ -91,14 +91,15 @@ fn read_segment(
     let is_marked = bound.is_none() && mark.segment == segment.number;
     let read_marked =
         |header| if is_marked { marked_record(files, &file, mark, header) } else { Ok(Err(Damage::Missing)) };
+
     let (start, marked) =
         match scan::header(&**files.fs, &file.path, name).map_err(OpenError::io("read", &file.path))? {
             Ok(header) if header.sequence != segment.sequence => {
                 return Ok(Err(Damage::Sequence { expected: segment.sequence, found: header.sequence }));
             }
             Ok(header) if header.next_index != segment.first => {
-                let (index, expected) =
-                    (header.next_index, "a segment that begins at the index that the journal records");
+                let index = header.next_index;
+                let expected = "a segment that begins at the index that the journal records";
                 return Ok(Err(Damage::Impossible { expected, index, term: Term::ZERO }));
             }
             Ok(header) => (header.link(), read_marked(header.link())?),
@@ -109,13 +110,15 @@ fn read_segment(
             }
             Err(damage) => return Ok(Err(damage)),
         };
+
     let mut at = Mark { segment: segment.number, offset: 0, link: start, highest: 0 };
     let mut next = segment.first;
     let mut is_cut = false;
     extent.end = SEGMENT_HEADER_LEN as u64;
     match marked {
         Ok(end) => {
-            (at, extent.end) = (mark, end);
+            at = mark;
+            extent.end = end;
             // An earlier opening has dropped what follows the mark, intact or not.
             is_cut = mark.highest > mark.link.sequence;
             next = extent.log.entries.last_index().next().max(segment.first);
@@ -127,6 +130,7 @@ fn read_segment(
             extent.log.truncate(id_before(&extent.log.entries, segment.first));
         }
     }
+
     let mut scanner = match Scanner::new(&**files.fs, &file, extent.end, at.link) {
         Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(Err(Damage::Missing)),
         scanner => scanner.map_err(OpenError::io("measure", &file.path))?,
@@ -136,6 +140,7 @@ fn read_segment(
             Ok(step) => step,
             Err(error) => Step::Bad(scan::damage_of(error).map_err(OpenError::io("read", &file.path))?),
         };
+
         let read = match step {
             Step::End if bound.is_none() => break,
             Step::End => Err(Damage::Short { expected: 1, found: 0 }),
@@ -144,6 +149,7 @@ fn read_segment(
                 .and_then(|()| take(&mut extent.log, next, &header, &payload))
                 .map(|()| header),
         };
+
         match read {
             Ok(header) => {
                 at = Mark { offset: extent.end, link: header.link(), ..at };
@@ -156,6 +162,7 @@ fn read_segment(
             }
         }
     }
+
     extent.log.mark = Mark { highest: at.link.sequence, ..at };
     Ok(Ok(()))
 }

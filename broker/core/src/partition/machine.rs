@@ -342,6 +342,7 @@ fn newer() -> CannotApply {
 impl LogMachine for PartitionMachine {
     fn prepare(&mut self, at: LogId, batch: Bytes) -> Prepared {
         let refused = |why| Prepared::Answer(Answer::Refused(why).to_bytes());
+
         let Some(summary) = BatchSummary::of(&batch) else {
             return match Step::decode(&batch) {
                 Some((Step::Keep(_), _)) if self.state.with(|inner| inner.sections.base.is_some()) => {
@@ -364,12 +365,14 @@ impl LogMachine for PartitionMachine {
                 Some((Step::Keep(_) | Step::Copy(_), _)) | None => refused(BatchRefusal::NoBatch),
             };
         };
+
         if let Err(why) = self.validator.check(&summary) {
             return refused(why);
         }
         if self.pending_ids.refuse(at, &batch, &self.state) {
             return refused(BatchRefusal::RepeatedId);
         }
+
         if let Some(numbered) = &summary.numbered {
             let producer = numbered.producer.as_i64();
             match self.check_sequence(numbered) {
@@ -403,6 +406,7 @@ impl LogMachine for PartitionMachine {
                 }
             }
         }
+
         match patch(batch, self.appended_end(), LeaderEpoch::from_term(at.term)) {
             Some(patched) => Prepared::Append(patched),
             None => refused(BatchRefusal::NoBatch),

@@ -385,6 +385,7 @@ impl Driver {
         self.maintain_addresses(now);
         self.connections.report_room(&mut self.node);
         self.take_backlog(now);
+
         if self.disk.take_progress() {
             self.node.disk_progress(now);
         }
@@ -395,6 +396,7 @@ impl Driver {
         if now >= self.space_at {
             self.look_at_space(now);
         }
+
         self.node.pump(now);
         let pumped = self.now();
         if pumped.since(now) > DISK_STALL {
@@ -405,7 +407,8 @@ impl Driver {
             // The disk has not got the writes of this turn yet, so the time is not its fault.
             self.node.disk_progress(pumped);
         }
-        // Before any peer hears of them.
+
+        // The connections must know the marks of this turn's writes before a peer hears of those writes.
         self.shared.set_marks(self.node.wal_mut().marks());
         while let Some(output) = self.node.poll_output() {
             match output {
@@ -421,7 +424,8 @@ impl Driver {
                 Output::State(work) => {
                     let tasks = self.node.has_workers().then(|| self.machine_tasks.handle()).flatten();
                     self.states.spawn_blocking(move || {
-                        let (_context, began) = (tasks.as_ref().map(Handle::enter), Instant::now());
+                        let _context = tasks.as_ref().map(Handle::enter);
+                        let began = Instant::now();
                         work.run_until(|| began.elapsed() >= WORKER_SLICE)
                     });
                 }
@@ -432,11 +436,13 @@ impl Driver {
                 Output::Answer { ticket, outcome } => self.answers.push((ticket, outcome)),
             }
         }
+
+        // A caller that has its answer may read the status, which must already agree with that answer.
         self.publish();
-        // A caller that has its answer looks at the status, which must show what it was told.
         for (ticket, outcome) in self.answers.drain(..) {
             self.callers.answer(ticket, outcome);
         }
+
         self.connections.flush();
         pumped.since(now)
     }
