@@ -2,7 +2,7 @@
 
 `fixtures` has an archive for each release. Its processes were killed, so their journals hold records. Never change an
 archive. For a new release, `E2E_WRITE_FIXTURE=0.2.0 .ci/e2e old-disks` adds one of each kind. stored_state.py describes
-the kind `nodes`. The point `old-bucket` writes and reads the kind `bucket`.
+the kind `nodes`, and stored_jobs.py the kind `jobs`. The point `old-bucket` writes and reads the kind `bucket`.
 """
 
 import json
@@ -14,6 +14,7 @@ from confluent_kafka import Consumer, KafkaException, Producer, TopicPartition
 
 import migration
 import replicas
+import stored_jobs
 import stored_state
 from cluster import Cluster
 from points.atms import Bank
@@ -36,7 +37,7 @@ def play(_, report):
         return
     migration.check(report)
     if release := os.environ.get("E2E_WRITE_FIXTURE"):
-        for name, write in (("queue", _write_queue), ("bank", _write_bank), ("nodes", stored_state.write)):
+        for name, write in (("queue", _write_queue), ("bank", _write_bank), ("nodes", stored_state.write), ("jobs", stored_jobs.write)):
             with Stage("fixture") as stage:
                 write(stage)
                 stage.kill_all()
@@ -44,7 +45,7 @@ def play(_, report):
     release = run([binary("broker"), "--version"], check=True).stdout.split()[1]
     for name in ("queue", "bank"):
         report.check(f"the {name} of {release} has a fixture", (FIXTURES / f"{name}-{release}.tar.xz").exists())
-    for name, read in (("queue", _read_queue), ("bank", _read_bank), ("nodes", stored_state.read)):
+    for name, read in (("queue", _read_queue), ("bank", _read_bank), ("nodes", stored_state.read), ("jobs", stored_jobs.read)):
         for fixture in sorted(FIXTURES.glob(f"{name}-*")):
             with Stage("fixture") as stage, tarfile.open(fixture) as archive:
                 archive.extractall(stage.dir)
