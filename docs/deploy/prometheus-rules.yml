@@ -269,7 +269,7 @@ groups:
         labels: { severity: warning }
         annotations:
           summary: "{{ $labels.instance }} refused about {{ $value | humanize }} jobs, because a limit on delayed jobs would have made them late. `flotilla cluster status` shows the topic, the limit and the remedy."
-          manual: docs/job-queue.md#the-limit-on-delayed-jobs
+          manual: docs/job-delays.md#the-limit-on-delayed-jobs
 
       - alert: FlotillaDelayedJobsFillMemory
         expr: flotilla_share_delayed_bytes / flotilla_share_delayed_limit_bytes > 0.8
@@ -286,7 +286,7 @@ groups:
         labels: { severity: warning }
         annotations:
           summary: "{{ $value | humanize }} jobs on {{ $labels.instance }} wait behind a limit on delayed, blocked or running jobs, and may run late. `flotilla cluster status` lists the groups, the limit and the remedy."
-          manual: docs/job-queue.md#the-limit-on-delayed-jobs
+          manual: docs/job-delays.md#the-limit-on-delayed-jobs
 
       - alert: FlotillaJobsFailed
         expr: max by (job, group, topic) (flotilla_share_group_awaiting_redrive_records) > 0

@@ -1,5 +1,5 @@
-//! The job queue: workers lease messages of a share group, and acknowledge each by its receipt. `docs/job-queue.md` is the guide,
-//! and `docs/internals/formats/leases.md` describes what the leaders get.
+//! The job queue: workers lease messages of a share group, and acknowledge each by its receipt.
+//! `docs/job-http.md` is the guide, and `docs/internals/formats/leases.md` describes what the leaders get.
 //!
 //! A worker is no member of the group, and has no share session, because its requests may reach any broker. Each visit to the
 //! leaders draws a random owner for its locks, and the receipt carries all that a leader needs to find a lock again.
