@@ -82,9 +82,9 @@ def docker_run(stage: Stage) -> None:
     report.check("the node stops cleanly", code == "0", code)
     remove()
 
-    before_start = "/etc/kafka/docker/healthcheck"
-    for check in before_start, "cub kafka-ready -b localhost:9092 1 1":
-        code = run(bash(f"docker run --rm -e KAFKA_LISTENERS=PLAINTEXT://:9092 {DEV_IMAGE} {check}", "/"), 120).returncode
+    before_start = f"docker run --rm -e KAFKA_LISTENERS=PLAINTEXT://:9092 {DEV_IMAGE}"
+    for check in "/etc/kafka/docker/healthcheck", "cub kafka-ready -b localhost:9092 1 1":
+        code = run(bash(f"{before_start} {check}", "/"), 120).returncode
         report.check(f"{check} fails without a node", 0 < code < 125, code)
 
     sh(f"docker run --detach --name kafka {DEV_IMAGE} sleep infinity")
