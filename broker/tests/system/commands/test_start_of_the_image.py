@@ -9,17 +9,19 @@ from pathlib import Path
 import pytest
 
 from stage import binary, repository, run
+from system.harness.node import ready_line
 from until import until
 
 pytestmark = pytest.mark.needs("curl")
 
 WITHIN = 120
 SCRIPTS = repository() / "broker/flotilla/packaging/dev"
+LISTENERS = "HTTP", "LISTEN", "MANAGER_LISTEN", "MANAGER_HTTP"
 
 
 @pytest.fixture
 def container(stage):
-    """The variables of a container with a host name and an HTTP port of its own."""
+    """The variables of a container with a host name and ports of its own."""
     name = uuid.uuid4().hex
     programs = stage.dir / "bin"
     programs.mkdir()
@@ -33,7 +35,7 @@ def container(stage):
         "PATH": f"{programs}:{Path(binary('flotilla')).parent}:{os.environ['PATH']}",
         "FLOTILLA_KAFKA_VARIABLES": "true",
         "FLOTILLA_DATA": str(stage.dir / "data"),
-        "FLOTILLA_HTTP": f"127.0.0.1:{stage.port()}",
+        **{f"FLOTILLA_{name}": f"127.0.0.1:{stage.port()}" for name in LISTENERS},
     }
     Path(f"/dev/shm/flotilla-node-{name}").unlink(missing_ok=True)
 
@@ -44,9 +46,8 @@ def _is_healthy(variables):
 
 
 def _start(stage, variables):
-    flags = [f"{flag}=127.0.0.1:{stage.port()}" for flag in ("--listen", "--manager-listen", "--manager-http")]
-    node = stage.process("node", [SCRIPTS / "run", *flags], env=variables).start()
-    until("the node is ready", lambda: "is ready" in node.log_since(), WITHIN)
+    node = stage.process("node", [SCRIPTS / "run"], env=variables).start()
+    until("the node is ready", lambda: ready_line(node), WITHIN)
     return node
 
 
