@@ -109,7 +109,8 @@ impl ShareRuntime {
         let mut all = Acquired::default();
         self.with(|leader, now| {
             for offer in &offers {
-                let acquired = leader.acquire(now, group, owner, offer, limit);
+                let acquired = self
+                    .within_memory(leader, group, |leader| leader.acquire(now, group, owner, offer, limit));
                 limit.records = limit.records.saturating_sub(acquired.count());
                 limit.is_first &= acquired.records.is_empty();
                 all.records.extend(acquired.records);

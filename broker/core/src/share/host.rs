@@ -74,8 +74,9 @@ pub trait ShareHost: Send + Sync + 'static {
         false
     }
 
-    /// Called before each command and at least once a second while records are delayed, so it must be cheap.
-    fn delay_memory(&self) -> DelayMemory {
+    /// Takes the number of the leader's uncommitted changes, each of which may be a delay. It is called under the leader's
+    /// lock for each read and each command, and at least once a second while records are delayed, so it must be cheap.
+    fn delay_memory(&self, _uncommitted: u64) -> DelayMemory {
         DelayMemory::Free
     }
 

@@ -59,7 +59,9 @@ impl ShareRuntime {
             let (locked, next_scan) = self.with(|leader, now| {
                 leader.start_at(group, view.log_start);
                 if let Some(scan) = scan.take() {
-                    leader.change(group, |queue| queue.absorb(scan));
+                    self.within_memory(leader, group, |leader| {
+                        leader.change(group, |queue| queue.absorb(scan))
+                    });
                 }
 
                 // While another request reads ahead, this one delivers what is known.

@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use tokio::sync::{Notify, Semaphore, watch};
 
-use super::host::{ShareHost, Work};
+use super::host::{DelayMemory, ShareHost, Work};
 use super::leader::ShareLeader;
 use super::ledger::count;
 use super::moment::Moment;
@@ -171,6 +171,26 @@ impl ShareRuntime {
         self.leader.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
+    /// Gives a group the result of a read. Reads run ahead of the commits, so each one checks the broker's memory for
+    /// delayed records, and then reports what it has added.
+    pub(super) fn within_memory<T>(
+        &self,
+        leader: &mut ShareLeader,
+        group: u64,
+        take_read: impl FnOnce(&mut ShareLeader) -> T,
+    ) -> T {
+        let memory = self.delay_memory(leader);
+        leader.change(group, |queue| queue.note_memory(memory));
+
+        let result = take_read(leader);
+        self.delay_memory(leader);
+        result
+    }
+
+    fn delay_memory(&self, leader: &ShareLeader) -> DelayMemory {
+        self.host.delay_memory(leader.issued() - leader.committed())
+    }
+
     fn now(&self) -> Moment {
         Moment { time: self.host.clock().now(), wall_ms: self.host.wall_ms() }
     }
@@ -183,9 +203,9 @@ impl ShareRuntime {
 
             let now = self.now();
             let log_start = self.view.borrow().log_start;
-            let memory = self.host.delay_memory();
             let (has_due, expired_locks, settle, pause) = {
                 let mut leader = self.lock();
+                let memory = self.delay_memory(&leader);
                 leader.note_memory(memory);
                 let has_due = leader.tick(now, log_start);
                 self.wake_for_config_check(&leader);

@@ -3,6 +3,7 @@
 use std::ops::Range;
 use std::sync::Arc;
 
+use super::leader::ShareLeader;
 use super::ledger::count;
 use super::moment::later;
 use super::queue::{Oldest, Queue};
@@ -48,7 +49,8 @@ impl ShareRuntime {
         let unseen = self.lock().begun_queue(group).filter(has_room)?.unseen;
 
         let offer = self.offer_of(unseen..view.last_stable, self.schedule()?).await?;
-        self.with(|leader, _| leader.change(group, |queue| queue.preview(&offer)))
+        let preview = |leader: &mut ShareLeader| leader.change(group, |queue| queue.preview(&offer));
+        self.with(|leader, _| self.within_memory(leader, group, preview))
     }
 
     /// Passes the markers and the aborted records that come next for a group, so that they do not count as waiting jobs. It can be

@@ -10,7 +10,7 @@ use crate::backend::ClusterBackend;
 /// The estimated memory of a range of delayed records on a leader.
 const RANGE_BYTES: u64 = 100;
 /// The same in an ordered group, which also tracks the key.
-const ORDERED_RANGE_BYTES: u64 = 300;
+pub(super) const ORDERED_RANGE_BYTES: u64 = 300;
 /// A replica with at least so many bytes is counted each second, even while the broker walks its partitions less often.
 const LARGE_BYTES: u64 = 100_000;
 

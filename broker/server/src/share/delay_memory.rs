@@ -4,12 +4,15 @@
 //! reading, so a broker with less memory than the leaders of its partitions can exceed its limit.
 
 use std::collections::HashMap;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
 use broker_core::share::DelayMemory;
 use flotilla_ops::metrics::MetricsText;
 use parking_lot::Mutex;
 use raft_core::GroupId;
+
+use super::delay_counts::ORDERED_RANGE_BYTES;
 
 /// From this share of the limit on, the status has a notice.
 const NOTICE_PERCENT: u64 = 80;
@@ -23,17 +26,53 @@ pub(super) struct DelayBudget {
     used_bytes: AtomicU64,
     /// Only the replicas with delayed records.
     by_replica: Mutex<HashMap<GroupId, u64>>,
+    /// The changes that all leaders on this broker have not committed yet.
+    uncommitted: AtomicU64,
+}
+
+/// One leader's part in the budget. Its uncommitted changes count until it is dropped.
+pub(super) struct LeaderBudget {
+    budget: Arc<DelayBudget>,
+    uncommitted: AtomicU64,
+}
+
+impl LeaderBudget {
+    pub(super) fn new(budget: Arc<DelayBudget>) -> Self {
+        Self { budget, uncommitted: AtomicU64::new(0) }
+    }
+
+    /// Replaces the leader's count, and returns the state as if each uncommitted change were the largest delay.
+    pub(super) fn report(&self, uncommitted: u64) -> DelayMemory {
+        let before = self.uncommitted.swap(uncommitted, Ordering::Relaxed);
+        if uncommitted != before {
+            self.budget.uncommitted.fetch_add(uncommitted.wrapping_sub(before), Ordering::Relaxed);
+        }
+
+        let reserved_bytes = self.budget.uncommitted.load(Ordering::Relaxed) * ORDERED_RANGE_BYTES;
+        self.budget.state_at(self.budget.used_bytes() + reserved_bytes)
+    }
+}
+
+impl Drop for LeaderBudget {
+    fn drop(&mut self) {
+        self.report(0);
+    }
 }
 
 impl DelayBudget {
     pub(super) fn new(limit_bytes: u64) -> Self {
-        Self { limit_bytes, used_bytes: AtomicU64::new(0), by_replica: Mutex::default() }
+        Self {
+            limit_bytes,
+            used_bytes: AtomicU64::new(0),
+            by_replica: Mutex::default(),
+            uncommitted: AtomicU64::new(0),
+        }
     }
 
-    pub(super) fn state(&self) -> DelayMemory {
-        if self.has_reached(100) {
+    fn state_at(&self, bytes: u64) -> DelayMemory {
+        if self.reaches(bytes, 100) {
             DelayMemory::Full
-        } else if self.has_reached(LOW_PERCENT) {
+        } else if self.reaches(bytes, LOW_PERCENT) {
             DelayMemory::Low
         } else {
             DelayMemory::Free
@@ -42,8 +81,9 @@ impl DelayBudget {
 
     /// The text continues "broker 1 ".
     pub(super) fn notice(&self) -> Option<String> {
-        let effect = match self.state() {
-            DelayMemory::Free if !self.has_reached(NOTICE_PERCENT) => return None,
+        let used_bytes = self.used_bytes();
+        let effect = match self.state_at(used_bytes) {
+            DelayMemory::Free if !self.reaches(used_bytes, NOTICE_PERCENT) => return None,
             DelayMemory::Free => "will refuse jobs at that limit if they could not run on time",
             DelayMemory::Low | DelayMemory::Full => "refuses jobs that could not run on time",
         };
@@ -51,7 +91,7 @@ impl DelayBudget {
         Some(format!(
             "uses {} MiB of at most {} MiB for delayed jobs, and {effect}: give the broker more memory, or cancel \
              scheduled jobs",
-            self.used_bytes() >> 20,
+            used_bytes >> 20,
             self.limit_bytes >> 20
         ))
     }
@@ -73,8 +113,8 @@ impl DelayBudget {
         self.used_bytes.load(Ordering::Relaxed)
     }
 
-    fn has_reached(&self, percent: u64) -> bool {
-        u128::from(self.used_bytes()) * 100 >= u128::from(self.limit_bytes) * u128::from(percent)
+    fn reaches(&self, bytes: u64, percent: u64) -> bool {
+        u128::from(bytes) * 100 >= u128::from(self.limit_bytes) * u128::from(percent)
     }
 
     pub(super) fn set(&self, replica: GroupId, bytes: u64) {
@@ -96,10 +136,11 @@ mod tests {
 
     #[test]
     fn the_state_follows_the_sum_of_the_replicas() {
-        let budget = DelayBudget::new(100 << 20);
+        let budget = Arc::new(DelayBudget::new(100 << 20));
+        let leader = LeaderBudget::new(budget.clone());
         let after = |replica, mib: u64| {
             budget.set(GroupId::from_u64(replica), mib << 20);
-            (budget.state(), budget.notice().is_some())
+            (leader.report(0), budget.notice().is_some())
         };
 
         assert_eq!(after(1, 79), (DelayMemory::Free, false));
@@ -108,5 +149,20 @@ mod tests {
         assert_eq!(after(1, 80), (DelayMemory::Full, true));
         assert_eq!(after(1, 0), (DelayMemory::Free, false));
         assert_eq!(budget.replicas_from(0), [GroupId::from_u64(2)]);
+    }
+
+    #[test]
+    fn the_uncommitted_changes_of_all_leaders_count_until_they_are_committed_or_dropped() {
+        let budget = Arc::new(DelayBudget::new(1_000 * ORDERED_RANGE_BYTES));
+        let first = LeaderBudget::new(budget.clone());
+        let second = LeaderBudget::new(budget.clone());
+
+        assert_eq!(first.report(600), DelayMemory::Free);
+        assert_eq!(second.report(400), DelayMemory::Full);
+        assert_eq!(first.report(590), DelayMemory::Low);
+        assert_eq!(budget.notice(), None);
+
+        drop(second);
+        assert_eq!(first.report(900), DelayMemory::Free);
     }
 }

@@ -15,6 +15,7 @@ use raft_core::GroupId;
 use raft_net::Outcome;
 
 use super::configs::configs_in;
+use super::delay_memory::LeaderBudget;
 use super::setbacks::Setback;
 use crate::backend::ClusterBackend;
 use crate::overdue::describe_partition;
@@ -28,6 +29,7 @@ pub(super) struct Host {
     /// The Raft group of the partition.
     pub(super) group: GroupId,
     pub(super) clock: TokioClock,
+    pub(super) delays: LeaderBudget,
 }
 
 #[async_trait]
@@ -46,8 +48,8 @@ impl ShareHost for Host {
         metadata.partition_of(self.group).is_some_and(|(topic, _)| metadata.topic_configs(topic).compacts())
     }
 
-    fn delay_memory(&self) -> DelayMemory {
-        self.backend.upgrade().map_or(DelayMemory::Free, |backend| backend.shares.delays.state())
+    fn delay_memory(&self, uncommitted: u64) -> DelayMemory {
+        self.delays.report(uncommitted)
     }
 
     async fn settle(&self, settle: &Settle) -> bool {

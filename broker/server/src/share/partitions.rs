@@ -21,6 +21,7 @@ use raft_core::GroupId;
 use tokio::time::{Instant, timeout_at};
 
 use super::configs::configs_in;
+use super::delay_memory::LeaderBudget;
 use super::host::Host;
 use crate::backend::ClusterBackend;
 use crate::backend::partitions::Usage;
@@ -41,7 +42,8 @@ impl ClusterBackend {
         // Loading a large state takes a while, so it holds no lock. Only the epoch's runtime changes the ledger.
         let metadata = self.metadata();
         let ledger = reader.state().ledger(Ledger::clone);
-        let host = Box::new(Host { backend: self.this.clone(), group, clock: TokioClock::default() });
+        let delays = LeaderBudget::new(self.shares.delays.clone());
+        let host = Box::new(Host { backend: self.this.clone(), group, clock: TokioClock::default(), delays });
         let now = Moment { time: host.clock.now(), wall_ms: now_ms() };
         let leader = ShareLeader::load(epoch, &ledger, now, |number| policy(&metadata, number, group));
 

@@ -25,7 +25,7 @@ pub(crate) struct Shares {
     /// The members of the groups that this broker coordinates.
     pub(crate) coordinator: ShareCoordinator,
     pub(crate) setbacks: Setbacks,
-    pub(super) delays: DelayBudget,
+    pub(super) delays: Arc<DelayBudget>,
     pub(super) refusals: Refusals,
     runtimes: Mutex<HashMap<GroupId, Arc<ShareRuntime>>>,
     recent_uses: Mutex<RecentUses>,
@@ -40,7 +40,7 @@ impl Shares {
         Self {
             coordinator: ShareCoordinator::default(),
             setbacks: Setbacks::default(),
-            delays: DelayBudget::new(delay_bytes),
+            delays: Arc::new(DelayBudget::new(delay_bytes)),
             refusals: Refusals::default(),
             runtimes: Mutex::default(),
             recent_uses: Mutex::default(),

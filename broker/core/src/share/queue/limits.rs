@@ -89,11 +89,14 @@ impl Queue {
     }
 
     pub(in crate::share) fn note_memory(&mut self, memory: DelayMemory) {
+        // Records with equal times share a range, so a small group's allowance grows until it has all its ranges. Only
+        // a commit shows how many it has.
+        let keeps_allowance = self.is_short_of_memory() || self.scheduling_count() > 0;
+
         self.memory = match (memory, self.memory) {
             (DelayMemory::Free, _) => Memory::Free,
             (DelayMemory::Low, _) => Memory::Low,
-            // Records with equal times share a range, so a small group's allowance grows until it has all its ranges.
-            (DelayMemory::Full, Memory::Full(most)) if self.is_short_of_memory() => Memory::Full(most),
+            (DelayMemory::Full, Memory::Full(most)) if keeps_allowance => Memory::Full(most),
             (DelayMemory::Full, _) => Memory::Full(
                 self.delay_load() + GUARANTEED_RANGES.saturating_sub(self.delayed.totals().ranges),
             ),

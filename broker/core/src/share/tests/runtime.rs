@@ -55,6 +55,8 @@ struct Host {
     /// How far the wall clock is ahead of it.
     wall_offset_ms: watch::Receiver<i64>,
     topic_delay: Option<Duration>,
+    /// With this many uncommitted changes, the memory for delayed records is full.
+    most_uncommitted: u64,
     /// Gets each command. Without it, they are committed at once.
     log: Option<mpsc::UnboundedSender<Proposal>>,
     /// The isolation level that the managers know, if they answer.
@@ -71,6 +73,7 @@ impl Default for Host {
             clock: TokioClock::default(),
             wall_offset_ms,
             topic_delay: None,
+            most_uncommitted: u64::MAX,
             log: None,
             managers,
             letters: None,
@@ -90,6 +93,10 @@ impl ShareHost for Host {
 
     fn delivery_delay(&self) -> Option<Duration> {
         self.topic_delay
+    }
+
+    fn delay_memory(&self, uncommitted: u64) -> DelayMemory {
+        if uncommitted < self.most_uncommitted { DelayMemory::Free } else { DelayMemory::Full }
     }
 
     async fn settle(&self, settle: &Settle) -> bool {
@@ -375,6 +382,27 @@ async fn a_million_records_wait_at_the_bound_and_wake_a_member_when_the_wall_clo
     );
     let progress = progress().await;
     assert_eq!((progress.waiting(), progress.oldest_waiting_ms / 10_000), (999_998, 1));
+}
+
+#[tokio::test(start_paused = true)]
+async fn reading_stops_when_the_uncommitted_delays_fill_the_memory() {
+    let end = Offset::new(1_000_000);
+    let view = PartitionView { high_watermark: end, last_stable: end, ..Bench::new(&[1], POLICY).view };
+    let (_view, view) = watch::channel(view);
+    let (sender, mut log) = mpsc::unbounded_channel();
+    let topic_delay = Some(Duration::from_secs(3_600));
+    let host = Host { topic_delay, most_uncommitted: 1, log: Some(sender), ..Host::default() };
+
+    let runtime = run_on(Million(view, watch::channel(0).0), host);
+    let start = ShareStart { reset: 1, at: StartAt::Earliest };
+    let partition = runtime.open(7, start, POLICY, AutoOffsetReset::Latest);
+    let (begun, _) = tokio::join!(partition.begin(), answer(&mut log, true));
+    assert_eq!(begun, Ok(()));
+
+    // The first read fills the memory, and the second uses the allowance of a small group.
+    assert_eq!(partition.acquire(ANN, strictly(1)).await, Ok(Acquired::default()));
+    let delayed = runtime.lock().begun_queue(7).map(|queue| queue.delayed_count());
+    assert_eq!(delayed, Some(2_000));
 }
 
 #[tokio::test(start_paused = true)]
