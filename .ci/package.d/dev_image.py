@@ -82,9 +82,12 @@ def docker_run(stage: Stage) -> None:
     report.check("the node stops cleanly", code == "0", code)
     remove()
 
-    before_start = f"docker run --rm -e KAFKA_LISTENERS=PLAINTEXT://:9092 {DEV_IMAGE}"
-    for check in "/etc/kafka/docker/healthcheck", "cub kafka-ready -b localhost:9092 1 1":
-        code = run(bash(f"{before_start} {check}", "/"), 120).returncode
+    for check in (
+        f"{DEV_IMAGE} sh -c '/etc/kafka/docker/healthcheck && /etc/kafka/docker/run --help'",
+        f"-e KAFKA_LISTENERS=PLAINTEXT://:9092 {DEV_IMAGE} /etc/kafka/docker/healthcheck",
+        f"{DEV_IMAGE} cub kafka-ready -b localhost:9092 1 1",
+    ):
+        code = run(bash(f"docker run --rm {check}", "/"), 120).returncode
         report.check(f"{check} fails without a node", 0 < code < 125, code)
 
     sh(f"docker run --detach --name kafka {DEV_IMAGE} sleep infinity")
