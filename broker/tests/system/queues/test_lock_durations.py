@@ -59,3 +59,26 @@ def test_a_worker_that_gives_up_on_a_throttled_lease_leaves_no_lock(start_node, 
 
     (job,) = queue.take("small")
     assert job["deliveries"] == 1
+
+
+@pytest.mark.parametrize("most", [1, 100])
+def test_a_lease_that_its_leader_answers_after_the_worker_gave_up_leaves_no_lock(start_nodes, most):
+    nodes = start_nodes(2, restore_after=3600)
+    nodes.run("queue", "create", "mail", "--lock=1h", "--max-fetch=0", "--partitions=1", "--replicas=1")
+    (partition,) = nodes.json("topic", "describe", "mail")["partitions"]
+    leader = nodes[partition["leader"]]
+    other = nodes[3 - partition["leader"]]
+
+    # The first job opens the connection to the leader.
+    queue = HttpQueue([other], "mail")
+    queue.send({"value": "first"})
+    queue.accept(*queue.take("first"))
+    queue.send({"value": "second"})
+
+    leader.process.pause()
+    with pytest.raises(TimeoutError):
+        urlopen(f"{other.url()}{LEASES}&max={most}&wait_ms=20000", b"", timeout=0.3)
+    leader.process.resume()
+
+    (job,) = queue.take("second")
+    assert job["deliveries"] == 1
