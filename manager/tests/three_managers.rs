@@ -500,6 +500,7 @@ async fn an_operator_drains_and_decommissions_a_broker() {
 
     let done = asked("DELETE /v1/brokers/1").await.unwrap();
     assert!(done.contains("no longer part of the cluster"), "{done}");
+    assert!(done.contains("also runs a manager, keep the process running"), "{done}");
     assert!(client.read_current().await.unwrap().broker(id).is_none());
     let retired = register(&client, registration).await.unwrap_err();
     assert!(matches!(retired, RequestError::Refused(RegisterBrokerRefused::Retired { .. })), "{retired}");

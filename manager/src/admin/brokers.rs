@@ -51,7 +51,11 @@ pub(super) async fn decommission(State(client): State<ManagerClient>, Path(id): 
         return (StatusCode::CONFLICT, why).into_response();
     }
     let done = client.decommission_broker(NodeId::new(id)).await;
-    answer(done, format!("broker {id} is no longer part of the cluster: stop it, and delete its data\n"))
+    let advice = format!(
+        "broker {id} is no longer part of the cluster: stop it, and delete its data\n\
+         If its process also runs a manager, keep the process running, and delete only the subdirectory `broker`.\n"
+    );
+    answer(done, advice)
 }
 
 /// Why a broker must stay, if topics would keep fewer records without its config file.
