@@ -293,11 +293,11 @@ impl Layers {
         }
         flags.extend(self.listeners.values().map(|(setting, _)| format!("--{LISTENER}={setting}")));
 
-        let matches = self.definition.clone().try_get_matches_from(flags);
+        let matches = self.definition.clone().try_get_matches_from(&flags);
         let settings = matches.and_then(|matches| Settings::from_arg_matches(&matches));
         let values = self.cluster_configs.iter().map(|(name, (value, _))| (name.to_string(), value.clone()));
         let cluster_configs = ClusterConfigs::check_file(&values.collect()).map_err(|why| why.to_string())?;
-        Ok(Settings { cluster_configs, ..settings.map_err(|error| self.explain(&error))? })
+        Ok(Settings { cluster_configs, ..settings.map_err(|error| self.explain(&error, &flags))? })
     }
 
     /// The settings that have another value in `other`.
@@ -314,7 +314,7 @@ impl Layers {
     }
 
     /// Says what clap has found in the terms of the file.
-    fn explain(&self, error: &clap::Error) -> String {
+    fn explain(&self, error: &clap::Error, flags: &[String]) -> String {
         let context = |kind| error.get(kind).map(ToString::to_string).unwrap_or_default();
         let keys = |kind| -> Vec<String> {
             let flags = context(kind);
@@ -328,7 +328,8 @@ impl Layers {
         let set = invalid.first().and_then(|key| Some((key, self.values.get(key)?)));
         match (error.kind(), set) {
             (ErrorKind::MissingRequiredArgument, _) => {
-                format!("another setting requires that you also set {}", invalid.join(" and "))
+                let key = invalid.iter().find_map(|missing| self.find_requiring(missing, flags));
+                format!("{} requires that you also set {}", key.unwrap_or("a setting"), invalid.join(" and "))
             }
             (ErrorKind::ArgumentConflict, Some((key, (_, source)))) => {
                 format!("{source}: {key} cannot be used with {}", prior.join(" or "))
@@ -342,6 +343,18 @@ impl Layers {
             }
             (_, None) => error.to_string(),
         }
+    }
+
+    /// The key of a flag that requires the key `missing`. Clap does not name that flag, so this parses each flag alone.
+    fn find_requiring<'a>(&self, missing: &str, flags: &'a [String]) -> Option<&'a str> {
+        let missing = format!("--{missing}");
+        let requires_it = |flag: &&String| {
+            let Err(error) = self.definition.clone().try_get_matches_from([flag]) else { return false };
+            let lacking = error.get(ContextKind::InvalidArg).map(ToString::to_string).unwrap_or_default();
+            lacking.split([' ', ',']).any(|word| word == missing)
+        };
+
+        flags.iter().find(requires_it)?.trim_start_matches('-').split('=').next()
     }
 
     /// Adds the defaults that depend on other settings.
@@ -539,7 +552,7 @@ pub(crate) mod tests {
             ("\nlog.dirs=kafka-logs", "The closest equivalent in Flotilla is the node setting 'data'"),
             ("\nnum.partitions = 0", "line 2: invalid value '0' for num.partitions: use 1 to 10000"),
             ("num.partitions = 2\nNUM_PARTITIONS = 3", "line 2: 'num-partitions' is also set in"),
-            ("plain-kafka = true", "requires that you also set certs"),
+            ("id = 2\nplain-kafka = true", "plain-kafka requires that you also set certs"),
         ] {
             assert!(error(file).contains(expected), "{file}: {}", error(file));
         }
