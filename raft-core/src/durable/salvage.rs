@@ -20,7 +20,8 @@ pub struct Salvaged<M> {
 ///
 /// A replica does not know which of its last entries are committed, so this function applies them all. The state can therefore
 /// contain a command that was never acknowledged. The state lacks any acknowledged command that only the lost replicas had stored.
-/// If clients have received ids or fencing tokens from a counter in the state, raise that counter by a wide margin.
+/// If clients have received ids or fencing tokens from a counter in the state, raise that counter, for example to the
+/// microseconds since 1970. With a fixed margin, two recoveries of the same state would issue the same numbers.
 ///
 /// # Errors
 /// See [`OpenError`].

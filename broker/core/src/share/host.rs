@@ -74,8 +74,8 @@ pub trait ShareHost: Send + Sync + 'static {
         false
     }
 
-    /// Takes the number of the leader's uncommitted changes, each of which may be a delay. It is called under the leader's
-    /// lock for each read and each command, and at least once a second while records are delayed, so it must be cheap.
+    /// Takes the number of the leader's uncommitted changes, each of which may be a delay. It must be cheap: the
+    /// leader calls it under its lock for each read and each command, and each second while records are delayed.
     fn delay_memory(&self, _uncommitted: u64) -> DelayMemory {
         DelayMemory::Free
     }
