@@ -82,7 +82,8 @@ async fn serve(
         addresses.push(format!("broker {} in {}", args.id, args.data.display()));
 
         let dir = args.data.clone();
-        *broker = Some(broker_node::start(args, wal).await?);
+        let started = broker.insert(broker_node::start(args, wal).await?);
+        started.set_preparing(!plan.topics.is_empty());
         broker_watch = Some(DirectoryWatch::start(&dir)?);
     }
 
@@ -104,6 +105,7 @@ async fn serve(
                 for topic in &plan.topics {
                     topic.create(running).await.map_err(Failure::new)?;
                 }
+                running.set_preparing(false);
                 announce();
             }
             pending::<Result<(), Failure>>().await

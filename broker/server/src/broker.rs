@@ -67,6 +67,7 @@ pub struct Broker {
     cleaner: Arc<Cleaner>,
     refused: watch::Receiver<Option<RegisterBrokerRefused>>,
     is_serving: watch::Receiver<bool>,
+    is_preparing: watch::Sender<bool>,
     config_file: watch::Sender<ConfigValues>,
     http: Option<HttpServer>,
     gateway: Arc<Gateway>,
@@ -120,6 +121,7 @@ impl Broker {
 
         let (refused_sender, refused) = watch::channel(None);
         let (serving_sender, is_serving) = watch::channel(false);
+        let is_preparing = watch::Sender::new(false);
         let port = Port::new(capacity.kafka(), backend.clone(), config.tokens.clone());
         let gateway = Gateway::new(
             backend.clone(),
@@ -155,6 +157,7 @@ impl Broker {
             groups: groups.clone(),
             refused: refused.clone(),
             is_serving: is_serving.clone(),
+            is_preparing: is_preparing.subscribe(),
         });
         let own_gateway = gateway.clone();
         let admin = broker_gateway_admin::routes(gateway.clone());
@@ -231,6 +234,7 @@ impl Broker {
             cleaner,
             refused,
             is_serving,
+            is_preparing,
             config_file,
             http,
             gateway: own_gateway,
@@ -301,6 +305,11 @@ impl Broker {
             refused = self.refused() => Err(refused),
             _ = is_serving.wait_for(|serving| *serving) => Ok(()),
         }
+    }
+
+    /// While this is true, `/healthz` fails, so that clients wait for the topics that the program creates at its start.
+    pub fn set_preparing(&self, is_preparing: bool) {
+        self.is_preparing.send_replace(is_preparing);
     }
 
     /// Waits until the managers refuse this broker: at its start, or when it hears that its disk was replaced.

@@ -46,6 +46,7 @@ pub(super) struct Monitor {
     pub(super) groups: Arc<GroupMonitor>,
     pub(super) refused: watch::Receiver<Option<RegisterBrokerRefused>>,
     pub(super) is_serving: watch::Receiver<bool>,
+    pub(super) is_preparing: watch::Receiver<bool>,
 }
 
 /// Why a broker is of no use to its clients, and what to do.
@@ -275,7 +276,8 @@ impl Monitor {
             }
             None => return Err(Unhealthy::Unregistered),
         }
-        if *self.is_serving.borrow() { Ok(()) } else { Err(Unhealthy::Joining) }
+        let is_ready = *self.is_serving.borrow() && !*self.is_preparing.borrow();
+        if is_ready { Ok(()) } else { Err(Unhealthy::Joining) }
     }
 }
 

@@ -83,3 +83,15 @@ def test_the_variable_creates_the_missing_topics(stage, container):
 
     assert [line.split()[:3] for line in topic("list").splitlines()[1:]] == [["orders", "3", "1"], ["users", "1", "1"]]
     assert "compact" in topic("describe", "users")
+
+
+def test_the_container_is_healthy_only_when_its_topics_exist(stage, container):
+    port = stage.port()
+    topics = ",".join(f"topic-{number}:1:1" for number in range(100))
+    variables = {**container, "KAFKA_LISTENERS": f"PLAINTEXT://127.0.0.1:{port}", "KAFKA_CREATE_TOPICS": topics}
+
+    stage.process("node", [SCRIPTS / "run"], env=variables).start()
+    until("the container is healthy", lambda: _is_healthy(variables), WITHIN, every=0.01)
+
+    listed = run([binary("flotilla"), "topic", "list", "--bootstrap", f"127.0.0.1:{port}"], check=True)
+    assert len(listed.stdout.splitlines()[1:]) == 100
