@@ -44,6 +44,20 @@ SETUPS = {
         KAFKA_CFG_ADVERTISED_LISTENERS=PLAINTEXT://:9092,EXTERNAL://localhost:29092
         KAFKA_CFG_LISTENER_SECURITY_PROTOCOL_MAP=CONTROLLER:PLAINTEXT,EXTERNAL:PLAINTEXT,PLAINTEXT:PLAINTEXT""",
     ),
+    "wurstmeister": (
+        "/kafka",
+        "kafka-topics.sh --bootstrap-server localhost:9092 --list | grep orders",
+        """KAFKA_ZOOKEEPER_CONNECT=zookeeper:2181 KAFKA_LISTENERS=INSIDE://:9092,OUTSIDE://:9094
+        KAFKA_ADVERTISED_LISTENERS=INSIDE://:9092,OUTSIDE://localhost:29092 KAFKA_CREATE_TOPICS=orders:1:1
+        KAFKA_LISTENER_SECURITY_PROTOCOL_MAP=INSIDE:PLAINTEXT,OUTSIDE:PLAINTEXT""",
+    ),
+}
+
+# Files that leave the listeners to their image.
+DEFAULTS = {
+    "bitnami": "ALLOW_PLAINTEXT_LISTENER=yes",
+    "wurstmeister": "KAFKA_ADVERTISED_HOST_NAME=kafka",
+    "confluent-local": "KAFKA_ADVERTISED_LISTENERS=PLAINTEXT://localhost:29092,PLAINTEXT_HOST://kafka:9092",
 }
 
 
@@ -131,6 +145,31 @@ def other_images(stage: Stage) -> None:
         remove()
 
 
+def defaults(stage: Stage) -> None:
+    client = "docker run --rm --network defaults flotilla flotilla"
+    sh("docker network create defaults")
+
+    for name, variable in DEFAULTS.items():
+        sh(f"docker run --detach --name kafka --network defaults -e {variable} {DEV_IMAGE}")
+        wait_until_healthy()
+        sh(f"{client} produce orders paid -b kafka")
+        read = sh(f"{client} consume orders --from-beginning -b kafka")
+        report.check(f"{name}: another container writes and reads", read == "paid\n", read)
+        remove()
+
+
+def scripts_of_the_user(stage: Stage) -> None:
+    sh("mkdir /run/scripts; echo true > /run/scripts/topics.sh")
+    mounts = "-v /run/scripts:/docker-entrypoint-initdb.d:ro -v /run/scripts:/kafka:ro"
+    sh(f"docker run --detach --name kafka {mounts} {DEV_IMAGE} start-kafka.sh")
+    wait_until_healthy()
+
+    log = sh("docker logs kafka 2>&1")
+    report.check("the log says that the scripts are not run", "initdb.d are not run" in log)
+    report.check("scripts at /kafka do not move the data", "in /var/lib/kafka/data" in log)
+    remove()
+
+
 def start_scripts(stage: Stage) -> None:
     """Each container also finds every tool, and starts from a copy of the previous container's volume."""
     script = """kafka-storage format; cub kafka-ready -b :9092 1 5; ./opt/kafka/bin/kafka-broker-api-versions.sh
@@ -203,5 +242,16 @@ def production_image(stage: Stage) -> None:
 
 if __name__ == "__main__":
     play_with_engine(
-        page, docker_run, compose, other_images, start_scripts, console, sqs, users, refusals, production_image
+        page,
+        docker_run,
+        compose,
+        other_images,
+        defaults,
+        scripts_of_the_user,
+        start_scripts,
+        console,
+        sqs,
+        users,
+        refusals,
+        production_image,
     )

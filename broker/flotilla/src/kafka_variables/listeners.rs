@@ -16,6 +16,9 @@ const DEFAULT_NAME: &str = "PLAINTEXT";
 const DEFAULT_PORT: u16 = 9092;
 /// The image `confluentinc/confluent-local` supplies this map if a file has none.
 const DEFAULT_PROTOCOLS: &str = "PLAINTEXT_HOST:PLAINTEXT";
+/// That image's listener for the host, which takes the default port. Its listener `PLAINTEXT` has another port.
+const CONFLUENT_LOCAL_NAME: &str = "PLAINTEXT_HOST";
+const CONFLUENT_LOCAL_PORT: u16 = 29092;
 
 /// An item of `listeners` or `advertised.listeners`.
 #[derive(Clone)]
@@ -77,7 +80,8 @@ pub(super) fn translate(
     id: &str,
     translation: &mut Translation,
 ) -> Result<(), String> {
-    let (mut listening, advertised) = client_endpoints(variables)?;
+    let protocols = variables.take("listener.security.protocol.map");
+    let (mut listening, advertised) = client_endpoints(variables, protocols.is_some())?;
     if variables.has_hostname_command && advertised.is_empty() {
         let warning =
             "Warning: HOSTNAME_COMMAND is not run. Set KAFKA_ADVERTISED_HOST_NAME to this broker's host";
@@ -90,7 +94,6 @@ pub(super) fn translate(
         listening.push(Endpoint::default_on(DEFAULT_PORT));
     }
 
-    let protocols = variables.take("listener.security.protocol.map");
     let protocols = protocols.unwrap_or_else(|| Variable::default_of(DEFAULT_PROTOCOLS));
     for endpoint in &listening {
         check_plaintext(endpoint, &protocols)?;
@@ -142,7 +145,10 @@ pub(super) fn translate(
 }
 
 /// The endpoints to listen on and the advertised endpoints, without those of the controller.
-fn client_endpoints(variables: &mut KafkaVariables) -> Result<(Vec<Endpoint>, Vec<Endpoint>), String> {
+fn client_endpoints(
+    variables: &mut KafkaVariables,
+    has_protocol_map: bool,
+) -> Result<(Vec<Endpoint>, Vec<Endpoint>), String> {
     let controllers =
         variables.take("controller.listener.names").unwrap_or_else(|| Variable::default_of("CONTROLLER"));
     let is_for_clients =
@@ -154,7 +160,7 @@ fn client_endpoints(variables: &mut KafkaVariables) -> Result<(Vec<Endpoint>, Ve
         advertised.extend(advertise_old_settings(variables, &mut listening)?);
     }
     if listening.is_empty() {
-        listening = derive_listeners(&advertised, variables.is_for_bitnami);
+        listening = derive_listeners(&advertised, variables.is_for_bitnami, has_protocol_map);
     }
 
     if let Some(first) = listening.first().filter(|_| !listening.iter().any(is_for_clients)) {
@@ -199,12 +205,21 @@ fn advertise_old_settings(
     endpoint.map(Some).ok_or_else(|| format!("{}: invalid port {port:?}: use 1 to 65535", source.name))
 }
 
-/// Bitnami's image listens on the default port, whatever it advertises. Confluent's listens on the advertised ports.
-fn derive_listeners(advertised: &[Endpoint], is_for_bitnami: bool) -> Vec<Endpoint> {
-    match advertised {
-        [only] if is_for_bitnami && only.name == DEFAULT_NAME => vec![Endpoint::default_on(DEFAULT_PORT)],
-        _ => advertised.iter().map(|endpoint| Endpoint { host: String::new(), ..endpoint.clone() }).collect(),
-    }
+/// Bitnami's image and `confluent-local` listen on fixed ports, whatever they advertise. Confluent's other images
+/// listen on the advertised ports, but need a protocol map for `PLAINTEXT_HOST`.
+fn derive_listeners(advertised: &[Endpoint], is_for_bitnami: bool, has_protocol_map: bool) -> Vec<Endpoint> {
+    let is_for_confluent_local =
+        !has_protocol_map && advertised.iter().any(|it| it.name == CONFLUENT_LOCAL_NAME);
+    let port = |endpoint: &Endpoint| match endpoint.name.as_str() {
+        CONFLUENT_LOCAL_NAME if is_for_confluent_local => DEFAULT_PORT,
+        DEFAULT_NAME if is_for_confluent_local => CONFLUENT_LOCAL_PORT,
+        DEFAULT_NAME if is_for_bitnami && advertised.len() == 1 => DEFAULT_PORT,
+        _ => endpoint.port,
+    };
+
+    let listener =
+        |endpoint: &Endpoint| Endpoint { host: String::new(), port: port(endpoint), ..endpoint.clone() };
+    advertised.iter().map(listener).collect()
 }
 
 fn parse_list(variable: Option<Variable>) -> Result<Vec<Endpoint>, String> {
@@ -212,6 +227,13 @@ fn parse_list(variable: Option<Variable>) -> Result<Vec<Endpoint>, String> {
     let mut endpoints: Vec<Endpoint> = Vec::new();
 
     for item in variable.items() {
+        if item.contains("_{") {
+            return Err(format!(
+                "{}: {item:?} has a placeholder, but HOSTNAME_COMMAND and PORT_COMMAND are not run: write the address",
+                variable.name
+            ));
+        }
+
         let endpoint = Endpoint::parse(item, &variable).ok_or_else(|| {
             format!(
                 "{}: invalid listener {item:?}: use NAME://HOST:PORT, with a port from 1 to 65535",

@@ -19,6 +19,9 @@ use manager_metadata::configs::{ConfigDef, cluster};
 const MOUNTED_DIRECTORIES: [&str; 4] =
     ["/bitnami/kafka/data", "/tmp/kraft-combined-logs", "/tmp/kafka-logs", "/data"];
 
+/// Files for `wurstmeister/kafka` mount a volume at `/kafka`. A new volume gets this directory from the image.
+const WURSTMEISTER_DIRECTORY: &str = "/kafka/kafka-logs";
+
 /// The development image declares this directory as a volume, like the images from Apache and Confluent.
 const DEFAULT_DIRECTORY: &str = "/var/lib/kafka/data";
 
@@ -203,8 +206,16 @@ impl KafkaVariables {
         let volumes: Vec<_> = points.filter(|point| !matches!(*point, "/" | "/tmp")).collect();
         let is_mounted =
             |directory: &&str| volumes.iter().any(|volume| Path::new(directory).starts_with(volume));
-        Variable::default_of(MOUNTED_DIRECTORIES.into_iter().find(is_mounted).unwrap_or(DEFAULT_DIRECTORY))
+        let wurstmeister = Some(WURSTMEISTER_DIRECTORY).filter(|_| may_use_wurstmeister_directory());
+        let mounted = MOUNTED_DIRECTORIES.into_iter().chain(wurstmeister).find(is_mounted);
+        Variable::default_of(mounted.unwrap_or(DEFAULT_DIRECTORY))
     }
+}
+
+/// Other files mount scripts at `/kafka`, and a node that has data in the default directory must keep that data.
+fn may_use_wurstmeister_directory() -> bool {
+    let has_data = std::fs::read_dir(DEFAULT_DIRECTORY).is_ok_and(|mut entries| entries.next().is_some());
+    Path::new(WURSTMEISTER_DIRECTORY).is_dir() && !has_data
 }
 
 /// A list for a message, or `None` without variables. The list omits the values, which may be passwords.

@@ -64,7 +64,13 @@ fn a_file_gets_the_defaults_of_its_image() {
         ("KAFKA_CFG_ADVERTISED_LISTENERS=PLAINTEXT://localhost:29092", "0.0.0.0:9092 localhost:29092"),
         ("ALLOW_PLAINTEXT_LISTENER=yes KAFKA_ADVERTISED_LISTENERS=PLAINTEXT://a:1", "0.0.0.0:9092 a:1"),
         ("KAFKA_ADVERTISED_LISTENERS=PLAINTEXT://localhost:29092", "0.0.0.0:29092 localhost:29092"),
-        ("KAFKA_ADVERTISED_LISTENERS=PLAINTEXT_HOST://a:1", "0.0.0.0:1 a:1"),
+        ("KAFKA_ADVERTISED_LISTENERS=PLAINTEXT_HOST://a:1", "0.0.0.0:9092 a:1"),
+        ("KAFKA_ADVERTISED_LISTENERS=PLAINTEXT_HOST://localhost:1,PLAINTEXT://a:2", "0.0.0.0:29092 a:2"),
+        (
+            "KAFKA_ADVERTISED_LISTENERS=PLAINTEXT_HOST://a:1
+             KAFKA_LISTENER_SECURITY_PROTOCOL_MAP=PLAINTEXT_HOST:PLAINTEXT",
+            "0.0.0.0:1 a:1",
+        ),
         ("KAFKA_ADVERTISED_HOST_NAME=kafka", "0.0.0.0:9092 kafka:9092"),
         ("KAFKA_ADVERTISED_PORT=7", "0.0.0.0:9092 abc:7"),
         ("KAFKA_ADVERTISED_HOST_NAME=kafka KAFKA_ADVERTISED_PORT=7", "0.0.0.0:9092 kafka:7"),
@@ -165,6 +171,7 @@ fn what_cannot_be_reproduced_is_refused() {
             "KAFKA_ADVERTISED_LISTENERS=PLAINTEXT_HOST://a:1 KAFKA_LISTENER_SECURITY_PROTOCOL_MAP=A:SSL",
             "no known",
         ),
+        ("KAFKA_ADVERTISED_LISTENERS=PLAINTEXT://_{HOSTNAME_COMMAND}:1", "has a placeholder"),
         ("KAFKA_ADVERTISED_PORT=0", "KAFKA_ADVERTISED_PORT: invalid port"),
         (
             "KAFKA_CREATE_TOPICS=a:0:1",
