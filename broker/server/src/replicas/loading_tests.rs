@@ -83,11 +83,15 @@ async fn loading_replica_does_not_lead(machine: fn() -> Box<dyn LogMachine>) {
     loading.take_snapshot(GROUP).await;
     until_status(loading, |status| status.snapshot > LogIndex::ZERO).await;
 
+    // A new leader lists all members as behind. After that, only the report of the loading replica can list it.
+    let third = NodeId::new(3);
+    let is_behind = || leader.read_status(|status| status.is_behind(GROUP, third));
+    until(leader, || !is_behind()).await;
+
     loading.close_group(GROUP).await;
     let (hold, gate) = mpsc::channel();
     open(loading, None, Box::new(SlowLoad { machine: machine(), gate })).await;
-    let third = NodeId::new(3);
-    until(leader, || leader.read_status(|status| status.is_behind(GROUP, third))).await;
+    until(leader, is_behind).await;
     let transfer = leader.transfer_leadership(GROUP, Some(third), DEADLINE).await;
     assert_eq!(transfer, Outcome::Refused(Refusal::NotHandedOver { to: third }));
     leader.hand_over(DEADLINE).await;
