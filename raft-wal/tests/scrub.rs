@@ -77,6 +77,30 @@ fn a_log_that_changes_during_a_round_is_not_taken_for_damaged() {
     }
 }
 
+#[test]
+fn logs_that_keep_growing_do_not_keep_a_round_from_the_others() {
+    let (fs, mut wal) = written();
+    (1..=3).for_each(|number| fs.tamper(&fs.files(&group_dir(number))[0], |bytes| bytes[200] ^= 1));
+
+    let mut found = Vec::new();
+    let mut last = 60;
+    while wal.scrub() {
+        flush_all(&mut wal, &fs);
+        found.extend(wal.take_damage_reports());
+
+        assert!(last < 1_000, "the round does not end, and has found only {found:?}");
+        for index in last + 1..=last + 10 {
+            run(&mut wal, &fs, |batch| {
+                (1..=3).for_each(|number| batch.append(group(number), command(1, index, vec![7; 300])));
+            });
+        }
+        last += 10;
+    }
+
+    found.sort_unstable();
+    assert_eq!(found, [1, 2, 3].map(group));
+}
+
 /// Lets the logs lose their last entries and get others, and removes a group.
 fn run_without_maintenance(wal: &mut Wal, fs: &MemoryDisk, step: u64, last: &mut u64) {
     let mut batch = wal.batch();

@@ -28,6 +28,8 @@ pub(super) struct Scrub {
     left: Vec<GroupId>,
     /// Where to go on in the present group.
     next: Option<Place>,
+    /// Where the present group's files ended when the round got there. Otherwise a busy log would never end.
+    through: Option<LogIndex>,
 }
 
 /// Entries to read again, all of one segment.
@@ -74,8 +76,8 @@ impl Piece {
 
 impl Wal {
     /// Lets the next [`Maintenance`](crate::Maintenance) read about 1 MiB of old entries again, to find damage: see
-    /// [`Wal::take_damage_reports`]. Returns `false` if all entries of all logs were read since the first call, or since
-    /// it last returned `false`.
+    /// [`Wal::take_damage_reports`]. Returns `false` if all logs were read since the first call, or since it last
+    /// returned `false`. Entries that a log gets while it is being read may wait for the next round.
     ///
     /// Each round begins with another group, because a round can take days, and a process may end before.
     pub fn scrub(&mut self) -> bool {
@@ -85,10 +87,13 @@ impl Wal {
             self.scrub.left.rotate_right(first as usize);
         }
         self.scrub.is_due = loop {
+            self.scrub.through = self.scrub.through.or_else(|| self.end_of_present_group());
             if self.next_piece().is_some() {
                 break true;
             }
+
             self.scrub.next = None;
+            self.scrub.through = None;
             self.scrub.left.pop();
             if self.scrub.left.is_empty() {
                 break false;
@@ -108,6 +113,10 @@ impl Wal {
         }
     }
 
+    fn end_of_present_group(&self) -> Option<LogIndex> {
+        Some(self.groups.get(self.scrub.left.last()?)?.shared.read().last_in_files())
+    }
+
     /// The next entries of the present group that are in its files. `None` if there are none.
     fn next_piece(&self) -> Option<Piece> {
         let shared = self.groups.get(self.scrub.left.last()?)?.shared.clone();
@@ -117,7 +126,7 @@ impl Wal {
         let first = known.map_or(start, |place| place.index.max(start));
         let (segment, end) = index.segment_of(first)?;
         let last = end.min(index.last_in_files());
-        if first > last {
+        if first > last.min(self.scrub.through?) {
             return None;
         }
         let life = index.life();
