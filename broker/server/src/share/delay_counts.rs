@@ -5,12 +5,9 @@ use manager_metadata::Metadata;
 use manager_metadata::configs::group_table::SHARE_DELIVERY_ORDER;
 use raft_core::GroupId;
 
+use super::delay_memory::{ORDERED_RANGE_BYTES, RANGE_BYTES};
 use crate::backend::ClusterBackend;
 
-/// The estimated memory of a range of delayed records on a leader.
-const RANGE_BYTES: u64 = 100;
-/// The same in an ordered group, which also tracks the key.
-pub(super) const ORDERED_RANGE_BYTES: u64 = 300;
 /// A replica with at least so many bytes is counted each second, even while the broker walks its partitions less often.
 const LARGE_BYTES: u64 = 100_000;
 

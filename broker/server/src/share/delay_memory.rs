@@ -12,8 +12,10 @@ use flotilla_ops::metrics::MetricsText;
 use parking_lot::Mutex;
 use raft_core::GroupId;
 
-use super::delay_counts::ORDERED_RANGE_BYTES;
-
+/// The estimated memory of a range of delayed records on a leader.
+pub(super) const RANGE_BYTES: u64 = 100;
+/// The same in an ordered group, which also tracks the key.
+pub(super) const ORDERED_RANGE_BYTES: u64 = 300;
 /// From this share of the limit on, the status has a notice.
 const NOTICE_PERCENT: u64 = 80;
 /// See [`DelayMemory::Low`].
