@@ -96,7 +96,7 @@ fn a_history_with_transactions_breaks_no_invariant_and_repeats() {
 fn mistakes_in_transactions_are_found() {
     assert_found(
         TRANSACTIONS,
-        &[("m122", 1, "X12"), ("m132", 0, "X13"), ("m139", 0, "X14"), ("m125", 3, "X15"), ("m140", 0, "X10")],
+        &[("m122", 4, "X12"), ("m132", 0, "X13"), ("m139", 0, "X14"), ("m125", 5, "X15"), ("m140", 0, "X10")],
     );
 }
 
