@@ -5,7 +5,7 @@
 //! while it is connected to it. For the others, see `remote_leaders`.
 
 use broker_core::record::LeaderEpoch;
-use manager_metadata::Partition;
+use manager_metadata::{ManagerClient, Metadata, Partition};
 use raft_core::{GroupId, NodeId, Term};
 use raft_net::{GroupStatus, NodeHandle};
 use tokio::time::Instant;
@@ -26,11 +26,23 @@ pub(crate) fn leader(
     partition: &Partition,
     live: &[NodeId],
 ) -> Option<(NodeId, LeaderEpoch)> {
-    leader_of(handle, partition.group, partition.replicas.contains(handle.id()), live)
+    connected_leader(handle, partition.group, partition.replicas.contains(handle.id()), live)
+}
+
+/// As [`leader`], for a group that the metadata need not have yet.
+pub(crate) fn leader_of(
+    handle: &NodeHandle,
+    metadata: &Metadata,
+    group: GroupId,
+    live: &[NodeId],
+) -> Option<(NodeId, LeaderEpoch)> {
+    let partition = metadata.partition(group);
+    let is_member = partition.is_some_and(|partition| partition.replicas.contains(handle.id()));
+    connected_leader(handle, group, is_member, live)
 }
 
 /// `is_member` is whether this node should hold a replica.
-pub(crate) fn leader_of(
+fn connected_leader(
     handle: &NodeHandle,
     group: GroupId,
     is_member: bool,
@@ -70,17 +82,18 @@ fn believed(
     heard.filter(|(announced, _)| *announced > term).or(leader.map(|leader| (term, leader)))
 }
 
-/// Waits until each group has had a leader that this node is connected to. `false` if `deadline` passes or the node
-/// stops first.
-pub(crate) async fn wait_for_leaders(handle: &NodeHandle, groups: &[GroupId], deadline: Instant) -> bool {
+/// Waits until each group has had a leader that this node would name to a client. Returns `false` if `deadline` passes
+/// or the node stops first.
+pub(crate) async fn wait_for_leaders(client: &ManagerClient, groups: &[GroupId], deadline: Instant) -> bool {
+    let handle = client.handle();
     let mut changes = handle.changes();
     // A group that has had a leader has started. It need not have one at the end.
     let mut waiting: Vec<GroupId> = groups.to_vec();
     loop {
         changes.borrow_and_update();
         let live = live(handle);
-        // Some of the logs here may be of partitions that have moved away.
-        waiting.retain(|group| leader_of(handle, *group, false, &live).is_none());
+        let metadata = client.view().current();
+        waiting.retain(|group| leader_of(handle, &metadata, *group, &live).is_none());
         if waiting.is_empty() {
             return true;
         }

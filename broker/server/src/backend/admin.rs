@@ -77,7 +77,7 @@ impl Admin for ClusterBackend {
             wanted.flat_map(|topic| history.awaited(topic)).collect()
         };
         if !groups.is_empty() {
-            leaders::wait_for_leaders(self.handle(), &groups, Instant::now() + FIRST_LEADERS).await;
+            leaders::wait_for_leaders(&self.client, &groups, Instant::now() + FIRST_LEADERS).await;
         }
     }
 

@@ -157,7 +157,7 @@ impl ClusterBackend {
         let metadata = self.metadata();
         let partitions = metadata.topics().flat_map(|topic| &topic.partitions);
         let groups: Vec<GroupId> = partitions.map(|partition| partition.group).collect();
-        leaders::wait_for_leaders(self.handle(), &groups, deadline).await;
+        leaders::wait_for_leaders(&self.client, &groups, deadline).await;
     }
 
     /// Updates the history as long as it is polled. Start it after [`Self::catch_up`]: earlier, all partitions would be new.

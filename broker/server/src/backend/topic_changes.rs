@@ -194,7 +194,7 @@ impl TopicChanges {
         timeout: Duration,
     ) -> Result<(), TopicError> {
         let groups: Vec<GroupId> = groups.iter().collect();
-        let are_led = leaders::wait_for_leaders(self.client.handle(), &groups, deadline).await;
+        let are_led = leaders::wait_for_leaders(&self.client, &groups, deadline).await;
         if are_led { Ok(()) } else { Err(TopicError::Unknown { waited: timeout }) }
     }
 

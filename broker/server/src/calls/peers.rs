@@ -52,10 +52,8 @@ impl Network for PeerCalls {
     fn leaders(&self, groups: &[GroupId]) -> Vec<Option<NodeId>> {
         let (handle, metadata) = (self.client.handle(), self.client.view().current());
         let live = leaders::live(handle);
-        let leader = |group: &GroupId| {
-            let is_member = metadata.partition(*group).is_some_and(|it| it.replicas.contains(handle.id()));
-            leaders::leader_of(handle, *group, is_member, &live).map(|(leader, _)| leader)
-        };
+        let leader =
+            |group: &GroupId| leaders::leader_of(handle, &metadata, *group, &live).map(|(leader, _)| leader);
         groups.iter().map(leader).collect()
     }
 
