@@ -6,6 +6,7 @@ The argument is the directory with the image archives.
 import json
 import re
 import shlex
+from itertools import permutations
 
 import pages
 from engine import DEV_IMAGE, play_with_engine
@@ -170,6 +171,21 @@ def scripts_of_the_user(stage: Stage) -> None:
     remove()
 
 
+def two_volumes(stage: Stage) -> None:
+    for index, (used, other) in enumerate(permutations(["/kafka", "/var/lib/kafka/data"])):
+        start = f"docker run --detach --name kafka -v used-{index}:{used}"
+        sh(f"{start} -e KAFKA_CREATE_TOPICS=orders:1:1 {DEV_IMAGE}")
+        wait_until_healthy()
+        remove()
+
+        sh(f"docker run --rm -v other-{index}:{other} {DEV_IMAGE} touch {other}/notes.txt")
+        sh(f"{start} -v other-{index}:{other} {DEV_IMAGE}")
+        wait_until_healthy()
+        topics = sh("docker exec kafka kafka-topics --list")
+        report.check(f"a file in {other} does not hide the data in {used}", topics == "orders\n", topics)
+        remove()
+
+
 def start_scripts(stage: Stage) -> None:
     """Each container also finds every tool, and starts from a copy of the previous container's volume."""
     script = """kafka-storage format; cub kafka-ready -b :9092 1 5; ./opt/kafka/bin/kafka-broker-api-versions.sh
@@ -248,6 +264,7 @@ if __name__ == "__main__":
         other_images,
         defaults,
         scripts_of_the_user,
+        two_volumes,
         start_scripts,
         console,
         sqs,

@@ -212,10 +212,12 @@ impl KafkaVariables {
     }
 }
 
-/// Other files mount scripts at `/kafka`, and a node that has data in the default directory must keep that data.
+/// Other files mount scripts at `/kafka`, so the directory must exist. A node keeps its data in either place.
 fn may_use_wurstmeister_directory() -> bool {
-    let has_data = std::fs::read_dir(DEFAULT_DIRECTORY).is_ok_and(|mut entries| entries.next().is_some());
-    Path::new(WURSTMEISTER_DIRECTORY).is_dir() && !has_data
+    let has_data = |directory| std::fs::read_dir(directory).is_ok_and(|mut entries| entries.next().is_some());
+    let exists = Path::new(WURSTMEISTER_DIRECTORY).is_dir();
+
+    has_data(WURSTMEISTER_DIRECTORY) || exists && !has_data(DEFAULT_DIRECTORY)
 }
 
 /// A list for a message, or `None` without variables. The list omits the values, which may be passwords.
