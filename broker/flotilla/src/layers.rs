@@ -316,15 +316,8 @@ impl Layers {
     /// Says what clap has found in the terms of the file.
     fn explain(&self, error: &clap::Error, flags: &[String]) -> String {
         let context = |kind| error.get(kind).map(ToString::to_string).unwrap_or_default();
-        let keys = |kind| -> Vec<String> {
-            let flags = context(kind);
-            flags
-                .split([' ', ',', '['])
-                .filter_map(|word| word.strip_prefix("--"))
-                .map(str::to_owned)
-                .collect()
-        };
-        let (invalid, prior) = (keys(ContextKind::InvalidArg), keys(ContextKind::PriorArg));
+        let invalid = keys_in(error, ContextKind::InvalidArg);
+        let prior = keys_in(error, ContextKind::PriorArg);
         let set = invalid.first().and_then(|key| Some((key, self.values.get(key)?)));
         match (error.kind(), set) {
             (ErrorKind::MissingRequiredArgument, _) => {
@@ -347,11 +340,9 @@ impl Layers {
 
     /// The key of a flag that requires the key `missing`. Clap does not name that flag, so this parses each flag alone.
     fn find_requiring<'a>(&self, missing: &str, flags: &'a [String]) -> Option<&'a str> {
-        let missing = format!("--{missing}");
         let requires_it = |flag: &&String| {
             let Err(error) = self.definition.clone().try_get_matches_from([flag]) else { return false };
-            let lacking = error.get(ContextKind::InvalidArg).map(ToString::to_string).unwrap_or_default();
-            lacking.split([' ', ',']).any(|word| word == missing)
+            keys_in(&error, ContextKind::InvalidArg).iter().any(|key| key == missing)
         };
 
         flags.iter().find(requires_it)?.trim_start_matches('-').split('=').next()
@@ -460,6 +451,12 @@ fn is_url(text: &str) -> bool {
 
 fn absolute(path: &str) -> Value {
     json!(std::path::absolute(path).map_or(path.to_owned(), |path| path.display().to_string()))
+}
+
+/// The keys of the flags that this part of the error names.
+fn keys_in(error: &clap::Error, kind: ContextKind) -> Vec<String> {
+    let flags = error.get(kind).map(ToString::to_string).unwrap_or_default();
+    flags.split([' ', ',', '[']).filter_map(|word| word.strip_prefix("--")).map(str::to_owned).collect()
 }
 
 fn key_of(arg: &Arg) -> &str {
