@@ -30,6 +30,9 @@ def container(stage):
     # The image has BusyBox's wget, whose last argument is the URL.
     (programs / "wget").write_text('#!/bin/bash\nexec curl --silent --fail --noproxy "*" "${@: -1}"\n')
     (programs / "wget").chmod(0o755)
+    # The check reads the command of process 1 through tr. Outside a container, that process belongs to the host.
+    (programs / "tr").write_text('#!/bin/sh\necho "${CONTAINER_COMMAND:-sleep infinity}"\n')
+    (programs / "tr").chmod(0o755)
 
     yield {
         "PATH": f"{programs}:{Path(binary('flotilla')).parent}:{os.environ['PATH']}",
@@ -53,6 +56,7 @@ def _start(stage, variables):
 
 def test_only_a_container_for_tools_is_healthy_without_a_node(stage, container):
     assert _is_healthy({**container, "KAFKA_BROKER_ID": "ignored"})
+    assert not _is_healthy({**container, "CONTAINER_COMMAND": "sh -c sleep 5 && start-kafka.sh"})
     assert not _is_healthy({**container, "KAFKA_CFG_ADVERTISED_LISTENERS": "PLAINTEXT://kafka:9092"})
 
     node = _start(stage, {**container, "KAFKA_LISTENERS": f"PLAINTEXT://127.0.0.1:{stage.port()}"})
