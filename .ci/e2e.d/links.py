@@ -7,6 +7,7 @@ a process that we started this does not need root.
 import ctypes
 import os
 import socket
+import stat
 from pathlib import Path
 
 PIDFD_GETFD = 438  # The same number on every architecture.
@@ -22,6 +23,10 @@ def cut(process, ports):
             copy = _libc.syscall(PIDFD_GETFD, pidfd, number, 0)
             if copy < 0:
                 continue  # The process has closed it in the meantime.
+            if not stat.S_ISSOCK(os.fstat(copy).st_mode):
+                os.close(copy)
+                continue  # The process has reused the number for a file.
+
             with socket.socket(fileno=copy) as connection:
                 closed += _shut(connection, ports)
     finally:
