@@ -86,9 +86,12 @@ def pytest_runtest_setup(item):
             pytest.skip(f"the test needs {', '.join(missing)}")
 
 
-@pytest.hookimpl(wrapper=True)
+@pytest.hookimpl(wrapper=True, trylast=True)
 def pytest_runtest_call(item):
-    """Ends the stage as a part of the test. After a crash in the teardown, pytest would still count a pass."""
+    """Ends the stage as a part of the test. After a crash in the teardown, pytest would still count a pass.
+
+    This is the innermost wrapper, so pytest captures the logs that a failed stage prints.
+    """
     report = item.funcargs["report"]
 
     with item.stash[OPEN_STAGE]:

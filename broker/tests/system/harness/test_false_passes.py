@@ -88,13 +88,15 @@ def run_pytest(stage):
     program = stage.dir / "flotilla"
     program.write_text(PROGRAM)
     program.chmod(0o755)
+    # The hooks of a plugin would run in another order.
+    (stage.dir / "conftest.py").write_text("from system.conftest import *\n")
 
     def run_source(source, *options):
         file = stage.dir / "test_planted.py"
         file.write_text(PRELUDE + source)
         results = stage.dir / "results.xml"
 
-        harness = ["-c", TESTS / "pytest.ini", "-p", "system.conftest", "-o", f"cache_dir={stage.dir / 'cache'}"]
+        harness = ["-c", TESTS / "pytest.ini", "-o", f"cache_dir={stage.dir / 'cache'}"]
         env = {"PYTHONPATH": str(TESTS.parent), "CARGO_TARGET_DIR": str(stage.dir)}
         done = run([sys.executable, "-m", "pytest", *harness, f"--junitxml={results}", file, *options], 240, env)
 
@@ -140,6 +142,14 @@ def test_the_last_lines_of_a_script_say_why_tests_failed(run_pytest, stage):
     assert "the node is ready" in wait
     assert "src/log.rs:7:1: planted" in panic
     assert total == "1 passed, 3 failed"
+
+
+@pytest.mark.parametrize("workers", [0, 2])
+def test_the_report_of_a_failed_test_has_the_logs_of_its_servers(run_pytest, workers):
+    bodies = {"wait": 'serving(stage)\nuntil("the node is healthy", bool, 0)', "sound": "serving(stage)"}
+    done, _ = run_pytest(source_of(bodies.items()), f"--numprocesses={workers}")
+
+    assert done.stdout.count("--- end of node.log") == 1, done.stdout
 
 
 def test_a_skip_fails_unless_the_caller_allows_skips(run_pytest):
