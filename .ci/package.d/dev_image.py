@@ -178,7 +178,8 @@ def two_volumes(stage: Stage) -> None:
         wait_until_healthy()
         remove()
 
-        sh(f"docker run --rm -v other-{index}:{other} {DEV_IMAGE} touch {other}/notes.txt")
+        files = f"{other}/notes.txt /kafka/kafka-logs/notes.txt"
+        sh(f"docker run --rm -v other-{index}:{other} {DEV_IMAGE} touch {files}")
         sh(f"{start} -v other-{index}:{other} {DEV_IMAGE}")
         wait_until_healthy()
         topics = sh("docker exec kafka kafka-topics --list")

@@ -13,6 +13,7 @@ use std::path::Path;
 
 use broker::cli::ListenerSetting;
 use broker::dev::InitialTopic;
+use flotilla_ops::flags::data_dir;
 use manager_metadata::configs::{ConfigDef, cluster};
 
 /// Where Compose files mount a volume without setting `log.dirs`.
@@ -214,7 +215,10 @@ impl KafkaVariables {
 
 /// Other files mount scripts at `/kafka`, so the directory must exist. A node keeps its data in either place.
 fn may_use_wurstmeister_directory() -> bool {
-    let has_data = |directory| std::fs::read_dir(directory).is_ok_and(|mut entries| entries.next().is_some());
+    let has_data = |directory| {
+        let mut nodes = [data_dir::BROKER, data_dir::MANAGER].into_iter();
+        nodes.any(|role| data_dir::holds_node(&data_dir::of(Path::new(directory), role)))
+    };
     let exists = Path::new(WURSTMEISTER_DIRECTORY).is_dir();
 
     has_data(WURSTMEISTER_DIRECTORY) || exists && !has_data(DEFAULT_DIRECTORY)
