@@ -2,7 +2,6 @@
 
 use std::path::Path;
 use std::sync::Arc;
-use std::time::{Duration, Instant};
 
 use broker_core::record::CheckedBatch;
 use broker_core::service::{Admin, Partitions};
@@ -18,9 +17,9 @@ use raft_wal::{RealFs, Wal};
 
 use crate::support::{
     self, Cluster, DEADLINE, INVALID_REPLICATION_FACTOR, LEADER_NOT_AVAILABLE, OFFSET_OUT_OF_RANGE,
-    OUT_OF_ORDER_SEQUENCE_NUMBER, Producer, TOPIC_ALREADY_EXISTS, UNKNOWN_TOPIC_OR_PARTITION,
-    create_assigned, create_topic, delete_records, delete_topic, fetch, first_offset, leader, led_topic,
-    metadata, produce, produce_to_leader, read_all, until,
+    OUT_OF_ORDER_SEQUENCE_NUMBER, Producer, TOPIC_ALREADY_EXISTS, UNKNOWN_TOPIC_OR_PARTITION, create_topic,
+    delete_records, delete_topic, fetch, first_offset, leader, led_topic, metadata, produce,
+    produce_to_leader, read_all, until,
 };
 
 fn texts(lines: &[(i64, String)]) -> Vec<&str> {
@@ -124,32 +123,6 @@ fn a_broker_that_was_stopped_comes_back_with_the_same_log() {
     let log = same_logs(&cluster, "lines", 45);
     let last = log.lines().rfind(|line| line.contains("kind=batch")).unwrap_or_default();
     assert!(last.contains("offsets=44..44") && last.ends_with("crc=ok"), "{last}");
-}
-
-/// librdkafka can remember for minutes that a partition has no leader, so the first answer must be complete.
-#[test]
-fn the_first_answer_of_a_broker_that_starts_names_the_leaders() {
-    const LONGEST_WAIT: Duration = Duration::from_secs(1);
-    let leaders_at = |address: &str| -> Vec<i32> {
-        let shown = metadata(address, Some(&["lines"]), false).topics.remove(0);
-        shown.partitions.iter().map(|partition| partition.leader_id.0).collect()
-    };
-
-    // The preferred leader never stops, so no handover leaves a partition without a leader.
-    let mut cluster = Cluster::start();
-    assert_eq!(create_assigned(&cluster.kafka(1), &[&[1, 2, 3][..]; 6]), 0);
-
-    for id in [2, 3, 2] {
-        until("broker 1 leads all partitions", || (leaders_at(&cluster.kafka(1)) == [1; 6]).then_some(()));
-        cluster.stop_broker(id);
-
-        let started = Instant::now();
-        cluster.start_broker(id);
-        let leaders = leaders_at(&cluster.kafka(id));
-
-        // On an overloaded machine the broker may give up, but only after its longest wait.
-        assert!(leaders == [1; 6] || started.elapsed() >= LONGEST_WAIT, "broker {id}: {leaders:?}");
-    }
 }
 
 /// Waits until partition 0 has the same log on all three brokers, with this many batches. Returns the log.

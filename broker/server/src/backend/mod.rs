@@ -154,10 +154,13 @@ impl ClusterBackend {
         // A new cluster is about to raise its level. Until then ApiVersions lacks requests, and Java's clients give up at that.
         let mut view = self.client.view().clone();
         let _ = timeout(CATCH_UP, view.wait_for(|metadata| metadata.level() > FeatureLevel::FIRST)).await;
+
         let metadata = self.metadata();
         let partitions = metadata.topics().flat_map(|topic| &topic.partitions);
         let groups: Vec<GroupId> = partitions.map(|partition| partition.group).collect();
-        leaders::wait_for_leaders(&self.client, &groups, deadline).await;
+        if !leaders::wait_for_leaders(&self.client, &groups, deadline).await {
+            tracing::info!("accepting clients, although some partitions have no known leader yet");
+        }
     }
 
     /// Updates the history as long as it is polled. Start it after [`Self::catch_up`]: earlier, all partitions would be new.
