@@ -132,13 +132,26 @@ pub enum Unhealthy {
         id: NodeId,
     },
     /// This manager knows no leader of the managers' group.
-    #[error("no leader is known: {connected} of {others} other managers are connected")]
+    #[error(
+        "no leader is known: {connected} of {others} other managers are connected{}",
+        election_hint(*.connected, *.others)
+    )]
     NoLeader {
         /// How many other managers are connected to this one.
         connected: usize,
         /// How many other managers there are.
         others: usize,
     },
+}
+
+/// A connected majority elects a leader within seconds, unless its disks are too slow.
+fn election_hint(connected: usize, others: usize) -> &'static str {
+    let is_majority = 2 * (connected + 1) > others + 1;
+    if is_majority {
+        ". If this lasts, check the managers' disks: a manager cannot lead while a sync takes a second or more"
+    } else {
+        ""
+    }
 }
 
 /// The response to `GET /cluster`.
@@ -487,6 +500,21 @@ pub(crate) mod tests {
     }
 
     #[test]
+    fn only_a_connected_majority_without_a_leader_points_to_the_disks() {
+        for (connected, others, is_majority) in
+            [(0, 1, false), (1, 1, true), (0, 2, false), (1, 2, true), (1, 3, false)]
+        {
+            let text = Unhealthy::NoLeader { connected, others }.to_string();
+
+            assert!(
+                text.starts_with(&format!("no leader is known: {connected} of {others} other")),
+                "{text}"
+            );
+            assert_eq!(text.contains("check the managers' disks"), is_majority, "{text}");
+        }
+    }
+
+    #[test]
     fn a_manager_is_healthy_exactly_while_it_knows_a_leader() {
         let mut cluster_view = cluster_view();
         assert_eq!(cluster_view.health(), Ok(()));
@@ -494,7 +522,7 @@ pub(crate) mod tests {
         cluster_view.leaders.insert(GroupId::ROOT, (Term::new(4), NodeId::new(102)));
         cluster_view.root.as_mut().unwrap().leader = None;
         let error = cluster_view.health().unwrap_err();
-        assert_eq!(error.to_string(), "no leader is known: 1 of 2 other managers are connected");
+        assert_eq!(error, Unhealthy::NoLeader { connected: 1, others: 2 });
         cluster_view.root = None;
         cluster_view.waiting_for = vec![NodeId::new(102), NodeId::new(103)];
         let error = cluster_view.health().unwrap_err();
