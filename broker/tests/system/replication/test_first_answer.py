@@ -1,6 +1,7 @@
 """librdkafka can remember for minutes that a partition has no leader, so a broker that starts waits for the leaders."""
 
 from contextlib import closing
+from functools import partial
 
 import pytest
 
@@ -26,7 +27,8 @@ def leaders_at(nodes, broker):
     """Asks as soon as the port is open, which is before the broker is ready."""
     request = {"Topics": [{"Name": "lines"}], "allow": [LEADER_NOT_AVAILABLE]}
     with closing(Client(nodes)) as client:
-        response = until("the broker answers", lambda: client.once(broker, "Metadata", 12, **request), WITHIN, 0.002, NotYet)
+        ask = partial(client.once, broker, "Metadata", 12, **request)
+        response = until("the broker answers", ask, WITHIN, every=0.002, ignoring=NotYet)
 
     return [partition["LeaderId"] for partition in response["Topics"][0]["Partitions"]]
 
