@@ -144,14 +144,10 @@ pub enum Unhealthy {
     },
 }
 
-/// A connected majority elects a leader within seconds, unless its disks are too slow.
+/// A connected majority elects a leader within seconds, unless its disks or its CPUs are overloaded.
 fn election_hint(connected: usize, others: usize) -> &'static str {
     let is_majority = 2 * (connected + 1) > others + 1;
-    if is_majority {
-        ". If this lasts, check the managers' disks: a manager cannot lead while a sync takes a second or more"
-    } else {
-        ""
-    }
+    if is_majority { ". If this persists, check the managers for slow disks and a lack of CPU" } else { "" }
 }
 
 /// The response to `GET /cluster`.
@@ -500,7 +496,7 @@ pub(crate) mod tests {
     }
 
     #[test]
-    fn only_a_connected_majority_without_a_leader_points_to_the_disks() {
+    fn only_a_connected_majority_without_a_leader_suggests_an_overload() {
         for (connected, others, is_majority) in
             [(0, 1, false), (1, 1, true), (0, 2, false), (1, 2, true), (1, 3, false)]
         {
@@ -510,7 +506,7 @@ pub(crate) mod tests {
                 text.starts_with(&format!("no leader is known: {connected} of {others} other")),
                 "{text}"
             );
-            assert_eq!(text.contains("check the managers' disks"), is_majority, "{text}");
+            assert_eq!(text.contains("slow disks and a lack of CPU"), is_majority, "{text}");
         }
     }
 
