@@ -2,6 +2,7 @@
 
 use std::path::Path;
 use std::sync::Arc;
+use std::time::Duration;
 
 use broker_core::record::CheckedBatch;
 use broker_core::service::{Admin, Partitions};
@@ -17,9 +18,9 @@ use raft_wal::{RealFs, Wal};
 
 use crate::support::{
     self, Cluster, DEADLINE, INVALID_REPLICATION_FACTOR, LEADER_NOT_AVAILABLE, OFFSET_OUT_OF_RANGE,
-    OUT_OF_ORDER_SEQUENCE_NUMBER, Producer, TOPIC_ALREADY_EXISTS, UNKNOWN_TOPIC_OR_PARTITION, create_topic,
-    delete_records, delete_topic, fetch, first_offset, leader, led_topic, metadata, produce,
-    produce_to_leader, read_all, until,
+    OUT_OF_ORDER_SEQUENCE_NUMBER, Producer, TOPIC_ALREADY_EXISTS, UNKNOWN_TOPIC_OR_PARTITION,
+    create_assigned, create_topic, delete_records, delete_topic, fetch, first_offset, leader, led_topic,
+    metadata, produce, produce_to_leader, read_all, until,
 };
 
 fn texts(lines: &[(i64, String)]) -> Vec<&str> {
@@ -803,22 +804,35 @@ fn a_cluster_of_one_broker_has_topics_with_one_replica_and_can_grow_but_not_shri
 fn a_broker_names_a_leader_that_only_another_broker_reaches() {
     let mut cluster = Cluster::start();
     let first = cluster.kafka(1);
-    assert_eq!(create_topic(&first, "lines", 3, 3), 0);
-    let partitions = || metadata(&first, Some(&["lines"]), false).topics.remove(0).partitions;
-    let led_by_2 =
-        until("broker 2 leads a partition", || partitions().iter().position(|it| it.leader_id.0 == 2));
+    assert_eq!(create_assigned(&first, &[&[2, 1, 3]]), 0);
+    let partition = || metadata(&first, Some(&["lines"]), false).topics.remove(0).partitions.pop();
     let producer = Producer::new(&first);
 
-    cluster.on_broker(1, async |broker| broker.handle().cut(NodeId::new(2), Some(Cut::Both)).await);
+    let cut = |how| cluster.on_broker(1, async |broker| broker.handle().cut(NodeId::new(2), how).await);
+    let hand_back = async |broker: &Broker| {
+        let group = broker.metadata().current().topic("lines").expect("the topic").partitions[0].group;
+        let _ =
+            broker.handle().transfer_leadership(group, Some(NodeId::new(2)), Duration::from_secs(2)).await;
+    };
     until("broker 1 misses broker 2, names it all the same, and knows that its own copy is behind", || {
-        let shown = partitions().remove(led_by_2);
+        let shown = partition()?;
+        match shown.leader_id.0 {
+            -1 => {}
+            2 => cut(Some(Cut::Both)),
+            // A stalled disk has caused an election.
+            other => {
+                cut(None);
+                cluster.on_broker(other, hand_back);
+            }
+        }
+
         let is_missed = shown.leader_id.0 == 2 && shown.offline_replicas.contains(&shown.leader_id);
         (is_missed && shown.isr_nodes.iter().map(|node| node.0).eq([2, 3])).then_some(())
     });
-    assert_eq!(produce_to_leader(&first, "lines", led_by_2 as i32, &producer.batch(0, &["one"])), Ok(0));
+    assert_eq!(produce_to_leader(&first, "lines", 0, &producer.batch(0, &["one"])), Ok(0));
 
     cluster.stop_broker(3);
-    until("without a witness, it names no leader", || (partitions()[led_by_2].leader_id.0 < 0).then_some(()));
+    until("without a witness, it names no leader", || (partition()?.leader_id.0 < 0).then_some(()));
 }
 
 /// A replica had stopped for damage, and its broker told clients that the partition had no leader. librdkafka asked no other
