@@ -85,8 +85,11 @@ impl FeatureLevel {
     /// Adds the marks of slow disks, and the demotion for a hanging disk.
     pub const SLOW_DISKS: Self = Self::LONG_NAMES;
 
+    /// Adds the entries and configs with which a queue keeps its jobs, their order and their locks by default.
+    pub const SAFE_QUEUES: Self = Self(15);
+
     /// The highest level that this program knows.
-    pub const NEWEST: Self = Self::LONG_NAMES;
+    pub const NEWEST: Self = Self::SAFE_QUEUES;
 
     /// The level with this number.
     pub const fn new(number: u16) -> Self {
