@@ -1,7 +1,7 @@
-//! The records and packets of commit `1ec1b76b`, in postcard and in JSON. Never write the fixtures again.
+//! The records and packets of released commits, in postcard and in JSON. Never write the fixtures again.
 //!
-//! The fixtures contain the storages of two groups, and a packet of each kind. Nodes 1 to 3 have the commands 1 to 3, and node 4 is
-//! a group of its own with the commands 91 and 92.
+//! The fixtures of `1ec1b76b` contain the storages of two groups, and a packet of each kind. Nodes 1 to 3 have the
+//! commands 1 to 3, and node 4 is a group of its own with the commands 91 and 92.
 
 use std::collections::BTreeMap;
 use std::fmt::Debug;
@@ -181,4 +181,22 @@ fn a_new_group_keeps_its_identity_and_sends_packets_that_the_earlier_version_rea
 
     assert_eq!(nodes.read(3).unwrap().commands(), [7]);
     assert_eq!(nodes.running[&3].group().unwrap().to_string(), "04a324c2f48d584e");
+}
+
+/// Nodes 1 to 3 were founded with the commands 1 and 2, and have appended 3. Then node 4 has joined, and all have
+/// appended 4.
+#[test]
+fn the_storages_of_95f263d1_open() {
+    type Disks = BTreeMap<u64, Vec<Record<u64>>>;
+    let disks: Disks = postcard::from_bytes(include_bytes!("fixtures/95f263d1.postcard")).unwrap();
+    assert_eq!(disks, serde_json::from_str::<Disks>(include_str!("fixtures/95f263d1.json")).unwrap());
+
+    let mut nodes = Nodes::default();
+    nodes.disks = disks;
+    (1..=4).for_each(|node| nodes.restart(node));
+    let leader = nodes.leader(&[1, 2, 3, 4]);
+    nodes.append(leader, 5);
+
+    assert!((1..=4).all(|node| nodes.read(node).unwrap().commands() == [1, 2, 3, 4, 5]));
+    assert!(nodes.foreign.is_empty());
 }

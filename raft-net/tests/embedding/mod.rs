@@ -11,6 +11,7 @@ mod observers;
 mod operations;
 mod ordered;
 mod queries;
+mod released;
 mod releasing;
 mod remote;
 mod reserved_ids;
