@@ -39,14 +39,16 @@ struct Record<'a> {
     /// The console has only the start of a large record.
     #[serde(default)]
     truncated: bool,
-    #[serde(rename = "offset")]
-    _offset: Option<i64>,
+    /// Only a record that was read from a topic has an offset.
+    offset: Option<i64>,
+    /// Only a leased job has a receipt, and with it the next two fields.
+    receipt: Option<IgnoredAny>,
+    id: Option<IgnoredAny>,
+    identity: Option<IgnoredAny>,
     #[serde(rename = "bytes")]
     _bytes: Option<u64>,
     #[serde(rename = "decoded")]
     _decoded: Option<IgnoredAny>,
-    #[serde(rename = "receipt")]
-    _receipt: Option<IgnoredAny>,
     #[serde(rename = "deliveries")]
     _deliveries: Option<IgnoredAny>,
 }
@@ -60,6 +62,15 @@ struct Pair<'a> {
     key_base64: Option<String>,
     value: Option<&'a RawValue>,
     value_base64: Option<String>,
+}
+
+/// What a JSON list stands for in a key, a value or a header.
+#[derive(Clone, Copy)]
+enum Lists {
+    /// Itself.
+    Json,
+    /// Bytes that are not UTF-8, as `consume --json` writes them.
+    Bytes,
 }
 
 /// Tells a tombstone from a forgotten value, which must not delete its key.
@@ -93,35 +104,48 @@ impl Record<'_> {
         if self.value.is_none() && self.value_base64.is_none() {
             return Err(format!("missing field `value`. {LEAVE_OUT}"));
         }
+        if self.receipt.is_none() && (self.id.is_some() || self.identity.is_some()) {
+            return Err(format!(
+                "only a leased job may have the fields `id` and `identity`: for a deduplication id, use \
+                 `queue send --id`. {LEAVE_OUT}"
+            ));
+        }
+
+        let lists = if self.offset.is_some() { Lists::Bytes } else { Lists::Json };
         let mut record = common.clone();
-        record
-            .headers
-            .extend(self.all_headers.or(self.headers).map(headers).transpose()?.unwrap_or_default());
-        record.key = either("key", self.key, self.key_base64)?.map(Bytes::from).or(record.key);
-        record.value = either("value", self.value, self.value_base64)?.map(Bytes::from);
+        if let Some(json) = self.all_headers.or(self.headers) {
+            record.headers.extend(headers(json, lists)?);
+        }
+        record.key = either("key", self.key, self.key_base64, lists)?.map(Bytes::from).or(record.key);
+        record.value = either("value", self.value, self.value_base64, lists)?.map(Bytes::from);
         // Kafka's -1 means that a record has no timestamp.
         record.timestamp_ms = self.timestamp.filter(|ms| *ms >= 0);
         Ok((self.partition, record))
     }
 }
 
-fn headers(json: &RawValue) -> Result<Vec<Header>, String> {
+fn headers(json: &RawValue, lists: Lists) -> Result<Vec<Header>, String> {
     let invalid = |why: serde_json::Error| format!("invalid headers: {why}");
     if !json.get().starts_with('[') {
         let named: BTreeMap<String, &RawValue> = serde_json::from_str(json.get()).map_err(invalid)?;
-        return named.into_iter().map(|(name, value)| Ok((name, bytes(value)?))).collect();
+        return named.into_iter().map(|(name, value)| Ok((name, bytes(value, lists)?))).collect();
     }
     let header = |pair: Pair<'_>| {
-        let name = either("key", pair.key, pair.key_base64)?.ok_or("a header has no key")?;
+        let name = either("key", pair.key, pair.key_base64, lists)?.ok_or("a header has no key")?;
         let name = String::from_utf8(name).map_err(|_| "the key of a header is not UTF-8")?;
-        Ok((name, either("value", pair.value, pair.value_base64)?))
+        Ok((name, either("value", pair.value, pair.value_base64, lists)?))
     };
     serde_json::from_str::<Vec<Pair<'_>>>(json.get()).map_err(invalid)?.into_iter().map(header).collect()
 }
 
 /// The bytes of the field `name`, or of `name_base64`.
-fn either(name: &str, plain: Option<&RawValue>, base64: Option<String>) -> Result<Option<Vec<u8>>, String> {
-    match (plain.map(bytes).transpose()?.flatten(), base64) {
+fn either(
+    name: &str,
+    plain: Option<&RawValue>,
+    base64: Option<String>,
+    lists: Lists,
+) -> Result<Option<Vec<u8>>, String> {
+    match (plain.map(|json| bytes(json, lists)).transpose()?.flatten(), base64) {
         (plain, None) => Ok(plain),
         (None, Some(text)) => {
             STANDARD.decode(text).map(Some).map_err(|why| format!("invalid {name}_base64: {why}"))
@@ -130,15 +154,16 @@ fn either(name: &str, plain: Option<&RawValue>, base64: Option<String>) -> Resul
     }
 }
 
-/// A string is its text, a list holds bytes, and any other value stays JSON.
-fn bytes(value: &RawValue) -> Result<Option<Vec<u8>>, String> {
+/// A string is its text, and any other value stays JSON, unless it is a list of bytes.
+fn bytes(value: &RawValue, lists: Lists) -> Result<Option<Vec<u8>>, String> {
     let text = value.get();
-    Ok(match text.as_bytes().first() {
-        Some(b'n') => None,
-        Some(b'"') => Some(serde_json::from_str::<String>(text).map_err(|why| why.to_string())?.into()),
-        Some(b'[') => Some(serde_json::from_str(text).map_err(
-            |_| "a list must contain bytes, from 0 to 255: to send any other list, put it in a string",
-        )?),
+    Ok(match (text.as_bytes().first(), lists) {
+        (Some(b'n'), _) => None,
+        (Some(b'"'), _) => Some(serde_json::from_str::<String>(text).map_err(|why| why.to_string())?.into()),
+        (Some(b'['), Lists::Bytes) => Some(serde_json::from_str(text).map_err(|_| {
+            "in a line with an offset, a list must contain bytes, from 0 to 255: to send the list as JSON, \
+                 remove the offset"
+        })?),
         _ => Some(text.into()),
     })
 }
@@ -161,14 +186,30 @@ mod tests {
         };
         let http = r#""partition": 2, "offset": 0, "timestamp_ms": 7, "key_base64": "/w==", "value": "{\"b\": 1.50}",
                       "headers": [{"key": "h", "value": null}, {"key": "i", "value_base64": "AP8="}]"#;
+        let leased = r#""receipt": "r", "deliveries": 1, "id": "2:0", "identity": "i""#;
         for text in [
-            r#"{"key": [255], "value": {"b": 1.50}, "headers": {"h": null, "i": [0, 255]}, "partition": 2, "timestamp": 7}"#,
+            r#"{"key": [255], "value": {"b": 1.50}, "headers": {"h": null, "i": [0, 255]}, "partition": 2,
+                "offset": 0, "timestamp": 7}"#,
             &format!(r#"{{{http}, "bytes": 20, "truncated": false, "decoded": {{"key_schema": 1}}}}"#),
-            &format!(r#"{{"messages": [{{{http}, "receipt": "r", "deliveries": 1}}], "lock_ms": 5}}"#),
+            &format!(r#"{{"messages": [{{{http}, {leased}}}], "lock_ms": 5}}"#),
+            &format!("{{{http}, {leased}}}"),
         ] {
             assert_eq!(parse(text), Ok(vec![(Some(2), record.clone())]), "{text}");
         }
         assert_eq!(parse(r#"{"key": "k", "value": null}"#).unwrap()[0].1.value, None);
+    }
+
+    #[test]
+    fn a_list_stays_json_in_a_line_without_an_offset() {
+        let record = NewRecord {
+            key: Some("[255]".into()),
+            headers: vec![("h".to_owned(), Some(br#"["a"]"#.to_vec()))],
+            ..NewRecord::of("[1, 2, 3]")
+        };
+        for headers in [r#"{"h": ["a"]}"#, r#"[{"key": "h", "value": ["a"]}]"#] {
+            let line = format!(r#"{{"key": [255], "value": [1, 2, 3], "headers": {headers}}}"#);
+            assert_eq!(parse(&line), Ok(vec![(None, record.clone())]));
+        }
     }
 
     #[test]
@@ -177,7 +218,8 @@ mod tests {
             (r#"{"key": "k"}"#, "missing field `value`"),
             (r#"{"name": "ann"}"#, "unknown field `name`"),
             (r#"{"messages": [{"name": "ann"}]}"#, "unknown field `name`"),
-            (r#"{"value": ["a"]}"#, "a list must contain bytes"),
+            (r#"{"value": ["a"], "offset": 3}"#, "a list must contain bytes"),
+            (r#"{"value": "a", "id": "daily"}"#, "for a deduplication id"),
             (r#"{"value": "a", "truncated": true}"#, "only the start"),
             (r#"{"value": "a", "value_base64": "YQ=="}"#, "both value and value_base64"),
             (r#"{"value_base64": "?"}"#, "invalid value_base64"),

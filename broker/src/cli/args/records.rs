@@ -36,9 +36,10 @@ pub struct ProduceArgs {
     #[arg(long, short = 'H', value_name = "NAME=VALUE", value_parser = header)]
     pub header: Vec<Header>,
     /// Read each line as a JSON object in the format of `consume --json`: {"key": "k", "value": "v", "headers": {"a":
-    /// "b"}}. The object may also contain a partition and a timestamp in milliseconds. A null value is a tombstone, an
-    /// array is a list of bytes, and an object is sent as JSON text. Downloads from the console and responses from the HTTP
-    /// API are accepted too.
+    /// "b"}}. The object may also contain a partition and a timestamp in milliseconds. A null value is a tombstone, and
+    /// an object or an array is sent as JSON text. Only in a line with an offset, as `consume --json` writes it, an
+    /// array is a list of bytes. Downloads from the console, and the HTTP API's responses to reads, searches and
+    /// leases, are accepted too.
     #[arg(long, conflicts_with_all = ["key_separator", "raw"])]
     pub json_lines: bool,
     /// Ignore the partition field of JSON lines, and choose each record's partition by its key.

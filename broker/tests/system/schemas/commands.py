@@ -103,7 +103,7 @@ def id_in_a_header(flotilla, form):
 
     # The header of the copy would contradict the id before its payload.
     (record,) = flotilla.records(topic)
-    line = json.dumps({"value": record["decoded"]["value"], "headers": record["headers"]})
+    line = json.dumps({"value": record["decoded"]["value"], "headers": record["headers"], "offset": record["offset"]})
     flotilla("produce", topic, "--json-lines", "--schema", f"{form.topic}-value", *form.flags, line)
     flotilla.check_shown(f"{form.topic}: produce removes a copied schema header", topic, [form.shown] * 2)
     report.check(f"{form.topic}: --json has the GUID", len(record["decoded"]["value_schema_guid"]) == 36, record)

@@ -9,7 +9,8 @@ from system.harness.node import Node
 from ..observer import Observer
 from ..routes import Server
 
-PLAIN = {"key": "a", "value": "b"}
+# In a line with an offset, a list stands for bytes.
+READ = {"key": "a", "value": "b", "offset": 0}
 
 
 def play(observer: Observer) -> None:
@@ -22,7 +23,7 @@ def play(observer: Observer) -> None:
         for schema in registry.register("texts", "AVRO", "string"), 99:
             node.run("produce", "texts", "--partition=0", "--json-lines", _line(schema))
         headers = {f"__{part}_schema_id": [1, *bytes(16)] for part in ("key", "value")}
-        node.run("produce", "texts", "--partition=0", "--json-lines", json.dumps({**PLAIN, "headers": headers}))
+        node.run("produce", "texts", "--partition=0", "--json-lines", json.dumps({**READ, "headers": headers}))
         ends = ("_schema", "_schema_guid", "_error")
         fields = " ".join(f"{{0}}.decoded.{part}{end}" for part in ("key", "value") for end in ends)
         consume = ("texts", "--from-beginning", "--json", *flags, "-b", node.bootstrap)
@@ -34,4 +35,4 @@ def play(observer: Observer) -> None:
 
 def _line(schema: int) -> str:
     part = list(framed(schema, b"\2a"))
-    return f'{{"key": {part}, "value": {part}}}'
+    return json.dumps({**READ, "key": part, "value": part})
