@@ -78,6 +78,27 @@ def test_a_fifo_dead_letter_queue_keeps_groups_and_repeated_ids(node, sqs):
     assert counts(sqs, letters) == (0, 0, 0)
 
 
+def test_a_fifo_dead_letter_can_be_sent_back_with_its_own_ids(sqs):
+    letters = create(sqs, "failed.fifo")
+    per_group = {"DeduplicationScope": "messageGroup", "FifoThroughputLimit": "perMessageGroupId"}
+
+    for number, attributes in enumerate([{}, per_group, {"ContentBasedDeduplication": "true"}]):
+        url = create(sqs, f"orders-{number}.fifo", "failed.fifo", **attributes)
+        own_id = {} if "ContentBasedDeduplication" in attributes else {"MessageDeduplicationId": "order-1"}
+        sqs.send_message(QueueUrl=url, MessageBody="pay", MessageGroupId="ann", **own_id)
+
+        # The copy fails too, and returns a second time.
+        for _ in range(2):
+            fail(sqs, url)
+            (letter,) = receive(sqs, letters)
+            ids = {name: letter["Attributes"][name] for name in ("MessageGroupId", "MessageDeduplicationId")}
+            assert ids == {"MessageGroupId": "ann", "MessageDeduplicationId": letter["MessageId"]}
+            sqs.send_message(QueueUrl=url, MessageBody=letter["Body"], **ids)
+            delete(sqs, letters, letter)
+
+        assert bodies(receive(sqs, url)) == ["pay"]
+
+
 def test_only_unfinished_dead_letters_are_failed_jobs(node, sqs):
     letters = create(sqs, "failed")
     mail = create(sqs, "mail", "failed")

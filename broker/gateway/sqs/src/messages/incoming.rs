@@ -97,8 +97,9 @@ impl View<'_> {
 
         // Frameworks expect both ids in every message of a FIFO queue, and a Kafka record may lack them.
         let stand_in = self.is_fifo.then_some(id);
-        let deduplication_id = header(headers::DEDUPLICATION).or_else(|| id_of(record));
-        let deduplication_id = deduplication_id.filter(|id| self.is_fifo && is_allowed(id)).or(stand_in);
+        // As in SQS, a dead letter reports its MessageId. Its source would take the original id for a repeat.
+        let sent_id = header(headers::DEDUPLICATION).or_else(|| id_of(record)).filter(|_| origin.is_none());
+        let deduplication_id = sent_id.filter(|id| self.is_fifo && is_allowed(id)).or(stand_in);
         let key = record.key.as_deref().filter(|key| !key.is_empty());
         let group = key.map(|key| as_allowed(key).map_or_else(|| STANDARD.encode(key), str::to_owned));
         let group = group.or_else(|| stand_in.map(str::to_owned));
@@ -249,6 +250,16 @@ mod tests {
         let named = received(record, &[]);
         assert_eq!(named["Attributes"]["MessageGroupId"], "ann");
         assert_eq!(named["Attributes"]["MessageDeduplicationId"], "daily");
+    }
+
+    #[test]
+    fn the_deduplication_id_of_a_dead_letter_is_its_message_id() {
+        for sent_id in ["__job.id", headers::DEDUPLICATION] {
+            let letter =
+                with_headers(&[(sent_id, Some(b"daily")), ("__dlq.errors.topic", Some(b"orders.fifo"))]);
+            let letter = received(letter, &[]);
+            assert_eq!(letter["Attributes"]["MessageDeduplicationId"], letter["MessageId"]);
+        }
     }
 
     #[test]
