@@ -108,6 +108,21 @@ impl<P: Part> Drop for Caller<'_, P> {
     }
 }
 
+/// Passes on an outcome that has arrived, if its request is dropped before it runs again.
+struct Claim<T, F: FnMut(T)> {
+    receiver: oneshot::Receiver<T>,
+    unclaimed: F,
+}
+
+impl<T, F: FnMut(T)> Drop for Claim<T, F> {
+    fn drop(&mut self) {
+        self.receiver.close();
+        if let Ok(outcome) = self.receiver.try_recv() {
+            (self.unclaimed)(outcome);
+        }
+    }
+}
+
 impl<P: Part> Coalescer<P> {
     /// Has `part` done in a call, which goes on if this request is dropped. `None` if the outcome is unknown.
     pub(crate) async fn run(
@@ -116,11 +131,13 @@ impl<P: Part> Coalescer<P> {
         key: P::Key,
         part: P,
     ) -> Option<P::Outcome> {
-        let (sender, outcome) = oneshot::channel();
+        let (sender, receiver) = oneshot::channel();
         if self.push(&key, part, sender) {
-            tokio::spawn(task::isolated(self.clone().call_for_all(gateway.clone(), key)));
+            tokio::spawn(task::isolated(self.clone().call_for_all(gateway.clone(), key.clone())));
         }
-        outcome.await.ok()
+
+        let mut claim = Claim { receiver, unclaimed: |outcome| P::unclaimed(gateway, &key, outcome) };
+        (&mut claim.receiver).await.ok()
     }
 
     async fn call_for_all(self: Arc<Self>, gateway: Arc<Gateway>, key: P::Key) {
@@ -164,6 +181,20 @@ mod tests {
         fn call<'a>(_: &'a Gateway, (): &'a (), _: Vec<Self>) -> BoxFuture<'a, Vec<()>> {
             unreachable!()
         }
+    }
+
+    #[tokio::test]
+    async fn an_outcome_is_unclaimed_unless_its_request_has_received_it() {
+        let mut unclaimed = Vec::new();
+        for is_received in [true, false] {
+            let (sender, receiver) = oneshot::channel();
+            let mut claim = Claim { receiver, unclaimed: |outcome| unclaimed.push(outcome) };
+            sender.send(is_received).expect("the request waits");
+            if is_received {
+                assert_eq!((&mut claim.receiver).await, Ok(true));
+            }
+        }
+        assert_eq!(unclaimed, [false]);
     }
 
     #[test]

@@ -232,7 +232,7 @@ impl Gateway {
     }
 
     /// What requests hold of the pools for which they wait.
-    pub fn queues(&self) -> [Queue; 5] {
+    pub fn queues(&self) -> [Queue; 6] {
         let bytes = |name, (used, max)| Queue::bytes(name, used, max);
         let items = |name, (used, max)| Queue::items(name, used, max);
         let watches = self.limits.watches;
@@ -241,6 +241,7 @@ impl Gateway {
             bytes("http_lists", self.listed.total_use()),
             bytes("http_responses", self.unsent.total_use()),
             items("http_readers", self.reading.total_use()),
+            items("http_waiting", self.waiting.total_use()),
             items("http_watches", (watches - self.long_polls.sockets.available_permits(), watches)),
         ]
     }

@@ -13,7 +13,7 @@ use manager_metadata::{FeatureLevel, TopicId};
 use uuid::Uuid;
 
 use super::acknowledgements::{AckBatch, AcknowledgeType, Answer};
-use super::acquired::Acquired;
+use super::acquired::{Acquired, Job};
 use super::acquiring::{Queue, Round};
 use super::receipt::{Holder, Receipt};
 use crate::coalescing::{Coalescer, Part};
@@ -100,21 +100,32 @@ impl Part for Lease {
         })
     }
 
-    /// Gives the messages back, because a lock can hide a message for hours.
     fn unclaimed(gateway: &Arc<Gateway>, key: &LeaseKey, round: Option<Round>) {
-        let Some(Round { acquired: Acquired { jobs, mut unused, .. }, .. }) = round else { return };
-        unused.extend(jobs.iter().map(|job| (job.receipt, AcknowledgeType::Return)));
-        if unused.is_empty() {
-            return;
+        if let Some(Round { acquired: Acquired { jobs, unused, .. }, .. }) = round {
+            give_back(gateway, (key.topic, &key.consumer), &jobs, unused);
         }
-        let Some(topic) = gateway.backend.topic_by_id(key.topic) else { return };
-
-        let leases = Leases::new(gateway.clone());
-        let consumer = key.consumer.clone();
-        tokio::spawn(task::isolated(async move {
-            leases.settle(&topic, &consumer, unused, &Remarks::default()).await;
-        }));
     }
+}
+
+/// Ends the locks of a lease that no worker gets, because a lock can hide a message for hours. These deliveries do not
+/// count.
+pub(super) fn give_back(
+    gateway: &Arc<Gateway>,
+    (topic, consumer): (TopicId, &str),
+    jobs: &[Job],
+    mut unused: BTreeMap<Receipt, AcknowledgeType>,
+) {
+    unused.extend(jobs.iter().map(|job| (job.receipt, AcknowledgeType::Return)));
+    if unused.is_empty() {
+        return;
+    }
+    let Some(topic) = gateway.backend.topic_by_id(topic) else { return };
+
+    let leases = Leases::new(gateway.clone());
+    let consumer = consumer.to_owned();
+    tokio::spawn(task::isolated(async move {
+        leases.settle(&topic, &consumer, unused, &Remarks::default()).await;
+    }));
 }
 
 /// Deals out the messages of a round. The first request also ends the locks that have no message.

@@ -141,22 +141,18 @@ async fn respond(
     }
 
     let leased = Leased { queue, results, messages: &taken.jobs, lock_ms: taken.lock_ms };
+    let undelivered = gateway.undelivered(wanted, &taken);
     let body = match response::measure(&leased)? {
-        Measured { small: Some(body), .. } => Some(Ok(body.into())),
+        Measured { small: Some(body), .. } => body.into(),
         Measured { length, .. } => {
             let memory = timeout(DISPLAY_TIMEOUT, gateway.unsent.acquire(&principal.client(), length)).await;
-            memory.ok().map(|memory| response::body(&leased, length, Some(memory)))
+            let memory = memory
+                .map_err(|_| unavailable("too many responses are waiting for their clients to read them"))?;
+            response::body(&leased, length, Some(memory))?
         }
     };
-    let Some(body) = body else {
-        taken.turn = None;
-        gateway.give_back(wanted, &mut taken).await;
-        return Err(unavailable("too many responses are waiting for their clients to read them"));
-    };
+    undelivered.keep();
 
-    taken.jobs.clear();
-    taken.turn = None;
-    gateway.hand_out(principal, wanted, &mut taken).await;
-
-    Ok(with_json(StatusCode::OK, body?))
+    gateway.hand_out(principal, wanted, &taken).await;
+    Ok(with_json(StatusCode::OK, body))
 }

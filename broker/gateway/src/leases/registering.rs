@@ -3,9 +3,11 @@
 use std::time::Duration;
 
 use axum::http::StatusCode;
-use broker_core::service::TopicInfo;
 use broker_core::service::group::GroupName;
+use broker_core::service::{ConfigTarget, Intent, TopicInfo};
 use manager_metadata::FeatureLevel;
+use manager_metadata::configs::group_table::SHARE_ISOLATION_LEVEL;
+use manager_metadata::configs::{Author, ConfigChange};
 
 use super::acquiring::Queue;
 use crate::error::HttpError;
@@ -13,7 +15,7 @@ use crate::failed::Failed;
 use crate::gateway::{Gateway, REQUEST_TIMEOUT};
 
 /// How long a broker waits for the managers before it says that it does not know a group.
-const CATCH_UP_WITHIN: Duration = Duration::from_secs(2);
+pub(super) const CATCH_UP_WITHIN: Duration = Duration::from_secs(2);
 
 impl Gateway {
     /// Subscribes a share group to a topic, and gives it start offsets where it has none.
@@ -36,6 +38,7 @@ impl Gateway {
                 .await
                 .ok_or_else(|| Failed::Again("the managers are not responding".to_owned()))?;
             subscribed.map_err(|refused| Failed::Refused(HttpError::invalid(refused.to_string())))?;
+            self.default_to_committed(consumer).await.map_err(Failed::Refused)?;
         }
         for (leader, partitions) in self.leaders(&queue.topic.name, 0..queue.topic.partitions.len() as i32)? {
             let response = self.share_fetch(queue, leader, &queue.look(&partitions), REQUEST_TIMEOUT).await?;
@@ -65,6 +68,24 @@ impl Gateway {
             topic.name
         );
         Err(HttpError::new(StatusCode::NOT_FOUND, why))
+    }
+
+    /// Makes a group read only committed records, unless its isolation level was chosen. Kafka's default would give
+    /// aborted records to a worker, whereas everything else that is read over HTTP is committed.
+    pub(super) async fn default_to_committed(&self, consumer: &str) -> Result<(), HttpError> {
+        if self.backend.has_isolation_level(consumer) {
+            return Ok(());
+        }
+
+        // An operator may just have chosen the level through another broker.
+        self.backend.catch_up(CATCH_UP_WITHIN).await?;
+        if self.backend.has_isolation_level(consumer) {
+            return Ok(());
+        }
+
+        let target = ConfigTarget::Group(consumer.to_owned());
+        let changes = vec![ConfigChange::set(SHARE_ISOLATION_LEVEL.name, "read_committed")];
+        Ok(self.backend.alter_configs(target, changes, Author::Node, Intent::Do, CATCH_UP_WITHIN).await?)
     }
 
     fn is_registered(&self, topic: &TopicInfo, consumer: &str) -> bool {

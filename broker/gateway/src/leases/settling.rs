@@ -19,6 +19,7 @@ use tokio::time::{Instant, sleep};
 use super::acknowledgements::{AckBatch, AcknowledgeType, Acknowledgements, Answer, Outcome, Outcomes};
 use super::coalescing::Leases;
 use super::receipt::{Holder, Receipt};
+use super::registering::CATCH_UP_WITHIN;
 use crate::auth::Principal;
 use crate::error::HttpError;
 use crate::failed::{Failed, RETRY_BACKOFF, RETRY_TIMEOUT};
@@ -43,9 +44,17 @@ impl Leases {
         self.check_lock(remarks.lock)?;
         self.check_registered(topic, consumer).await?;
 
-        let foreign: Vec<_> = acks.keys().copied().filter(|receipt| !receipt.is_of(topic.id)).collect();
-        acks.retain(|receipt, _| receipt.is_of(topic.id));
-        let (mut outcomes, trouble) = self.settle(topic, consumer, acks, remarks).await;
+        let mut topic = topic.clone();
+        if acks.keys().any(|receipt| receipt.is_of(topic.id) && !has_partition(&topic, receipt)) {
+            // Another broker may have leased from a partition that is too new for this broker.
+            self.backend.catch_up(CATCH_UP_WITHIN).await?;
+            topic = self.topic(&topic.name).await?;
+        }
+
+        let is_known = |receipt: &Receipt| receipt.is_of(topic.id) && has_partition(&topic, receipt);
+        let foreign: Vec<_> = acks.keys().copied().filter(|receipt| !is_known(receipt)).collect();
+        acks.retain(|receipt, _| is_known(receipt));
+        let (mut outcomes, trouble) = self.settle(&topic, consumer, acks, remarks).await;
         outcomes.extend(foreign.into_iter().map(|receipt| (receipt, Outcome::Lost)));
 
         Ok((outcomes, trouble))
@@ -85,6 +94,10 @@ impl Leases {
         }
         acks.finish()
     }
+}
+
+fn has_partition(topic: &TopicInfo, receipt: &Receipt) -> bool {
+    usize::try_from(receipt.holder.partition).is_ok_and(|partition| partition < topic.partitions.len())
 }
 
 /// The acknowledgements of one holder, in the order of their offsets. The leader takes all or none.

@@ -13,7 +13,7 @@ use tokio::time::{Instant, sleep, sleep_until, timeout, timeout_at};
 use super::acknowledgements::AcknowledgeType;
 use super::acquired::{Acquired, Job};
 use super::acquiring::{Queue, Round};
-use super::coalescing::Leases;
+use super::coalescing::{Leases, give_back};
 use super::receipt::Receipt;
 use crate::auth::Principal;
 use crate::consuming::FETCH_BYTES;
@@ -91,6 +91,7 @@ impl Leases {
             let topic = self.topic(name).await?;
             self.check_lock(lock)?;
             self.check_registered(&topic, consumer).await?;
+            self.default_to_committed(consumer).await?;
 
             let begun = Instant::now();
             let Round { acquired, lock_ms, failed, turn } =
@@ -143,27 +144,45 @@ impl Leases {
     }
 
     /// Counts the messages against the worker's quota, and ends the locks for which the worker gets no message.
-    pub async fn hand_out(&self, principal: &Principal, wanted: LeaseRequest<'_>, taken: &mut Taken) {
+    pub async fn hand_out(&self, principal: &Principal, wanted: LeaseRequest<'_>, taken: &Taken) {
         self.count_read(principal, taken.bytes as u64);
-        self.end_unused(wanted, taken).await;
-    }
-
-    /// Ends all locks, so that these deliveries do not count.
-    pub(super) async fn give_back(&self, wanted: LeaseRequest<'_>, taken: &mut Taken) {
-        taken.unused.extend(taken.jobs.drain(..).map(|job| (job.receipt, AcknowledgeType::Return)));
-        self.end_unused(wanted, taken).await;
-    }
-
-    async fn end_unused(&self, wanted: LeaseRequest<'_>, taken: &mut Taken) {
         if taken.unused.is_empty() {
             return;
         }
 
+        let undelivered = self.undelivered(wanted, taken);
         let remarks = wanted.remarks_on_unused();
-        let settling =
-            self.settle(&taken.topic, wanted.consumer, std::mem::take(&mut taken.unused), &remarks);
+        let settling = self.settle(&taken.topic, wanted.consumer, taken.unused.clone(), &remarks);
         // If this fails or takes long, the locks expire.
         let _ = timeout(DISPLAY_TIMEOUT, Box::pin(settling)).await;
+        undelivered.keep();
+    }
+
+    /// Call this before any wait between [`Leases::take`] and the response, because the worker may give up meanwhile.
+    pub(super) fn undelivered<'a>(&'a self, wanted: LeaseRequest<'a>, taken: &'a Taken) -> Undelivered<'a> {
+        Undelivered { gateway: self, consumer: wanted.consumer, taken: Some(taken) }
+    }
+}
+
+/// Gives the messages of a lease back when it is dropped.
+pub(super) struct Undelivered<'a> {
+    gateway: &'a Arc<Gateway>,
+    consumer: &'a str,
+    taken: Option<&'a Taken>,
+}
+
+impl Undelivered<'_> {
+    /// The messages stay locked for the worker.
+    pub(super) fn keep(mut self) {
+        self.taken = None;
+    }
+}
+
+impl Drop for Undelivered<'_> {
+    fn drop(&mut self) {
+        if let Some(Taken { topic, jobs, unused, .. }) = self.taken {
+            give_back(self.gateway, (topic.id, self.consumer), jobs, unused.clone());
+        }
     }
 }
 

@@ -13,6 +13,7 @@ use broker_core::share::{
     ShareRuntime,
 };
 use manager_metadata::TopicId;
+use manager_metadata::configs::group_table::SHARE_ISOLATION_LEVEL;
 use manager_metadata::groups::{ShareStart, StartAt};
 use tokio::sync::Semaphore;
 
@@ -103,6 +104,10 @@ impl SharePartitions for FakeBroker {
 
     fn max_fetch_records(&self, group: &str) -> Option<u64> {
         self.metadata.lock().group_configs(group).max_fetch_records
+    }
+
+    fn has_isolation_level(&self, group: &str) -> bool {
+        self.metadata.lock().is_set_for_group(group, &SHARE_ISOLATION_LEVEL)
     }
 
     fn release_locks(&self, owner: LockOwner, end: SessionEnd) {

@@ -15,6 +15,7 @@ use broker_core::service::{PartitionError, PartitionRead, TopicKey};
 use broker_core::share::{
     CapturedQueue, GroupLedger, Ledger, Moment, ShareLeader, SharePolicy, ShareRuntime, Subscription,
 };
+use manager_metadata::configs::group_table::SHARE_ISOLATION_LEVEL;
 use manager_metadata::groups::{ShareStart, StartAt};
 use manager_metadata::{Metadata, PartitionId, TopicId};
 use raft_core::GroupId;
@@ -174,6 +175,10 @@ impl SharePartitions for ClusterBackend {
 
     fn max_fetch_records(&self, group: &str) -> Option<u64> {
         self.metadata().group_configs(group).max_fetch_records
+    }
+
+    fn has_isolation_level(&self, group: &str) -> bool {
+        self.metadata().is_set_for_group(group, &SHARE_ISOLATION_LEVEL)
     }
 
     fn release_locks(&self, owner: LockOwner, end: SessionEnd) {

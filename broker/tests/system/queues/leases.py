@@ -89,7 +89,6 @@ def _spread(report, cluster):
 
 def _batches(report, cluster):
     queue = Queue(cluster, "batches").create()
-    queue.send("PATCH", f"/groups/{queue.consumer}", configs={"share.isolation.level": "read_committed"})
     queue.register()
     producer = Producer({"bootstrap.servers": cluster.bootstrap, "transactional.id": "t", "compression.type": "zstd"})
     producer.init_transactions(WITHIN)

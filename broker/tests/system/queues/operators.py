@@ -60,7 +60,7 @@ def play(report, cluster):
     report.check("a share group is deleted", "does not exist" in operator.group("describe", queue.consumer).stderr)
     Queue(cluster, TOPIC, "brief").register()
     left = [it["name"] for it in operator.json("configs", "brief")["configs"] if not it["default"]]
-    same(report, "a registration without settings sets no config, which would outlive the group", left, [])
+    same(report, "a registration without settings sets only the isolation level", left, ["share.isolation.level"])
 
 
 def _share_group(report, operator, queue):

@@ -73,12 +73,12 @@ def test_a_lease_that_its_leader_answers_after_the_worker_gave_up_leaves_no_lock
     queue = HttpQueue([other], "mail")
     queue.send({"value": "first"})
     queue.accept(*queue.take("first"))
-    queue.send({"value": "second"})
+    values = [f"job {number}" for number in range(most)]
+    queue.send(*({"value": value} for value in values))
 
     leader.process.pause()
     with pytest.raises(TimeoutError):
         urlopen(f"{other.url()}{LEASES}&max={most}&wait_ms=20000", b"", timeout=0.3)
     leader.process.resume()
 
-    (job,) = queue.take("second")
-    assert job["deliveries"] == 1
+    assert [job["deliveries"] for job in queue.take(*values)] == [1] * most

@@ -2,6 +2,7 @@
 
 use std::sync::{Arc, LazyLock};
 
+use super::configs::ConfigDef;
 use super::groups::{
     GroupConfigs, GroupSettings, Groups, OffsetReset, ShareGroup, Subscription, is_valid_name,
 };
@@ -40,6 +41,12 @@ impl Metadata {
     /// The configs that were set for a group. `None` if there are none.
     pub fn group_settings(&self, name: &str) -> Option<&GroupSettings> {
         self.groups.settings.get(name)
+    }
+
+    /// Whether a config was set for a group, or as the cluster's default for all groups.
+    pub fn is_set_for_group(&self, name: &str, config: &ConfigDef) -> bool {
+        self.group_settings(name).is_some_and(|settings| settings.get(config).is_some())
+            || self.cluster_configs.default_of(config).is_some()
     }
 
     /// The groups for which configs are set, sorted.

@@ -336,6 +336,9 @@ pub trait SharePartitions: Send + Sync + 'static {
     /// The group's `share.fetch.max.records`, if it has a limit.
     fn max_fetch_records(&self, group: &str) -> Option<u64>;
 
+    /// Whether the group's `share.isolation.level` is set, for the group or as the cluster's default.
+    fn has_isolation_level(&self, group: &str) -> bool;
+
     /// Releases the locks of a session. If the session was lost, its locks in ordered groups expire instead. Does not
     /// wait for the commit.
     fn release_locks(&self, owner: LockOwner, end: SessionEnd);

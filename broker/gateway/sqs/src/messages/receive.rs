@@ -68,14 +68,14 @@ pub(crate) async fn receive(call: &Call, request: ReceiveRequest) -> Result<Rece
         lock: Some(lock.unwrap_or_else(|| settings.visibility_timeout())),
     };
 
-    let mut taken = match timeout_at(begun + wait + GRACE, call.leases.take(&call.principal, wanted)).await {
+    let taken = match timeout_at(begun + wait + GRACE, call.leases.take(&call.principal, wanted)).await {
         Ok(Ok(Some(taken))) => taken,
         Ok(Ok(None)) => return Ok(ReceiveResult::default()),
         // A batch that is too large to read is no mistake of this worker.
         Ok(Err(error)) if error.status != StatusCode::PAYLOAD_TOO_LARGE => return Err(error.into()),
         Ok(Err(_)) | Err(_) => return Err(unserved()),
     };
-    call.leases.hand_out(&call.principal, wanted, &mut taken).await;
+    call.leases.hand_out(&call.principal, wanted, &taken).await;
 
     let Taken { topic, jobs, turn, .. } = taken;
     turn.into_iter().for_each(|turn| call.keep_until_answered(turn));
