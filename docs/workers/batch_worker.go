@@ -61,6 +61,7 @@ type worker struct {
 	brokers  []string
 	failures atomic.Uint32  // Selects the broker, so each failure moves on to the next one.
 	lockMs   atomic.Int64   // The duration of the latest lease's locks.
+	repeats  atomic.Int64   // Counts the finished jobs that could not be accepted.
 	slots    chan struct{}  // Contains an element for each job that is leased or being leased.
 	permits  chan struct{}  // Contains an element for each job that is running.
 	running  sync.WaitGroup // The leases and the jobs.
@@ -96,6 +97,9 @@ func main() {
 
 	if stop.Err() == nil {
 		log.Fatal(err)
+	}
+	if repeats := w.repeats.Load(); repeats > 0 {
+		log.Fatalf("%d finished jobs were not accepted, and may run again", repeats)
 	}
 }
 
@@ -232,7 +236,7 @@ func processOrRecover(ctx context.Context, job job) (err error) {
 // keepLock renews a lock until the job ends, and cancels the job if the lock is lost.
 func (w *worker) keepLock(ctx context.Context, cancel func(), job job, interval time.Duration) {
 	for ctx.Err() == nil {
-		if lost := w.acknowledge("renew", []string{job.Receipt}, nil); lost > 0 {
+		if lost, _ := w.acknowledge("renew", []string{job.Receipt}, nil); lost > 0 {
 			cancel()
 			return
 		}
@@ -252,17 +256,19 @@ func (w *worker) acceptJobs() {
 		}
 
 		requests.Go(func() {
-			if lost := w.acknowledge("accept", batch, nil); lost > 0 {
+			lost, failed := w.acknowledge("accept", batch, nil)
+			if lost > 0 {
 				log.Printf("%d finished jobs have lost their locks, and may run again", lost)
 			}
+			w.repeats.Add(int64(lost + failed))
 		})
 		time.Sleep(acceptInterval)
 	}
 }
 
-// acknowledge sends each receipt until its result is "done" or "lost", and returns the number of lost locks.
-// Repeating an acknowledgement with an unknown outcome is safe.
-func (w *worker) acknowledge(verdict string, receipts []string, remarks map[string]any) (lost int) {
+// acknowledge sends each receipt until its result is "done" or "lost", and returns the numbers of lost locks and of
+// receipts without such a result. Repeating an acknowledgement with an unknown outcome is safe.
+func (w *worker) acknowledge(verdict string, receipts []string, remarks map[string]any) (lost, failed int) {
 	// If a broker hangs, the request must reach the next broker before the lock expires.
 	lock := time.Duration(w.lockMs.Load()) * time.Millisecond
 	timeout := min(max(lock/4, time.Second), requestTimeout)
@@ -281,12 +287,12 @@ func (w *worker) acknowledge(verdict string, receipts []string, remarks map[stri
 			return result == "done" || result == "lost"
 		})
 		if len(receipts) == 0 {
-			return lost
+			return lost, 0
 		}
 
 		if got.isPermanentError() || time.Now().After(deadline) {
 			log.Printf("could not %s %d jobs, which may run again: %v", verdict, len(receipts), err)
-			return lost
+			return lost, len(receipts)
 		}
 		time.Sleep(retryPause)
 	}

@@ -140,6 +140,9 @@ def test_a_long_error_is_shortened(stage, start_node):
     _start(stage, [node.url()], 1)
     queue.wait_counts(running=0, failed=1)
 
+    (failed,) = node.json("queue", "jobs", QUEUE, "--state=failed")["jobs"]
+    assert "invalid duration" in failed["reason"] and len(failed["reason"]) <= 512
+
 
 def test_the_worker_fails_without_its_queue(stage, start_node):
     worker = _start(stage, [start_node().url()], 1)
@@ -149,9 +152,16 @@ def test_the_worker_fails_without_its_queue(stage, start_node):
     assert "404" in worker.log_since()
 
 
-def test_an_acceptance_is_repeated_until_its_result_is_known(stage):
-    # The results that a stand-in for the broker reports for each receipt, one after the other.
-    results = {"a": ["done"], "b": ["unknown", "refused", "done"], "c": ["unknown", "lost"]}
+# The results that a stand-in for the broker reports for each receipt, one after the other.
+@pytest.mark.parametrize(
+    ("results", "complaint"),
+    [
+        ({"a": ["done"], "b": ["unknown", "refused", "done"]}, None),
+        ({"a": ["done"], "b": ["unknown", "lost"]}, "1 finished jobs have lost their locks"),
+        ({"a": ["unknown", "forbidden"]}, "could not accept 1 jobs"),
+    ],
+)
+def test_an_acceptance_is_repeated_until_its_result_is_known(stage, results, complaint):
     waiting = [{"value": "0", "receipt": receipt} for receipt in results]
     accepts: Counter[str] = Counter()
 
@@ -165,6 +175,10 @@ def test_an_acceptance_is_repeated_until_its_result_is_known(stage):
             receipts = json.loads(self.rfile.read(int(self.headers["Content-Length"])))["accept"]
             accepts.update(receipts)
             reported = {receipt: results[receipt][accepts[receipt] - 1] for receipt in receipts}
+            if "forbidden" in reported.values():
+                self._respond(403, {"error": "the ACL was revoked"})
+                return
+
             is_open = {"unknown", "refused"} & set(reported.values())
             self._respond(504 if is_open else 409 if "lost" in reported.values() else 200, {"results": reported})
 
@@ -176,12 +190,15 @@ def test_an_acceptance_is_repeated_until_its_result_is_known(stage):
     with HTTPServer(("127.0.0.1", 0), Broker) as server:
         threading.Thread(target=server.serve_forever, daemon=True).start()
         worker = _start(stage, [f"http://127.0.0.1:{server.server_port}"], 3)
-        until("the jobs are done", lambda: len(_done(worker)) == 3, WITHIN)
-        assert worker.terminate(WITHIN) == 0
+        until("the jobs are done", lambda: len(_done(worker)) == len(results), WITHIN)
+        if complaint:
+            worker.expect_exit(1)
+        assert worker.terminate(WITHIN) == (1 if complaint else 0)
         server.shutdown()
 
-    assert accepts == {"a": 1, "b": 3, "c": 2}
-    assert "1 finished jobs have lost their locks" in worker.log_since()
+    assert accepts == {receipt: len(reported) for receipt, reported in results.items()}
+    assert ("1 finished jobs were not accepted" in worker.log_since()) == bool(complaint)
+    assert not complaint or complaint in worker.log_since()
 
 
 def test_each_key_keeps_its_order_while_the_leader_is_killed(stage, start_nodes):
