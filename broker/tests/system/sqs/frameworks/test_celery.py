@@ -50,6 +50,47 @@ def test_celery_creates_its_queue_and_runs_tasks(stage, node, sqs):
     assert application.waited("delayed") >= DELAY
 
 
+def create_the_queue(node, lock="30m"):
+    """Runs the guide's command."""
+    node.run(*guide.replaced(guide.block("Celery", "sh"), {"30m": lock}).split()[1:])
+
+
+@pytest.mark.long
+@with_each_version
+def test_a_task_that_raises_becomes_a_failed_job(stage, node, sqs, version):
+    create_the_queue(node, lock="2s")
+    readable = "broker_transport_options['sqs_base64_encoding'] = False"
+    application = celery(stage, version, node.address("http"), readable)
+    application.start_worker()
+
+    application.send("raising")
+    [failed] = until("the task fails", lambda: node.json("queue", "jobs", "celery", "--state=failed")["jobs"], WITHIN)
+    assert application.count("started") == {"raising": ATTEMPTS}
+    assert "['raising']" in node.run("queue", "show", "celery", failed["id"]).stdout
+
+    (stage.dir / "repaired").touch()
+    node.run("queue", "redrive", "celery")
+    application.wait_finished("raising")
+    wait_empty(sqs, "celery")
+
+
+@pytest.mark.long
+@with_each_version
+def test_a_worker_survives_the_stop_and_the_kill_of_its_broker(stage, node, version):
+    create_the_queue(node)
+    application = celery(stage, version, node.address("http"))
+    application.start_worker()
+
+    for job, stop in [("first", node.stop), ("second", node.process.kill)]:
+        application.send(job)
+        application.wait_finished(job)
+        stop()
+        node.start()
+
+    application.send("third")
+    application.wait_finished("third")
+
+
 @pytest.mark.long
 @with_each_version
 def test_each_kind_of_job(stage, node, sqs, version):

@@ -34,6 +34,8 @@ def perform(task: Task, job: str) -> None:
     # A rejected task keeps its message, and the backoff policy shortens its timeout. `retry` sends a new message.
     if job == "doomed" or (job == "flaky" and is_first_attempt):
         raise Reject(requeue=False)
+    if job == "raising" and not Path("repaired").exists():
+        raise ValueError(job)
     if job == "resent" and is_first_attempt:
         raise task.retry(countdown=1)
     if job == "long":
