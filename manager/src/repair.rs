@@ -1,6 +1,7 @@
 //! `log recover` without `--lost`, for the parts that brokers and managers share: the identity file and the metadata.
 
 use std::io::Write;
+use std::os::unix::fs::DirBuilderExt;
 use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 use std::sync::Arc;
@@ -161,7 +162,7 @@ pub fn keep(dir: &Path, file: &Path) -> io::Result<()> {
         return Ok(());
     }
 
-    fs::create_dir_all(&folder)?;
+    fs::DirBuilder::new().recursive(true).mode(0o700).create(&folder)?;
     fs::hard_link(file, &kept).or_else(|_| fs::copy(file, &kept).map(drop))?;
     [&kept, &folder, dir].into_iter().try_for_each(|path: &Path| fs::File::open(path)?.sync_all())?;
 

@@ -210,6 +210,7 @@ async fn start(config: ManagerConfig, control: Option<DevControl>) -> Result<Man
         certificates.require_host(address.host());
     }
 
+    flotilla_ops::private::close_data(&dir);
     let is_new = !data_dir::holds_node(&dir);
     let is_alone = managers.len() == 1;
     let token_file = token_file.unwrap_or_else(|| dir.join(TOKEN_FILE));

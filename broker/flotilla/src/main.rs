@@ -200,6 +200,13 @@ fn run() -> Result<ExitCode, String> {
             for warning in plan.listeners.iter().filter_map(Described::warning) {
                 note!("{warning}");
             }
+            for dir in plan.open_directories() {
+                note!(
+                    "Warning: other accounts can read {}. The node closes the directory when it starts, so run \
+                     programs that read the directory as its owner or as root.",
+                    dir.display()
+                );
+            }
             let shown = if json { layers.to_json(&plan.listeners) } else { layers.to_toml(&plan.listeners) };
             output::print(shown).map_err(|why| why.to_string())?;
             ExitCode::SUCCESS

@@ -13,6 +13,7 @@ use flotilla_ops::input::address::{
 };
 use flotilla_ops::log_level::LogLevel;
 use flotilla_ops::note;
+use flotilla_ops::private;
 use flotilla_ops::process::LogFormat;
 use manager::serve::ManagerConfig;
 use raft_core::NodeId;
@@ -28,6 +29,7 @@ const SINGLE_NODE_JOURNAL_BYTES: u64 = 8 << 20;
 
 /// What `serve` starts.
 pub(crate) struct Plan {
+    pub(crate) data: PathBuf,
     pub(crate) broker: Option<(ServeArgs, raft_wal::Options)>,
     pub(crate) manager: Option<ManagerConfig>,
     pub(crate) listeners: Vec<Described>,
@@ -91,6 +93,7 @@ impl Plan {
         allowed_hosts.extend(machine.host.parse::<AllowedHost>());
         let log = (settings.broker.log_format, settings.broker.log_level);
         let mut plan = Self {
+            data: settings.data.clone(),
             broker: None,
             manager: None,
             listeners: Vec::new(),
@@ -113,6 +116,14 @@ impl Plan {
             plan.manager = Some(plan.plan_manager(&settings, role, manager_id, manager_listen)?);
         }
         Ok(plan)
+    }
+
+    /// The directories of the nodes whose data other accounts can read now.
+    pub(crate) fn open_directories(&self) -> impl Iterator<Item = &PathBuf> {
+        let broker = self.broker.iter().map(|(args, _)| &args.data);
+        let dirs = broker.chain(self.manager.iter().map(|config| &config.dir));
+
+        dirs.filter(|dir| private::is_open(&self.data) && !private::exposing_data(dir).is_empty())
     }
 
     fn plan_broker(

@@ -10,8 +10,9 @@ use broker::cli::serve::{self as broker_node, as_server};
 use broker::cli::{Failure, fixture};
 use broker_server::Broker;
 use flotilla_ops::directory_watch::DirectoryWatch;
+use flotilla_ops::flags::data_dir;
 use flotilla_ops::process::{ReloadSignal, StopSignals};
-use flotilla_ops::{note, output};
+use flotilla_ops::{note, output, private};
 use manager::serve::{Manager, ManagerConfig};
 
 use crate::plan::Plan;
@@ -67,6 +68,10 @@ async fn serve(
     let mut _manager_watch = None;
     let mut broker_watch = None;
 
+    // Each node closes its own directory.
+    if data_dir::has_only_nodes(&plan.data) {
+        private::close(&plan.data);
+    }
     if let Some(config) = plan.manager {
         let scheme = scheme(&config);
         addresses.push(format!("console on {scheme}://{}", plan.machine.reach(config.http)));

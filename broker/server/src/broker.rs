@@ -92,6 +92,7 @@ impl Broker {
         let capacity = Capacity::new(config.memory, open_files::limit());
         let sockets = config.listeners.iter_mut().map(ListenerConfig::bind).collect::<Result<Vec<_>, _>>()?;
         let kafka = config.listeners[0].address;
+        flotilla_ops::private::close_data(&config.data);
         let checkpoint = CheckpointFile::new(&config.data, config.wal.moved);
         let (client, registration) = start_node(&config, kafka, &capacity).await?;
         capacity.announce();

@@ -26,6 +26,7 @@ pub mod output;
 pub mod password;
 #[cfg(feature = "pool")]
 pub mod pool;
+pub mod private;
 pub mod process;
 pub mod progress;
 pub mod ready;

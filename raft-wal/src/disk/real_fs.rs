@@ -13,8 +13,9 @@
 //! whereas fsync(2) leaves the data in the drive's cache.
 
 use std::collections::HashMap;
-use std::fs::{self, File, OpenOptions};
+use std::fs::{self, DirBuilder, File, OpenOptions};
 use std::io::{self, IoSlice};
+use std::os::unix::fs::DirBuilderExt;
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
@@ -49,6 +50,8 @@ const FOLLOWED_FOR: Duration = Duration::from_secs(120);
 const FOLLOWED_MAX: usize = 16_384;
 
 /// Executes requests with system calls. Several logs can share one behind an `Arc`.
+///
+/// Only the owner can enter the directories that it creates, because a log may contain secrets.
 #[derive(Debug)]
 pub struct RealFs {
     cache: StripedCache,
@@ -281,7 +284,7 @@ fn retried<T>(mut call: impl FnMut() -> io::Result<T>) -> io::Result<T> {
 impl Fs for RealFs {
     fn execute(&self, request: &DiskRequest) -> io::Result<()> {
         match request {
-            DiskRequest::CreateDir { path } => or_exists(fs::create_dir(path)),
+            DiskRequest::CreateDir { path } => or_exists(DirBuilder::new().mode(0o700).create(path)),
             DiskRequest::Create { path } => self.with_descriptor(|| {
                 let cache = self.cache.of(path);
                 let file = OpenOptions::new().read(true).write(true).create_new(true).open(path)?;

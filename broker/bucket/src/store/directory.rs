@@ -1,14 +1,16 @@
-//! A directory as a store. Each object is a file.
+//! A directory as a store. Each object is a file, which only its owner can read.
 
-use std::fs::{self, File};
+use std::fs::{self, DirBuilder, File};
 use std::io::{self, BufWriter, Read, Seek, SeekFrom, Write};
 use std::ops::Range;
+use std::os::unix::fs::{DirBuilderExt, OpenOptionsExt};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
 
 use async_trait::async_trait;
 use bytes::Bytes;
+use flotilla_ops::private;
 use flotilla_ops::transfer::Deadline;
 use tokio::sync::Semaphore;
 
@@ -64,8 +66,12 @@ impl Store for Directory {
             key.split_once('/').filter(|(_, rest)| rest.contains('/')).map(|(top, _)| self.root.join(top));
         self.at(key, move |path| {
             let cluster = cluster.as_deref();
-            if let Some(cluster) = cluster.filter(|cluster| !cluster.is_dir()) {
-                return Err(not_mounted(cluster));
+            if let Some(cluster) = cluster {
+                if !cluster.is_dir() {
+                    return Err(not_mounted(cluster));
+                }
+                // The folder may be a copy, or from an earlier version.
+                private::close(cluster);
             }
 
             create_folder(&folder, cluster)?;
@@ -138,7 +144,7 @@ fn read(path: &Path, range: Range<u64>, deadline: &Deadline) -> io::Result<Bytes
 
 /// The disks may drop the records after this, so the file and its name must survive a power cut.
 fn write(unfinished: &Path, parts: &[Bytes], path: &Path, cluster: Option<&Path>) -> io::Result<()> {
-    let mut file = BufWriter::new(File::create_new(unfinished)?);
+    let mut file = BufWriter::new(File::options().write(true).create_new(true).mode(0o600).open(unfinished)?);
     parts.iter().try_for_each(|part| file.write_all(part))?;
     file.into_inner()?.sync_all()?;
     let folder = path.parent().unwrap_or(path);
@@ -158,7 +164,7 @@ fn create_folder(folder: &Path, cluster: Option<&Path>) -> io::Result<()> {
     }
 
     create_folder(parent, cluster)?;
-    match fs::create_dir(folder) {
+    match DirBuilder::new().mode(0o700).create(folder) {
         Err(why) if why.kind() != io::ErrorKind::AlreadyExists => Err(why),
         _ => File::open(parent)?.sync_all(),
     }

@@ -3,6 +3,7 @@
 //! `flotilla serve` keeps its broker in `DATA/broker` and its manager in `DATA/manager`. The directory of `broker serve` or
 //! `manager serve` holds its node directly.
 
+use std::fs::{self, DirEntry};
 use std::path::{Path, PathBuf};
 
 /// The folder of a broker.
@@ -28,6 +29,14 @@ pub fn parse(text: &str) -> Result<PathBuf, &'static str> {
 /// Whether `dir` directly holds the data of a node.
 pub fn holds_node(dir: &Path) -> bool {
     dir.join("identity").exists()
+}
+
+/// Whether `dir` contains nothing but the folders of nodes, so that no other program needs it.
+pub fn has_only_nodes(dir: &Path) -> bool {
+    let is_own =
+        |entry: DirEntry| [BROKER, MANAGER, "lost+found"].iter().any(|name| entry.file_name() == *name);
+
+    fs::read_dir(dir).is_ok_and(|entries| entries.flatten().all(is_own))
 }
 
 /// The directory of the [`BROKER`] or the [`MANAGER`] that a user means by `dir`.
