@@ -15,10 +15,13 @@ impl Gateway {
     /// # Errors
     /// With status 503, if the user has too many open requests.
     pub fn admit(&self, principal: &Principal) -> Result<Option<Permit>, HttpError> {
-        // The server limits the connections of each address, but a principal can use many addresses.
-        let client = principal.client();
-        let permit = self.requests.try_acquire(&client, 1);
-        if permit.is_none() && matches!(client, ClientKey::User(_)) {
+        self.admit_client(&principal.client())
+    }
+
+    pub(crate) fn admit_client(&self, client: &ClientKey) -> Result<Option<Permit>, HttpError> {
+        // The server limits the connections of each address, but users can share an address, or use many addresses.
+        let permit = self.requests.try_acquire(client, 1);
+        if permit.is_none() && matches!(client, ClientKey::User(_) | ClientKey::Claimed(..)) {
             let why =
                 "this user has too many open requests on this broker: use another broker, or try again later";
             return Err(HttpError::new(StatusCode::SERVICE_UNAVAILABLE, why));

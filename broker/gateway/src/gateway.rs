@@ -90,6 +90,8 @@ pub struct Gateway {
     pub(crate) listed: Pool,
     /// Bytes of request bodies.
     pub(crate) bodies: Pool,
+    /// The same for sends that will wait for a write quota, so that they delay no client within its quota.
+    pub(crate) throttled_bodies: Pool,
 }
 
 impl Gateway {
@@ -140,6 +142,7 @@ impl Gateway {
             unsent: limits.unsent(),
             listed: limits.listed(),
             bodies: limits.bodies(),
+            throttled_bodies: limits.throttled_bodies(),
         }
     }
 
@@ -232,12 +235,13 @@ impl Gateway {
     }
 
     /// What requests hold of the pools for which they wait.
-    pub fn queues(&self) -> [Queue; 6] {
+    pub fn queues(&self) -> [Queue; 7] {
         let bytes = |name, (used, max)| Queue::bytes(name, used, max);
         let items = |name, (used, max)| Queue::items(name, used, max);
         let watches = self.limits.watches;
         [
             bytes("http_bodies", self.bodies.total_use()),
+            bytes("http_throttled_bodies", self.throttled_bodies.total_use()),
             bytes("http_lists", self.listed.total_use()),
             bytes("http_responses", self.unsent.total_use()),
             items("http_readers", self.reading.total_use()),

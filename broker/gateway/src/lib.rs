@@ -62,6 +62,7 @@ use futures_util::future::BoxFuture;
 use raft_net::Certificates;
 
 pub use self::batch::{NewMessage, Sent};
+pub use self::body::Received;
 use self::error::HttpError;
 pub use self::gateway::{Gateway, REQUEST_TIMEOUT};
 pub use self::leases::coalescing::Leases;

@@ -23,7 +23,7 @@ pub struct HttpLimits {
     pub calls: usize,
     /// Requests that read messages or list groups. Each needs some megabytes.
     pub readers: usize,
-    /// Request bodies, in bytes.
+    /// Request bodies, in bytes. A quarter is set aside for those that wait for a quota.
     pub body_bytes: usize,
     /// Responses without messages that are not sent yet, in bytes.
     pub listed_bytes: usize,
@@ -55,7 +55,11 @@ impl HttpLimits {
     }
 
     pub(crate) fn bodies(&self) -> Pool {
-        pool(self.body_bytes, self.body_bytes / 4)
+        pool(self.body_bytes / 4 * 3, self.body_bytes / 4)
+    }
+
+    pub(crate) fn throttled_bodies(&self) -> Pool {
+        pool(self.body_bytes / 4, self.body_bytes / 8)
     }
 
     pub(crate) fn listed(&self) -> Pool {

@@ -25,8 +25,18 @@ pub struct Pool {
 /// Units of a [`Pool`]. Dropping this returns them.
 #[derive(Debug)]
 pub struct Permit {
-    _own: OwnedSemaphorePermit,
-    _total: OwnedSemaphorePermit,
+    own: OwnedSemaphorePermit,
+    total: OwnedSemaphorePermit,
+}
+
+impl Permit {
+    /// Returns all but `units`.
+    pub(crate) fn shrink_to(&mut self, units: usize) {
+        for part in [&mut self.own, &mut self.total] {
+            let surplus = part.num_permits().saturating_sub(units);
+            drop(part.split(surplus));
+        }
+    }
 }
 
 impl Pool {
@@ -39,14 +49,14 @@ impl Pool {
         const OPEN: &str = "the semaphores are never closed";
         let units = self.capped(units);
         let own = self.share_of(client).acquire_many_owned(units.min(self.share)).await.expect(OPEN);
-        Permit { _own: own, _total: self.free.clone().acquire_many_owned(units).await.expect(OPEN) }
+        Permit { own, total: self.free.clone().acquire_many_owned(units).await.expect(OPEN) }
     }
 
     /// Like [`Pool::acquire`], but `None` instead of waiting.
     pub(crate) fn try_acquire(&self, client: &ClientKey, units: usize) -> Option<Permit> {
         let units = self.capped(units);
         let own = self.share_of(client).try_acquire_many_owned(units.min(self.share)).ok()?;
-        Some(Permit { _own: own, _total: self.free.clone().try_acquire_many_owned(units).ok()? })
+        Some(Permit { own, total: self.free.clone().try_acquire_many_owned(units).ok()? })
     }
 
     /// The units that all clients hold, and their limit.

@@ -231,6 +231,13 @@ impl Port {
         self.count(QuotaKind::Produce, session, bytes)
     }
 
+    /// Whether [`Port::count_write`] would make the client wait. Counts nothing.
+    pub fn would_delay_write(&self, session: &Session, bytes: u64) -> bool {
+        let access = self.context.backend.access();
+        let quota = self.context.throttle.quota(&access, QuotaKind::Produce, session, "");
+        quota.is_some_and(|quota| quota.is_overdrawn_by(bytes))
+    }
+
     fn count(&self, kind: QuotaKind, session: &Session, bytes: u64) -> Duration {
         let access = self.context.backend.access();
         let quota = self.context.throttle.quota(&access, kind, session, "");

@@ -86,6 +86,11 @@ impl Throttle {
 }
 
 impl ClientQuota<'_> {
+    /// Whether the client would have to wait if it took this many bytes now.
+    pub(crate) fn is_overdrawn_by(&self, bytes: u64) -> bool {
+        time_for(bytes, self.rate) > self.with_buckets(|buckets| buckets.left(self.bucket, Instant::now()))
+    }
+
     /// How many bytes a fetch may return.
     pub(crate) fn fetch_limit(&self) -> usize {
         let left = self.with_buckets(|buckets| buckets.left(self.bucket, Instant::now()));

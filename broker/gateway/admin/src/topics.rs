@@ -21,7 +21,7 @@ use manager_metadata::configs::ConfigChange;
 use manager_metadata::configs::table::CLEANUP_POLICY;
 use manager_metadata::{TopicName, TopicRef};
 use serde::{Deserialize, Serialize};
-use serde_json::Value;
+use serde_json::value::RawValue;
 
 use crate::admin::Admin;
 
@@ -39,8 +39,10 @@ struct CreateTopicBody {
 }
 
 /// Configs by name. A value is text, a number or a boolean; null stands for the default.
+///
+/// The values are not parsed, because nested JSON takes up to 100 times its length.
 #[derive(Default, Deserialize)]
-pub(crate) struct Configs(BTreeMap<String, Value>);
+pub(crate) struct Configs(BTreeMap<String, Box<RawValue>>);
 
 impl Configs {
     /// The values as Kafka wants them, with durations and sizes as numbers.
@@ -50,11 +52,12 @@ impl Configs {
                 .map(Some)
                 .map_err(|why| HttpError::invalid(format!("invalid {name}: {why}")))
         };
-        let values = self.0.iter().map(|(name, value)| match value {
-            Value::Null => Ok((name.as_str(), None)),
-            Value::String(text) => Ok((name.as_str(), convert(name, text)?)),
-            other => Ok((name.as_str(), Some(other.to_string()))),
-        });
+        let values =
+            self.0.iter().map(|(name, value)| match serde_json::from_str::<Option<String>>(value.get()) {
+                Ok(None) => Ok((name.as_str(), None)),
+                Ok(Some(text)) => Ok((name.as_str(), convert(name, &text)?)),
+                Err(_) => Ok((name.as_str(), Some(value.get().to_owned()))),
+            });
         values.collect()
     }
 }

@@ -26,11 +26,17 @@ pub(crate) struct Call {
     is_https: bool,
     host: Option<HeaderValue>,
     uri: Uri,
+    body: Mutex<Option<Permit>>,
     permits: Mutex<Vec<Arc<Permit>>>,
 }
 
 impl Call {
-    pub(crate) fn new(leases: Arc<Leases>, principal: Principal, parts: &Parts) -> Self {
+    pub(crate) fn new(
+        leases: Arc<Leases>,
+        principal: Principal,
+        parts: &Parts,
+        body: Option<Permit>,
+    ) -> Self {
         // A load balancer that ends TLS reports the scheme that the client has used.
         let is_https = parts.extensions.get::<Peer>().is_some_and(|peer| peer.is_encrypted)
             || parts.headers.get("x-forwarded-proto").is_some_and(|scheme| scheme == "https");
@@ -42,6 +48,7 @@ impl Call {
             is_https,
             host: parts.headers.get(HOST).cloned(),
             uri: parts.uri.clone(),
+            body: Mutex::new(body),
             permits: Mutex::default(),
         }
     }
@@ -78,6 +85,11 @@ impl Call {
         let scheme = if self.is_https { "https" } else { "http" };
         let host = self.host.as_ref().and_then(|host| host.to_str().ok()).unwrap_or("localhost");
         format!("{scheme}://{host}/{ACCOUNT}/{name}")
+    }
+
+    /// Returns the memory of the request's body. The action must have dropped all large parameters.
+    pub(crate) fn release_body(&self) {
+        self.body.lock().take();
     }
 
     /// Keeps a permit until the response counts against the limit on unsent responses.

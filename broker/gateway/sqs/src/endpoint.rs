@@ -1,6 +1,5 @@
 //! Takes a request of SQS through all steps, from its head to its response.
 
-use std::net::{Ipv4Addr, SocketAddr};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
@@ -10,8 +9,7 @@ use axum::body::{Body, Bytes};
 use axum::extract::Request;
 use axum::http::request::Parts;
 use axum::response::Response;
-use broker_gateway::{Leases, Permit};
-use broker_kafka::Principal as ClientKey;
+use broker_gateway::{Leases, Received};
 use flotilla_ops::http::{allow_slow_transfer, guard};
 use flotilla_ops::metrics::MetricsText;
 use manager_metadata::FeatureLevel;
@@ -41,9 +39,6 @@ pub struct Endpoint {
     first_id: Uuid,
     requests: AtomicU64,
 }
-
-/// The body of a request with its memory, or `None` if the body is too long.
-type Received = Option<(Bytes, Option<Permit>)>;
 
 /// Why a request has no result.
 enum Failure {
@@ -105,7 +100,10 @@ impl Endpoint {
         let (protocol, action) = match head {
             Head::Json(action) => (Protocol::Json, action),
             _ => match form::action(&parts.uri, body.as_deref().unwrap_or_default()) {
-                None if head == Head::PerhapsForm => return Err((parts, body.unwrap_or_default().into())),
+                // A body that was not read may have named an action, and the HTTP API has no use for it.
+                None if head == Head::PerhapsForm && body.is_some() => {
+                    return Err((parts, body.unwrap_or_default().into()));
+                }
                 action => (Protocol::Query, action.unwrap_or_default()),
             },
         };
@@ -117,11 +115,10 @@ impl Endpoint {
 
     /// Reads the body, whose signature cannot be verified before.
     async fn receive(&self, parts: &Parts, body: Body, is_admitted: bool) -> Result<Received, SqsError> {
-        // All strangers have one share of memory together, however many addresses they use.
-        let is_known = is_admitted || signature::names_known_key(&self.leases, parts);
-        let from = parts.extensions.get::<SocketAddr>().filter(|_| is_known);
-        let client = ClientKey::of_address(from.map_or(Ipv4Addr::UNSPECIFIED.into(), SocketAddr::ip));
-        Ok(self.leases.receive_from(&client, body, MAX_BODY_BYTES).await?)
+        let sender =
+            || signature::claimed_sender(&self.leases, parts).filter(|it| is_admitted || it.user().is_some());
+
+        Ok(self.leases.receive_unverified(sender, body, MAX_BODY_BYTES).await?)
     }
 
     fn next_id(&self) -> Uuid {
@@ -194,12 +191,12 @@ impl Endpoint {
 
         let principal = signature::authenticate(&self.leases, &parts, &body).await?;
         let _open_request = self.leases.admit(&principal)?;
-        let call = Call::new(self.leases.clone(), principal, &parts);
+        let call = Call::new(self.leases.clone(), principal, &parts, memory);
         let exchange = Exchange::new(reply, action, parts.uri.clone(), body);
         allow_slow_transfer(&Request::from_parts(parts, ()));
 
         let result = actions::dispatch(&call, exchange).await?;
-        drop(memory);
+        call.release_body();
         Ok(call.gateway.unsent_body(&call.principal, result).await)
     }
 }
@@ -215,6 +212,8 @@ fn too_long(action: &str) -> SqsError {
 
 #[cfg(test)]
 mod tests {
+    use std::net::Ipv4Addr;
+
     use axum::body::to_bytes;
     use broker_gateway::{Gateway, HttpLimits};
     use broker_kafka::testing::{Commits, FakeBroker, broker};
@@ -276,6 +275,16 @@ mod tests {
         let mut page = MetricsText::default();
         endpoint.add_metrics(&mut page);
         assert!(page.as_str().contains("flotilla_sqs_request_errors_total{action=\"ReceiveMessage\"} 2\n"));
+    }
+
+    #[tokio::test]
+    async fn an_oversized_form_without_a_signature_gets_an_error_of_sqs() {
+        let form = format!("Action=SendMessage&MessageBody={}", "x".repeat(MAX_BODY_BYTES));
+        let request = Request::post("/000000000000/jobs").header("host", "localhost").body(form.into());
+
+        let (head, body) = not_ready().route(Router::new(), request.unwrap()).await.into_parts();
+        let body = String::from_utf8(to_bytes(body, usize::MAX).await.unwrap().into()).unwrap();
+        assert!(head.status == 400 && body.contains("<Code>InvalidParameterValue<"), "{body}");
     }
 
     #[tokio::test(start_paused = true)]

@@ -93,8 +93,9 @@ pub(crate) struct SqsError {
 }
 
 impl SqsError {
+    /// Shortens a long message, which may quote megabytes of the request.
     pub(crate) fn new(code: Code, message: impl ToString) -> Self {
-        Self { code, message: message.to_string() }
+        Self { code, message: format!("{:.2000}", message.to_string()) }
     }
 
     /// A parameter has an invalid value.
@@ -130,7 +131,7 @@ impl From<HttpError> for SqsError {
             _ if status.is_server_error() => Code::ServiceUnavailable,
             _ => Code::InvalidParameterValue,
         };
-        Self { code, message }
+        Self::new(code, message)
     }
 }
 

@@ -35,6 +35,8 @@ pub(super) const API: Api = Api {
 
 /// Clients send a state in small parts. Those of feature level 13 send it whole, with up to about 9 MB of JSON.
 const STATE_BYTES_MAX: usize = 12 << 20;
+/// Enough for 100,000 offsets.
+const SELECTION_BYTES_MAX: usize = 2 << 20;
 
 pub(super) async fn answer(mut call: Call<'_>) -> Result<Response, CallError> {
     let request = call.decode().await?;
@@ -74,8 +76,8 @@ async fn acknowledge(
                 "retrying jobs needs feature level 13: upgrade all managers and brokers",
             ));
         }
-        let jobs =
-            serde_json::from_slice(json).map_err(|_| Failure::invalid("the selection of jobs is invalid"))?;
+        let jobs = (json.len() <= SELECTION_BYTES_MAX).then(|| serde_json::from_slice(json).ok()).flatten();
+        let jobs = jobs.ok_or_else(|| Failure::invalid("the selection of jobs is invalid or too large"))?;
         return Ok(counted(DUE_TAG, consumer.open_only(call, &named)?.make_due(&jobs).await?));
     }
 

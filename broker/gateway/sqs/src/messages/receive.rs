@@ -23,6 +23,8 @@ const LONGEST_WAIT: Duration = Duration::from_secs(20);
 const GRACE: Duration = Duration::from_secs(5);
 /// The most names in each list of a request. Every header of every message is compared with them.
 const NAMES_MAX: usize = 100;
+/// A longer name matches no attribute, even if it ends in `.*`. A receive does not keep such names while it waits.
+const PATTERN_BYTES_MAX: usize = 258;
 
 #[derive(Debug, Default, Deserialize)]
 #[serde(default, rename_all = "PascalCase")]
@@ -46,7 +48,8 @@ pub(crate) struct ReceiveResult {
 
 pub(crate) async fn receive(call: &Call, request: ReceiveRequest) -> Result<ReceiveResult, SqsError> {
     let begun = Instant::now();
-    let name = call.queue_name(request.queue_url.as_deref())?;
+    let name = &*call.queue_name(request.queue_url.as_deref())?.to_owned();
+    drop(request.queue_url);
     let most = most(request.max_number_of_messages.unwrap_or(1))?;
     let lock =
         request.visibility_timeout.map(|it| seconds("VisibilityTimeout", it, LONGEST_LOCK)).transpose()?;
@@ -59,6 +62,7 @@ pub(crate) async fn receive(call: &Call, request: ReceiveRequest) -> Result<Rece
 
     call.check_worker(name)?;
     let settings = timeout(GRACE, call.queue(name)).await.map_err(|_| unserved())??.settings;
+    call.release_body();
     let wait = wait.unwrap_or_else(|| settings.wait_time());
     let wanted = LeaseRequest {
         topic: name,
@@ -96,9 +100,11 @@ fn most(value: i64) -> Result<usize, SqsError> {
 }
 
 fn checked_names(parameter: &str, names: Option<Vec<String>>) -> Result<Vec<String>, SqsError> {
-    let names = names.unwrap_or_default();
+    let mut names = names.unwrap_or_default();
     if names.len() > NAMES_MAX {
         return Err(SqsError::invalid(format!("{parameter} can have at most {NAMES_MAX} names: use All.")));
     }
+
+    names.retain(|name| name.len() <= PATTERN_BYTES_MAX);
     Ok(names)
 }

@@ -20,6 +20,8 @@ const CONTENT_BASED: &str = "ContentBasedDeduplication";
 const MANAGED_ENCRYPTION: &str = "SqsManagedSseEnabled";
 
 const RETENTION_SECONDS: RangeInclusive<u64> = 60..=14 * 86_400;
+/// The limit of SQS for a policy, which is the longest attribute. Parsed JSON takes up to 100 times its length.
+const MAX_VALUE_BYTES: usize = 8192;
 
 /// The attributes whose values a topic config stores unchanged. The config's syntax is that of the attribute.
 pub(super) const STORED: [(&str, &ConfigDef); 4] = [
@@ -65,6 +67,8 @@ impl Wanted {
             let name = writable().find(|known| known == name).ok_or_else(|| unknown(name))?;
             if name == REDRIVE_POLICY {
                 wanted.redrive = Some(RedrivePolicy::parse(value)?);
+            } else if value.len() > MAX_VALUE_BYTES {
+                return Err(invalid(name, &format!("Use at most {MAX_VALUE_BYTES} bytes")));
             } else if let Some(value) = normalize(name, value.trim()).map_err(|why| invalid(name, &why))? {
                 wanted.values.insert(name, value);
             }

@@ -59,10 +59,18 @@ pub(crate) async fn authenticate(
     Ok(Principal::Client(Arc::new(session)))
 }
 
-/// Whether the head of a request claims an access key that exists. That proves nothing, but a stranger knows no key.
-pub(crate) fn names_known_key(gateway: &Gateway, parts: &Parts) -> bool {
+/// The sender according to the head of a request, with a user if the head names an access key that exists. That proves
+/// nothing, but a stranger knows no key.
+pub(crate) fn claimed_sender(gateway: &Gateway, parts: &Parts) -> Option<Session> {
+    let from = *parts.extensions.get::<SocketAddr>()?;
+    let session = Session::new(from, from);
+
+    let access = gateway.backend.access();
     let id = Claim::of(parts).ok().and_then(|claim| claim.key_id.parse().ok());
-    id.is_some_and(|id| gateway.backend.access().keys().get(id).is_some())
+    if let Some(key) = id.and_then(|id| access.keys().get(id)) {
+        session.log_in(key.user.clone());
+    }
+    Some(session)
 }
 
 /// The user whose key has signed this request.
