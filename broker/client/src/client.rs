@@ -25,9 +25,9 @@ const MAX_TEXT_BYTES: usize = i16::MAX as usize;
 /// A client of one cluster. Its clones share the connections and the metadata, and each has its own settings.
 #[derive(Clone)]
 pub struct Client {
-    cluster: Arc<dyn Cluster>,
+    pub(crate) cluster: Arc<dyn Cluster>,
     pub(crate) retry: RetryPolicy,
-    timeout: Duration,
+    pub(crate) timeout: Duration,
     pub(crate) allows_stale_offsets: bool,
     controller: Option<BrokerId>,
     pub(crate) redrives: Arc<Shared>,

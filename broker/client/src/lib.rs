@@ -23,6 +23,7 @@
 #![forbid(unsafe_code)]
 
 pub mod admin;
+mod anonymous;
 pub mod api;
 mod client;
 mod cluster;

@@ -41,6 +41,8 @@ pub(crate) struct TopicDiff {
     pub(crate) cluster: String,
     /// Whether the destination has feature level 11.
     pub(crate) has_origins: bool,
+    /// Whether any chosen topic of the destination is a promoted copy from this source.
+    pub(crate) has_promoted: bool,
     /// They have no copy yet.
     pub(crate) absent: BTreeMap<String, Topic>,
     pub(crate) linked: BTreeMap<String, Pair>,
@@ -53,7 +55,7 @@ pub(crate) struct TopicDiff {
     pub(crate) deleted: BTreeSet<String>,
     /// Why a topic of the destination is in the way.
     pub(crate) conflicts: BTreeMap<String, String>,
-    /// Why it is not known to which of these classes a topic belongs.
+    /// Why a topic is left out for now, for example because it is not known to which of these classes it belongs.
     pub(crate) unknown: BTreeMap<String, String>,
     /// The topics of the destination that have the config `flotilla.link.problems`, apart from the copies of other clusters.
     pub(crate) reporting: BTreeSet<String>,
@@ -84,6 +86,11 @@ impl TopicDiff {
         found
     }
 
+    /// The topics whose records a link copies.
+    pub(crate) fn copied_topics(&self) -> Vec<&str> {
+        self.absent.keys().chain(self.linked.keys()).map(String::as_str).collect()
+    }
+
     /// The partitions that both a linked topic and its source have.
     pub(crate) fn linked_partitions(&self) -> Vec<TopicPartition> {
         let shared = self.linked.iter().flat_map(|(name, Pair { source, copy })| {
@@ -108,6 +115,8 @@ impl Link {
             if topic.config(&LINK_PROBLEMS).is_some() && !is_foreign {
                 diff.reporting.insert(name.clone());
             }
+            diff.has_promoted |= topic.source().is_none()
+                && Origin::of(topic).is_some_and(|origin| origin.cluster == diff.cluster);
         }
         for (cluster, unknown) in [("source", &source.unknown), ("destination", &destination.unknown)] {
             for (name, error) in unknown {

@@ -24,6 +24,7 @@ mod configs;
 mod copy_back;
 mod diff;
 mod dispatch;
+mod exposure;
 mod filter;
 mod force;
 mod groups;

@@ -10,6 +10,7 @@ use parking_lot::Mutex;
 
 use crate::filter::Filter;
 use crate::pacer::Pacer;
+use crate::report::named;
 use crate::start::Start;
 
 /// The client id of a link. A quota at the source can name it.
@@ -34,8 +35,10 @@ pub struct Link {
     pub topics: Filter,
     /// The groups whose offsets to copy.
     pub groups: Filter,
-    /// Whether to add the ACLs of the source.
+    /// Whether to follow the ACLs of the source.
     pub copies_acls: bool,
+    /// Whether to copy protected records into a cluster in which anonymous clients can read them.
+    pub allows_anonymous: bool,
     /// Where the copies of some topics begin.
     pub starts: Vec<Start>,
     /// Limits the fetches from the source.
@@ -59,6 +62,9 @@ pub enum Error {
     /// It is not clear which of these clusters a forced promotion means.
     #[error("no linked topic is known to come from that source. The linked topics come from: {}", .0.join(", "))]
     UnknownSource(Vec<String>),
+    /// These topics are protected, and their copies would not be.
+    #[error("anonymous clients cannot read {}, but could read the copied records", named(.0, "topic"))]
+    Exposed(Vec<String>),
     /// The source has refused a topic that should go back.
     #[error("cannot create topic '{topic}' or its new partitions at the source: {error}")]
     NotCreated {

@@ -72,7 +72,8 @@ impl Link {
         let mut changes = Changes::default();
         self.align_copies(&diff, &mut changes).await;
         report.extend(changes.failures);
-        report.extend(self.copy_acls().await);
+        report.extend(self.copy_acls(&diff).await);
+        self.check_surplus_acls(&diff, &mut report).await;
         if report.is_accepted() {
             self.copy_deletions(&diff, &copies, &mut report).await;
         }

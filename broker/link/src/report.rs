@@ -3,6 +3,11 @@
 use std::fmt;
 use std::str::FromStr;
 
+use flotilla_ops::table::count;
+
+/// How many names a line lists.
+const NAMED: usize = 10;
+
 /// The kind of a difference.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Kind {
@@ -24,7 +29,7 @@ pub enum Kind {
     Configs,
     /// The position of a group differs, or cannot be read.
     Group,
-    /// An ACL is missing.
+    /// An ACL is missing, or was revoked only at the source.
     Acl,
     /// The source has received other records since the cutover.
     Foreign,
@@ -163,6 +168,12 @@ impl Report {
             self.differences.push(difference);
         }
     }
+}
+
+/// Such as `2 users (ann, bob)`.
+pub(crate) fn named(names: &[String], noun: &str) -> String {
+    let more = if names.len() > NAMED { ", ..." } else { "" };
+    format!("{} ({}{more})", count(names.len(), noun), names[..names.len().min(NAMED)].join(", "))
 }
 
 #[cfg(test)]

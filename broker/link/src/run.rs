@@ -14,6 +14,7 @@ use tokio::sync::watch;
 use tokio::time::{Instant, sleep};
 
 use crate::diff::{Promoted, TopicDiff};
+use crate::exposure::Checked;
 use crate::groups::LogStarts;
 use crate::inventory::Topic;
 use crate::link::{Error, Link};
@@ -31,7 +32,8 @@ impl Link {
     /// Copies and follows the source, until `stop` is ready. It waits for a cluster that is down.
     ///
     /// # Errors
-    /// If a cluster refuses the link at its start, for example its login.
+    /// If a cluster refuses the link at its start, for example its login, or if the link would open protected
+    /// records to anonymous clients.
     pub async fn run(&self, stop: impl Future<Output = ()>) -> Result<(), Error> {
         let board = Board::default();
         tokio::select! {
@@ -47,7 +49,8 @@ impl Link {
     }
 
     async fn follow(&self, board: &Board) -> Result<(), Error> {
-        let first = self.first_diff().await?;
+        let mut checked = Checked::nothing();
+        let first = self.first_diff(&mut checked).await?;
         let count = first.absent.len() + first.linked.len();
         self.notes.say(&format!("Following cluster {}. Topics to copy: {count}.", first.cluster));
         self.unknown_starts(&first).for_each(|warning| self.notes.warn(&warning));
@@ -55,7 +58,7 @@ impl Link {
         let (sender, diffs) = watch::channel(Arc::new(first));
         let (release, log_starts) = watch::channel(LogStarts::new());
         tokio::join!(
-            self.follow_topics(sender, board),
+            self.follow_topics(sender, checked, board),
             self.dispatch(diffs.clone(), log_starts),
             self.follow_groups(diffs.clone(), release, board),
             self.publish_problems(diffs.clone(), board),
@@ -64,12 +67,12 @@ impl Link {
         Ok(())
     }
 
-    async fn first_diff(&self) -> Result<TopicDiff, Error> {
+    async fn first_diff(&self, checked: &mut Checked) -> Result<TopicDiff, Error> {
         let may_pass = |error: &broker_client::Error| {
             error.retry() != Retry::Useless && !matches!(error.kind, ErrorKind::InvalidResponse { .. })
         };
         loop {
-            match self.diff().await {
+            match self.unexposed_diff(checked).await {
                 Err(Error::Source(error)) if may_pass(&error) => {
                     self.notes.warn(&format!("waiting for the source cluster: {error}"));
                 }
@@ -82,7 +85,16 @@ impl Link {
         }
     }
 
-    async fn follow_topics(&self, diffs: watch::Sender<Arc<TopicDiff>>, board: &Board) {
+    async fn unexposed_diff(&self, checked: &mut Checked) -> Result<TopicDiff, Error> {
+        let mut diff = self.diff().await?;
+        // A deny ACL must precede the records that it protects. The first round reports what has failed.
+        self.copy_acls(&diff).await;
+
+        let exposed = self.withhold_exposed(&mut diff, checked).await?;
+        if exposed.is_empty() { Ok(diff) } else { Err(Error::Exposed(exposed)) }
+    }
+
+    async fn follow_topics(&self, diffs: watch::Sender<Arc<TopicDiff>>, mut checked: Checked, board: &Board) {
         let mut moved = BTreeMap::new();
         let mut is_fresh = true;
         loop {
@@ -97,9 +109,13 @@ impl Link {
             self.destination.close_idle();
             sleep(if changes.has_grown { SOON } else { INTERVAL }).await;
 
-            match self.diff().await {
-                Ok(mut diff) => {
-                    self.leave_deleted(&mut diff, &mut moved).await;
+            let next = async {
+                let mut diff = self.diff().await?;
+                self.leave_deleted(&mut diff, &mut moved).await;
+                self.withhold_exposed(&mut diff, &mut checked).await.map(|_| diff)
+            };
+            match next.await {
+                Ok(diff) => {
                     diffs.send_replace(Arc::new(diff));
                     is_fresh = true;
                 }
@@ -119,7 +135,7 @@ impl Link {
         self.stop_copies(&diff.denied, LinkStop::Denied).await;
 
         let mut failures = std::mem::take(&mut changes.failures);
-        failures.extend(self.copy_acls().await);
+        failures.extend(self.copy_acls(diff).await);
         failures.extend(self.hidden_literal_topics(diff).await);
         let problems: Vec<String> =
             diff.unknown.values().cloned().chain(failures.into_iter().map(|it| it.text)).collect();

@@ -114,7 +114,7 @@ fn add(rights: &RightArgs, effect: Effect, at: &Bootstrap, out: &mut impl Write)
     let mut seen = BTreeSet::new();
     rules.retain(|rule| seen.insert(rule.clone()));
     let acls: Vec<Acl> = rules.iter().map(Acl::from).collect();
-    for outcome in client.create_acls(&acls).wait()? {
+    for outcome in client.create_acls(&acls, None).wait()? {
         outcome.map_err(|error| failed("cannot add the ACLs", error))?;
     }
     print_changed("added", &rules, at, out)

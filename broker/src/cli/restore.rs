@@ -77,6 +77,7 @@ pub(super) async fn run(args: RestoreArgs) -> Result<(), Failure> {
             is_default_timeline: args.timeline.is_none(),
             repeats_settings: args.with_settings,
             allows_gaps: args.allow_gaps,
+            allows_anonymous: args.allow_anonymous,
             new_name: args.new_name.as_deref().map(|name| trim(name).to_owned()),
             overrides,
             progress: progress.clone(),

@@ -147,6 +147,10 @@ impl Cluster for Bootstrapped {
         }
     }
 
+    fn bootstrap(&self) -> Option<(&'static str, &[String], &Security)> {
+        Some((self.client_id, &self.bootstrap, &self.security))
+    }
+
     fn rotate(&self) {
         self.known.lock().preferred += 1;
     }

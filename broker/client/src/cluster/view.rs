@@ -8,6 +8,7 @@ use kafka_protocol::messages::{BrokerId, MetadataResponse};
 
 use crate::error::Error;
 use crate::pool::{Call, Pool, Reply};
+use crate::security::Security;
 
 /// What a coordinator is for, with the numbers of FindCoordinator.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -54,4 +55,9 @@ pub(crate) trait Cluster: Send + Sync {
 
     /// Lets another broker get the next request for any broker, because this one may be cut off.
     fn rotate(&self) {}
+
+    /// The client id, the addresses and the security with which the client was made. `None` within a broker.
+    fn bootstrap(&self) -> Option<(&'static str, &[String], &Security)> {
+        None
+    }
 }

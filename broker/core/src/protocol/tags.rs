@@ -108,3 +108,7 @@ pub const DELETE_KEY_TAG: i32 = 10_061;
 
 /// In DescribeUserScramCredentials, empty. The response has no users, but all access keys in JSON, without secrets.
 pub const LIST_KEYS_TAG: i32 = 10_062;
+
+/// In CreateAcls: the id of the cluster from which a link copies these ACLs. In DescribeAcls: such an id, to list only
+/// the copies from that cluster. The response has an empty tag if the broker has done so, which needs feature level 15.
+pub const ACL_SOURCE_TAG: i32 = 10_070;

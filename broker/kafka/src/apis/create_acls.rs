@@ -2,12 +2,15 @@
 //!
 //! The valid rules of a request are added together, or none of them.
 
+use broker_core::protocol::tags::ACL_SOURCE_TAG;
 use broker_core::service::{Backend, SecurityError};
 use kafka_protocol::ResponseError;
 use kafka_protocol::messages::ApiKey;
 use kafka_protocol::messages::create_acls_request::{AclCreation, CreateAclsRequest};
 use kafka_protocol::messages::create_acls_response::{AclCreationResult, CreateAclsResponse};
-use manager_metadata::access::{AccessChange, AclBinding, FIRST_CLUSTER_ACL, MAX_CHANGES, Operation};
+use manager_metadata::access::{
+    AccessChange, AclBinding, FIRST_CLUSTER_ACL, MAX_CHANGES, MAX_SOURCE_BYTES, Operation,
+};
 
 use super::call::{ADMIN_TIMEOUT, Call, CallError};
 use crate::acl::{Acl, AclError};
@@ -45,10 +48,19 @@ pub(super) async fn answer(mut call: Call<'_>) -> Result<Response, CallError> {
     };
     let rules: Vec<Result<AclBinding, _>> = request.creations.iter().map(checked).collect();
     let valid: Vec<AclBinding> = rules.iter().flatten().cloned().collect();
+    let source = request.unknown_tagged_fields.get(&ACL_SOURCE_TAG);
     let added = match &allowed {
         Err(why) => Err((error_code::of_security(why), why.to_string())),
+        Ok(()) if source.is_some_and(|id| id.len() > MAX_SOURCE_BYTES || str::from_utf8(id).is_err()) => {
+            let why =
+                format!("the id of the source cluster must be text of at most {MAX_SOURCE_BYTES} bytes");
+            Err((ResponseError::InvalidRequest, why))
+        }
         Ok(()) => {
-            add(call.backend(), valid).await.map_err(|it| (error_code::of_security(&it), it.to_string()))
+            let source = source.and_then(|id| str::from_utf8(id).ok());
+            add(call.backend(), valid, source)
+                .await
+                .map_err(|it| (error_code::of_security(&it), it.to_string()))
         }
     };
     let results = rules.into_iter().map(|rule| {
@@ -76,11 +88,18 @@ fn rule(creation: &AclCreation) -> Result<AclBinding, AclError> {
     })
 }
 
-async fn add(backend: &dyn Backend, add: Vec<AclBinding>) -> Result<(), SecurityError> {
-    for part in add.chunks(MAX_CHANGES) {
-        backend
-            .change_access(AccessChange::Rules { add: part.to_vec(), remove: Vec::new() }, ADMIN_TIMEOUT)
-            .await?;
+async fn add(
+    backend: &dyn Backend,
+    acls: Vec<AclBinding>,
+    source: Option<&str>,
+) -> Result<(), SecurityError> {
+    for part in acls.chunks(MAX_CHANGES) {
+        let add = part.to_vec();
+        let change = match source {
+            Some(source) => AccessChange::CopyRules { source: source.to_owned(), add },
+            None => AccessChange::Rules { add, remove: Vec::new() },
+        };
+        backend.change_access(change, ADMIN_TIMEOUT).await?;
     }
     Ok(())
 }

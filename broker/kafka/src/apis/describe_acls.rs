@@ -2,12 +2,15 @@
 
 use std::collections::BTreeMap;
 
+use broker_core::protocol::tags::ACL_SOURCE_TAG;
+use bytes::Bytes;
 use kafka_protocol::ResponseError;
 use kafka_protocol::messages::ApiKey;
 use kafka_protocol::messages::describe_acls_request::DescribeAclsRequest;
 use kafka_protocol::messages::describe_acls_response::{
     AclDescription, DescribeAclsResource, DescribeAclsResponse,
 };
+use manager_metadata::FeatureLevel;
 use manager_metadata::access::Operation;
 
 use super::call::{Call, CallError};
@@ -58,8 +61,16 @@ pub(super) async fn answer(mut call: Call<'_>) -> Result<Response, CallError> {
         return call.answer(&response);
     }
 
+    let source = request.unknown_tagged_fields.get(&ACL_SOURCE_TAG).and_then(|id| str::from_utf8(id).ok());
+    let source = source.filter(|_| call.backend().feature_level() >= FeatureLevel::COPIED_ACLS);
+    let access = call.backend().access();
+    let listed: Vec<_> = match source {
+        Some(source) => access.rules_copied_from(source).collect(),
+        None => access.rules().collect(),
+    };
+
     let mut resources: BTreeMap<(i8, String, i8), Vec<AclDescription>> = BTreeMap::new();
-    for acl in call.backend().access().rules().map(Acl::from).filter(|acl| filter.matches(acl)) {
+    for acl in listed.into_iter().map(Acl::from).filter(|acl| filter.matches(acl)) {
         let acl = filter.shown(acl);
         let described = AclDescription::default()
             .with_principal(text(acl.principal))
@@ -78,7 +89,8 @@ pub(super) async fn answer(mut call: Call<'_>) -> Result<Response, CallError> {
             .with_pattern_type(pattern_type)
             .with_acls(acls)
     });
-    let response = DescribeAclsResponse::default().with_error_message(None);
+    let mut response = DescribeAclsResponse::default().with_error_message(None);
+    response.unknown_tagged_fields.extend(source.map(|_| (ACL_SOURCE_TAG, Bytes::new())));
     call.answer_of_any_size(&response.with_resources(resources.collect())).await
 }
 

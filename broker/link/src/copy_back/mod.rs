@@ -22,7 +22,7 @@ mod records;
 mod table;
 mod topics;
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use broker_client::TopicPartition;
 use broker_client::offsets::OffsetSpec;
@@ -71,6 +71,12 @@ impl Link {
         // The positions come first: they must not be newer than the records.
         let groups = Groups::read(&self.destination, &self.groups, true).await;
         let mut partitions = self.returning(&mut result.report).await?;
+        let topics: BTreeSet<&str> = partitions.iter().map(|it| it.partition.0.as_str()).collect();
+        let exposed = self.exposed_at_source(&Vec::from_iter(topics)).await?;
+        if !exposed.is_empty() {
+            return Err(Error::Exposed(exposed));
+        }
+
         let mut matched = self.match_all(&partitions, &groups, &mut result.report).await;
         for it in &partitions {
             let (name, number) = &it.partition;

@@ -16,6 +16,7 @@ pub use scan::Blocked;
 
 use crate::configs::{CopyConfigs, delete_retention_ms};
 use crate::diff::TopicDiff;
+use crate::exposure;
 use crate::groups::{Queue, repeats_warning};
 use crate::inventory::Topic;
 use crate::link::{Error, Link};
@@ -72,6 +73,8 @@ impl Link {
                 .warnings
                 .extend(config_warnings(topic).into_iter().map(|what| format!("topic '{name}' has {what}")));
         }
+        let exposed = self.exposed(&diff.copied_topics()).await?;
+        preview.warnings.extend(exposed.iter().map(|name| exposure::warning(name)));
         preview.warnings.extend(self.replica_warning(&topics).await);
         self.scan(&diff, &topics, &bounds, scans_all, &mut preview).await;
 

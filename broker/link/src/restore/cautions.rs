@@ -5,7 +5,7 @@ use broker_bucket::state::CatalogTopic;
 use broker_core::record::Offset;
 
 use super::records::{Copied, Outcomes};
-use super::report::named;
+use crate::report::named;
 
 /// The topics to which each warning applies.
 #[derive(Debug, Default)]

@@ -11,16 +11,18 @@ use flotilla_ops::table::count;
 use futures_util::future::LocalBoxFuture;
 use manager_metadata::configs::table::{LINK_SOURCE, ORIGIN};
 
+use super::exposure;
 use super::groups::Groups;
 use super::members;
 use super::origin::Origin;
 use super::records::{self, Outcomes, Progress};
-use super::report::{Report, named};
+use super::report::Report;
 use super::settings;
 use super::target::{RETRY, Target, inventory};
 use super::topics::{self, Copies, Creator, Existing, Wanted};
 use super::verify::{self, Ranges};
 use crate::inventory::Topic;
+use crate::report::named;
 use crate::unlink::await_unlinked;
 
 /// How often a compacted topic may begin again.
@@ -46,6 +48,8 @@ pub struct Restore {
     pub repeats_settings: bool,
     /// Whether to continue past gaps.
     pub allows_gaps: bool,
+    /// Whether to restore protected records into a cluster in which anonymous clients can read them.
+    pub allows_anonymous: bool,
     /// Another name for the only topic. It then gets no groups, except that of a queue.
     pub new_name: Option<String>,
     /// Topic configs that replace those in the backup.
@@ -79,6 +83,7 @@ impl Restore {
         report.add_backup(&self.backup, self.allows_gaps);
         report.warnings.iter().for_each(|warning| (self.warn)(warning));
         let (wanted, unusable) = self.sort_out(&mut report).await?;
+        report.failures.extend(exposure::refusal(self, &wanted).await?);
         report.failures.extend(members::refusals(self, &wanted).await?);
         if !report.failures.is_empty() {
             return Ok(Report { is_refused: true, ..report });

@@ -7,6 +7,7 @@
 mod cautions;
 mod choose;
 mod command;
+mod exposure;
 mod groups;
 mod members;
 mod origin;

@@ -4,14 +4,11 @@ use std::collections::BTreeMap;
 
 use broker_bucket::restore::Backup;
 use broker_bucket::state::CatalogTopic;
-use flotilla_ops::table::count;
 use manager_metadata::configs::table::MIN_INSYNC_REPLICAS;
 
 use super::cautions::Cautions;
 use super::records::Outcomes;
-
-/// How many names a line lists.
-const NAMED: usize = 10;
+use crate::report::named;
 
 /// The result of a restore or of a check.
 #[derive(Debug, Default)]
@@ -139,10 +136,7 @@ impl Report {
                 .push(format!("the passwords of {users}. Create the users in the restored cluster"));
         }
         if catalog.requires_login {
-            self.left_behind.push(
-                "the authentication requirement and the superusers. ACLs are not enforced until authentication is enabled"
-                    .to_owned(),
-            );
+            self.left_behind.push("the authentication requirement and the superusers".to_owned());
         }
         if !catalog.excluded_topics.is_empty() {
             self.left_behind.push(format!(
@@ -151,10 +145,4 @@ impl Report {
             ));
         }
     }
-}
-
-/// Such as `2 users (ann, bob)`.
-pub(super) fn named(names: &[String], noun: &str) -> String {
-    let more = if names.len() > NAMED { ", ..." } else { "" };
-    format!("{} ({}{more})", count(names.len(), noun), names[..names.len().min(NAMED)].join(", "))
 }

@@ -90,7 +90,8 @@ impl Link {
 
         let records = self.check_records(&diff, &copies, depth, &mut report).await;
         self.warn_of_retention(&diff, &copies, &source, &mut report).await;
-        report.extend(self.compare_acls().await);
+        report.extend(self.missing_acls().await);
+        self.check_surplus_acls(&diff, &mut report).await;
 
         Ok(Verification {
             topics: diff.linked.keys().chain(diff.promoted.keys()).cloned().collect(),

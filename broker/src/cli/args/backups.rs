@@ -59,6 +59,9 @@ pub struct RestoreArgs {
     /// Continue past missing or damaged files, report each gap, and exit with 0.
     #[arg(long)]
     pub allow_gaps: bool,
+    /// Restore topics that anonymous clients could not read, even if they can read them in the target cluster.
+    #[arg(long, conflicts_with = "check")]
+    pub allow_anonymous: bool,
     /// Apply the ACLs, quotas, cluster configs and group configs from the backup, even if an earlier restore already
     /// applied them or the backup is this cluster's own.
     #[arg(long, conflicts_with_all = ["topic", "check"])]

@@ -116,9 +116,12 @@ pub struct LinkArgs {
     /// Exclude the groups whose entire name matches this regular expression. May be repeated.
     #[arg(long, value_name = "REGEX")]
     pub exclude_groups: Vec<Pattern>,
-    /// Also copy the ACLs of the source cluster. The link never removes an ACL.
+    /// Also copy the ACLs of the source cluster, and remove the copy of an ACL that is revoked there.
     #[arg(long)]
     pub acls: bool,
+    /// Copy topics that anonymous clients cannot read, even if they can read the copies.
+    #[arg(long)]
+    pub allow_anonymous: bool,
     /// Start copying a topic or a partition at an offset or a time, such as orders=1000, orders/3=1000 or
     /// orders=2026-03-01T14:30.
     ///

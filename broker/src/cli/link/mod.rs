@@ -71,6 +71,7 @@ fn link(args: &LinkArgs) -> Result<Link, Failure> {
         topics: filter(&args.topics),
         groups: Filter { include: args.groups.clone(), exclude: args.exclude_groups.clone() },
         copies_acls: args.acls,
+        allows_anonymous: args.allow_anonymous,
         starts: args.start.clone(),
         pacer: Pacer::with_rate(args.rate),
         notes: Notes::new(|line| note!("{}", printable(line))),
@@ -133,6 +134,10 @@ impl From<Error> for Failure {
             Error::UnknownSource(_) => {
                 failure.hint("nothing was promoted. Pass one of these ids to --from-cluster instead of using --from")
             }
+            Error::Exposed(_) => failure.hint(
+                "no record was copied. Require authentication in the cluster that receives the records, for example \
+                 with `flotilla cluster access on`. To open the records, add --allow-anonymous",
+            ),
             Error::NotCreated { .. } => {
                 failure.hint("create the topic in the source cluster manually, or leave it out with --exclude-topics")
             }

@@ -172,7 +172,8 @@ def test_oauth(case: Case) -> None:
         run([binary("manager"), *words, "--certs", certs, "--http", source.http(101)], check=True)
 
     token = case.dir / "token"
-    move = Move(case, source.bootstrap, flags=("--from-certs", str(certs), "--from-oauth-token-file", str(token)))
+    flags = ("--from-certs", str(certs), "--from-oauth-token-file", str(token), "--allow-anonymous")
+    move = Move(case, source.bootstrap, flags=flags)
     token.write_text(provider.token("root", seconds=-3_600)[0])
     refused = move.attempt("run", "--dry-run")
     case.check("an expired token is refused", refused.code == 1 and "token" in refused.errors, refused)

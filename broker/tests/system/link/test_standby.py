@@ -135,7 +135,7 @@ def _secured(plain: str, report: Report) -> None:
         profiles = stage.dir / "profiles.toml"
         keys = {"bootstrap": cluster.bootstrap, "certs": certs, "user": "root", "password-file": secret}
         profiles.write_text("[safe]\n" + "".join(f'{key} = "{value}"\n' for key, value in keys.items()))
-        link = Link(stage, "safe", plain)
+        link = Link(stage, "safe", plain, "--allow-anonymous")
         running = stage.process("link", link.argv("run"), env={"FLOTILLA_PROFILES": str(profiles)}).start()
         consume = ("consume", "secrets", "--from-beginning")
         until("a profile gets in", lambda: flotilla(plain, *consume) == "text\n", WITHIN, every=0.5, ignoring=NOT_YET)

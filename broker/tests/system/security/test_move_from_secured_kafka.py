@@ -202,6 +202,11 @@ def _move(nodes, source):
     assert "User:CN=bob match no client" in warnings and "ssl.principal.mapping.rules=DEFAULT" in warnings
     assert "request_percentage=12.5 (no effect in Flotilla)" in warnings
 
+    # This cluster is closed only after the move.
+    refused = nodes.run("link", "run", *link, check=False)
+    assert refused.returncode == 1 and "anonymous clients" in refused.stderr
+    link.append("--allow-anonymous")
+
     running = nodes.spawn("link", "link", "run", *link)
     nodes.wait_problem("deny ACL", "CN=bob")
     refused = nodes.run("link", "promote", *link, check=False)

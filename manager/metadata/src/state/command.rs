@@ -337,6 +337,9 @@ impl Command {
             Self::ChangeAccess(AccessChange::AddKey { .. } | AccessChange::RemoveKey { .. }) => {
                 ("use access keys", FeatureLevel::ACCESS_KEYS)
             }
+            Self::ChangeAccess(AccessChange::CopyRules { .. }) => {
+                ("record copied ACLs", FeatureLevel::COPIED_ACLS)
+            }
             Self::ChangeAccess(change) if change.has_long_name() => {
                 ("use a user name above 255 bytes", FeatureLevel::LONG_NAMES)
             }

@@ -96,6 +96,7 @@ impl Metadata {
             "the first level has no users",
         )?;
         rule(!access.is_on || !access.superusers.is_empty(), "a superuser can let everyone in again")?;
+        rule(access.copies.iter().all(|(acl, _)| access.has_rule(acl)), "only existing ACLs have a source")?;
         for key in access.keys.iter() {
             rule(access.has_password(&key.user), "an access key belongs to a user with a password")?;
             rule(

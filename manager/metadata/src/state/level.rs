@@ -87,6 +87,8 @@ impl FeatureLevel {
 
     /// Adds the entries and configs with which a queue keeps its jobs, their order and their locks by default.
     pub const SAFE_QUEUES: Self = Self(15);
+    /// The record of the ACLs that a link has copied.
+    pub const COPIED_ACLS: Self = Self::SAFE_QUEUES;
 
     /// The highest level that this program knows.
     pub const NEWEST: Self = Self::SAFE_QUEUES;

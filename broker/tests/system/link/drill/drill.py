@@ -39,7 +39,8 @@ class Drill:
         if kafka:
             self.source = kafka.side
             rights.grant(self.source, rights.SUFFICIENT)
-            self.link = Link(stage, kafka.login_bootstrap, self.destination.bootstrap, *kafka.login_flags)
+            flags = (*kafka.login_flags, "--allow-anonymous")
+            self.link = Link(stage, kafka.login_bootstrap, self.destination.bootstrap, *flags)
         else:
             self.source = Side(Site(stage, "source").start(NO_AUTO_CREATION))
             self.link = Link(stage, self.source.bootstrap, self.destination.bootstrap)

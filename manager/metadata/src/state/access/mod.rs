@@ -3,6 +3,7 @@
 
 mod acl_set;
 mod acls;
+mod copies;
 mod keys;
 mod policy;
 mod principals;
@@ -16,9 +17,11 @@ use rpds::{RedBlackTreeMapSync, RedBlackTreeSetSync};
 use serde::{Deserialize, Serialize};
 
 use self::acl_set::AclSet;
+use self::copies::AclCopies;
 pub(super) use self::policy::Policy;
 
 pub use acls::{AclBinding, Effect, MAX_RESOURCE_BYTES, Operation, Pattern, PatternError, Resource, Who};
+pub use copies::MAX_SOURCE_BYTES;
 pub use keys::{AccessKey, AccessKeys, KeyId, KeyIdError, KeySecret, MAX_KEYS_PER_USER};
 pub use policy::{FIRST_CLUSTER_ACL, ONLY_SUPERUSERS};
 pub use principals::{Mismatch, NoUser, PrincipalRules, RuleError, is_subject};
@@ -43,6 +46,9 @@ pub struct Access {
     /// The encoded metadata has the keys in a part of their own.
     #[serde(skip)]
     pub(super) keys: AccessKeys,
+    /// These have a part of their own too.
+    #[serde(skip)]
+    pub(super) copies: AclCopies,
     /// Derived from the cluster configs.
     #[serde(skip)]
     pub(super) policy: Policy,
@@ -101,6 +107,13 @@ pub enum AccessChange {
         /// Whether a superuser asks. Otherwise, a key of a superuser is refused.
         is_by_superuser: bool,
     },
+    /// Adds the ACLs that are missing, and records that all of these are copies from another cluster.
+    CopyRules {
+        /// The id of that cluster, of at most [`MAX_SOURCE_BYTES`].
+        source: String,
+        /// The ACLs.
+        add: Vec<AclBinding>,
+    },
 }
 
 impl AccessChange {
@@ -119,7 +132,7 @@ impl AccessChange {
                 _ => false,
             }),
             Self::AddKey { key, .. } => key.user.is_long(),
-            Self::Required(_) | Self::RemoveKey { .. } => false,
+            Self::Required(_) | Self::RemoveKey { .. } | Self::CopyRules { .. } => false,
         }
     }
 }
@@ -168,6 +181,11 @@ impl Access {
     /// All rules, sorted.
     pub fn rules(&self) -> impl ExactSizeIterator<Item = &AclBinding> {
         self.rules.sorted.iter()
+    }
+
+    /// The ACLs that a link has copied from the cluster with this id, sorted.
+    pub fn rules_copied_from<'a>(&'a self, cluster: &'a str) -> impl Iterator<Item = &'a AclBinding> {
+        self.copies.iter().filter(move |(_, source)| source == cluster).map(|(acl, _)| acl)
     }
 
     /// Whether any ACL names this user.

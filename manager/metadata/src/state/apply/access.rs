@@ -17,7 +17,9 @@ impl Metadata {
         if !self.has_room(Entries::Users, before.user_count(), next.user_count()) {
             return Err(AccessRefused::TooManyUsers);
         }
-        if !self.has_room(Entries::Acls, before.rules.len(), next.rules.len()) {
+        if !self.has_room(Entries::Acls, before.rules.len(), next.rules.len())
+            || !self.has_room(Entries::Acls, before.copies.len(), next.copies.len())
+        {
             return Err(AccessRefused::TooManyRules);
         }
         if !self.has_room(Entries::Quotas, before.quotas.size(), next.quotas.size()) {
@@ -72,7 +74,19 @@ impl Access {
             AccessChange::Rules { add, remove } => {
                 remove.iter().for_each(|rule| self.rules.remove(rule));
                 add.iter().for_each(|rule| self.rules.insert(rule.clone()));
+                for rule in &remove {
+                    if !self.has_rule(rule) {
+                        self.copies.remove(rule);
+                    }
+                }
                 add.iter().chain(&remove).any(|rule| self.has_rule(rule) != before.has_rule(rule))
+            }
+            AccessChange::CopyRules { source, add } => {
+                for rule in add {
+                    self.rules.insert(rule.clone());
+                    self.copies.insert(rule, source.clone());
+                }
+                self.copies.len() != before.copies.len()
             }
             AccessChange::Required(is_on) => core::mem::replace(&mut self.is_on, is_on) != is_on,
             AccessChange::Quotas(changes) => {

@@ -5,6 +5,7 @@ mod access_keys;
 mod assignments;
 mod cluster_configs;
 mod configs;
+mod copied_acls;
 mod encoding;
 mod groups;
 mod levels;

@@ -1,0 +1,97 @@
+//! Finds out which topics a client without credentials may read.
+//!
+//! Listeners, logins and ACLs all take part in that decision, so only the cluster can tell. The client asks with
+//! a Fetch for a partition that no topic has: a broker checks the permission first, and reads no record.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+
+use kafka_protocol::ResponseError;
+use kafka_protocol::messages::FetchRequest;
+use kafka_protocol::messages::fetch_request::{FetchPartition, FetchTopic};
+use tokio_rustls::rustls::SignatureScheme;
+use tokio_rustls::rustls::client::{ClientConfig, ResolvesClientCert, Resumption};
+use tokio_rustls::rustls::sign::CertifiedKey;
+
+use crate::api::text;
+use crate::client::Client;
+use crate::error::{Error, ErrorKind};
+use crate::security::Security;
+
+/// How many topics one request names.
+const TOPICS_AT_ONCE: usize = 1_000;
+
+impl Client {
+    /// Whether this client has a login or a certificate.
+    pub fn has_credentials(&self) -> bool {
+        self.cluster
+            .bootstrap()
+            .is_none_or(|(.., security)| security.login.is_some() || has_certificate(security))
+    }
+
+    /// Those of the topics that a client without credentials may read at this client's addresses. They need not
+    /// exist.
+    ///
+    /// # Errors
+    /// If no broker responds or refuses.
+    pub async fn open_topics<'a>(&self, topics: &[&'a str]) -> Result<BTreeSet<&'a str>, Error> {
+        let Some((id, addresses, security)) = self.cluster.bootstrap() else { return Ok(BTreeSet::new()) };
+        let tls = security.tls.as_deref().map(without_certificate);
+        let anonymous =
+            Self::named(id, addresses.to_vec(), Security { tls, login: None }).with_timeout(self.timeout);
+
+        let mut open = BTreeSet::new();
+        for part in topics.chunks(TOPICS_AT_ONCE) {
+            let response = match anonymous.call_any(&fetch_of_nothing(part)).await {
+                Ok(response) => response,
+                Err(error) => match error.kind {
+                    ErrorKind::LoginRequired { .. } => break,
+                    ErrorKind::Unreachable { is_listening: true, .. } if has_certificate(security) => break,
+                    _ => return Err(error),
+                },
+            };
+            Error::check(response.error_code, None)?;
+
+            let code = ResponseError::TopicAuthorizationFailed.code();
+            let denied =
+                response.responses.iter().filter(|it| it.partitions.iter().any(|it| it.error_code == code));
+            let denied: BTreeSet<&str> = denied.map(|it| it.topic.as_str()).collect();
+            open.extend(part.iter().copied().filter(|name| !denied.contains(name)));
+        }
+        Ok(open)
+    }
+}
+
+fn fetch_of_nothing(topics: &[&str]) -> FetchRequest {
+    let partition = FetchPartition::default().with_partition(i32::MAX);
+    let topic = |name: &&str| {
+        FetchTopic::default().with_topic(text(name).into()).with_partitions(vec![partition.clone()])
+    };
+
+    FetchRequest::default().with_topics(topics.iter().map(topic).collect())
+}
+
+fn has_certificate(security: &Security) -> bool {
+    security.tls.as_ref().is_some_and(|tls| tls.client_auth_cert_resolver.has_certs())
+}
+
+fn without_certificate(tls: &ClientConfig) -> Arc<ClientConfig> {
+    let mut tls = tls.clone();
+    tls.client_auth_cert_resolver = Arc::new(NoCertificate);
+    // A resumed session would keep its certificate.
+    tls.resumption = Resumption::disabled();
+    Arc::new(tls)
+}
+
+#[derive(Debug)]
+struct NoCertificate;
+
+impl ResolvesClientCert for NoCertificate {
+    fn resolve(&self, _authorities: &[&[u8]], _schemes: &[SignatureScheme]) -> Option<Arc<CertifiedKey>> {
+        None
+    }
+
+    fn has_certs(&self) -> bool {
+        false
+    }
+}

@@ -1,0 +1,87 @@
+"""A restore or a link opens no protected record, and a standby follows the revocations of its source."""
+
+import json
+
+from recovery.bucket import Directory
+from until import until
+
+from .https import HttpsClient, require_logins
+
+
+def as_root(nodes, flags=("--client-cert", "--client-key")):
+    certificate = HttpsClient(nodes, "root").certificate
+    return [word for flag in flags for word in (flag, certificate)]
+
+
+def topics(cluster, *login):
+    return cluster.run("topic", "list", *login).stdout
+
+
+def test_protected_records_reach_an_open_cluster_only_on_request(stage, start_nodes):
+    bucket = Directory(stage.dir / "bucket")
+    source = start_nodes(1, "--bucket", bucket.url, "--backup-interval", "1s", name="source", with_tls=True)
+    target = start_nodes(1, name="target", with_tls=True)
+    link = ["link", "run", "--from", source.bootstrap, "--from-certs", source.certs]
+    link += as_root(source, ("--from-cert", "--from-key"))
+    restore = ["restore", "--bucket", bucket.url, "--topic", "payroll", "--as"]
+
+    require_logins(source)
+    login = as_root(source)
+    source.run("topic", "create", "payroll", "--partitions", 1, *login)
+    source.run("produce", "payroll", "ann earns 5000", *login)
+    until("the backup has the record", lambda: bucket.holders("ann earns 5000"), 60)
+    until("the backup is complete", lambda: bucket.check("--topic", "payroll").code == 0, 60)
+
+    for words in (link, [*restore, "refused"]):
+        done = target.run(*words, check=False)
+        assert done.returncode == 1 and "--allow-anonymous" in done.stderr, done.stderr
+    assert "'payroll' is not copied" in str(target.json(*link, "--dry-run")["warnings"])
+    assert "payroll" not in topics(target) and "refused" not in topics(target)
+
+    target.run(*restore, "opened", "--allow-anonymous")
+    assert "opened" in topics(target)
+
+    require_logins(target)
+    login = as_root(target)
+    target.run(*restore, "closed", *login)
+    target.spawn("link", *link, *login)
+    consume = ("consume", "payroll", "--from-beginning", *login)
+    until("the link copies", lambda: target.run(*consume, check=False).stdout == "ann earns 5000\n", 60)
+
+
+def test_a_standby_loses_the_acls_that_its_source_revokes(start_node):
+    source = start_node(name="source")
+    standby = start_node(name="standby")
+    flags = ["--from", source.bootstrap, "--acls"]
+
+    def users():
+        return {acl["user"] for acl in standby.json("acl", "list")}
+
+    def revoke(user):
+        source.run("acl", "remove", user, "read", "--topic", "payroll")
+
+    source.run("produce", "payroll", "ann earns 5000")
+    for user in ("ann", "bob", "cy"):
+        source.run("acl", "allow", user, "read", "--topic", "payroll")
+    for user in ("bob", "own"):
+        standby.run("acl", "allow", user, "read", "--topic", "payroll")
+    link = standby.spawn("link", "link", "run", *flags)
+    until("the ACLs are copied", lambda: users() == {"ann", "bob", "cy", "own"}, 60)
+    until("the record is copied", lambda: standby.run("link", "verify", *flags, check=False).returncode == 0, 60)
+
+    revoke("ann")
+    until("the running link removes the copy", lambda: users() == {"bob", "cy", "own"}, 60)
+
+    link.kill()
+    revoke("bob")
+    verified = json.loads(standby.run("link", "verify", *flags, "--json", check=False).stdout)
+    assert [(it["kind"], it["name"]) for it in verified["differences"]] == [("acl", "User:bob")]
+    assert "User:own" in str(verified["warnings"])
+
+    standby.run("link", "promote", *flags)
+    assert users() == {"cy", "own"}
+
+    # The source is dismantled after the move.
+    revoke("cy")
+    standby.run("link", "promote", *flags)
+    assert users() == {"cy", "own"}
