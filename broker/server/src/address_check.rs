@@ -12,6 +12,7 @@ use std::time::Duration;
 use broker_kafka::Port;
 use flotilla_ops::rounds;
 use futures_util::future::join_all;
+use manager_metadata::finding::Finding;
 use manager_metadata::{Broker, Metadata};
 use raft_core::NodeId;
 use raft_net::HostPort;
@@ -119,11 +120,11 @@ pub(crate) fn add_wrong_ports(
             continue;
         };
         let text = |verb: &str, port: &str| {
-            format!(
+            Finding::general(format!(
                 "advertises {address} for the listener {listener}, but that address {verb} to the broker's {port}: \
                  correct the {} setting",
                 setting(listeners, listener)
-            )
+            ))
         };
 
         if let Some((other, _)) = advertised.iter().find(|(other, its)| *other != listener && *its == address)

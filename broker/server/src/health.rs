@@ -18,6 +18,7 @@ use flotilla_ops::metrics::{self, MetricsText};
 use flotilla_ops::ready::has_caught_up;
 use flotilla_ops::rounds;
 use manager_metadata::alerts::Alerts;
+use manager_metadata::finding::{Finding, Subject};
 use manager_metadata::{FeatureLevel, Partition, RegisterBrokerRefused};
 use raft_core::{Fault, GroupId, NodeId};
 use raft_net::{DiskRoom, Load, NodeHandle, Space};
@@ -130,12 +131,14 @@ pub(super) async fn send_alerts(
 
         let Findings { mut problems, mut notices, .. } =
             Findings::gather(&backend, &port, &cleaner, &gateway, &groups);
-        problems.splice(..0, vitals.problem());
-        notices.extend(flotilla_ops::memory::resident().and_then(|bytes| capacity.notice(bytes)));
-        notices.extend(vitals.notice());
+        problems.splice(..0, vitals.problem().map(Finding::general));
+        notices.extend(
+            flotilla_ops::memory::resident().and_then(|bytes| capacity.notice(bytes)).map(Finding::general),
+        );
+        notices.extend(vitals.notice().map(Finding::general));
         let unconfirmed = unconfirmed.borrow().clone();
         // First, because a long report loses its last notices.
-        notices.splice(..0, unconfirmed.as_ref().map(Unconfirmed::notice));
+        notices.splice(..0, unconfirmed.as_ref().map(|it| Finding::of(Subject::ClusterConfigs, it.notice())));
         let mut alerts = Alerts::new(port.offenders(), stopped.clone(), cleaner.uncleanable())
             .with_texts(problems, notices);
         let certificates = CertificateFindings::of(backend.handle());

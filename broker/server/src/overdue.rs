@@ -7,6 +7,7 @@ use std::time::Duration;
 use broker_core::service::transaction::TransactionalId;
 use flotilla_ops::metrics::MetricsText;
 use manager_metadata::Metadata;
+use manager_metadata::finding::{Finding, Subject};
 use parking_lot::{Mutex, MutexGuard};
 use raft_core::GroupId;
 use raft_net::NodeHandle;
@@ -41,8 +42,10 @@ impl Default for Overdue {
 
 impl Overdue {
     /// A text for each kind of overdue work. It continues "broker 1 ".
-    pub(crate) fn problems(&self) -> impl Iterator<Item = String> {
-        [self.markers.problem(), self.letters.problem(), self.config_checks.problem()].into_iter().flatten()
+    pub(crate) fn problems(&self) -> impl Iterator<Item = Finding> {
+        let texts = [self.markers.problem(), self.letters.problem(), self.config_checks.problem()];
+        // A cause quotes errors, which may name further topics.
+        texts.into_iter().flatten().map(|text| Finding::of(Subject::Any, text))
     }
 
     pub(crate) fn add_metrics(&self, page: &mut MetricsText) {

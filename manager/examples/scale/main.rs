@@ -166,6 +166,7 @@ fn facts(metadata: &Metadata) -> ClusterView {
         metadata: metadata.clone().into(),
         unreadable: None,
         reassignment: None,
+        reader: Default::default(),
     }
 }
 

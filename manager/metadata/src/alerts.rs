@@ -11,6 +11,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::client_load::ClientLoad;
 use crate::disks::DiskReport;
+use crate::finding::{Finding, Subject};
 use crate::state::configs::ConfigValues;
 use crate::state::{BrokerId, Metadata};
 
@@ -23,7 +24,7 @@ const MAX_STOPPED_REPLICAS: usize = 800;
 const MAX_DAMAGED: usize = 32;
 const MAX_UNCLEANABLE: usize = 200;
 const MAX_PEERS: usize = 256;
-const MAX_TEXT_BYTES: usize = 4 << 10;
+const MAX_TEXT_BYTES: usize = 5 << 10;
 
 /// The problems that one broker reports.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -48,6 +49,10 @@ pub struct Alerts {
     pub problems: Vec<String>,
     /// What an operator should know about it, although no work has stopped. Each text continues "broker 1 ".
     pub notices: Vec<String>,
+    /// What each of the problems reveals. Empty from a node of an earlier version.
+    pub problem_subjects: Vec<Vec<Subject>>,
+    /// The same for the notices.
+    pub notice_subjects: Vec<Vec<Subject>>,
     /// Whether its certificate has expired, so that no node can connect to it again.
     pub has_expired_certificate: bool,
     /// Whether its syncs have been slow for a while.
@@ -163,17 +168,30 @@ impl Alerts {
         Self { reached: brokers.take(MAX_PEERS).collect(), ..self }
     }
 
-    /// Adds the first problems and notices, about 4 KiB of each.
-    pub fn with_texts(self, problems: Vec<String>, notices: Vec<String>) -> Self {
-        let first = |texts: Vec<String>| {
+    /// Adds the first problems and notices, about 5 KiB of each.
+    pub fn with_texts(self, problems: Vec<Finding>, notices: Vec<Finding>) -> Self {
+        let first = |findings: Vec<Finding>| -> (Vec<String>, Vec<Vec<Subject>>) {
             let mut bytes = 0;
-            let fits = move |text: &String| {
-                bytes += serde_json::to_vec(text).map_or(0, |json| json.len()) + 1;
+            let fits = move |finding: &(String, Vec<Subject>)| {
+                bytes += serde_json::to_vec(finding).map_or(0, |json| json.len());
                 bytes <= MAX_TEXT_BYTES
             };
-            texts.into_iter().take_while(fits).collect()
+            findings.into_iter().map(|it| (it.text, it.subjects)).take_while(fits).unzip()
         };
-        Self { problems: first(problems), notices: first(notices), ..self }
+
+        let (problems, problem_subjects) = first(problems);
+        let (notices, notice_subjects) = first(notices);
+        Self { problems, notices, problem_subjects, notice_subjects, ..self }
+    }
+
+    /// The problems as whole sentences, which begin with `node`.
+    pub fn problems_of<'a>(&'a self, node: &'a str) -> impl Iterator<Item = Finding> {
+        findings(node, &self.problems, &self.problem_subjects)
+    }
+
+    /// The same for the notices.
+    pub fn notices_of<'a>(&'a self, node: &'a str) -> impl Iterator<Item = Finding> {
+        findings(node, &self.notices, &self.notice_subjects)
     }
 
     /// The bytes for [`NodeHandle::report_to_founders`].
@@ -198,6 +216,17 @@ impl Alerts {
     }
 }
 
+fn findings<'a>(
+    node: &'a str,
+    texts: &'a [String],
+    subjects: &'a [Vec<Subject>],
+) -> impl Iterator<Item = Finding> {
+    texts.iter().enumerate().map(move |(at, text)| Finding {
+        text: format!("{node} {text}"),
+        subjects: subjects.get(at).cloned().unwrap_or_else(|| vec![Subject::Any]),
+    })
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -208,7 +237,7 @@ mod tests {
         let client = format!("User:{}", "\"".repeat(MAX_USER_NAME_BYTES));
         let offenders = vec![Offender::new(client, "kafka_lists_waiting", u64::MAX); 100];
         let groups: Vec<_> = (0..5_000).map(|n| GroupId::from_u64(u64::MAX - n)).collect();
-        let texts = vec!["\0".repeat(100); 100];
+        let texts = vec![Finding::of_group("\0\0", "\0".repeat(100)); 100];
         let broker = BrokerId::new(crate::MAX_BROKER_ID);
         let copies = vec![
             crate::disks::UnfinishedCopy {
@@ -227,5 +256,14 @@ mod tests {
         assert!(alerts.encode().len() <= 64 << 10);
         assert_eq!(serde_json::from_slice::<Alerts>(&alerts.encode()).unwrap(), alerts);
         assert_eq!(serde_json::from_str::<Alerts>(r#"{"later": 1}"#).unwrap(), Alerts::default());
+    }
+
+    #[test]
+    fn a_text_of_an_earlier_version_may_be_about_anything() {
+        let alerts: Alerts = serde_json::from_str(r#"{"notices": ["old"]}"#).unwrap();
+        assert_eq!(
+            Vec::from_iter(alerts.notices_of("broker 1")),
+            [Finding::of(Subject::Any, "broker 1 old".to_owned())]
+        );
     }
 }

@@ -1,13 +1,16 @@
-//! The last changes of configs that this node has applied, with their authors, for the managers' events.
+//! The last changes of configs and of access that this node has applied, for the managers' events.
 //!
 //! The history is no part of the replicated state. A node that installs a snapshot lacks the changes before that snapshot.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::fmt;
+use std::sync::Arc;
 
 use parking_lot::Mutex;
 use raft_core::LogIndex;
 
+use crate::access_history;
+use crate::finding::{self, Finding};
 use crate::state::configs::cluster::{self, bucket};
 use crate::state::configs::{Author, ConfigEdit, ConfigResource, ConfigValues, Origin, table};
 use crate::state::{BrokerId, Command, Metadata};
@@ -22,8 +25,6 @@ const MAX_VALUE_CHARS: usize = 100;
 /// One command that has changed configs. It is displayed as a sentence without a full stop.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ConfigRecord {
-    /// The entry of the command.
-    pub at: LogIndex,
     /// Whose configs have changed.
     pub subject: Subject,
     author: Option<Author>,
@@ -62,28 +63,60 @@ impl fmt::Display for ConfigRecord {
 }
 
 #[derive(Debug, Default)]
-pub(crate) struct ConfigHistory(Mutex<VecDeque<ConfigRecord>>);
+pub(crate) struct ConfigHistory {
+    configs: Recent<ConfigRecord>,
+    access: Recent<Finding>,
+}
+
+/// The last records, each with the entry of its command.
+type Recent<T> = Mutex<VecDeque<(LogIndex, T)>>;
 
 impl ConfigHistory {
-    /// Adds a record if the command, which has led from `before` to `after`, has changed a config.
+    /// Adds records if the command, which has led from `before` to `after`, has changed configs or access.
     pub(crate) fn note(&self, command: &Command, before: &Metadata, after: &Metadata) {
-        let Some(record) = ConfigRecord::of(command, before, after) else { return };
-        let mut records = self.0.lock();
-        if records.len() == MAX_RECORDS {
-            records.pop_front();
+        add(&self.configs, after, ConfigRecord::of(command, before, after));
+
+        if let Command::ChangeAccess(change) = command
+            && !Arc::ptr_eq(before.access(), after.access())
+        {
+            add(&self.access, after, access_history::describe(change, before.access(), after.access()));
         }
-        records.push_back(record);
     }
 
     pub(crate) fn between(&self, before: &Metadata, after: &Metadata) -> Vec<ConfigRecord> {
-        let records = self.0.lock();
-        let is_between =
-            |record: &&ConfigRecord| before.changed_at() < record.at && record.at <= after.changed_at();
-        records.iter().filter(is_between).cloned().collect()
+        between(&self.configs, before, after)
+    }
+
+    pub(crate) fn access_between(&self, before: &Metadata, after: &Metadata) -> Vec<Finding> {
+        between(&self.access, before, after)
     }
 }
 
+fn add<T>(recent: &Recent<T>, after: &Metadata, records: impl IntoIterator<Item = T>) {
+    let mut recent = recent.lock();
+    recent.extend(records.into_iter().map(|record| (after.changed_at(), record)));
+
+    let surplus = recent.len().saturating_sub(MAX_RECORDS);
+    recent.drain(..surplus);
+}
+
+fn between<T: Clone>(recent: &Recent<T>, before: &Metadata, after: &Metadata) -> Vec<T> {
+    let recent = recent.lock();
+    let found = recent.iter().filter(|(at, _)| before.changed_at() < *at && *at <= after.changed_at());
+    found.map(|(_, record)| record.clone()).collect()
+}
+
 impl ConfigRecord {
+    /// The sentence, for those who may see these configs.
+    pub fn finding(&self) -> Finding {
+        let subject = match &self.subject {
+            Subject::Topic(name) => finding::Subject::TopicConfigs(name.clone()),
+            Subject::Group(name) => finding::Subject::GroupConfigs(name.clone()),
+            Subject::Cluster | Subject::File(_) => finding::Subject::ClusterConfigs,
+        };
+        Finding::of(subject, self.to_string())
+    }
+
     fn of(command: &Command, before: &Metadata, after: &Metadata) -> Option<Self> {
         let edit = command.config_edit()?;
         let subject = match &edit {
@@ -110,7 +143,7 @@ impl ConfigRecord {
             }
             _ => differences(&old, &new),
         };
-        (!changes.is_empty()).then(|| Self { at: after.changed_at(), subject, author, changes })
+        (!changes.is_empty()).then_some(Self { subject, author, changes })
     }
 }
 

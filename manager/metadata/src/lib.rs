@@ -9,16 +9,18 @@
 //! | what is replicated, and its invariants | [`state`], then [`machine`] and [`client`] |
 //! | where new partitions go | [`placement`] |
 //! | what happens when a broker is lost, drains or joins | [`reassign`] |
-//! | how a node registers, and what it reports | [`join`], [`alerts`], [`disks`] |
+//! | how a node registers, and what it reports | [`join`], [`alerts`], [`finding`], [`disks`] |
 //! | how a principal is authenticated, and then authorized | [`auth`], [`access`] |
 #![forbid(unsafe_code)]
 
+mod access_history;
 pub mod alerts;
 pub mod auth;
 pub mod client;
 pub mod client_load;
 pub mod config_history;
 pub mod disks;
+pub mod finding;
 pub mod join;
 pub mod machine;
 pub mod placement;

@@ -17,6 +17,7 @@ use serde::{Deserialize, Serialize};
 use tokio::sync::watch;
 
 use crate::config_history::{ConfigHistory, ConfigRecord};
+use crate::finding::Finding;
 use crate::state::command::{from_bytes, to_bytes};
 use crate::state::{Command, CommandError, Metadata, Unreadable};
 
@@ -143,6 +144,11 @@ impl MetadataView {
     /// The changes of configs between two versions, the oldest first. This node remembers the last 256.
     pub fn config_changes(&self, before: &Metadata, after: &Metadata) -> Vec<ConfigRecord> {
         self.config_history.between(before, after)
+    }
+
+    /// The same for changes of users, ACLs and access keys.
+    pub fn access_changes(&self, before: &Metadata, after: &Metadata) -> Vec<Finding> {
+        self.config_history.access_between(before, after)
     }
 
     /// The entry at which this node stopped, because a newer version wrote it. Later changes are missing here until the

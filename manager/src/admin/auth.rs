@@ -29,6 +29,7 @@ use manager_metadata::auth::{
     Audit, Decoys, FAILED_LOGIN, LoginError, Passwords, PlainLogin, credentials_of,
 };
 use manager_metadata::configs::Author;
+use manager_metadata::finding::Reader;
 use manager_metadata::machine::MetadataView;
 use tokio::sync::watch;
 use tokio::time::{Instant, sleep_until};
@@ -52,7 +53,7 @@ enum Need {
     AclBinding,
 }
 
-/// Who has sent a request. Each request that passes has this as an extension.
+/// Who has sent a request. Each request that passes has this and its [`Reader`] as extensions.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) enum Principal {
     /// It has the token, or the certificate of a node.
@@ -70,6 +71,15 @@ impl Principal {
             Self::User(user) => Author::User(user),
             Self::Anyone => Author::Anonymous(from.ip()),
         }
+    }
+
+    fn reader(&self, from: SocketAddr, access: Arc<Access>) -> Reader {
+        let user = match self {
+            Self::Admin => return Reader::Admin,
+            Self::User(user) => user,
+            Self::Anyone => UserName::anonymous(),
+        };
+        Reader::Client { user: user.clone(), from: from.ip(), access }
     }
 }
 
@@ -296,6 +306,7 @@ pub(crate) async fn check(
     let need = auth.need.unwrap_or(if is_reading { Need::See } else { Need::Change });
     match auth.authorize(need, request.headers(), from, peer.clone()).await {
         Ok(principal) => {
+            request.extensions_mut().insert(principal.reader(from, auth.view.current().access().clone()));
             request.extensions_mut().insert(principal);
             flotilla_ops::http::allow_slow_transfer(&request);
             next.run(request).await

@@ -2,10 +2,12 @@
 
 use std::time::Duration;
 
+use axum::Extension;
 use axum::extract::State;
 use axum::http::{StatusCode, Uri};
 use axum::response::{IntoResponse, Response};
 use flotilla_ops::http::query;
+use manager_metadata::finding::Reader;
 
 use super::json;
 use crate::events::History;
@@ -35,10 +37,14 @@ pub(super) async fn rebalance(State(view): State<ViewSource>) -> Response {
     json(&Preview::of(&view()))
 }
 
-pub(super) async fn events(State(history): State<History>, uri: Uri) -> Response {
+pub(super) async fn events(
+    State(history): State<History>,
+    Extension(reader): Extension<Reader>,
+    uri: Uri,
+) -> Response {
     let after = parameters(&uri, ["after"]).and_then(|[after]| number("after", after, 0));
     match after {
-        Ok(after) => json(&history.wait_after(after, EVENTS_WAIT).await),
+        Ok(after) => json(&history.wait_after(after, EVENTS_WAIT, &reader).await),
         Err(why) => refused(why),
     }
 }

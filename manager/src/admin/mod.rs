@@ -32,10 +32,11 @@ use axum::routing::{delete, get, post, put};
 use axum::{Extension, Router};
 use flotilla_ops::http::{guard, query};
 use manager_metadata::ManagerClient;
+use manager_metadata::finding::Reader;
 
 use self::current::Currency;
 use crate::events::History;
-use crate::status::view::ViewSource;
+use crate::status::view::{ClusterView, ViewSource};
 use crate::status::{Status, reports, settling};
 
 /// The time for a manager to decide. The answer must be on its way before the connection is closed.
@@ -117,6 +118,7 @@ pub(crate) async fn refuse_foreign(request: Request, next: Next) -> Response {
 
 async fn status(
     State((view, handle, currency)): State<(ViewSource, raft_net::NodeHandle, Currency)>,
+    Extension(reader): Extension<Reader>,
     uri: Uri,
 ) -> Response {
     // Other parameters are ignored, because monitoring tools add their own.
@@ -127,7 +129,7 @@ async fn status(
     }
 
     let is_current = currency.follows_a_leader() && currency.is_current().await;
-    let mut view = view();
+    let mut view = ClusterView { reader, ..view() };
     // A leader counts once this manager has its metadata. Before that, a cluster would look empty and healthy.
     if let Some(root) = view.root.as_mut().filter(|_| !is_current) {
         root.leader = None;

@@ -129,7 +129,7 @@ paths:
     get:
       operationId: getStatus
       summary: Lists the cluster's problems, and which brokers can be stopped safely (`flotilla cluster status`)
-      x-access: reader
+      x-access: reader; problems and notices name only the groups and topics that a user may `describe`
       parameters:
         - name: settled
           in: query
@@ -371,7 +371,7 @@ paths:
       operationId: listEvents
       summary: >-
         Lists the events that this manager has observed. Waits up to 5 s if there are none (`flotilla cluster events`)
-      x-access: reader
+      x-access: reader; shows the groups and topics that a user may `describe`, and configs with `describe-configs`
       parameters:
         - name: after
           in: query

@@ -6,6 +6,7 @@ use std::sync::Arc;
 use manager_metadata::access::Access;
 use manager_metadata::config_history::{ConfigRecord, Subject};
 use manager_metadata::disks::{Disks, NEARLY_FULL};
+use manager_metadata::finding::{Finding, Reader};
 use manager_metadata::{Broker, BrokerState, FeatureLevel, Metadata, Topic};
 use raft_core::{GroupId, NodeId, Term};
 
@@ -16,6 +17,8 @@ use crate::status::view::ClusterView;
 
 /// How many events of one sort are told one by one. More at once are counted.
 const MAX_SINGLE: usize = 8;
+/// How many partitions a [`list`] names.
+const LISTED: usize = 2;
 
 /// What events depend on.
 #[derive(Clone, Debug)]
@@ -51,11 +54,42 @@ pub struct Election {
     pub leader: NodeId,
 }
 
+/// An event without its time.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct News {
+    /// What it is about.
+    pub kind: Kind,
+    /// The sentence.
+    pub finding: Finding,
+    /// The sentence without its subjects, if the event also concerns readers who may not see them.
+    summary: Option<String>,
+}
+
+impl News {
+    /// An event that only those see who may see its subjects.
+    pub fn new(kind: Kind, finding: Finding) -> Self {
+        Self { kind, finding, summary: None }
+    }
+
+    /// An event about partitions such as `lines/0`. `text` gets their list, or only their number.
+    fn of_partitions(kind: Kind, names: &[String], text: impl Fn(&str) -> String) -> Self {
+        let topics =
+            names.iter().take(LISTED).filter_map(|name| name.rsplit_once('/')).map(|(topic, _)| topic);
+        let finding = topics.fold(Finding::general(text(&list(names))), Finding::and_topic);
+
+        Self { kind, finding, summary: Some(text(&flotilla_ops::table::count(names.len(), "partition"))) }
+    }
+
+    pub(super) fn text_for(&self, reader: &Reader) -> Option<&str> {
+        if reader.may_read(&self.finding) { Some(&self.finding.text) } else { self.summary.as_deref() }
+    }
+}
+
 /// What has happened between two looks.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Changes {
     /// One sentence each.
-    pub events: Vec<(Kind, String)>,
+    pub events: Vec<News>,
     /// The new leaders of partitions, also those that `events` only counts.
     pub elections: Vec<Election>,
 }
@@ -139,13 +173,13 @@ impl Seen {
     }
 
     /// What a manager says when it begins to look.
-    pub fn opening(&self) -> (Kind, String) {
+    pub fn opening(&self) -> News {
         let leader =
             self.leader.map_or(String::new(), |(_, leader)| format!(". The leader is manager {leader}"));
         let away: Vec<String> = self.away.iter().map(NodeId::to_string).collect();
         let away =
             if away.is_empty() { String::new() } else { format!(". Unavailable nodes: {}", away.join(", ")) };
-        (Kind::Start, format!("manager {} started recording events{leader}{away}", self.manager))
+        general(Kind::Start, format!("manager {} started recording events{leader}{away}", self.manager))
     }
 
     fn name(&self, node: NodeId) -> String {
@@ -175,20 +209,27 @@ impl Changes {
                 Subject::Topic(_) | Subject::Group(_) => Kind::Topic,
                 Subject::Cluster | Subject::File(_) => Kind::Broker,
             };
-            self.say(kind, record.to_string());
+            self.events.push(News::new(kind, record.finding()));
         }
     }
 
+    /// Adds the changes of users, ACLs and access keys.
+    pub fn add_access(&mut self, changes: Vec<Finding>) {
+        self.events.extend(changes.into_iter().map(|change| News::new(Kind::Access, change)));
+    }
+
+    /// Adds an event that names no topic and no group.
     fn say(&mut self, kind: Kind, text: String) {
-        self.events.push((kind, text));
+        self.events.push(general(kind, text));
     }
 
     fn nodes(&mut self, before: &Seen, after: &Seen) {
         let away = after.away.difference(&before.away);
-        let away = away.map(|node| format!("{} is unavailable", after.name(*node))).collect();
+        let away =
+            away.map(|node| general(Kind::Away, format!("{} is unavailable", after.name(*node)))).collect();
         self.one_by_one(Kind::Away, away, |count| format!("{count} managers and brokers are unavailable"));
         let back = before.away.difference(&after.away).filter(|node| after.live.contains(node));
-        let back = back.map(|node| format!("{} is back", after.name(*node))).collect();
+        let back = back.map(|node| general(Kind::Back, format!("{} is back", after.name(*node)))).collect();
         self.one_by_one(Kind::Back, back, |count| format!("{count} managers and brokers are back"));
         match (before.leader, after.leader) {
             (before, Some((term, leader))) if before != Some((term, leader)) => {
@@ -205,7 +246,8 @@ impl Changes {
 
     fn brokers(&mut self, before: &Metadata, after: &Metadata) {
         let joined = after.brokers().filter(|broker| before.broker(broker.id()).is_none());
-        let joined: Vec<String> = joined.map(|b| format!("broker {} joined the cluster", b.id())).collect();
+        let joined =
+            joined.map(|b| general(Kind::Broker, format!("broker {} joined the cluster", b.id()))).collect();
         self.one_by_one(Kind::Broker, joined, |count| format!("{count} brokers joined the cluster"));
         for broker in before.brokers() {
             let id = broker.id();
@@ -258,25 +300,24 @@ impl Changes {
             (true, false) => self.say(Kind::Access, "clients no longer need to authenticate".to_owned()),
             _ => {}
         }
-        let added = after.superusers().filter(|user| !before.is_superuser(user.as_str()));
-        let added = added.map(|user| format!("user {user} is now a superuser")).collect();
-        self.one_by_one(Kind::Access, added, |count| format!("{count} users are now superusers"));
     }
 
     fn topics(&mut self, before: &Metadata, after: &Metadata) {
         let [old, new] = changed_topics(before, after);
         let mut created: Vec<_> = new.iter().filter(|topic| before.topic_by_id(topic.id).is_none()).collect();
         created.sort_by_key(|topic| topic.created_at);
-        let created: Vec<String> = created.into_iter().map(|topic| created_text(topic)).collect();
+        let created = created.into_iter().map(|topic| of_topic(topic, created_text(topic))).collect();
         self.one_by_one(Kind::Topic, created, |count| format!("{count} topics were created"));
         let deleted = old.iter().filter(|topic| after.topic_by_id(topic.id).is_none());
-        let deleted: Vec<String> = deleted.map(|topic| format!("topic {} was deleted", topic.name)).collect();
+        let deleted =
+            deleted.map(|topic| of_topic(topic, format!("topic {} was deleted", topic.name))).collect();
         self.one_by_one(Kind::Topic, deleted, |count| format!("{count} topics were deleted"));
         let grown = new.iter().filter_map(|topic| {
             let last = before.topic_by_id(topic.id)?.partitions.len();
             let now = topic.partitions.len();
-            (last != now)
-                .then(|| format!("topic {} now has {now} partitions (previously {last})", topic.name))
+            (last != now).then(|| {
+                of_topic(topic, format!("topic {} now has {now} partitions (previously {last})", topic.name))
+            })
         });
         self.one_by_one(Kind::Topic, grown.collect(), |count| {
             format!("partitions were added to {count} topics")
@@ -295,25 +336,26 @@ impl Changes {
                 continue;
             };
             for ((id, now), last) in topic.numbered().zip(&last.partitions) {
+                let name = || [format!("{}/{id}", topic.name)];
                 let is_reassigned = |seen: &Seen| seen.metadata.reassignment(now.group).is_some();
                 if now.replicas != last.replicas && (is_reassigned(before) || is_reassigned(after)) {
                     let brokers: Vec<_> = now.replicas.as_slice().iter().map(ToString::to_string).collect();
-                    reassigned.push(format!(
-                        "{}/{id} is reassigned to brokers [{}]",
-                        topic.name,
-                        brokers.join(", ")
-                    ));
+                    reassigned.push(News::of_partitions(Kind::Replicas, &name(), |name| {
+                        format!("{name} is reassigned to brokers [{}]", brokers.join(", "))
+                    }));
                     continue;
                 }
                 let original = before.metadata.transition(now.group).map(|transition| transition.original);
                 if now.replicas != last.replicas && original == Some(&now.replicas) {
-                    cancelled.push(format!("the move of {}/{id} is cancelled", topic.name));
+                    cancelled.push(News::of_partitions(Kind::Replicas, &name(), |name| {
+                        format!("the move of {name} is cancelled")
+                    }));
                     continue;
                 }
                 let (now, last) = (&now.replicas, &last.replicas);
                 let gone = last.as_slice().iter().filter(|broker| !now.contains(**broker));
                 let new = now.as_slice().iter().filter(|broker| !last.contains(**broker));
-                let name = format!("{}/{id}", topic.name);
+                let [name] = name();
                 moves.extend(gone.zip(new).map(|(from, to)| (name.clone(), (*from, *to))));
             }
         }
@@ -333,8 +375,10 @@ impl Changes {
         let partitions = moves.len();
         let moves = by_pair(moves).into_iter().map(|((from, to), names)| {
             let reason = reason(from);
-            let (names, verb) = (list(&names), if names.len() == 1 { "moves" } else { "move" });
-            format!("{names} {verb} from broker {from} to broker {to}, because {reason}")
+            let verb = if names.len() == 1 { "moves" } else { "move" };
+            News::of_partitions(Kind::Replicas, &names, |names| {
+                format!("{names} {verb} from broker {from} to broker {to}, because {reason}")
+            })
         });
         self.one_by_one(Kind::Replicas, moves.collect(), |_| {
             format!("{partitions} partitions move to other brokers")
@@ -381,19 +425,29 @@ impl Changes {
         let leaders = by_pair(moved).into_iter().map(|((last, leader), names)| {
             let last =
                 if last == leader { "re-elected".to_owned() } else { format!("previously broker {last}") };
-            format!("broker {leader} now leads {} ({last}){why}", list(&names))
+            News::of_partitions(Kind::Leader, &names, |names| {
+                format!("broker {leader} now leads {names} ({last}){why}")
+            })
         });
         self.one_by_one(Kind::Leader, leaders.collect(), |_| {
             format!("{partitions} partitions have new leaders{why}")
         });
     }
 
-    fn one_by_one(&mut self, kind: Kind, single: Vec<String>, counted: impl Fn(usize) -> String) {
+    fn one_by_one(&mut self, kind: Kind, single: Vec<News>, counted: impl Fn(usize) -> String) {
         match single.len() {
-            0..=MAX_SINGLE => self.events.extend(single.into_iter().map(|text| (kind, text))),
+            0..=MAX_SINGLE => self.events.extend(single),
             count => self.say(kind, counted(count)),
         }
     }
+}
+
+fn general(kind: Kind, text: String) -> News {
+    News::new(kind, Finding::general(text))
+}
+
+fn of_topic(topic: &Topic, text: String) -> News {
+    News::new(Kind::Topic, Finding::of_topic(topic.name.as_str(), text))
 }
 
 /// The topics that may differ between two versions, as each of the versions has them, sorted by name.

@@ -12,12 +12,13 @@ use std::sync::Arc;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use manager_metadata::ManagerClient;
+use manager_metadata::finding::Reader;
 use parking_lot::Mutex;
 use raft_core::GroupId;
 use serde::{Deserialize, Serialize};
 use tokio::sync::{Semaphore, watch};
 
-use self::changes::{Changes, Election, Seen};
+use self::changes::{Changes, Election, News, Seen};
 use crate::status::view::ViewSource;
 
 /// The most events that a manager keeps.
@@ -62,7 +63,7 @@ pub enum Kind {
     Replicas,
     /// A broker joined, left, or has a new disk, or the cluster configs were changed.
     Broker,
-    /// Who must log in, and who may do everything.
+    /// Users, ACLs or access keys were changed, or who must log in.
     Access,
 }
 
@@ -79,7 +80,8 @@ struct Shared {
 
 #[derive(Default)]
 struct Kept {
-    events: VecDeque<Event>,
+    /// Each with its time.
+    events: VecDeque<(u64, News)>,
     elections: VecDeque<(u64, Election)>,
 }
 
@@ -126,9 +128,9 @@ impl History {
         let mut kept = self.0.kept.lock();
         kept.elections.extend(changes.elections.into_iter().map(|election| (now_us, election)));
         let mut last = *self.0.last.borrow();
-        for (kind, text) in changes.events {
+        for news in changes.events {
             last = now_us.max(last + 1);
-            kept.events.push_back(Event { time_us: last, kind, text });
+            kept.events.push_back((last, news));
         }
         let (events, elections) = (kept.events.len(), kept.elections.len());
         kept.events.drain(..events.saturating_sub(MAX_EVENTS));
@@ -137,19 +139,25 @@ impl History {
         self.0.last.send_if_modified(|shown| std::mem::replace(shown, last) != last);
     }
 
-    /// The events after this time, the oldest first.
-    pub fn after(&self, time_us: u64) -> Vec<Event> {
+    /// The events after this time that the reader may see, the oldest first.
+    pub fn after(&self, time_us: u64, reader: &Reader) -> Vec<Event> {
         let kept = self.0.kept.lock();
-        kept.events.iter().filter(|event| event.time_us > time_us).cloned().collect()
+        let later = kept.events.iter().filter(|(at, _)| *at > time_us);
+        let shown = later.filter_map(|(at, news)| {
+            Some(Event { time_us: *at, kind: news.kind, text: news.text_for(reader)?.to_owned() })
+        });
+        shown.collect()
     }
 
     /// Like [`History::after`], but waits for an event if there is none, at most for `timeout`.
-    pub async fn wait_after(&self, time_us: u64, timeout: Duration) -> Vec<Event> {
+    pub async fn wait_after(&self, time_us: u64, timeout: Duration, reader: &Reader) -> Vec<Event> {
         if let Ok(_permit) = self.0.waiting.try_acquire() {
             let mut last = self.0.last.subscribe();
-            let _ = tokio::time::timeout(timeout, last.wait_for(|last| *last > time_us)).await;
+            let arrived =
+                async { while self.after(time_us, reader).is_empty() && last.changed().await.is_ok() {} };
+            let _ = tokio::time::timeout(timeout, arrived).await;
         }
-        self.after(time_us)
+        self.after(time_us, reader)
     }
 
     /// The known elections of a partition, the oldest first, each with its time in microseconds since 1970.
@@ -187,6 +195,7 @@ async fn look_again_and_again(client: ManagerClient, cluster_view: ViewSource, h
         tokio::time::sleep(GATHER).await;
         let now = seen.next(&cluster_view());
         let mut news = Changes::between(&seen, &now);
+        news.add_access(view.access_changes(seen.metadata(), now.metadata()));
         news.add_configs(&view.config_changes(seen.metadata(), now.metadata()));
         history.add(now_us(), news);
         seen = now;
@@ -205,10 +214,15 @@ fn now_us() -> u64 {
 
 #[cfg(test)]
 mod tests {
+    use manager_metadata::finding::Finding;
+
     use super::*;
 
     fn said(texts: &[&str]) -> Changes {
-        let events = texts.iter().map(|text| (Kind::Topic, (*text).to_owned())).collect();
+        let events = texts
+            .iter()
+            .map(|text| News::new(Kind::Topic, Finding::of_topic(text, (*text).to_owned())))
+            .collect();
         Changes { events, ..Changes::default() }
     }
 
@@ -217,10 +231,10 @@ mod tests {
         let history = History::default();
         history.add(100, said(&["a", "b"]));
         history.add(50, said(&["c"]));
-        let times: Vec<u64> = history.after(0).iter().map(|event| event.time_us).collect();
+        let times: Vec<u64> = history.after(0, &Reader::Admin).iter().map(|event| event.time_us).collect();
         assert_eq!(times, [100, 101, 102]);
-        assert_eq!(history.after(101)[0].text, "c");
-        assert!(history.after(102).is_empty());
+        assert_eq!(history.after(101, &Reader::Admin)[0].text, "c");
+        assert!(history.after(102, &Reader::Admin).is_empty());
     }
 
     #[test]
@@ -245,17 +259,17 @@ mod tests {
         for time in 1..=MAX_EVENTS as u64 + 5 {
             history.add(time, said(&["x"]));
         }
-        let events = history.after(0);
+        let events = history.after(0, &Reader::Admin);
         assert_eq!((events.len(), events[0].time_us), (MAX_EVENTS, 6));
     }
 
     #[tokio::test]
     async fn a_request_waits_for_the_next_event_but_not_longer_than_it_may() {
         let history = History::default();
-        assert!(history.wait_after(0, Duration::ZERO).await.is_empty());
+        assert!(history.wait_after(0, Duration::ZERO, &Reader::Admin).await.is_empty());
         let waiting = tokio::spawn({
             let history = history.clone();
-            async move { history.wait_after(0, Duration::from_secs(3600)).await }
+            async move { history.wait_after(0, Duration::from_secs(3600), &Reader::Admin).await }
         });
         tokio::task::yield_now().await;
         history.add(7, said(&["a"]));

@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 
 use manager_metadata::Metadata;
 use manager_metadata::access::{Access, Effect, EntityName, Mismatch, QuotaEntity, Resource, UserName, Who};
+use manager_metadata::finding::{Reader, Subject};
 
 use super::problem::{Problem, ProblemKind};
 
@@ -16,7 +17,7 @@ pub(super) fn problem(access: &Access) -> Option<Problem> {
     Some(ProblemKind::IneffectiveAcl.of_cluster(format!("a deny ACL keeps out no client, because {text}")))
 }
 
-pub(super) fn notices(metadata: &Metadata) -> impl Iterator<Item = String> {
+pub(super) fn notices(metadata: &Metadata, reader: &Reader) -> impl Iterator<Item = String> {
     let access = metadata.access();
     let limited = access.quotas().filter_map(|(entity, ..)| match entity {
         QuotaEntity::User(EntityName::Exactly(user))
@@ -39,14 +40,14 @@ pub(super) fn notices(metadata: &Metadata) -> impl Iterator<Item = String> {
     let inexact_rule =
         access.principal_rules().difference().map(|why| format!("in ssl.principal.mapping.rules, {why}"));
     notices
-        .chain(inexact_rule)
+        .chain(inexact_rule.filter(|_| reader.sees(&Subject::ClusterConfigs)))
         .chain(open_cluster)
-        .chain(open_dead_letters(metadata))
-        .chain(open_groups(metadata))
+        .chain(open_dead_letters(metadata, reader))
+        .chain(open_groups(metadata, reader))
 }
 
 /// The brokers copy failed jobs into a dead-letter topic, which the ACLs on the jobs' own topic do not cover.
-fn open_dead_letters(metadata: &Metadata) -> Option<String> {
+fn open_dead_letters(metadata: &Metadata, reader: &Reader) -> Option<String> {
     let access = metadata.access();
     if !access.is_on() || !access.allows_without_acl() {
         return None;
@@ -60,7 +61,11 @@ fn open_dead_letters(metadata: &Metadata) -> Option<String> {
         Some((letters, topics.find(|topic| !is_open(topic.name.as_str()))?))
     });
     let exposed: BTreeMap<_, _> = exposed.collect();
-    let named = listed(exposed.iter().map(|(letters, jobs)| format!("{letters} (of {})", jobs.name)))?;
+    let named = listed(
+        exposed
+            .iter()
+            .map(|(letters, jobs)| format!("{letters} (of {})", reader.topic_name(jobs.name.as_str()))),
+    )?;
 
     Some(format!(
         "allow.everyone.if.no.acl.found is set, so every client may read the failed jobs of a protected topic in these \
@@ -70,7 +75,7 @@ fn open_dead_letters(metadata: &Metadata) -> Option<String> {
 }
 
 /// The ACLs on a queue's topic do not cover its group, whose configs decide when a job has failed and where it is sent.
-fn open_groups(metadata: &Metadata) -> Option<String> {
+fn open_groups(metadata: &Metadata, reader: &Reader) -> Option<String> {
     let access = metadata.access();
     if !access.is_on() || !access.allows_without_acl() {
         return None;
@@ -80,7 +85,7 @@ fn open_groups(metadata: &Metadata) -> Option<String> {
     let named = listed(open.filter_map(|group| {
         let mut topics = group.topics().filter_map(|id| metadata.topic_by_id(id));
         let protected = topics.find(|topic| !access.is_open(&Resource::Topic(topic.name.as_str())))?;
-        Some(format!("{:?} (of {})", group.name, protected.name))
+        Some(format!("{:?} (of {})", group.name, reader.topic_name(protected.name.as_str())))
     }))?;
 
     Some(format!(
@@ -165,7 +170,7 @@ mod tests {
             Command::ChangeAccess(AccessChange::Superuser { user: root, is_superuser: true }),
             Command::ChangeAccess(AccessChange::Required(true)),
         ];
-        notices(&newest_cluster(1, &commands)).find(|notice| notice.contains(about))
+        notices(&newest_cluster(1, &commands), &Reader::Admin).find(|notice| notice.contains(about))
     }
 
     #[test]
@@ -208,7 +213,7 @@ mod tests {
                     changes: vec![ConfigChange::set("ssl.principal.mapping.rules", rules)],
                 },
             ]);
-            notices(&metadata).collect::<Vec<_>>()
+            notices(&metadata, &Reader::Admin).collect::<Vec<_>>()
         };
 
         let found = notices_for("RULE:(?i)^cn=jörg$/admin/");

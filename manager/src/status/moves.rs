@@ -67,7 +67,7 @@ fn reordered(view: &ClusterView, cause: Imbalance) -> Option<String> {
 
     Some(format!(
         "the managers have chosen another preferred leader for {}/{id}{others}, to even out {}",
-        topic.name,
+        view.reader.topic_name(topic.name.as_str()),
         evened_out(cause)
     ))
 }

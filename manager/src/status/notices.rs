@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 
 use manager_metadata::alerts::Alerts;
+use manager_metadata::finding::{Reader, Subject};
 use manager_metadata::reassign::balance::topics_sharing_hosts;
 use manager_metadata::usage::Usage;
 use manager_metadata::{BrokerState, FeatureLevel, Metadata, Topic};
@@ -16,30 +17,33 @@ const MAX_HELD: usize = 100;
 /// How many topics with too few replicas it names. Each needs the same command, so the rest can wait.
 const MAX_FRAGILE: usize = 20;
 
+/// The notices that the reader may see. A list of topics has only those that the reader may describe.
 pub(super) fn notices(view: &ClusterView, alerts: &BTreeMap<NodeId, Alerts>) -> Vec<String> {
     let metadata = &*view.metadata;
-    let mut notices: Vec<String> = held_topics(metadata).into_iter().collect();
+    let reader = &view.reader;
+
+    let mut notices: Vec<String> = held_topics(metadata, reader).into_iter().collect();
     notices.extend(super::storage::notices(view, alerts));
     notices.extend(super::moves::notices(view));
-    notices.extend(super::access::notices(metadata));
-    notices.extend(disputed_configs(metadata));
-    notices.extend(too_few_replicas(metadata));
+    notices.extend(super::access::notices(metadata, reader));
+    notices.extend(disputed_configs(metadata).filter(|_| reader.sees(&Subject::ClusterConfigs)));
+    notices.extend(too_few_replicas(metadata, reader));
     notices.extend(shared_hosts(view));
     notices.extend(held_level(view));
     notices.extend(metadata.usage().iter().filter_map(Usage::notice).map(|it| format!("the cluster {it}")));
     for (node, alerts) in reporting(view, alerts) {
-        notices.extend(alerts.notices.iter().map(|notice| format!("{node} {notice}")));
+        notices.extend(alerts.notices_of(&node).filter(|it| reader.may_read(it)).map(|it| it.text));
     }
     notices
 }
 
-fn held_topics(metadata: &Metadata) -> Option<String> {
+fn held_topics(metadata: &Metadata, reader: &Reader) -> Option<String> {
     let held = metadata.topics().map(|topic| &**topic).filter(|topic| metadata.is_held(topic.id));
     Some(format!(
         "these topics were `compact` before the upgrade, and still keep every record: {}. To start compacting a topic, set \
          its cleanup policy again: flotilla topic alter NAME --config cleanup.policy=compact (or compact,delete, if that is \
          its policy)",
-        names(held, MAX_HELD)?
+        names(held, MAX_HELD, reader)?
     ))
 }
 
@@ -81,14 +85,14 @@ pub(super) fn topics_with_only(replicas: usize, metadata: &Metadata) -> impl Ite
     metadata.topics().map(|topic| &**topic).filter(move |topic| has_room && fewest(topic) == Some(replicas))
 }
 
-fn too_few_replicas(metadata: &Metadata) -> impl Iterator<Item = String> {
+fn too_few_replicas(metadata: &Metadata, reader: &Reader) -> impl Iterator<Item = String> {
     let wanted = brokers_in_service(metadata).min(3);
     let risks = [
         (1, "one replica, so a single disk failure loses their records"),
         (2, "two replicas, so they become unavailable if either replica is down"),
     ];
     risks.into_iter().filter_map(move |(replicas, risk)| {
-        let names = names(topics_with_only(replicas, metadata), MAX_FRAGILE)?;
+        let names = names(topics_with_only(replicas, metadata), MAX_FRAGILE, reader)?;
         Some(format!("these topics have {risk}: {names}. To add replicas: flotilla topic alter NAME --replicas {wanted}"))
     })
 }
@@ -101,12 +105,17 @@ fn shared_hosts(view: &ClusterView) -> Option<String> {
         "these topics have several replicas of a partition on one host, although another host is available: {}. The managers \
          move such replicas while no broker is down or draining. If the topic is pinned, run: \
          flotilla topic alter NAME --unpin",
-        names(topics.into_iter(), MAX_FRAGILE)?
+        names(topics.into_iter(), MAX_FRAGILE, &view.reader)?
     ))
 }
 
-/// Names the first topics, and counts the others. `None` if there is none.
-pub(super) fn names<'a>(mut topics: impl Iterator<Item = &'a Topic>, most: usize) -> Option<String> {
+/// Names the first topics that the reader may describe, and counts the others of them. `None` if there is none.
+pub(super) fn names<'a>(
+    topics: impl Iterator<Item = &'a Topic>,
+    most: usize,
+    reader: &Reader,
+) -> Option<String> {
+    let mut topics = topics.filter(|topic| reader.sees_topic(topic.name.as_str()));
     let names: Vec<&str> = topics.by_ref().take(most).map(|topic| topic.name.as_str()).collect();
     let others = match topics.count() {
         0 => String::new(),

@@ -3,6 +3,7 @@
 use std::collections::BTreeSet;
 
 use flotilla_ops::table::count;
+use manager_metadata::finding::Reader;
 use manager_metadata::{BrokerId, Metadata, Partition, Replicas, Topic, TopicName};
 
 use super::notices::names;
@@ -13,7 +14,11 @@ const MAX_PINNED: usize = 20;
 
 pub(super) fn notices(view: &ClusterView) -> impl Iterator<Item = String> {
     let in_one_rack = topics_sharing_racks(view);
-    let notices = [shared_racks(&in_one_rack), overridden(&view.metadata), unbalanced(view, &in_one_rack)];
+    let notices = [
+        shared_racks(&in_one_rack, &view.reader),
+        overridden(&view.metadata, &view.reader),
+        unbalanced(view, &in_one_rack),
+    ];
 
     notices.into_iter().flatten()
 }
@@ -37,17 +42,17 @@ fn topics_sharing_racks(view: &ClusterView) -> Vec<&Topic> {
     metadata.topics().map(|topic| &**topic).filter(|topic| topic.partitions.iter().any(is_exposed)).collect()
 }
 
-fn shared_racks(topics: &[&Topic]) -> Option<String> {
+fn shared_racks(topics: &[&Topic], reader: &Reader) -> Option<String> {
     Some(format!(
         "these topics have a pinned partition with several replicas in one rack, so the loss of that rack can make the \
          partition unavailable: {}. To let the managers move a replica to another rack: flotilla topic alter NAME \
          --unpin",
-        names(topics.iter().copied(), MAX_PINNED)?
+        names(topics.iter().copied(), MAX_PINNED, reader)?
     ))
 }
 
 /// The pins that hold brokers which their users never chose.
-fn overridden(metadata: &Metadata) -> Option<String> {
+fn overridden(metadata: &Metadata, reader: &Reader) -> Option<String> {
     let mut pins = metadata.overridden_pins();
     let (group, chosen) = pins.next()?;
     let (topic, id) = metadata.partition_of(group)?;
@@ -60,7 +65,7 @@ fn overridden(metadata: &Metadata) -> Option<String> {
         "the managers have replaced a replica of {}/{id}{others}. {0}/{id} is pinned to brokers {}, although you chose \
          brokers {}. To keep or change the brokers, reassign the partition. To let the managers choose: flotilla topic \
          alter {0} --unpin",
-        topic.name,
+        reader.topic_name(topic.name.as_str()),
         list(&metadata.partition(group)?.replicas),
         list(chosen)
     ))
@@ -76,7 +81,7 @@ fn unbalanced(view: &ClusterView, in_one_rack: &[&Topic]) -> Option<String> {
     Some(format!(
         "these topics are not balanced, because their partitions are pinned to brokers: {}. To let the managers move \
          them: flotilla topic alter NAME --unpin",
-        names(topics, MAX_PINNED)?
+        names(topics, MAX_PINNED, &view.reader)?
     ))
 }
 

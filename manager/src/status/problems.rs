@@ -13,6 +13,10 @@ use super::problem::{Problem, ProblemKind as Kind};
 use super::view::{ClusterView, Unhealthy};
 use super::{BrokerStatus, ReplicaHealth, is_there, reporting, storage};
 
+/// What a reader learns of a problem with a subject that ACLs hide.
+const HIDDEN: &str =
+    "has a problem with a topic or a group that you may not describe: ask a superuser for the status";
+
 pub(super) fn problems(
     view: &ClusterView,
     alerts: &BTreeMap<BrokerId, Alerts>,
@@ -36,7 +40,7 @@ pub(super) fn problems(
     let live = || alerts.iter().filter(|(broker, _)| view.live.contains(broker));
     for (broker, alerts) in live() {
         problems.extend(stopped_replicas(view, *broker, alerts, partitions));
-        problems.extend(storage::damaged_records(&view.metadata, *broker, alerts).0);
+        problems.extend(storage::damaged_records(view, *broker, alerts).0);
     }
 
     let has_stopped = |health: &ReplicaHealth<'_>, broker: &BrokerId| {
@@ -65,12 +69,14 @@ pub(super) fn problems(
         let offenders = alerts.offenders.iter().map(|offender| share_exhausted(broker, offender));
         problems.extend(offenders.map(|text| Kind::LimitReached.of_broker(broker, text)));
         problems.extend(
-            uncleanable(broker, alerts, partitions)
+            uncleanable(view, broker, alerts, partitions)
                 .map(|text| Kind::CompactionStopped.of_broker(broker, text)),
         );
     }
     for (node, alerts) in reporting(view, alerts) {
-        for text in alerts.problems.iter().map(|problem| format!("{node} {problem}")) {
+        for problem in alerts.problems_of(&node) {
+            // The cluster must not look healthy to anyone.
+            let text = if view.reader.may_read(&problem) { problem.text } else { format!("{node} {HIDDEN}") };
             // This manager also reports the reason why it is unhealthy.
             if problems.first().is_none_or(|first| first.text != text) {
                 problems.push(Kind::Reported.of_cluster(text));
@@ -122,7 +128,7 @@ fn repeated_elections(view: &ClusterView, alerts: &Alerts) -> Option<Problem> {
     Some(Kind::RepeatedElections.of_cluster(format!(
         "repeated elections interrupt clients: for example, partition {}/{} has held 8 or more elections within a \
          minute. Check its brokers for a saturated network, packet loss, slow disks and a lack of CPU",
-        topic.name,
+        view.reader.topic_name(topic.name.as_str()),
         partition.as_u32()
     )))
 }
@@ -189,15 +195,21 @@ fn full_disks(view: &ClusterView, partitions: &[(&Topic, u32, ReplicaHealth<'_>)
 }
 
 /// Names the first of these partitions, and counts the others. `None` if none of them exists.
-fn first_of(groups: &BTreeSet<GroupId>, partitions: &[(&Topic, u32, ReplicaHealth<'_>)]) -> Option<String> {
+fn first_of(
+    view: &ClusterView,
+    groups: &BTreeSet<GroupId>,
+    partitions: &[(&Topic, u32, ReplicaHealth<'_>)],
+) -> Option<String> {
     if groups.is_empty() {
         return None;
     }
     let mut found = partitions.iter().filter(|(_, _, it)| groups.contains(&it.partition.group));
     let (topic, partition, _) = found.next()?;
+    let name = view.reader.topic_name(topic.name.as_str());
+
     Some(match found.count() {
-        0 => format!("{}/{partition}", topic.name),
-        count => format!("{}/{partition} and of {}", topic.name, table::count(count, "other partition")),
+        0 => format!("{name}/{partition}"),
+        count => format!("{name}/{partition} and of {}", table::count(count, "other partition")),
     })
 }
 
@@ -211,13 +223,13 @@ fn stopped_replicas(
         |group: &GroupId| view.metadata.partition(*group).is_some_and(|it| it.replicas.as_slice().len() == 1);
     let (only, others) = alerts.stopped_replicas.iter().copied().partition(is_only);
 
-    let only = first_of(&only, partitions).map(|stopped| {
+    let only = first_of(view, &only, partitions).map(|stopped| {
         format!(
             "broker {broker} has stopped the only replica of {stopped}, so reads and writes fail: see the broker's log \
              for the cause. If a file is damaged, stop the broker and run: flotilla log recover DATA_DIR"
         )
     });
-    let others = first_of(&others, partitions).map(|stopped| {
+    let others = first_of(view, &others, partitions).map(|stopped| {
         format!(
             "broker {broker} has stopped its replica of {stopped}, which will not catch up: search the broker's log \
              for `this replica stops`, fix the cause, and restart the broker. If its disk is damaged, see: \
@@ -228,11 +240,12 @@ fn stopped_replicas(
 }
 
 fn uncleanable(
+    view: &ClusterView,
     broker: BrokerId,
     alerts: &Alerts,
     partitions: &[(&Topic, u32, ReplicaHealth<'_>)],
 ) -> Option<String> {
-    let stopped = first_of(&alerts.uncleanable, partitions)?;
+    let stopped = first_of(view, &alerts.uncleanable, partitions)?;
     Some(format!(
         "broker {broker} has stopped the compaction of {stopped}, because it cannot read a batch: search the broker's log \
          for `the cleaner stops`, and see \"Compact a topic\" in docs/topics.md"

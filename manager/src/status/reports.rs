@@ -7,6 +7,7 @@ use std::time::Duration;
 use flotilla_ops::expiry::CertificateFindings;
 use flotilla_ops::rounds;
 use manager_metadata::alerts::Alerts;
+use manager_metadata::finding::Finding;
 use manager_metadata::{Broker, FeatureLevel, ManagerClient};
 use raft_core::{GroupId, NodeId};
 use raft_net::NodeHandle;
@@ -48,10 +49,12 @@ pub(crate) fn decisions(handle: &NodeHandle) -> impl Iterator<Item = Decision> {
 fn own(handle: &NodeHandle) -> Alerts {
     let CertificateFindings { problems, notices, expired, has_refused_files } =
         CertificateFindings::of(handle);
+    let general = |texts: Vec<String>| texts.into_iter().map(Finding::general).collect();
+
     Alerts {
         has_expired_certificate: expired.is_some(),
         has_refused_certificate: has_refused_files,
-        ..Alerts::default().with_texts(problems, notices)
+        ..Alerts::default().with_texts(general(problems), general(notices))
     }
 }
 

@@ -17,8 +17,7 @@ const STALLING_SYNC_MS: u64 = 500;
 
 /// The disks that are nearly full, or will be after a user's reassignments, and harmless damage.
 pub(super) fn notices(view: &ClusterView, alerts: &BTreeMap<BrokerId, Alerts>) -> Vec<String> {
-    let damage =
-        alerts.iter().flat_map(|(broker, alerts)| damaged_records(&view.metadata, *broker, alerts).1);
+    let damage = alerts.iter().flat_map(|(broker, alerts)| damaged_records(view, *broker, alerts).1);
     let mut notices: Vec<String> = damage.collect();
 
     let Some(reassignment) = &view.reassignment else { return notices };
@@ -100,10 +99,11 @@ fn oversized_reassignments(metadata: &Metadata, disks: &Disks) -> Vec<String> {
 
 /// One finding for each damaged partition of a broker. Damage that neither costs a record nor holds up a drain is only a notice.
 pub(super) fn damaged_records(
-    metadata: &Metadata,
+    view: &ClusterView,
     broker: BrokerId,
     alerts: &Alerts,
 ) -> (Vec<Problem>, Vec<String>) {
+    let metadata = &*view.metadata;
     let is_draining = metadata.broker(broker).is_some_and(|it| it.state == BrokerState::Draining);
     let mut problems = Vec::new();
     let mut notices = Vec::new();
@@ -123,7 +123,7 @@ pub(super) fn damaged_records(
         let text = format!(
             "the only replica of {}/{partition} is damaged on broker {broker}. {effect}, stop the broker and run: \
              flotilla log recover DATA_DIR",
-            topic.name
+            view.reader.topic_name(topic.name.as_str())
         );
         if ranges.is_empty() && !is_draining {
             notices.push(text);

@@ -1,6 +1,7 @@
 //! What the status says about clusters with all kinds of faults.
 
 mod moves;
+mod readers;
 
 use manager_metadata::alerts::{Coverage, Offender};
 use manager_metadata::configs::{ConfigChange, ConfigResource};

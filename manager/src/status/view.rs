@@ -7,6 +7,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
+use manager_metadata::finding::Reader;
 use manager_metadata::machine::MetadataView;
 use manager_metadata::{Broker, BrokerState, FeatureLevel, Metadata, Rack, Topic};
 use raft_core::{Fault, GroupId, LogIndex, NodeId, ReplicaId, Term};
@@ -54,6 +55,8 @@ pub struct ClusterView {
     pub unreadable: Option<LogIndex>,
     /// The lost and draining brokers, and the reassignments of their replicas. `None` if no leader is known.
     pub reassignment: Option<ReassignmentReport>,
+    /// For whom the status is written.
+    pub reader: Reader,
 }
 
 /// Why a manager is not healthy.
@@ -274,6 +277,7 @@ impl ClusterView {
             expired_certificate: None,
             foreign: Vec::new(),
             reassignment: None,
+            reader: Reader::Admin,
         }
     }
 

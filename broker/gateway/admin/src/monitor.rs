@@ -8,6 +8,7 @@ use broker_core::service::group::{GroupState, GroupType};
 use broker_gateway::Gateway;
 use flotilla_ops::metrics::MetricsText;
 use futures_util::future::BoxFuture;
+use manager_metadata::finding::Finding;
 use tokio::time::{Instant, sleep};
 
 use crate::admin::Admin;
@@ -42,7 +43,7 @@ impl GroupMonitor {
     }
 
     /// What the status should say about groups that read without committing. The text continues "broker 1 ".
-    pub fn notice(&self) -> Option<String> {
+    pub fn notice(&self) -> Option<Finding> {
         self.uncommitted.notice()
     }
 

@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use flotilla_ops::table::{count, printable};
+use manager_metadata::finding::Finding;
 use parking_lot::Mutex;
 use tokio::time::Instant;
 
@@ -39,7 +40,7 @@ impl Uncommitted {
     }
 
     /// Names the group with the largest lag. The text continues "broker 1 ".
-    pub(crate) fn notice(&self) -> Option<String> {
+    pub(crate) fn notice(&self) -> Option<Finding> {
         let known = self.0.lock();
         let long = || known.iter().filter(|(_, seen)| seen.lasted >= LONG);
         let (group, Seen { lasted, lag, .. }) = long().max_by_key(|(_, seen)| seen.lag)?;
@@ -47,13 +48,14 @@ impl Uncommitted {
             0 => String::new(),
             others => format!(", and {} in the same state", count(others, "more group")),
         };
-        Some(format!(
+        let text = format!(
             "coordinates group '{}', which is {} behind and still has partitions without a committed offset after {} \
              s{others}: check its consumers with flotilla group describe",
             printable(&group.chars().take(NAME_CHARS).collect::<String>()),
             count(lag, "record"),
             lasted.as_secs(),
-        ))
+        );
+        Some(Finding::of_group(group, text))
     }
 }
 

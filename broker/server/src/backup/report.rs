@@ -10,6 +10,7 @@ use broker_core::record::now_ms;
 use flotilla_ops::metrics::MetricsText;
 use flotilla_ops::table::count;
 use manager_metadata::alerts::{Alerts, Coverage};
+use manager_metadata::finding::Finding;
 use manager_metadata::{Metadata, Topic};
 use raft_core::GroupId;
 
@@ -43,7 +44,7 @@ pub(super) struct Expiry {
 #[derive(Debug, Default)]
 struct Summary {
     /// The oldest recovery point, with its partition. A partition without one counts from its oldest waiting record.
-    oldest: Option<(i64, String)>,
+    oldest: Option<(i64, Finding)>,
     /// How many partitions have no recovery point, and which partitions have one.
     waiting: u64,
     coverage: Coverage,
@@ -51,11 +52,11 @@ struct Summary {
     has_news: bool,
     stored_bytes: u64,
     /// One example of each kind of problem.
-    failure: Option<String>,
+    failure: Option<Finding>,
     delete_failure: Option<String>,
-    lost: Option<String>,
-    unreadable: Option<String>,
-    uncleanable: Option<String>,
+    lost: Option<Finding>,
+    unreadable: Option<Finding>,
+    uncleanable: Option<Finding>,
 }
 
 impl Summary {
@@ -73,7 +74,7 @@ impl Summary {
         if metadata.is_backed_up(topic) {
             let time_ms = status.published_ms.unwrap_or(led.waiting_since_ms);
             if self.oldest.as_ref().is_none_or(|(oldest, _)| time_ms < *oldest) {
-                self.oldest = Some((time_ms, name()));
+                self.oldest = Some((time_ms, Finding::of_topic(topic.name.as_str(), name())));
             }
             match status.published_ms {
                 Some(_) => self.coverage = [self.coverage, Coverage::of(led.group)].into_iter().sum(),
@@ -82,14 +83,15 @@ impl Summary {
             self.has_news |= status.published_ms.is_none() && status.is_vouching;
         }
 
-        self.add_problems(bucket, led, status, &name);
+        self.add_problems(bucket, led, status, topic, &name);
         if is_uncleanable(metadata, topic, led) {
             self.uncleanable.get_or_insert_with(|| {
-                format!(
+                let text = format!(
                     "cannot compact {}, because some of its records are only in the bucket. To delete those records, set \
                      remote.log.delete.on.disable=true",
                     name()
-                )
+                );
+                Finding::of_topic(topic.name.as_str(), text)
             });
         }
     }
@@ -99,21 +101,23 @@ impl Summary {
         bucket: &Bucket,
         led: &PartitionBackup,
         status: UploadStatus,
+        topic: &Topic,
         name: &dyn Fn() -> String,
     ) {
+        let finding = |text| Finding::of_topic(topic.name.as_str(), text);
         let key = |object| {
             bucket.folder.borrow().as_ref().map(|folder| folder.object(led.group, object)).unwrap_or_default()
         };
 
         if let Some(why) = status.failure {
-            self.failure.get_or_insert_with(|| format!("cannot back up {}: {why}", name()));
+            self.failure.get_or_insert_with(|| finding(format!("cannot back up {}: {why}", name())));
         }
         self.delete_failure = self.delete_failure.take().or(status.delete_failure);
         if let Some(object) = status.lost {
             let timeline = led.uploader.as_ref().map(|uploader| uploader.session().folder().timeline);
             self.lost.get_or_insert_with(|| {
                 if timeline != Some(object.timeline) {
-                    return format!(
+                    return finding(format!(
                         "cannot find the object {} with old records of {}. An earlier timeline may have them in another \
                          object: run `flotilla restore --timeline {} --bucket URL --topic TOPIC --as NEW`. Only then trim \
                          the partition to offset {}",
@@ -121,20 +125,20 @@ impl Summary {
                         name(),
                         object.timeline,
                         object.to
-                    );
+                    ));
                 }
-                format!(
+                finding(format!(
                     "cannot find the object {} in the bucket. That object was the only copy of old records of {}. Put the \
                      object back, or delete the records before offset {}",
                     key(object),
                     name(),
                     object.to
-                )
+                ))
             });
         }
         if let Some((object, why)) = status.unreadable {
             self.unreadable.get_or_insert_with(|| {
-                format!("cannot read {}, so {} cannot be restored: {why}", key(object), name())
+                finding(format!("cannot read {}, so {} cannot be restored: {why}", key(object), name()))
             });
         }
     }
@@ -173,12 +177,12 @@ impl Backups {
     }
 
     /// Each continues "broker 1 ".
-    pub(crate) fn problems(&self, metadata: &Metadata) -> Vec<String> {
+    pub(crate) fn problems(&self, metadata: &Metadata) -> Vec<Finding> {
         let Some(bucket) = &self.bucket else {
             let text = "has no bucket configured although the cluster uses one, so the partitions that it leads are not \
                         backed up. Set `bucket` on this broker. If no broker should use a bucket, run `flotilla cluster \
                         config reset bucket.id`";
-            return metadata.bucket_id().map(|_| text.to_owned()).into_iter().collect();
+            return metadata.bucket_id().map(|_| Finding::general(text.to_owned())).into_iter().collect();
         };
         let Report { published, expiry, summary } = &*self.report.lock();
 
@@ -196,11 +200,16 @@ impl Backups {
         });
 
         let problems = [
-            failure.or(summary.failure.clone()),
+            failure.map(Finding::general).or(summary.failure.clone()),
             undeleted
-                .map(|why| format!("cannot delete from the bucket, so deleted records remain there: {why}")),
-            unshared,
-            bucket.cache.failure().map(|why| format!("cannot serve old records from the bucket: {why}")),
+                .map(|why| format!("cannot delete from the bucket, so deleted records remain there: {why}"))
+                .map(Finding::general),
+            unshared.map(Finding::general),
+            bucket
+                .cache
+                .failure()
+                .map(|why| format!("cannot serve old records from the bucket: {why}"))
+                .map(Finding::general),
             summary.lost.clone(),
             summary.unreadable.clone(),
             summary.uncleanable.clone(),
@@ -209,17 +218,18 @@ impl Backups {
     }
 
     /// Each continues "broker 1 ".
-    pub(crate) fn notices(&self) -> Vec<String> {
+    pub(crate) fn notices(&self) -> Vec<Finding> {
         let Some(bucket) = &self.bucket else { return Vec::new() };
         let Report { published, expiry, summary } = &*self.report.lock();
 
         let late_ms = bucket.tuning.interval_ms.saturating_mul(LATE_INTERVALS).saturating_add(LATE_MS);
         let late = summary.oldest.as_ref().filter(|_| published.failure.is_none()).and_then(|(time_ms, name)| {
             let minutes = u64::try_from(now_ms() - time_ms).ok().filter(|age_ms| *age_ms > late_ms)? / 60_000;
-            Some(format!(
+            let text = format!(
                 "is {minutes} minutes behind with the backup of {name}. The bucket is too slow, a transaction is open in \
                  that partition, or a clock is wrong"
-            ))
+            );
+            Some(Finding { text, subjects: name.subjects.clone() })
         });
         let skew = published.skew.filter(|(_, skew_ms)| *skew_ms >= SKEW_MS).map(|(peer, skew_ms)| {
             format!(
@@ -244,7 +254,9 @@ impl Backups {
                 count(expiry.shared_with.len(), "other timeline")
             )
         });
-        [late, skew, future, suspended].into_iter().flatten().collect()
+        late.into_iter()
+            .chain([skew, future, suspended].into_iter().flatten().map(Finding::general))
+            .collect()
     }
 
     pub(crate) fn add_metrics(&self, page: &mut MetricsText, metadata: &Metadata) {

@@ -16,6 +16,7 @@ use broker_core::service::{CompactionStatus, PartitionError, PartitionRead, Read
 use bytes::Bytes;
 use flotilla_ops::metrics::MetricsText;
 use flotilla_ops::rounds;
+use manager_metadata::finding::Finding;
 use manager_metadata::{ManagerClient, Metadata};
 use parking_lot::Mutex;
 use raft_core::GroupId;
@@ -317,7 +318,7 @@ impl Cleaner {
     }
 
     /// What else keeps partitions from being compacted, for the status.
-    pub(crate) fn problems(&self) -> Vec<String> {
+    pub(crate) fn problems(&self) -> Vec<Finding> {
         let report = self.report.lock();
         report.uncleanable.problems(&self.client.view().current(), report.crowding)
     }

@@ -6,6 +6,7 @@ use broker_core::record::now_ms;
 use bytes::Bytes;
 use flotilla_ops::metrics::MetricsText;
 use flotilla_ops::table::count;
+use manager_metadata::finding::Finding;
 use raft_core::GroupId;
 
 use super::record_partitions::{RecordPartition, RecordPartitions};
@@ -60,24 +61,26 @@ impl DeduplicationReport {
     }
 
     /// The text continues "broker 1 ".
-    pub(crate) fn notice(&self) -> Option<String> {
+    pub(crate) fn notice(&self) -> Option<Finding> {
         if let Some((topic, ids)) = &self.overflowing {
-            return Some(format!(
+            let text = format!(
                 "forgets the deduplication ids of the oldest unfinished jobs in queue '{topic}', because a partition \
                  has reached its limit of {}. A repeat of such a job is stored again: run more workers, or raise the \
                  topic's job.id.max.unfinished",
                 count(*ids, "id")
-            ));
+            );
+            return Some(Finding::of_topic(topic.as_str(), text));
         }
 
         let (topic, usage) = self.shortened.as_ref()?;
-        Some(format!(
+        let text = format!(
             "remembers the deduplication ids of topic '{topic}' for only {}, because a partition has reached its limit \
              of {}. A later repeat of a finished job is stored again: raise the topic's job.id.max.count, or lower its \
              job.id.window.ms",
             count(seconds(usage.window_ms), "second"),
             count(usage.count - usage.unfinished, "id")
-        ))
+        );
+        Some(Finding::of_topic(topic.as_str(), text))
     }
 
     pub(crate) fn add_metrics(&self, page: &mut MetricsText) {

@@ -5,6 +5,7 @@
 use broker_core::partition::AgeRule;
 use broker_core::record::now_ms;
 use flotilla_ops::input::time;
+use manager_metadata::finding::Finding;
 use manager_metadata::{Metadata, Topic};
 
 use super::record_partitions::{RecordPartition, RecordPartitions};
@@ -15,7 +16,7 @@ const LEAD_MS: i64 = 86_400_000;
 const LAST_DATE_MS: i64 = 253_402_300_799_999;
 
 /// Describes the first such partition that this broker leads. The text continues "broker 1 ".
-pub(super) fn notice(partitions: &RecordPartitions) -> Option<String> {
+pub(super) fn notice(partitions: &RecordPartitions) -> Option<Finding> {
     let horizon_ms = now_ms() + LEAD_MS;
     let mut found = partitions.led().filter_map(|RecordPartition { topic, number, reader, .. }| {
         let stopped = |rule: AgeRule| Some((rule, reader.state().future_block(rule, horizon_ms)?));
@@ -42,11 +43,12 @@ pub(super) fn notice(partitions: &RecordPartitions) -> Option<String> {
         }
         false => "To limit the disk space, set the topic's local.retention.bytes".to_owned(),
     };
-    Some(format!(
+    let text = format!(
         "has stopped {what} in partition {name}/{partition}{others}, because a record before offset {end} has the \
          future timestamp {timestamp} ({date}). {remedy}. To refuse such records, lower \
          message.timestamp.after.max.ms"
-    ))
+    );
+    Some(Finding::of_topic(name.as_str(), text))
 }
 
 /// The rules that wait for the topic's records to grow old. In a queue, a future timestamp schedules a job.

@@ -9,6 +9,7 @@ use flotilla_ops::metrics::MetricsText;
 use flotilla_ops::table::count;
 use manager_metadata::Metadata;
 use manager_metadata::configs::table::LINK_PROBLEMS;
+use manager_metadata::finding::{Finding, Subject};
 
 use super::registry::Registry;
 
@@ -51,32 +52,36 @@ impl<'a> Linked<'a> {
     }
 
     /// Each continues "broker 1 ".
-    pub(crate) fn problems(&self) -> impl Iterator<Item = String> {
+    pub(crate) fn problems(&self) -> impl Iterator<Item = Finding> {
         let first_stop =
             self.partitions.iter().find_map(|(topic, number, state)| Some((topic, number, state.stop?)));
         let stopped = first_stop.map(|(topic, number, stop)| {
-            format!(
+            let text = format!(
                 "leads {} whose link has stopped. In {topic}/{number}, {stop}. See `flotilla link status`",
                 count(self.totals.stopped, "partition")
-            )
+            );
+            Finding::of_topic(topic, text)
         });
         let reported = self.reported.first().map(|(topic, problem)| {
-            format!(
+            let text = format!(
                 "leads topic '{topic}', on which a link has reported {}. The first is: {problem}. See `flotilla link status`",
                 count(self.reported.len(), "problem")
-            )
+            );
+            // The problem may be about any topic or group of the link.
+            Finding::of(Subject::Any, text)
         });
         stopped.into_iter().chain(reported)
     }
 
     /// Continues "broker 1 ".
-    pub(crate) fn notice(&self) -> Option<String> {
+    pub(crate) fn notice(&self) -> Option<Finding> {
         let lag_ms = self.totals.lag_ms.filter(|lag| *lag >= LATE_MS && self.totals.stopped == 0)?;
-        Some(format!(
+        let text = format!(
             "leads linked partitions that are {} minutes behind their source. Check that `flotilla link run` is running, \
              and that no transaction is hanging in the source cluster",
             lag_ms / 60_000
-        ))
+        );
+        Some(Finding::general(text))
     }
 
     pub(crate) fn add_metrics(&self, page: &mut MetricsText) {

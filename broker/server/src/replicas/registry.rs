@@ -10,6 +10,7 @@ use broker_coordinators::group::GroupPartition;
 use broker_coordinators::transaction::TransactionPartition;
 use broker_core::partition::{ColdReads, PartitionReader, ProducerHistory, ReadAhead};
 use broker_core::service::PartitionRead;
+use manager_metadata::finding::Finding;
 use parking_lot::{Mutex, RwLock};
 use raft_core::GroupId;
 
@@ -30,7 +31,7 @@ pub struct Registry {
     /// The job ids of these partitions, as of the last round of retention.
     pub(crate) job_ids: Mutex<DeduplicationReport>,
     /// The notice about records from the future in these partitions, as of the last round of retention.
-    pub(crate) future_records: Mutex<Option<String>>,
+    pub(crate) future_records: Mutex<Option<Finding>>,
     /// Those of these partitions in which an open transaction holds records back.
     pub(crate) stalls: Stalls,
     /// What their leaders cannot get done.

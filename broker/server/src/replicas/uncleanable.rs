@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 use broker_core::partition::cleaner::{CleanerError, Ending};
 use flotilla_ops::table;
 use manager_metadata::Metadata;
+use manager_metadata::finding::Finding;
 use raft_core::GroupId;
 
 /// Why a partition that is due gets no pass.
@@ -81,22 +82,30 @@ impl Uncleanable {
     }
 
     /// One text for each cause, and one if the pass of `crowding` makes producers wait.
-    pub(super) fn problems(&self, metadata: &Metadata, crowding: Option<GroupId>) -> Vec<String> {
+    pub(super) fn problems(&self, metadata: &Metadata, crowding: Option<GroupId>) -> Vec<Finding> {
         let name = |group: &GroupId| {
-            metadata.partition_of(*group).map(|(topic, id)| format!("{}/{}", topic.name, id.as_u32()))
+            metadata
+                .partition_of(*group)
+                .map(|(topic, id)| (topic.name.as_str(), format!("{}/{}", topic.name, id.as_u32())))
         };
         let stuck = self.0.iter().filter_map(|(cause, groups)| {
-            let (first, why) = (groups.iter().find_map(name)?, cause.text()?);
-            Some(match groups.len() - 1 {
+            let (topic, first) = groups.iter().find_map(name)?;
+            let why = cause.text()?;
+            let text = match groups.len() - 1 {
                 0 => format!("cannot compact {first}, because {why}"),
                 more => format!(
                     "cannot compact {first} and {}, because {why}",
                     table::count(more, "other partition")
                 ),
-            })
+            };
+            Some(Finding::of_topic(topic, text))
         });
-        let waiting = crowding.as_ref().and_then(name).map(|partition| {
-            format!("needs its free disk space to compact {partition}, so producers have to wait: if this recurs, add disk space")
+        let waiting = crowding.as_ref().and_then(name).map(|(topic, partition)| {
+            let text = format!(
+                "needs its free disk space to compact {partition}, so producers have to wait: if this recurs, add \
+                 disk space"
+            );
+            Finding::of_topic(topic, text)
         });
         stuck.chain(waiting).collect()
     }

@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use flotilla_ops::metrics::MetricsText;
 use flotilla_ops::table::count;
+use manager_metadata::finding::Finding;
 use parking_lot::Mutex;
 use tokio::time::Instant;
 
@@ -32,11 +33,12 @@ impl Refusals {
     }
 
     /// The text continues "broker 1 ".
-    pub(super) fn notice(&self) -> Option<String> {
+    pub(super) fn notice(&self) -> Option<Finding> {
         let last = self.0.lock();
         let Refused { records, topic, why, .. } = last.as_ref().filter(|it| it.at.elapsed() < REMEMBERED)?;
 
-        Some(format!("has refused {}, the last for topic '{topic}': {why}", count(records, "job")))
+        let text = format!("has refused {}, the last for topic '{topic}': {why}", count(records, "job"));
+        Some(Finding::of_topic(topic, text))
     }
 
     pub(super) fn add_metrics(&self, page: &mut MetricsText) {
@@ -59,7 +61,7 @@ mod tests {
         refusals.note("mail", 2, "too many");
         refusals.note("reminders", 1, "no memory");
         assert_eq!(
-            refusals.notice().unwrap(),
+            refusals.notice().unwrap().text,
             "has refused 3 jobs, the last for topic 'reminders': no memory"
         );
 

@@ -9,6 +9,7 @@ use broker_core::service::share::{PROMOTION_REMEDY, ReadingLimit};
 use broker_core::share::{DropCount, Dropped};
 use flotilla_ops::metrics::MetricsText;
 use flotilla_ops::table::{count, printable};
+use manager_metadata::finding::Finding;
 use parking_lot::Mutex;
 use tokio::time::Instant;
 
@@ -44,7 +45,8 @@ pub(super) struct Endangered {
 /// The records of a partition that a limit keeps from the workers.
 pub(super) struct HeldBack {
     pub(super) group: String,
-    pub(super) partition: String,
+    pub(super) topic: String,
+    pub(super) partition: u32,
     pub(super) records: u64,
     /// Whether one of the records would be delivered without that limit.
     pub(super) is_stalled: bool,
@@ -126,23 +128,25 @@ impl State {
     }
 
     /// Describes one partition of each group that is stalled, or of each group that is not.
-    fn describe_held_back(&self, is_stalled: bool) -> Vec<String> {
+    fn describe_held_back(&self, is_stalled: bool) -> Vec<Finding> {
         let mut seen = BTreeSet::new();
         let texts = self.held_back(is_stalled).filter(|it| seen.insert(it.group.as_str())).map(|held| {
-            let HeldBack { group, partition, records, limit, .. } = held;
+            let HeldBack { group, topic, partition, records, limit, .. } = held;
             let due = match limit {
                 ReadingLimit::Blocked | ReadingLimit::Locks => "",
                 _ if is_stalled => ", at least one of them due",
                 _ => ", and will hold back new jobs even if they are due",
             };
 
-            format!(
-                "holds back {} in {partition}{due}, because share group {} has reached {}: {}",
+            let text = format!(
+                "holds back {} in partition {partition} of '{topic}'{due}, because share group {} has reached {}: \
+                 {}",
                 count(records, "job"),
                 quoted(group),
                 limit.name(),
                 limit.remedy()
-            )
+            );
+            Finding::of_group(group, text).and_topic(topic)
         });
         first_of(texts, |others| format!("holds back jobs of {others}: see flotilla queue list"))
     }
@@ -216,16 +220,17 @@ impl Setbacks {
     }
 
     /// The stalled groups, and those with held keys. Each text continues "broker 1 ".
-    pub(crate) fn problems(&self) -> Vec<String> {
+    pub(crate) fn problems(&self) -> Vec<Finding> {
         let state = self.0.lock();
         let held = state.standing.held.iter().map(|(group, records)| {
             let name = quoted(group);
-            format!(
+            let text = format!(
                 "holds {} of share group {name} after a failure, so later jobs with the same key do not run. List the \
                  failed jobs with `flotilla queue jobs {name} --state held`, and then run `flotilla queue retry` or \
                  `flotilla queue discard`",
                 count(records, "key"),
-            )
+            );
+            Finding::of_group(group, text)
         });
 
         let held = first_of(held, |others| format!("holds keys of {others}: see flotilla queue list"));
@@ -233,7 +238,7 @@ impl Setbacks {
     }
 
     /// Each text continues "broker 1 ".
-    pub(crate) fn notices(&self) -> Vec<String> {
+    pub(crate) fn notices(&self) -> Vec<Finding> {
         let state = self.0.lock();
 
         // Below feature level 12, only this broker's memory has the dropped records.
@@ -245,19 +250,21 @@ impl Setbacks {
 
         let dropped = dropped.iter().map(|((group, why), (records, topic))| {
             let records = count(records, "record");
-            let group = quoted(group);
-            format!(
-                "has dropped {records} of share group {group}, the last in topic '{topic}': {}",
+            let name = quoted(group);
+            let text = format!(
+                "has dropped {records} of share group {name}, the last in topic '{topic}': {}",
                 advice(*why)
-            )
+            );
+            Finding::of_group(group, text).and_topic(topic)
         });
         let endangered = state.endangered.iter().map(|Endangered { group, topic, records }| {
-            format!(
+            let text = format!(
                 "will soon delete {} of share group {}, because topic '{topic}' is near its retention limit. Run more \
                  workers, or raise the topic's retention.ms or retention.bytes",
                 count(records, "unfinished job"),
                 quoted(group)
-            )
+            );
+            Finding::of_group(group, text).and_topic(topic)
         });
 
         let dropped =
@@ -265,19 +272,21 @@ impl Setbacks {
         let endangered =
             first_of(endangered, |others| format!("will soon delete unfinished jobs of {others}"));
         let paused = state.standing.paused.iter().map(|group| {
-            let group = quoted(group);
-            format!(
-                "delivers no jobs of share group {group}, because the group is paused. To continue, run flotilla queue \
+            let name = quoted(group);
+            let text = format!(
+                "delivers no jobs of share group {name}, because the group is paused. To continue, run flotilla queue \
                  resume, or reset the group's share.delivery.paused"
-            )
+            );
+            Finding::of_group(group, text)
         });
         let paused = first_of(paused, |others| format!("has paused {others}"));
 
         let early = state.early_workers.keys().map(|group| {
-            format!(
+            let text = format!(
                 "has workers of share group {} that get no jobs, because {PROMOTION_REMEDY}",
                 quoted(group)
-            )
+            );
+            Finding::of_group(group, text)
         });
         let early = first_of(early, |others| format!("has workers of {others} that wait for a promotion"));
         [dropped, endangered, state.describe_held_back(false), paused, early].concat()
@@ -319,10 +328,10 @@ impl Setbacks {
 }
 
 /// The first notices about groups, and one that counts the others.
-fn first_of(mut notices: impl Iterator<Item = String>, rest: impl FnOnce(String) -> String) -> Vec<String> {
+fn first_of(mut notices: impl Iterator<Item = Finding>, rest: impl FnOnce(String) -> String) -> Vec<Finding> {
     let mut first: Vec<_> = notices.by_ref().take(NAMED_GROUPS).collect();
     let others = notices.count();
-    first.extend((others > 0).then(|| rest(count(others, "more share group"))));
+    first.extend((others > 0).then(|| Finding::general(rest(count(others, "more share group")))));
     first
 }
 

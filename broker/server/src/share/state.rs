@@ -8,6 +8,7 @@ use broker_coordinators::share::{RecentUses, ShareCoordinator};
 use broker_core::share::{Handover, Necessity, Readiness, ShareRuntime};
 use flotilla_ops::metrics::MetricsText;
 use futures_util::future::join_all;
+use manager_metadata::finding::Finding;
 use manager_metadata::reassign::leadership::WAITS_FOR_JOBS;
 use parking_lot::{Mutex, MutexGuard};
 use raft_core::GroupId;
@@ -49,11 +50,11 @@ impl Shares {
     }
 
     /// Each text continues "broker 1 ".
-    pub(crate) fn notices(&self) -> Vec<String> {
+    pub(crate) fn notices(&self) -> Vec<Finding> {
         let mut notices = self.setbacks.notices();
-        notices.extend(self.delays.notice());
+        notices.extend(self.delays.notice().map(Finding::general));
         notices.extend(self.refusals.notice());
-        notices.extend(self.handover_notices());
+        notices.extend(self.handover_notices().map(Finding::general));
         notices
     }
 

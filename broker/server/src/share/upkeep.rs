@@ -143,7 +143,8 @@ async fn held_back(
     let local = policy(metadata, number, partition).local;
     Some(HeldBack {
         group: group.name.clone(),
-        partition: format!("partition {} of '{}'", id.as_u32(), topic.name),
+        topic: topic.name.to_string(),
+        partition: id.as_u32(),
         records: progress.held_back,
         is_stalled: progress.is_stalled && !local.is_paused && !local.awaits_promotion,
         limit: progress.limit(),

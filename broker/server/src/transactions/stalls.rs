@@ -9,6 +9,7 @@ use broker_core::record::Offset;
 use broker_core::service::PartitionView;
 use flotilla_ops::table::count;
 use manager_metadata::Metadata;
+use manager_metadata::finding::Finding;
 use parking_lot::Mutex;
 use raft_core::GroupId;
 
@@ -49,7 +50,7 @@ impl Stalls {
     }
 
     /// Names the partition with the longest stall, if that is long. The text continues "broker 1 ".
-    pub(crate) fn notice(&self, metadata: &Metadata) -> Option<String> {
+    pub(crate) fn notice(&self, metadata: &Metadata) -> Option<Finding> {
         let known = self.0.lock();
         let long = || known.iter().filter(|(_, it)| it.is_led && it.lasted >= LONG);
         let (group, stall) = long().max_by_key(|(group, it)| (it.lasted, **group))?;
@@ -58,13 +59,14 @@ impl Stalls {
             0 => String::new(),
             others => format!(", and more in {}", count(others, "other partition")),
         };
-        Some(format!(
+        let text = format!(
             "has held back {} of {}/{partition} behind an open transaction for {} s{others}: find the transaction with \
              flotilla topic describe {1}",
             count(stall.records, "record"),
             topic.name,
             stall.lasted.as_secs(),
-        ))
+        );
+        Some(Finding::of_topic(topic.name.as_str(), text))
     }
 }
 
@@ -92,7 +94,7 @@ mod tests {
         assert_eq!([after(0, 0, 5), after(100, 4, 6), after(159, 4, 9)], [(0, None), (0, None), (59, None)]);
         let notice = "has held back 6 records of lines/0 behind an open transaction for 60 s: find the transaction with \
                       flotilla topic describe lines";
-        assert_eq!(after(160, 4, 10), (60, Some(notice.to_owned())));
+        assert_eq!(after(160, 4, 10), (60, Some(Finding::of_topic("lines", notice.to_owned()))));
         assert_eq!([after(161, 10, 10), after(300, 10, 10)], [(0, None), (0, None)]);
     }
 }

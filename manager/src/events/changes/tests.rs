@@ -33,7 +33,7 @@ fn group(number: u32) -> GroupId {
 fn said(before: &ClusterView, after: &ClusterView) -> Vec<String> {
     let before = Seen::first(before);
     let changes = Changes::between(&before, &before.next(after));
-    changes.events.into_iter().map(|(_, text)| text).collect()
+    changes.events.into_iter().map(|news| news.finding.text).collect()
 }
 
 #[test]
@@ -99,7 +99,7 @@ fn is_return(earlier: &[&ClusterView], last: &ClusterView) -> bool {
     last.leaders.insert(group(1), (Term::new(3), node(2)));
 
     let changes = Changes::between(&before, &before.next(&last));
-    let (_, text) = changes.events.last().unwrap();
+    let text = &changes.events.last().unwrap().finding.text;
     assert!(text.starts_with("broker 2 now leads lines/0"), "{text}");
     text.contains("returns to the preferred leader")
 }
@@ -146,7 +146,8 @@ fn a_manager_leaves_and_another_one_leads() {
     let between = Seen::first(&before).next(&between);
     let changes = Changes::between(&between, &between.next(&after));
     let text = "manager 103 was elected leader of the managers in term 5 (previously manager 102)";
-    assert_eq!(changes.events, [(Kind::Leader, text.to_owned())]);
+    let [news] = &changes.events[..] else { panic!("{changes:?}") };
+    assert_eq!((news.kind, &*news.finding), (Kind::Leader, text));
 }
 
 /// A broker registers with the leading manager before it has connected to the others.
@@ -257,5 +258,5 @@ fn the_first_event_says_who_leads_and_who_is_away() {
     let mut view = cluster(&[]);
     view.live.remove(&node(3));
     let text = "manager 101 started recording events. The leader is manager 102. Unavailable nodes: 3";
-    assert_eq!(Seen::first(&view).opening(), (Kind::Start, text.to_owned()));
+    assert_eq!(Seen::first(&view).opening(), general(Kind::Start, text.to_owned()));
 }
