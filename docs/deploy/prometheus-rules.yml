@@ -314,7 +314,7 @@ groups:
         for: 1m
         labels: { severity: warning }
         annotations:
-          summary: "Retention will soon delete {{ $value | humanize }} unfinished jobs on {{ $labels.instance }}. `flotilla cluster status` lists the groups. Run more workers, or raise the topic's retention."
+          summary: "Retention will soon delete {{ $value | humanize }} unfinished jobs on {{ $labels.instance }}. `flotilla cluster status` lists the groups. Run more workers, or raise the queue's expiry or the topic's retention."
 
       - alert: FlotillaJobLocksExpired
         expr: increase(flotilla_share_expired_locks_total[15m]) > 0

@@ -198,6 +198,8 @@ invariants! {
     X55 = "no job runs twice because of a handover",
     /// A broker whose disk was slow more than once may stay demoted for longer.
     X56 = "a hanging disk is noticed, and a broker with a healthy disk is fit",
+    /// Only a trim or an expiry that a user has asked for deletes an unfinished job.
+    X57 = "an acknowledged job is finished, failed, cancelled, expired on request, or still there",
 }
 
 impl fmt::Display for Invariant {

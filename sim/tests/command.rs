@@ -135,6 +135,12 @@ fn mistakes_with_schedules_turns_holds_and_replacements_are_found() {
 
 #[test]
 #[ignore = "slow: .ci/run runs it"]
+fn a_retention_that_deletes_unfinished_jobs_is_found() {
+    assert_found(932_000_000_000, &[("m165", 0, "X57"), ("m166", 0, "X57"), ("m167", 9, "X57")]);
+}
+
+#[test]
+#[ignore = "slow: .ci/run runs it"]
 fn mistakes_with_deadlines_deletes_and_unlimited_deliveries_are_found() {
     assert_found(
         932_000_000_000,

@@ -70,6 +70,8 @@ struct Identity {
 }
 
 struct InFlight {
+    /// How many attempts a leader has refused because of its disk, which may be full.
+    storage_errors: u64,
     records: usize,
     bytes: Bytes,
 }
@@ -157,12 +159,15 @@ impl Producer {
             .into_iter()
             .map(|(partition, batch)| {
                 let sequence = identity.take(partition, count(&batch));
-                (partition, InFlight { records: count(&batch), bytes: encode(&batch, sequence) })
+                (
+                    partition,
+                    InFlight { records: count(&batch), bytes: encode(&batch, sequence), storage_errors: 0 },
+                )
             })
             .collect();
         let mut attempts = self.topic.client.retry.begin();
-        loop {
-            for (partition, outcome) in self.attempt(&waiting).await {
+        for sent in 1.. {
+            for (partition, outcome) in self.attempt(&mut waiting).await {
                 if let Some(batch) = waiting.remove(&partition) {
                     deliveries.push(Delivery { partition, records: batch.records, outcome });
                 }
@@ -171,13 +176,16 @@ impl Producer {
                 break;
             }
             let cause = waiting.keys().find_map(|partition| self.topic.leader_failure(*partition));
-            if !attempts.again_after(cause).await {
-                let unknown = |(partition, batch): (i32, InFlight)| Delivery {
+            if !attempts.again_after(cause.or(self.refusal())).await {
+                let given_up = |(partition, batch): (i32, InFlight)| Delivery {
                     partition,
                     records: batch.records,
-                    outcome: Outcome::Unknown,
+                    outcome: match batch.storage_errors == sent {
+                        true => Outcome::Refused(ResponseError::KafkaStorageError),
+                        false => Outcome::Unknown,
+                    },
                 };
-                deliveries.extend(waiting.into_iter().map(unknown));
+                deliveries.extend(waiting.into_iter().map(given_up));
                 break;
             }
             self.topic.refresh().await;
@@ -191,7 +199,7 @@ impl Producer {
     }
 
     /// Sends all batches to their leaders once. Returns the outcomes that are known now.
-    async fn attempt(&mut self, waiting: &BTreeMap<i32, InFlight>) -> Vec<(i32, Outcome)> {
+    async fn attempt(&mut self, waiting: &mut BTreeMap<i32, InFlight>) -> Vec<(i32, Outcome)> {
         let data = waiting.iter().map(|(partition, batch)| {
             (
                 *partition,
@@ -221,10 +229,16 @@ impl Producer {
             .flat_map(|topic| &topic.partition_responses);
         let mut outcomes = Vec::new();
         for answer in answers {
-            let Some(outcome) = judge(answer.error_code, answer.base_offset) else { continue };
-            if matches!(outcome, Outcome::Refused(_)) {
+            let outcome = judge(answer.error_code, answer.base_offset);
+            let is_storage_error = answer.error_code == ResponseError::KafkaStorageError.code();
+            if is_storage_error || matches!(outcome, Some(Outcome::Refused(_))) {
                 self.refusal = answer.error_message.as_ref().map(ToString::to_string);
             }
+            waiting
+                .entry(answer.index)
+                .and_modify(|batch| batch.storage_errors += u64::from(is_storage_error));
+
+            let Some(outcome) = outcome else { continue };
             self.repeats = repeats_in(answer).or(self.repeats.take());
             outcomes.push((answer.index, outcome));
         }

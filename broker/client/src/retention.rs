@@ -7,6 +7,7 @@ use std::collections::BTreeMap;
 
 use broker_core::record::{Isolation, now_ms};
 use flotilla_ops::table::count;
+use manager_metadata::configs::JobRetention;
 use serde::Serialize;
 
 use crate::client::Client;
@@ -29,7 +30,8 @@ impl Client {
         let before = before.until(after);
         let specs = after.first_kept(before, time_ms);
         let compacts = after.compacts && !before.compacts;
-        if specs.is_empty() && !compacts {
+        let finished = after.first_finished_kept(before, time_ms);
+        if specs.is_empty() && finished.is_none() && !compacts {
             return None;
         }
 
@@ -39,6 +41,10 @@ impl Client {
         let mut answers = Vec::new();
         for spec in specs {
             answers.push(self.offsets(&known, spec).await.by_number());
+        }
+        if let Some(spec) = finished {
+            let by_time = self.offsets(&known, spec).await.by_number();
+            answers.push(self.before_unfinished_jobs(topic, by_time).await);
         }
 
         // A user who may not describe the topic sees none of its partitions.
@@ -50,12 +56,26 @@ impl Client {
         }
         Some(deletion)
     }
+
+    /// Lowers the first offsets that a queue keeps to its first unfinished jobs, as far as these are known.
+    async fn before_unfinished_jobs(&self, queue: &str, mut kept: BTreeMap<i32, i64>) -> BTreeMap<i32, i64> {
+        for (number, progress) in self.queue_progress(queue).await.unwrap_or_default() {
+            if let Some(first) = kept.get_mut(&number)
+                && let Some(unfinished) = progress.and_then(|progress| progress.start_offset)
+            {
+                *first = if *first < 0 { unfinished } else { unfinished.min(*first) };
+            }
+        }
+        kept
+    }
 }
 
 /// What a topic keeps. `None` is no limit.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Limits {
     ms: Option<u64>,
+    /// A lower limit for the finished jobs of a queue.
+    finished_ms: Option<u64>,
     bytes: Option<u64>,
     compacts: bool,
     /// Whether it deletes the records that only the bucket stores.
@@ -68,10 +88,14 @@ impl Limits {
     pub fn of(config: impl Fn(&str) -> Option<String>) -> Self {
         let policy = config("cleanup.policy");
         let deletes = policy.as_ref().is_none_or(|policy| policy.contains("delete"));
-        let limit = |name| config(name).filter(|_| deletes)?.trim().parse().ok();
+        let limit = |name| -> Option<u64> { config(name).filter(|_| deletes)?.trim().parse().ok() };
         let is_on = |name| config(name).is_some_and(|value| value.trim().eq_ignore_ascii_case("true"));
+        let is_queue = limit("share.delivery.delay.ms").is_some();
+        let queue = is_queue.then(|| JobRetention::of(|known| config(known.name)?.trim().parse().ok()));
+
         Self {
-            ms: limit("retention.ms"),
+            ms: queue.map_or_else(|| limit("retention.ms"), |queue| queue.expiry_ms),
+            finished_ms: queue.and_then(|queue| queue.finished_ms),
             bytes: limit("retention.bytes"),
             compacts: policy.is_some_and(|policy| policy.contains("compact")),
             drops_remote: is_on("remote.log.delete.on.disable") && !is_on("remote.storage.enable"),
@@ -79,14 +103,24 @@ impl Limits {
         }
     }
 
-    /// How old a record may become.
+    /// How old a record may become, even if it is an unfinished job.
     pub fn ms(self) -> Option<u64> {
         self.ms
     }
 
+    /// The same limits, without the retention of a queue's finished jobs.
+    #[must_use]
+    pub fn keeping_finished_jobs(self) -> Self {
+        Self { finished_ms: None, ..self }
+    }
+
     /// The limits that apply until a change to `after`. A linked topic has no retention, so the end of its link starts one.
     fn until(self, after: Self) -> Self {
-        if self.is_linked && !after.is_linked { Self { ms: None, bytes: None, ..self } } else { self }
+        if self.is_linked && !after.is_linked {
+            Self { ms: None, finished_ms: None, bytes: None, ..self }
+        } else {
+            self
+        }
     }
 
     /// For each limit that is lower than `before`, the first offset that it keeps. Empty if none is.
@@ -97,6 +131,13 @@ impl Limits {
         let by_size = lowered(self.bytes, before.bytes).map(OffsetSpec::KeepingBytes);
         let by_tier = (self.drops_remote && !before.drops_remote).then_some(OffsetSpec::LocalStart);
         [by_time, by_size, by_tier].into_iter().flatten().collect()
+    }
+
+    /// The first finished job that a queue keeps, if it keeps them for less time than `before`.
+    fn first_finished_kept(self, before: Self, now_ms: i64) -> Option<OffsetSpec> {
+        let old_ms = before.finished_ms.into_iter().chain(before.ms).min();
+        let lowered_ms = self.finished_ms.filter(|new| old_ms.is_none_or(|old| *new < old))?;
+        Some(OffsetSpec::Time(now_ms.saturating_sub_unsigned(lowered_ms).max(0)))
     }
 }
 
@@ -196,6 +237,23 @@ mod tests {
         let tiered = with(&[drops, ("remote.storage.enable", "true")]);
         assert_eq!(asked(tiered, with(&[drops])), [OffsetSpec::LocalStart]);
         assert!(asked(with(&[]), tiered).is_empty());
+    }
+
+    #[test]
+    fn a_shorter_retention_of_a_queue_concerns_only_its_finished_jobs() {
+        let queue = |retention_ms: &str, expiry_ms: &str| {
+            let configs = [
+                ("share.delivery.delay.ms", "0"),
+                ("retention.ms", retention_ms),
+                ("job.expiry.ms", expiry_ms),
+            ];
+            Limits::of(|name| configs.iter().find(|it| it.0 == name).map(|it| it.1.to_owned()))
+        };
+        let before = queue("700", "-2");
+        let asked = |after: Limits| (after.first_kept(before, 1000), after.first_finished_kept(before, 1000));
+
+        assert_eq!(asked(queue("60", "-2")), (vec![], Some(OffsetSpec::Time(940))));
+        assert_eq!(asked(queue("700", "900")), (vec![OffsetSpec::Time(100)], None));
     }
 
     #[test]

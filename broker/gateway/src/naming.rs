@@ -80,6 +80,9 @@ pub struct Stored {
     due_ms: Option<i64>,
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     due_differs: bool,
+    /// For a duplicate, the timestamp of the earlier message.
+    #[serde(skip)]
+    pub timestamp_ms: Option<i64>,
     /// The job that had the id of a replacement.
     #[serde(skip_serializing_if = "Option::is_none")]
     replaced: Option<JobId>,
@@ -107,8 +110,15 @@ impl Stored {
         }
     }
 
-    fn duplicate(Repeat { offset, state, due_ms, has_other_time, .. }: Repeat) -> Self {
-        Self { duplicate: Some(true), state, due_ms, due_differs: has_other_time, ..Self::at(offset) }
+    fn duplicate(Repeat { offset, state, due_ms, has_other_time, timestamp_ms, .. }: Repeat) -> Self {
+        Self {
+            duplicate: Some(true),
+            state,
+            due_ms,
+            due_differs: has_other_time,
+            timestamp_ms,
+            ..Self::at(offset)
+        }
     }
 }
 

@@ -2036,7 +2036,13 @@ components:
       properties:
         name: {type: string, description: The name of the topic and of the share group}
         partitions: {type: integer, description: 'The number of partitions. Default: 1'}
-        retention_ms: {type: [integer, 'null'], description: 'How long jobs and dead letters are kept. Default: 14 days'}
+        retention_ms:
+          type: [integer, 'null']
+          description: >-
+            How long finished jobs are kept. Dead letters are kept as long, but for at least 14 days. Default: 14 days
+        expire_after_ms:
+          type: [integer, 'null']
+          description: 'How long after its due time a job is deleted even if it is unfinished. Default: never'
         lock_ms: {type: integer, description: 'How long a worker holds a job, at most 12 hours. Default: 30 seconds'}
         attempts:
           type: [integer, string]

@@ -91,7 +91,7 @@ pub(crate) fn of_partition(error: &PartitionError) -> ResponseError {
         }
         PartitionError::FencedLeaderEpoch { .. } => ResponseError::FencedLeaderEpoch,
         PartitionError::UnknownLeaderEpoch { .. } => ResponseError::UnknownLeaderEpoch,
-        PartitionError::Storage => ResponseError::KafkaStorageError,
+        PartitionError::Storage | PartitionError::DiskFull => ResponseError::KafkaStorageError,
         // Consumers retry a storage error silently, but report this one.
         PartitionError::Damaged { .. } => ResponseError::CorruptMessage,
     }
@@ -255,6 +255,7 @@ mod tests {
             PartitionError::FencedLeaderEpoch { current, found: 1 },
             PartitionError::UnknownLeaderEpoch { current, found: 1 },
             PartitionError::Storage,
+            PartitionError::DiskFull,
             PartitionError::Stopping,
         ];
         for error in retriable {

@@ -50,7 +50,7 @@ mod worker;
 pub use copy_back::CopiedBack;
 pub use filter::{Filter, Pattern};
 pub use force::{ChosenSource, force_promote};
-pub use link::{CLIENT_ID, Error, LOOKUP_RETRY, Link, Notes};
+pub use link::{Error, LOOKUP_RETRY, Link, Notes};
 pub use pacer::Pacer;
 pub use preview::{Blocked, Preview};
 pub use promote::Promotion;

@@ -13,8 +13,6 @@ use crate::pacer::Pacer;
 use crate::report::named;
 use crate::start::Start;
 
-/// The client id of a link. A quota at the source can name it.
-pub const CLIENT_ID: &str = "flotilla-link";
 /// How long a lookup waits for a leader or a coordinator.
 pub const LOOKUP_RETRY: RetryPolicy = RetryPolicy::within(Duration::from_secs(3));
 

@@ -187,7 +187,7 @@ impl Broker {
         tasks.spawn("calls of brokers", calls::serve::run(backend.clone()));
         tasks.spawn("uploads", uploads::run(client.clone(), registry.clone()));
         tasks.spawn("state files", states::run(client.clone(), registry.clone(), checkpoint));
-        tasks.spawn("retention", retention::run(client.clone(), registry));
+        tasks.spawn("retention", retention::run(client.clone(), registry, own_gateway.display.clone()));
         tasks.spawn("share-partitions", backend.clone().keep_share_partitions());
         tasks.spawn("log cleaner", cleaner.clone().run());
         tasks.spawn("replication throttles", crate::replicas::throttles::run(client.clone()));

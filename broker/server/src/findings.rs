@@ -63,6 +63,7 @@ impl Findings {
         findings.notices.extend(backend.shares.notices());
         findings.notices.extend(registry.job_ids.lock().notice());
         findings.notices.extend(registry.future_records.lock().clone());
+        findings.notices.extend(registry.pinned_jobs.lock().clone());
         let linked = Linked::of(&metadata, registry);
         findings.problems.extend(linked.problems());
         findings.notices.extend(linked.notice());

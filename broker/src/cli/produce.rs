@@ -344,6 +344,7 @@ impl Sender<'_> {
                          succeeded"
                     ));
                     let cause = self.producer.topic().leader_failure(delivery.partition);
+                    let cause = cause.or(self.producer.refusal());
                     failure = Some(cause.into_iter().fold(unknown, Failure::hint));
                 }
             }

@@ -64,7 +64,7 @@ impl Schedule {
             None => return Err(refusal(&format!("{DELAY_CONFIG} is not set"), &format!("{DELAY_CONFIG}=0"))),
         };
 
-        // With an old timestamp, retention could delete the jobs before a worker gets them.
+        // With an old timestamp, the jobs could expire before a worker gets them.
         let due_now = now_ms.saturating_sub(topic_delay_ms);
         if let Time::At(timestamp_ms) = time
             && timestamp_ms < due_now

@@ -117,8 +117,9 @@ export function queueWarnings({ group, jobs }) {
       applies: jobs.dropped > 0,
       label: `${number(jobs.dropped)} dropped`,
       text:
-        `The queue has dropped ${count(jobs.dropped, "job")}. A job is dropped if retention, a trim or compaction ` +
-        "deletes the job before it is finished, or if the job fails and the queue has no dead-letter topic.",
+        `The queue has dropped ${count(jobs.dropped, "job")}. A job is dropped if it expires, if retention.bytes, ` +
+        "a trim or compaction deletes the job before it is finished, or if the job fails and the queue has no " +
+        "dead-letter topic.",
     },
   ];
   return all.filter(({ applies }) => applies);

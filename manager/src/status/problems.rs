@@ -404,7 +404,7 @@ fn disk_full(view: &ClusterView, node: NodeId) -> String {
     }
     format!(
         "the disk of broker {node} is nearly full, so the broker rejects writes: shorten the retention of large topics, \
-         delete topics, enlarge the disk, or add a broker"
+         finish or purge jobs, delete topics, enlarge the disk, or add a broker"
     )
 }
 

@@ -66,6 +66,8 @@ pub(crate) enum Feature {
     Receipts,
     /// An operator purges the share groups.
     Purges,
+    /// Retention deletes only the jobs that the share groups have finished.
+    QueueRetention,
     /// Most requests of a share group's workers ask for one job.
     Backlog,
     /// See [`BucketUse::Tiered`].

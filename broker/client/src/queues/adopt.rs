@@ -5,7 +5,7 @@ use broker_core::record::Isolation;
 use kafka_protocol::ResponseError;
 
 use super::create::SCHEDULE_AHEAD_MS;
-use super::{NewQueue, QueueError, dead_letter_topic, number, value};
+use super::{NewQueue, QueueError, dead_letter_topic, job_retention, number, value};
 use crate::admin::{ConfigEntry, Detail};
 use crate::client::Client;
 use crate::cluster::IfAbsent;
@@ -28,8 +28,9 @@ impl Client {
 
         let missing = missing_configs(wanted, &configs);
         let retention = missing.iter().find(|(config, _)| config == RETENTION);
-        let retention_ms = retention.map_or(number(&configs, RETENTION), |(_, millis)| millis.parse().ok());
-        self.check_same_settings(wanted, retention_ms).await?;
+        let present = job_retention(&configs);
+        let retention_ms = retention.map_or(present.finished_ms, |(_, millis)| millis.parse().ok());
+        self.check_same_settings(wanted, retention_ms, present.expiry_ms).await?;
 
         // A group that has expired has lost its configs too.
         let was_queue = !value(group, "errors.deadletterqueue.topic.name").is_empty()
@@ -60,6 +61,7 @@ impl Client {
         &self,
         wanted: &NewQueue,
         retention_ms: Option<u64>,
+        expiry_ms: Option<u64>,
     ) -> Result<(), QueueError> {
         let name = &wanted.name;
         let partitions = self.metadata(Some(&[name])).await?.topics.pop().unwrap_or_default().partitions;
@@ -71,10 +73,12 @@ impl Client {
         });
         let alter = format!("`flotilla topic alter {name}`");
         let alter_both = format!("{alter} and `flotilla topic alter {}`", dead_letter_topic(name));
+        let create = |flag| format!("`flotilla queue create {name} {flag}`");
         let settings = [
             ("number of partitions", wanted.partitions.map(u64::from), Some(partitions.len() as u64), &alter),
             ("number of replicas", wanted.replicas.map(u64::from), replicas, &alter_both),
-            ("retention", wanted.retention_ms, retention_ms, &alter_both),
+            ("retention", wanted.retention_ms, retention_ms, &create("--retention DURATION")),
+            ("expiry", wanted.expire_after_ms, expiry_ms, &create("--expire-after DURATION")),
         ];
         match settings.iter().find(|(_, wanted, found, _)| wanted.is_some() && wanted != found) {
             Some((what, .., remedy)) => Err(QueueError::Conflict(format!(
@@ -121,6 +125,7 @@ fn missing_configs(wanted: &NewQueue, present: &[ConfigEntry]) -> Vec<(String, S
         number(present, RETENTION).is_some_and(|kept| millis.parse().is_ok_and(|ms: u64| ms >= kept))
     };
 
-    let configs = wanted.job_topic().configs.into_iter().filter(|_| !wanted.keeps_topic_configs);
+    let without_expiry = NewQueue { expire_after_ms: None, ..wanted.clone() };
+    let configs = without_expiry.job_topic().configs.into_iter().filter(|_| !wanted.keeps_topic_configs);
     configs.filter(|(name, value)| is_inherited(name) && (name != RETENTION || is_longer(value))).collect()
 }

@@ -9,7 +9,7 @@ use broker_core::service::share::ShareProgress;
 use kafka_protocol::ResponseError;
 use manager_metadata::TopicName;
 use manager_metadata::configs::group_table::{SHARE_DELIVERY_ORDER, SHARE_ON_FAILURE};
-use manager_metadata::configs::sqs;
+use manager_metadata::configs::{JobRetention, sqs};
 use serde::{Deserialize, Serialize};
 
 use super::dead_letters::unless_denied;
@@ -30,8 +30,9 @@ const BACKOFF: (&str, &str) = ("share.retry.backoff.ms", "backoff_ms");
 const MAX_BACKOFF: (&str, &str) = ("share.retry.backoff.max.ms", "max_backoff_ms");
 const MAX_FETCH: (&str, &str) = ("share.fetch.max.records", "max_fetch");
 const DAY_MS: u64 = 24 * 3_600_000;
-const RETENTION_MS: u64 = 14 * DAY_MS;
-/// How far ahead a job can be scheduled. Such a job keeps all later records on the disks until its own retention ends.
+/// A shorter expiry would delete the jobs before a worker can get them.
+const EXPIRY_MS_MIN: u64 = 1_000;
+/// How far ahead a job can be scheduled. Such a job keeps all later records on the disks until it is finished.
 pub(super) const SCHEDULE_AHEAD_MS: u64 = 30 * DAY_MS;
 
 /// A queue to create. The field names are those in JSON. A setting that is `None` keeps its value, or gets the default for queues.
@@ -44,8 +45,10 @@ pub struct NewQueue {
     pub partitions: Option<u16>,
     /// The number of copies of each partition.
     pub replicas: Option<u8>,
-    /// How long jobs and dead letters are kept.
+    /// How long finished jobs are kept. Dead letters are kept as long, but for at least 14 days.
     pub retention_ms: Option<u64>,
+    /// How long after its due time a job is deleted even if it is unfinished. By default, it never is.
+    pub expire_after_ms: Option<u64>,
     /// How long a worker holds a job unless it renews the lock.
     pub lock_ms: Option<u64>,
     /// How often a job runs at most.
@@ -102,6 +105,24 @@ impl FromStr for OnFailure {
 }
 
 impl NewQueue {
+    /// Refuses an expiry that a user may have taken for "never".
+    ///
+    /// # Errors
+    /// [`QueueError::InvalidSetting`]
+    pub fn check_expiry(millis: Option<u64>) -> Result<(), QueueError> {
+        if millis.is_none_or(|millis| millis >= EXPIRY_MS_MIN) {
+            return Ok(());
+        }
+
+        let why = format!("use at least {EXPIRY_MS_MIN}, because every job would be deleted before it runs");
+        Err(QueueError::InvalidSetting { field: "expire_after_ms", why })
+    }
+
+    /// How long a queue with this retention keeps its dead letters. They wait for a person, who may be away for days.
+    pub fn dead_letter_retention_ms(retention_ms: u64) -> u64 {
+        retention_ms.max(JobRetention::DEFAULT_MS)
+    }
+
     /// Refuses a request after which the queue would hold failed jobs without an order.
     fn check_hold(&self, present: &[ConfigEntry]) -> Result<(), QueueError> {
         let is_ordered = self.ordered.unwrap_or(value(present, ORDER) == "key");
@@ -181,11 +202,7 @@ impl NewQueue {
 
     /// Sets every config with which a default of the cluster could delete jobs early.
     fn topic(&self, name: String, partitions: u16, more: &[(&str, String)]) -> NewTopic {
-        let common = [
-            ("cleanup.policy", "delete".to_owned()),
-            ("retention.bytes", "-1".to_owned()),
-            ("retention.ms", self.retention_ms.unwrap_or(RETENTION_MS).to_string()),
-        ];
+        let common = [("cleanup.policy", "delete".to_owned()), ("retention.bytes", "-1".to_owned())];
         let configs = common.iter().chain(more).map(|(name, value)| ((*name).to_owned(), value.clone()));
         NewTopic {
             name,
@@ -197,20 +214,26 @@ impl NewQueue {
 
     /// The topic for the queue's jobs.
     pub fn job_topic(&self) -> NewTopic {
-        let configs = [
+        let finished_ms = self.retention_ms.unwrap_or(JobRetention::DEFAULT_MS);
+        let mut configs = vec![
+            ("retention.ms", finished_ms.to_string()),
             ("share.delivery.delay.ms", "0".to_owned()),
             ("message.timestamp.type", "CreateTime".to_owned()),
             ("message.timestamp.after.max.ms", SCHEDULE_AHEAD_MS.to_string()),
         ];
+
+        let unlimited = JobRetention { finished_ms: None, expiry_ms: None, is_of_sqs: false };
+        configs.extend(unlimited.changes_to(None, self.expire_after_ms));
         self.topic(self.name.clone(), self.partitions.unwrap_or(1), &configs)
     }
 
     fn letter_topic(&self) -> NewTopic {
-        self.topic(
-            dead_letter_topic(&self.name),
-            1,
-            &[("errors.deadletterqueue.group.enable", "true".to_owned())],
-        )
+        let retention_ms = Self::dead_letter_retention_ms(self.retention_ms.unwrap_or(0));
+        let configs = [
+            ("retention.ms", retention_ms.to_string()),
+            ("errors.deadletterqueue.group.enable", "true".to_owned()),
+        ];
+        self.topic(dead_letter_topic(&self.name), 1, &configs)
     }
 }
 
@@ -227,6 +250,7 @@ impl Client {
                 .map_err(|why| QueueError::Invalid(format!("invalid name {topic:.300?}: {why}")))?;
         }
 
+        NewQueue::check_expiry(wanted.expire_after_ms)?;
         self.check_queue_name(name).await?;
         let present = self.group_configs(name).await?;
         wanted.check_hold(&present)?;

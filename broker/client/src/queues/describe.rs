@@ -9,7 +9,7 @@ use broker_core::service::share::ShareProgress;
 use serde::Serialize;
 use tokio::time::Instant;
 
-use super::{Attempts, OnFailure, QueueError, number, value};
+use super::{Attempts, OnFailure, QueueError, job_retention, number, value};
 use crate::admin::Detail;
 use crate::client::Client;
 use crate::error::Error;
@@ -36,8 +36,10 @@ pub struct Queue {
 pub struct QueueSettings {
     pub name: String,
     pub partitions: usize,
-    /// `None` if jobs are kept forever.
+    /// `None` if finished jobs are kept forever.
     pub retention_ms: Option<u64>,
+    /// `None` if unfinished jobs never expire.
+    pub expire_after_ms: Option<u64>,
     pub lock_ms: u64,
     pub attempts: Attempts,
     pub backoff_ms: u64,
@@ -82,13 +84,15 @@ impl Client {
         let view = self.queue_group(name).await?;
         let group = self.group_configs(name).await?;
         let topic = self.configs(ConfigResource::Topic, name, Detail::Values).await?;
+        let retention = job_retention(&topic);
         let setting = |name| number(&group, name).unwrap_or(0);
         let letters = value(&group, "errors.deadletterqueue.topic.name");
 
         let settings = QueueSettings {
             name: name.to_owned(),
             partitions: self.partitions_of(name).len(),
-            retention_ms: number(&topic, "retention.ms"),
+            retention_ms: retention.finished_ms,
+            expire_after_ms: retention.expiry_ms,
             lock_ms: setting("share.record.lock.duration.ms"),
             attempts: Attempts::of_config(value(&group, "share.delivery.count.limit")),
             backoff_ms: setting("share.retry.backoff.ms"),
@@ -114,7 +118,7 @@ impl Client {
     }
 
     /// The jobs of each partition. `None` where the leader has not answered.
-    pub(super) async fn queue_progress(
+    pub(crate) async fn queue_progress(
         &self,
         name: &str,
     ) -> Result<BTreeMap<i32, Option<ShareProgress>>, Error> {

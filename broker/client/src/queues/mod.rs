@@ -26,6 +26,8 @@ mod pause;
 mod repeats;
 mod show;
 
+use manager_metadata::configs::JobRetention;
+
 pub use self::attempts::Attempts;
 pub use self::change::{Changed, NotReady, WaitCause};
 pub use self::create::{NewQueue, OnFailure};
@@ -99,6 +101,11 @@ pub(crate) fn start_of(bytes: &[u8], most: usize) -> String {
 
 fn value<'a>(configs: &'a [ConfigEntry], name: &str) -> &'a str {
     configs.iter().find(|it| it.name.as_str() == name).and_then(|it| it.value.as_deref()).unwrap_or_default()
+}
+
+/// The time limits of a queue whose topic has these configs.
+pub fn job_retention(topic: &[ConfigEntry]) -> JobRetention {
+    JobRetention::of(|config| value(topic, config.name).parse().ok())
 }
 
 /// The number in a config. `None` if the config is not set, or negative.

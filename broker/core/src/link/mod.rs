@@ -25,3 +25,7 @@ pub use state::{CheckedCopy, CopyStep, LinkState, LinkStop, LinkTotals};
 /// The leader epoch with which a link commits a group's offset, so that it can later tell its own offsets from those of consumers.
 /// No partition reaches this epoch. Brokers show it to other clients as -1.
 pub const LINK_EPOCH: i32 = 0x7fff_ff11;
+
+/// The client id of a link. A quota at the source can name it, and a queue keeps the finished jobs that this client has
+/// not fetched.
+pub const CLIENT_ID: &str = "flotilla-link";

@@ -44,6 +44,7 @@ use super::transactions::validator::TransactionValidator;
 use crate::link::CopyStep;
 use crate::record::{LeaderEpoch, Offset, patch};
 use crate::service::{ActiveProducer, Leadership, OpenTransaction, PartitionView};
+use crate::share::has_dead_letters;
 
 /// The replicated state of one partition: its next offset, its producers, its leader epochs and the positions of its
 /// batches.
@@ -443,8 +444,9 @@ impl LogMachine for PartitionMachine {
         }
     }
 
+    /// A failed job keeps all later records of its queue on the disk until its dead letter is written.
     fn makes_room(&self, batch: &[u8]) -> bool {
-        matches!(Step::decode(batch), Some((Step::Keep(_), _)))
+        matches!(Step::decode(batch), Some((Step::Keep(_), _))) || has_dead_letters(batch)
     }
 
     fn knows(&self, command: &[u8]) -> bool {

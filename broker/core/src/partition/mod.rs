@@ -71,6 +71,7 @@ pub use remote::chunk::{RemoteChunk, RemoteRead, RemoteTier, read_tier};
 pub use remote::entries::{ForgetUploads, ObjectId, ObjectName, TimelineId, Uploaded};
 pub use remote::tiers::Tiers;
 pub use retention::expiry::{Expired, Expiry};
+pub use retention::jobs::{LinkProgress, Unfinished};
 pub use retention::policy::{AgeRule, Retention};
 pub use retention::seals::Seal;
 pub use retention::upkeep::{LogBounds, Periods, Steps, Upkeep};

@@ -278,6 +278,10 @@ impl PartitionRead for PartitionReader {
         self.view.clone()
     }
 
+    fn note_link(&self, from: Offset) {
+        self.state.links.note_fetch(from);
+    }
+
     async fn read(&self, from: Offset, limit: ReadLimit) -> Result<Vec<Bytes>, PartitionError> {
         let fetched = self.read_batches(from, limit, Isolation::ReadUncommitted, Sending::FromMemory).await?;
         Ok(fetched.in_memory().batches)

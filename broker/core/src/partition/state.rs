@@ -34,6 +34,8 @@ pub struct PartitionState {
     pub holes: super::Holes,
     /// Whether consumers read from this replica while it follows.
     pub followed: super::Followed,
+    /// How far the links have copied from this replica.
+    pub links: super::LinkProgress,
     pub(crate) producers: Arc<SharedProducers>,
     /// The open transactions after all appended entries, committed or not.
     pub(crate) appended: Mutex<Option<OpenTxns>>,

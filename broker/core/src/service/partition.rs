@@ -149,6 +149,11 @@ pub trait PartitionRead: Send + Sync + 'static {
         None
     }
 
+    /// A link fetches from this offset. A queue keeps the finished jobs from there on.
+    fn note_link(&self, from: Offset) {
+        let _ = from;
+    }
+
     /// The first offset on this broker's disk. The records before it are in the bucket.
     fn local_start(&self) -> Offset {
         self.watch().borrow().log_start
@@ -342,6 +347,12 @@ pub enum PartitionError {
     /// This broker cannot read or write the partition's log, cannot read its objects, or has fenced its replica. Its log says why.
     #[error("this broker cannot use its replica of the partition; see the broker's log")]
     Storage,
+    /// This broker, or a majority of the replicas, has no space for the batch.
+    #[error(
+        "the disk is full, so nothing was stored. To free space, finish or purge jobs, shorten the retention of a \
+         queue or a topic, or enlarge the disk: see flotilla cluster status"
+    )]
+    DiskFull,
     /// The partition's only replica has lost these records to damage.
     #[error(
         "offsets {first} to {last} are damaged, and the partition has no other replica; see flotilla cluster status"

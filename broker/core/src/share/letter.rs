@@ -10,7 +10,9 @@ use tokio::sync::Semaphore;
 use super::settle::{Cause, Subscription};
 use crate::record::builder::{self, Header, NewRecord, Sequence};
 use crate::record::named::identity;
-use crate::record::{Batch, Batches, Content, HEADER_BYTES, MAX_BATCH_BYTES, Offset, contents};
+use crate::record::{
+    Batch, BatchHeader, Batches, Compression, Content, HEADER_BYTES, MAX_BATCH_BYTES, Offset, contents,
+};
 use crate::search::{examine, is_quick};
 use crate::service::{PartitionError, PartitionRead, ReadLimit};
 
@@ -55,6 +57,21 @@ impl<'a> LetterOrigin<'a> {
         }
         Some(Self { topic: topic?, deliveries: earlier.saturating_add(last) })
     }
+}
+
+/// Whether an entry of a log is a batch as [`DeadLetters::encode`] makes it.
+pub(crate) fn has_dead_letters(entry: &[u8]) -> bool {
+    let is_letter = || {
+        let header = BatchHeader::parse(entry).ok()?;
+        if header.producer_id >= 0 || header.compression().ok()? != Compression::None {
+            return None;
+        }
+
+        let batch = Batches::new(Bytes::copy_from_slice(entry)).next()?.ok()?;
+        let first = contents(&batch, 0).ok()?.next()?.ok()?;
+        LetterOrigin::of(first.headers()).map(drop)
+    };
+    is_letter().is_some()
 }
 
 /// Records that wait for the dead-letter topic of a group.

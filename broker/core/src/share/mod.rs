@@ -70,6 +70,7 @@ pub use host::{DelayMemory, Dropped, ShareConfigs, ShareHost, Work};
 pub use keys::KeyHash;
 pub use leader::{ConfigCheck, ShareLeader};
 pub use ledger::{DeadlinesByGroup, DropCount, DropsByGroup, GroupLedger, Ledger, LocksByGroup};
+pub(crate) use letter::has_dead_letters;
 pub use letter::{Archiving, DeadLetters, LETTER_HEADERS, LetterOrigin};
 pub use moment::Moment;
 pub use offer::{Offer, Schedule};

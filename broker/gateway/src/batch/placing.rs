@@ -58,7 +58,8 @@ impl<'a> Placing<'a> {
         let partitions = self.topic.partitions.len().max(1) as i32;
 
         let scheduling = || self.scheduling.get_or_init(|| Scheduling::of(&*self.gateway.backend, name));
-        record.timestamp_ms = time.map(|time| scheduling().timestamp(time)).transpose()?;
+        let scheduled_ms = time.map(|time| scheduling().timestamp(time)).transpose()?;
+        record.timestamp_ms = record.timestamp_ms.or(scheduled_ms);
         check_size(&record, name, self.size_limit)?;
         if self.needs_key && record.key.is_none() {
             return Err(HttpError::invalid(RecordError::NoKey));

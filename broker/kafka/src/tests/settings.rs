@@ -57,7 +57,7 @@ async fn settings_are_described_with_their_source_and_only_once() {
         let codes: Vec<_> = response.results.iter().map(|result| result.error_code).collect();
         assert_eq!(codes, [0, 3, 42]);
         let found = rows(&response.results[0]);
-        assert_eq!(found.len(), 41, "those of Kafka 4.4, the delay, and three for deduplication");
+        assert_eq!(found.len(), 42, "those of Kafka 4.4, the delay, the expiry, and three for deduplication");
         let expected = [
             ("retention.ms", "5000", 1),
             ("retention.bytes", "-1", 5),
@@ -72,7 +72,7 @@ async fn settings_are_described_with_their_source_and_only_once() {
         assert!(!configs.iter().any(|config| !config.synonyms.is_empty() || has_more(&config.documentation)));
         assert!(!configs.iter().any(|config| config.read_only));
     }
-    for (keys, count) in [(vec![text("retention.ms")], 1), (vec![text("other")], 0), (vec![], 41)] {
+    for (keys, count) in [(vec![text("retention.ms")], 1), (vec![text("other")], 0), (vec![], 42)] {
         let some = resource(TOPIC, "lines").with_configuration_keys(Some(keys));
         let response = client.call(4, &DescribeConfigsRequest::default().with_resources(vec![some])).await;
         assert_eq!(response.results[0].configs.len(), count);
@@ -231,7 +231,7 @@ async fn a_new_topic_comes_back_with_all_its_configs() {
     let configs = response.topics[0].configs.as_deref().unwrap_or_default();
     let set = configs.iter().filter(|config| config.config_source == 1);
     let set: Vec<_> = set.map(|config| (config.name.as_str(), config.value.as_deref())).collect();
-    assert_eq!((configs.len(), set), (41, vec![("segment.ms", Some("60000"))]));
+    assert_eq!((configs.len(), set), (42, vec![("segment.ms", Some("60000"))]));
 }
 
 #[test]

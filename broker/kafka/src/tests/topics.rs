@@ -170,7 +170,7 @@ async fn topics_are_created_in_every_served_version() {
         assert_eq!((created.error_code, created.name.as_str()), (0, &*format!("t{version}")));
         if version >= 5 {
             assert_eq!((created.num_partitions, created.replication_factor), (4, 2));
-            assert_eq!(created.configs.as_ref().map(Vec::len), Some(41));
+            assert_eq!(created.configs.as_ref().map(Vec::len), Some(42));
         }
         if version >= 7 {
             assert_eq!(Some(created.topic_id), server.broker.topic("t7").map(|topic| topic.id.as_uuid()));

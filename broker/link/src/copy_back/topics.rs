@@ -5,10 +5,13 @@ use std::ops::Range;
 use std::sync::Arc;
 
 use broker_client::admin::NewTopic;
+use broker_client::retention::Limits;
 use broker_client::{ErrorKind, TopicPartition};
 use broker_core::record::Isolation;
 use kafka_protocol::ResponseError;
-use manager_metadata::configs::table::{ORIGIN, TIMESTAMP_AFTER_MAX_MS};
+use manager_metadata::configs::table::{
+    ORIGIN, RETENTION_MS, SHARE_DELIVERY_DELAY_MS, TIMESTAMP_AFTER_MAX_MS,
+};
 
 use crate::configs::LOCAL;
 use crate::inventory::{Inventory, Topic};
@@ -276,7 +279,14 @@ fn warn_of_new_topic(name: &str, topic: &Topic, report: &mut Report) {
 
 fn new_topic(name: &str, topic: &Topic, with_limit: bool) -> NewTopic {
     let names = PORTABLE.into_iter().chain(raised_limit(topic).filter(|_| with_limit));
-    let configs = names.filter_map(|name| Some((name.to_owned(), topic.configs.get(name)?.value.clone())));
+    let value = |name: &str| Some(topic.configs.get(name)?.value.clone());
+    let configs = names.filter_map(|name| {
+        // The new topic is no queue, so its retention applies to unfinished jobs too.
+        let is_of_queue = name == RETENTION_MS.name
+            && topic.config(&SHARE_DELIVERY_DELAY_MS).is_some_and(|millis| millis != "-1");
+        let expiry = || Limits::of(value).ms().map_or("-1".to_owned(), |millis| millis.to_string());
+        Some((name.to_owned(), if is_of_queue { expiry() } else { value(name)? }))
+    });
     NewTopic {
         name: name.to_owned(),
         partitions: Some(topic.partitions),

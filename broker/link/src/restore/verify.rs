@@ -7,9 +7,10 @@ use std::collections::BTreeMap;
 use std::ops::Range;
 
 use broker_client::offsets::OffsetSpec;
+use broker_client::retention::Limits;
 use broker_client::{Client, Error, TopicPartition};
 use broker_core::record::{Isolation, now_ms};
-use manager_metadata::configs::table::{CLEANUP_POLICY, RETENTION_BYTES, RETENTION_MS};
+use manager_metadata::configs::table::{CLEANUP_POLICY, RETENTION_BYTES};
 
 use crate::inventory::Topic;
 
@@ -29,7 +30,7 @@ pub(super) async fn differences(client: &Client, copied: &Ranges) -> Result<Vec<
     Ok(differences.collect())
 }
 
-/// How many offsets the retention of a topic deletes as soon as the topic is writable.
+/// How many offsets the retention of a topic deletes as soon as the topic is writable, apart from finished jobs.
 pub(super) async fn due(client: &Client, name: &str, topic: &Topic, copied: &Ranges) -> Result<u64, Error> {
     let value = |name: &str| topic.configs.get(name).map(|config| config.value.as_str());
     let limit = |name: &str| value(name)?.parse::<u64>().ok();
@@ -37,8 +38,8 @@ pub(super) async fn due(client: &Client, name: &str, topic: &Topic, copied: &Ran
         return Ok(0);
     }
 
-    let oldest_ms =
-        limit(RETENTION_MS.name).map(|ms| now_ms().saturating_sub_unsigned(ms)).filter(|ms| *ms > 0);
+    let age_ms = Limits::of(|name| Some(value(name)?.to_owned())).ms();
+    let oldest_ms = age_ms.map(|ms| now_ms().saturating_sub_unsigned(ms)).filter(|ms| *ms > 0);
     let limits = [oldest_ms.map(OffsetSpec::Time), limit(RETENTION_BYTES.name).map(OffsetSpec::KeepingBytes)];
     let mut due = BTreeMap::new();
     for spec in limits.into_iter().flatten() {

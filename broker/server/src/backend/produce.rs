@@ -128,7 +128,8 @@ pub(super) fn done(outcome: Outcome) -> Result<Bytes, PartitionError> {
             PartitionError::Overloaded
         }
         Refusal::TooLarge { size, limit } => PartitionError::TooLarge { size, limit },
-        Refusal::Fenced(_) | Refusal::DiskFull => PartitionError::Storage,
+        Refusal::Fenced(_) => PartitionError::Storage,
+        Refusal::DiskFull => PartitionError::DiskFull,
         Refusal::Stopping => PartitionError::Stopping,
         other => {
             tracing::warn!(why = %other, "produce: refused for a reason that this broker does not recognise");
@@ -203,6 +204,7 @@ mod tests {
         let leader = Some(NodeId::new(2));
         let not_leader = PartitionError::NotLeader { leader };
         assert_eq!(settle(Outcome::Refused(Refusal::NotLeader { leader })), Err(not_leader));
+        assert_eq!(settle(Outcome::Refused(Refusal::DiskFull)), Err(PartitionError::DiskFull));
         assert_eq!(settle(Outcome::Done(Bytes::from_static(b"\xff"))), Err(PartitionError::Storage));
     }
 }

@@ -13,6 +13,7 @@ use broker_bucket::{Cache, ClusterFolder, Moment};
 use broker_core::partition::{PartitionReader, RemoteTier, Retention};
 use broker_core::record::{LeaderEpoch, Offset, now_ms};
 use bytes::Bytes;
+use manager_metadata::configs::JobRetention;
 use manager_metadata::configs::cluster::bucket::{ERASURE_DEADLINE_MS, UNDO_WINDOW_MS};
 use manager_metadata::{FeatureLevel, Metadata, Topic};
 use parking_lot::Mutex;
@@ -108,6 +109,25 @@ impl Backups {
         Some(reader.state().tiers(|tiers| tuning.cleanable_end(tiers)))
     }
 
+    /// The first offset that the backup lacks. `None` if the topic is not backed up.
+    pub(crate) fn needs_from(
+        &self,
+        metadata: &Metadata,
+        topic: &Topic,
+        reader: &PartitionReader,
+    ) -> Option<Offset> {
+        let is_backed_up = self.bucket.is_some() && metadata.is_backed_up(topic);
+        is_backed_up.then(|| reader.state().tiers(|tiers| tiers.uploaded_end()))
+    }
+
+    /// Has the records before `end` uploaded without waiting for the interval.
+    pub(crate) fn expedite(&self, group: GroupId, end: Offset) {
+        let uploader = self.led.lock().get(&group).and_then(|led| led.uploader.clone());
+        if let Some(uploader) = uploader {
+            uploader.expedite(end);
+        }
+    }
+
     /// Waits until the records before `end` are in the bucket. Returns at once without a working backup.
     pub(crate) async fn upload_before(&self, metadata: &Metadata, group: GroupId, end: Offset) {
         let Some(bucket) = &self.bucket else { return };
@@ -159,14 +179,17 @@ impl Bucket {
 
     /// `None` if the topic is deleted.
     pub(super) fn policy(&self, metadata: &Metadata, group: GroupId) -> Option<Policy> {
-        let configs = metadata.topic_configs(metadata.partition_of(group)?.0);
+        let (topic, _) = metadata.partition_of(group)?;
+        let configs = metadata.topic_configs(topic);
+        let retention_ms =
+            metadata.job_retention(topic).map_or(configs.retention_ms(), JobRetention::unread_ms);
         let local = Retention { bytes: configs.local_retention_bytes(), ms: configs.local_retention_ms() };
         let is_tiered = configs.is_tiered() && !configs.compacts();
 
         Some(Policy {
             is_backed_up: configs.is_backed_up(),
             local_retention: is_tiered.then_some(local),
-            retention_ms: configs.retention_ms().filter(|_| configs.deletes()),
+            retention_ms: retention_ms.filter(|_| configs.deletes()),
             segment_ms: configs.segment_ms(),
             keep: self.keep(metadata),
         })

@@ -2,7 +2,7 @@
 //!
 //! When the metadata changes, `plan` says what is missing, and `reconcile` does it. `members` changes who votes in the
 //! partitions that this broker leads, and `balance` transfers leadership to the preferred leaders. `retention` deletes old
-//! records, and `cleaner` replaced ones.
+//! records, also the `finished_jobs` of queues, and `cleaner` replaced ones.
 //!
 //! A broker removes the data of a partition only after a committed delete of its topic, or once the partition has
 //! committed that it goes on with other brokers (`moved`).
@@ -12,6 +12,7 @@ pub(crate) mod cleaner;
 pub(crate) mod damage;
 pub(crate) mod deduplication;
 pub(crate) mod disk_use;
+mod finished_jobs;
 mod future_records;
 pub(crate) mod linked;
 #[cfg(test)]
@@ -21,7 +22,7 @@ mod moved;
 mod offset_cleanup;
 pub(crate) mod plan;
 pub(crate) mod reconcile;
-mod record_partitions;
+pub(crate) mod record_partitions;
 mod recovered;
 pub(crate) mod registry;
 pub(crate) mod retention;

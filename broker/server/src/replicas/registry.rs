@@ -32,6 +32,8 @@ pub struct Registry {
     pub(crate) job_ids: Mutex<DeduplicationReport>,
     /// The notice about records from the future in these partitions, as of the last round of retention.
     pub(crate) future_records: Mutex<Option<Finding>>,
+    /// The notice about a queue that keeps much more than its retention, as of the last round of retention.
+    pub(crate) pinned_jobs: Mutex<Option<Finding>>,
     /// Those of these partitions in which an open transaction holds records back.
     pub(crate) stalls: Stalls,
     /// What their leaders cannot get done.

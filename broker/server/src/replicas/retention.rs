@@ -8,6 +8,7 @@ use std::collections::HashMap;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
+use broker_client::Client;
 use broker_core::partition::{Command, Expired, Expiry, LogBounds, ProducerPolicy, Seal, Upkeep};
 use broker_core::record::now_ms;
 use broker_core::service::PartitionRead;
@@ -18,9 +19,11 @@ use manager_metadata::usage::Usage;
 use manager_metadata::{FeatureLevel, ManagerClient, Metadata};
 use raft_core::GroupId;
 use raft_net::{NodeHandle, Outcome};
+use raft_wal::Space;
 use tokio::task::JoinSet;
 
 use super::deduplication::{self, DeduplicationReport};
+use super::finished_jobs::{self, Finished, FinishedJobs};
 use super::future_records;
 use super::record_partitions::{RecordPartition, RecordPartitions};
 use super::registry::Registry;
@@ -51,11 +54,15 @@ struct FreeSpace {
     now: u64,
     /// The most since the last look for old records.
     most: u64,
+    /// Whether the broker refuses records.
+    is_full: bool,
 }
 
 impl FreeSpace {
-    fn note(&mut self, free: u64) {
-        (self.now, self.most) = (free, self.most.max(free));
+    fn note(&mut self, space: Option<Space>) {
+        self.now = space.map_or(u64::MAX, |space| space.free);
+        self.most = self.most.max(self.now);
+        self.is_full = space.is_some_and(|space| space.free < space.reserve());
     }
 
     fn is_filling(&self) -> bool {
@@ -63,10 +70,11 @@ impl FreeSpace {
     }
 }
 
-/// Deletes old records until the node stops.
-pub(crate) async fn run(client: ManagerClient, registry: Arc<Registry>) {
+/// Deletes old records until the node stops. `brokers` asks the coordinators how far the consumer groups have read.
+pub(crate) async fn run(client: ManagerClient, registry: Arc<Registry>, brokers: Client) {
     let (mut ticks, mut replicas, mut next_round) = (rounds::every(TICK), Replicas::new(), Instant::now());
     let mut space = FreeSpace::default();
+    let mut queues = FinishedJobs::new(brokers);
     let mut observing = Pace::default();
     let mut expiring = Pace::default();
     let mut partitions = RecordPartitions::new(client.view().current(), &registry);
@@ -79,19 +87,22 @@ pub(crate) async fn run(client: ManagerClient, registry: Arc<Registry>) {
             },
             () = tokio::time::sleep(SHORT_TICK), if space.now < SHORT_BYTES => {}
         }
-        space.note(client.handle().space_left().await.map_or(u64::MAX, |space| space.free));
+        space.note(client.handle().space_left().await);
         if space.is_filling() || Instant::now() >= next_round && expiring.is_due(&client) {
+            let is_urgent = space.is_filling() || space.is_full;
             space.most = space.now;
             next_round = Instant::now() + INTERVAL - TICK / 2;
             replicas.retain(|group, _| registry.contains(*group));
             registry.producers.prune(now_ms(), ProducerPolicy::of(&client.view().current()).expiration_ms);
 
             partitions.update(client.view().current(), &registry);
-            let commands = expire(&client, &registry, &mut partitions, &mut replicas).await;
+            queues.begin_round(&partitions, is_urgent);
+            let commands = expire(&client, &registry, &mut partitions, &mut replicas, &mut queues).await;
             submit(client.handle(), commands).await;
 
             *registry.job_ids.lock() = DeduplicationReport::of(&partitions);
             *registry.future_records.lock() = future_records::notice(&partitions);
+            *registry.pinned_jobs.lock() = queues.notice(&partitions);
         }
     }
 }
@@ -134,8 +145,10 @@ async fn expire(
     registry: &Registry,
     partitions: &mut RecordPartitions,
     replicas: &mut Replicas,
+    queues: &mut FinishedJobs,
 ) -> Vec<(GroupId, Bytes)> {
     if due(partitions, replicas).is_empty()
+        && finished(partitions, replicas, queues).is_empty()
         && aging(partitions).next().is_none()
         && deduplication::expiry(partitions).is_empty()
         && tiering(partitions, registry, client.handle()).is_empty()
@@ -158,6 +171,8 @@ async fn expire(
             commands.push((*group, Command::StartAt(start).to_bytes()));
         }
     }
+    let finished = finished(partitions, replicas, queues);
+    commands.extend(queues.delete(&partitions.metadata, &registry.backups, finished).await);
     commands.extend(aging(partitions).chain(tiering(partitions, registry, client.handle())));
     commands.extend(deduplication::expiry(partitions));
     commands
@@ -168,12 +183,15 @@ fn tiering(partitions: &RecordPartitions, registry: &Registry, handle: &NodeHand
     let metadata = &partitions.metadata;
     let mut commands = registry.backups.drops_due(metadata, handle);
 
-    for RecordPartition { topic, group, reader, .. } in partitions.led() {
+    for partition @ RecordPartition { topic, group, reader, .. } in partitions.led() {
+        if !metadata.topic_configs(topic).drops_remote_records() {
+            continue;
+        }
+
         let local_start = reader.local_start();
-        if local_start > reader.watch().borrow().log_start
-            && metadata.topic_configs(topic).drops_remote_records()
-        {
-            commands.push((*group, Command::StartAt(local_start).to_bytes()));
+        let start = partition.first_unfinished().map_or(local_start, |job| job.offset.min(local_start));
+        if start > reader.watch().borrow().log_start {
+            commands.push((*group, Command::StartAt(start).to_bytes()));
         }
     }
     commands
@@ -212,6 +230,19 @@ fn due<'a>(partitions: &'a RecordPartitions, replicas: &Replicas) -> Vec<(&'a Re
             upkeep.settled(partition.retention.ms.map_or(Duration::MAX, Duration::from_millis), now);
         let expired = expiry.due(&partition.reader, partition.retention, settled, now_ms)?;
         Some((partition, expired))
+    });
+    due.collect()
+}
+
+/// The partitions that this broker leads and that have finished jobs beyond their retention.
+fn finished<'a>(
+    partitions: &'a RecordPartitions,
+    replicas: &Replicas,
+    queues: &FinishedJobs,
+) -> Vec<Finished<'a>> {
+    let due = finished_jobs::led_queues(partitions).filter_map(|partition| {
+        let (upkeep, _) = replicas.get(&partition.group)?;
+        queues.due(partition, upkeep)
     });
     due.collect()
 }

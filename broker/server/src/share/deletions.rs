@@ -20,6 +20,7 @@ use super::progress::READ_TIME;
 use super::setbacks::{Endangered, Standing};
 use crate::backend::ClusterBackend;
 use crate::pace::Pace;
+use crate::replicas::record_partitions::limits_of;
 
 const INTERVAL: Duration = Duration::from_secs(2);
 /// The status warns of jobs that have used up this share of their retention, in percent.
@@ -184,16 +185,12 @@ impl SharedPartition<'_> {
         }
     }
 
-    /// How many unfinished records of each group are near the end of their retention.
+    /// How many unfinished records of each group are near their expiry, or near the end of a topic's retention.
     async fn endangered(&self, metadata: &Metadata, deadline: Instant) -> Vec<(u64, u64)> {
-        let configs = metadata.topic_configs(self.topic);
+        let limits = limits_of(metadata, self.topic);
         let shorter = |limit: u64| limit / 100 * WARN_AT_PERCENT;
-        let retention = Retention {
-            ms: configs.retention_ms().map(shorter),
-            bytes: configs.retention_bytes().map(shorter),
-        };
-        let horizon = self.reader.state().start_for(retention, now_ms());
-        let Some(horizon) = horizon.filter(|_| configs.expires()) else { return Vec::new() };
+        let retention = Retention { ms: limits.ms.map(shorter), bytes: limits.bytes.map(shorter) };
+        let Some(horizon) = self.reader.state().start_for(retention, now_ms()) else { return Vec::new() };
 
         let mut found = Vec::new();
         for of in self.groups_before(horizon) {

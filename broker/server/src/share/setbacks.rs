@@ -105,7 +105,7 @@ fn advice(why: Setback) -> &'static str {
         }
         Setback::Dropped(Dropped::Expired) => {
             "retention or a trim deleted the records before a worker finished them. Run more workers, or raise the \
-             topic's retention.ms or retention.bytes"
+             queue's --expire-after, or the topic's retention.ms or retention.bytes"
         }
         Setback::Dropped(Dropped::Compacted) => {
             "compaction removed the records before a worker finished them. If every record is a job, set the topic's \
@@ -260,7 +260,7 @@ impl Setbacks {
         let endangered = state.endangered.iter().map(|Endangered { group, topic, records }| {
             let text = format!(
                 "will soon delete {} of share group {}, because topic '{topic}' is near its retention limit. Run more \
-                 workers, or raise the topic's retention.ms or retention.bytes",
+                 workers, or raise the queue's --expire-after, or the topic's retention.ms or retention.bytes",
                 count(records, "unfinished job"),
                 quoted(group)
             );
@@ -321,7 +321,8 @@ impl Setbacks {
         );
         page.gauge(
             "flotilla_share_endangered_records",
-            "Unfinished records of share groups that have used up 80 % of their topic's retention, in the partitions that this broker leads.",
+            "Unfinished records of share groups that have used up 80 % of their queue's expiry or of their topic's \
+             retention, in the partitions that this broker leads.",
             state.endangered.iter().map(|it| it.records).sum::<u64>(),
         );
     }

@@ -230,9 +230,13 @@ pub struct CreateQueueArgs {
     /// The maximum number of jobs that a worker locks with one fetch, or 0 for as many as the worker requests. Default: 1.
     #[arg(long, value_name = "N")]
     pub max_fetch: Option<u64>,
-    /// How long jobs and dead letters are kept, even if they are unfinished. 0 does not mean forever. Default: 14d.
+    /// How long finished jobs are kept, or 0 to delete them at once. Unfinished jobs are not affected. Dead letters are
+    /// kept as long, but for at least 14 days. Default: 14d.
     #[arg(long, value_name = "DURATION", value_parser = millis)]
     pub retention: Option<u64>,
+    /// Delete each job this long after it is due, even if no worker has run it. Default: never.
+    #[arg(long, value_name = "DURATION|never", value_parser = expiry)]
+    pub expire_after: Option<Expiry>,
     /// The number of partitions. Default: 1.
     #[arg(long, short, value_name = "N", value_parser = value_parser!(u16).range(1..))]
     pub partitions: Option<u16>,
@@ -242,7 +246,7 @@ pub struct CreateQueueArgs {
     /// Run the finished jobs again, if the queue's group or its offsets were deleted.
     #[arg(long)]
     pub repeat_finished: bool,
-    /// Shorten the retention of an existing queue without confirmation, even if that deletes jobs.
+    /// Change an existing queue without confirmation, even if that deletes unfinished jobs or dead letters.
     #[arg(long)]
     pub yes: bool,
     /// The broker to connect to.
@@ -273,6 +277,18 @@ fn job_filter(text: &str) -> Result<JobFilter, &'static str> {
             .parse()
             .map(JobFilter::State)
             .or(Err("use waiting, blocked, delayed, running, failed, scheduled, retrying, failing or held")),
+    }
+}
+
+/// The value of `--expire-after` in milliseconds. `None` means never.
+#[derive(Clone, Copy, Debug)]
+pub struct Expiry(pub Option<u64>);
+
+fn expiry(text: &str) -> Result<Expiry, UnitError> {
+    if text.trim().eq_ignore_ascii_case("never") {
+        Ok(Expiry(None))
+    } else {
+        millis(text).map(Some).map(Expiry)
     }
 }
 

@@ -8,7 +8,8 @@ use std::time::Duration;
 
 use broker_client::Client;
 use broker_client::security::{Credentials, Login, Security, Tls};
-use broker_link::{CLIENT_ID, ChosenSource, Depth, Error, Filter, LOOKUP_RETRY, Link, Notes, Pacer};
+use broker_core::link::CLIENT_ID;
+use broker_link::{ChosenSource, Depth, Error, Filter, LOOKUP_RETRY, Link, Notes, Pacer};
 use flotilla_ops::note;
 use flotilla_ops::process::StopSignals;
 use flotilla_ops::table::printable;

@@ -292,7 +292,13 @@ pub(super) fn settings_table(client: &Client, settings: &QueueSettings) -> Table
     let mut table = Table::new(["SETTING", "VALUE"]).aligned_by_column();
     let order = settings.ordered.then(|| ("order", "by key".to_owned()));
     let hold = (settings.on_failure == OnFailure::Hold).then(|| ("on-failure", "hold".to_owned()));
-    order.into_iter().chain(hold).chain(rows).for_each(|(name, value)| table.row([name.to_owned(), value]));
+    let expiry = settings.expire_after_ms.map(|millis| ("expire-after", in_words(millis)));
+    order
+        .into_iter()
+        .chain(hold)
+        .chain(rows)
+        .chain(expiry)
+        .for_each(|(name, value)| table.row([name.to_owned(), value]));
     table
 }
 

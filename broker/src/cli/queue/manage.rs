@@ -3,45 +3,39 @@
 use std::io::Write;
 
 use broker_client::IfAbsent;
-use broker_client::queues::{NewQueue, QueueError, dead_letter_topic};
+use broker_client::queues::{NewQueue, Queue, QueueError, dead_letter_topic};
 use broker_core::service::share::Purge;
 use flotilla_ops::note;
 use flotilla_ops::table::count;
 use kafka_protocol::ResponseError;
 use serde_json::json;
 
-use super::describe::{in_words, settings_table, unfinished};
-use super::retention::RetentionChange;
+use super::describe::{settings_table, unfinished};
+use super::retention::{RetentionChange, limits_of};
 use super::{check_exists, confirm, failure};
 use crate::cli::args::{Bootstrap, CreateQueueArgs};
 use crate::cli::connect::{Wait, connect, find_topic};
 use crate::cli::failure::Failure;
 
-/// With a shorter retention, even a restart of the workers loses jobs.
-const SHORT_RETENTION_MS: u64 = 60_000;
-
 pub(super) fn create(args: CreateQueueArgs, out: &mut impl Write) -> Result<(), Failure> {
     let client = connect(&args.at)?;
     let refused = |error| failure("create", &args.name, error);
-    if let Some(millis) = args.retention.filter(|millis| *millis < SHORT_RETENTION_MS) {
-        note!(
-            "Warning: a retention of {} deletes jobs and dead letters within seconds, even if no worker has run the \
-             jobs. To keep jobs, choose a long retention, such as --retention 365d.",
-            in_words(millis)
-        );
-    }
+    let expire_after_ms = args.expire_after.and_then(|expiry| expiry.0);
+    NewQueue::check_expiry(expire_after_ms).map_err(refused)?;
 
-    let change = match args.retention.map(|millis| (millis, client.describe_queue(&args.name).wait())) {
-        None | Some((_, Err(QueueError::Absent(_)))) => None,
-        Some((millis, queue)) => {
-            Some(RetentionChange::plan(&client, &queue.map_err(refused)?.settings, millis, args.yes)?)
-        }
-    };
+    // The limits of an existing topic change last, and only after a check of what they delete.
+    let changes_limits =
+        (args.retention.is_some() || args.expire_after.is_some()) && limits_of(&client, &args.name).is_some();
+    let plan = |queue: &Queue| RetentionChange::plan(&client, &queue.settings, &args);
+    let existing = changes_limits.then(|| client.describe_queue(&args.name).wait().ok()).flatten();
+    let change = existing.as_ref().map(plan).transpose()?;
+
     let wanted = NewQueue {
         name: args.name.clone(),
         partitions: args.partitions,
         replicas: args.replicas,
-        retention_ms: change.as_ref().map_or(args.retention, RetentionChange::present_ms),
+        retention_ms: args.retention.filter(|_| !changes_limits),
+        expire_after_ms: expire_after_ms.filter(|_| !changes_limits),
         lock_ms: args.lock,
         attempts: args.attempts,
         backoff_ms: args.backoff,
@@ -54,8 +48,8 @@ pub(super) fn create(args: CreateQueueArgs, out: &mut impl Write) -> Result<(), 
     };
 
     let (mut queue, is_new) = client.create_queue(&wanted).wait().map_err(refused)?;
-    if let Some(change) = change {
-        change.apply(&client)?;
+    if changes_limits {
+        change.map_or_else(|| plan(&queue), Ok)?.apply(&client)?;
         queue = client.describe_queue(&args.name).wait().map_err(refused)?;
     }
 

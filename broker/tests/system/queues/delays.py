@@ -130,12 +130,13 @@ def _dropped(report, operator):
 def _deleted(report: Report, operator: Operator) -> None:
     """No worker runs, and the group has never fetched."""
     queue = Queue(operator.cluster, "idle", "idle")
-    same(report, "one request creates a queue", queue.send("POST", "/queues", name="idle", retention_ms=30_000)[0], 201)
+    status = queue.send("POST", "/queues", name="idle", expire_after_ms=30_000)[0]
+    same(report, "one request creates a queue", status, 201)
     for _ in range(3):
         queue.post("old", f"timestamp_ms={_now_ms() - 25_000}")
 
     warning = "will soon delete 3 unfinished jobs of share group 'idle'"
-    soon(report, "the status warns of jobs near their retention", lambda: warning in _notices(operator), True)
+    soon(report, "the status warns of jobs near their expiry", lambda: warning in _notices(operator), True)
     operator.run("topic", "trim", "idle", "--to", 2, "--yes")
     notice = "records of share group 'idle'"
     soon(report, "deleted jobs are a notice", lambda: notice in _notices(operator), True)

@@ -80,22 +80,28 @@ def test_discarded_jobs_are_never_redriven(mail: Mail) -> None:
     assert mail.jobs("waiting") == ["d"]
 
 
-def test_retention_covers_dead_letters_and_deletes_jobs_only_with_consent(mail: Mail) -> None:
+def test_retention_covers_dead_letters_and_only_an_expiry_deletes_jobs_with_consent(mail: Mail) -> None:
     mail.fail("broken")
     mail.run("send", "a", "b")
     assert "1 hour each time" in mail.run("create", "--retention=60d", "--backoff=1h")
     assert mail.keeps_days(60)
 
-    assert "add --yes" in mail.run("create", "--retention=0", status=1)
-    assert "3 of 3 records" in mail.answer("n", "create", "--retention=0")
-    mail.run("create", "--retention=0", "--yes", "--attempts=1001", status=1)
+    until("the jobs are a second old", lambda: mail.json("describe")["oldest_waiting_ms"] > 1_000, WITHIN)
+    assert "add --yes" in mail.run("create", "--expire-after=1s", "--retention=30d", status=1)
+    assert "3 of 3 records" in mail.answer("n", "create", "--expire-after=1s")
+    mail.run("create", "--expire-after=1s", "--yes", "--attempts=1001", status=1)
+    assert "invalid --expire-after" in mail.run("create", "--expire-after=0", "--yes", status=1)
     assert mail.keeps_days(60)
+    assert mail.json("describe")["expire_after_ms"] is None
 
     mail.node.run("topic", "alter", "mail.dead", "--config", "retention.ms=90d")
     assert "60 days (dead letters: 90 days)" in mail.run("create", "--retention=60d")
+    assert "(dead letters: 14 days)" in mail.run("create", "--retention=0")
 
-    assert "within seconds" in mail.run("create", "--retention=0", "--yes")
+    assert "expire-after  1 second" in mail.run("create", "--expire-after=1s", "--yes")
     until("the jobs count as dropped", lambda: "has dropped 2 jobs" in mail.run("describe"), WITHIN, every=0.5)
+    assert mail.jobs("failed") == ["broken"]
+    assert "expire-after" not in mail.run("create", "--expire-after=never")
 
 
 def test_a_stall_is_reported_and_a_deleted_queue_leaves_nothing(mail: Mail) -> None:

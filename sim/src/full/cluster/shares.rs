@@ -25,13 +25,15 @@ use super::share_receipts::Receipts;
 use super::share_steps::Running;
 use super::tasks::Place;
 use crate::full::app::Model;
-use crate::full::app::shares::{Book, BrokenInvariant, QueueSenders, SharedPartition, UNLIMITED};
+use crate::full::app::shares::{
+    Book, BrokenInvariant, QueueRetention, QueueSenders, SharedPartition, UNLIMITED,
+};
 use crate::full::mutant::Mutant;
 use crate::full::options::RunOptions;
 use crate::full::plan::{Micros, PARTITIONS, Plan};
 use crate::full::workload::{Feature, Workload};
 use crate::invariant::{Checked, Violation};
-use crate::rng::{Rng, Stream};
+use crate::rng::{Rng, Stream, mix};
 
 /// The longest time between two resets, or two changes of configs.
 const RESETS: Micros = 3_000_000;
@@ -115,11 +117,18 @@ impl Shares {
 
         let mut old_policies = policies.clone();
         old_policies[0].local.is_ordered &= mutant != Some(Mutant::OldConfigsIgnoreOrder);
+
+        let groups = policies.len();
+        let mut book = Book::new(policies, topic_delay);
+        if mutant.map_or(mix(seed).is_multiple_of(4), |mutant| mutant.needs(Feature::QueueRetention)) {
+            book.retention = Some(QueueRetention::new(groups, mutant));
+        }
+
         Self {
             partition: (options.chosen_workload() == Workload::Shares).then_some(partition),
-            starts: vec![vec![Offset::ZERO]; policies.len()],
+            starts: vec![vec![Offset::ZERO]; groups],
             cut_off: (rng.below(plan.nodes as u64) as usize, old_policies),
-            book: Rc::new(RefCell::new(Book::new(policies, topic_delay))),
+            book: Rc::new(RefCell::new(book)),
             leaders: BTreeMap::new(),
             read_stalls: BTreeMap::new(),
             settles: Vec::new(),
@@ -250,7 +259,12 @@ impl Cluster {
                 let (end, Shares { rng, starts, .. }) = (it.shared_offsets().end, &mut it.shares);
                 let group = rng.below(starts.len() as u64) as usize;
                 let most = if rng.chance(700) { 1_000 } else { 40 };
-                starts[group].push(Offset::new(end.as_i64() - rng.below(most) as i64).max(Offset::ZERO));
+                let start = Offset::new(end.as_i64() - rng.below(most) as i64).max(Offset::ZERO);
+                starts[group].push(start);
+
+                if let Some(retention) = &mut it.shares.book.borrow_mut().retention {
+                    retention.reset(it.shares.current(group as u64), start);
+                }
                 it.plan_reset();
             }
             Ok(())

@@ -668,6 +668,18 @@ mutants! {
     UnlimitedTakenForDefault = 252, "unlimited taken for the default",
         workload: Shares + Receipts, invariant: "X53", origin: "the design of the SQS endpoint";
 
+    /// A queue deletes its old records as any topic does, and with them the jobs that no worker has run.
+    RetentionIgnoresJobs = 165, "retention ignores jobs",
+        workload: Shares + QueueRetention, invariant: "X57", origin: "Flotilla's first queues";
+
+    /// A queue deletes all jobs that its groups have read, including those that are delayed or have failed once.
+    RetentionPassesReadJobs = 166, "retention passes read jobs",
+        workload: Shares + QueueRetention, invariant: "X57", origin: "the design of a queue's retention";
+
+    /// A queue deletes the jobs that a group has finished before a reset, and should now run again.
+    RetentionIgnoresReset = 167, "retention ignores a reset",
+        workload: Shares + QueueRetention, invariant: "X57", origin: "the design of a queue's retention";
+
     /// The managers demote the first broker that reports a slow disk, although the other disks are slow too.
     DemotedAmongSlowDisks = 253, "demoted among slow disks",
         workload: Leaders + SlowStorage, invariant: "X54", origin: "Flotilla's first demotions";

@@ -69,6 +69,7 @@ impl PartitionState {
                     has_other_time: has_other_time(first, new.timestamp_ms, schedule),
                     state,
                     due_ms,
+                    timestamp_ms: (first.timestamp_ms != NO_TIMESTAMP).then_some(first.timestamp_ms),
                 })
             });
             repeats.collect()

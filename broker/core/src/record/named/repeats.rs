@@ -69,6 +69,8 @@ pub struct Repeat {
     pub state: Option<JobStatus>,
     /// When the first job is due if it is scheduled, in milliseconds since 1970.
     pub due_ms: Option<i64>,
+    /// The timestamp of the first job, which the partition remembers even after it has deleted the job.
+    pub timestamp_ms: Option<i64>,
 }
 
 /// Why a named batch was refused, or which job a replacement has replaced. A refusing Produce response has the error

@@ -86,6 +86,9 @@ fn letters_have_kafkas_headers_and_a_copy_if_that_fits() {
     };
     let bytes = letters.encode(&mut archiving, Some(originals));
     CheckedBatch::parse(bytes.clone(), 2_500).expect("the topic takes it");
+    let job = builder::encode(Sequence { producer: -1, epoch: -1, first: -1 }, &[NewRecord::of("job")]);
+    let may_use_reserve = [&bytes[..], &job, &bytes[..70], b""].map(crate::share::has_dead_letters);
+    assert_eq!(may_use_reserve, [true, false, false, false]);
     let batch = Batches::new(bytes).next().expect("one").expect("whole");
     let read: Vec<_> = contents(&batch, 0).expect("plain").map(|record| record.expect("a record")).collect();
     let sizes: Vec<_> = read.iter().map(|record| record.value.as_ref().map(Bytes::len)).collect();

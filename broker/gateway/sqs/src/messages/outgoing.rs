@@ -57,11 +57,15 @@ pub(crate) struct SendResult {
     system_attributes_md5: Option<String>,
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(super) sequence_number: Option<String>,
+    /// The id by which a FIFO queue recognizes the message.
+    #[serde(skip)]
+    pub(super) job_id: Option<String>,
 }
 
 /// What a queue and a sender add to each message.
 #[derive(Clone, Copy, Debug, Default)]
 pub(super) struct Rules<'a> {
+    queue: &'a str,
     is_fifo: bool,
     has_content_based_ids: bool,
     has_ids_per_group: bool,
@@ -71,9 +75,10 @@ pub(super) struct Rules<'a> {
 }
 
 impl<'a> Rules<'a> {
-    pub(super) fn of(Queue { settings, .. }: &Queue, sender: Option<&'a str>) -> Self {
+    pub(super) fn of(Queue { topic, settings }: &'a Queue, sender: Option<&'a str>) -> Self {
         let is_fifo = settings.is_fifo();
         Self {
+            queue: &topic.name,
             is_fifo,
             has_content_based_ids: is_fifo && settings.has_content_based_ids(),
             has_ids_per_group: is_fifo && settings.has_ids_per_group(),
@@ -128,23 +133,31 @@ impl SendRequest {
             )));
         }
 
-        let result = SendResult {
-            id: None,
-            // Deduplication ids recur, so the id of a message is random.
-            message_id: Uuid::new_v4().to_string(),
-            body_md5: md5_of(&body),
-            attributes_md5: attributes.md5(),
-            system_attributes_md5: system_attributes.md5(),
-            sequence_number: None,
-        };
-
         let group = self.message_group_id;
         let own_id = rules.is_fifo.then(|| self.message_deduplication_id.unwrap_or_else(|| sha256_of(&body)));
         let scoped_id = own_id.as_ref().zip(group.as_ref()).filter(|_| rules.has_ids_per_group);
         // Neither part can contain a space.
         let scoped_id = scoped_id.map(|(id, group)| sha256_of(&format!("{group} {id}")));
 
-        let sent = now_ms().to_string();
+        let job_id = scoped_id.clone().or(own_id.clone());
+
+        let sent_ms = now_ms();
+        // The clock has dropped the fraction of the present millisecond.
+        let due_ms = if delay.is_zero() { sent_ms } else { sent_ms + delay.as_millis() as i64 + 1 };
+        let result = SendResult {
+            id: None,
+            message_id: match &job_id {
+                Some(job_id) => fifo_message_id(rules.queue, job_id, due_ms),
+                None => Uuid::new_v4().to_string(),
+            },
+            body_md5: md5_of(&body),
+            attributes_md5: attributes.md5(),
+            system_attributes_md5: system_attributes.md5(),
+            sequence_number: None,
+            job_id: job_id.clone(),
+        };
+
+        let sent = sent_ms.to_string();
         let own_headers = [
             (headers::ID, Some(result.message_id.as_str())),
             (headers::SENT, Some(sent.as_str())),
@@ -158,11 +171,12 @@ impl SendRequest {
         let mut record = NewRecord {
             key: group.map(Into::into),
             headers: attributes.into_headers(),
+            timestamp_ms: job_id.is_some().then_some(due_ms),
             ..NewRecord::of(body)
         };
         record.headers.extend(own_headers);
 
-        let job_id = scoped_id.or(own_id).map(|id| id.parse::<DeduplicationId>());
+        let job_id = job_id.map(|id| id.parse::<DeduplicationId>());
         let job_id = job_id.transpose().map_err(SqsError::invalid)?;
         job_id.iter().for_each(|id| id.add_to(&mut record));
 
@@ -214,6 +228,15 @@ fn trace_in(system_attributes: &Attributes) -> Result<Option<&str>, SqsError> {
     Ok(trace)
 }
 
+/// The MessageId of a new message in a FIFO queue. Deduplication ids recur, but not within one millisecond. The
+/// partition remembers the timestamp with the id, so a duplicate gets this MessageId even if the message is deleted.
+pub(super) fn fifo_message_id(queue: &str, job_id: &str, timestamp_ms: i64) -> String {
+    let hash = digest(&SHA256, format!("{queue} {job_id} {timestamp_ms}").as_bytes());
+    let bytes = hash.as_ref().first_chunk().copied().unwrap_or_default();
+
+    uuid::Builder::from_random_bytes(bytes).into_uuid().to_string()
+}
+
 fn sha256_of(text: &str) -> String {
     hex(digest(&SHA256, text.as_bytes()).as_ref())
 }
@@ -226,6 +249,7 @@ pub(super) mod tests {
     use super::*;
 
     pub(in crate::messages) const STANDARD: Rules<'_> = Rules {
+        queue: "mail",
         is_fifo: false,
         has_content_based_ids: false,
         has_ids_per_group: false,

@@ -7,7 +7,7 @@ use serde::Deserialize;
 
 use super::entries::{BatchResult, checked_ids};
 use super::incoming::{message_id, sequence_number};
-use super::outgoing::{Rules, SendRequest, SendResult};
+use super::outgoing::{Rules, SendRequest, SendResult, fifo_message_id};
 use crate::call::Call;
 use crate::error::{Code, SqsError};
 use crate::queues::Queue;
@@ -96,9 +96,14 @@ async fn send_all(
 async fn add_position(call: &Call, queue: &Queue, sent: Sent, result: &mut SendResult) {
     result.sequence_number = Some(sequence_number(sent.stored.offset));
 
-    if sent.stored.is_duplicate()
-        && let Some(original) = call.gateway.original_of(&call.principal, &queue.topic, sent).await
-    {
-        result.message_id = message_id(&queue.topic.name, sent.partition, &original);
+    if !sent.stored.is_duplicate() {
+        return;
+    }
+
+    let name = &queue.topic.name;
+    if let Some(original) = call.gateway.original_of(&call.principal, &queue.topic, sent).await {
+        result.message_id = message_id(name, sent.partition, &original);
+    } else if let Some((job_id, timestamp_ms)) = result.job_id.as_ref().zip(sent.stored.timestamp_ms) {
+        result.message_id = fifo_message_id(name, job_id, timestamp_ms);
     }
 }

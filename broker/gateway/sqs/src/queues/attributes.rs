@@ -132,9 +132,12 @@ pub(super) fn read(settings: &Settings) -> Values {
     values.insert(MAX_SIZE, settings.max_message_bytes().to_string());
     values.insert(TIMEOUT, settings.visibility_timeout().as_secs().to_string());
 
+    // SQS has no value for a queue whose messages never expire.
+    let period = topic.job_retention().expiry_ms.map_or(*RETENTION_SECONDS.end(), |millis| millis / 1000);
+    values.insert(RETENTION, period.to_string());
+
     values.insert(MANAGED_ENCRYPTION, "false".to_owned());
     values.extend(settings.is_fifo().then(|| (FIFO, "true".to_owned())));
-    values.extend(topic.retention_ms().map(|millis| (RETENTION, (millis / 1000).to_string())));
     values.extend(RedrivePolicy::applied(settings).map(|policy| (REDRIVE_POLICY, policy.text)));
     if topic.own(&sqs::REDRIVE_ALLOW_ALL) == Some("true") {
         values.insert(REDRIVE_ALLOW_POLICY, allow_all().to_string());

@@ -3,7 +3,9 @@
 use std::time::{Duration, SystemTime};
 
 use broker_client::queues::NewQueue;
-use manager_metadata::configs::{ClusterConfigs, ConfigChange, NO_LIMIT, group_table, sqs, table};
+use manager_metadata::configs::{
+    ClusterConfigs, ConfigChange, JobRetention, NO_LIMIT, group_table, sqs, table,
+};
 use manager_metadata::groups::GroupSettings;
 use manager_metadata::{SettingError, TopicSettings};
 
@@ -13,9 +15,7 @@ use super::attributes::{
 use super::queue::{HEADROOM_BYTES, SHORTEST_LOCK};
 use super::redrive_policy::RedrivePolicy;
 
-const DEFAULT_RETENTION_MS: u64 = 4 * 86_400_000;
-/// Retention deletes whole blocks, so a message can outlive its period by the time that one block spans.
-const BLOCKS_PER_RETENTION: u64 = 20;
+const DEFAULT_RETENTION_SECONDS: u64 = 4 * 86_400;
 const MAX_LOCKS: &str = "50000";
 const DEDUPLICATION_WINDOW_MS: &str = "300000";
 /// The highest value of its config, which keeps the whole window at up to 3,333 sends per second.
@@ -26,11 +26,16 @@ pub(super) type Changes = Vec<(&'static str, Option<String>)>;
 
 /// The changes that give a topic with the configs `present` these attributes.
 pub(super) fn topic_changes(wanted: &Wanted, present: &TopicSettings) -> Changes {
+    let period = wanted.number(RETENTION).map(|seconds| expiry(present.job_retention(), seconds));
+    [stored_attributes(wanted, present), period.unwrap_or_default()].concat()
+}
+
+/// The same without MessageRetentionPeriod.
+fn stored_attributes(wanted: &Wanted, present: &TopicSettings) -> Changes {
     let stored = STORED.into_iter().chain(STORED_FOR_FIFO);
     let mut changes: Changes =
         stored.filter_map(|(name, config)| Some(set(config.name, wanted.values.get(name)?))).collect();
 
-    changes.extend(wanted.number(RETENTION).into_iter().flat_map(|seconds| retention(seconds * 1000)));
     changes.extend(wanted.number(MAX_SIZE).and_then(|bytes| make_room(present, bytes)));
     if let Some(policy) = wanted.values.get(REDRIVE_ALLOW_POLICY) {
         changes.push((sqs::REDRIVE_ALLOW_ALL.name, (!policy.is_empty()).then(|| "true".to_owned())));
@@ -61,10 +66,8 @@ pub(super) fn new_topic(wanted: &Wanted, cluster: &ClusterConfigs) -> Result<Top
     // Any queue can become a dead-letter queue, and a higher limit of the cluster is kept.
     let largest = defaults.number(&sqs::MAX_MESSAGE_BYTES).unsigned_abs();
     let batch_bytes = defaults.max_message_bytes().max(largest + HEADROOM_BYTES);
-    let mut own = topic_changes(wanted, &defaults);
-    if wanted.number(RETENTION).is_none() {
-        own.extend(retention(DEFAULT_RETENTION_MS));
-    }
+    let mut own = stored_attributes(wanted, &defaults);
+    own.extend(expiry(JobRetention::OF_SQS, wanted.number(RETENTION).unwrap_or(DEFAULT_RETENTION_SECONDS)));
     own.extend([
         set(table::MAX_MESSAGE_BYTES.name, batch_bytes),
         set(table::DEAD_LETTERS_ENABLE.name, true),
@@ -122,8 +125,9 @@ pub(super) fn config_changes(changes: &Changes) -> Vec<ConfigChange> {
     changes.iter().map(broker_gateway_admin::config_change).collect()
 }
 
-fn retention(millis: u64) -> Changes {
-    vec![set(table::RETENTION_MS.name, millis), set(table::SEGMENT_MS.name, millis / BLOCKS_PER_RETENTION)]
+fn expiry(present: JobRetention, seconds: u64) -> Changes {
+    let changes = present.changes_to(present.finished_ms, Some(seconds * 1000));
+    changes.into_iter().map(|(name, value)| set(name, value)).collect()
 }
 
 fn make_room(present: &TopicSettings, message_bytes: u64) -> Option<(&'static str, Option<String>)> {

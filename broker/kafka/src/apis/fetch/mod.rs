@@ -105,6 +105,9 @@ pub(super) async fn answer(mut call: Call<'_>) -> Result<Response, CallError> {
     let kept = || call.session.fetch_routes().take();
     fetching.router = Router::new(backend, &context.responses, &request.rack_id, kept);
     fetching.open(backend, call.authorizer());
+    if call.request.client_id() == broker_core::link::CLIENT_ID {
+        fetching.slots.iter().for_each(Slot::note_link);
+    }
     if fetching.reads_offsets_topic {
         context.offsets_readers.add(call.request.client_id());
     }

@@ -145,6 +145,13 @@ impl Slot {
         (self.bounds, self.source) = (None, Source::Leader);
     }
 
+    /// Tells the partition how far the client, which is a link, has copied it.
+    pub(super) fn note_link(&self) {
+        if let Ok(open) = &self.open {
+            open.partition.note_link(Offset::new(self.requested.offset));
+        }
+    }
+
     /// Makes the next request look the partition up again.
     pub(super) fn close(&mut self) {
         self.open = Err(PartitionError::Absent);

@@ -101,6 +101,11 @@ impl ConfigChange {
         self.value().is_some_and(|value| level_14::needs_held_jobs(&self.name, value))
     }
 
+    /// Whether it needs feature level 15.
+    pub(in crate::state) fn needs_safe_queues(&self) -> bool {
+        self.operation != ConfigOperation::Delete && self.name == table::JOB_EXPIRY_MS.name
+    }
+
     /// The value or the items of the change. `None` for a deletion.
     pub fn value(&self) -> Option<&str> {
         match &self.operation {

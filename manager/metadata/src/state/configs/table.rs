@@ -31,6 +31,7 @@ pub const TOPIC_CONFIGS: &[ConfigDef] = &[
     config("flush.ms", Some("log.flush.interval.ms"), long(i64::MAX, 0), ALWAYS_SYNCED),
     FOLLOWER_THROTTLED_REPLICAS,
     config("index.interval.bytes", Some("log.index.interval.bytes"), int(4096, 0, i32::MAX), NO_INDEX_FILES),
+    JOB_EXPIRY_MS,
     JOB_ID_MAX_COUNT,
     JOB_ID_MAX_UNFINISHED,
     JOB_ID_WINDOW_MS,
@@ -310,7 +311,7 @@ pub const RETENTION_MS: ConfigDef = config(
     "retention.ms",
     Some("log.retention.ms"),
     long(7 * DAY_MS, -1),
-    "How long a partition keeps a record. -1 means no limit.",
+    "How long a partition keeps a record. -1 means no limit. A queue keeps an unfinished job until `job.expiry.ms`.",
 );
 
 /// `segment.bytes`
@@ -338,6 +339,15 @@ pub const SHARE_DELIVERY_DELAY_MS: ConfigDef = config(
     int(-1, 0, MAX_DELAY_MS),
     "Not in Kafka. Delays delivery to share groups: a record is delivered no earlier than this long after its timestamp. -1 \
      disables the delay, even for timestamps in the future.",
+);
+
+/// `job.expiry.ms`
+pub const JOB_EXPIRY_MS: ConfigDef = config(
+    "job.expiry.ms",
+    None,
+    long(EXPIRY_UNSET, EXPIRY_UNSET),
+    "Not in Kafka. How long after its timestamp a queue deletes a job, even if the job is unfinished. -1 means \
+     never. So does -2, except in a queue from SQS's CreateQueue, where -2 means the value of `retention.ms`.",
 );
 
 /// `job.id.max.count`
@@ -416,6 +426,9 @@ pub const LEADER_THROTTLED_RATE: ConfigDef = config(
     long(i64::MAX, 0),
     "The maximum total rate, in bytes per second, at which this broker's throttled leaders send data to new replicas.",
 );
+
+/// The default of `job.expiry.ms`.
+pub(super) const EXPIRY_UNSET: i64 = -2;
 
 /// The longest delay of a topic, a backoff or a release: 7 days.
 pub const MAX_DELAY_MS: i32 = 7 * DAY_MS as i32;

@@ -137,6 +137,9 @@ impl TopicSettings {
 
     /// The feature level that can store these configs.
     pub fn level(&self) -> FeatureLevel {
+        if self.own(&table::JOB_EXPIRY_MS).is_some() {
+            return FeatureLevel::SAFE_QUEUES;
+        }
         if self.own(&table::JOB_ID_MAX_UNFINISHED).is_some() || self.has_sqs_configs() {
             return FeatureLevel::HELD_JOBS;
         }

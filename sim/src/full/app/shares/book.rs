@@ -7,6 +7,7 @@ mod named;
 mod receipts;
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::ops::Range;
 use std::time::Duration;
 
 use broker_core::record::{Isolation, LeaderEpoch, Offset};
@@ -22,6 +23,7 @@ use super::each;
 use super::ids::Ids;
 use super::leftovers::{Leftovers, NEVER_MS, most_delayed};
 use super::order::Keys;
+use super::retention::QueueRetention;
 use super::retries::Retries;
 use super::tally::Tally;
 use super::turns::Turns;
@@ -56,6 +58,8 @@ pub(crate) struct Book {
     /// The epoch in which a cancellation was answered.
     pub(crate) cancelled: BTreeMap<(Subscription, Offset), LeaderEpoch>,
     pub(crate) retries: Retries,
+    /// `None` if retention ignores the jobs, as a trim does.
+    pub(crate) retention: Option<QueueRetention>,
     ids: Ids,
     receipts: Receipts,
     /// The epoch in which a replacement has cancelled each record.
@@ -361,6 +365,12 @@ impl Book {
                 last.end.get_or_insert(AcknowledgeType::Release);
             }
         }
+    }
+
+    /// The command to start the log at `chosen` has deleted these offsets.
+    pub(super) fn deleted(&self, chosen: Offset, offsets: &Range<Offset>) -> Result<(), BrokenInvariant> {
+        let tally_of = |group| self.tallies.values().next_back()?.get(&group);
+        self.retention.as_ref().map_or(Ok(()), |retention| retention.check(chosen, offsets, tally_of))
     }
 
     /// The dead-letter topic has committed letters.

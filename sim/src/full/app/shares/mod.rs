@@ -9,6 +9,7 @@
 //! | `turns` | how long the ready keys have waited |
 //! | `retries` | which jobs an operator has made due |
 //! | `ids` | which deduplication ids the partition must remember |
+//! | `retention` | which jobs a queue may delete |
 //! | `leftovers` | which records may be unfinished in the end |
 
 mod book;
@@ -16,6 +17,7 @@ mod delivery;
 mod ids;
 mod leftovers;
 mod order;
+mod retention;
 mod retries;
 mod tally;
 mod turns;
@@ -40,6 +42,7 @@ use crate::rng::Rng;
 pub(crate) use book::{Book, SKEW_MS};
 pub(crate) use delivery::{REASON, UNLIMITED};
 pub(crate) use ids::{QueueSenders, replacement};
+pub(crate) use retention::QueueRetention;
 pub(crate) use violation::BrokenInvariant;
 
 /// Lets clients see the ledger of a partition, too. So all replicas and snapshots must agree on it.
@@ -72,13 +75,15 @@ pub(crate) struct SharedPartition {
     book: Rc<RefCell<Book>>,
     /// Retention leaves this many records.
     kept: i64,
+    /// The encoded state of the share groups after the last entry.
+    ledger: Bytes,
     /// The invariant of share groups that the last entry has broken.
     broken: Option<Invariant>,
 }
 
 impl SharedPartition {
     pub(crate) fn new(producers: Box<dyn Model>, book: Rc<RefCell<Book>>, kept: i64) -> Self {
-        Self { producers, records: Ledger::new(0), book, kept, broken: None }
+        Self { producers, records: Ledger::new(0), book, kept, ledger: Bytes::new(), broken: None }
     }
 
     fn note_records(&mut self, change: &Bytes) -> Verdict {
@@ -91,15 +96,17 @@ impl SharedPartition {
         Ok(())
     }
 
-    /// Tells the book about an entry that the records already contain. `ledger` is the state after the entry.
-    fn note_shares(&self, effect: &Effect, ledger: &[u8]) -> Result<(), BrokenInvariant> {
+    /// Tells the book about an entry that the records already contain. Before it, the log began at `log_start`.
+    fn note_shares(&self, effect: &Effect, log_start: Offset) -> Result<(), BrokenInvariant> {
         let mut book = self.book.borrow_mut();
         let records = self.all_records();
         let epoch = LeaderEpoch::from_term(effect.term);
-        let ledger = || decode_ledger(ledger).map_err(|seen| (Invariant::X20, seen));
+        let ledger = || decode_ledger(&self.ledger).map_err(|seen| (Invariant::X20, seen));
 
         if let Some(settle) = Settle::from_bytes(&effect.change) {
             book.committed(epoch, &settle, effect.answer == Settle::APPLIED, &ledger()?, records)?;
+        } else if let Some(Command::StartAt(chosen)) = Command::from_bytes(&effect.change) {
+            book.deleted(chosen, &(log_start..records.offsets().start))?;
         } else if let Some(Command::FollowJobs(date, _)) = Command::from_bytes(&effect.change) {
             book.dated(date);
         } else if let Some(ids) = BatchIds::of(&effect.change) {
@@ -127,7 +134,13 @@ impl Model for SharedPartition {
         let command = self.producers.command(number, rng);
         let Some(Command::StartAt(offset)) = Command::from_bytes(&command) else { return command };
         let most = self.all_records().offsets().end.as_i64() - self.kept;
-        Command::StartAt(offset.min(Offset::new(most))).to_bytes()
+        let old_end = offset.min(Offset::new(most));
+
+        let start = match &mut self.book.borrow_mut().retention {
+            Some(retention) => retention.start(&decode_ledger(&self.ledger).unwrap_or_default(), old_end),
+            None => old_end,
+        };
+        Command::StartAt(start).to_bytes()
     }
 
     fn batch(&mut self, number: u64, rng: &mut Rng) -> Bytes {
@@ -137,7 +150,9 @@ impl Model for SharedPartition {
     fn applied(&mut self, effect: &Effect) -> Verdict {
         let (change, answer, mut view) = (effect.change.clone(), effect.answer.clone(), effect.view.clone());
         let length = view.get_u32() as usize;
-        let ledger = view.split_to(length);
+        self.ledger = view.split_to(length);
+        let log_start = self.all_records().offsets().start;
+
         if Settle::from_bytes(&change).is_none() {
             self.producers.applied(&Effect { change, answer, view, ..*effect })?;
             if self.producers.records().is_none() {
@@ -145,7 +160,7 @@ impl Model for SharedPartition {
             }
         }
 
-        self.note_shares(effect, &ledger).map_err(|(invariant, seen)| {
+        self.note_shares(effect, log_start).map_err(|(invariant, seen)| {
             self.broken = Some(invariant);
             seen
         })

@@ -33,7 +33,11 @@ impl Policy {
             min_dirty_ratio: configs.min_cleanable_dirty_ratio(),
             segment_bytes: configs.segment_bytes(),
             segment_ms: configs.segment_ms(),
-            retention_ms: configs.retention_ms().filter(|_| configs.expires()),
+            retention_ms: match configs.delivery_delay() {
+                _ if !configs.expires() => None,
+                Some(_) => configs.job_retention().expiry_ms,
+                None => configs.retention_ms(),
+            },
         }
     }
 }
