@@ -45,7 +45,7 @@ def check(report: Report, cluster: Cluster, certs: Path, secret: Path, token: st
     outcome("a superuser changes the cluster", f"cluster drain 1 --undo --user root {password}", 0, "")
     outcome("a profile's user counts beside the token's file", "cluster brokers --profile ann", 1, "allows describe")
     outcome("a certificate serves the Kafka commands too", f"acl list {certificate}", 0, "oncall")
-    outcome("a key of another certificate is named", f"acl list {certificate[:-17]}ca.key", 2, "no usable key")
+    outcome("a key of another certificate is named", f"acl list {certificate[:-17]}node-1.key", 2, "no usable key")
     secret.with_name("token").write_text(f"\ufeff{token}\r\n", encoding="utf-8")
     outcome("so does an OAuth token", f"topic list --oauth-token-file {secret.with_name('token')}", 0, "secured")
     outcome("without a terminal, a missing password is named", "topic list --user ann", 2, "add --password-file")

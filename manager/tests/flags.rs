@@ -143,13 +143,31 @@ fn a_certificate_is_for_a_host_without_a_port() {
 /// Such a certificate let one node speak as another.
 #[test]
 fn a_certificate_does_not_get_the_name_of_another_node() {
-    let dir = tempfile::tempdir().unwrap();
-    let dir = dir.path().to_str().unwrap();
+    let parent = tempfile::tempdir().unwrap();
+    let dir = parent.path().join("certs");
+    let dir = dir.to_str().unwrap();
     assert!(manager(&["certs", "init", "--dir", dir]).status.success());
     for host in ["node-2.Flotilla.internal", "*.flotilla.internal"] {
         let output = manager(&["certs", "node", "1", "--dir", dir, "--host", host]);
         assert!(stderr(&output).contains(&format!("cannot contain the name '{host}'")), "{output:?}");
     }
+}
+
+#[test]
+fn the_key_of_the_authority_is_outside_the_directory_that_nodes_get() {
+    let parent = tempfile::tempdir().unwrap();
+    let dir = parent.path().join("certs");
+    let certs = |words: &[&str]| {
+        manager(&[&["certs"], words, &["--dir", dir.to_str().unwrap()]].concat()).status.success()
+    };
+
+    assert!(certs(&["init"]));
+    assert_eq!(std::fs::read_dir(&dir).unwrap().count(), 1, "only ca.pem");
+    assert!(certs(&["node", "1"]));
+
+    // An authority of an earlier version has its key in the directory.
+    std::fs::rename(parent.path().join("certs-ca.key"), dir.join("ca.key")).unwrap();
+    assert!(certs(&["node", "2"]));
 }
 
 #[test]

@@ -4,12 +4,13 @@ use std::path::PathBuf;
 use std::process::ExitCode;
 use std::time::Duration;
 
+use anyhow::Context;
 use clap::builder::TypedValueParser;
 use clap::{Args, Subcommand};
 use flotilla_ops::input::units::{self, UnitError};
 use flotilla_ops::{input, output};
 use raft_core::NodeId;
-use raft_net::Authority;
+use raft_net::{AUTHORITY_KEY_FILE, Authority};
 use tokio_rustls::rustls::pki_types::ServerName;
 
 use super::certs_copy::CopyArgs;
@@ -17,10 +18,11 @@ use super::certs_copy::CopyArgs;
 /// Create the TLS certificates with which nodes and clients authenticate each other.
 ///
 /// For a small cluster, this is all that you need: your own certificate authority (CA), and a certificate for each node. Keep
-/// ca.key away from the nodes. Anyone who obtains ca.key can create a certificate for any node and any user.
+/// the CA's key away from the nodes. Anyone who obtains that key can create a certificate for any node and any user.
 #[derive(Subcommand)]
 pub enum CertsCommand {
-    /// Create a certificate authority: the public certificate ca.pem, and the secret key ca.key, which signs certificates.
+    /// Create a certificate authority: the public certificate ca.pem and, outside the directory, the secret key that
+    /// signs certificates.
     Init(Place),
     /// Create the certificate of a node: node-ID.pem and node-ID.key. Copy these two files and ca.pem to the node.
     Node {
@@ -53,9 +55,33 @@ pub enum CertsCommand {
 /// The folder of an authority.
 #[derive(Args)]
 pub struct Place {
-    /// The directory for the certificates and keys, including ca.pem and ca.key.
+    /// The directory for the certificates and the keys of nodes and users, including ca.pem.
     #[arg(long, value_name = "DIR", default_value = "certs")]
     dir: PathBuf,
+    /// The file with the CA's secret key. Default: ca.key in the directory if that file exists, or else DIR-ca.key
+    /// beside the directory, such as certs-ca.key.
+    #[arg(long, value_name = "FILE")]
+    ca_key: Option<PathBuf>,
+}
+
+impl Place {
+    /// Nodes and Kubernetes secrets get the whole directory, so a new key is stored outside.
+    fn key_file(&self) -> anyhow::Result<PathBuf> {
+        let inside = Some(self.dir.join(AUTHORITY_KEY_FILE)).filter(|file| file.exists());
+        if let Some(file) = self.ca_key.clone().or(inside) {
+            return Ok(file);
+        }
+
+        // A path such as `.` does not end with the directory's name.
+        let dir = if self.dir.file_name().is_some() { self.dir.clone() } else { self.dir.canonicalize()? };
+        let mut name = dir.file_name().context("specify the file for the CA's key with --ca-key")?.to_owned();
+        name.push(format!("-{AUTHORITY_KEY_FILE}"));
+        Ok(dir.with_file_name(name))
+    }
+
+    fn open(&self) -> anyhow::Result<Authority> {
+        Ok(Authority::open_with_key(&self.dir, &self.key_file()?)?)
+    }
 }
 
 /// The flags for a new certificate.
@@ -93,22 +119,25 @@ impl CertsCommand {
             output::print(format_args!("{} and {}\n", certificate.display(), key.display()))
         };
         match self {
-            Self::Init(Place { dir }) => {
-                Authority::create(&dir)?;
+            Self::Init(place) => {
+                let key_file = place.key_file()?;
+                Authority::create_with_key(&place.dir, &key_file)?;
+
                 let next = "Next, for each node: flotilla certs node ID";
                 output::print(format_args!(
-                    "Created a certificate authority in {}. {next}\n",
-                    dir.display()
+                    "Created a certificate authority in {}. Keep its key {} off the nodes. {next}\n",
+                    place.dir.display(),
+                    key_file.display()
                 ))?;
             }
             Self::Node { id, host, validity } => {
-                let authority = Authority::open(&validity.place.dir)?;
+                let authority = validity.place.open()?;
                 for id in id {
                     print(authority.node(id, &host, validity.days)?)?;
                 }
             }
             Self::Client { name, validity } => {
-                print(Authority::open(&validity.place.dir)?.client(input::user_of(&name), validity.days)?)?;
+                print(validity.place.open()?.client(input::user_of(&name), validity.days)?)?;
             }
             Self::Copy(args) => args.run()?,
         }

@@ -67,10 +67,18 @@ impl Authority {
     /// # Errors
     /// See [`AuthorityError`].
     pub fn create(dir: &Path) -> Result<Self, AuthorityError> {
+        Self::create_with_key(dir, &dir.join(AUTHORITY_KEY_FILE))
+    }
+
+    /// Like [`Self::create`], but stores the private key in `key_file`, so that nodes can be given the whole directory.
+    ///
+    /// # Errors
+    /// See [`AuthorityError`].
+    pub fn create_with_key(dir: &Path, key_file: &Path) -> Result<Self, AuthorityError> {
         let invalid =
             |why: rcgen::Error| AuthorityError::Invalid { dir: dir.to_owned(), why: why.to_string() };
         // Two files that do not belong together would make certificates that no node accepts.
-        let files = [AUTHORITY_KEY_FILE, AUTHORITY_FILE].map(|name| dir.join(name));
+        let files = [key_file.to_owned(), dir.join(AUTHORITY_FILE)];
         if let Some(existing) = files.iter().find(|file| file.exists()) {
             return Err(AuthorityError::Exists(existing.clone()));
         }
@@ -85,7 +93,7 @@ impl Authority {
         fs::create_dir_all(dir).map_err(|why| AuthorityError::File { file: dir.to_owned(), why })?;
         write(&files[0], &secret, 0o600)?;
         write(&files[1], &issuer.pem(), 0o644)?;
-        Self::open(dir)
+        Self::open_with_key(dir, key_file)
     }
 
     /// The authority in a directory. If `ca.pem` holds several, it is the one whose key is there.
@@ -93,13 +101,21 @@ impl Authority {
     /// # Errors
     /// See [`AuthorityError`].
     pub fn open(dir: &Path) -> Result<Self, AuthorityError> {
-        let read = |name| {
-            let file = dir.join(name);
+        Self::open_with_key(dir, &dir.join(AUTHORITY_KEY_FILE))
+    }
+
+    /// Like [`Self::open`], for an authority whose private key is in `key_file`.
+    ///
+    /// # Errors
+    /// See [`AuthorityError`].
+    pub fn open_with_key(dir: &Path, key_file: &Path) -> Result<Self, AuthorityError> {
+        let read = |file: PathBuf| {
             let text = read_pem(&file).and_then(|bytes| String::from_utf8(bytes).map_err(io::Error::other));
             text.map_err(|why| AuthorityError::File { file, why })
         };
         let invalid = |why: String| AuthorityError::Invalid { dir: dir.to_owned(), why };
-        let (certificates, key) = (read(AUTHORITY_FILE)?, read(AUTHORITY_KEY_FILE)?);
+        let certificates = read(dir.join(AUTHORITY_FILE))?;
+        let key = read(key_file.to_owned())?;
         let key =
             KeyPair::from_pem(key.trim_start_matches('\u{feff}')).map_err(|why| invalid(why.to_string()))?;
         let has_key = |der: &CertificateDer<'_>| {
@@ -110,7 +126,8 @@ impl Authority {
             .map_while(Result::ok)
             .find(has_key)
             .ok_or_else(|| {
-                invalid(format!("{AUTHORITY_FILE} has no certificate for {AUTHORITY_KEY_FILE}"))
+                let name = key_file.file_name().unwrap_or_default().display();
+                invalid(format!("{AUTHORITY_FILE} has no certificate for {name}"))
             })?;
         let issuer = Issuer::from_ca_cert_der(&certificate, key).map_err(|why| invalid(why.to_string()))?;
         Ok(Self { dir: dir.to_owned(), issuer })

@@ -27,7 +27,7 @@ AUTHORITY = """
 default_ca = ours
 [ours]
 certificate = ca.pem
-private_key = ca.key
+private_key = ../certs-ca.key
 database = index
 serial = serial
 new_certs_dir = .
@@ -81,7 +81,7 @@ class Site(ConfiguredNodes):
         return end
 
     def expire_authority(self, days):
-        self.openssl(f"x509 -in ca.pem -key ca.key -days {days} -out new")
+        self.openssl(f"x509 -in ca.pem -key ../certs-ca.key -days {days} -out new")
         (self.certs / "new").replace(self.certs / "ca.pem")
 
 

@@ -8,12 +8,12 @@ NEW_KEY = ["-newkey", "ec", "-pkeyopt", "ec_paramgen_curve:P-256", "-nodes", "-d
 
 
 class Authority:
-    """Uses `ca.pem` and `ca.key` in `directory`, and creates both if the directory does not exist."""
+    """Uses the files of `flotilla certs init --dir DIRECTORY`, and creates them if the directory does not exist."""
 
     def __init__(self, directory: Path) -> None:
         self.directory = directory
         self.file = directory / "ca.pem"
-        self._key = directory / "ca.key"
+        self._key = directory.with_name(f"{directory.name}-ca.key")
 
         if not directory.exists():
             directory.mkdir()

@@ -32,8 +32,8 @@ def renew(node, certs, *flags):
     """Returns a folder with new certificates of the same authority."""
     new = certs.with_name("new")
     new.mkdir()
-    install(certs, "ca.*", new)
-    node.run("certs", "node", 1, 101, "--dir", new, *flags)
+    install(certs, "ca.pem", new)
+    node.run("certs", "node", 1, 101, "--dir", new, "--ca-key", f"{certs}-ca.key", *flags)
     return new
 
 

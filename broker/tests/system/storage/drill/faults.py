@@ -282,9 +282,8 @@ def _renew(site: Site, node: int, host: str, pattern: str) -> None:
     """Issues new certificates for a node, and installs the files that match the pattern."""
     certs = site.nodes.certs
     with tempfile.TemporaryDirectory(dir=site.nodes.stage.dir) as folder:
-        for file in certs.glob("ca.*"):
-            shutil.copy(file, folder)
-        site.nodes.run("certs", "node", node, 100 + node, "--host", host, "--dir", folder)
+        shutil.copy(certs / "ca.pem", folder)
+        site.nodes.run("certs", "node", node, 100 + node, "--host", host, "--dir", folder, f"--ca-key={certs}-ca.key")
 
         for file in Path(folder).glob(pattern):
             file.replace(certs / file.name)
