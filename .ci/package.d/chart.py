@@ -23,8 +23,8 @@ HEADER = f"# Generated from docs/deploy/chart by `{UPDATE}`. See docs/operate/ku
 
 MANIFESTS = {
     "flotilla.yaml": ["--set=updates.automatic=false"],
-    "link.yaml": ["--set=link.enabled=true", "--show-only=templates/link.yaml"],
-    "verify.yaml": ["--set=verify.enabled=true", "--show-only=templates/verify.yaml"],
+    "link.yaml": ["--set=link.enabled=true,link.loginSecret=link-login", "--show-only=templates/link.yaml"],
+    "verify.yaml": ["--set=verify.enabled=true,verify.loginSecret=app-login", "--show-only=templates/verify.yaml"],
 }
 
 MANAGED = "tls.certManager.issuerRef.name=ca,listeners.a.port=9093"
@@ -50,6 +50,11 @@ ACCEPTED = {
     "listeners.my-apps.port=9093": "{ name: kafka-my-apps, port: 9093 }",
     "listeners.a.port=9093,listeners.a.certSecret=tls,listeners.a.clientCaSecret=ca": "mountPath: /listener-a-ca",
     "listeners.kafka.login=optional": "FLOTILLA_LISTENER_KAFKA_LOGIN",
+    "outside.addresses={a:1,b:1,c:1}": "FLOTILLA_LISTENER_OUTSIDE_LOGIN, value: required",
+    "outside.addresses={a:1,b:1,c:1},listeners.outside.tls=false": "FLOTILLA_LISTENER_OUTSIDE_LOGIN, value: required",
+    "outside.addresses={a:1,b:1,c:1},listeners.outside.login=cluster": 'OUTSIDE_LOGIN, value: "cluster"',
+    "tls.enabled=false,verify.enabled=true,verify.loginSecret=app": 'secret: { secretName: "app" }',
+    "link.enabled=true,link.loginSecret=mover": 'secretKeyRef: { name: "mover", key: username }',
     "global.imageRegistry=mirror.example:5000": "image: mirror.example:5000/flotilla:",
     "global.imageRegistry=mirror.example,image.repository=acme/f": "image: mirror.example/acme/f:",
     "global.imagePullSecrets={login}": "imagePullSecrets:\n      - name: login",

@@ -40,8 +40,8 @@ def service(stage, name="the service", machine=None, env=None):
     return stage.process(name, [*(Network.enter(machine) if machine else []), *command], cwd="/", env=env)
 
 
-def records():
-    return sh("flotilla consume orders --from-beginning").split()
+def records(login=""):
+    return sh(f"flotilla consume orders --from-beginning {login}").split()
 
 
 def install(stage):
@@ -93,9 +93,12 @@ def three_machines(stage):
     sh("mkdir -p $XDG_CONFIG_HOME/flotilla; cp -r certs admin-token $XDG_CONFIG_HOME/flotilla", HOME)
     Path(os.environ["XDG_CONFIG_HOME"], "flotilla/profiles.toml").write_text(*blocks(DEPLOY, connecting, "toml"))
     report.check("the profile reaches the managers", "c.example:9092" in sh("flotilla cluster brokers"))
-    sh("flotilla produce orders kept")
+    report.check("a client without a login is refused", "add --user NAME" in sh("! flotilla topic list 2>&1"))
+
+    sh(*blocks(DEPLOY, "Admit the first client"), HOME)
     nodes[0].kill()
-    report.check("the record outlives a machine", records() == ["kept"])
+    login = f"--user app --password-file {HOME}/app-password"
+    report.check("the record outlives a machine", records(login) == ["hello"])
     stop(*nodes[1:])
 
 

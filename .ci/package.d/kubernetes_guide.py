@@ -1,5 +1,6 @@
 """What the tests in Kubernetes share: the commands of the guide, its file values.yaml, and the cluster's pods."""
 
+import base64
 import json
 import re
 import ssl
@@ -74,8 +75,16 @@ def wait_until_ready(name: str, count: int, namespace: str = "flotilla") -> None
 
 
 def broker(command: str, service: str = "broker-2") -> str:
-    """The default service keeps its address, whereas DNS may still list replaced pods under `broker`."""
-    return sh(f"{KUBECTL} exec broker-2 -- flotilla {command} --certs /certs --bootstrap {service}.flotilla.svc:9092")
+    """The default service keeps its address, whereas DNS may still list replaced pods under `broker`.
+
+    The command logs in with the broker's own certificate, which may do everything in any new cluster.
+    """
+    login = "--certs /certs --client-cert /certs/node-2.pem --client-key /certs/node-2.key"
+    return sh(f"{KUBECTL} exec broker-2 -- flotilla {command} {login} --bootstrap {service}.flotilla.svc:9092")
+
+
+def admin_token(namespace: str = "flotilla") -> str:
+    return base64.b64decode(objects("secrets", namespace)["token"]["data"]["admin-token"]).decode().strip()
 
 
 def uninstall(namespace: str) -> None:
@@ -115,6 +124,7 @@ def renewal(namespace: str = "flotilla", folder: str = "certs") -> Iterator[None
     before = containers(namespace)
     running = objects("pods -l app", namespace).values()
     sh(f"flotilla certs init --dir new-ca; cat {folder}/ca.pem >> new-ca/ca.pem; mv new-ca/* {folder}")
+    sh(f"mv new-ca-ca.key {folder}-ca.key")
     sh(f"rm {folder}/node-*")
 
     yield

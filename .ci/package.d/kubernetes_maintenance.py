@@ -37,6 +37,11 @@ def refused_upgrades() -> None:
     for value, error in errors.items():
         report.check(f"{value} is refused", error in sh(f"! {UPGRADE} --set {value} 2>&1"))
 
+    replace = f"--dry-run=client -o yaml | {KUBECTL} replace -f -"
+    sh(f"kubectl create secret generic certs --from-file=certs --from-file=ca.key=certs-ca.key {replace}")
+    report.check("a secret with the CA's key is refused", "contains the CA's key" in sh(f"! {UPGRADE} 2>&1"))
+    sh(f"kubectl create secret generic certs --from-file=certs {replace}")
+
     # Argo CD renders the chart in this way, which skips the checks that read the cluster.
     rendered = sh("helm template flotilla docs/deploy/chart --set managers.replicas=5 -s templates/config.yaml")
     refusal = sh(f"! {KUBECTL} apply --dry-run=server -f - 2>&1", rendered)

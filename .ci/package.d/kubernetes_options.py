@@ -32,6 +32,7 @@ from one_node import ADDRESS, sh, wait_for
 sys.path.append(str(DOCS.parent / "broker/tests/system/backup"))
 import s3_mock
 
+PASSWORD = "a-long-password"
 USAGES = {"server auth": "serverAuth", "client auth": "clientAuth"}
 
 
@@ -53,7 +54,8 @@ def issue(namespace: str, name: str, request: Json) -> None:
     usages = [USAGES[usage] for usage in request["usages"] if usage in USAGES]
 
     sh(f"""cd {namespace}
-        openssl req -x509 -CA ca.pem -CAkey ca.key -newkey ec -pkeyopt ec_paramgen_curve:P-256 -noenc -days 365 \\
+        openssl req -x509 -CA ca.pem -CAkey ../{namespace}-ca.key \\
+            -newkey ec -pkeyopt ec_paramgen_curve:P-256 -noenc -days 365 \\
             -subj /CN={request["commonName"]} -addext basicConstraints=CA:FALSE -keyout {name}.key -out {name}.pem \\
             -addext subjectAltName={",".join(names)} -addext extendedKeyUsage={",".join(usages)}
         kubectl -n {namespace} create secret generic {request["secretName"]} --type=kubernetes.io/tls \\
@@ -75,7 +77,8 @@ def renew_authority(namespace: str) -> None:
     accepted = sh(f"kubectl -n {namespace} create --dry-run=server -o jsonpath={{.spec.privateKey}} -f -", example)
     report.check("the guide's CA keeps its key", json.loads(accepted)["rotationPolicy"] == "Never")
 
-    sh(f"cd {namespace}; openssl x509 -in ca.pem -key ca.key -days 7300 -set_serial 2 -out new.pem; mv new.pem ca.pem")
+    authority = f"{namespace}/ca.pem"
+    sh(f"openssl x509 -in {authority} -key {namespace}-ca.key -days 7300 -set_serial 2 -out new; mv new {authority}")
     issue(namespace, "node-2", objects("certificates", namespace)["node-2"]["spec"])
     delete_pods("broker-2", namespace)
     wait_for(f"kubectl -n {namespace} wait pod broker-2 --for=condition=Ready")
@@ -95,7 +98,8 @@ def get(namespace: str, pod: Json, endpoint: Json, path: str) -> str:
     plain = socket.create_connection(address, timeout=30)
     connection.sock = tls.wrap_socket(plain, server_hostname=endpoint["tlsConfig"]["serverName"])
 
-    connection.request("GET", path)
+    login = base64.b64encode(f"app:{PASSWORD}".encode()).decode()
+    connection.request("GET", path, headers={"Authorization": f"Basic {login}"})
     return connection.getresponse().read().decode()
 
 
@@ -149,15 +153,23 @@ def with_options(mode: str, count: int) -> None:
         installed.result()
     wait_until_ready("--all", count, mode)
 
+    manager = f"kubectl -n {mode} exec -i {'broker-1' if mode == 'single' else 'manager-101'} -- flotilla"
+    token = f"--certs /certs --token-file {'/data/manager' if mode == 'single' else '/token'}/admin-token"
+    Path("password").write_text(PASSWORD)
+    sh(f"{manager} user create app {token} < password; {manager} acl allow app all --topic orders --cluster {token}")
+
     # This process cannot resolve the names of services, so only the outside addresses work.
     client = f"--bootstrap {ADDRESS}:30001 --certs {mode}"
+    refusal = sh(f"! flotilla topic list {client} 2>&1")
+    report.check(f"{mode}: an outside client needs a login", "add --user NAME" in refusal, refusal)
+
+    client += " --user app --password-file password"
     sh(f"flotilla topic create orders --partitions 3 {client}; flotilla produce orders outside {client}")
     records = sh(f"flotilla consume orders --from-beginning {client}")
     report.check(f"{mode}: an outside client writes and reads", records == "outside\n")
     wait_for(f"flotilla backup list --bucket '{url}' --bucket-keys keys | grep orders")
 
-    manager = "broker-1" if mode == "single" else "manager-101"
-    cluster = f"kubectl -n {mode} exec {manager} -- flotilla cluster"
+    cluster = f"{manager} cluster"
     wait_for(f"{cluster} status --certs /certs | grep 'The cluster is healthy'")
     brokers = play(f"{cluster} brokers --certs /certs")
     report.check("each broker has its zone as its rack", brokers.count("north") == count)

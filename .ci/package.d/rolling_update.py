@@ -18,6 +18,7 @@ from kubernetes_guide import (
     KUBECTL,
     UPGRADE,
     addresses,
+    admin_token,
     broker,
     check_own_keys,
     commands,
@@ -32,7 +33,7 @@ from kubernetes_guide import (
     wait_until_ready,
 )
 from kubernetes_listeners import named_listener
-from kubernetes_maintenance import grow, lost_claims, lost_majority, refused_upgrades, scale
+from kubernetes_maintenance import LOGIN, grow, lost_claims, lost_majority, refused_upgrades, scale
 from kubernetes_options import development, options
 from kubernetes_upgrades import failed_installation, failed_upgrades, from_released_chart
 from one_node import CommandFailed, sh
@@ -52,22 +53,27 @@ def may_evict(pod):
     return True
 
 
-def http_status(address, path, port=8001):
+def http_status(address, path, port=8001, token=None):
     tls = ssl.create_default_context(cafile="certs/ca.pem")
     tls.check_hostname = False
     connection = HTTPSConnection(address, port, context=tls, timeout=30)
-    connection.request("GET", path)
+    connection.request("GET", path, headers={"Authorization": f"Bearer {token}"} if token else {})
     return connection.getresponse().status
 
 
 def start():
     printed = [play(block) for block in commands("Start a cluster")]
-    report.require("the cluster is healthy", "The cluster is healthy." in printed[-1])
+    report.require("the cluster is healthy", "The cluster is healthy." in "".join(printed))
+    client = "flotilla topic list --certs /certs --bootstrap broker.flotilla.svc:9092"
+    refusal = sh(f"! {KUBECTL} exec broker-2 -- {client} 2>&1")
+    report.check("a client without a login is refused", "add --user NAME" in refusal, refusal)
+
     # Idle groups sleep. A restarted broker must get ready in those, too.
     broker("topic create idle --partitions 3")
     broker("produce idle kept", service="broker")
-    status = http_status(addresses()["manager-101"], "/v1/data/topics/idle", port=8101)
-    report.check("the console reaches the brokers", status == 200, status)
+    console = addresses()["manager-101"], "/v1/data/topics/idle", 8101
+    statuses = [http_status(*console, token) for token in (None, admin_token())]
+    report.check("the console reaches the brokers, but only with credentials", statuses == [401, 200], statuses)
 
 
 def link() -> None:
@@ -80,8 +86,14 @@ def link() -> None:
     source = subprocess.Popen(serving.split(), stdout=subprocess.DEVNULL, stderr=subprocess.DEVNULL)
 
     client = f"--bootstrap {address} --certs old-certs"
-    one_node.wait_for(f"flotilla produce moved copied {client}; echo")
-    sh(f"""flotilla user create link --new-password-file password {client}
+    token = "--token-file old/manager/admin-token"
+    manager = f"{KUBECTL} exec -i manager-101 -- flotilla"
+    one_node.wait_for(f"flotilla user create link --new-password-file password {client} {token}; echo")
+    sh(f"flotilla acl allow link all --topic '*' --group '*' --cluster {client} {token}")
+    one_node.wait_for(f"flotilla produce moved copied {client} --user link --password-file password; echo")
+    sh(f"""{manager} user create link {LOGIN} < password
+        {manager} acl allow link all --topic '*' --group '*' --cluster {LOGIN}
+        {KUBECTL} create secret generic link-login --from-literal=username=link --from-file=password
         {KUBECTL} create secret generic link-source --from-literal=bootstrap={address}:9092 \\
             --from-literal=user=link --from-file=password --from-file=old-certs/ca.pem
         {KUBECTL} apply -f docs/deploy/kubernetes/link.yaml""")
@@ -97,7 +109,6 @@ def link() -> None:
 
 def renew() -> None:
     with renewal():
-        sh("mv certs/ca.key .")
         play(*commands("Renew certificates"))
 
     check_own_keys()

@@ -89,9 +89,10 @@ zones:
   featureGate: false
 
 tls:
-  # Without TLS, anyone who reaches a pod can join the cluster and change everything.
+  # With TLS, a new cluster requires a login. Without TLS, anyone who reaches a pod can change everything.
   enabled: true
-  # The secret with ca.pem, and node-ID.pem and node-ID.key for each node. Not used with cert-manager.
+  # The secret with ca.pem, and node-ID.pem and node-ID.key for each node, but without the CA's key. Not used with
+  # cert-manager.
   secret: certs
   # For the containers copy-certs and watch-certs, which give each server of a cluster only its own key.
   resources:
@@ -109,6 +110,7 @@ tls:
 outside:
   # HOST:PORT for each broker, in the order of the ids. Each address must lead to the service broker-ID-outside.
   # Appending an address restarts no broker. Any other change restarts all brokers, one at a time.
+  # Outside clients must log in, unless you set listeners.outside.login.
   addresses: []
   # LoadBalancer, NodePort or ClusterIP. With NodePort, PORT is the node port.
   serviceType: LoadBalancer
@@ -135,18 +137,22 @@ podMonitor:
   enabled: false
   # The labels by which your Prometheus selects PodMonitors.
   labels: {}
-  # Once clients must log in: a secret with the keys username and password.
+  # For the series of topics and groups: a secret with the keys username and password.
   loginSecret: ""
 
 link:
   # Copy another cluster into this cluster. templates/link.yaml describes the secret that the link needs.
   enabled: false
+  # The link's login at this cluster: a secret with the keys username and password.
+  loginSecret: ""
   resources:
     requests: { cpu: 250m, memory: 256Mi }
 
 # The last two sections describe pods that run once. Use them with `helm template --show-only`.
 verify:
   enabled: false
+  # The client's login: a secret with the keys username and password.
+  loginSecret: ""
   # Default: managers.resources.
   resources: {}
 

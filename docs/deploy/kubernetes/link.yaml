@@ -3,6 +3,7 @@
 # The secret `link-source` contains the source's address, the login and the authority of the source's certificates:
 #   kubectl -n flotilla create secret generic link-source --from-literal=bootstrap=kafka.example:9093 \
 #       --from-literal=user=link --from-file=password --from-file=ca.pem
+# The secret `link-login` contains the link's login at this cluster, in the keys username and password.
 apiVersion: apps/v1
 kind: Deployment
 metadata:
@@ -51,13 +52,20 @@ spec:
             - name: SOURCE_USER
               valueFrom:
                 secretKeyRef: { name: link-source, key: user }
+            - name: FLOTILLA_USER
+              valueFrom:
+                secretKeyRef: { name: "link-login", key: username }
+            - { name: FLOTILLA_PASSWORD_FILE, value: /login/password }
           resources: {"requests":{"cpu":"250m","memory":"256Mi"}}
           volumeMounts:
             - { name: source, mountPath: /source, readOnly: true }
             - { name: authority, mountPath: /certs, readOnly: true }
+            - { name: login, mountPath: /login, readOnly: true }
       volumes:
         - name: source
           secret: { secretName: link-source }
+        - name: login
+          secret: { secretName: "link-login" }
         - name: authority
           projected:
             sources:

@@ -28,8 +28,14 @@ spec:
       command: [flotilla, verify, --seconds=900, "--bootstrap=broker:9092"]
       resources: {"requests":{"cpu":"100m","memory":"256Mi"}}
       args: [--certs=/certs]
+      env:
+        - name: FLOTILLA_USER
+          valueFrom:
+            secretKeyRef: { name: "app-login", key: username }
+        - { name: FLOTILLA_PASSWORD_FILE, value: /login/password }
       volumeMounts:
         - { name: authority, mountPath: /certs, readOnly: true }
+        - { name: login, mountPath: /login, readOnly: true }
   volumes:
     - name: authority
       projected:
@@ -37,3 +43,5 @@ spec:
           - secret:
               name: "certs"
               items: [{ key: "ca.pem", path: ca.pem }]
+    - name: login
+      secret: { secretName: "app-login" }

@@ -102,6 +102,14 @@ secret: { name: {{ quote .Values.tls.secret }}, key: ca.pem }
       {{- include "flotilla.authoritySource" . | nindent 6 }}
 {{- end }}
 
+{{/* The variables with which a client logs in. Takes the name of the secret, which the pod mounts at /login. */}}
+{{- define "flotilla.loginEnv" -}}
+- name: FLOTILLA_USER
+  valueFrom:
+    secretKeyRef: { name: {{ quote . }}, key: username }
+- { name: FLOTILLA_PASSWORD_FILE, value: /login/password }
+{{- end }}
+
 {{/* The labels and annotations of a pod. Takes `root`, and the pod's own `labels` and `annotations`. */}}
 {{- define "flotilla.podMetadata" -}}
 {{- $chosen := dig "metadata" dict (.root.Values.podTemplate | default dict) | default dict -}}

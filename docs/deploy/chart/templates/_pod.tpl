@@ -146,6 +146,9 @@ volumes:
 - name: FLOTILLA_OUTSIDE_BROKERS
   valueFrom:
     configMapKeyRef: { name: flotilla, key: outside-brokers }
+{{- if not (dig "outside" "login" "" ($values.listeners | default dict)) }}
+- { name: FLOTILLA_LISTENER_OUTSIDE_LOGIN, value: required }
+{{- end }}
 {{- end }}
 {{- range $name, $listener := $values.listeners }}
 {{- $prefix := printf "FLOTILLA_LISTENER_%s" ($name | upper | replace "-" "_") }}

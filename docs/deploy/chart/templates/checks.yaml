@@ -89,6 +89,13 @@
 
 {{- if and $tls.enabled (not $tls.certManager.issuerRef) }}
   {{- with $secret := lookup "v1" "Secret" .Release.Namespace $tls.secret }}
+    {{- range $file, $_ := $secret.data }}
+      {{- if hasSuffix "ca.key" $file }}
+        {{- fail (printf "the secret %s contains the CA's key %s, with which anyone can pose as any node or user: %s"
+          $tls.secret $file "move the file out of the folder, and replace the secret") }}
+      {{- end }}
+    {{- end }}
+
     {{- $files := list "ca.pem" }}
     {{- range concat $ids.manager $ids.broker }}
       {{- $files = concat $files (list (printf "node-%s.pem" .) (printf "node-%s.key" .)) }}

@@ -3,6 +3,9 @@
 # The secret `link-source` contains the source's address, the login and the authority of the source's certificates:
 #   kubectl -n flotilla create secret generic link-source --from-literal=bootstrap=kafka.example:9093 \
 #       --from-literal=user=link --from-file=password --from-file=ca.pem
+{{- with .Values.link.loginSecret }}
+# The secret `{{ . }}` contains the link's login at this cluster, in the keys username and password.
+{{- end }}
 apiVersion: apps/v1
 kind: Deployment
 metadata:
@@ -39,15 +42,25 @@ spec:
             - name: SOURCE_USER
               valueFrom:
                 secretKeyRef: { name: link-source, key: user }
+            {{- with .Values.link.loginSecret }}
+            {{- include "flotilla.loginEnv" . | nindent 12 }}
+            {{- end }}
           resources: {{ .Values.link.resources | default .Values.managers.resources | toJson }}
           volumeMounts:
             - { name: source, mountPath: /source, readOnly: true }
             {{- if .Values.tls.enabled }}
             - { name: authority, mountPath: /certs, readOnly: true }
             {{- end }}
+            {{- if .Values.link.loginSecret }}
+            - { name: login, mountPath: /login, readOnly: true }
+            {{- end }}
       volumes:
         - name: source
           secret: { secretName: link-source }
+        {{- with .Values.link.loginSecret }}
+        - name: login
+          secret: { secretName: {{ quote . }} }
+        {{- end }}
         {{- if .Values.tls.enabled }}
         {{- include "flotilla.authorityVolume" . | nindent 8 }}
         {{- end }}
