@@ -79,6 +79,14 @@ groups:
         annotations:
           summary: "`flotilla cluster status` reports {{ $value }} notices. The cluster works, but needs attention: run that command to read the notices."
 
+      - alert: FlotillaClusterOpen
+        expr: max by (job) (flotilla_cluster_open) > 0
+        for: 15m
+        labels: { severity: warning }
+        annotations:
+          summary: "Anyone on the network can read, write and delete topics without a login. Close the cluster with `flotilla cluster access on`, or confirm the state with `flotilla cluster access off`."
+          manual: docs/operate/security.md#require-authentication
+
       # Lower the threshold if your certificates are short-lived.
       - alert: FlotillaCertificateExpiring
         expr: flotilla_certificate_expiry_timestamp_seconds - time() < 30 * 86400

@@ -12,6 +12,7 @@ use std::time::Duration;
 use flotilla_ops::flags::data_dir;
 use flotilla_ops::http::guard::{self, AllowedHost};
 use flotilla_ops::http::{ConnectionLimits, HttpServer};
+use flotilla_ops::listen::is_on_network;
 use flotilla_ops::task::BackgroundTasks;
 use manager_metadata::machine::{MetadataMachine, MetadataView};
 use manager_metadata::{FeatureLevel, ManagerClient, join};
@@ -66,6 +67,8 @@ pub struct ManagerConfig {
     pub broker_http: Vec<HostPort>,
     /// Whether the console reads and changes data through those brokers while clients need not log in.
     pub console_data: bool,
+    /// Whether the console and the HTTP API require a login even while access control is off.
+    pub requires_login: bool,
     /// Keeps the cluster's feature level from rising above this level.
     pub max_feature_level: Option<u16>,
     /// The console and the HTTP API also accept requests for these host names.
@@ -194,6 +197,7 @@ async fn start(config: ManagerConfig, control: Option<DevControl>) -> Result<Man
         token_file,
         broker_http,
         console_data,
+        requires_login,
         max_feature_level,
         allowed_hosts: hosts,
         trust,
@@ -211,6 +215,7 @@ async fn start(config: ManagerConfig, control: Option<DevControl>) -> Result<Man
     }
 
     flotilla_ops::private::close_data(&dir);
+    let closes_new_cluster = certificates.is_some() && [listen, http].into_iter().any(is_on_network);
     let is_new = !data_dir::holds_node(&dir);
     let is_alone = managers.len() == 1;
     let token_file = token_file.unwrap_or_else(|| dir.join(TOKEN_FILE));
@@ -249,7 +254,7 @@ async fn start(config: ManagerConfig, control: Option<DevControl>) -> Result<Man
     let brokers = Brokers::new(broker_http, certificates.clone(), console_data);
     // Without certificates, no one has to log in.
     let (current, is_current) = watch::channel(certificates.is_none());
-    let auth = AdminAuth::new(token.clone(), view.clone(), is_current);
+    let auth = AdminAuth::new(token.clone(), view.clone(), is_current).requiring_login(requires_login);
     let shown =
         Shown { view: cluster_view.clone(), history: history.clone(), brokers, auth: auth.clone(), control };
     let admin =
@@ -269,7 +274,7 @@ async fn start(config: ManagerConfig, control: Option<DevControl>) -> Result<Man
         }
     };
     let tasks = BackgroundTasks::default();
-    tasks.spawn("catch-up", catch_up(client.clone(), current));
+    tasks.spawn("catch-up", catch_up(client.clone(), closes_new_cluster, current));
     tasks.spawn("admin token", token.keep_current());
     tasks.spawn("events", events::watch(client.clone(), cluster_view, history));
     tasks.spawn(
@@ -298,7 +303,11 @@ async fn look_after(client: ManagerClient, restore_after: Duration, latest: reas
 }
 
 /// Notes when this manager has the newest metadata for the first time.
-async fn catch_up(client: ManagerClient, current: watch::Sender<bool>) {
+async fn catch_up(client: ManagerClient, closes_new_cluster: bool, current: watch::Sender<bool>) {
+    if closes_new_cluster {
+        join::close_new_cluster(&client).await;
+    }
+
     while client.read_current().await.is_err() {
         tokio::select! {
             () = sleep(CATCH_UP_PAUSE) => {}

@@ -56,6 +56,7 @@ impl Cluster {
             token_file: None,
             broker_http: Vec::new(),
             console_data: false,
+            requires_login: false,
             max_feature_level: None,
             allowed_hosts: Vec::new(),
             trust: Trust::default(),

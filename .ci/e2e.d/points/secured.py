@@ -48,8 +48,12 @@ def play(stage, report):
         login = ["--user", user, "--password-file", secret] if user else []
         return run([binary("broker"), *words, *bootstrap, *login], check=check)
 
+    # With token-keys, the brokers serve no one without a login. So the first users need the admin token.
+    refused = broker("topic", "list", check=False)
+    report.check("token-keys requires a login", "add --user NAME" in refused.stderr, refused.stderr)
+
     def created(user):
-        return broker("user", "create", user, "--new-password-file", secret, check=False).returncode == 0
+        return run([binary("broker"), "user", "create", user, "--new-password-file", secret, *managers]).returncode == 0
 
     for user in ("root", "ann", "bob"):
         until("all nodes know what a user is", lambda: created(user), 30)
@@ -59,8 +63,7 @@ def play(stage, report):
     )
     manager("superuser", "root")
     manager("access", "on")
-    until("a client without a login is refused", lambda: broker("topic", "list", check=False).returncode, 30)
-    report.note("seen", "a client without a login is refused")
+    until("a user without ACLs is refused", lambda: broker("acl", "list", user="ann", check=False).returncode, 30)
 
     broker("acl", "allow", "ann", "all", "--topic", f"{NAME}*", "--group", f"{NAME}*", user="root")
     done = broker("topic", "create", NAME, "--partitions", "2", user="ann", check=False)

@@ -36,6 +36,11 @@ class Nodes(Cluster):
 
     def wait_ready(self) -> "Nodes":
         def is_complete() -> bool:
+            if self.certs:
+                # A new cluster with certificates on a network starts closed, and the clients have no login.
+                token = self.data(min(self.managers)) / "admin-token"
+                self.manager("access", "off", "--token-file", token, *self.tls_flags)
+
             status = json.loads(self.manager("status", "--json", *self.tls_flags).stdout)
             return is_healthy(status) and len(status["brokers"]) == len(self.brokers)
 

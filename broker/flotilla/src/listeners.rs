@@ -3,6 +3,7 @@
 use broker::cli::ServeArgs;
 use broker_kafka::listener::{Encryption, Login};
 use broker_server::ListenerConfig;
+use flotilla_ops::listen::is_on_network;
 use raft_core::NodeId;
 use serde_json::{Value, json};
 
@@ -39,7 +40,7 @@ impl Described {
     pub(crate) fn warning(&self) -> Option<String> {
         let ListenerConfig { name, address, encryption, .. } = &self.config;
 
-        (!encryption.is_on() && !address.ip().to_canonical().is_loopback()).then(|| {
+        (!encryption.is_on() && is_on_network(*address)).then(|| {
             format!(
                 "Warning: the listener {name} accepts connections on {address} without TLS, so anyone on the network \
                  can read and change its traffic."

@@ -197,7 +197,7 @@ fn run() -> Result<ExitCode, String> {
             layers.add_defaults(plan.derived());
             layers.add_memory(flotilla_ops::memory::Memory::detect());
 
-            for warning in plan.listeners.iter().filter_map(Described::warning) {
+            for warning in plan.listeners.iter().filter_map(Described::warning).chain(plan.key_warning()) {
                 note!("{warning}");
             }
             for dir in plan.open_directories() {
@@ -206,6 +206,9 @@ fn run() -> Result<ExitCode, String> {
                      programs that read the directory as its owner or as root.",
                     dir.display()
                 );
+            }
+            for text in plan.access_notes() {
+                note!("{text}");
             }
             let shown = if json { layers.to_json(&plan.listeners) } else { layers.to_toml(&plan.listeners) };
             output::print(shown).map_err(|why| why.to_string())?;

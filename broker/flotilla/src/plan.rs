@@ -5,19 +5,20 @@ use std::path::{Path, PathBuf};
 
 use broker::cli::ServeArgs;
 use broker::dev::InitialTopic;
-use broker_server::DEFAULT_REPLICAS;
+use broker_server::{DEFAULT_REPLICAS, Exposure};
 use flotilla_ops::flags::data_dir::{self, BROKER, MANAGER};
 use flotilla_ops::http::guard::AllowedHost;
 use flotilla_ops::input::address::{
     BROKER_HTTP_PORT, BROKER_PEER_PORT, KAFKA_PORT, MANAGER_HTTP_PORT, MANAGER_PEER_PORT,
 };
+use flotilla_ops::listen::is_on_network;
 use flotilla_ops::log_level::LogLevel;
 use flotilla_ops::note;
 use flotilla_ops::private;
 use flotilla_ops::process::LogFormat;
 use manager::serve::ManagerConfig;
 use raft_core::NodeId;
-use raft_net::{Founders, HostPort};
+use raft_net::{AUTHORITY_KEY_FILE, Founders, HostPort};
 
 use crate::listeners::Described;
 use crate::settings::{Listen, Role, Settings};
@@ -33,6 +34,10 @@ pub(crate) struct Plan {
     pub(crate) broker: Option<(ServeArgs, raft_wal::Options)>,
     pub(crate) manager: Option<ManagerConfig>,
     pub(crate) listeners: Vec<Described>,
+    /// That of the broker, if there is one.
+    exposure: Exposure,
+    /// The CA's key, if it is in the folder of the node's certificates.
+    misplaced_key: Option<PathBuf>,
     allowed_hosts: Vec<AllowedHost>,
     pub(crate) log: (LogFormat, Option<LogLevel>),
     pub(crate) machine: Machine,
@@ -92,11 +97,14 @@ impl Plan {
         let mut allowed_hosts = settings.broker.allow_host.clone();
         allowed_hosts.extend(machine.host.parse::<AllowedHost>());
         let log = (settings.broker.log_format, settings.broker.log_level);
+        let authority_key = settings.trust.certs.as_ref().map(|dir| dir.join(AUTHORITY_KEY_FILE));
         let mut plan = Self {
             data: settings.data.clone(),
             broker: None,
             manager: None,
             listeners: Vec::new(),
+            exposure: Exposure::default(),
+            misplaced_key: authority_key.filter(|file| file.exists()),
             allowed_hosts,
             log,
             machine,
@@ -106,7 +114,10 @@ impl Plan {
         };
         if role != Role::Manager {
             let local_manager = (role == Role::Both).then(|| (manager_id, from_here(manager_listen)));
-            plan.broker = Some(plan.plan_broker(&settings, role, local_manager)?);
+            let manager_ports =
+                [manager_listen, plan.machine.listen(settings.manager_http, MANAGER_HTTP_PORT)];
+            let is_manager_on_network = role == Role::Both && manager_ports.into_iter().any(is_on_network);
+            plan.broker = Some(plan.plan_broker(&settings, role, local_manager, is_manager_on_network)?);
         } else if !settings.cluster_configs.is_empty() {
             note!(
                 "This process runs no broker, so it ignores the cluster configs in its config file and environment."
@@ -131,6 +142,7 @@ impl Plan {
         settings: &Settings,
         role: Role,
         local_manager: Option<(NodeId, HostPort)>,
+        is_manager_on_network: bool,
     ) -> Result<(ServeArgs, raft_wal::Options), String> {
         let is_alone = role == Role::Both && self.managers.len() == 1;
         if settings.accept_any_replicas && !is_alone {
@@ -169,10 +181,13 @@ impl Plan {
             trust: settings.trust.clone(),
             local_manager,
             cluster_configs: settings.cluster_configs.clone(),
+            is_manager_on_network,
+            replaces_kafka_image: settings.kafka_variables,
             options,
         };
         args.options.tokens.load(&args.data)?;
         let listeners = args.listeners(trust.certificates())?;
+        self.exposure = args.exposure(&listeners);
         self.listeners = listeners.into_iter().map(|listener| Described::new(listener, &args)).collect();
 
         let usual = raft_wal::Options::default();
@@ -210,11 +225,47 @@ impl Plan {
             token_file: settings.token_file.clone(),
             broker_http,
             console_data: settings.console_data,
+            requires_login: settings.trust.certs.is_some()
+                && (self.exposure.requires_login || settings.broker.requires_login()),
             max_feature_level: settings.broker.max_feature_level,
             allowed_hosts: self.allowed_hosts.clone(),
             trust: check_trust(settings, id, &[listen, http])?,
             raft: raft_core::Options::default(),
         })
+    }
+
+    /// The warning for a node that can read the key of its certificate authority.
+    pub(crate) fn key_warning(&self) -> Option<String> {
+        Some(format!(
+            "Warning: {} is the key of the CA, with which anyone can pose as any node or user: move the file \
+             off the node.",
+            self.misplaced_key.as_ref()?.display()
+        ))
+    }
+
+    /// What `config check` says about access control, which no single setting shows.
+    pub(crate) fn access_notes(&self) -> Vec<&'static str> {
+        let manager = self.manager.as_ref().filter(|manager| manager.trust.certificates().is_some());
+        let starts_closed = self.exposure.is_secured_on_network
+            || manager.is_some_and(|manager| is_on_network(manager.listen) || is_on_network(manager.http));
+        let requires_login =
+            self.exposure.requires_login || manager.is_some_and(|manager| manager.requires_login);
+
+        let mut notes = Vec::new();
+        if starts_closed {
+            notes.push(
+                "Note: with certificates on a network, a new cluster starts with access control on. An existing \
+                 cluster keeps its state. Even in an open cluster, deny ACLs apply, other machines need a login or \
+                 the admin token to change users and ACLs, and security configs need a superuser or the admin token.",
+            );
+        }
+        if requires_login {
+            notes.push(
+                "Note: Kafka clients must log in, because of token-keys or a listener's login. So HTTP, SQS and the \
+                 console require a login too, even while access control is off.",
+            );
+        }
+        notes
     }
 
     /// The values of the settings whose defaults depend on others.
@@ -387,11 +438,31 @@ mod tests {
             (CLUSTER, "--id 101 --role both", "an id of its own"),
             ("", "--role broker", "set managers"),
             ("", "--host a.example", "set certs"),
+            ("", "--kafka 0.0.0.0:9092", "the listener kafka on 0.0.0.0:9092"),
+            ("", "--http [::]:8001", "the HTTP port on [::]:8001"),
+            ("", "--outside 192.0.2.1:1 --outside-brokers 1=a:1", "the listener outside on"),
+            ("[listener.a]\naddress = '0.0.0.0:1'\nlogin = 'required'", "", "set insecure-listen"),
+            ("", "--manager-http 0.0.0.0:8101", "set insecure-listen"),
             ("", "--host a.example:9092", "without a port"),
             ("", "--host 0.0.0.0", "cannot connect"),
         ] {
             let error = derived(file, flags).unwrap_err();
             assert!(error.contains(expected), "{flags}: {error}");
+        }
+    }
+
+    #[test]
+    fn http_is_never_the_only_port_on_the_network_that_needs_no_login() {
+        let file = "insecure-listen = true\n[listener.a]\naddress = '0.0.0.0:1'\nlogin = 'required'";
+
+        for (flags, expected) in [
+            ("", false),
+            ("--http 0.0.0.0:2", true),
+            ("--manager-http 0.0.0.0:2", true),
+            ("--http 0.0.0.0:2 --kafka 0.0.0.0:3", false),
+        ] {
+            let plan = Plan::new(layers(file, &[], flags).unwrap().settings().unwrap()).unwrap();
+            assert_eq!(plan.exposure.requires_login, expected, "{flags}");
         }
     }
 

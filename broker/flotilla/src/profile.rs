@@ -68,7 +68,7 @@ pub(crate) fn apply(
     let profile = read(choice.name(), environment)?;
     let variables = KEYS.iter().filter_map(|(key, _)| Some((*key, environment.get(*key)?.clone()))).collect();
     let is_typed = |key: &str| words.iter().any(|word| word.split('=').next() == Some(&format!("--{key}")));
-    let has_typed_login = LOGINS.iter().any(|keys| is_typed(keys[0]));
+    let has_typed_login = is_typed("token-file") || LOGINS.iter().any(|keys| is_typed(keys[0]));
     let (values, doubts) = target::merge(&choice, profile, variables, has_typed_login);
     Ok((program.mut_subcommand(subject, |command| with_defaults(command, &values)), doubts))
 }

@@ -22,6 +22,9 @@ use crate::reload::Reloader;
 pub(crate) fn run(plan: Plan, reloader: &Reloader<'_>, ready_output: Option<String>) -> ExitCode {
     as_server(plan.log, async {
         flotilla_ops::optimisation::note_if_missing();
+        if let Some(warning) = plan.key_warning() {
+            note!("{warning}");
+        }
 
         let mut stop = StopSignals::listen()?;
         let reload = (reloader, ReloadSignal::listen()?);

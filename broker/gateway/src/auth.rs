@@ -10,6 +10,7 @@ use axum::http::header::{AUTHORIZATION, WWW_AUTHENTICATE};
 use axum::http::{HeaderMap, HeaderValue, StatusCode};
 use axum::middleware::Next;
 use axum::response::{IntoResponse, Response};
+use broker_core::service::{ACCOUNTS_NEED_LOGIN, SecurityError};
 use broker_kafka::acl::operation_name;
 use broker_kafka::dead_letters::source_topics;
 use broker_kafka::sasl::Authenticator;
@@ -51,7 +52,7 @@ pub enum Principal {
 impl Principal {
     /// The client for which a manager asks. The manager has authenticated it.
     fn relayed(Caller { user, from }: Caller) -> Self {
-        let session = Session::new((from, 0).into(), (from, 0).into());
+        let session = Session::of_http((from, 0).into());
         if let Some(user) = user.and_then(|user| UserName::new(&user).ok()) {
             session.log_in(user);
         }
@@ -77,9 +78,28 @@ impl Gateway {
     /// Whether the user may do this now. Leaves no trace, so it suits lists that show only what the user may see.
     pub fn may(&self, principal: &Principal, operation: Operation, resource: &Resource<&str>) -> bool {
         let Principal::Client(session) = principal else { return true };
-        let access = self.backend.access();
-        !access.is_on()
-            || session.user().is_some_and(|user| access.allows(user, session.peer.ip(), operation, resource))
+        self.backend.access().permits(session.user(), session.peer.ip(), operation, resource)
+    }
+
+    /// Whether HTTP and SQS clients must log in now.
+    pub fn requires_login(&self) -> bool {
+        self.auth.authenticator.requires_http_login || self.backend.access().is_on()
+    }
+
+    /// Checks the right to change users, access keys and ACLs.
+    ///
+    /// # Errors
+    /// As in [`Gateway::check`].
+    pub fn check_account_change(&self, principal: &Principal) -> Result<(), HttpError> {
+        if let Principal::Client(session) = principal
+            && self.auth.authenticator.guards_accounts
+            && session.is_stranger()
+        {
+            self.auth.audit.denied_change(None, session.peer, ACCOUNTS_NEED_LOGIN);
+            return Err(SecurityError::NoLogin.into());
+        }
+
+        self.check(principal, Operation::Alter, Resource::Cluster)
     }
 
     /// Checks a right.
@@ -120,8 +140,10 @@ impl Gateway {
     pub(crate) fn check_producer(&self, principal: &Principal) -> Result<(), HttpError> {
         let Principal::Client(session) = principal else { return Ok(()) };
         let access = self.backend.access();
-        let writes =
-            session.user().is_some_and(|user| access.allows_any(user, session.peer.ip(), Operation::Write));
+        let writes = !access.is_on()
+            || session
+                .user()
+                .is_some_and(|user| access.allows_any(user, session.peer.ip(), Operation::Write));
         if writes { Ok(()) } else { self.check(principal, Operation::IdempotentWrite, Resource::Cluster) }
     }
 
@@ -138,9 +160,9 @@ impl Gateway {
     ) -> Result<(), HttpError> {
         let Principal::Client(session) = principal else { return Ok(()) };
         let known = self.backend.group_settings(group);
-        let needs_read = session.user().is_some_and(|user| {
-            self.backend.access().needs_read_to_set(user, session.peer.ip(), group, &known, values)
-        });
+        let user = session.user().unwrap_or(UserName::anonymous());
+        let needs_read =
+            self.backend.access().needs_read_to_set(user, session.peer.ip(), group, &known, values);
 
         if needs_read {
             for topic in source_topics(&*self.backend, group) {
@@ -197,9 +219,13 @@ impl Gateway {
         })?;
 
         Ok(match self.authenticate(request.headers(), from, peer).await? {
-            Principal::Node => {
-                Caller::take_from(request.uri_mut()).map_or(Principal::Node, Principal::relayed)
-            }
+            Principal::Node => match Caller::take_from(request.uri_mut()) {
+                // The manager may not know that this broker's settings require a login.
+                Some(Caller { user: None, .. }) if self.auth.authenticator.requires_http_login => {
+                    return Err(HttpError::new(StatusCode::FORBIDDEN, "this broker requires a login"));
+                }
+                caller => caller.map_or(Principal::Node, Principal::relayed),
+            },
             client => client,
         })
     }
@@ -217,11 +243,16 @@ impl Gateway {
         if peer.owner == Some(Identity::Node) {
             return Ok(Principal::Node);
         }
-        let session = Session::new(from, from).with_certificate(peer.owner, &access);
-        if !access.is_on() {
+
+        let session = Session::of_http(from).with_certificate(peer.owner, &access);
+        let value = headers.get(AUTHORIZATION).and_then(|value| value.to_str().ok()).unwrap_or_default();
+        let login = PlainLogin::of_header(value);
+        if self.requires_login() {
+            self.check_encrypted()?;
+        } else if !login.as_ref().is_some_and(|login| access.has_password(login.user())) {
+            // A login is optional, and other credentials may be meant for a proxy.
             return Ok(Principal::Client(Arc::new(session)));
         }
-        self.check_encrypted()?;
         if session.user().is_some() {
             return Ok(Principal::Client(Arc::new(session)));
         }
@@ -229,9 +260,9 @@ impl Gateway {
             self.auth.audit.no_user(from, subject, why);
         }
 
-        let (begun, Authenticator { passwords, tokens }) = (Instant::now(), &self.auth.authenticator);
-        let value = headers.get(AUTHORIZATION).and_then(|value| value.to_str().ok()).unwrap_or_default();
-        let checked = match (tokens, credentials_of(value, "Bearer"), PlainLogin::of_header(value)) {
+        let begun = Instant::now();
+        let Authenticator { passwords, tokens, .. } = &self.auth.authenticator;
+        let checked = match (tokens, credentials_of(value, "Bearer"), login) {
             (Some(tokens), Some(token), _) => tokens.check_token(token).await.map(|(user, _)| user),
             (_, _, Some(login)) => {
                 let decoys = Decoys::new(&self.backend.cluster().cluster_id);

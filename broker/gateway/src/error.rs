@@ -63,7 +63,7 @@ impl From<TopicError> for HttpError {
 impl From<SecurityError> for HttpError {
     fn from(error: SecurityError) -> Self {
         let status = match error {
-            SecurityError::Denied(_) => StatusCode::FORBIDDEN,
+            SecurityError::Denied(_) | SecurityError::NoLogin => StatusCode::FORBIDDEN,
             SecurityError::Refused(_) | SecurityError::TooNew(_) => StatusCode::CONFLICT,
             SecurityError::NoManagers => StatusCode::SERVICE_UNAVAILABLE,
             SecurityError::Unknown { .. } => StatusCode::GATEWAY_TIMEOUT,

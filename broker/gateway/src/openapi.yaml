@@ -5,9 +5,9 @@ info:
   version: '1'
   description: |-
     A broker serves these endpoints on its `--http` address, for all partitions of the cluster. Errors are JSON:
-    `{"error": "..."}`. Until you run `flotilla cluster access on`, anyone may call every endpoint. After that, a client
-    authenticates over TLS, with a certificate, a password (Basic) or a token (Bearer), and needs the ACL that is listed
-    for the endpoint. Later releases may add keys to a response.
+    `{"error": "..."}`. While access control is on, a client authenticates over TLS, with a certificate, a password
+    (Basic) or a token (Bearer), and needs the ACL that is listed for the endpoint. While it is off, a client may do
+    whatever no ACL denies. Later releases may add keys to a response.
 servers: [{url: /}]
 security: [{}, {password: []}, {token: []}, {certificate: []}]
 paths:

@@ -40,6 +40,12 @@ pub struct CreatedKey {
     pub secret_access_key: String,
 }
 
+impl From<&AccessKey> for CreatedKey {
+    fn from(key: &AccessKey) -> Self {
+        Self { key: ListedKey::from(key), secret_access_key: key.secret.reveal() }
+    }
+}
+
 /// Why no key was created.
 #[derive(Clone, Debug, thiserror::Error)]
 pub enum CreateError {
@@ -49,6 +55,12 @@ pub enum CreateError {
     /// The managers have refused, or have not answered.
     #[error(transparent)]
     Security(#[from] SecurityError),
+}
+
+/// A random key with the present time. `None` if the operating system provides no random numbers.
+pub fn generate(user: UserName) -> Option<AccessKey> {
+    let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
+    AccessKey::generate(user, i64::try_from(now.as_millis()).unwrap_or(i64::MAX))
 }
 
 /// All keys, sorted by user.
@@ -74,13 +86,11 @@ impl KeyEditor<'_> {
     /// # Errors
     /// See [`CreateError`].
     pub async fn create(&self, user: UserName) -> Result<CreatedKey, CreateError> {
-        let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
-        let created_ms = i64::try_from(now.as_millis()).unwrap_or(i64::MAX);
-        let key = AccessKey::generate(user, created_ms).ok_or(CreateError::NoRandomness)?;
+        let key = generate(user).ok_or(CreateError::NoRandomness)?;
 
         let change = AccessChange::AddKey { key: key.clone(), is_by_superuser: self.is_superuser() };
         self.change(change, &key, "created an access key").await?;
-        Ok(CreatedKey { key: ListedKey::from(&key), secret_access_key: key.secret.reveal() })
+        Ok(CreatedKey::from(&key))
     }
 
     /// Deletes a key, and returns it.

@@ -6,7 +6,7 @@
 use std::sync::Arc;
 
 use broker_core::service::Denied;
-use manager_metadata::access::{Access, AclBinding, Operation, Resource};
+use manager_metadata::access::{Access, AclBinding, Operation, Resource, UserName};
 use manager_metadata::auth::Audit;
 use manager_metadata::configs::Author;
 use manager_metadata::groups::GroupSettings;
@@ -48,7 +48,7 @@ impl<'a> Authorizer<'a> {
         audit: &'a Audit,
     ) -> Self {
         Self {
-            access: Some(access).filter(|access| access.is_on() && !session.is_node()),
+            access: Some(access).filter(|access| access.restricts() && !session.is_node()),
             api,
             session,
             audit,
@@ -99,8 +99,15 @@ impl<'a> Authorizer<'a> {
     /// What the ACLs say, whichever API asks.
     fn acls_allow(&self, operation: Operation, resource: &Resource<&str>) -> bool {
         let Some(access) = &self.access else { return true };
-        let from = self.session.peer.ip();
-        self.session.user_for_acls().is_some_and(|user| access.allows(user, from, operation, resource))
+        access.permits(self.session.user_for_acls(), self.session.peer.ip(), operation, resource)
+    }
+
+    /// The ACLs with the user that they apply to. `None` if everyone may do everything, or the client must log in
+    /// first.
+    fn acls(&self) -> Option<(&Access, &UserName)> {
+        let access = self.access.as_deref()?;
+        let anonymous = || (!access.is_on()).then(UserName::anonymous);
+        Some((access, self.session.user_for_acls().or_else(anonymous)?))
     }
 
     /// Checks `operation` on the cluster, for which `substitute` is enough unless an ACL denies `operation` itself.
@@ -108,17 +115,16 @@ impl<'a> Authorizer<'a> {
     /// # Errors
     /// [`Denied::Cluster`]. The audit log has a line about it.
     pub(crate) fn cluster_or(&self, operation: Operation, substitute: Operation) -> Result<(), Denied> {
-        let is_denied =
-            self.access.as_ref().zip(self.session.user_for_acls()).is_some_and(|(access, user)| {
-                access.denies(user, self.session.peer.ip(), operation, &Resource::Cluster)
-            });
+        let is_denied = self.acls().is_some_and(|(access, user)| {
+            access.denies(user, self.session.peer.ip(), operation, &Resource::Cluster)
+        });
         if !is_denied && self.may(substitute, Resource::Cluster) { Ok(()) } else { self.cluster(operation) }
     }
 
     /// Whether the client may add this ACL, provided that it may change ACLs: see [`Access::may_add`].
     pub(crate) fn may_add(&self, acl: &AclBinding) -> bool {
-        let Some(access) = &self.access else { return true };
-        self.session.user_for_acls().is_some_and(|user| access.may_add(user, self.session.peer.ip(), acl))
+        self.are_unlimited()
+            || self.acls().is_some_and(|(access, user)| access.may_add(user, self.session.peer.ip(), acl))
     }
 
     /// Whether the client needs Read on a group's topics to set these configs: see [`Access::needs_read_to_set`].
@@ -128,7 +134,7 @@ impl<'a> Authorizer<'a> {
         known: &GroupSettings,
         values: &[(&str, &str)],
     ) -> bool {
-        self.access.as_ref().zip(self.session.user_for_acls()).is_some_and(|(access, user)| {
+        self.acls().is_some_and(|(access, user)| {
             access.needs_read_to_set(user, self.session.peer.ip(), group, known, values.iter().copied())
         })
     }
@@ -186,10 +192,9 @@ impl<'a> Authorizer<'a> {
     /// # Errors
     /// [`Denied::Cluster`]. The audit log has a line about it.
     pub(crate) fn idempotent_producer(&self) -> Result<(), Denied> {
-        let writes =
-            self.access.as_ref().zip(self.session.user_for_acls()).is_some_and(|(access, user)| {
-                access.allows_any(user, self.session.peer.ip(), Operation::Write)
-            });
+        let writes = self.acls().is_some_and(|(access, user)| {
+            !access.is_on() || access.allows_any(user, self.session.peer.ip(), Operation::Write)
+        });
         if writes { Ok(()) } else { self.cluster(Operation::IdempotentWrite) }
     }
 

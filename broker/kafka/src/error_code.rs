@@ -185,6 +185,7 @@ pub(crate) fn of_producer_id(error: &ProducerIdError) -> ResponseError {
 pub(crate) fn of_security(error: &SecurityError) -> ResponseError {
     match error {
         SecurityError::Denied(denied) => of_denied(*denied),
+        SecurityError::NoLogin => ResponseError::ClusterAuthorizationFailed,
         SecurityError::Refused(
             AccessRefused::NoCredential { .. } | AccessRefused::NoUser { .. } | AccessRefused::NoKey { .. },
         ) => ResponseError::ResourceNotFound,

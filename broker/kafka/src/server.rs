@@ -62,8 +62,17 @@ impl Clone for Port {
 impl Port {
     /// A port that no client can reach yet. Clients may log in with `tokens`, if there are any.
     pub fn new(limits: Limits, backend: Arc<dyn Backend>, tokens: Option<Arc<Tokens>>) -> Self {
+        Self::with_authenticator(limits, backend, Authenticator { tokens, ..Authenticator::default() })
+    }
+
+    /// A port that no client can reach yet, with its own rules for logins.
+    pub fn with_authenticator(
+        limits: Limits,
+        backend: Arc<dyn Backend>,
+        authenticator: Authenticator,
+    ) -> Self {
         let mut context = ServerContext::new(backend, SERVED, limits);
-        context.authenticator.tokens = tokens;
+        context.authenticator = authenticator;
         Self {
             clients: Clients::new(context.limits.connections, context.shares()),
             context: Arc::new(context),

@@ -4,7 +4,7 @@
 //! request (KIP-511).
 
 use std::fmt;
-use std::net::SocketAddr;
+use std::net::{Ipv4Addr, SocketAddr};
 use std::sync::OnceLock;
 use std::time::Duration;
 
@@ -99,6 +99,11 @@ impl Session {
         }
     }
 
+    /// An unauthenticated client of the HTTP port.
+    pub fn of_http(peer: SocketAddr) -> Self {
+        Self::new(peer, (Ipv4Addr::LOCALHOST, 0).into())
+    }
+
     /// The same client, whose connection keeps this slot until the session ends.
     pub(crate) fn with_slot(self, slot: Slot) -> Self {
         Self { slot: Some(slot), ..self }
@@ -158,6 +163,15 @@ impl Session {
     /// Whether a node of the cluster asks, which may do everything.
     pub(crate) fn is_node(&self) -> bool {
         matches!(self.certified, Certified::Node)
+    }
+
+    /// Whether the client has no login, and is on another machine. A client on this machine connects from a loopback
+    /// address, or from the very address that it connects to.
+    pub fn is_stranger(&self) -> bool {
+        let from = self.peer.ip().to_canonical();
+        let is_local = from.is_loopback() || from == self.listener.ip().to_canonical();
+
+        !is_local && self.user().is_none() && !self.is_node()
     }
 
     /// Whether only this broker can read what the client sends.

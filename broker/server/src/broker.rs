@@ -17,7 +17,7 @@ use flotilla_ops::http::HttpServer;
 use flotilla_ops::http::guard::AllowedHost;
 use flotilla_ops::log_level;
 use flotilla_ops::task::{self, BackgroundTasks};
-use futures_util::future::BoxFuture;
+use futures_util::future::{BoxFuture, join_all};
 use manager_metadata::configs::ConfigValues;
 use manager_metadata::join::follow_log_level;
 use manager_metadata::{
@@ -35,7 +35,7 @@ use crate::backup::backups::Backups;
 use crate::backup::checkpoint::CheckpointFile;
 use crate::backup::{states, uploads};
 use crate::capacity::Capacity;
-use crate::config::{BrokerConfig, StartBrokerError};
+use crate::config::{BrokerConfig, Exposure, StartBrokerError};
 use crate::health::{self, Monitor};
 use crate::listeners::{ListenerConfig, Listeners};
 use crate::replicas::cleaner::Cleaner;
@@ -69,7 +69,8 @@ pub struct Broker {
     is_serving: watch::Receiver<bool>,
     is_preparing: watch::Sender<bool>,
     config_file: watch::Sender<ConfigValues>,
-    http: Option<HttpServer>,
+    /// The server for [`BrokerConfig::http`] comes first.
+    http: Vec<HttpServer>,
     gateway: Arc<Gateway>,
     stopping: CancellationToken,
     /// The task that serves Kafka clients. Ends after `stopping` is cancelled.
@@ -93,6 +94,7 @@ impl Broker {
         let sockets = config.listeners.iter_mut().map(ListenerConfig::bind).collect::<Result<Vec<_>, _>>()?;
         let kafka = config.listeners[0].address;
         flotilla_ops::private::close_data(&config.data);
+        let http_addresses = config.http_addresses();
         let checkpoint = CheckpointFile::new(&config.data, config.wal.moved);
         let (client, registration) = start_node(&config, kafka, &capacity).await?;
         capacity.announce();
@@ -116,6 +118,7 @@ impl Broker {
             Reach {
                 listeners: listeners.clone(),
                 is_protected,
+                exposure: config.exposure,
                 kafka_certificates: kafka_certificates.clone(),
             },
         );
@@ -123,7 +126,7 @@ impl Broker {
         let (refused_sender, refused) = watch::channel(None);
         let (serving_sender, is_serving) = watch::channel(false);
         let is_preparing = watch::Sender::new(false);
-        let port = Port::new(capacity.kafka(), backend.clone(), config.tokens.clone());
+        let port = Port::with_authenticator(capacity.kafka(), backend.clone(), config.authenticator());
         let gateway = Gateway::new(
             backend.clone(),
             config.id,
@@ -163,7 +166,8 @@ impl Broker {
         let own_gateway = gateway.clone();
         let admin = broker_gateway_admin::routes(gateway.clone());
         let routes = sqs.in_front_of(broker_gateway::routes(leases, admin, probes));
-        let http = match serve_http(config.http, &gateway, routes, certificates, config.allowed_hosts).await {
+        let serving_http = serve_http(http_addresses, &gateway, routes, certificates, config.allowed_hosts);
+        let http = match serving_http.await {
             Ok(http) => http,
             Err(error) => {
                 client.handle().stop().await;
@@ -226,7 +230,7 @@ impl Broker {
         let (config_file, values) = watch::channel(config.cluster_configs);
         tasks.spawn("config file", reporter.run(values));
         tasks.spawn("log level", follow_log_level(client.view().clone(), log_level::set_for_cluster));
-        tasks.spawn("registration", join(client.clone(), registration, refused_sender));
+        tasks.spawn("registration", join(client.clone(), registration, config.exposure, refused_sender));
         let serving = AbortOnDropHandle::new(task::spawn("Kafka listener", serving));
         Ok(Self {
             client,
@@ -252,7 +256,7 @@ impl Broker {
 
     /// The address where it listens for HTTP clients, if it does.
     pub fn http(&self) -> Option<SocketAddr> {
-        self.http.as_ref().map(HttpServer::address)
+        self.http.first().map(HttpServer::address)
     }
 
     /// The address where it listens for other nodes.
@@ -348,12 +352,10 @@ impl Broker {
     pub async fn stop(self) {
         // The running jobs of a partition that no other broker has taken over continue after the restart.
         let _handovers = self.backend.shares.prepare_handover(|_| true).await;
-        if let Some(http) = self.http {
-            // A broken connection ends some workers, so requests get their responses while the partitions serve.
-            let drained = http.drain(LAST_HTTP_ANSWERS);
-            self.gateway.stopping.cancel();
-            drained.await;
-        }
+        // A broken connection ends some workers, so requests get their responses while the partitions serve.
+        let drained = join_all(self.http.into_iter().map(|http| http.drain(LAST_HTTP_ANSWERS)));
+        self.gateway.stopping.cancel();
+        drained.await;
         self.stopping.cancel();
         self.backend.resign();
         let _ = tokio::time::timeout(LAST_ANSWERS, self.serving).await;
@@ -389,15 +391,19 @@ async fn start_node(
 }
 
 async fn serve_http(
-    address: Option<SocketAddr>,
+    addresses: Vec<SocketAddr>,
     gateway: &Gateway,
     routes: Router,
     certificates: Option<Arc<Certificates>>,
     hosts: Vec<AllowedHost>,
-) -> Result<Option<HttpServer>, StartBrokerError> {
-    let Some(address) = address else { return Ok(None) };
-    let server = broker_gateway::serve(address, gateway, routes, certificates, hosts).await;
-    server.map(Some).map_err(|why| StartBrokerError::Http { address, why })
+) -> Result<Vec<HttpServer>, StartBrokerError> {
+    let mut servers = Vec::new();
+    for address in addresses {
+        let server =
+            broker_gateway::serve(address, gateway, routes.clone(), certificates.clone(), hosts.clone());
+        servers.push(server.await.map_err(|why| StartBrokerError::Http { address, why })?);
+    }
+    Ok(servers)
 }
 
 /// The address that others should connect to.
@@ -413,8 +419,13 @@ fn reachable(address: SocketAddr) -> Result<HostPort, StartBrokerError> {
 async fn join(
     client: ManagerClient,
     registration: BrokerRegistration,
+    exposure: Exposure,
     refused: watch::Sender<Option<RegisterBrokerRefused>>,
 ) {
+    if exposure.is_secured_on_network {
+        manager_metadata::join::close_new_cluster(&client).await;
+    }
+
     if let Err(reason) = join::register(&client, &registration).await {
         tracing::error!(%reason, "join: the managers refused to register this broker");
         refused.send_replace(Some(reason));

@@ -1,6 +1,6 @@
 //! What a broker needs to start, and why it may not.
 
-use std::net::SocketAddr;
+use std::net::{Ipv4Addr, SocketAddr};
 use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
@@ -8,6 +8,7 @@ use std::time::Duration;
 use broker_coordinators::group::Settings;
 use broker_core::service::BrokerSettings;
 use broker_kafka::Tokens;
+use broker_kafka::sasl::Authenticator;
 use broker_schemas::Registry;
 use flotilla_ops::http::guard::AllowedHost;
 use flotilla_ops::memory::Memory;
@@ -59,6 +60,10 @@ pub struct BrokerConfig {
     pub trust: Trust,
     /// Accepts tokens of an identity provider in place of passwords.
     pub tokens: Option<Arc<Tokens>>,
+    /// Who can reach the broker's process, and who must log in.
+    pub exposure: Exposure,
+    /// Whether the HTTP API also listens on 127.0.0.1, for a health check. `http` must then be another interface.
+    pub has_loopback_http: bool,
     /// The HTTP API also accepts requests for these host names.
     pub allowed_hosts: Vec<AllowedHost>,
     /// Sizes its pools.
@@ -79,7 +84,34 @@ pub struct BrokerConfig {
     pub journal_growth: raft_wal::JournalGrowth,
 }
 
+/// What follows from the addresses and the login rules of all ports of a process.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct Exposure {
+    /// Whether the process has certificates and a port beyond loopback. A new cluster then starts with access control
+    /// on.
+    pub is_secured_on_network: bool,
+    /// Whether HTTP and SQS clients must log in even while access control is off, because Kafka clients must.
+    pub requires_login: bool,
+}
+
 impl BrokerConfig {
+    /// The broker's rules for logins.
+    pub(super) fn authenticator(&self) -> Authenticator {
+        Authenticator {
+            tokens: self.tokens.clone(),
+            requires_http_login: self.exposure.requires_login,
+            guards_accounts: self.trust.certificates().is_some()
+                || self.listeners.iter().any(|listener| listener.login.is_always_required()),
+            ..Authenticator::default()
+        }
+    }
+
+    /// The addresses on which the broker serves HTTP.
+    pub(super) fn http_addresses(&self) -> Vec<SocketAddr> {
+        let on_loopback = |http: SocketAddr| SocketAddr::new(Ipv4Addr::LOCALHOST.into(), http.port());
+        self.http.into_iter().chain(self.http.filter(|_| self.has_loopback_http).map(on_loopback)).collect()
+    }
+
     /// What DescribeConfigs says about a broker that has these listeners.
     pub(super) fn described(&self, listeners: &Listeners) -> BrokerSettings {
         BrokerSettings {

@@ -145,6 +145,8 @@ pub(super) async fn send_alerts(
         alerts.has_expired_certificate = certificates.expired.is_some();
         alerts.has_refused_certificate =
             certificates.has_refused_files || backend.listeners.has_refused_files();
+        alerts.relies_on_access_control =
+            backend.exposure.is_secured_on_network && !backend.exposure.requires_login;
         alerts.busiest_clients = port.busiest_clients();
         alerts.repeated_elections = repeated_elections;
         alerts.unconfirmed_configs = unconfirmed.map(|it| it.values);

@@ -37,7 +37,7 @@ pub use backend::ClusterBackend;
 pub use backend::topic_defaults::{DEFAULT_COORDINATORS, DEFAULT_REPLICAS, TopicDefaults};
 pub use backup::backups::{BackupConfig, DEFAULT_BACKUP_INTERVAL};
 pub use broker::Broker;
-pub use config::{BrokerConfig, StartBrokerError};
+pub use config::{BrokerConfig, Exposure, StartBrokerError};
 pub use config_file::CONFIG_FILE_DELAY;
 pub use listeners::{KAFKA_LISTENER, ListenerConfig};
 pub use replicas::cleaner::DEFAULT_CLEANER_RATE;

@@ -2,21 +2,15 @@
 
 use std::io::{IsTerminal, Write};
 
-use broker_client::Client;
-use broker_core::protocol::tags::{CREATE_KEY_TAG, DELETE_KEY_TAG, LIST_KEYS_TAG};
-use broker_kafka::access_keys::{CreatedKey, ListedKey};
-use bytes::Bytes;
 use flotilla_ops::confirm::confirmed;
 use flotilla_ops::input::time;
 use flotilla_ops::note;
 use flotilla_ops::table::Table;
-use kafka_protocol::messages::{AlterUserScramCredentialsRequest, DescribeUserScramCredentialsRequest};
 use manager_metadata::access::{KeyId, UserName};
-use serde::de::DeserializeOwned;
 use serde_json::json;
 
-use super::args::{Bootstrap, KeyCommand};
-use super::connect::{Wait, check, client};
+use super::accounts;
+use super::args::{AccountArgs, KeyCommand};
 use super::failure::Failure;
 use super::user::one_user;
 
@@ -29,13 +23,12 @@ pub(super) fn run(command: KeyCommand, out: &mut impl Write) -> Result<(), Failu
     }
 }
 
-fn create(typed: &UserName, at: &Bootstrap, out: &mut impl Write) -> Result<(), Failure> {
-    let client = client(at);
-    let user = one_user(typed, &client)?;
-    let created: CreatedKey =
-        alter("cannot create an access key", CREATE_KEY_TAG, user.to_string(), &client)?;
+fn create(typed: &UserName, at: &AccountArgs, out: &mut impl Write) -> Result<(), Failure> {
+    let accounts = accounts::open(at)?;
+    let user = one_user(typed, &*accounts)?;
+    let created = accounts.create_key(&user)?;
 
-    if at.json {
+    if at.broker.json {
         writeln!(out, "{}", json!(created))?;
     } else {
         writeln!(out, "AWS_ACCESS_KEY_ID={}", created.key.access_key_id)?;
@@ -45,19 +38,14 @@ fn create(typed: &UserName, at: &Bootstrap, out: &mut impl Write) -> Result<(), 
     Ok(())
 }
 
-fn list(typed: Option<&UserName>, at: &Bootstrap, out: &mut impl Write) -> Result<(), Failure> {
-    let client = client(at);
-    let user = typed.map(|typed| one_user(typed, &client)).transpose()?;
+fn list(typed: Option<&UserName>, at: &AccountArgs, out: &mut impl Write) -> Result<(), Failure> {
+    let accounts = accounts::open(at)?;
+    let user = typed.map(|typed| one_user(typed, &*accounts)).transpose()?;
 
-    let request =
-        DescribeUserScramCredentialsRequest::default().with_unknown_tagged_field(LIST_KEYS_TAG, Bytes::new());
-    let response = client.call_any(&request).wait()?;
-    check("cannot list access keys", response.error_code, response.error_message.as_deref())?;
-
-    let mut keys: Vec<ListedKey> = decode(response.unknown_tagged_fields.get(&LIST_KEYS_TAG))?;
+    let mut keys = accounts.keys()?;
     keys.retain(|key| user.as_ref().is_none_or(|user| user.as_str() == key.user));
 
-    if at.json {
+    if at.broker.json {
         writeln!(out, "{}", json!(keys))?;
     } else if keys.is_empty() {
         note!("There are no access keys{}.", user.map(|user| format!(" of user {user}")).unwrap_or_default());
@@ -71,36 +59,18 @@ fn list(typed: Option<&UserName>, at: &Bootstrap, out: &mut impl Write) -> Resul
     Ok(())
 }
 
-fn delete(typed: &str, yes: bool, at: &Bootstrap, out: &mut impl Write) -> Result<(), Failure> {
+fn delete(typed: &str, yes: bool, at: &AccountArgs, out: &mut impl Write) -> Result<(), Failure> {
     // clap would repeat an invalid value, which may be the secret.
     let id = typed.trim().parse::<KeyId>().map_err(|why| Failure::new(why.to_string()))?;
     if !yes && std::io::stdin().is_terminal() && !confirmed(&format!("access key {id}"))? {
         return Err(Failure::new("nothing was deleted"));
     }
 
-    let key: ListedKey = alter("cannot delete the access key", DELETE_KEY_TAG, id.to_string(), &client(at))?;
-    if at.json {
+    let key = accounts::open(at)?.delete_key(id)?;
+    if at.broker.json {
         writeln!(out, "{}", json!({"access_key_id": key.access_key_id, "user": key.user, "deleted": true}))?;
     } else {
         writeln!(out, "deleted access key {id} of user {}", key.user)?;
     }
     Ok(())
-}
-
-/// Requests the change that `tag` stands for, and returns the key in the response.
-fn alter<T: DeserializeOwned>(what: &str, tag: i32, value: String, client: &Client) -> Result<T, Failure> {
-    let request = AlterUserScramCredentialsRequest::default().with_unknown_tagged_field(tag, value.into());
-    let response = client.call_any(&request).wait()?;
-
-    if let Some(result) = response.results.first() {
-        check(what, result.error_code, result.error_message.as_deref())?;
-    }
-    decode(response.unknown_tagged_fields.get(&tag))
-}
-
-/// Apache Kafka and older brokers ignore the request's tag, so their response lacks it.
-fn decode<T: DeserializeOwned>(tagged: Option<&Bytes>) -> Result<T, Failure> {
-    tagged.and_then(|json| serde_json::from_slice(json).ok()).ok_or_else(|| {
-        Failure::new("this broker does not support access keys").hint("upgrade all managers and brokers")
-    })
 }

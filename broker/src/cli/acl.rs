@@ -1,23 +1,18 @@
-//! `flotilla acl`: lists, adds and removes rules for users, through the same requests as any Kafka client.
+//! `flotilla acl`: lists, adds and removes rules for users.
 
 use std::collections::BTreeSet;
 use std::io::Write;
 
-use broker_client::Client;
-use broker_kafka::acl::{ANY, Acl, AclError, operation_name};
+use broker_kafka::acl::operation_name;
 use flotilla_ops::note;
 use flotilla_ops::table::{Table, count};
-use kafka_protocol::messages::DeleteAclsRequest;
-use kafka_protocol::messages::delete_acls_request::DeleteAclsFilter;
-use kafka_protocol::protocol::StrBytes;
 use manager_metadata::access::{AclBinding, Effect, Operation, Pattern, Resource, Who};
 use serde::Serialize;
 use serde_json::json;
 
-use super::args::{AclCommand, Bootstrap, RightArgs};
-use super::connect::{Wait, check, client, failed};
+use super::args::{AccountArgs, AclCommand, RightArgs};
 use super::failure::Failure;
-use super::{acl_names, principal};
+use super::{accounts, acl_names, principal};
 
 /// Runs one of the commands of `flotilla acl`.
 pub(super) fn run(command: AclCommand, out: &mut impl Write) -> Result<(), Failure> {
@@ -57,41 +52,19 @@ fn rules(who: &Who, resources: &[Resource<Pattern>], rights: &RightArgs, effect:
     resources.iter().flat_map(|it| rights.operations.iter().map(|operation| rule(it, *operation))).collect()
 }
 
-fn text(text: String) -> StrBytes {
-    StrBytes::from_string(text)
-}
-
-/// A rule of a response.
-fn understood(acl: &Acl) -> Result<AclBinding, Failure> {
-    let unknown =
-        |why: AclError| Failure::new(format!("cannot parse an ACL in the broker's response: {why}"));
-    AclBinding::try_from(acl).map_err(|why| unknown(why).hint("use a newer version of this program"))
-}
-
-/// The ACLs of one principal, or all, sorted.
-pub(super) fn describe(who: Option<&Who>, client: &Client) -> Result<Vec<AclBinding>, Failure> {
-    let principal = who.map(Who::to_string);
-    let acls = client.describe_acls(principal.as_deref()).wait();
-    let acls = acls.map_err(|error| failed("cannot list the ACLs", error))?;
-
-    let mut rules = acls.iter().map(understood).collect::<Result<Vec<_>, _>>()?;
-    rules.sort();
-    Ok(rules)
-}
-
-fn list(at: &Bootstrap, out: &mut impl Write) -> Result<(), Failure> {
-    let client = client(at);
-    let rules = describe(None, &client)?;
+fn list(at: &AccountArgs, out: &mut impl Write) -> Result<(), Failure> {
+    let accounts = accounts::open(at)?;
+    let rules = accounts.acls(None)?;
 
     let users = rules.iter().filter_map(|rule| match &rule.who {
         Who::User(user) => Some(user.as_str()),
         Who::Everyone => None,
     });
-    principal::warn_of_unmatched("ACLs", users, &client);
+    principal::warn_of_unmatched("ACLs", users, &*accounts);
     for flaw in rules.iter().filter_map(acl_names::flaw).collect::<BTreeSet<_>>() {
         note!("Warning: {flaw}");
     }
-    if at.json {
+    if at.broker.json {
         return print_json(&rules, out);
     }
     if rules.is_empty() {
@@ -102,21 +75,18 @@ fn list(at: &Bootstrap, out: &mut impl Write) -> Result<(), Failure> {
     Ok(())
 }
 
-fn add(rights: &RightArgs, effect: Effect, at: &Bootstrap, out: &mut impl Write) -> Result<(), Failure> {
+fn add(rights: &RightArgs, effect: Effect, at: &AccountArgs, out: &mut impl Write) -> Result<(), Failure> {
     let resources: Vec<_> = resources(rights).iter().flat_map(|typed| meant(typed, rights)).collect();
     check_matches(rights, &resources, effect)?;
-    let client = client(at);
+    let accounts = accounts::open(at)?;
     let who = match &rights.who {
-        Who::User(typed) if !rights.literal => principal::resolve_checked(typed, &client)?,
+        Who::User(typed) if !rights.literal => principal::resolve_checked(typed, &*accounts)?,
         who => who.clone(),
     };
     let mut rules = rules(&who, &resources, rights, effect);
     let mut seen = BTreeSet::new();
     rules.retain(|rule| seen.insert(rule.clone()));
-    let acls: Vec<Acl> = rules.iter().map(Acl::from).collect();
-    for outcome in client.create_acls(&acls, None).wait()? {
-        outcome.map_err(|error| failed("cannot add the ACLs", error))?;
-    }
+    accounts.add_acls(&rules)?;
     print_changed("added", &rules, at, out)
 }
 
@@ -146,20 +116,20 @@ fn check_matches(rights: &RightArgs, resources: &[Resource<Pattern>], effect: Ef
 ///
 /// An ACL that is stored with the names exactly as typed comes first. So removing one for `User:ann`, which matches nothing,
 /// leaves the one for `ann` in force.
-fn remove(rights: &RightArgs, at: &Bootstrap, out: &mut impl Write) -> Result<(), Failure> {
+fn remove(rights: &RightArgs, at: &AccountArgs, out: &mut impl Write) -> Result<(), Failure> {
     let who = match &rights.who {
         Who::User(typed) if !rights.literal => {
             principal::normalized(typed).unwrap_or_else(|_| rights.who.clone())
         }
         who => who.clone(),
     };
-    let client = client(at);
+    let accounts = accounts::open(at)?;
     let (mut removed, mut absent) = (Vec::new(), Vec::new());
     for typed in rules(&rights.who, &resources(rights), rights, Effect::Allow) {
         let with = |resource| AclBinding { who: who.clone(), resource, ..typed.clone() };
         let mut meant: Vec<AclBinding> = meant(&typed.resource, rights).into_iter().map(with).collect();
         if meant != [typed.clone()] {
-            let found = delete(&typed, &client)?;
+            let found = accounts.remove_acl(&typed)?;
             if !found.is_empty() {
                 note!(
                     "Note: an ACL was stored with these names exactly as typed, so only that ACL was removed."
@@ -169,10 +139,10 @@ fn remove(rights: &RightArgs, at: &Bootstrap, out: &mut impl Write) -> Result<()
             }
         }
         for rule in meant {
-            let mut found = delete(&rule, &client)?;
+            let mut found = accounts.remove_acl(&rule)?;
             if let Some(resource) = acl_names::with_literal_star(&rule.resource).filter(|_| found.is_empty())
             {
-                found = delete(&with(resource), &client)?;
+                found = accounts.remove_acl(&with(resource))?;
             }
             absent.extend(found.is_empty().then_some(rule));
             removed.extend(found);
@@ -187,36 +157,6 @@ fn remove(rights: &RightArgs, at: &Bootstrap, out: &mut impl Write) -> Result<()
         note!("Warning: there was no ACL for {user} and {operation} on {resource}{name}");
     }
     print_changed("removed", &removed, at, out)
-}
-
-/// Deletes an ACL, whether it allows or denies. Returns those that existed.
-fn delete(rule: &AclBinding, client: &Client) -> Result<Vec<AclBinding>, Failure> {
-    let acl = Acl::from(rule);
-    let filter = DeleteAclsFilter::default()
-        .with_resource_type_filter(acl.resource_type)
-        .with_resource_name_filter(Some(text(acl.resource_name)))
-        .with_pattern_type_filter(acl.pattern_type)
-        .with_principal_filter(Some(text(acl.principal)))
-        .with_host_filter(Some(text(acl.host)))
-        .with_operation(acl.operation)
-        .with_permission_type(ANY);
-    let request = DeleteAclsRequest::default().with_filters(vec![filter]);
-    let mut removed = Vec::new();
-    for result in client.call_any(&request).wait()?.filter_results {
-        check("cannot remove the ACLs", result.error_code, result.error_message.as_deref())?;
-        for acl in result.matching_acls {
-            removed.push(understood(&Acl {
-                resource_type: acl.resource_type,
-                resource_name: acl.resource_name.to_string(),
-                pattern_type: acl.pattern_type,
-                principal: acl.principal.to_string(),
-                host: acl.host.to_string(),
-                operation: acl.operation,
-                permission_type: acl.permission_type,
-            })?);
-        }
-    }
-    Ok(removed)
 }
 
 /// A rule in the output. The field names are those in JSON, which scripts use: add new ones, and don't rename old ones.
@@ -264,10 +204,10 @@ impl Shown {
 fn print_changed(
     how: &str,
     rules: &[AclBinding],
-    at: &Bootstrap,
+    at: &AccountArgs,
     out: &mut impl Write,
 ) -> Result<(), Failure> {
-    if at.json {
+    if at.broker.json {
         return print_json(rules, out);
     }
     let rule_count = count(i32::try_from(rules.len()).unwrap_or(i32::MAX), "ACL");

@@ -180,7 +180,10 @@ impl From<Error> for Failure {
                 failure.hint("choose another broker with --bootstrap. If the command requested a change, check whether the \
                     change was applied before you retry")
             }
-            ErrorKind::LoginRequired { .. } => failure.hint("add --user NAME, --client-cert FILE or --oauth-token-file FILE"),
+            ErrorKind::LoginRequired { .. } => failure.hint(
+                "add --user NAME, --client-cert FILE or --oauth-token-file FILE. `flotilla user` and `flotilla acl` \
+                 also accept the admin token: --token-file FILE",
+            ),
             ErrorKind::Login { why: LoginError::TokenRefused(_) | LoginError::NoToken(_), .. } => {
                 failure.hint("put a current token from the identity provider into the file of --oauth-token-file")
             }

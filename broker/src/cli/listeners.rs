@@ -1,4 +1,5 @@
-//! Turns the settings `kafka`, `outside`, `plain-kafka` and `listener` into the listeners of a broker.
+//! Turns the settings `kafka`, `outside`, `plain-kafka` and `listener` into the listeners of a broker, and decides
+//! who may reach the broker's ports.
 
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
@@ -6,17 +7,31 @@ use std::path::PathBuf;
 use std::sync::Arc;
 
 use broker_kafka::listener::{Encryption, ListenerFiles, ListenerTls, Login, OUTSIDE_LISTENER};
-use broker_server::{KAFKA_LISTENER, ListenerConfig};
+use broker_server::{Exposure, KAFKA_LISTENER, ListenerConfig};
 use flotilla_ops::input::address::{self, KAFKA_PORT};
 use flotilla_ops::input::boolean;
+use flotilla_ops::listen::is_on_network;
 use raft_net::Certificates;
 
-use super::args::ServeArgs;
+use super::args::{BrokerOptions, ServeArgs};
 
 /// The settings of one listener. A later value of a key replaces an earlier value.
 struct Written<'a> {
     name: &'a str,
     values: BTreeMap<&'static str, &'a str>,
+}
+
+impl BrokerOptions {
+    /// Whether the listener `kafka` always requires a login. All other ports then do so too, unless a listener has its
+    /// own setting `login`.
+    pub fn requires_login(&self) -> bool {
+        let written =
+            self.listener.iter().rfind(|setting| setting.name == KAFKA_LISTENER && setting.key == "login");
+        match written.and_then(|setting| login(&setting.value).ok()) {
+            Some(login) => login.is_always_required(),
+            None => self.tokens.token_keys.is_some(),
+        }
+    }
 }
 
 impl ServeArgs {
@@ -40,7 +55,47 @@ impl ServeArgs {
             values.retain(|_, value| !value.is_empty());
             Written { name, values }
         });
-        written.map(|written| self.listener(&written, node)).collect()
+        let listeners =
+            written.map(|written| self.listener(&written, node)).collect::<Result<Vec<_>, _>>()?;
+
+        self.check_consent(&listeners)?;
+        Ok(listeners)
+    }
+
+    /// What follows from these listeners and from the other ports of the process.
+    pub fn exposure(&self, listeners: &[ListenerConfig]) -> Exposure {
+        let on_network: Vec<_> =
+            listeners.iter().filter(|listener| is_on_network(listener.address)).collect();
+        let is_http_on_network = self.http.is_some_and(is_on_network) || self.is_manager_on_network;
+        let has_network_port = !on_network.is_empty() || is_http_on_network || is_on_network(self.listen);
+
+        // HTTP must not be the only way in that needs no login.
+        let all_require_login =
+            !on_network.is_empty() && on_network.iter().all(|listener| listener.login.is_always_required());
+        Exposure {
+            is_secured_on_network: self.trust.certs.is_some() && has_network_port,
+            requires_login: self.options.requires_login() || is_http_on_network && all_require_login,
+        }
+    }
+
+    /// Refuses a client port beyond loopback that no certificate protects, unless the operator trusts the network.
+    fn check_consent(&self, listeners: &[ListenerConfig]) -> Result<(), String> {
+        if self.trust.certs.is_some() || self.trust.insecure_listen || self.replaces_kafka_image {
+            return Ok(());
+        }
+
+        let unprotected =
+            listeners.iter().filter(|it| !(it.encryption.is_on() && it.login.is_always_required()));
+        let listeners =
+            unprotected.map(|listener| (format!("the listener {}", listener.name), listener.address));
+        let http = self.http.map(|address| ("the HTTP port".to_owned(), address));
+        match listeners.chain(http).find(|(_, address)| is_on_network(*address)) {
+            Some((port, address)) => Err(format!(
+                "anyone who can reach {port} on {address} could read or change the cluster's data: set certs (see \
+                 `flotilla certs --help`). On a network that you trust, set insecure-listen instead"
+            )),
+            None => Ok(()),
+        }
     }
 
     fn listener(
@@ -48,7 +103,8 @@ impl ServeArgs {
         written: &Written<'_>,
         node: Option<&Arc<Certificates>>,
     ) -> Result<ListenerConfig, String> {
-        let login = written.parse("login", login)?.unwrap_or_default();
+        let usual_login = if self.options.requires_login() { Login::Required } else { Login::Cluster };
+        let login = written.parse("login", login)?.unwrap_or(usual_login);
         let is_plain = self.options.plain_kafka && [KAFKA_LISTENER, OUTSIDE_LISTENER].contains(&written.name);
         let encryption = written.encryption(login, node, node.is_some() && !is_plain)?;
 
@@ -56,8 +112,9 @@ impl ServeArgs {
             (KAFKA_LISTENER, _) => {
                 written.refuse(&["address", "advertise"], "use the settings kafka and advertise")?;
                 if login == Login::Required && !encryption.is_on() {
-                    return Err(written
-                        .error("login", "without TLS, other brokers cannot log in: add another listener"));
+                    let why = "without TLS, other brokers cannot log in: set the value cluster, and add another \
+                        listener that requires a login";
+                    return Err(written.error("login", why));
                 }
                 (self.kafka, self.advertise.clone(), None)
             }

@@ -4,6 +4,7 @@
 //! failed, 2 for wrong usage, 70 if a task panicked. `log verify` has its own: see [`raft_net::verify_log`].
 
 mod access_keys;
+mod accounts;
 mod acl;
 mod acl_names;
 mod args;
@@ -60,10 +61,10 @@ use flotilla_ops::task::ServerRuntime;
 
 pub(crate) use args::setting;
 pub use args::{
-    AclCommand, BackupCommand, BackupLocation, BenchArgs, Bootstrap, BrokerCli, BrokerOptions, BucketArgs,
-    ClusterArgs, Command, ConsumeArgs, CreateQueueArgs, DevArgs, DevCommand, DevNodeArgs, GroupCommand,
-    JobFilter, JobQueueCommand, KeyCommand, LinkArgs, LinkCommand, ListenerSetting, LogCommand, ProduceArgs,
-    QueueCommand, QuotaCommand, RedriveArgs, RedriveOptions, ResetArgs, RestoreArgs, RightArgs,
+    AccountArgs, AclCommand, BackupCommand, BackupLocation, BenchArgs, Bootstrap, BrokerCli, BrokerOptions,
+    BucketArgs, ClusterArgs, Command, ConsumeArgs, CreateQueueArgs, DevArgs, DevCommand, DevNodeArgs,
+    GroupCommand, JobFilter, JobQueueCommand, KeyCommand, LinkArgs, LinkCommand, ListenerSetting, LogCommand,
+    ProduceArgs, QueueCommand, QuotaCommand, RedriveArgs, RedriveOptions, ResetArgs, RestoreArgs, RightArgs,
     SaslMechanism, SchemaArgs, SendArgs, ServeArgs, SourceArgs, TokenArgs, TopicCommand, TopicPatterns,
     TransactionCommand, TrimArgs, UserCommand, VerifyArgs, WhoseArgs, WorkArgs,
 };

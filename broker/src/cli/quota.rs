@@ -12,6 +12,7 @@ use manager_metadata::access::{ByteRate, ClientId, EntityName, QuotaEntity, Quot
 use serde::Serialize;
 use serde_json::json;
 
+use super::accounts::Accounts;
 use super::args::{Bootstrap, QuotaCommand, WhoseArgs};
 use super::connect::{Wait, client, failed};
 use super::failure::Failure;
@@ -64,7 +65,7 @@ fn to_limit(whose: WhoseArgs, client: &Client) -> Result<QuotaEntity, Failure> {
 
 /// The entity of an existing quota. One that is stored with the names exactly as typed comes first.
 fn to_remove(whose: WhoseArgs, client: &Client) -> Result<QuotaEntity, Failure> {
-    catch_up("cannot change the quota", client)?;
+    client.catch_up("cannot change the quota")?;
     let is_literal = whose.literal;
     let mut entity = typed(whose)?;
     if !is_literal && !exists(&entity, client)? {
@@ -100,7 +101,7 @@ fn normalized(
 }
 
 /// Whether there is a quota for exactly this entity.
-pub(super) fn exists(entity: &QuotaEntity, client: &Client) -> Result<bool, Failure> {
+fn exists(entity: &QuotaEntity, client: &Client) -> Result<bool, Failure> {
     Ok(!quotas_of(entity, client)?.is_empty())
 }
 
@@ -129,14 +130,6 @@ fn change(
         return Ok(());
     }
     print(&quotas, at, out)
-}
-
-/// Returns once the broker knows all users and quotas. One that is cut off lacks the newest, and fails with `what`.
-///
-/// Kafka has no request for that. But a broker catches up before it checks a change, and this one changes nothing.
-pub(super) fn catch_up(what: &str, client: &Client) -> Result<(), Failure> {
-    let anyone = [(USER.to_owned(), None)].into();
-    client.alter_client_quotas(&anyone, &[], true).wait().map_err(|error| failed(what, error))
 }
 
 fn list(client: &Client) -> Result<Vec<Quota>, Failure> {

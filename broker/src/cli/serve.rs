@@ -1,5 +1,6 @@
 //! Runs one broker until a signal stops it.
 
+use std::net::SocketAddr;
 use std::process::ExitCode;
 use std::sync::Arc;
 
@@ -9,6 +10,7 @@ use broker_server::{
     Broker, BrokerConfig, DEFAULT_COORDINATORS, ListenerConfig, StartBrokerError, TopicDefaults,
 };
 use flotilla_ops::directory_watch::{DirectoryWatch, WatchError};
+use flotilla_ops::listen::is_on_network;
 use flotilla_ops::log_level::{self, LogLevel};
 use flotilla_ops::memory::Memory;
 use flotilla_ops::process::{LogFormat, ReloadSignal, StopSignals};
@@ -110,6 +112,10 @@ fn config(
     tokens: Option<Arc<Tokens>>,
     wal: raft_wal::Options,
 ) -> BrokerConfig {
+    let exposure = args.exposure(&listeners);
+    let is_one_interface = |http: SocketAddr| is_on_network(http) && !http.ip().is_unspecified();
+    let has_loopback_http = args.replaces_kafka_image && args.http.is_some_and(is_one_interface);
+
     let options = args.options;
     BrokerConfig {
         id: NodeId::new(args.id),
@@ -137,6 +143,8 @@ fn config(
         },
         trust,
         tokens,
+        exposure,
+        has_loopback_http,
         allowed_hosts: options.allow_host,
         memory: Memory::chosen(options.memory),
         io_threads: options.io_threads.map_or_else(default_io_threads, usize::from),

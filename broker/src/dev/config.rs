@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use broker_coordinators::group::Settings;
 use broker_server::DEFAULT_CLEANER_RATE;
-use broker_server::{BrokerConfig, DEFAULT_REPLICAS, ListenerConfig, TopicDefaults};
+use broker_server::{BrokerConfig, DEFAULT_REPLICAS, Exposure, ListenerConfig, TopicDefaults};
 use flotilla_ops::memory::Memory;
 use manager::admin::dev::Role;
 use manager::serve::ManagerConfig;
@@ -80,6 +80,7 @@ impl DevConfig {
             moved: true,
             restore_after: RESTORE_AFTER,
             token_file: None,
+            requires_login: false,
             broker_http: self
                 .ports
                 .brokers
@@ -121,6 +122,8 @@ impl DevConfig {
             transactions: broker_coordinators::transaction::Settings::default(),
             trust: Trust::default(),
             tokens: None,
+            exposure: Exposure::default(),
+            has_loopback_http: false,
             allowed_hosts: Vec::new(),
             memory: Memory::detect(),
             io_threads: 0,

@@ -214,6 +214,8 @@ impl Cluster {
         let (local, ports) = (|port| ([127, 0, 0, 1], port).into(), &self.config.ports);
         let position = id as usize - 1;
         BrokerConfig {
+            exposure: Default::default(),
+            has_loopback_http: false,
             id: NodeId::new(id as u64),
             listen: local(ports.brokers[position].peer),
             listeners: vec![ListenerConfig::kafka(local(ports.brokers[position].kafka), None)],

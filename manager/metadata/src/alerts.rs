@@ -55,6 +55,8 @@ pub struct Alerts {
     pub notice_subjects: Vec<Vec<Subject>>,
     /// Whether its certificate has expired, so that no node can connect to it again.
     pub has_expired_certificate: bool,
+    /// Whether it has a certificate, listens on a network, and requires a login only while access control is on.
+    pub relies_on_access_control: bool,
     /// Whether its syncs have been slow for a while.
     pub has_slow_disk: bool,
     /// Whether its present sync, or its last one, has taken 10 seconds or more.

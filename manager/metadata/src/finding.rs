@@ -134,10 +134,7 @@ impl Reader {
     fn may(&self, operation: Operation, resource: &Resource<&str>) -> bool {
         match self {
             Self::Admin => true,
-            Self::Client { user, from, access } if access.is_on() => {
-                access.allows(user, *from, operation, resource)
-            }
-            Self::Client { user, from, access } => !access.denies(user, *from, operation, resource),
+            Self::Client { user, from, access } => access.permits(Some(user), *from, operation, resource),
         }
     }
 }

@@ -7,10 +7,11 @@ use std::time::Duration;
 
 use raft_net::Refusal;
 
+use crate::access::{AccessChange, UserName};
 use crate::client::{ManagerClient, RequestError};
 use crate::configs::cluster::nodes::LOG_LEVEL;
 use crate::machine::MetadataView;
-use crate::state::{FeatureLevel, TooOld};
+use crate::state::{AccessRefused, FeatureLevel, TooOld};
 
 /// The pause between two attempts doubles from the first to the second value.
 const PAUSE_MIN: Duration = Duration::from_millis(50);
@@ -46,6 +47,37 @@ where
         pause = (pause * 2).min(PAUSE_MAX);
     }
     None
+}
+
+/// Turns access control on, if the cluster [is new](crate::Metadata::is_new). A broker calls this before it registers,
+/// and serves no client before that, so a new cluster is never open.
+pub async fn close_new_cluster(client: &ManagerClient) {
+    let client = client.with_timeout(ATTEMPT);
+
+    // An outdated copy of the metadata can make an old cluster look new, but not the other way round.
+    while client.view().current().is_new() {
+        if let Ok(metadata) = client.read_current().await
+            && metadata.is_new()
+            && metadata.level() > FeatureLevel::FIRST
+            && let Err(why) = close(&client, metadata.level()).await
+        {
+            tracing::debug!(%why, "join: the new cluster is not closed yet");
+        }
+        tokio::time::sleep(PAUSE_MIN).await;
+    }
+}
+
+async fn close(client: &ManagerClient, level: FeatureLevel) -> Result<(), RequestError<AccessRefused>> {
+    if level >= FeatureLevel::CLOSED_START {
+        return client.change_access(AccessChange::CloseNewCluster).await;
+    }
+
+    // `max-feature-level` holds the cluster at a level that demands a superuser. No one can log in as this one.
+    let name = client.handle().cluster().and_then(|id| UserName::new(&format!("cluster-{id}")).ok());
+    if let Some(user) = name {
+        client.change_access(AccessChange::Superuser { user, is_superuser: true }).await?;
+    }
+    client.change_access(AccessChange::Required(true)).await
 }
 
 /// Tells the other managers which feature levels this one knows. They forget that of a manager without a vote when they raise

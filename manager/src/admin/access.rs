@@ -16,7 +16,7 @@ pub(super) async fn require(State(client): State<ManagerClient>) -> Response {
 }
 
 pub(super) async fn open(State(client): State<ManagerClient>) -> Response {
-    let text = "clients no longer need to authenticate, and may do everything\n";
+    let text = "clients no longer need to authenticate, and may do whatever no ACL denies\n";
     change(&client, AccessChange::Required(false), text.to_owned()).await
 }
 
@@ -40,11 +40,11 @@ fn is_literal(uri: &Uri) -> bool {
 }
 
 /// The users and ACLs, with all changes that were committed before this call.
-async fn current(client: &ManagerClient) -> Result<Arc<Access>, String> {
+pub(super) async fn current(client: &ManagerClient) -> Result<Arc<Access>, String> {
     Ok(client.read_current().await.map_err(|why| why.to_string())?.access().clone())
 }
 
-fn unavailable(why: &str) -> Response {
+pub(super) fn unavailable(why: &str) -> Response {
     (StatusCode::SERVICE_UNAVAILABLE, format!("{why}\n")).into_response()
 }
 
@@ -74,7 +74,8 @@ fn promoted(access: &Access, name: &str) -> String {
     let hint = match has_password(access, name) {
         true => "",
         false => {
-            ", but has no password. If the user needs a password, or the name is wrong, run this command with --undo first"
+            ", but has no password. To set a password, run `flotilla user create`. If the name is wrong, run \
+             this command with --undo"
         }
     };
 
@@ -118,7 +119,7 @@ async fn superuser(client: &ManagerClient, name: &str, is_superuser: bool, text:
     }
 }
 
-async fn change(client: &ManagerClient, change: AccessChange, text: String) -> Response {
+pub(super) async fn change(client: &ManagerClient, change: AccessChange, text: String) -> Response {
     match client.change_access(change).await {
         Ok(()) => {
             tracing::warn!(target: "audit", "{}", text.trim_end());

@@ -5,6 +5,9 @@
 //! | while clients need not log in | sees, changes | | sees |
 //! | once they must | sees, changes | sees with `describe` on the cluster, changes with `alter` | |
 //!
+//! While clients need not log in, a deny ACL on the cluster still applies. If the node's settings require a login, only
+//! users see.
+//!
 //! For cluster configs, `describe-configs` and `alter-configs` are enough too, and an ACL that denies them counts, as it does in
 //! Kafka's protocol.
 //!
@@ -107,6 +110,8 @@ pub(crate) struct AdminAuth {
     need: Option<Need>,
     /// Whether the requests are about cluster configs.
     is_for_configs: bool,
+    /// Whether clients must log in even while access control is off.
+    requires_login: bool,
 }
 
 impl AdminAuth {
@@ -120,7 +125,13 @@ impl AdminAuth {
             is_current,
             need: None,
             is_for_configs: false,
+            requires_login: false,
         }
+    }
+
+    /// The same gate, which admits no one without a login if `requires_login` is true.
+    pub(crate) fn requiring_login(self, requires_login: bool) -> Self {
+        Self { requires_login, ..self }
     }
 
     /// The audit log, for endpoints that refuse a request after this gate has admitted it.
@@ -158,7 +169,7 @@ impl AdminAuth {
             return Ok(Principal::Admin);
         }
         if need == Need::See && is_open {
-            return Ok(Principal::Anyone);
+            return self.authorize_while_open(headers, from, peer, &access).await;
         }
         if !access.is_on() {
             if let Some(why) = token_fault(headers) {
@@ -191,6 +202,31 @@ impl AdminAuth {
         Ok(Principal::User(user))
     }
 
+    /// Decides who may see a cluster whose access control is off.
+    async fn authorize_while_open(
+        &self,
+        headers: &HeaderMap,
+        from: SocketAddr,
+        peer: Peer,
+        access: &Arc<Access>,
+    ) -> Result<Principal, Denied> {
+        if !self.requires_login && !access.restricts() {
+            return Ok(Principal::Anyone);
+        }
+
+        let user = self.user(headers, from, peer, access).await;
+        let is_permitted = access.permits(user.as_ref(), from.ip(), Operation::Describe, &Resource::Cluster);
+        match user {
+            Some(user) if is_permitted => Ok(Principal::User(user)),
+            Some(user) => {
+                self.audit.denied(Some(&user), from, Operation::Describe, &Resource::Cluster);
+                Err(Denied::ByAcl(user, Operation::Describe))
+            }
+            None if is_permitted && !self.requires_login => Ok(Principal::Anyone),
+            None => Err(Denied::Unauthenticated),
+        }
+    }
+
     /// The user of the certificate or, without one, of the login. A wrong login is answered late.
     async fn user(
         &self,
@@ -218,7 +254,7 @@ impl AdminAuth {
     }
 
     /// Says what is wrong with the credentials in `sent`, and how to get in.
-    fn refusal(&self, sent: &HeaderMap, from: SocketAddr, peer: &Peer) -> Response {
+    fn refusal(&self, need: Need, sent: &HeaderMap, from: SocketAddr, peer: &Peer) -> Response {
         let mut refused = HeaderMap::from_iter([(WWW_AUTHENTICATE, HeaderValue::from_static("Bearer"))]);
         if peer.is_encrypted {
             refused.append(WWW_AUTHENTICATE, HeaderValue::from_static(BASIC));
@@ -235,7 +271,7 @@ impl AdminAuth {
         }
 
         let access = self.view.current().access().clone();
-        let accepts_users = peer.is_encrypted && access.is_on();
+        let accepts_users = peer.is_encrypted && (access.is_on() || need == Need::See && self.requires_login);
         if accepts_users
             && let Some(Identity::Client(subject)) = &peer.owner
             && let Err(why) = user_of(subject, &access)
@@ -311,7 +347,7 @@ pub(crate) async fn check(
             flotilla_ops::http::allow_slow_transfer(&request);
             next.run(request).await
         }
-        Err(Denied::Unauthenticated) => auth.refusal(request.headers(), from, &peer),
+        Err(Denied::Unauthenticated) => auth.refusal(need, request.headers(), from, &peer),
         Err(Denied::ByAcl(user, operation)) => {
             let denied =
                 if operation == Operation::AlterConfigs { "alter-configs" } else { "describe-configs" };
@@ -451,6 +487,20 @@ mod tests {
         assert!(!may(&configs, Need::See, "ann").await);
     }
 
+    #[tokio::test]
+    async fn a_required_login_closes_the_pages_of_an_open_cluster_to_strangers() {
+        let [open, _] = gates();
+        let auth = open.requiring_login(true);
+        let sees = async |owner| {
+            auth.authorize(Need::See, &HeaderMap::new(), HERE, Peer { is_encrypted: true, owner })
+                .await
+                .is_ok()
+        };
+
+        assert!(!sees(None).await);
+        assert!(sees(Some(Identity::named("ann"))).await);
+    }
+
     /// Strangers could read its pages until it had found the other managers.
     #[tokio::test]
     async fn a_manager_that_has_just_started_shows_strangers_nothing() {
@@ -482,7 +532,7 @@ mod tests {
         ] {
             let sent =
                 HeaderMap::from_iter(sent.map(|value| (AUTHORIZATION, HeaderValue::from_static(value))));
-            let refusal = closed.refusal(&sent, HERE, &Peer { is_encrypted: true, owner: None });
+            let refusal = closed.refusal(Need::See, &sent, HERE, &Peer { is_encrypted: true, owner: None });
             let text = axum::body::to_bytes(refusal.into_body(), 1000).await.unwrap();
             assert!(text.starts_with(expected.as_bytes()), "{text:?}");
         }

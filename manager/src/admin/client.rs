@@ -11,6 +11,7 @@ use flotilla_ops::http::client::{HttpClient, Response, SendError, Tls};
 use manager_metadata::access::UserName;
 use manager_metadata::auth::scram::to_base64;
 use raft_net::{CertificateError, HostPort, client_config};
+use tokio_rustls::rustls::ClientConfig;
 
 use super::token::{self, NAMES_FILE, TOKEN_FILE};
 
@@ -75,7 +76,15 @@ impl Managers {
         certs: Option<&Path>,
         login: &Login<UserName>,
     ) -> Result<Self, CertificateError> {
-        let tls = certs.map(client_config).transpose()?;
+        Ok(Self::with_tls(addresses, certs.map(client_config).transpose()?, login))
+    }
+
+    /// Like [`Self::with_login`], for a caller that has already read the certificate of the authority.
+    pub fn with_tls(
+        addresses: Vec<HostPort>,
+        tls: Option<Arc<ClientConfig>>,
+        login: &Login<UserName>,
+    ) -> Self {
         let client = |tls: Option<_>| HttpClient::new(tls.map_or(Tls::Off, Tls::Client), MAX_ANSWER_BYTES);
         let logged_in = tls.clone().filter(|_| login.is_some()).map(|tls| {
             let client = client(Some(login.identify(tls)));
@@ -86,7 +95,7 @@ impl Managers {
                 None => client,
             }
         });
-        Ok(Self { addresses, client: client(tls), token: None, logged_in, looks_for_token: !login.is_some() })
+        Self { addresses, client: client(tls), token: None, logged_in, looks_for_token: !login.is_some() }
     }
 
     /// The same managers, and their token.

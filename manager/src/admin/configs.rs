@@ -103,7 +103,7 @@ async fn try_alter(
     let after = before.altered(None, &changes).map_err(|why| invalid(why.to_string()))?;
 
     let author = principal.author(from);
-    if !metadata.access().may_configure(&author, &after) {
+    if !metadata.access().may_configure(&author, before, &after) {
         let user = if let Author::User(user) = &author { Some(user) } else { None };
         audit.denied_change(user, from, ONLY_SUPERUSERS);
         return Err((StatusCode::FORBIDDEN, format!("{ONLY_SUPERUSERS}. The manager's token works too")));

@@ -4,6 +4,7 @@
 //! ([`flotilla_ops::http::guard`]).
 
 mod access;
+pub mod accounts;
 pub(crate) mod auth;
 mod brokers;
 pub(crate) mod busy_clients;
@@ -77,8 +78,10 @@ pub(crate) fn routes(client: ManagerClient, shown: Shown) -> Router {
         .route("/v1/topics/{topic}/partitions/{partition}", get(partition::show))
         .route_layer(from_fn_with_state(currency, current::check))
         .with_state((client.clone(), history));
+    let accounts = get(accounts::list).post(accounts::change);
     let rights = Router::new()
         .route("/v1/access", put(access::require).delete(access::open))
+        .route("/v1/accounts", accounts.layer(DefaultBodyLimit::max(accounts::MAX_CHANGE_BYTES)))
         .route("/v1/superusers/{name}", put(access::promote).delete(access::demote))
         .with_state(client.clone())
         .layer(from_fn_with_state(auth.for_rules(), auth::check));

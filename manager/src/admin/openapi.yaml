@@ -12,9 +12,9 @@ info:
     by default `admin-token` in its data directory. Users authenticate over TLS, with a certificate or a password
     (Basic). A request without valid credentials gets 401, and a user without authorization gets 403.
 
-    | caller | until `flotilla cluster access on` | from then on |
+    | caller | while access control is off | while it is on |
     |---|---|---|
-    | reader | anyone | the token, a node's certificate, or `describe` on the cluster |
+    | reader | anyone whom no ACL denies `describe` on the cluster. If the node's settings require a login, any such user | the token, a node's certificate, or `describe` on the cluster |
     | operator | the token | the token, or `alter` on the cluster |
     | superuser | the token | the token, or a superuser |
 servers: [{url: /}]
@@ -681,7 +681,7 @@ paths:
   /v1/access:
     put:
       operationId: turnAccessOn
-      summary: Turns on authentication and ACLs. A superuser must exist (`flotilla cluster access on`)
+      summary: Turns on authentication and ACLs (`flotilla cluster access on`)
       x-access: superuser
       responses:
         '200': {$ref: '#/components/responses/Text'}
@@ -691,10 +691,36 @@ paths:
         '503': {$ref: '#/components/responses/Unavailable'}
     delete:
       operationId: turnAccessOff
-      summary: Turns off authentication and ACLs (`flotilla cluster access off`)
+      summary: Turns off authentication, and all ACLs except those that deny (`flotilla cluster access off`)
       x-access: superuser
       responses:
         '200': {$ref: '#/components/responses/Text'}
+        '401': {$ref: '#/components/responses/Unauthenticated'}
+        '403': {$ref: '#/components/responses/Forbidden'}
+        '409': {$ref: '#/components/responses/Conflict'}
+        '503': {$ref: '#/components/responses/Unavailable'}
+  /v1/accounts:
+    get:
+      operationId: listAccounts
+      summary: The users, ACLs and access keys, for `flotilla user` and `flotilla acl`. The format may change in any version
+      x-access: superuser
+      responses:
+        '200':
+          description: The lists, without any secret
+          content: {application/json: {schema: {type: object, additionalProperties: true}}}
+        '401': {$ref: '#/components/responses/Unauthenticated'}
+        '403': {$ref: '#/components/responses/Forbidden'}
+        '503': {$ref: '#/components/responses/Unavailable'}
+    post:
+      operationId: changeAccounts
+      summary: One change by `flotilla user` or `flotilla acl`. The format may change in any version, so programs use `/v1/data`
+      x-access: superuser
+      requestBody:
+        required: true
+        content: {application/json: {schema: {type: object, additionalProperties: true}}}
+      responses:
+        '200': {$ref: '#/components/responses/Text'}
+        '400': {$ref: '#/components/responses/Invalid'}
         '401': {$ref: '#/components/responses/Unauthenticated'}
         '403': {$ref: '#/components/responses/Forbidden'}
         '409': {$ref: '#/components/responses/Conflict'}

@@ -95,8 +95,9 @@ pub enum ClusterCommand {
     RemoveManager(Node),
     /// Turn authentication and authorization of clients on or off.
     ///
-    /// With `on`, an unauthenticated client can do nothing, and a user can do only what ACLs allow (see `flotilla acl`). The
-    /// cluster must have a superuser first.
+    /// With `on`, an unauthenticated client can do nothing, and a user can do only what ACLs allow (see `flotilla
+    /// acl`). With `off`, every client can do whatever no ACL denies. A new cluster with certificates on a network
+    /// starts with `on`. Any other cluster must have a superuser first.
     Access {
         /// Whether clients must authenticate.
         #[arg(value_name = "on|off", value_parser = ["on", "off"], ignore_case = true)]

@@ -130,6 +130,7 @@ async fn run(flags: Serve) -> anyhow::Result<()> {
         token_file,
         broker_http,
         console_data,
+        requires_login: false,
         max_feature_level,
         allowed_hosts: allow_host,
         trust,

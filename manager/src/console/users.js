@@ -12,9 +12,9 @@ import { badge, button, card, field, finder, heading, input, notice } from "./wi
 
 const INTERVAL_MS = 5000;
 
-/** Says that users and ACLs have no effect yet. It is hidden at first. */
+/** Says that users and allow ACLs have no effect yet. It is hidden at first. */
 export function openClusterWarning() {
-  const element = warning("Authentication is off, so ACLs are not enforced yet. To turn it on, run ");
+  const element = warning("Authentication is off, so only deny ACLs are enforced. To turn it on, run ");
   element.append(make("code", {}, "flotilla cluster access on"), ".");
   element.hidden = true;
   return element;

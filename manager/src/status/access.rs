@@ -1,10 +1,12 @@
-//! The ACLs and quotas that do not do what they seem to.
+//! A cluster that is open although it has certificates, and the ACLs and quotas that do not do what they seem to.
 
 use std::collections::BTreeMap;
 
-use manager_metadata::Metadata;
 use manager_metadata::access::{Access, Effect, EntityName, Mismatch, QuotaEntity, Resource, UserName, Who};
+use manager_metadata::alerts::Alerts;
 use manager_metadata::finding::{Reader, Subject};
+use manager_metadata::{FeatureLevel, Metadata};
+use raft_core::NodeId;
 
 use super::problem::{Problem, ProblemKind};
 
@@ -15,6 +17,25 @@ const MAX_NAMED: usize = 20;
 pub(super) fn problem(access: &Access) -> Option<Problem> {
     let text = unmatched(access, users_with(access, Effect::Deny))?;
     Some(ProblemKind::IneffectiveAcl.of_cluster(format!("a deny ACL keeps out no client, because {text}")))
+}
+
+/// Whether anyone on a network may use a cluster with certificates, although no operator has asked for that.
+pub(super) fn is_open_by_default(metadata: &Metadata, alerts: &BTreeMap<NodeId, Alerts>) -> bool {
+    let access = metadata.access();
+    !access.is_on() && !access.is_chosen() && alerts.values().any(|alerts| alerts.relies_on_access_control)
+}
+
+pub(super) fn open_notice(metadata: &Metadata, alerts: &BTreeMap<NodeId, Alerts>) -> Option<String> {
+    let when =
+        if metadata.level() < FeatureLevel::CLOSED_START { " after the upgrade is finalised" } else { "" };
+
+    is_open_by_default(metadata, alerts).then(|| {
+        format!(
+            "the cluster is open: anyone on the network can read, write and delete topics without a login. To close \
+             the cluster, give the clients users and ACLs, and run: flotilla cluster access on. To keep the \
+             cluster open, run{when}: flotilla cluster access off"
+        )
+    })
 }
 
 pub(super) fn notices(metadata: &Metadata, reader: &Reader) -> impl Iterator<Item = String> {
@@ -131,12 +152,11 @@ fn unmatched<'a>(access: &Access, users: impl Iterator<Item = &'a UserName>) -> 
 
 #[cfg(test)]
 mod tests {
+    use manager_metadata::Command;
     use manager_metadata::access::{AccessChange, AclBinding, Operation, Pattern};
     use manager_metadata::configs::{ConfigChange, ConfigResource};
     use manager_metadata::groups::GroupChange;
     use manager_metadata::testing::{apply_all, create, newest_cluster, topic_id};
-    use manager_metadata::{Command, FeatureLevel};
-    use raft_core::NodeId;
 
     use super::*;
 
@@ -171,6 +191,21 @@ mod tests {
             Command::ChangeAccess(AccessChange::Required(true)),
         ];
         notices(&newest_cluster(1, &commands), &Reader::Admin).find(|notice| notice.contains(about))
+    }
+
+    #[test]
+    fn an_open_cluster_on_a_network_is_a_notice_until_the_operator_decides() {
+        let notice = |relies_on_access_control, changes: &[AccessChange]| {
+            let commands: Vec<_> = changes.iter().cloned().map(Command::ChangeAccess).collect();
+            let alerts = [(NodeId::new(1), Alerts { relies_on_access_control, ..Alerts::default() })];
+            open_notice(&newest_cluster(1, &commands), &alerts.into())
+        };
+        let root = AccessChange::Superuser { user: UserName::new("root").unwrap(), is_superuser: true };
+
+        assert!(notice(true, &[]).unwrap().starts_with("the cluster is open"));
+        assert_eq!(notice(false, &[]), None);
+        assert_eq!(notice(true, &[AccessChange::Required(false)]), None);
+        assert_eq!(notice(true, &[root, AccessChange::Required(true)]), None);
     }
 
     #[test]

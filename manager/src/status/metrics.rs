@@ -9,7 +9,7 @@ use flotilla_ops::metrics::{MetricsText, add_node, load};
 use raft_net::NodeHandle;
 
 use super::view::{ClusterView, ViewSource};
-use super::{ClusterCounts, Status, moves, notices, reports};
+use super::{ClusterCounts, Status, access, moves, notices, reports};
 
 fn add_cluster(page: &mut MetricsText, view: &ClusterView, handle: &NodeHandle) {
     if !view.root.is_some_and(|root| root.serving) {
@@ -87,7 +87,13 @@ fn add_cluster(page: &mut MetricsText, view: &ClusterView, handle: &NodeHandle) 
         "Topics with a partition that has only one replica, although more brokers are in service.",
         notices::topics_with_only(1, &view.metadata).count() as u64,
     );
-    let Status { problems, notices, .. } = Status::with_alerts(view, &reports::all(handle));
+    let alerts = reports::all(handle);
+    page.gauge(
+        "flotilla_cluster_open",
+        "1 if a cluster with certificates serves a network without a login, and no operator has confirmed that.",
+        u64::from(access::is_open_by_default(&view.metadata, &alerts)),
+    );
+    let Status { problems, notices, .. } = Status::with_alerts(view, &alerts);
     page.gauge(
         "flotilla_cluster_problems",
         "Problems that `flotilla cluster status` lists.",

@@ -22,7 +22,8 @@ pub(super) fn notices(view: &ClusterView, alerts: &BTreeMap<NodeId, Alerts>) -> 
     let metadata = &*view.metadata;
     let reader = &view.reader;
 
-    let mut notices: Vec<String> = held_topics(metadata, reader).into_iter().collect();
+    let mut notices: Vec<String> = super::access::open_notice(metadata, alerts).into_iter().collect();
+    notices.extend(held_topics(metadata, reader));
     notices.extend(super::storage::notices(view, alerts));
     notices.extend(super::moves::notices(view));
     notices.extend(super::access::notices(metadata, reader));

@@ -19,3 +19,8 @@ pub fn bind(address: SocketAddr) -> io::Result<TcpListener> {
     socket.bind(address)?;
     socket.listen(BACKLOG)
 }
+
+/// Whether other machines may be able to reach a socket that is bound to this address.
+pub fn is_on_network(address: SocketAddr) -> bool {
+    !address.ip().to_canonical().is_loopback()
+}

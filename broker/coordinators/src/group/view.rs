@@ -79,8 +79,7 @@ fn known(topic: &Topic) -> KnownTopic {
 }
 
 fn allows(access: &Access, Viewer { user, address }: &Viewer, topic: &str) -> bool {
-    let is_allowed = |user| access.allows(user, *address, Operation::Describe, &Resource::Topic(topic));
-    !access.is_on() || user.as_ref().is_some_and(is_allowed)
+    access.permits(user.as_ref(), *address, Operation::Describe, &Resource::Topic(topic))
 }
 
 /// A list of topics as a view. A coordinator has an empty one until it sees the metadata. Tests make others.

@@ -52,7 +52,7 @@ pub use partitions::{
 pub use placement::MovingPartition;
 pub use producer_ids::{ProducerIdError, ProducerIdentity};
 pub use quorum::{Quorum, QuorumReplica, QuorumState};
-pub use security::{Denied, Security, SecurityError};
+pub use security::{ACCOUNTS_NEED_LOGIN, Denied, Security, SecurityError};
 pub use topic_admin::{CreatedTopic, Intent, NewTopic, TopicError};
 
 /// All services together: what the Kafka port needs of the broker behind it.

@@ -13,6 +13,9 @@ pub enum SecurityError {
     /// The user lacks the right. Nothing has changed.
     #[error(transparent)]
     Denied(#[from] Denied),
+    /// The client is a stranger, although access control is off. Nothing has changed.
+    #[error("{ACCOUNTS_NEED_LOGIN}")]
+    NoLogin,
     /// The managers refuse it. Nothing has changed.
     #[error(transparent)]
     Refused(#[from] AccessRefused),
@@ -67,3 +70,7 @@ pub trait Security: Send + Sync + 'static {
     /// See [`SecurityError`].
     async fn change_access(&self, change: AccessChange, timeout: Duration) -> Result<(), SecurityError>;
 }
+
+/// The text of [`SecurityError::NoLogin`], for the audit log.
+pub const ACCOUNTS_NEED_LOGIN: &str =
+    "a client on another machine needs a login or the admin token to change users, access keys or ACLs";

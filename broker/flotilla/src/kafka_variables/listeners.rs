@@ -110,10 +110,13 @@ pub(super) fn translate(
         (is_for_host, internal.as_ref() != Some(&endpoint.name))
     });
 
-    // Other containers reach SQS and the HTTP API, which allow no more than the plain Kafka port does.
+    // SQS and the HTTP API allow as much as a plain Kafka port, so they listen on an interface that has such a port.
     let settings = &mut translation.settings;
-    if !own.contains_key("bind") && !listening.iter().all(Endpoint::is_loopback) {
-        settings.insert("http", Variable::default_of(&format!("{ALL_INTERFACES}:{BROKER_HTTP_PORT}")));
+    let widest =
+        listening.iter().filter(|endpoint| !endpoint.is_loopback()).min_by_key(|it| !it.host.is_empty());
+    if let Some(widest) = widest.filter(|_| !own.contains_key("bind")) {
+        let http = Endpoint { host: widest.host.clone(), ..Endpoint::default_on(BROKER_HTTP_PORT) };
+        settings.insert("http", http.address(ALL_INTERFACES));
     }
 
     if let Some(inside) = listening.first() {

@@ -171,7 +171,7 @@ impl KafkaVariables {
             return Err(format!("{name} asks for ACLs. {}", listeners::NO_PROTECTION));
         }
         Ok(Some(format!(
-            "Warning: despite {name}, this node admits every client. ACLs are stored, but not enforced"
+            "Warning: despite {name}, this node admits every client. ACLs are stored, but only deny ACLs are enforced"
         )))
     }
 

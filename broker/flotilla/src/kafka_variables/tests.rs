@@ -105,10 +105,11 @@ fn the_topics_to_create_may_have_any_separator() {
 }
 
 #[test]
-fn the_http_port_is_open_to_other_containers_if_a_kafka_port_is() {
+fn the_http_port_listens_where_a_kafka_port_does() {
     for (text, file, expected) in [
         ("", "", "0.0.0.0:8001"),
-        ("KAFKA_LISTENERS=PLAINTEXT://192.0.2.1:9", "", "0.0.0.0:8001"),
+        ("KAFKA_LISTENERS=PLAINTEXT://192.0.2.1:9", "", "192.0.2.1:8001"),
+        ("KAFKA_LISTENERS=PLAINTEXT://192.0.2.1:9,PLAINTEXT_HOST://:7", "", "0.0.0.0:8001"),
         ("KAFKA_LISTENERS=PLAINTEXT://127.0.0.1:9", "", "null"),
         ("", "bind = '127.0.0.1'", "null"),
         ("", "http = '127.0.0.1:9'", "127.0.0.1:9"),
@@ -131,7 +132,11 @@ fn an_authorizer_that_admits_everyone_causes_a_warning() {
     {
         let layers =
             translated(&format!("KAFKA_AUTHORIZER_CLASS_NAME=StandardAuthorizer {admitting}"), "").unwrap();
-        assert!(matches!(&layers.notes[..], [note] if note.ends_with("not enforced")), "{:?}", layers.notes);
+        assert!(
+            matches!(&layers.notes[..], [note] if note.ends_with("only deny ACLs are enforced")),
+            "{:?}",
+            layers.notes
+        );
     }
 }
 

@@ -149,9 +149,9 @@ fn single_user(name: &str) -> Result<UserName, HttpError> {
 impl Admin {
     /// A broker that is cut off must not take changes from a user who has lost that right meanwhile.
     pub(crate) async fn check_admin(&self, principal: &Principal) -> Result<(), HttpError> {
-        self.check(principal, Operation::Alter, Resource::Cluster)?;
+        self.check_account_change(principal)?;
         self.backend.catch_up(REQUEST_TIMEOUT).await?;
-        self.check(principal, Operation::Alter, Resource::Cluster)
+        self.check_account_change(principal)
     }
 
     /// The principal as a client of the Kafka port, whose rules for credentials apply.
@@ -202,7 +202,7 @@ pub(crate) async fn users(
         if let Principal::Client(session) = &principal { session.user().map(UserName::as_str) } else { None };
     Ok(json(
         StatusCode::OK,
-        &json!({"users": users.collect::<Value>(), "login_required": access.is_on(), "me": me}),
+        &json!({"users": users.collect::<Value>(), "login_required": gateway.requires_login(), "me": me}),
     ))
 }
 
@@ -276,7 +276,7 @@ pub(crate) async fn alter_acls(
     let add = wanted.add.into_iter().map(|acl| acl.new_binding(&access)).collect::<Result<Vec<_>, _>>()?;
     let remove = wanted.remove.iter().map(Acl::binding).collect::<Result<Vec<_>, _>>()?;
     if let Principal::Client(session) = &principal
-        && let Some(user) = session.user().filter(|_| access.is_on())
+        && let Some(user) = session.user()
         && !add.iter().all(|acl| access.may_add(user, session.peer.ip(), acl))
     {
         gateway.audit().denied_change(Some(user), session.peer, FIRST_CLUSTER_ACL);

@@ -89,7 +89,7 @@ impl Endpoint {
         // Even a refusal needs the body, because only the body may show the protocol and the action.
         let request = Request::from_parts(parts, Body::empty());
         let guarded = guard::check_request(&request).map_err(|why| SqsError::new(Code::AccessDenied, why));
-        let is_admitted = guarded.is_ok() && self.leases.is_ready() && !self.leases.backend.access().is_on();
+        let is_admitted = guarded.is_ok() && self.leases.is_ready() && !self.leases.requires_login();
         if is_admitted {
             allow_slow_transfer(&request);
         }

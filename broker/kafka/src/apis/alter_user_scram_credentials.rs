@@ -21,8 +21,7 @@ use manager_metadata::AccessRefused;
 use manager_metadata::access::{
     AccessChange, CredentialError, KeyIdError, Mechanism, Operation, ScramCredential, UserName, UserNameError,
 };
-use manager_metadata::auth::scram::{DEFAULT_ITERATIONS, SaltedPassword, mechanism_in_kafka, salt};
-use ring::rand::{SystemRandom, generate};
+use manager_metadata::auth::scram::{SaltedPassword, mechanism_in_kafka, new_credential};
 use serde_json::json;
 
 use super::call::{ADMIN_TIMEOUT, CHANGED_AT_ONCE, Call, CallError};
@@ -145,21 +144,16 @@ pub async fn set_password(
 ) -> Result<(), (String, Option<SecurityError>)> {
     let mut changes = Ok(Changes::new());
     for mechanism in Mechanism::ALL {
-        let change = match password {
+        let credential = match password {
             Some(password) => {
-                let random = generate(&SystemRandom::new())
-                    .map_err(|_| ("the operating system cannot provide random numbers".to_owned(), None))?;
-                let salt = salt(random.expose());
-                let salted = SaltedPassword::new(mechanism, password, &salt, DEFAULT_ITERATIONS);
-                salted
-                    .credential(salt, DEFAULT_ITERATIONS.get())
-                    .map(|it| (mechanism, Some(it)))
-                    .map_err(Refused::from)
+                let no_randomness =
+                    || ("the operating system cannot provide random numbers".to_owned(), None);
+                Some(new_credential(mechanism, password).ok_or_else(no_randomness)?)
             }
-            None if backend.access().credential(user, mechanism).is_some() => Ok((mechanism, None)),
+            None if backend.access().credential(user, mechanism).is_some() => None,
             None => continue,
         };
-        add(&mut changes, change).map_err(|why| (why.to_string(), None))?;
+        add(&mut changes, Ok((mechanism, credential))).map_err(|why| (why.to_string(), None))?;
     }
     change(backend, session, user.as_str(), changes).await.map_err(|why| match why {
         Refused::Security(error) => (error.to_string(), Some(error)),

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use broker_core::service::{Backend, Denied, SecurityError, TopicError};
+use broker_core::service::{ACCOUNTS_NEED_LOGIN, Backend, Denied, SecurityError, TopicError};
 use kafka_protocol::messages::ApiKey;
 use kafka_protocol::protocol::{Decodable, Encodable, Message};
 use manager_metadata::FeatureLevel;
@@ -83,6 +83,12 @@ impl<'a> Call<'a> {
 
     /// Checks whether the client may change users or ACLs.
     pub(super) async fn may_change_access(&mut self) -> Result<(), SecurityError> {
+        // With access control, the ACLs of `ANONYMOUS` decide.
+        if !self.access.is_on() && self.context.authenticator.guards_accounts && self.session.is_stranger() {
+            self.authorizer.audit_change(ACCOUNTS_NEED_LOGIN);
+            return Err(SecurityError::NoLogin);
+        }
+
         self.may_change(|authorizer| authorizer.cluster(Operation::Alter)).await
     }
 

@@ -50,6 +50,13 @@ pub enum Login {
     Certificate,
 }
 
+impl Login {
+    /// Whether clients must log in even while access control is off.
+    pub fn is_always_required(self) -> bool {
+        matches!(self, Self::Required | Self::Certificate)
+    }
+}
+
 /// How a listener encrypts.
 #[derive(Clone, Debug)]
 pub enum Encryption {

@@ -31,6 +31,11 @@ pub struct Authenticator {
     pub passwords: Passwords,
     /// `None` if no token is accepted.
     pub tokens: Option<Arc<Tokens>>,
+    /// Whether HTTP and SQS clients must log in even while access control is off. Each Kafka listener has its own rule.
+    pub requires_http_login: bool,
+    /// Whether a client on another machine must log in to change users, access keys or ACLs, even while access control
+    /// is off. A stranger could otherwise create the login that a listener requires, or remove a deny ACL.
+    pub guards_accounts: bool,
 }
 
 /// How far a client has come with its login. Each message takes it and puts back the next one, so that no message counts

@@ -95,9 +95,8 @@ impl Configs for ClusterBackend {
                 changes = metadata.broker_changes(broker, changes)?;
                 let of_cluster: Vec<_> =
                     changes.iter().filter(|change| change.is_of_cluster()).cloned().collect();
-                if !metadata
-                    .access()
-                    .may_configure(&author, &metadata.cluster_configs().altered(broker, &of_cluster)?)
+                let present = metadata.cluster_configs();
+                if !metadata.access().may_configure(&author, present, &present.altered(broker, &of_cluster)?)
                 {
                     return Err(TopicError::NotSuperuser);
                 }

@@ -53,6 +53,7 @@ use self::topic_defaults::TopicDefaults;
 use crate::calls::kafka_port::KafkaPorts;
 use crate::calls::peers::PeerCalls;
 use crate::calls::transfers::Transfers;
+use crate::config::Exposure;
 use crate::leaders;
 use crate::listeners::Listeners;
 use crate::pace::Pace;
@@ -86,6 +87,7 @@ pub struct ClusterBackend {
     pub(crate) managers: Vec<(NodeId, HostPort)>,
     /// Whether untrusted clients may reach this broker, so that the cluster may require authentication.
     may_require_authentication: bool,
+    pub(crate) exposure: Exposure,
 }
 
 /// How clients and other brokers reach a broker.
@@ -93,6 +95,7 @@ pub(crate) struct Reach {
     pub(crate) listeners: Arc<Listeners>,
     /// Whether any port uses TLS.
     pub(crate) is_protected: bool,
+    pub(crate) exposure: Exposure,
     /// The node's certificate, if the listener `kafka` uses it.
     pub(crate) kafka_certificates: Option<Arc<Certificates>>,
 }
@@ -107,7 +110,7 @@ impl ClusterBackend {
         settings: BrokerSettings,
         managers: &Founders,
         delay_bytes: u64,
-        Reach { listeners, is_protected, kafka_certificates }: Reach,
+        Reach { listeners, is_protected, exposure, kafka_certificates }: Reach,
     ) -> Arc<Self> {
         Arc::new_cyclic(|this: &Weak<Self>| Self {
             this: this.clone(),
@@ -126,6 +129,7 @@ impl ClusterBackend {
             managers: managers.iter().map(|(id, address)| (id, address.clone())).collect(),
             listeners,
             may_require_authentication: is_protected,
+            exposure,
             client,
         })
     }

@@ -9,16 +9,16 @@ use clap::{Args, Subcommand};
 use flotilla_ops::input::trim;
 use manager_metadata::access::{Operation, Pattern, PatternError, UserName, UserNameError, Who};
 
-use super::Bootstrap;
+use super::AccountArgs;
 
 /// The commands of `flotilla acl`.
 #[derive(Debug, Subcommand)]
 pub enum AclCommand {
     /// List the ACLs.
     List {
-        /// The broker to connect to.
+        /// The cluster to connect to.
         #[command(flatten)]
-        at: Bootstrap,
+        at: AccountArgs,
     },
     /// Allow a user to perform operations. A consumer needs `read` on its topic and its group, and a producer needs `write`
     /// on its topic.
@@ -26,27 +26,27 @@ pub enum AclCommand {
         /// What it is about.
         #[command(flatten)]
         rights: RightArgs,
-        /// The broker to connect to.
+        /// The cluster to connect to.
         #[command(flatten)]
-        at: Bootstrap,
+        at: AccountArgs,
     },
-    /// Deny operations to a user. A deny ACL overrides all allow ACLs.
+    /// Deny operations to a user. A deny ACL overrides all allow ACLs, and applies even while access control is off.
     Deny {
         /// What it is about.
         #[command(flatten)]
         rights: RightArgs,
-        /// The broker to connect to.
+        /// The cluster to connect to.
         #[command(flatten)]
-        at: Bootstrap,
+        at: AccountArgs,
     },
     /// Remove the allow and deny ACLs that match these arguments exactly.
     Remove {
         /// What it is about.
         #[command(flatten)]
         rights: RightArgs,
-        /// The broker to connect to.
+        /// The cluster to connect to.
         #[command(flatten)]
-        at: Bootstrap,
+        at: AccountArgs,
     },
 }
 

@@ -47,10 +47,14 @@ impl Bootstrap {
         Security { tls: self.certs.clone().map(|tls| self.login.identify(tls)), login: token.or(user) }
     }
 
+    /// Whether the command has a user, a client certificate or an OAuth token.
+    pub(in crate::cli) fn has_login(&self) -> bool {
+        self.login.is_some() || self.oauth_token_file.is_some()
+    }
+
     /// What to say about an empty list. Users see only what rules allow.
     pub(in crate::cli) fn none(&self, things: &str) -> String {
-        let has_login = self.login.is_some() || self.oauth_token_file.is_some();
-        let which = if has_login { " that you may see" } else { "" };
+        let which = if self.has_login() { " that you may see" } else { "" };
         format!("There are no {things}{which}.")
     }
 }

@@ -5,6 +5,7 @@ use std::path::PathBuf;
 use clap::{Parser, Subcommand};
 use flotilla_ops::flags::recover::RecoverArgs;
 
+mod accounts;
 mod acl;
 mod backups;
 mod bootstrap;
@@ -25,6 +26,7 @@ mod transactions;
 mod users;
 mod work;
 
+pub use accounts::AccountArgs;
 pub(super) use acl::pattern;
 pub use acl::{AclCommand, RightArgs};
 pub use backups::{BackupCommand, BackupLocation, RestoreArgs};

@@ -39,7 +39,7 @@ pub struct ServeArgs {
     #[arg(long, value_name = "HOST:PORT", value_parser = address::listen::<KAFKA_PORT>)]
     pub kafka: SocketAddr,
     /// Where to serve the HTTP API for clients such as curl, and the endpoints /metrics and /healthz. Default: no HTTP
-    /// listener. Without --certs, use a loopback address unless you trust the network.
+    /// listener.
     #[arg(long, value_name = "HOST:PORT", value_parser = address::listen::<BROKER_HTTP_PORT>)]
     pub http: Option<SocketAddr>,
     /// The address that Kafka clients should connect to, if it differs from --kafka.
@@ -76,6 +76,12 @@ pub struct ServeArgs {
     /// See [`BrokerConfig::cluster_configs`](broker_server::BrokerConfig::cluster_configs).
     #[arg(skip)]
     pub cluster_configs: ConfigValues,
+    /// Whether a manager in the same process listens beyond loopback.
+    #[arg(skip)]
+    pub is_manager_on_network: bool,
+    /// Whether the broker stands in for a container image of Kafka, whose client ports are open to other containers.
+    #[arg(skip)]
+    pub replaces_kafka_image: bool,
     /// The other flags.
     #[command(flatten)]
     pub options: BrokerOptions,

@@ -19,7 +19,8 @@ const MAX_RESPONSE_BYTES: usize = 512 << 10;
 #[derive(Args, Clone, Debug, Default)]
 pub struct TokenArgs {
     /// The file or the HTTPS URL with the public keys of an identity provider (a JWK set). Clients can then
-    /// authenticate with that provider's OAuth tokens. The broker reloads the keys when they change.
+    /// authenticate with that provider's OAuth tokens. The broker reloads the keys when they change. All ports then
+    /// require a login, unless you set the login of the listener kafka to cluster.
     #[arg(long, value_name = "FILE", requires_all = ["certs", "token_issuer", "token_audience"], conflicts_with = "plain_kafka")]
     pub token_keys: Option<PathBuf>,
     /// The issuer (`iss` claim) that an OAuth token must have.

@@ -3,7 +3,7 @@
 use clap::Subcommand;
 use manager_metadata::access::UserName;
 
-use super::Bootstrap;
+use super::AccountArgs;
 use crate::cli::Password;
 
 /// The commands of `flotilla user`.
@@ -17,15 +17,15 @@ pub enum UserCommand {
         /// Read the new password from this file.
         #[arg(long, value_name = "FILE", value_parser = Password::from_file)]
         new_password_file: Option<Password>,
-        /// The broker to connect to.
+        /// The cluster to connect to.
         #[command(flatten)]
-        at: Bootstrap,
+        at: AccountArgs,
     },
     /// List the users that have a password.
     List {
-        /// The broker to connect to.
+        /// The cluster to connect to.
         #[command(flatten)]
-        at: Bootstrap,
+        at: AccountArgs,
     },
     /// Delete a user's password and access keys. If the cluster requires authentication, sessions that used the
     /// password end within 10 seconds. Asks for confirmation in a terminal.
@@ -35,9 +35,9 @@ pub enum UserCommand {
         /// Delete without confirmation.
         #[arg(long)]
         yes: bool,
-        /// The broker to connect to.
+        /// The cluster to connect to.
         #[command(flatten)]
-        at: Bootstrap,
+        at: AccountArgs,
     },
     /// Create, list and delete access keys, with which SQS clients authenticate as a user.
     #[command(subcommand)]
@@ -51,17 +51,17 @@ pub enum KeyCommand {
     Create {
         /// The user whose ACLs and quotas apply to the key.
         name: UserName,
-        /// The broker to connect to.
+        /// The cluster to connect to.
         #[command(flatten)]
-        at: Bootstrap,
+        at: AccountArgs,
     },
     /// List the access keys, without their secrets.
     List {
         /// List only the keys of this user.
         name: Option<UserName>,
-        /// The broker to connect to.
+        /// The cluster to connect to.
         #[command(flatten)]
-        at: Bootstrap,
+        at: AccountArgs,
     },
     /// Delete an access key. Brokers then refuse the requests that are signed with the key. Asks for confirmation in a
     /// terminal.
@@ -71,8 +71,8 @@ pub enum KeyCommand {
         /// Delete without confirmation.
         #[arg(long)]
         yes: bool,
-        /// The broker to connect to.
+        /// The cluster to connect to.
         #[command(flatten)]
-        at: Bootstrap,
+        at: AccountArgs,
     },
 }

@@ -162,16 +162,18 @@ def test_oauth(case: Case) -> None:
         process.argv += provider.flags
     source.start().wait_healthy(certs)
 
-    anonymous = partial(flotilla, source.bootstrap)
+    token = case.dir / "token"
+    token.write_text(provider.token("root")[0])
+    as_root = partial(flotilla, source.bootstrap)
+    login = ("--certs", certs, "--oauth-token-file", token)
     for topic in ("first", "second"):
-        anonymous("topic", "create", topic, "--partitions", 1, "--certs", certs)
-        anonymous("produce", topic, "text", "--certs", certs)
+        as_root("topic", "create", topic, "--partitions", 1, *login)
+        as_root("produce", topic, "text", *login)
     for operation in ("read", "describe-configs"):
-        anonymous("acl", "allow", "reader", operation, "--topic", "first", "--certs", certs)
+        as_root("acl", "allow", "reader", operation, "--topic", "first", *login)
     for words in (("superuser", "root"), ("access", "on")):
         run([binary("manager"), *words, "--certs", certs, "--http", source.http(101)], check=True)
 
-    token = case.dir / "token"
     flags = ("--from-certs", str(certs), "--from-oauth-token-file", str(token), "--allow-anonymous")
     move = Move(case, source.bootstrap, flags=flags)
     token.write_text(provider.token("root", seconds=-3_600)[0])

@@ -180,6 +180,8 @@ MANAGER = [
     Sample("POST /v1/configs/confirm", Right.ALTER_CLUSTER),
     # Superusers
     Sample("PATCH /v1/configs", Right.SUPERUSER, "set=ssl.principal.mapping.rules%3DDEFAULT"),
+    Sample("GET /v1/accounts", Right.SUPERUSER),
+    Sample("POST /v1/accounts", Right.SUPERUSER, body={"Rules": {"add": [], "remove": []}}),
     Sample("PUT /v1/access", Right.SUPERUSER),
     Sample("DELETE /v1/access", Right.SUPERUSER),
     Sample("PUT /v1/superusers/{name}", Right.SUPERUSER),

@@ -226,4 +226,4 @@ def _move(nodes, source):
     nodes.run("cluster", "superuser", "mover")
     nodes.run("cluster", "access", "on")
     for member in nodes.members.values():
-        until("the broker requires logins", lambda member=member: member.run("acl", "list", check=False).returncode, 60)
+        until("the broker requires logins", lambda it=member: it.run("topic", "list", check=False).returncode, 60)

@@ -161,7 +161,9 @@ def test_open_resources_and_anonymous_clients_do_not_open_the_admin_routes(start
 
     until("the broker requires logins over HTTP", lambda: get(nodes, None, "/topics")[0] == 401, 60)
     nodes.run("topic", "create", "open")
-    assert "only a superuser" in nodes.run("acl", "allow", "*", "all", "--cluster", check=False).stderr
+    # Unlike the cluster's commands, those of a node have no admin token.
+    refused = nodes[1].run("acl", "allow", "*", "all", "--cluster", check=False)
+    assert "only a superuser" in refused.stderr
     assert admin_statuses() == [401, 403, 200]
 
     nodes.run("acl", "allow", "ANONYMOUS", "all", "--cluster", "--client-cert", root, "--client-key", root)

@@ -7,6 +7,7 @@ use std::num::NonZeroU32;
 
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
+use ring::rand::{SystemRandom, generate};
 use ring::{digest, hmac, pbkdf2};
 
 use crate::state::access::{CredentialError, Mechanism, ScramCredential};
@@ -61,6 +62,14 @@ impl SaltedPassword {
         let server_key = self.server_key().as_ref().to_vec();
         ScramCredential::new(self.mechanism, salt, iterations, stored_key.as_ref().to_vec(), server_key)
     }
+}
+
+/// The credential for a new password, with a random salt. `None` if the operating system provides no random numbers.
+pub fn new_credential(mechanism: Mechanism, password: &str) -> Option<ScramCredential> {
+    let salt = salt(generate(&SystemRandom::new()).ok()?.expose());
+    let salted = SaltedPassword::new(mechanism, password, &salt, DEFAULT_ITERATIONS);
+
+    salted.credential(salt, DEFAULT_ITERATIONS.get()).ok()
 }
 
 /// Kafka's number for a mechanism.

@@ -340,6 +340,9 @@ impl Command {
             Self::ChangeAccess(AccessChange::CopyRules { .. }) => {
                 ("record copied ACLs", FeatureLevel::COPIED_ACLS)
             }
+            Self::ChangeAccess(AccessChange::CloseNewCluster) => {
+                ("close a new cluster", FeatureLevel::CLOSED_START)
+            }
             Self::ChangeAccess(change) if change.has_long_name() => {
                 ("use a user name above 255 bytes", FeatureLevel::LONG_NAMES)
             }

@@ -53,7 +53,8 @@ pub enum DecodeError {
 /// [`LastRecovery`], from level 5 on [`DynamicConfigs`] and [`Assignments`], from level 6 on the held topics, from
 /// level 9 on the groups, from level 10 on [`ClusterConfigs`], from level 11 on the timeline, from level 13 on
 /// the moves with the demotions and then the listeners, and from level 14 on the access keys, the overridden pins and
-/// the slow disks, and from level 15 on the copied ACLs. Empty parts from level 13 on are left out at the end.
+/// the slow disks, and from level 15 on the copied ACLs and [`Access::is_chosen`]. Empty parts from level 13 on are
+/// left out at the end.
 #[derive(Serialize, Deserialize)]
 struct State {
     managers: Vec<(NodeId, FeatureLevel)>,
@@ -106,7 +107,8 @@ impl Metadata {
             changed_at: self.changed_at,
         };
         let moves: BTreeMap<_, _> = self.moves.iter().collect();
-        let has_copies = !self.access.copies.is_empty();
+        let is_access_chosen = self.access.is_chosen;
+        let has_copies = !self.access.copies.is_empty() || is_access_chosen;
         let has_slow_disks = !self.slow_disks.is_empty() || has_copies;
         let has_choices = !self.assignments.chosen.is_empty() || has_slow_disks;
         let has_keys = !self.access.keys.is_empty() || has_choices;
@@ -145,6 +147,7 @@ impl Metadata {
                 FeatureLevel::COPIED_ACLS,
                 if has_copies { to_bytes(&self.access.copies) } else { Default::default() },
             ),
+            (FeatureLevel::CLOSED_START, if is_access_chosen { to_bytes(&true) } else { Default::default() }),
         ];
         let parts = parts.iter().filter(|(since, _)| *since <= self.level);
         parts.map(|(_, part)| &part[..]).collect::<Vec<_>>().concat().into()
@@ -228,7 +231,9 @@ impl State {
         access.keys = added.take_optional(FeatureLevel::ACCESS_KEYS)?;
         assignments.chosen = added.take_optional(FeatureLevel::ACCESS_KEYS)?;
         let slow_disks = added.take_optional(FeatureLevel::SLOW_DISKS)?;
-        access.copies = added.take_optional(FeatureLevel::COPIED_ACLS).filter(|_| added.rest.is_empty())?;
+        access.copies = added.take_optional(FeatureLevel::COPIED_ACLS)?;
+        access.is_chosen =
+            added.take_optional(FeatureLevel::CLOSED_START).filter(|_| added.rest.is_empty())?;
         access.policy = Policy::of(&cluster);
         let founders = self.founders;
         let topics = self.topics.into_iter().map(|topic| topic.restore(&founders, &cluster).map(Arc::new));

@@ -95,7 +95,14 @@ impl Metadata {
             self.level >= FeatureLevel::ACCESS || **access == Access::default(),
             "the first level has no users",
         )?;
-        rule(!access.is_on || !access.superusers.is_empty(), "a superuser can let everyone in again")?;
+        rule(
+            !access.is_on || access.is_chosen || !access.superusers.is_empty(),
+            "a superuser can let everyone in again",
+        )?;
+        rule(
+            !access.is_chosen || self.level >= FeatureLevel::CLOSED_START,
+            "the feature level can store the choice of access control",
+        )?;
         rule(access.copies.iter().all(|(acl, _)| access.has_rule(acl)), "only existing ACLs have a source")?;
         for key in access.keys.iter() {
             rule(access.has_password(&key.user), "an access key belongs to a user with a password")?;

@@ -90,6 +90,9 @@ impl FeatureLevel {
     /// The record of the ACLs that a link has copied.
     pub const COPIED_ACLS: Self = Self::SAFE_QUEUES;
 
+    /// Adds the access control of a new cluster, which needs no superuser, and the record of `access off`.
+    pub const CLOSED_START: Self = Self::SAFE_QUEUES;
+
     /// The highest level that this program knows.
     pub const NEWEST: Self = Self::SAFE_QUEUES;
 

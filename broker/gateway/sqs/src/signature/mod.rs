@@ -1,6 +1,6 @@
 //! Finds out who sends a request, by verifying AWS's Signature Version 4.
 //!
-//! Without access control, any signature or none is accepted. With access control, only a signature identifies a
+//! While a login is optional, a request needs no signature. Otherwise, only a signature identifies a
 //! client, so the certificate of a load balancer gives its clients no rights.
 //!
 //! - `header`: what the request claims. It refuses a signature that leaves the action or the body uncovered.
@@ -41,12 +41,17 @@ pub(crate) async fn authenticate(
     let from = parts.extensions.get::<SocketAddr>().copied();
     let from =
         from.ok_or_else(|| SqsError::new(Code::InternalFailure, "the sender of this request is unknown"))?;
-    let session = Session::new(from, from);
+    let session = Session::of_http(from);
 
     let access = gateway.backend.access();
-    if access.is_on() {
+    let requires_login = gateway.requires_login();
+    if requires_login {
         gateway.check_encrypted()?;
+    }
 
+    // A deny ACL for the key's user applies even while a login is optional.
+    let names_key = || claimed_sender(gateway, parts).is_some_and(|sender| sender.user().is_some());
+    if requires_login || access.restricts() && names_key() {
         let begun = Instant::now();
         match verify(access.keys(), parts, body, SystemTime::now()) {
             Ok(user) => session.log_in(user.clone()),

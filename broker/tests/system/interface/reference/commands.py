@@ -38,6 +38,7 @@ COMMON = (
         "flotilla topic list",
         "--user --password-file --client-cert --client-key",
     ),
+    ("`user` and `acl` can also use the admin token:", "flotilla user list", "--token-file --http"),
     ("Every command of `atm` accepts:", "atm", "--timeout --json"),
 )
 # These flags of `broker serve` and `manager serve` work like the settings of that name, although their help differs.

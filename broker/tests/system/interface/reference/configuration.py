@@ -80,12 +80,12 @@ mixing two clusters or two identities:
   of the two keys.
 - If a variable specifies a different address or login than the profile that you have selected, the variable applies,
   and the command prints a warning.
-- A login from a flag or a variable replaces the whole login of the profile.
+- A login from a flag or a variable, or the flag `--token-file`, replaces the whole login of the profile.
 - If a profile has a login, commands ignore `FLOTILLA_TOKEN_FILE`, and do not look for the admin token on this machine.
   If that profile also has `token-file`, `flotilla cluster` uses this token, and the other commands use the login."""  # noqa: E501
 PROFILE_KEYS = {
     "bootstrap": "`--bootstrap`, the Kafka addresses of brokers",
-    "admin": "`--http` of `flotilla cluster` and `flotilla dev kill`, the HTTP addresses of managers",
+    "admin": "`--http` of `flotilla cluster`, `user`, `acl` and `dev kill`, the HTTP addresses of managers",
     "certs": "`--certs`",
     "user": "`--user`. Without `password-file`, the command asks for the password",
     "password-file": "`--password-file`",

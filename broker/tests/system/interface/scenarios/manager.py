@@ -101,6 +101,8 @@ class Scenario:
         ):
             self.request(route, case="no token", status=401)
             self.change(route, case=case, status=status)
+        self.change("GET /v1/accounts")
+        self.change("POST /v1/accounts", b'{"Rules": {"add": [], "remove": []}}')
         self.command("decommission", 3, case="has replicas", status=1)
 
     def leaders_move(self) -> None:

@@ -16,6 +16,8 @@ pub(in crate::state) struct AclSet {
     grants: RedBlackTreeMapSync<Grant, usize>,
     /// How many ACLs name each resource. Never zero.
     pub(super) resources: RedBlackTreeMapSync<Resource<Pattern>, usize>,
+    /// How many ACLs deny.
+    pub(super) denials: usize,
 }
 
 type Grant = (Who, Operation, Option<IpAddr>);
@@ -49,6 +51,9 @@ impl AclSet {
 
     fn count(&mut self, acl: &AclBinding, change: isize) {
         add(&mut self.resources, acl.resource.clone(), change);
+        if acl.effect == Effect::Deny {
+            self.denials = self.denials.saturating_add_signed(change);
+        }
         if acl.effect == Effect::Allow && matches!(acl.resource, Resource::Topic(_)) {
             add(&mut self.grants, (acl.who.clone(), acl.operation, acl.from), change);
         }

@@ -49,6 +49,9 @@ pub struct Access {
     /// These have a part of their own too.
     #[serde(skip)]
     pub(super) copies: AclCopies,
+    /// See [`Access::is_chosen`]. The encoded metadata has it in a part of its own.
+    #[serde(skip)]
+    pub(super) is_chosen: bool,
     /// Derived from the cluster configs.
     #[serde(skip)]
     pub(super) policy: Policy,
@@ -114,6 +117,8 @@ pub enum AccessChange {
         /// The ACLs.
         add: Vec<AclBinding>,
     },
+    /// Turns access control on, if the cluster [is new](crate::Metadata::is_new). Otherwise it has no effect.
+    CloseNewCluster,
 }
 
 impl AccessChange {
@@ -132,15 +137,55 @@ impl AccessChange {
                 _ => false,
             }),
             Self::AddKey { key, .. } => key.user.is_long(),
-            Self::Required(_) | Self::RemoveKey { .. } | Self::CopyRules { .. } => false,
+            Self::Required(_) | Self::RemoveKey { .. } | Self::CopyRules { .. } | Self::CloseNewCluster => {
+                false
+            }
         }
     }
 }
 
 impl Access {
-    /// Whether clients must log in, and may do only what rules allow. It is off in a new cluster.
+    /// Whether clients must log in, and may do only what rules allow.
     pub fn is_on(&self) -> bool {
         self.is_on
+    }
+
+    /// Whether the cluster has started closed, or an operator has run `access off`. If so, an open cluster is open on
+    /// purpose.
+    pub fn is_chosen(&self) -> bool {
+        self.is_chosen
+    }
+
+    /// Whether [`Self::permits`] can refuse anything.
+    pub fn restricts(&self) -> bool {
+        self.is_on || self.rules.denials > 0
+    }
+
+    /// Whether a client may do this. Every port asks this function. `user` is `None` without a login.
+    ///
+    /// While access control is off, a client may do whatever no ACL denies, and is `ANONYMOUS` without a login.
+    pub fn permits(
+        &self,
+        user: Option<&UserName>,
+        from: IpAddr,
+        operation: Operation,
+        resource: &Resource<&str>,
+    ) -> bool {
+        if self.is_on {
+            return user.is_some_and(|user| self.allows(user, from, operation, resource));
+        }
+        if !self.restricts() {
+            return true;
+        }
+
+        let user = user.unwrap_or(UserName::anonymous());
+        let denies = |resource| self.denies(user, from, operation, resource);
+        match (operation, resource) {
+            // Create on the cluster would override a deny on the topic, so callers must go on to ask for the topic.
+            (Operation::Create, Resource::Cluster) => false,
+            (Operation::Create, _) => !denies(resource) && !denies(&Resource::Cluster),
+            _ => !denies(resource),
+        }
     }
 
     /// What a user's password is checked with.
@@ -302,6 +347,35 @@ mod tests {
             assert!(!access.allows(&user("ann"), HERE, operation, &Resource::Topic("lines")));
             assert!(access.allows(&user("root"), HERE, operation, &Resource::Topic("lines")));
         }
+    }
+
+    #[test]
+    fn without_access_control_a_client_may_do_whatever_no_acl_denies() {
+        let secret = || Resource::Topic(exactly("secret"));
+        let for_all = rule("*", Effect::Deny, Operation::Read, secret());
+        let for_ann = rule("ann", Effect::Deny, Operation::All, secret());
+        let mut access = access([for_all.clone(), for_ann.clone()]);
+        access.superusers.insert_mut(user("root"));
+
+        for (name, operation, topic, expected) in [
+            (None, Operation::Read, "secret", false),
+            (None, Operation::Write, "secret", true),
+            (None, Operation::Read, "lines", true),
+            (Some("ann"), Operation::Write, "secret", false),
+            (Some("ann"), Operation::Create, "secret", false),
+            (Some("ann"), Operation::Create, "lines", true),
+            (Some("root"), Operation::Read, "secret", true),
+        ] {
+            let permitted = access.permits(name.map(user).as_ref(), HERE, operation, &Resource::Topic(topic));
+            assert_eq!(permitted, expected, "{name:?} {operation:?} {topic}");
+        }
+        assert!(!access.permits(Some(&user("ann")), HERE, Operation::Create, &Resource::Cluster));
+
+        for acl in [for_all, for_ann] {
+            assert!(access.restricts());
+            access.rules.remove(&acl);
+        }
+        assert!(!access.restricts());
     }
 
     #[test]

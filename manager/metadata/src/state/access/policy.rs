@@ -7,9 +7,14 @@ use std::time::Duration;
 use super::principals::{Mismatch, PrincipalRules, is_subject};
 use super::{Access, AclBinding, Operation, Resource, UserName};
 use crate::state::configs::cluster::access::{ALLOW_EVERYONE, MAX_REAUTH_MS, PRINCIPAL_MAPPING_RULES};
+use crate::state::configs::cluster::switches::PLAIN_WITHOUT_TLS_ENABLE;
 use crate::state::configs::group_table::{DEAD_LETTER_COPY_ENABLE, DEAD_LETTER_TOPIC, dead_letter_topic};
-use crate::state::configs::{Author, ClusterConfigs};
+use crate::state::configs::{Author, ClusterConfigs, ConfigDef};
 use crate::state::groups::GroupSettings;
+
+/// The cluster configs that decide who a client is, or what it may do.
+const SECURITY_CONFIGS: [&ConfigDef; 4] =
+    [&ALLOW_EVERYONE, &MAX_REAUTH_MS, &PLAIN_WITHOUT_TLS_ENABLE, &PRINCIPAL_MAPPING_RULES];
 
 /// The values of the [cluster configs of access control](crate::configs::cluster::access).
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -59,7 +64,8 @@ impl Access {
     /// Whether a user may add this ACL, provided that the user may change ACLs at all. An ACL on the cluster opens the
     /// managers' admin API, so `allow.everyone.if.no.acl.found` does not suffice to add one.
     pub fn may_add(&self, user: &UserName, from: IpAddr, acl: &AclBinding) -> bool {
-        acl.resource != Resource::Cluster
+        !self.is_on
+            || acl.resource != Resource::Cluster
             || self.allows_explicitly(user, from, Operation::Alter, &Resource::Cluster)
     }
 
@@ -84,29 +90,28 @@ impl Access {
             }
         };
 
-        self.is_on
+        self.restricts()
             && values.into_iter().any(reveals_records)
             && !self.allows_explicitly(user, from, Operation::AlterConfigs, &Resource::Group(group))
     }
 
-    /// Whether `author` may change the cluster configs to `wanted`, provided that the author may alter configs at all.
-    /// With the mapping rules, a user could become any other user, so only a superuser may change who has access.
-    pub fn may_configure(&self, author: &Author, wanted: &ClusterConfigs) -> bool {
+    /// Whether `author` may change the cluster configs from `present` to `wanted`, provided that the author may alter
+    /// configs at all. With the mapping rules, for example, a user could become any other user. The rule also holds
+    /// while access control is off, because the change would outlast `access on`.
+    pub fn may_configure(&self, author: &Author, present: &ClusterConfigs, wanted: &ClusterConfigs) -> bool {
         let is_trusted = match author {
             Author::User(user) => self.is_superuser(user.as_str()),
             Author::Anonymous(_) => false,
-            _ => true,
+            Author::AdminToken(_) | Author::Node => true,
         };
-        if is_trusted || !self.is_on {
-            return true;
-        }
 
-        Policy { max_login: self.max_login(), ..Policy::of(wanted) } == self.policy
+        is_trusted
+            || SECURITY_CONFIGS.iter().all(|config| present.get(config.name) == wanted.get(config.name))
     }
 }
 
 /// Why [`Access::may_add`] has refused an ACL.
 pub const FIRST_CLUSTER_ACL: &str = "only a superuser may add the first ACL on the cluster";
 /// Why [`Access::may_configure`] has refused a change.
-pub const ONLY_SUPERUSERS: &str =
-    "only a superuser may change ssl.principal.mapping.rules or allow.everyone.if.no.acl.found";
+pub const ONLY_SUPERUSERS: &str = "only a superuser may change ssl.principal.mapping.rules, \
+    allow.everyone.if.no.acl.found, connections.max.reauth.ms or sasl.plain.without.tls.enable";

@@ -11,7 +11,16 @@ use crate::state::metadata::Metadata;
 use crate::state::refused::AccessRefused;
 
 impl Metadata {
+    /// Whether the cluster has never had a broker, and so no client, and no one has decided on its access control.
+    pub fn is_new(&self) -> bool {
+        self.brokers.is_empty() && self.retired.is_empty() && !self.access.is_on && !self.access.is_chosen
+    }
+
     pub(super) fn change_access(&mut self, at: LogIndex, change: AccessChange) -> Result<(), AccessRefused> {
+        if change == AccessChange::CloseNewCluster && !self.is_new() {
+            return Ok(());
+        }
+
         let (before, mut next) = (&self.access, Access::clone(&self.access));
         let has_changed = next.change(change, self.level)?;
         if !self.has_room(Entries::Users, before.user_count(), next.user_count()) {
@@ -25,7 +34,9 @@ impl Metadata {
         if !self.has_room(Entries::Quotas, before.quotas.size(), next.quotas.size()) {
             return Err(AccessRefused::TooManyQuotas);
         }
-        if next.is_on && next.superusers.is_empty() {
+        // The operator of a cluster that has started closed works with the admin token, and needs no superuser.
+        let needs_superuser = !next.is_chosen || !before.superusers.is_empty();
+        if next.is_on && next.superusers.is_empty() && needs_superuser {
             return Err(AccessRefused::NoSuperuser);
         }
         if has_changed {
@@ -88,7 +99,16 @@ impl Access {
                 }
                 self.copies.len() != before.copies.len()
             }
-            AccessChange::Required(is_on) => core::mem::replace(&mut self.is_on, is_on) != is_on,
+            AccessChange::Required(is_on) => {
+                self.is_on = is_on;
+                self.is_chosen |= !is_on && level >= FeatureLevel::CLOSED_START;
+                self.is_on != before.is_on || self.is_chosen != before.is_chosen
+            }
+            AccessChange::CloseNewCluster => {
+                self.is_on = true;
+                self.is_chosen = true;
+                true
+            }
             AccessChange::Quotas(changes) => {
                 let mut named = Vec::new();
                 for QuotaChange { entity, kind, rate } in changes {

@@ -136,6 +136,21 @@ fn an_ordinary_password_is_refused_for_a_superuser() {
 }
 
 #[test]
+fn only_a_cluster_that_has_never_had_a_broker_starts_closed() {
+    let close = || Command::ChangeAccess(AccessChange::CloseNewCluster);
+    let after = |brokers, commands: &[Command]| {
+        let metadata = crate::testing::newest_cluster(brokers, commands);
+        assert_eq!(Metadata::decode(&metadata.encode()).as_ref(), Ok(&metadata));
+        (metadata.access().is_on(), metadata.access().is_chosen())
+    };
+
+    assert_eq!(after(0, &[close(), register(1), set_credential("ann", Some(credential(1)))]), (true, true));
+    assert_eq!(after(1, &[close()]), (false, false));
+    assert_eq!(after(0, &[close(), required(false), close()]), (false, true));
+    assert_eq!(after(0, &[close(), required(false), required(true)]), (true, true));
+}
+
+#[test]
 fn a_superuser_is_left_to_let_the_others_in() {
     let mut metadata = second();
     let on = required(true);

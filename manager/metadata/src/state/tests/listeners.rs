@@ -132,11 +132,18 @@ fn only_a_superuser_changes_who_has_access() {
     for (name, value, expected) in [
         ("ssl.principal.mapping.rules", "RULE:^.*$/admin/", [true, false, false]),
         ("allow.everyone.if.no.acl.found", "true", [true, false, false]),
-        ("connections.max.reauth.ms", "1000", [true; 3]),
+        ("allow.everyone.if.no.acl.found", "false", [true, false, false]),
+        ("connections.max.reauth.ms", "1000", [true, false, false]),
+        ("sasl.plain.without.tls.enable", "true", [true, false, false]),
+        ("log.level", "debug", [true; 3]),
     ] {
         let wanted = metadata.cluster_configs().altered(None, &[ConfigChange::set(name, value)]).unwrap();
         assert_eq!(
-            authors.each_ref().map(|author| metadata.access().may_configure(author, &wanted)),
+            authors.each_ref().map(|author| metadata.access().may_configure(
+                author,
+                metadata.cluster_configs(),
+                &wanted
+            )),
             expected
         );
     }
