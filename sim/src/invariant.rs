@@ -200,6 +200,14 @@ invariants! {
     X56 = "a hanging disk is noticed, and a broker with a healthy disk is fit",
     /// Only a trim or an expiry that a user has asked for deletes an unfinished job.
     X57 = "an acknowledged job is finished, failed, cancelled, expired on request, or still there",
+    /// Jobs that keep failing take turns with the other jobs.
+    X60 = "a due job is delivered whatever else fails",
+    /// Unless a share session owns the lock.
+    X61 = "a long lock is stored before its delivery",
+    /// A majority has confirmed the leader shortly before each delivery.
+    X62 = "a deposed leader stops delivering",
+    /// The response follows the commit, and a retried job keeps its place in its key.
+    X63 = "an operator can end the lock of a running job",
 }
 
 impl fmt::Display for Invariant {

@@ -150,6 +150,15 @@ fn mistakes_with_deadlines_deletes_and_unlimited_deliveries_are_found() {
 
 #[test]
 #[ignore = "slow: .ci/run runs it"]
+fn mistakes_with_failing_jobs_and_locks_are_found() {
+    assert_found(
+        932_000_000_000,
+        &[("m163", 0, "X60"), ("m164", 0, "X61"), ("m173", 0, "X62"), ("m174", 0, "X63")],
+    );
+}
+
+#[test]
+#[ignore = "slow: .ci/run runs it"]
 fn automatic_actions_leave_no_client_worse_off() {
     // A hanging disk, and skewed traffic. A seed without these actions would prove nothing.
     for (seed, action) in [("2", "HangingDisk"), ("11", "(Traffic)")] {

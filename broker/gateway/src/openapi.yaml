@@ -610,6 +610,7 @@ paths:
                             state: {type: string}
                             attempts: {type: integer}
                             due_ms: {type: [integer, 'null']}
+                            locked_until_ms: {type: [integer, 'null']}
                   jobs:
                     type: array
                     items:
@@ -623,6 +624,7 @@ paths:
                           type: integer
                           description: The deliveries so far that count towards the delivery limit
                         due_ms: {description: 'When the job is due, or null if it is not delayed'}
+                        locked_until_ms: {description: 'When the lock of a running job ends, or null'}
                         timestamp_ms: {type: integer}
                         reason: {description: 'Why the last attempt failed, or null'}
                         key: {description: 'Text, or null. After 200 bytes, an ellipsis replaces the rest'}
@@ -643,7 +645,7 @@ paths:
     parameters: [{$ref: '#/components/parameters/topic'}]
     post:
       operationId: cancelJob
-      summary: Cancels jobs that are waiting, blocked, scheduled, retrying or held. 409 if a job is running or finished
+      summary: Cancels unfinished jobs. 409 if a job is finished, or is running and `running` is not set
       x-access: '`read` on the topic and the group'
       parameters:
         - {name: consumer, in: query, required: true, schema: {type: string}, description: The consumer's name}
@@ -656,6 +658,7 @@ paths:
           schema: {type: string}
           description: Instead of `job`, cancels all unfinished jobs with this key. Repeat while `more` is true
         - {name: key_base64, in: query, schema: {type: string}, description: The same for a key in base64}
+        - {name: running, in: query, schema: {type: boolean}, description: Cancels running jobs too}
       responses:
         '200':
           description: OK
@@ -790,6 +793,7 @@ paths:
       parameters:
         - {name: job, in: query, schema: {type: string}, description: 'Up to 100 job ids, such as `0:17,0:18`'}
         - {name: all, in: query, schema: {type: boolean}, description: Includes the scheduled jobs}
+        - {name: running, in: query, schema: {type: boolean}, description: Ends the locks of running jobs too}
       responses:
         '200':
           description: OK
@@ -824,6 +828,8 @@ paths:
       operationId: purgeQueue
       summary: Cancels all waiting, blocked and delayed jobs
       x-access: '`read` on the topic and the group'
+      parameters:
+        - {name: running, in: query, schema: {type: boolean}, description: Cancels the running jobs too}
       responses:
         '200':
           description: OK
@@ -1894,6 +1900,7 @@ components:
             id is left
         attempts: {type: [integer, 'null']}
         due_ms: {type: [integer, 'null']}
+        locked_until_ms: {type: [integer, 'null'], description: When the lock of a running job ends}
         failed_ms: {type: [integer, 'null']}
         awaits_redrive: {type: boolean, description: False once a failed job is redriven or discarded}
         blocked_by:

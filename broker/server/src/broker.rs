@@ -42,6 +42,7 @@ use crate::replicas::cleaner::Cleaner;
 use crate::replicas::reconcile::Reconciler;
 use crate::replicas::registry::Registry;
 use crate::replicas::{balance, members, retention};
+use crate::share::stopping::announce_stop;
 use crate::{address_check, calls, config_file, join, transactions};
 
 /// How long a stopping broker may take to answer its last requests.
@@ -333,14 +334,17 @@ impl Broker {
         self.handle().ended().await;
     }
 
-    /// Lets other brokers lead the partitions that this one leads. Takes 6 seconds at most. Call it before
-    /// [`Broker::stop`] if other brokers go on: their clients then need not wait for an election.
+    /// Lets other brokers lead the partitions that this one leads, and ends its deliveries of jobs for good. Takes 6
+    /// seconds at most. Call it before [`Broker::stop`] if other brokers go on: their clients then need not wait for an
+    /// election.
     pub async fn hand_over(&self) {
         let start = tokio::time::Instant::now();
         let orderly = balance::before_shutdown(&self.client, &self.backend.shares);
-        let _ = tokio::time::timeout(ORDERLY_HANDOVERS, orderly).await;
+        let metadata = self.backend.metadata();
+        let announcing = announce_stop(self.handle(), &metadata, &self.backend.peer_calls);
+        let _ = tokio::join!(tokio::time::timeout(ORDERLY_HANDOVERS, orderly), announcing);
 
-        let _handovers = self.backend.shares.prepare_handover(|_| true).await;
+        self.backend.shares.stop_deliveries().await;
         let left = self.handle().hand_over(HANDING_OVER.saturating_sub(start.elapsed())).await;
         if left > 0 {
             tracing::info!(left, "stop: no other broker can lead these partitions");
@@ -351,7 +355,7 @@ impl Broker {
     /// that shorten its next start, and finishes its writes to disk.
     pub async fn stop(self) {
         // The running jobs of a partition that no other broker has taken over continue after the restart.
-        let _handovers = self.backend.shares.prepare_handover(|_| true).await;
+        self.backend.shares.stop_deliveries().await;
         // A broken connection ends some workers, so requests get their responses while the partitions serve.
         let drained = join_all(self.http.into_iter().map(|http| http.drain(LAST_HTTP_ANSWERS)));
         self.gateway.stopping.cancel();

@@ -12,6 +12,13 @@ import { button } from "./widgets.js";
 /** A list of keys does not know the values of their jobs. @param {Job} job */
 const summary = (job) => jobSummary(job, job.value === undefined ? "The key's first job" : undefined);
 
+/** A job that starts while its dialog is open must keep its lock. @param {Job} job @returns {Record<string, string>} */
+const scope = (job) => (job.state === "running" ? { running: "true" } : {});
+
+/** @param {Job} job */
+const lockWarning = (job) =>
+  job.state === "running" ? [warning("The job's worker loses its lock, but may continue to work.")] : [];
+
 /** @param {Job} job @param {() => void} reload */
 function cancel(job, reload) {
   const { group, topic, id } = job;
@@ -23,13 +30,13 @@ function cancel(job, reload) {
 
   openDialog({
     title: `${verb} job ${id} of ${topic}?`,
-    content: [summary(job), warning(effect)],
+    content: [summary(job), warning(effect), ...lockWarning(job)],
     action: `${verb} the job`,
     dismiss: "Keep the job",
     destroys: true,
     async submit() {
       const [partition, offset] = id.split(":");
-      const query = new URLSearchParams({ consumer: group, partition, offset });
+      const query = new URLSearchParams({ consumer: group, partition, offset, ...scope(job) });
       await data(`${path`/topics/${topic}/cancel`}?${query}`, { method: "POST" });
       reload();
       return `Job ${id} was ${isHeld ? "discarded" : "cancelled"}.`;
@@ -53,10 +60,10 @@ function retry(job, reload) {
 
   openDialog({
     title: `Run job ${id} of ${group} now?`,
-    content: [summary(job), ...(isHeld ? [warning(effect)] : [])],
+    content: [summary(job), ...(isHeld ? [warning(effect)] : lockWarning(job))],
     action: isHeld ? "Retry the job" : "Run now",
     async submit() {
-      const target = `${path`/queues/${group}/retry`}?${new URLSearchParams({ job: id })}`;
+      const target = `${path`/queues/${group}/retry`}?${new URLSearchParams({ job: id, ...scope(job) })}`;
       /** @type {{not_ready?: NotReady[]}} */
       const { not_ready: [waits] = [] } = await data(target, { method: "POST" });
       reload();
@@ -67,11 +74,12 @@ function retry(job, reload) {
 
 /** Only a queue, whose group has the name of its topic, can retry a job. @param {Job} job @param {() => void} reload */
 export function jobButtons(job, reload) {
-  if (["running", "failing"].includes(job.state)) return "";
+  if (job.state === "failing") return "";
 
   const isHeld = job.state === "held";
-  const mayRetry = job.topic === job.group && ["scheduled", "retrying", "held"].includes(job.state);
-  const now = mayRetry ? button(isHeld ? "Retry" : "Run now", () => retry(job, reload)) : "";
+  const mayRetry = job.topic === job.group && ["scheduled", "retrying", "running", "held"].includes(job.state);
+  const label = isHeld || job.state === "running" ? "Retry" : "Run now";
+  const now = mayRetry ? button(label, () => retry(job, reload)) : "";
   const remove = button(isHeld ? "Discard" : "Cancel job", () => cancel(job, reload), { className: "danger" });
   return make("span", { className: "badges" }, now, remove);
 }

@@ -2,7 +2,7 @@
 
 import { recordHref } from "./address.js";
 import { data, path } from "./api.js";
-import { duration, printable } from "./format.js";
+import { duration, moment, printable } from "./format.js";
 import { make } from "./page.js";
 import { badge, button, notice } from "./widgets.js";
 
@@ -28,10 +28,17 @@ export const STATES = /** @type {const} */ ({
   held: "bad",
 });
 
-/** A state, and when a delayed job is due. @param {{state: State, due_ms: number | null}} job */
-export function stateBadge({ state, due_ms }) {
-  const due = due_ms && due_ms > Date.now() ? `in ${duration(due_ms - Date.now())}` : "";
-  return make("span", { className: "badges" }, badge(state, STATES[state]), make("small", {}, due));
+/** Such as "in 5 min". Empty unless the time is in the future. @param {number | null | undefined} time */
+const fromNow = (time) => (time && time > Date.now() ? `in ${duration(time - Date.now())}` : "");
+
+/**
+ * A state, and when a delayed job is due or the lock of a running job ends.
+ * @param {{state: State, due_ms: number | null, locked_until_ms?: number | null}} job
+ */
+export function stateBadge({ state, due_ms, locked_until_ms }) {
+  const lockEnds = fromNow(locked_until_ms);
+  const note = lockEnds ? `lock ends ${lockEnds}` : fromNow(due_ms);
+  return make("span", { className: "badges" }, badge(state, STATES[state]), make("small", {}, note));
 }
 
 /** The whole text of a reason, with its line breaks. @param {string} reason */
@@ -61,6 +68,7 @@ async function showJob(queue, id) {
     details.append(
       ...entry("State", job.state + (job.behind_transaction ? ", behind an open transaction" : "")),
       ...entry("Blocked by", job.blocked_by && `job ${job.blocked_by}, which is ${job.blocker_state ?? "finished"}`),
+      ...entry("Lock ends", job.locked_until_ms && moment(job.locked_until_ms)),
       ...entry("Attempts", job.attempts?.toString()),
       ...entry("Reason", job.reason?.replaceAll(" | ", "\n")),
       ...entry("Identity", job.identity),

@@ -21,6 +21,7 @@ import { bar, finder, hint, notice, select } from "./widgets.js";
  * @property {import("./job.js").State} state
  * @property {number} attempts
  * @property {number | null} due_ms
+ * @property {number | null} [locked_until_ms]
  * @property {number | null} timestamp_ms
  * @property {string | null} [reason]
  * @property {string | null} [blocked_by]

@@ -3,7 +3,7 @@
 use crate::marks::marks;
 
 marks! {
-    FullMarks, but [DeposedLeaderDelivered]:
+    FullMarks, but []:
     DiskReplaced = "a new disk took the place of the old one in all groups of its node",
     VoterAdded = "a node became a voter in addition to the others",
     VoterMoved = "a node became a voter in the place of another one",
@@ -35,7 +35,6 @@ marks! {
     TargetInDoubt = "a coordinator's metadata lacked a partition that a member had",
     LostLockRefused = "a worker acknowledged a record that another one had acquired since",
     AcceptInherited = "a new leader confirmed the accept of a lease of an earlier one",
-    DeposedLeaderDelivered = "a deposed leader delivered a record that was accepted at its successor",
     SettleOfOtherTerm = "a command of a share group got into the log in a later term",
     SettleOfOldReset = "such a command got into the log after a reset of its group",
     LockedRecordDeleted = "retention or a pass removed a locked record",
@@ -64,6 +63,7 @@ marks! {
     LockResumed = "a renewal locked an available record again",
     DeletedWithoutLock = "a delete finished a record whose lock had ended",
     RunningJobPurged = "a purge cancelled a job that a worker had not acknowledged",
+    RunningJobRetried = "an operator ended the lock of a running job, which was due again at once",
     DeliveredWithoutLimit = "a group without a limit delivered a record more than five times",
     DemotedForSlowDisk = "the managers demoted a broker because its disk was slow",
     LeadersSwapped = "the managers gave a partition another preferred leader",

@@ -64,6 +64,8 @@ pub(crate) enum Feature {
     Ids,
     /// The cluster has feature level 14, and some workers of the share groups behave like clients of SQS.
     Receipts,
+    /// A third of the jobs keep failing, in share groups without a backoff or a limit on deliveries.
+    Outage,
     /// An operator purges the share groups.
     Purges,
     /// Retention deletes only the jobs that the share groups have finished.

@@ -1,11 +1,13 @@
-//! Cancels the unfinished jobs of a share group, or makes them due.
+//! Cancels the unfinished jobs of a share group, makes them due, or ends their locks.
 
 use std::collections::BTreeSet;
-use std::ops::ControlFlow;
+use std::ops::{ControlFlow, Range};
 
-use broker_core::protocol::tags::{DUE_TAG, PURGE_TAG};
+use broker_core::protocol::tags::{DUE_TAG, END_LOCKS_TAG, PURGE_TAG};
 use broker_core::record::Offset;
-use broker_core::service::share::{CANCEL_TYPE, JobState, NO_SESSION, Purge, Remarks};
+use broker_core::service::share::{
+    CANCEL_TYPE, JOB_IS_RUNNING, JobState, LockEnd, NO_SESSION, Purge, Remarks,
+};
 use broker_core::share::DelayedJobs;
 use bytes::Bytes;
 use futures_util::future::join_all;
@@ -25,6 +27,32 @@ use crate::topic::Topic;
 
 /// How many cancellations are in flight together, so that they share a commit.
 const CANCELS_AT_ONCE: usize = 16;
+const ALL_OFFSETS: Range<Offset> = Offset::ZERO..Offset::new(i64::MAX);
+
+/// What a change does with a job that a worker is running.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum IfRunning {
+    /// The job keeps running.
+    Keep,
+    /// The worker loses the job's lock. Needs feature level 15.
+    EndLock,
+}
+
+impl IfRunning {
+    /// The choice of `--running`, or of `running=true`.
+    pub fn from_flag(includes_running: bool) -> Self {
+        if includes_running { Self::EndLock } else { Self::Keep }
+    }
+}
+
+impl From<IfRunning> for Purge {
+    fn from(running: IfRunning) -> Self {
+        match running {
+            IfRunning::Keep => Self::Waiting,
+            IfRunning::EndLock => Self::WithRunning,
+        }
+    }
+}
 
 /// The jobs of a change that names several. Each job is changed or refused by itself.
 #[derive(Debug, Default)]
@@ -79,17 +107,22 @@ impl Changed {
 
 impl Topic {
     /// Finishes jobs that are held, or wait for a worker or for their time, so that they never run. A job that is
-    /// running or finished is refused with [`QueueError::Conflict`].
+    /// finished, or keeps running, is refused with [`QueueError::Conflict`].
     ///
     /// # Errors
     /// If the group does not read the topic.
-    pub async fn cancel_jobs(&self, group: &str, jobs: &[JobId]) -> Result<Changed, QueueError> {
+    pub async fn cancel_jobs(
+        &self,
+        group: &str,
+        jobs: &[JobId],
+        running: IfRunning,
+    ) -> Result<Changed, QueueError> {
         let holder = self.operator(group).await?;
 
         // Later jobs go first, because cancelling the first job of a key lets a worker take the next one.
         let mut changed = Changed::default();
         for &job in BTreeSet::from_iter(jobs).into_iter().rev() {
-            changed.add(job, self.cancel_job(&holder, job).await);
+            changed.add(job, self.cancel_job(&holder, job, running).await);
         }
         Ok(changed.sorted())
     }
@@ -106,7 +139,7 @@ impl Topic {
 
         let holder = self.operator(group).await?;
         for some in jobs.chunks(CANCELS_AT_ONCE) {
-            self.cancel_together(&holder, some, &mut changed).await;
+            self.cancel_together(&holder, some, IfRunning::Keep, &mut changed).await;
         }
         Ok(changed)
     }
@@ -119,6 +152,7 @@ impl Topic {
         &self,
         group: &str,
         key: &[u8],
+        running: IfRunning,
         deadline: Option<Instant>,
     ) -> Result<(Changed, bool), QueueError> {
         let holder = self.operator(group).await?;
@@ -144,7 +178,7 @@ impl Topic {
             if taken > 0 && deadline.is_some_and(|deadline| Instant::now() >= deadline) {
                 return Ok((changed.sorted(), true));
             }
-            self.cancel_together(&holder, some, &mut changed).await;
+            self.cancel_together(&holder, some, running, &mut changed).await;
 
             // Without a leader, each further step would wait as long.
             if changed.refused.last().is_some_and(|(_, error)| !matches!(error, QueueError::Conflict(_))) {
@@ -163,26 +197,41 @@ impl Topic {
         &self,
         group: &str,
         jobs: &[JobId],
+        running: IfRunning,
     ) -> Result<(Changed, Vec<NotReady>), QueueError> {
         let topic_id = self.id_for(group).await?;
 
         let mut changed = Changed::default();
         let mut not_ready = Vec::new();
         for &id in BTreeSet::from_iter(jobs) {
-            let outcome = self.retry_job(group, topic_id, id).await;
+            let outcome = self.retry_job(group, topic_id, id, running).await;
             changed.add(id, outcome.map(|cause| not_ready.extend(cause.map(|cause| NotReady { id, cause }))));
         }
         Ok((changed, not_ready))
     }
 
     /// Makes all jobs due that are held or wait after a failure, and perhaps the scheduled jobs that the group has
-    /// read. Returns their number, which is too low if a leader's response was lost.
+    /// read and the running jobs. Returns their number, which is too low if a leader's response was lost.
     ///
     /// # Errors
     /// [`QueueError::Unknown`] if only some partitions were changed.
-    pub async fn retry_all(&self, group: &str, includes_scheduled: bool) -> Result<u64, QueueError> {
-        let jobs = DelayedJobs { offsets: Offset::ZERO..Offset::new(i64::MAX), includes_scheduled };
-        self.change_all(group, "retry", DUE_TAG, as_json(&jobs)).await
+    pub async fn retry_all(
+        &self,
+        group: &str,
+        includes_scheduled: bool,
+        running: IfRunning,
+    ) -> Result<u64, QueueError> {
+        // The locks end first, because a job that becomes due may start at once.
+        let unlocked = match running {
+            IfRunning::Keep => 0,
+            IfRunning::EndLock => {
+                self.change_all(group, "retry", END_LOCKS_TAG, as_json(&(ALL_OFFSETS, LockEnd::Retry)))
+                    .await?
+            }
+        };
+
+        let jobs = DelayedJobs { offsets: ALL_OFFSETS, includes_scheduled };
+        Ok(unlocked.saturating_add(self.change_all(group, "retry", DUE_TAG, as_json(&jobs)).await?))
     }
 
     /// Cancels all jobs in the scope. Held jobs are kept, and no record is deleted. Returns the number of cancelled
@@ -199,16 +248,48 @@ impl Topic {
         Ok(Holder { topic: self.clone(), topic_id, group: text(group), member: text("operator") })
     }
 
-    async fn cancel_together(&self, holder: &Holder, jobs: &[JobId], changed: &mut Changed) {
-        let cancels: Vec<_> = jobs.iter().map(|job| self.cancel_job(holder, *job)).collect();
+    async fn cancel_together(
+        &self,
+        holder: &Holder,
+        jobs: &[JobId],
+        running: IfRunning,
+        changed: &mut Changed,
+    ) {
+        let cancels: Vec<_> = jobs.iter().map(|job| self.cancel_job(holder, *job, running)).collect();
         for (job, outcome) in jobs.iter().zip(join_all(cancels).await) {
             changed.add(*job, outcome);
         }
     }
 
-    async fn cancel_job(&self, holder: &Holder, job: JobId) -> Result<(), QueueError> {
+    async fn cancel_job(&self, holder: &Holder, job: JobId, running: IfRunning) -> Result<(), QueueError> {
         self.check_partition(job)?;
 
+        let outcome = self.cancel_idle(holder, job).await;
+        if running == IfRunning::Keep || !matches!(outcome, Err(QueueError::Conflict(_))) {
+            return outcome;
+        }
+        if self.end_lock(&holder.group, holder.topic_id, job, LockEnd::Cancel).await? {
+            return Ok(());
+        }
+
+        // The lock may have ended by itself meanwhile.
+        self.cancel_idle(holder, job).await
+    }
+
+    /// Returns whether the job was running.
+    async fn end_lock(
+        &self,
+        group: &str,
+        topic_id: Uuid,
+        job: JobId,
+        end: LockEnd,
+    ) -> Result<bool, QueueError> {
+        let offset = Offset::new(job.offset);
+        let request = as_json(&(offset..offset.plus(1), end));
+        Ok(self.count_changes(group, (topic_id, job.partition), END_LOCKS_TAG, request).await? > 0)
+    }
+
+    async fn cancel_idle(&self, holder: &Holder, job: JobId) -> Result<(), QueueError> {
         let answer =
             holder.send(job.partition, &[job.offset..=job.offset], CANCEL_TYPE, &Remarks::default()).await;
         match answer.outcome {
@@ -230,12 +311,16 @@ impl Topic {
         group: &str,
         topic_id: Uuid,
         id: JobId,
+        running: IfRunning,
     ) -> Result<Option<WaitCause>, QueueError> {
         self.check_partition(id)?;
 
         let offset = Offset::new(id.offset);
         let jobs = as_json(&DelayedJobs { offsets: offset..offset.plus(1), includes_scheduled: true });
-        let is_changed = self.count_changes(group, (topic_id, id.partition), DUE_TAG, jobs).await? > 0;
+        let is_unlocked =
+            running == IfRunning::EndLock && self.end_lock(group, topic_id, id, LockEnd::Retry).await?;
+        let is_changed =
+            is_unlocked || self.count_changes(group, (topic_id, id.partition), DUE_TAG, jobs).await? > 0;
 
         let job = self.unfinished_job(group, topic_id, id).await?.map(|(job, _)| job);
         let why = match job.as_ref().map(|job| (job, job.state)) {
@@ -243,7 +328,8 @@ impl Topic {
                 return self.wait_cause(group, topic_id, job).await;
             }
             _ if is_changed => return Ok(None),
-            Some((_, JobState::Running)) => "a worker is running the job",
+            Some((_, JobState::Running)) if running == IfRunning::EndLock => "the job has just started again",
+            Some((_, JobState::Running)) => JOB_IS_RUNNING,
             Some((_, JobState::Retrying | JobState::Held)) => "the job has just failed again",
             Some((job, _)) if job.behind_transaction => {
                 "the queue cannot read the job until an open transaction ends"
@@ -351,6 +437,6 @@ impl Topic {
     }
 }
 
-fn as_json(jobs: &DelayedJobs) -> Bytes {
-    serde_json::to_vec(jobs).expect("a selection contains only numbers and a flag").into()
+fn as_json(jobs: &impl Serialize) -> Bytes {
+    serde_json::to_vec(jobs).expect("a selection contains only numbers, flags and names").into()
 }

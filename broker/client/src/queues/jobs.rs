@@ -43,6 +43,8 @@ pub struct Job {
     pub attempts: u16,
     /// When it is due, if it waits for a time.
     pub due_ms: Option<i64>,
+    /// When its lock ends, if it is running.
+    pub locked_until_ms: Option<i64>,
     /// The timestamp of its record.
     pub timestamp_ms: i64,
     /// Why its last attempt has failed, if the present leader knows that.
@@ -95,6 +97,7 @@ impl Job {
             state,
             attempts: range.attempts,
             due_ms,
+            locked_until_ms: range.locked_until_ms,
             timestamp_ms: record.timestamp_ms,
             reason: reason.filter(|(offsets, _)| offsets.contains(&offset)).map(|(_, text)| text.clone()),
             key: record.key.as_ref().map(shown),

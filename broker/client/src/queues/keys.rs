@@ -39,16 +39,20 @@ pub struct FirstJob {
     pub attempts: u16,
     /// When it is due, if it waits for a time.
     pub due_ms: Option<i64>,
+    /// When its lock ends, if it is running.
+    pub locked_until_ms: Option<i64>,
 }
 
 impl Backlog {
     fn new(partition: i32, KeyBacklog { key, blocked, first }: KeyBacklog) -> Self {
-        let first = first.map(|JobRange { offsets, state, attempts, due_ms, .. }| FirstJob {
-            id: JobId { partition, offset: offsets.start },
-            state,
-            attempts,
-            due_ms,
-        });
+        let first =
+            first.map(|JobRange { offsets, state, attempts, due_ms, locked_until_ms, .. }| FirstJob {
+                id: JobId { partition, offset: offsets.start },
+                state,
+                attempts,
+                due_ms,
+                locked_until_ms,
+            });
         Self { key, blocked, first }
     }
 
@@ -187,7 +191,14 @@ mod tests {
     #[test]
     fn held_keys_come_first_and_a_key_in_two_partitions_names_its_held_job() {
         let part = |partition, key: &str, blocked, state| {
-            let first = JobRange { offsets: 7..8, state, attempts: 1, due_ms: None, blocked_by: None };
+            let first = JobRange {
+                offsets: 7..8,
+                state,
+                attempts: 1,
+                due_ms: None,
+                locked_until_ms: None,
+                blocked_by: None,
+            };
             Backlog::new(partition, KeyBacklog { key: key.to_owned(), blocked, first: Some(first) })
         };
         let parts = vec![

@@ -29,7 +29,7 @@ mod show;
 use manager_metadata::configs::JobRetention;
 
 pub use self::attempts::Attempts;
-pub use self::change::{Changed, NotReady, WaitCause};
+pub use self::change::{Changed, IfRunning, NotReady, WaitCause};
 pub use self::create::{NewQueue, OnFailure};
 pub use self::describe::{Queue, QueueSettings};
 pub use self::id::JobId;

@@ -27,6 +27,8 @@ pub struct JobDetails {
     pub attempts: Option<u64>,
     /// When the job is due, if it waits for a time.
     pub due_ms: Option<i64>,
+    /// When the job's lock ends, if the job is running.
+    pub locked_until_ms: Option<i64>,
     /// When the dead letter was written.
     pub failed_ms: Option<i64>,
     /// Whether the job has failed, and was neither redriven nor discarded.
@@ -53,6 +55,7 @@ impl JobDetails {
             state,
             attempts: None,
             due_ms: None,
+            locked_until_ms: None,
             failed_ms: None,
             awaits_redrive: false,
             reason: None,
@@ -91,6 +94,7 @@ impl Topic {
             return Ok(Some(JobDetails {
                 attempts: Some(job.attempts.into()),
                 due_ms: job.due_ms,
+                locked_until_ms: job.locked_until_ms,
                 reason: job.reason,
                 blocked_by: job.blocked_by,
                 blocker_state: self.state_of(group, topic_id, job.blocked_by).await?,

@@ -26,8 +26,9 @@ const SHARE_USES: u8 = 72;
 const HAND_OVER: u8 = 80;
 const LEADERS: u8 = 81;
 const PRODUCER_HISTORY: u8 = 82;
+const STOPPING: u8 = 90;
 
-/// A request from one broker to another. The last five need feature level 10, as do relays.
+/// A request from one broker to another. Those from `ShareConfigs` on need feature level 10, as do relays.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Call {
     /// To the coordinator of a transaction.
@@ -48,6 +49,8 @@ pub enum Call {
     Leaders(Vec<GroupId>),
     /// To any broker: what a producer has written to a partition of this name and number, which may be deleted.
     ProducerHistory(String, i32, i64),
+    /// To each broker: the caller is about to stop. Needs feature level 15.
+    Stopping,
 }
 
 /// The response to the [`Call`] of the same name.
@@ -71,6 +74,8 @@ pub enum Response {
     Leaders(Vec<(GroupId, KnownLeader)>),
     /// Its last batches.
     ProducerHistory(Vec<ActiveProducer>),
+    /// The broker has stored the locks of its running jobs, as far as it could.
+    Stopping,
 }
 
 /// Asks how far a share group has come in some partitions.
@@ -133,6 +138,7 @@ impl Call {
             Self::ProducerHistory(topic, partition, producer) => {
                 encode(&(PRODUCER_HISTORY, topic, partition, producer))
             }
+            Self::Stopping => encode(&STOPPING),
         };
         match receiver {
             Receiver::Leader => call,
@@ -157,6 +163,7 @@ impl Call {
             PRODUCER_HISTORY => {
                 decode(fields).map(|(topic, partition, id)| Self::ProducerHistory(topic, partition, id))
             }
+            STOPPING => Some(Self::Stopping),
             _ => None,
         };
         Some((call?, receiver))
@@ -175,6 +182,7 @@ impl Call {
             Self::HandOver(_) => Some(Response::HandOver),
             Self::Leaders(_) => decode(bytes).map(Response::Leaders),
             Self::ProducerHistory(..) => decode(bytes).map(Response::ProducerHistory),
+            Self::Stopping => Some(Response::Stopping),
         }
     }
 }
@@ -189,7 +197,7 @@ impl Response {
             Self::ShareConfigs(configs) => encode(&(SHARE_CONFIGS, configs)),
             Self::Append(appended) => encode(appended),
             Self::ShareUses(report) => encode(report),
-            Self::HandOver => Bytes::new(),
+            Self::HandOver | Self::Stopping => Bytes::new(),
             Self::Leaders(leaders) => encode(leaders),
             Self::ProducerHistory(history) => encode(history),
         }
@@ -215,7 +223,7 @@ mod tests {
         let uses = UseQuestion { coordinator: group, since: LogTime::from_millis(7), after: String::new() };
         let leader =
             KnownLeader { leader: node, epoch: LeaderEpoch::from_wire(4).unwrap(), in_sync: vec![node] };
-        let cases: [(Call, &[u8], Response, &[u8]); 7] = [
+        let cases: [(Call, &[u8], Response, &[u8]); 8] = [
             (
                 Call::ShareProgress(question),
                 &[2, 1, b'g', 9, 1, 5],
@@ -226,6 +234,7 @@ mod tests {
             (Call::Append(part), &[64, 5, 3, 1, 1, b'x'], Response::Append(Ok(())), &[0]),
             (Call::ShareUses(uses), &[72, 5, 7, 0], Response::ShareUses(UseReport::default()), &[0, 0]),
             (Call::HandOver(vec![group]), &[80, 1, 5], Response::HandOver, &[]),
+            (Call::Stopping, &[90], Response::Stopping, &[]),
             (
                 Call::Leaders(vec![group]),
                 &[81, 1, 5],

@@ -58,6 +58,11 @@ pub const NAMES_RECORD_TAG: i32 = 10_051;
 /// may list a partition once for each owner, and each entry has its own result.
 pub const LOCK_OWNER_TAG: i32 = 10_052;
 
+/// In a ShareAcknowledge without a session: a JSON array with the arguments of
+/// [`end_locks`](crate::service::share::SharePartition::end_locks) for the request's only partition. The response has
+/// the number of records, in 8 big-endian bytes.
+pub const END_LOCKS_TAG: i32 = 10_058;
+
 /// In a ShareAcknowledge without a session. It asks to [purge](crate::service::share::SharePartition::purge) the
 /// request's only partition, and has the [scope](crate::service::share::Purge::tag). The response has the number of
 /// cancelled records, in 8 big-endian bytes.

@@ -2,6 +2,7 @@
 
 use std::ops::Range;
 use std::sync::Arc;
+use std::time::Duration;
 
 use super::offer::{Offer, Schedule};
 use super::runtime::ShareRuntime;
@@ -21,6 +22,12 @@ const UNCOMMITTED_DELAYS_MAX: u64 = 16_384;
 
 /// The offsets that a read was for, and its result.
 type Read = (Range<Offset>, CommittedRead);
+
+/// The commit that a delivery must wait for.
+struct Commit {
+    ticket: u64,
+    number: u64,
+}
 
 impl ShareRuntime {
     /// Locks the first records that are due, and delays those before them that are not.
@@ -53,7 +60,8 @@ impl ShareRuntime {
                 };
                 let ((offsets, room), policy) = next.zip(leader.policy(group))?;
                 let records = limit.records.min(room);
-                Some((offsets, records, policy.isolation, leader.returned(group, records)))
+                let returned = leader.returned(group, offsets.start, records);
+                Some((offsets, records, policy.isolation, returned))
             });
             let Some((offsets, records, isolation, returned)) = wanted else { break };
             let reader = Reader { runtime: self, group, isolation, view };
@@ -66,16 +74,40 @@ impl ShareRuntime {
             if returned.len() > 1 {
                 Box::pin(reader.read_scattered(&mut reads, returned, limit.bytes)).await;
             }
+            if limit.records > 0 {
+                self.check_leadership().await?;
+            }
+
             let is_quick = reads.iter().all(|(_, read)| batches_of(read).all(|batch| is_quick(&batch)));
             let runtime = self.clone();
-            let acquired =
+            let (acquired, commit) =
                 examine(&self.turns, is_quick, move || runtime.lock_records(group, owner, reads, limit))
                     .await??;
+            if let Some(Commit { ticket, number }) = commit {
+                return Box::pin(self.deliver(group, acquired, (ticket, limit.lock), number)).await;
+            }
             if !acquired.records.is_empty() {
                 return Ok(acquired);
             }
         }
         Ok(Acquired::default())
+    }
+
+    /// Waits for the commit of the change `number`. If that fails, the locks expire without counting as deliveries.
+    /// `locks` is their ticket and their own duration.
+    pub(super) async fn deliver(
+        &self,
+        group: u64,
+        mut acquired: Acquired,
+        locks: (u64, Option<Duration>),
+        number: u64,
+    ) -> Result<Acquired, PartitionError> {
+        self.commit_of(number).await.map_err(|_| PartitionError::NotReady)?;
+
+        let is_known = self.with(|leader, now| {
+            leader.change(group, |queue| queue.deliver(now.time, locks, &mut acquired.records)).is_some()
+        });
+        Ok(if is_known { acquired } else { Acquired::default() })
     }
 
     /// Waits while reading has got far ahead of the commits. Returns the number of the group's delayed records.
@@ -99,7 +131,7 @@ impl ShareRuntime {
         owner: LockOwner,
         reads: Vec<Read>,
         mut limit: AcquireLimit,
-    ) -> Result<Acquired, PartitionError> {
+    ) -> Result<(Acquired, Option<Commit>), PartitionError> {
         let schedule = self.schedule();
         let is_compacted = self.host.is_compacted();
         let offers = reads.into_iter().map(|(offsets, read)| {
@@ -107,7 +139,7 @@ impl ShareRuntime {
         });
         let offers = offers.collect::<Result<Vec<_>, _>>().map_err(|_| PartitionError::Storage)?;
         let mut all = Acquired::default();
-        self.with(|leader, now| {
+        let commit = self.with(|leader, now| {
             for offer in &offers {
                 let acquired = self
                     .within_memory(leader, group, |leader| leader.acquire(now, group, owner, offer, limit));
@@ -119,9 +151,17 @@ impl ShareRuntime {
                     break;
                 }
             }
+
+            let queue = leader.begun_queue(group).filter(|_| !all.records.is_empty())?;
+            let is_long =
+                limit.lock.unwrap_or(queue.policy.lock_duration) > self.host.longest_volatile_lock();
+            (is_long && queue.stores_locks_of(owner)).then(|| {
+                let ticket = leader.store_before_delivery(now.time, group, &all.records);
+                Commit { ticket, number: leader.issued() }
+            })
         });
         all.batches = offers.iter().flat_map(|offer| offer.cut(&all.records)).collect();
-        Ok(all)
+        Ok((all, commit))
     }
 
     /// `None` if the topic's timestamps delay nothing.

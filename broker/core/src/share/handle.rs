@@ -1,6 +1,7 @@
 //! A share-partition as requests use it.
 
 use std::future::pending;
+use std::ops::Range;
 use std::pin::pin;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -20,8 +21,8 @@ use crate::record::{Isolation, LeaderEpoch, Offset, now_ms};
 use crate::search::Search;
 use crate::service::PartitionError;
 use crate::service::share::{
-    Acknowledgements, AcquireLimit, Acquired, JobQuery, LockOwner, Purge, ShareError, SharePartition,
-    UnfinishedJobs,
+    Acknowledgements, AcquireLimit, Acquired, JobQuery, LockEnd, LockOwner, Purge, ShareError,
+    SharePartition, UnfinishedJobs,
 };
 
 /// The most ranges in one list of unfinished jobs.
@@ -209,25 +210,25 @@ impl SharePartition for Handle {
         let offsets = from.max(view.log_start)..end;
 
         let leader = self.runtime.lock();
+        let now = self.runtime.now();
         let queue = leader.queue(self.of);
         let mut ranges =
-            queue.map(|queue| queue.unfinished(&offsets, RANGES_MAX + 1, query)).unwrap_or_default();
+            queue.map(|queue| queue.unfinished(now, &offsets, RANGES_MAX + 1, query)).unwrap_or_default();
         let reasons = queue.map(|queue| queue.reasons(&offsets, RANGES_MAX)).unwrap_or_default();
 
         // Ranking the keys visits every backlog, which a later page or a request for one job must not pay for.
         let lists_keys = from == ALL.end || from == ALL.start && query.key.is_none();
-        let keys = queue.filter(|_| lists_keys).map(Queue::largest_backlogs).unwrap_or_default();
+        let keys = queue.filter(|_| lists_keys).map(|queue| queue.largest_backlogs(now)).unwrap_or_default();
         drop(leader);
 
         let has_more = ranges.len() > RANGES_MAX;
         ranges.truncate(RANGES_MAX);
 
-        let host = &self.runtime.host;
         Ok(UnfinishedJobs {
             ranges,
             has_more,
-            delay_ms: host.delivery_delay().map(|delay| later(0, delay)),
-            wall_ms: host.wall_ms(),
+            delay_ms: self.runtime.host.delivery_delay().map(|delay| later(0, delay)),
+            wall_ms: now.wall_ms,
             reads_committed: self.policy.isolation == Isolation::ReadCommitted,
             keys,
             reasons,
@@ -247,6 +248,18 @@ impl SharePartition for Handle {
 
         let (records, number) = self.runtime.with(|leader, _| {
             let records = leader.change(self.of.group, |queue| queue.make_due(jobs));
+            (records.unwrap_or(0), leader.issued())
+        });
+        self.runtime.commit_of(number).await?;
+        Ok(records)
+    }
+
+    async fn end_locks(&self, offsets: Range<Offset>, end: LockEnd) -> Result<u64, ShareError> {
+        self.begin().await?;
+        self.runtime.serving()?;
+
+        let (records, number) = self.runtime.with(|leader, _| {
+            let records = leader.change(self.of.group, |queue| queue.end_locks(&offsets, end));
             (records.unwrap_or(0), leader.issued())
         });
         self.runtime.commit_of(number).await?;

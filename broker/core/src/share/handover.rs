@@ -26,6 +26,16 @@ impl ShareRuntime {
         readiness
     }
 
+    /// Stops all deliveries for the rest of the epoch, because the broker is about to exit.
+    pub fn stop_deliveries(&self) {
+        self.with(|leader, _| leader.begin_handover());
+    }
+
+    /// Stores the locks, and waits for a bounded time until they are committed. The deliveries continue.
+    pub async fn store_locks(&self) {
+        let _ = self.commit_of(self.with(|leader, _| leader.store_locks())).await;
+    }
+
     /// Stops all deliveries, and begins to store the locks.
     pub fn begin_handover(self: &Arc<Self>) -> Handover {
         Handover { runtime: self.clone(), number: self.with(|leader, _| leader.begin_handover()) }

@@ -12,6 +12,10 @@ use crate::clock::Clock;
 use crate::record::now_ms;
 use crate::service::PartitionRead;
 
+/// A lease gets a lock of more than this duration only once the lock is committed. If a failover drops a shorter lock,
+/// the job merely runs again a little early.
+pub const LONGEST_VOLATILE_LOCK: Duration = Duration::from_secs(60);
+
 /// The configs of a share group. Brokers exchange the postcard encoding, so never reorder the fields.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ShareConfigs {
@@ -79,6 +83,20 @@ pub trait ShareHost: Send + Sync + 'static {
     fn delay_memory(&self, _uncommitted: u64) -> DelayMemory {
         DelayMemory::Free
     }
+
+    /// A longer lock of a lease is committed before the delivery. The leader calls this under its lock.
+    fn longest_volatile_lock(&self) -> Duration {
+        LONGEST_VOLATILE_LOCK
+    }
+
+    /// For how long after a majority has confirmed the leadership the leader delivers without asking again. The
+    /// default is half of Raft's election timeout.
+    fn confirmation_lasts(&self) -> Duration {
+        Duration::from_millis(250)
+    }
+
+    /// Whether a majority confirms after the call that this replica leads the partition (ReadIndex).
+    async fn still_leads(&self) -> bool;
 
     /// Replicates a command. Returns whether it is known to be applied in its epoch.
     async fn settle(&self, settle: &Settle) -> bool;

@@ -23,7 +23,7 @@ use super::settle::{Change, Outcome, Settle, Subscription, Transition};
 use crate::record::{LeaderEpoch, Offset};
 use crate::service::PartitionView;
 use crate::service::share::{
-    Acknowledgements, AcquireLimit, Acquired, LockOwner, Purge, SessionEnd, ShareError,
+    Acknowledgements, AcquireLimit, Acquired, AcquiredRecords, LockOwner, Purge, SessionEnd, ShareError,
 };
 
 /// The most changes in one entry, which then has less than a megabyte beside the reasons of rejections.
@@ -242,6 +242,19 @@ impl ShareLeader {
         (!acquired.records.is_empty()).then_some((acquired, ticket))
     }
 
+    /// Stores the locks of records that were just [acquired](Self::acquire), and keeps them from their owner. Returns
+    /// their ticket, as [`acquire_ready`](Self::acquire_ready) does.
+    pub(super) fn store_before_delivery(
+        &mut self,
+        now: Time,
+        group: u64,
+        records: &[AcquiredRecords],
+    ) -> u64 {
+        let ticket = self.issued();
+        self.change(group, |queue| queue.store_before_delivery(now, ticket, records));
+        ticket
+    }
+
     fn is_handing_over(&self) -> bool {
         self.handovers > 0 || self.pauses.is_paused()
     }
@@ -270,6 +283,11 @@ impl ShareLeader {
     /// Stops all deliveries, and stores the locks that the next leader should know. Returns the number to wait for.
     pub(super) fn begin_handover(&mut self) -> u64 {
         self.handovers += 1;
+        self.store_locks()
+    }
+
+    /// Stores the locks that the next leader should know. Returns the number to wait for.
+    pub(super) fn store_locks(&mut self) -> u64 {
         self.change_all(Queue::store_locks);
         self.issued()
     }
@@ -282,13 +300,15 @@ impl ShareLeader {
     /// Like [`wanted`](Self::wanted), but also for a paused group, whose scheduled records must still be counted.
     pub(super) fn readable(&self, group: u64, view: &PartitionView) -> Option<(Range<Offset>, u64)> {
         let queue = self.begun_queue(group)?;
-        let offsets = queue.next_wanted()?.max(view.log_start)..queue.end(view, self.is_unconfirmed);
+        let end = queue.end(view, self.is_unconfirmed);
+        let offsets = queue.next_wanted(end)?.max(view.log_start)..end;
         (!offsets.is_empty() && queue.room() > 0).then(|| (offsets, queue.room()))
     }
 
-    /// The first ranges of records that have become available again or have come due, with about `most` records.
-    pub(super) fn returned(&self, group: u64, most: u64) -> Vec<Range<Offset>> {
-        self.groups.get(&group).map(|group| group.queue.returned(most)).unwrap_or_default()
+    /// The ranges from the [wanted](Self::wanted) record `first` on that have become available again or have come due,
+    /// with about `most` records.
+    pub(super) fn returned(&self, group: u64, first: Offset, most: u64) -> Vec<Range<Offset>> {
+        self.groups.get(&group).map(|group| group.queue.returned(first, most)).unwrap_or_default()
     }
 
     /// Frees the memory of the groups that have settled no record since the last call.

@@ -13,8 +13,9 @@
 //!
 //! Every end of a lock is a [`Change`], and no member can acquire the record until that is committed. A new leader
 //! knows only the [`StoredLock`]s, and delivers all other unsettled records again. An ordered group stores each lock
-//! before the delivery. Any other group stores the locks of leases in the background, so that a short job writes
-//! nothing more. A lease may choose the duration of its lock, and the stored lock then has an [`OwnDeadline`].
+//! before the delivery. Any other group does so for the long locks of leases, and stores their short locks in the
+//! background, so that a short job writes nothing more. It delivers without a commit only while a majority has just
+//! confirmed the leader. A lease may choose the duration of its lock, and the stored lock then has an [`OwnDeadline`].
 //!
 //! The order by key is soft state: the leader reads the keys of the unfinished records, and offers only the first
 //! record of each key. Changes are committed in their order, so a committed lock proves that the key's earlier records
@@ -66,7 +67,7 @@ mod turns;
 
 pub use admission::LateJob;
 pub use handover::Handover;
-pub use host::{DelayMemory, Dropped, ShareConfigs, ShareHost, Work};
+pub use host::{DelayMemory, Dropped, LONGEST_VOLATILE_LOCK, ShareConfigs, ShareHost, Work};
 pub use keys::KeyHash;
 pub use leader::{ConfigCheck, ShareLeader};
 pub use ledger::{DeadlinesByGroup, DropCount, DropsByGroup, GroupLedger, Ledger, LocksByGroup};

@@ -4,7 +4,6 @@
 
 use std::ops::Range;
 use std::sync::Arc;
-use std::time::Duration;
 
 use super::acquiring::{Reader, batches_of, size};
 use super::offer::Offer;
@@ -97,23 +96,6 @@ impl ShareRuntime {
             read_bytes = READ_BYTES_MAX.min(2 * read_bytes);
         }
         Ok(Acquired::default())
-    }
-
-    /// Waits for the commit of the change `number`. If that fails, the locks expire without counting as deliveries.
-    /// `locks` is their ticket and their own duration.
-    async fn deliver(
-        &self,
-        group: u64,
-        mut acquired: Acquired,
-        locks: (u64, Option<Duration>),
-        number: u64,
-    ) -> Result<Acquired, PartitionError> {
-        self.commit_of(number).await.map_err(|_| PartitionError::NotReady)?;
-
-        let is_known = self.with(|leader, now| {
-            leader.change(group, |queue| queue.deliver(now.time, locks, &mut acquired.records)).is_some()
-        });
-        Ok(if is_known { acquired } else { Acquired::default() })
     }
 
     /// `None` if the group gets nothing of this read, or retention has overtaken it.

@@ -13,6 +13,11 @@ use siphasher::sip::SipHasher13;
 use super::settle::{Cause, Outcome};
 use crate::record::Isolation;
 
+/// As in SQS, a record stops going first after this many failed deliveries.
+const FAILURES_BEFORE_TURNS: u16 = 3;
+/// Kafka's default limit on deliveries. Up to this limit, a failing record is archived soon, so it keeps going first.
+const FEW_DELIVERIES: u16 = 5;
+
 /// The configs of a group that a leader needs. Brokers exchange the postcard encoding, so never reorder the fields.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct SharePolicy {
@@ -57,6 +62,8 @@ pub struct LocalPolicy {
     pub stores_holds: bool,
     /// `share.partition.max.backoff.records`. `None` if the limit on delayed records applies instead.
     pub max_backoff_records: Option<u32>,
+    /// After this many failed deliveries, a record takes turns with the records behind it.
+    pub takes_turns_after: Option<u16>,
     /// Whether `share.delivery.on.failure` is `hold`.
     pub holds_failed: bool,
     /// Whether `share.delivery.order` is `key`.
@@ -133,6 +140,8 @@ impl From<&GroupConfigs> for SharePolicy {
             local: LocalPolicy {
                 jitter_percent: configs.retry_jitter_percent,
                 max_backoff_records: Some(configs.max_backoff_records),
+                takes_turns_after: (configs.delivery_count_limit > FEW_DELIVERIES)
+                    .then_some(FAILURES_BEFORE_TURNS),
                 holds_failed: configs.holds_failed,
                 is_ordered: configs.is_ordered,
                 max_blocked_ranges: configs.max_blocked_ranges,

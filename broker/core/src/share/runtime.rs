@@ -6,6 +6,7 @@ use std::pin::Pin;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
+use raft_core::Time;
 use tokio::sync::{Notify, Semaphore, watch};
 
 use super::host::{DelayMemory, ShareHost, Work};
@@ -37,6 +38,8 @@ pub struct ShareRuntime {
     pub(super) host: Box<dyn ShareHost>,
     /// See [`ShareLeader::committed`]. `None` once the leadership has ended.
     committed: watch::Sender<Option<u64>>,
+    /// This replica is known to have led at this time.
+    led_at: Mutex<Option<Time>>,
     /// There are changes, or there is an earlier deadline.
     has_work: Notify,
     /// Records have become available.
@@ -64,6 +67,7 @@ impl ShareRuntime {
             turns,
             host,
             committed: watch::Sender::new(Some(0)),
+            led_at: Mutex::new(None),
             has_work: Notify::new(),
             has_records: Notify::new(),
             has_dead_letters: Notify::new(),
@@ -167,6 +171,30 @@ impl ShareRuntime {
         !self.lock().is_unconfirmed()
     }
 
+    /// Fails if another leader may have taken over a while ago, for example while this process was frozen. That leader
+    /// may have finished or cancelled any record. Each commit confirms the leadership, so a busy group never asks.
+    pub(super) async fn check_leadership(&self) -> Result<(), PartitionError> {
+        let now = self.host.clock().now();
+        let led_at = *self.led_at.lock().unwrap_or_else(PoisonError::into_inner);
+        if led_at.is_some_and(|time| now.since(time) <= self.host.confirmation_lasts()) {
+            return Ok(());
+        }
+
+        let is_confirmed = self.host.still_leads().await;
+        self.serving()?;
+        if !is_confirmed {
+            return Err(PartitionError::NotReady);
+        }
+        self.note_led_at(now);
+        Ok(())
+    }
+
+    /// Takes the time at which a request to the majority began, because its response may have waited for any time.
+    fn note_led_at(&self, time: Time) {
+        let mut led_at = self.led_at.lock().unwrap_or_else(PoisonError::into_inner);
+        *led_at = Some(time).max(*led_at);
+    }
+
     pub(super) fn lock(&self) -> MutexGuard<'_, ShareLeader> {
         self.leader.lock().unwrap_or_else(PoisonError::into_inner)
     }
@@ -191,7 +219,7 @@ impl ShareRuntime {
         self.host.delay_memory(leader.issued() - leader.committed())
     }
 
-    fn now(&self) -> Moment {
+    pub(super) fn now(&self) -> Moment {
         Moment { time: self.host.clock().now(), wall_ms: self.host.wall_ms() }
     }
 
@@ -223,7 +251,8 @@ impl ShareRuntime {
 
             match settle {
                 Some((dated, settle)) if self.host.settle(dated.as_ref().unwrap_or(&settle)).await => {
-                    self.settled(&settle)
+                    self.note_led_at(now.time);
+                    self.settled(&settle);
                 }
                 Some(_) => self.host.clock().sleep(SETTLE_BACKOFF).await,
                 None => tokio::select! {

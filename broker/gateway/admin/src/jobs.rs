@@ -7,9 +7,9 @@ use axum::extract::{Path, State};
 use axum::http::{StatusCode, Uri};
 use axum::response::Response;
 use broker_client::IfAbsent;
-use broker_client::queues::{Changed, JobId, JobSearch};
+use broker_client::queues::{Changed, IfRunning, JobId, JobSearch};
 use broker_client::topic::Topic;
-use broker_core::service::share::{JobState, Purge};
+use broker_core::service::share::JobState;
 use broker_gateway::auth::Principal;
 use broker_gateway::error::{HttpError, json};
 use broker_gateway::offsets::consumer;
@@ -73,7 +73,11 @@ pub(crate) async fn cancel(
     Path(name): Path<String>,
     uri: Uri,
 ) -> Result<Response, HttpError> {
-    let query = Query::parse(&uri, &["consumer", "job", "id", "partition", "offset", "key", "key_base64"])?;
+    let query = Query::parse(
+        &uri,
+        &["consumer", "job", "id", "partition", "offset", "key", "key_base64", "running"],
+    )?;
+    let running = IfRunning::from_flag(query.flag("running")?);
     let group = consumer(query.text("consumer"))?;
     let mut jobs = job_ids(&query)?;
     let place = query.number("partition", 0..=i32::MAX)?.zip(query.number("offset", 0..=i64::MAX)?);
@@ -95,9 +99,12 @@ pub(crate) async fn cancel(
     let (changed, more) = match key {
         Some(key) => {
             let _turn = gateway.reading.acquire(&principal.client(), 1).await;
-            topic.cancel_key(group, &key, Some(Instant::now() + SEARCH_WITHIN)).await.map_err(refusal)?
+            topic
+                .cancel_key(group, &key, running, Some(Instant::now() + SEARCH_WITHIN))
+                .await
+                .map_err(refusal)?
         }
-        None => (topic.cancel_jobs(group, &jobs).await.map_err(refusal)?, false),
+        None => (topic.cancel_jobs(group, &jobs, running).await.map_err(refusal)?, false),
     };
 
     let jobs = all_done(changed, "cancelled")?;
@@ -110,7 +117,8 @@ pub(crate) async fn retry(
     Path(name): Path<String>,
     uri: Uri,
 ) -> Result<Response, HttpError> {
-    let query = Query::parse(&uri, &["job", "all"])?;
+    let query = Query::parse(&uri, &["job", "all", "running"])?;
+    let running = IfRunning::from_flag(query.flag("running")?);
     let jobs = job_ids(&query)?;
     let includes_scheduled = query.flag("all")?;
     if includes_scheduled && !jobs.is_empty() {
@@ -119,9 +127,9 @@ pub(crate) async fn retry(
 
     let topic = gateway.queue_topic(&principal, &name).await?;
     let (retried, not_ready) = if jobs.is_empty() {
-        (topic.retry_all(&name, includes_scheduled).await.map_err(refusal)?, Vec::new())
+        (topic.retry_all(&name, includes_scheduled, running).await.map_err(refusal)?, Vec::new())
     } else {
-        let (changed, not_ready) = topic.retry_jobs(&name, &jobs).await.map_err(refusal)?;
+        let (changed, not_ready) = topic.retry_jobs(&name, &jobs, running).await.map_err(refusal)?;
         (all_done(changed, "made due")?.len() as u64, not_ready)
     };
     Ok(json(StatusCode::OK, &json!({"queue": name, "retried": retried, "not_ready": not_ready})))
@@ -133,9 +141,9 @@ pub(crate) async fn purge(
     Path(name): Path<String>,
     uri: Uri,
 ) -> Result<Response, HttpError> {
-    Query::parse(&uri, &[])?;
+    let running = IfRunning::from_flag(Query::parse(&uri, &["running"])?.flag("running")?);
     let topic = gateway.queue_topic(&principal, &name).await?;
-    let purged = topic.purge_jobs(&name, Purge::Waiting).await.map_err(refusal)?;
+    let purged = topic.purge_jobs(&name, running.into()).await.map_err(refusal)?;
     Ok(json(StatusCode::OK, &json!({"queue": name, "purged": purged})))
 }
 

@@ -1,7 +1,7 @@
 //! ShareAcknowledge: a member of a share group accepts, releases, rejects or renews records (KIP-932). The response waits until that
 //! is committed.
 
-use broker_core::protocol::tags::{DUE_TAG, LOCK_OWNER_TAG, PURGE_TAG, QUEUE_STATE_TAG};
+use broker_core::protocol::tags::{DUE_TAG, END_LOCKS_TAG, LOCK_OWNER_TAG, PURGE_TAG, QUEUE_STATE_TAG};
 use broker_core::service::share::Purge;
 use kafka_protocol::messages::share_acknowledge_response::{
     LeaderIdAndEpoch, NodeEndpoint, PartitionData, ShareAcknowledgeResponse, ShareAcknowledgeTopicResponse,
@@ -79,6 +79,17 @@ async fn acknowledge(
         let jobs = (json.len() <= SELECTION_BYTES_MAX).then(|| serde_json::from_slice(json).ok()).flatten();
         let jobs = jobs.ok_or_else(|| Failure::invalid("the selection of jobs is invalid or too large"))?;
         return Ok(counted(DUE_TAG, consumer.open_only(call, &named)?.make_due(&jobs).await?));
+    }
+
+    if let Some(json) = request.unknown_tagged_fields.get(&END_LOCKS_TAG) {
+        if call.backend().feature_level() < FeatureLevel::SAFE_QUEUES {
+            return Err(Failure::invalid(
+                "ending the lock of a running job needs feature level 15: upgrade all managers and brokers",
+            ));
+        }
+        let (offsets, end) =
+            serde_json::from_slice(json).map_err(|_| Failure::invalid("the selection of jobs is invalid"))?;
+        return Ok(counted(END_LOCKS_TAG, consumer.open_only(call, &named)?.end_locks(offsets, end).await?));
     }
 
     if let Some(json) = request.unknown_tagged_fields.get(&QUEUE_STATE_TAG) {

@@ -36,6 +36,10 @@ impl ShareHost for AtOnce {
         None
     }
 
+    async fn still_leads(&self) -> bool {
+        true
+    }
+
     async fn settle(&self, _: &Settle) -> bool {
         true
     }

@@ -55,6 +55,10 @@ async fn answer(backend: &ClusterBackend, from: NodeId, call: Call, receiver: Re
             Box::pin(hand_over_now(&backend.client, &backend.shares, &groups)).await;
             Response::HandOver
         }
+        Call::Stopping => {
+            Box::pin(backend.shares.expect_peer_stop()).await;
+            Response::Stopping
+        }
         Call::Leaders(groups) => Response::Leaders(backend.known_leaders(&groups)),
         Call::ProducerHistory(topic, partition, producer) => {
             Response::ProducerHistory(backend.producer_history(&topic, partition, producer))

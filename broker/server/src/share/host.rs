@@ -1,14 +1,16 @@
 //! This broker, as the runtime of one share-partition sees it.
 
-use std::sync::Weak;
+use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use async_trait::async_trait;
 use broker_coordinators::calls::Way;
 use broker_core::clock::{Clock, TokioClock};
+use broker_core::partition::PartitionReader;
 use broker_core::service::{PartitionError, PartitionRead, Partitions, TopicKey};
 use broker_core::share::{
-    Archiving, DeadLetters, DelayMemory, Dropped, Settle, ShareConfigs, ShareHost, Work,
+    Archiving, DeadLetters, DelayMemory, Dropped, LONGEST_VOLATILE_LOCK, Settle, ShareConfigs, ShareHost,
+    Work,
 };
 use manager_metadata::{Metadata, Topic};
 use raft_core::GroupId;
@@ -17,10 +19,11 @@ use raft_net::Outcome;
 use super::configs::configs_in;
 use super::delay_memory::LeaderBudget;
 use super::setbacks::Setback;
+use super::stopping::PeerStops;
 use crate::backend::ClusterBackend;
 use crate::overdue::describe_partition;
 
-/// How long one attempt to commit a command may take.
+/// How long one attempt to commit a command, or to confirm the leadership, may take.
 const SETTLE_TIMEOUT: Duration = Duration::from_secs(5);
 
 pub(super) struct Host {
@@ -28,8 +31,10 @@ pub(super) struct Host {
     pub(super) backend: Weak<ClusterBackend>,
     /// The Raft group of the partition.
     pub(super) group: GroupId,
+    pub(super) reader: PartitionReader,
     pub(super) clock: TokioClock,
     pub(super) delays: LeaderBudget,
+    pub(super) peer_stops: Arc<PeerStops>,
 }
 
 #[async_trait]
@@ -50,6 +55,15 @@ impl ShareHost for Host {
 
     fn delay_memory(&self, uncommitted: u64) -> DelayMemory {
         self.delays.report(uncommitted)
+    }
+
+    fn longest_volatile_lock(&self) -> Duration {
+        if self.peer_stops.is_under_way() { Duration::ZERO } else { LONGEST_VOLATILE_LOCK }
+    }
+
+    async fn still_leads(&self) -> bool {
+        let Some(backend) = self.backend.upgrade() else { return false };
+        backend.confirm(self.group, &self.reader, SETTLE_TIMEOUT).await.is_ok()
     }
 
     async fn settle(&self, settle: &Settle) -> bool {

@@ -20,4 +20,5 @@ mod progress;
 mod refusals;
 mod setbacks;
 pub(crate) mod state;
+pub(crate) mod stopping;
 mod upkeep;

@@ -2,6 +2,7 @@
 //! epoch.
 
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use async_trait::async_trait;
@@ -44,7 +45,14 @@ impl ClusterBackend {
         let metadata = self.metadata();
         let ledger = reader.state().ledger(Ledger::clone);
         let delays = LeaderBudget::new(self.shares.delays.clone());
-        let host = Box::new(Host { backend: self.this.clone(), group, clock: TokioClock::default(), delays });
+        let host = Box::new(Host {
+            backend: self.this.clone(),
+            group,
+            reader: reader.clone(),
+            clock: TokioClock::default(),
+            delays,
+            peer_stops: self.shares.peer_stops.clone(),
+        });
         let now = Moment { time: host.clock.now(), wall_ms: now_ms() };
         let leader = ShareLeader::load(epoch, &ledger, now, |number| policy(&metadata, number, group));
 
@@ -64,6 +72,9 @@ impl ClusterBackend {
             self.shares.decompressions.clone(),
             host,
         );
+        if self.shares.is_stopping.load(Ordering::SeqCst) {
+            runtime.stop_deliveries();
+        }
         tokio::spawn(runtime.clone().run());
         running.insert(group, runtime.clone());
         Ok(runtime)

@@ -2,6 +2,7 @@
 
 use std::collections::HashMap;
 use std::sync::Arc;
+use std::sync::atomic::AtomicBool;
 use std::time::Duration;
 
 use broker_coordinators::share::{RecentUses, ShareCoordinator};
@@ -18,9 +19,10 @@ use tokio::time::timeout;
 use super::delay_memory::DelayBudget;
 use super::refusals::Refusals;
 use super::setbacks::Setbacks;
+use super::stopping::PeerStops;
 
 /// How long a change of the leader waits until the locks are stored.
-const STORE_WITHIN: Duration = Duration::from_secs(1);
+pub(super) const STORE_WITHIN: Duration = Duration::from_secs(1);
 
 pub(crate) struct Shares {
     /// The members of the groups that this broker coordinates.
@@ -29,6 +31,9 @@ pub(crate) struct Shares {
     pub(super) delays: Arc<DelayBudget>,
     pub(super) refusals: Refusals,
     runtimes: Mutex<HashMap<GroupId, Arc<ShareRuntime>>>,
+    /// Whether this broker has stopped its deliveries for good.
+    pub(super) is_stopping: AtomicBool,
+    pub(super) peer_stops: Arc<PeerStops>,
     recent_uses: Mutex<RecentUses>,
     /// One permit for each batch that may be decompressed at the same time.
     pub(super) decompressions: Arc<Semaphore>,
@@ -44,6 +49,8 @@ impl Shares {
             delays: Arc::new(DelayBudget::new(delay_bytes)),
             refusals: Refusals::default(),
             runtimes: Mutex::default(),
+            is_stopping: AtomicBool::new(false),
+            peer_stops: Arc::default(),
             recent_uses: Mutex::default(),
             decompressions: Arc::new(Semaphore::new(cores)),
         }

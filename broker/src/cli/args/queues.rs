@@ -91,6 +91,10 @@ pub enum JobQueueCommand {
         /// Make the scheduled jobs due too.
         #[arg(long, conflicts_with = "jobs")]
         all: bool,
+        /// End the locks of running jobs too, for example after their workers have died. A worker that is still alive
+        /// may run its job beside the next worker.
+        #[arg(long)]
+        running: bool,
         /// The broker to connect to.
         #[command(flatten)]
         at: Bootstrap,
@@ -108,6 +112,9 @@ pub enum JobQueueCommand {
         /// Cancel all unfinished jobs with this key.
         #[arg(long, short, conflicts_with = "jobs")]
         key: Option<OsString>,
+        /// Cancel running jobs too. Their workers lose the locks, but may continue to work.
+        #[arg(long)]
+        running: bool,
         /// The broker to connect to.
         #[command(flatten)]
         at: Bootstrap,
@@ -163,6 +170,9 @@ pub enum JobQueueCommand {
     Purge {
         /// The queue's name.
         name: String,
+        /// Cancel the running jobs too. Their workers lose the locks, but may continue to work.
+        #[arg(long)]
+        running: bool,
         /// Delete without confirmation.
         #[arg(long)]
         yes: bool,

@@ -3,7 +3,7 @@
 use std::io::Write;
 
 use broker_client::IfAbsent;
-use broker_client::queues::{Changed, JobId, JobSearch, NotReady, QueueError, WaitCause};
+use broker_client::queues::{Changed, IfRunning, JobId, JobSearch, NotReady, QueueError, WaitCause};
 use broker_core::service::share::JobState;
 use flotilla_ops::note;
 use flotilla_ops::table::count;
@@ -20,14 +20,15 @@ pub(super) fn cancel(
     name: &str,
     jobs: &[JobId],
     key: Option<&[u8]>,
+    running: IfRunning,
     at: &Bootstrap,
     out: &mut impl Write,
 ) -> Result<(), Failure> {
     check_exists(name, at)?;
     let topic = find_topic(name, IfAbsent::Fail, at)?;
     let changed = match key {
-        Some(key) => topic.cancel_key(name, key, None).wait().map(|(changed, _)| changed),
-        None => topic.cancel_jobs(name, jobs).wait(),
+        Some(key) => topic.cancel_key(name, key, running, None).wait().map(|(changed, _)| changed),
+        None => topic.cancel_jobs(name, jobs, running).wait(),
     };
     let Changed { done, refused } = changed.map_err(|error| failure("change", name, error))?;
 
@@ -50,6 +51,7 @@ pub(super) fn retry(
     name: &str,
     jobs: &[JobId],
     includes_scheduled: bool,
+    running: IfRunning,
     at: &Bootstrap,
     out: &mut impl Write,
 ) -> Result<(), Failure> {
@@ -58,9 +60,10 @@ pub(super) fn retry(
     let failed = |error| failure("change", name, error);
 
     let (retried, refused, not_ready) = if jobs.is_empty() {
-        (topic.retry_all(name, includes_scheduled).wait().map_err(failed)?, Vec::new(), Vec::new())
+        (topic.retry_all(name, includes_scheduled, running).wait().map_err(failed)?, Vec::new(), Vec::new())
     } else {
-        let (Changed { done, refused }, not_ready) = topic.retry_jobs(name, jobs).wait().map_err(failed)?;
+        let (Changed { done, refused }, not_ready) =
+            topic.retry_jobs(name, jobs, running).wait().map_err(failed)?;
         (done.len() as u64, refused, not_ready)
     };
 

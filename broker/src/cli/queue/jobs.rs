@@ -54,14 +54,15 @@ pub(super) fn list(
         return Ok(writeln!(out, "{}", json!(list))?);
     }
 
-    let mut table =
-        Table::new(["ID", "STATE", "ATTEMPTS", "DUE", "KEY", "JOB", "REASON"]).aligned_by_column();
+    let mut table = Table::new(["ID", "STATE", "ATTEMPTS", "DUE", "LOCK ENDS", "KEY", "JOB", "REASON"])
+        .aligned_by_column();
     for job in &list.jobs {
         table.row([
             job.id.to_string(),
             job.state.as_str().to_owned(),
             job.attempts.to_string(),
             job.due_ms.map_or("-".to_owned(), time::show),
+            job.locked_until_ms.map_or("-".to_owned(), time::show),
             cell(job.key.as_deref()),
             cell(job.value.as_deref()),
             reason_cell(job.reason.as_deref()),
@@ -71,6 +72,8 @@ pub(super) fn list(
     if !list.jobs.is_empty() {
         let is_ordered = topic.client().queue_outlook(name).wait().progress.values().any(|it| it.is_ordered);
         let has_reasons = list.jobs.iter().any(|job| job.reason.is_some());
+        let table =
+            table.keeping_column("LOCK ENDS", list.jobs.iter().any(|job| job.locked_until_ms.is_some()));
         write!(out, "{}", table.keeping_column("KEY", is_ordered).keeping_last_column(has_reasons))?;
     } else if !list.more {
         note!("Queue {name} has no {adjective} jobs{}.", if key.is_some() { " with this key" } else { "" });
@@ -137,6 +140,7 @@ fn described(job: &JobDetails, known: Option<JobStatus>) -> String {
         ("attempts", job.attempts.map(|attempts| attempts.to_string())),
         ("timestamp", content.map(|content| time::show(content.timestamp_ms))),
         ("due", job.due_ms.map(time::show)),
+        ("lock ends", job.locked_until_ms.map(time::show)),
         ("failed", job.failed_ms.map(time::show)),
         ("reason", job.reason.as_deref().map(|reason| text(reason.as_bytes()))),
         ("identity", job.identity.as_deref().map(|identity| text(identity.as_bytes()))),

@@ -18,7 +18,7 @@ const CHECKED_JOBS: usize = 100;
 const CHECK_WITHIN: Duration = Duration::from_secs(2);
 
 pub(super) fn table(keys: &[Backlog]) -> Table {
-    let mut table = Table::new(["KEY", "BLOCKED", "FIRST", "STATE", "DUE"]).aligned_by_column();
+    let mut table = Table::new(["KEY", "BLOCKED", "FIRST", "STATE", "LOCK ENDS", "DUE"]).aligned_by_column();
     let cell = |text: Option<String>| text.unwrap_or_else(|| "-".to_owned());
 
     for Backlog { key, blocked, first } in keys {
@@ -27,9 +27,13 @@ pub(super) fn table(keys: &[Backlog]) -> Table {
             blocked.to_string(),
             cell(first.map(|job| job.id.to_string())),
             cell(first.map(|job| job.state.as_str().to_owned())),
+            cell(first.and_then(|job| job.locked_until_ms).map(time::show)),
             cell(first.and_then(|job| job.due_ms).map(time::show)),
         ]);
     }
+
+    let has_running = keys.iter().any(|key| key.first.is_some_and(|job| job.locked_until_ms.is_some()));
+    let table = table.keeping_column("LOCK ENDS", has_running);
     table.keeping_last_column(keys.iter().any(|key| key.first.is_some_and(|job| job.due_ms.is_some())))
 }
 

@@ -3,8 +3,7 @@
 use std::io::Write;
 
 use broker_client::IfAbsent;
-use broker_client::queues::{NewQueue, Queue, QueueError, dead_letter_topic};
-use broker_core::service::share::Purge;
+use broker_client::queues::{IfRunning, NewQueue, Queue, QueueError, dead_letter_topic};
 use flotilla_ops::note;
 use flotilla_ops::table::count;
 use kafka_protocol::ResponseError;
@@ -87,21 +86,30 @@ pub(super) fn set_paused(
     Ok(writeln!(out, "{verb}d queue {name}")?)
 }
 
-pub(super) fn purge(name: &str, yes: bool, at: &Bootstrap, out: &mut impl Write) -> Result<(), Failure> {
+pub(super) fn purge(
+    name: &str,
+    running: IfRunning,
+    yes: bool,
+    at: &Bootstrap,
+    out: &mut impl Write,
+) -> Result<(), Failure> {
     check_exists(name, at)?;
     let topic = find_topic(name, IfAbsent::Fail, at)?;
     let progress = topic.client().queue_outlook(name).wait().progress;
 
-    let jobs: u64 =
+    let idle: u64 =
         progress.values().map(|it| it.waiting() + it.blocked + it.delayed + it.behind_transaction).sum();
+    let (states, jobs) = match running {
+        IfRunning::Keep => ("waiting and delayed", idle),
+        IfRunning::EndLock => {
+            ("waiting, delayed and running", idle + progress.values().map(|it| it.locked).sum::<u64>())
+        }
+    };
     let at_least = if progress.len() < topic.partitions().count() { "at least " } else { "" };
-    confirm(
-        yes,
-        &format!("all waiting and delayed jobs of queue {name} (now {at_least}{})", count(jobs, "job")),
-    )?;
+    confirm(yes, &format!("all {states} jobs of queue {name} (now {at_least}{})", count(jobs, "job")))?;
 
     let purged =
-        topic.purge_jobs(name, Purge::Waiting).wait().map_err(|error| failure("purge", name, error))?;
+        topic.purge_jobs(name, running.into()).wait().map_err(|error| failure("purge", name, error))?;
     if at.json {
         return Ok(writeln!(out, "{}", json!({"queue": name, "purged": purged}))?);
     }

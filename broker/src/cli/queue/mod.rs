@@ -21,7 +21,7 @@ use std::io::IsTerminal;
 use std::os::unix::ffi::OsStrExt;
 
 use broker_client::Error;
-use broker_client::queues::QueueError;
+use broker_client::queues::{IfRunning, QueueError};
 use broker_core::service::group::GroupType;
 use broker_core::service::share::REDRIVE_INFIX;
 use flotilla_ops::confirm::confirmed;
@@ -57,13 +57,16 @@ pub(super) fn run(command: JobQueueCommand) -> Result<(), Failure> {
             let found = by_id::find(&name, &id, &at)?;
             jobs::show(&name, &[found.id], found.state, raw, &at, out)
         }
-        JobQueueCommand::Retry { name, jobs, all, at } => change::retry(&name, &jobs, all, &at, out),
-        JobQueueCommand::Cancel { name, mut jobs, id, key, at } => {
+        JobQueueCommand::Retry { name, jobs, all, running, at } => {
+            change::retry(&name, &jobs, all, IfRunning::from_flag(running), &at, out)
+        }
+        JobQueueCommand::Cancel { name, mut jobs, id, key, running, at } => {
             if let Some(id) = id {
                 let found = by_id::find(&name, &id, &at)?;
                 jobs.push(found.to_cancel().map_err(|error| failure("change", &name, error))?);
             }
-            change::cancel(&name, &jobs, key.as_deref().map(OsStrExt::as_bytes), &at, out)
+            let key = key.as_deref().map(OsStrExt::as_bytes);
+            change::cancel(&name, &jobs, key, IfRunning::from_flag(running), &at, out)
         }
         JobQueueCommand::Redrive { name, options, at } => {
             check_exists(&name, &at)?;
@@ -78,7 +81,9 @@ pub(super) fn run(command: JobQueueCommand) -> Result<(), Failure> {
         JobQueueCommand::Discard { name, jobs, yes, at, .. } => failed::discard(&name, &jobs, yes, &at, out),
         JobQueueCommand::Pause { name, at } => manage::set_paused(&name, true, &at, out),
         JobQueueCommand::Resume { name, at } => manage::set_paused(&name, false, &at, out),
-        JobQueueCommand::Purge { name, yes, at } => manage::purge(&name, yes, &at, out),
+        JobQueueCommand::Purge { name, running, yes, at } => {
+            manage::purge(&name, IfRunning::from_flag(running), yes, &at, out)
+        }
         JobQueueCommand::Delete { name, yes, at } => manage::delete(&name, yes, &at, out),
     }
 }

@@ -34,6 +34,7 @@ def test_the_console_shows_queues_as_the_commands_do(stage: Stage, start_node, r
     _warnings(visitor, node)
     _blocked_jobs(visitor, node)
     _held_jobs(visitor, node)
+    _running_jobs(visitor, node)
     _controls(visitor, node)
     visitor.check_no_complaints()
 
@@ -144,6 +145,19 @@ def _held_jobs(visitor: Visitor, node: Node) -> None:
     visitor.click("Discard")
     visitor.completes("that the held job is discarded", "Job 0:2 was discarded.")
     assert [*map(_listed(node, "payments").get, ("failed", "waiting", "blocked"))] == [0, 1, 1]
+
+
+def _running_jobs(visitor: Visitor, node: Node) -> None:
+    api = Api(node.ports["http"], node.host)
+    node.run("queue", "create", "videos", "--lock=1h")
+    node.run("queue", "send", "videos", "a")
+    until("a job", lambda: api("POST", "/topics/videos/leases?consumer=videos")["messages"], WITHIN)
+
+    visitor.visit("#/queues/videos/jobs")
+    visitor.reads("when the lock ends", ".reason", "lock ends in")
+    visitor.click("Retry", ".jobs button")
+    visitor.completes("that the running job is due", "Job 0:0 is due now.")
+    assert [*map(_listed(node, "videos").get, ("waiting", "running"))] == [1, 0]
 
 
 def _controls(visitor: Visitor, node: Node) -> None:

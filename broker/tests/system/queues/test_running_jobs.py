@@ -1,7 +1,9 @@
 """A running job stays with its worker through elections, restarts and moves."""
 
+import json
 from collections import Counter
 from contextlib import closing
+from http.client import HTTPConnection
 
 import pytest
 
@@ -46,9 +48,61 @@ def test_an_ordered_job_holds_its_key_through_a_kill_and_a_move(start_nodes):
     queue.take("a3")
 
 
+def test_a_long_lease_outlasts_an_immediate_kill(start_nodes):
+    nodes = start_nodes(3, restore_after=600)
+    nodes.run("queue", "create", "mail", "--lock=5m", "--max-fetch=0")
+    queue = HttpQueue(list(nodes.members.values()), "mail")
+    queue.send({"value": "a"}, {"value": "b"})
+    leader = nodes[_leader(nodes, "mail")]
+
+    jobs = queue.take("a", "b")
+    leader.process.kill()
+
+    queue.send({"value": "c"})
+    queue.accept(*jobs, *queue.take("c"))
+
+
+def test_short_leases_outlast_a_stop_of_all_nodes_that_ends_with_the_leader(start_nodes):
+    nodes = start_nodes(3, restore_after=600)
+    nodes.run("queue", "create", "mail", "--lock=1m")
+    queue = HttpQueue(list(nodes.members.values()), "mail")
+    queue.send({"value": "a"}, {"value": "b"})
+    leader = _leader(nodes, "mail")
+    first, second = (number for number in nodes.members if number != leader)
+
+    nodes[first].stop()
+    jobs = queue.lease()
+    nodes[second].stop()
+    nodes[leader].stop()
+
+    # The former followers elect a leader, so only what they have stored counts.
+    nodes.start(first, second)
+    queue.accept(*jobs, *queue.take("b"))
+
+
+def test_a_leader_that_resumes_delivers_no_cancelled_job(start_nodes):
+    nodes = start_nodes(3, restore_after=600)
+    nodes.run("queue", "create", "mail")
+    old = nodes[_leader(nodes, "mail")]
+    at_old = HttpQueue([old], "mail")
+    at_others = HttpQueue([node for node in nodes.members.values() if node is not old], "mail")
+    at_old.send({"value": "first"}, {"value": "cancelled"})
+    at_old.accept(*at_old.lease())
+
+    with closing(HTTPConnection(old.address("http"), timeout=WITHIN)) as worker:
+        worker.connect()
+        old.process.pause()
+        worker.request("POST", "/topics/mail/leases?consumer=mail")
+        status, answer = at_others.call("POST", "/topics/mail/cancel?consumer=mail&job=0:1")
+        assert status == 200, answer
+
+        old.process.resume()
+        assert not json.load(worker.getresponse()).get("messages")
+
+
 def test_a_stored_lease_outlasts_a_kill(start_nodes):
     nodes = start_nodes(3, restore_after=600)
-    nodes.run("queue", "create", "mail", "--lock=5m")
+    nodes.run("queue", "create", "mail", "--lock=1m")
     queue = HttpQueue(list(nodes.members.values()), "mail")
     queue.send({"value": "long"})
     (job,) = queue.take("long")
@@ -65,7 +119,7 @@ def test_a_stored_lease_outlasts_a_kill(start_nodes):
 
 def test_a_new_lease_outlasts_the_restart_of_a_single_node(start_node):
     node = start_node()
-    node.run("queue", "create", "mail", "--lock=5m")
+    node.run("queue", "create", "mail", "--lock=1m")
     queue = HttpQueue([node], "mail")
     queue.send({"value": "job"})
     (job,) = queue.take("job")

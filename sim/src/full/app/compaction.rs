@@ -123,7 +123,7 @@ impl Ledger {
     }
 
     /// The record at an offset, if a consumer with this isolation may ever have seen it.
-    pub(super) fn original(&self, offset: Offset, reads_committed: bool) -> Option<&Content> {
+    pub(crate) fn original(&self, offset: Offset, reads_committed: bool) -> Option<&Content> {
         let Record { original, fate, .. } = self.records.get(at(offset))?;
         (*fate == Fate::Visible || !reads_committed && *fate != Fate::Marker).then_some(original)
     }

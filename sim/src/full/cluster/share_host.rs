@@ -20,6 +20,7 @@ use tokio::sync::watch;
 use super::executor::Io;
 use super::tasks::{Place, Then};
 use super::{Cluster, What};
+use crate::full::app::shares::{CONFIRMATION_LASTS, LONGEST_VOLATILE_LOCK};
 use crate::full::mutant::Mutant;
 use crate::full::plan::Micros;
 use crate::invariant::{Checked, Invariant};
@@ -43,6 +44,7 @@ pub(super) struct Leader {
     pub(super) topic_delay: Option<Duration>,
     /// How far its wall clock is ahead.
     pub(super) skew_ms: i64,
+    pub(super) mutant: Option<Mutant>,
     /// Set by mutants. The second is added to the next reading of the wall clock.
     pub(super) ignores_letters: bool,
     pub(super) leap_ms: Option<Arc<AtomicI64>>,
@@ -99,6 +101,23 @@ impl ShareHost for Leader {
     /// Without compaction, a simulated partition has no gaps.
     fn is_compacted(&self) -> bool {
         true
+    }
+
+    fn longest_volatile_lock(&self) -> Duration {
+        if self.mutant == Some(Mutant::LongLockStoredLate) { Duration::MAX } else { LONGEST_VOLATILE_LOCK }
+    }
+
+    fn confirmation_lasts(&self) -> Duration {
+        if self.mutant == Some(Mutant::LeadershipNeverDoubted) { Duration::MAX } else { CONFIRMATION_LASTS }
+    }
+
+    async fn still_leads(&self) -> bool {
+        let host = self.host;
+        let reading = self.io.ask(move |it, respond: Then<bool>| {
+            let at = (host, it.shares.group());
+            it.ask_node(at, What::Read, &[], |it, outcome| respond(it, matches!(outcome, Outcome::Done(_))))
+        });
+        reading.await
     }
 
     async fn settle(&self, settle: &Settle) -> bool {

@@ -9,6 +9,7 @@ use broker_core::service::share::{AcknowledgeType, Acknowledgements, LockOwner, 
 use broker_core::share::{SharePolicy, Subscription};
 
 use super::Cluster;
+use super::share_locks::TURNS_AFTER;
 use super::share_steps::{Lease, Running};
 use super::share_workers::{WORK, is_poison, ranges};
 use super::tasks::{Call, Place, Then};
@@ -27,24 +28,36 @@ const PAUSE: Micros = 150_000;
 const FROZEN: Micros = 2_000_000;
 
 pub(super) struct Receipts {
-    rng: Rng,
-    /// Whether the history has such workers, purges of running jobs, and groups without a limit on deliveries.
+    pub(super) rng: Rng,
+    /// Whether the history has such workers, an operator who ends locks, turns of failing jobs, and groups without a
+    /// limit on deliveries.
     pub(super) is_on: bool,
+    /// Whether every third job keeps failing, and returns soon and without a limit.
+    has_outage: bool,
 }
 
 impl Receipts {
     pub(super) fn new(seed: u64, has_level: bool, mutant: Option<Mutant>) -> Self {
         let mut rng = Rng::new(seed, Stream::Receipts);
-        // The remainder spares seed 955. No other seed below 1,000 reaches `Mark::DeposedLeaderDelivered`.
-        let is_drawn = has_level && rng.chance(600) && seed % 7 != 3;
+        let is_drawn = has_level && rng.chance(500);
         let is_on = mutant.map_or(is_drawn, |mutant| mutant.needs(Feature::Receipts));
-        Self { rng, is_on }
+        let has_outage = mutant.map_or(is_on && seed % 5 == 2, |mutant| mutant.needs(Feature::Outage));
+        Self { rng, is_on, has_outage }
     }
 
-    /// Sometimes removes a group's limit on deliveries.
+    /// Whether a job is never accepted before the faults end.
+    pub(super) fn keeps_failing(&self, offset: Offset) -> bool {
+        is_poison(offset) || self.has_outage && offset.as_i64() % 3 == 0
+    }
+
+    /// Lets a group's failing jobs take turns, and sometimes removes its limit on deliveries.
     pub(super) fn configure(&mut self, policy: &mut SharePolicy) {
-        if self.is_on && self.rng.chance(250) {
+        policy.local.takes_turns_after = self.is_on.then_some(TURNS_AFTER);
+        if self.has_outage || self.is_on && self.rng.chance(250) {
             policy.delivery_count_limit = UNLIMITED;
+        }
+        if self.has_outage {
+            policy.retry_backoff = Duration::ZERO;
         }
     }
 
@@ -58,6 +71,7 @@ impl Receipts {
             _ if is_healed => LONG_LOCK_MS,
             0 => 0,
             1..=4 => self.rng.between(1, SHORT_LOCK_MS),
+            _ if self.has_outage => self.rng.between(1, SHORT_LOCK_MS),
             _ => self.rng.between(1, LONG_LOCK_MS),
         };
         Duration::from_millis(millis)
@@ -76,8 +90,9 @@ impl Cluster {
         let mut quick = Vec::new();
 
         for offset in acquired.records.iter().flat_map(|it| each(&it.offsets)) {
+            let keeps_failing = self.shares.receipts.keeps_failing(offset);
             let rng = &mut self.shares.receipts.rng;
-            if self.healing.is_none() && (is_poison(offset) || rng.chance(self.shares.mishaps)) {
+            if self.healing.is_none() && (keeps_failing || rng.chance(self.shares.mishaps)) {
                 let renewals = rng.below(4);
                 self.run_slow_job(group, receipt.clone(), offset, renewals);
             } else {
@@ -106,7 +121,7 @@ impl Cluster {
             self.use_receipt(group, renewal, time, 2);
         }
 
-        if !is_poison(offset) {
+        if !self.shares.receipts.keeps_failing(offset) {
             time += self.receipt_pause();
             let delete = Acknowledgements { ranges: vec![(offsets, AcknowledgeType::Accept)], ..receipt };
             self.use_receipt(group, delete, time, 3);

@@ -26,6 +26,7 @@ use tokio::sync::Semaphore;
 use super::Cluster;
 use super::share_delays::WEEK;
 use super::share_host::Leader;
+use super::share_locks::PassedJob;
 use super::tasks::{Place, Then};
 use crate::full::app::shares::each;
 use crate::full::mutant::Mutant;
@@ -45,6 +46,8 @@ pub(super) struct Running {
     place: Place,
     /// The reset at which it has each group, for the oracle.
     resets: Rc<RefCell<BTreeMap<u64, u64>>>,
+    /// For each group, the waiting job that failing jobs are passing.
+    pub(super) passed: Rc<RefCell<BTreeMap<Subscription, PassedJob>>>,
 }
 
 impl Running {
@@ -143,11 +146,24 @@ impl Cluster {
         let (topic_delay, skew_ms) =
             (self.shares.book.borrow().topic_delay, self.shares.delays.skew_ms(host));
         let leap_ms = (self.mutant == Some(Mutant::AcquiredBeforeDelayCommits)).then(Arc::default);
-        let broker =
-            Box::new(Leader { io, host, view, known, topic_delay, skew_ms, ignores_letters, leap_ms });
+        let broker = Box::new(Leader {
+            io,
+            host,
+            view,
+            known,
+            topic_delay,
+            skew_ms,
+            mutant: self.mutant,
+            ignores_letters,
+            leap_ms,
+        });
         let runtime = ShareRuntime::new(leader, epoch, broker.clone(), Arc::new(Semaphore::new(1)), broker);
-        let running =
-            Running { runtime: runtime.clone(), place: replica.place, resets: Rc::new(RefCell::new(resets)) };
+        let running = Running {
+            runtime: runtime.clone(),
+            place: replica.place,
+            resets: Rc::new(RefCell::new(resets)),
+            passed: Rc::default(),
+        };
         self.shares.leaders.insert(host, running.clone());
         self.spawn(host, runtime.run(), |_, ()| Ok(()))?;
         Ok(Some(running))
@@ -244,7 +260,8 @@ impl Cluster {
         let known_owner = self.as_leader_knows(owner);
         let holder = (owner, self.shares.policy(group).local.is_ordered, limit.lock);
         let (version, _) = self.share_pause();
-        self.spawn(host, async move { partition.acquire(known_owner, limit).await }, move |it, acquired| {
+        let acquiring = async move { (partition.acquire(known_owner, limit).await, partition) };
+        self.spawn(host, acquiring, move |it, (acquired, partition)| {
             let mut acquired = acquired.unwrap_or_default();
             let of = Subscription { group, reset: running.resets.borrow()[&group] };
             let is_peek = limit.lock == Some(Duration::ZERO);
@@ -256,6 +273,10 @@ impl Cluster {
             if acquired.records.is_empty() {
                 return respond(it, None);
             }
+            let checked = it.shares.book.borrow().check_not_deposed(epoch, request.1);
+            checked.map_err(|breach| it.share_violation(host, breach))?;
+            it.check_passed_jobs((host, of), (&running, &*partition), request.1, &acquired)?;
+
             if it.share_pause() == (version, true) {
                 let seen = format!("delivers {:?} to the paused group {group}", acquired.records);
                 return Err(it.share_violation(host, (Invariant::X38, seen)));

@@ -151,7 +151,7 @@ impl Cluster {
         if self.has_mishap() {
             return [Release, Reject, Renew][self.shares.rng.below(3) as usize];
         }
-        if self.healing.is_none() && is_poison(offset) { Release } else { Accept }
+        if self.healing.is_none() && self.shares.receipts.keeps_failing(offset) { Release } else { Accept }
     }
 
     /// Sends acknowledgements, and perhaps again whatever the answer is. Then goes on with the records that it has renewed.

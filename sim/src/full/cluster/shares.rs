@@ -6,6 +6,7 @@
 //! | `share_delays` | which records wait for their time |
 //! | `share_holds` | the configs and the operations of feature level 14 |
 //! | `share_receipts` | the clients that behave like those of SQS |
+//! | `share_locks` | the turns of failing jobs, and the operator who ends locks |
 //! | `share_steps`, `share_host` | run the real [`ShareRuntime`](broker_core::share::ShareRuntime), and do its I/O |
 
 use std::cell::RefCell;
@@ -68,8 +69,9 @@ pub(super) struct Shares {
     pub(super) is_unreadable: bool,
     /// Whether the operator pauses the groups.
     has_pauses: bool,
-    /// Set by a mutant.
+    /// Set by mutants.
     caps_deliveries: bool,
+    skips_turns: bool,
 }
 
 impl Shares {
@@ -138,6 +140,7 @@ impl Shares {
             is_unreadable: false,
             has_pauses: mutant.map_or(seed % 4 == 3, |mutant| mutant == Mutant::OldMetadataEndsPause),
             caps_deliveries: mutant == Some(Mutant::UnlimitedTakenForDefault),
+            skips_turns: mutant == Some(Mutant::FailingJobsGoFirst),
             rng,
             delays,
             holds,
@@ -178,6 +181,9 @@ impl Shares {
         if self.caps_deliveries && policy.delivery_count_limit == UNLIMITED {
             policy.delivery_count_limit = 5;
         }
+        if self.skips_turns {
+            policy.local.takes_turns_after = None;
+        }
         policy
     }
 
@@ -208,6 +214,9 @@ impl Cluster {
             self.plan_config_change();
             self.plan_cancellation();
             self.start_holds();
+            if self.shares.receipts.is_on {
+                self.plan_lock_end();
+            }
         }
     }
 

@@ -384,6 +384,14 @@ mutants! {
     TrafficOfPreferredLeader = 162, "traffic counted for the preferred leader",
         workload: Copies, invariant: "X45", origin: "Flotilla's first balancing of traffic";
 
+    /// A leader always delivers the lowest offsets, so a few jobs that keep failing stop the queue.
+    FailingJobsGoFirst = 163, "failing jobs go first",
+        workload: Shares + Receipts + Backlog + Outage, invariant: "X60", origin: "Flotilla's first SQS endpoint";
+
+    /// A long lock is stored only after the delivery, so a failover gives the job to a second worker at once.
+    LongLockStoredLate = 164, "long lock stored late",
+        workload: Shares + Receipts, invariant: "X61", origin: "Flotilla's first SQS endpoint";
+
     /// A coordinator takes the silence of a broker to mean that no client uses a share group there.
     SilentBrokerTakenForIdle = 170, "silent broker taken for idle",
         workload: ConsumerProtocol + IdleShares, invariant: "X21", origin: "the design of expiry";
@@ -395,6 +403,14 @@ mutants! {
     /// A coordinator answers its members before the last part of their command is in the log.
     AnsweredBeforeLastPart = 172, "answered before the last part",
         workload: ConsumerProtocol + Parts, invariant: "X16", origin: "the design of parts";
+
+    /// A leader that was frozen or cut off keeps delivering, also the jobs that its successor has cancelled.
+    LeadershipNeverDoubted = 173, "leadership never doubted",
+        workload: Shares, invariant: "X62", origin: "Flotilla's first share groups";
+
+    /// The retry of a running job succeeds, but the dead worker keeps its lock.
+    RetryKeepsLock = 174, "retry keeps the lock",
+        workload: Shares + Receipts, invariant: "X63", origin: "the design of `--running`";
 
     /// The link between a coordinator and a participant is cut for good, and the marker never arrives.
     NoCallThroughThirdBroker = 175, "no call through a third broker",

@@ -93,6 +93,11 @@ impl ShareHost for Broker {
         None
     }
 
+    /// No leader of this workload is frozen or cut off.
+    async fn still_leads(&self) -> bool {
+        true
+    }
+
     async fn settle(&self, settle: &Settle) -> bool {
         let submitting = self.world.ask(self.host, |node, now, ticket| {
             node.submit(now, ticket, self.group, settle.to_bytes(), SETTLE_TIMEOUT)

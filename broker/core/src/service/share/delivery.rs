@@ -8,6 +8,7 @@ use async_trait::async_trait;
 use bytes::Bytes;
 use manager_metadata::configs::table::MAX_DELAY_MS;
 use manager_metadata::{FeatureLevel, TopicId};
+use serde::{Deserialize, Serialize};
 
 use super::jobs::{JobQuery, UnfinishedJobs};
 use super::owner::{LockOwner, SessionEnd};
@@ -173,6 +174,20 @@ impl Purge {
     }
 }
 
+/// Why a job is neither cancelled nor retried, unless the operator includes the running jobs.
+pub const JOB_IS_RUNNING: &str =
+    "a worker is running the job. To end the job's lock, add --running, or running=true over HTTP";
+
+/// What becomes of a running job whose lock an operator ends.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "lowercase")]
+pub enum LockEnd {
+    /// The job is due at once, and keeps its place before the other jobs of its key.
+    Retry,
+    /// The job never runs again.
+    Cancel,
+}
+
 /// How much one call may acquire.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct AcquireLimit {
@@ -275,6 +290,10 @@ pub trait SharePartition: Send + Sync + 'static {
     /// Finishes a record that is held, or waits for a worker or for its time. Returns once that is committed. It needs
     /// feature level 11.
     async fn cancel(&self, offset: Offset) -> Result<(), ShareError>;
+
+    /// Takes the locked records among these offsets from their workers. Returns their number once that is committed.
+    /// It needs feature level 15.
+    async fn end_locks(&self, offsets: Range<Offset>, end: LockEnd) -> Result<u64, ShareError>;
 
     /// Cancels all records in the scope. Returns their number once that is committed.
     async fn purge(&self, scope: Purge) -> Result<u64, ShareError>;

@@ -71,6 +71,9 @@ pub struct JobRange {
     pub attempts: u16,
     /// When they are due, in milliseconds since 1970, if they wait for a time.
     pub due_ms: Option<i64>,
+    /// When their locks end, in milliseconds since 1970, if workers hold them.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub locked_until_ms: Option<i64>,
     /// The offset of the first unfinished record with the same key, if that is an earlier record.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub blocked_by: Option<i64>,

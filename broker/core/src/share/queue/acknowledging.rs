@@ -193,7 +193,8 @@ impl Queue {
 
     /// Checks that each record is locked, or can be locked again within `room`.
     fn check_resumable(&self, offsets: &Range<Offset>, room: &mut u64) -> Result<(), ShareError> {
-        if self.settling.overlaps(offsets) {
+        let is_undelivered = self.locks.overlapping(offsets).any(|(_, lock)| lock.is_undelivered());
+        if is_undelivered || self.settling.overlaps(offsets) {
             return Err(PartitionError::NotReady.into());
         }
 

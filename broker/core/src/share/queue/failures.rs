@@ -81,13 +81,22 @@ impl Queue {
         if is_deferred { Outcome::Deferred(delay) } else { Outcome::Postponed(delay) }
     }
 
-    /// Ends a delivery that no worker has seen. The retry of a held record stays granted.
+    /// Ends a delivery that no worker has seen. A delivery that an operator has granted stays granted.
     pub(super) fn give_back(&mut self, offsets: Range<Offset>, lock: Lock) {
         let failures = lock.earlier_failures();
-        if self.holds_failed() && failures >= self.policy.delivery_count_limit {
+        if self.policy.local.stores_holds && failures >= self.policy.delivery_count_limit {
             self.unlock(offsets, Outcome::Deferred(Delay { failures, due_ms: 0 }));
         } else {
             self.unlock(offsets, Outcome::Failed(failures));
+        }
+    }
+
+    /// Ends a delivery for an operator. The record is due at once, even if this was its last delivery.
+    pub(super) fn interrupt(&mut self, offsets: Range<Offset>, lock: Lock) {
+        if lock.blames_owner() && lock.delivery_count < DELIVERIES_MAX {
+            self.unlock(offsets, Outcome::Deferred(Delay { failures: lock.delivery_count, due_ms: 0 }));
+        } else {
+            self.give_back(offsets, lock);
         }
     }
 

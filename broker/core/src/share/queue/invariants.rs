@@ -39,6 +39,7 @@ impl Queue {
         assert!(earliest.is_none() || self.next_deadline.is_some_and(|next| Some(next) <= earliest));
         assert_eq!(self.order.is_some(), self.policy.local.is_ordered);
         self.check_order();
+        self.check_rotation();
     }
 
     /// Plants a fault that only [`check_invariants`](Self::check_invariants) can see.

@@ -1,10 +1,12 @@
-//! What an operator can do with unfinished records: cancel one or all.
+//! What an operator can do with unfinished records: cancel one or all, or end their locks.
+
+use std::ops::Range;
 
 use rangemap::RangeSet;
 
 use super::{END, Queue};
 use crate::record::Offset;
-use crate::service::share::{Purge, ShareError};
+use crate::service::share::{JOB_IS_RUNNING, LockEnd, Purge, ShareError};
 use crate::share::ledger::{count, overlap};
 use crate::share::settle::Outcome;
 
@@ -66,12 +68,29 @@ impl Queue {
         records
     }
 
+    /// Takes the locked records among these offsets from their workers. Returns their number.
+    pub(in crate::share) fn end_locks(&mut self, offsets: &Range<Offset>, end: LockEnd) -> u64 {
+        if offsets.is_empty() {
+            return 0;
+        }
+
+        let mut records = 0;
+        for (offsets, lock) in self.locks.among(offsets) {
+            records += count(&offsets);
+            match end {
+                LockEnd::Retry => self.interrupt(offsets, lock),
+                LockEnd::Cancel => _ = self.finish_running(&offsets, &Outcome::Cancelled),
+            }
+        }
+        records
+    }
+
     /// Finishes a record that is held, or waits for a worker or for its time.
     pub(in crate::share) fn cancel(&mut self, offset: Offset) -> Result<(), ShareError> {
         let refusal = |why| Err(ShareError::NotCancelled { offset, why });
 
         if self.locks.contains_key(&offset) {
-            return refusal("a worker is running the job");
+            return refusal(JOB_IS_RUNNING);
         }
         if self.is_changing(offset) {
             return refusal("the job is changing state: try again");

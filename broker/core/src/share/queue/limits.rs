@@ -4,6 +4,8 @@
 //!   not due. It reads that record when the record is due, or when there is room.
 //! - At the limit on records in backoff, which counts the held records too, the group reads nothing. An outage then
 //!   uses up no attempts of the unread records.
+//! - Records that fail without a backoff take turns with the unread records, so they stop the group only if their
+//!   ranges would take too much memory.
 //! - Workers may postpone every due record. So at the sum of both limits, the group reads nothing either.
 
 use super::Queue;
@@ -13,6 +15,8 @@ use crate::share::host::DelayMemory;
 /// A group may have this many delayed ranges even if the broker's memory for them is full, so that one large queue
 /// does not stop the small queues.
 const GUARANTEED_RANGES: u64 = 1_000;
+/// This many ranges of failing records that are due are allowed for each record that may be in backoff.
+const FAILING_RANGES_PER_BACKOFF: u64 = 20;
 
 /// What a group knows about the broker's memory for delayed records.
 #[derive(Clone, Copy, Debug, Default)]
@@ -63,7 +67,9 @@ impl Queue {
     }
 
     pub(in crate::share) fn is_at_backoff_limit(&self) -> bool {
-        self.backoff_count() + self.held_records >= self.backoff_limit()
+        let limit = self.backoff_limit();
+        self.backoff_count() + self.held_records >= limit
+            || self.failing_ranges() >= limit * FAILING_RANGES_PER_BACKOFF
     }
 
     /// Whether senders are refused because of the broker's memory.

@@ -7,6 +7,7 @@ use crate::record::Offset;
 use crate::service::share::{JobQuery, JobRange, JobState, KeyBacklog, LISTED_KEYS};
 use crate::share::delays::Among;
 use crate::share::ledger::{ALL, overlap};
+use crate::share::moment::{Moment, later};
 
 /// A search for the oldest record passes at most this many ranges.
 const SEARCHED_RANGES_MAX: usize = 20_000;
@@ -24,6 +25,7 @@ impl Queue {
     /// The first `most` ranges of unfinished records among these offsets that may match a query.
     pub(in crate::share) fn unfinished(
         &self,
+        now: Moment,
         wanted: &Range<Offset>,
         most: usize,
         query: &JobQuery,
@@ -35,7 +37,7 @@ impl Queue {
 
         let searched =
             searched.map(|offsets| overlap(&offsets, wanted)).filter(|offsets| !offsets.is_empty());
-        searched.flat_map(|offsets| self.list(&offsets, most, query.state)).take(most).collect()
+        searched.flat_map(|offsets| self.list(now, &offsets, most, query.state)).take(most).collect()
     }
 
     /// The last reasons for the failures of up to `most` ranges among these offsets.
@@ -51,12 +53,12 @@ impl Queue {
     }
 
     /// The held keys, and then the keys with the most blocked records.
-    pub(in crate::share) fn largest_backlogs(&self) -> Vec<KeyBacklog> {
+    pub(in crate::share) fn largest_backlogs(&self, now: Moment) -> Vec<KeyBacklog> {
         let Some(order) = &self.order else { return Vec::new() };
         let held = self.held.iter().flat_map(|(offsets, _)| order.keys.keys_within(offsets.clone()));
 
         let backlog = |(key, blocked, first): (String, u64, Offset)| {
-            let first = self.list(&(first..first.plus(1)), 1, None).pop();
+            let first = self.list(now, &(first..first.plus(1)), 1, None).pop();
             KeyBacklog { key, blocked, first }
         };
         order.keys.largest_backlogs(held.collect(), LISTED_KEYS).into_iter().map(backlog).collect()
@@ -118,7 +120,13 @@ impl Queue {
     }
 
     /// The first `most` ranges among these offsets that may be in a state.
-    fn list(&self, wanted: &Range<Offset>, most: usize, only: Option<JobState>) -> Vec<JobRange> {
+    fn list(
+        &self,
+        now: Moment,
+        wanted: &Range<Offset>,
+        most: usize,
+        only: Option<JobState>,
+    ) -> Vec<JobRange> {
         let may_be = |states: &[JobState]| only.is_none_or(|only| states.contains(&only));
         let mut all = Vec::new();
         let mut add = |ranges: &mut dyn Iterator<Item = JobRange>| {
@@ -145,7 +153,10 @@ impl Queue {
         let ending = self.settling.overlapping(wanted).filter(|(_, deliveries)| **deliveries > 0);
         let locks = self.locks.overlapping(wanted);
         add(&mut ending.map(|(offsets, deliveries)| plain(offsets, JobState::Running, *deliveries)));
-        add(&mut locks.map(|(offsets, lock)| plain(offsets, JobState::Running, lock.delivery_count)));
+        add(&mut locks.map(|(offsets, lock)| JobRange {
+            locked_until_ms: Some(later(now.wall_ms, lock.deadline.since(now.time))),
+            ..plain(offsets, JobState::Running, lock.delivery_count)
+        }));
 
         let exhausted = self.exhausted.overlapping(wanted);
         let archiving = self.archiving.overlapping(wanted);
@@ -182,7 +193,14 @@ impl Queue {
 }
 
 fn job(offsets: &Range<Offset>, state: JobState, attempts: u16) -> JobRange {
-    JobRange { offsets: numbers(offsets), state, attempts, due_ms: None, blocked_by: None }
+    JobRange {
+        offsets: numbers(offsets),
+        state,
+        attempts,
+        due_ms: None,
+        locked_until_ms: None,
+        blocked_by: None,
+    }
 }
 
 fn numbers(offsets: &Range<Offset>) -> Range<i64> {

@@ -12,7 +12,7 @@ use crate::share::keys::KeyHash;
 use crate::share::ledger::{ALL, count};
 use crate::share::moment::{Moment, later};
 use crate::share::pause::RunningJobs;
-use crate::share::settle::{Outcome, Transition};
+use crate::share::settle::{COMMIT_TIMEOUT, Outcome, Transition};
 use crate::share::stored_locks::{LockChange, OwnDeadline, StoredLock, StoredLocks};
 
 /// The lock of a lease is stored after this time at the latest, or after a third of a shorter lock duration.
@@ -111,13 +111,39 @@ impl Queue {
     ) {
         let deadline = now.after(duration.unwrap_or(self.policy.lock_duration));
 
-        records.retain(|record| {
-            let lock = self.locks.get(&record.offsets.start).copied();
-            let lock =
-                lock.filter(|lock| lock.standing == Standing::Undelivered(ticket) && now < lock.deadline);
-            let lock = lock.map(|lock| Lock { deadline, standing: Standing::Stored, ..lock });
-            lock.map(|lock| self.lock(record.offsets.clone(), lock)).is_some()
-        });
+        // A delete or an operator may have ended some locks of a range.
+        for record in std::mem::take(records) {
+            for (offsets, lock) in self.locks.among(&record.offsets) {
+                if lock.standing == Standing::Undelivered(ticket) && now < lock.deadline {
+                    self.lock(offsets.clone(), Lock { deadline, standing: Standing::Stored, ..lock });
+                    records.push(AcquiredRecords { offsets, ..record });
+                }
+            }
+        }
+    }
+
+    /// Stores the new locks of these records, which then wait for [`deliver`](Self::deliver) with the same ticket.
+    pub(in crate::share) fn store_before_delivery(
+        &mut self,
+        now: Time,
+        ticket: u64,
+        records: &[AcquiredRecords],
+    ) {
+        let deadline = now.after(COMMIT_TIMEOUT);
+
+        for record in records {
+            for (offsets, lock) in self.locks.among(&record.offsets) {
+                let lock = Lock { deadline, standing: Standing::Undelivered(ticket), ..lock };
+                self.lock(offsets.clone(), lock);
+                self.store_lock(offsets, Some(lock));
+            }
+        }
+    }
+
+    /// Whether the next leader should know the locks of this owner. Kafka's clients do not acknowledge at a new leader,
+    /// so the locks of sessions matter only for the order.
+    pub(in crate::share) fn stores_locks_of(&self, owner: LockOwner) -> bool {
+        self.order.is_some() || self.policy.local.stores_locks && !owner.is_session()
     }
 
     /// Locks available records of a group without an order, for the group's lock duration or for `own_duration`.
@@ -141,7 +167,7 @@ impl Queue {
         self.locked += count(&offsets);
         self.take(&offsets);
         self.lock(offsets.clone(), lock);
-        if self.policy.local.stores_locks && !owner.is_session() && !duration.is_zero() {
+        if self.stores_locks_of(owner) && !duration.is_zero() {
             self.store_soon(now.time.after(STORE_AFTER.min(duration / 3)), offsets);
         }
     }
@@ -177,16 +203,13 @@ impl Queue {
         self.store_fresh_locks();
     }
 
-    /// Stores those of the fresh locks that the next leader should know. Kafka's clients do not acknowledge at a new
-    /// leader, so the locks of sessions matter only for the order.
+    /// Stores those of the fresh locks that the next leader should know.
     pub(super) fn store_fresh_locks(&mut self) {
         self.store_at = None;
 
         for fresh in std::mem::take(&mut self.fresh_locks) {
             for (offsets, lock) in self.locks.among(&fresh) {
-                let is_wanted =
-                    self.order.is_some() || self.policy.local.stores_locks && !lock.owner.is_session();
-                if is_wanted && lock.standing == Standing::Volatile {
+                if self.stores_locks_of(lock.owner) && lock.standing == Standing::Volatile {
                     self.locks.insert(offsets.clone(), Lock { standing: Standing::Stored, ..lock });
                     self.store_lock(offsets, Some(lock));
                 }
@@ -227,8 +250,8 @@ impl Queue {
             let duration = own_deadline.map_or(self.policy.lock_duration, |own| own.remaining(now));
             let deadline = now.time.after(duration);
 
-            // A worker that chooses deadlines retries a job by letting its lock expire, and that must count. Only an
-            // ordered group stores a lock before the delivery.
+            // A worker that chooses deadlines retries a job by letting its lock expire, and that must count. In an
+            // ordered group, the worker more often has never got the record.
             let is_counted = own_deadline.is_some() && !self.policy.local.is_ordered;
             let standing = if is_counted { Standing::Stored } else { Standing::Inherited };
 
@@ -239,8 +262,8 @@ impl Queue {
         }
     }
 
-    /// Lets a lock last from now for the group's lock duration, or for `own_duration`. An own deadline is stored at
-    /// once, because the next leader could not guess it.
+    /// Lets a lock last from now for the group's lock duration, or for `own_duration`. A lock that is not stored yet
+    /// is stored at once, and so is an own deadline, because the next leader could not guess it.
     pub(super) fn renew(
         &mut self,
         now: Moment,
@@ -248,7 +271,8 @@ impl Queue {
         lock: Lock,
         own_duration: Option<Duration>,
     ) {
-        let is_volatile = lock.standing == Standing::Volatile && own_duration.is_none();
+        let was_volatile = lock.standing == Standing::Volatile;
+        let is_volatile = was_volatile && own_duration.is_none() && !self.stores_locks_of(lock.owner);
         let own_deadline = OwnDeadline::after(now, own_duration);
         let renewed = Lock {
             deadline: now.time.after(own_duration.unwrap_or(self.policy.lock_duration)),
@@ -262,7 +286,7 @@ impl Queue {
         }
 
         self.lock(offsets.clone(), renewed);
-        if !is_volatile && (own_deadline.is_some() || lock.own_deadline.is_some()) {
+        if !is_volatile && (was_volatile || own_deadline.is_some() || lock.own_deadline.is_some()) {
             self.store_lock(offsets, Some(renewed));
         }
     }

@@ -14,6 +14,7 @@ mod lock_table;
 mod locks;
 mod order;
 mod replacements;
+mod rotation;
 mod tracking;
 
 use std::collections::{BTreeMap, VecDeque};
@@ -30,6 +31,7 @@ use self::locks::Lock;
 use self::order::Order;
 pub(super) use self::order::Signals;
 use self::replacements::Withheld;
+use self::rotation::{Lane, Rotation};
 use super::delays::{Among, Delays, Wait};
 use super::examined::Examined;
 use super::ledger::{ALL, GroupLedger, count, overlap};
@@ -57,6 +59,8 @@ pub(super) struct Queue {
     pub(super) policy: SharePolicy,
     /// With the number of failed deliveries. It includes all future records.
     available: RangeMap<Offset, u16>,
+    /// The order in which a group without an order of keys delivers `available`.
+    rotation: Rotation,
     locks: LockTable,
     /// Their locks have ended, or their timestamps delay them, and the outcome is not committed yet. The value is the
     /// delivery count of the lock, or 0 without a lock.
@@ -124,6 +128,7 @@ impl Queue {
         let mut queue = Self {
             policy,
             available: [(ledger.start()..END, 0)].into_iter().filter(|(all, _)| !all.is_empty()).collect(),
+            rotation: Rotation::default(),
             locks: LockTable::default(),
             settling: RangeMap::new(),
             scheduling: RangeSet::new(),
@@ -158,8 +163,9 @@ impl Queue {
             transitions: Vec::new(),
         };
 
+        queue.begin_rotation();
         for (offsets, state) in ledger.parts().others.iter() {
-            queue.available.remove(offsets.clone());
+            queue.withdraw(offsets);
             for offsets in ledger.locks().held.gaps(offsets) {
                 match state {
                     RecordState::Available(failures) => queue.failed(offsets, *failures),
@@ -213,17 +219,6 @@ impl Queue {
         self.available.first_range_value().map_or(END, |(first, _)| first.start)
     }
 
-    /// The first available ranges that the group has come to before, with about `most` records.
-    pub(super) fn returned(&self, mut most: u64) -> Vec<Range<Offset>> {
-        let seen = self.available.iter().map(|(offsets, _)| offsets.start..offsets.end.min(self.unseen));
-        let is_wanted = |offsets: &Range<Offset>| {
-            let has_room = most > 0;
-            most = most.saturating_sub(count(offsets));
-            has_room && !offsets.is_empty()
-        };
-        seen.take_while(is_wanted).collect()
-    }
-
     /// The offset at which deliveries end. For an unconfirmed leader, that is where the isolation levels begin to
     /// differ.
     pub(super) fn end(&self, view: &PartitionView, is_unconfirmed: bool) -> Offset {
@@ -253,7 +248,9 @@ impl Queue {
 
         // The isolation level decides which records have a key, so the keys are read again after it has changed.
         if !local.is_ordered {
-            self.order = None;
+            if self.order.take().is_some() {
+                self.begin_rotation();
+            }
         } else if self.order.is_none() || isolation != self.policy.isolation {
             self.begin_order();
             self.store_locks();
@@ -324,8 +321,7 @@ impl Queue {
         failures >= self.policy.delivery_count_limit.saturating_sub(1).max(2)
     }
 
-    /// Locks the first available records, and delays those among them that are not due. Taking no others first is what bounds the
-    /// ranges between the unsettled ones.
+    /// Locks the next records of one lane. The lane whose turn it is goes first, if the offer has its next record.
     pub(super) fn acquire(
         &mut self,
         now: Moment,
@@ -333,11 +329,31 @@ impl Queue {
         offer: &Offer,
         limit: AcquireLimit,
     ) -> Acquired {
+        let mut attempts =
+            self.rotation.lanes().into_iter().map(|lane| self.acquire_in(lane, now, owner, offer, limit));
+        attempts.find(|acquired| !acquired.records.is_empty()).unwrap_or_default()
+    }
+
+    /// Locks the first records of a lane, and delays those among them that are not due. Taking no others first is what
+    /// bounds the ranges between the unsettled records.
+    fn acquire_in(
+        &mut self,
+        lane: Lane,
+        now: Moment,
+        owner: LockOwner,
+        offer: &Offer,
+        limit: AcquireLimit,
+    ) -> Acquired {
         let mut acquired = Acquired::default();
         let mut taken = 0;
-        if self.first_available() < offer.offsets.start || self.order.is_some() {
+        let Some(first) = self.rotation.first(lane).filter(|first| offer.offsets.contains(&first.start))
+        else {
             return acquired;
-        }
+        };
+
+        // A new round of the failing lane begins at lower offsets, which this offer may not have.
+        let mut passed = first.start;
+        let next = |queue: &Self, passed| queue.rotation.first(lane).filter(|next| next.start >= passed);
 
         for (_, runs) in &offer.batches {
             let most = match limit.is_strict || taken >= limit.records {
@@ -345,12 +361,17 @@ impl Queue {
                 false => u64::MAX,
             };
             for Run { offsets: run, not_before_ms } in runs {
-                self.skip(Offset::ZERO..run.start, offer);
-                while let Some((first, &failures)) = self.available.first_range_value()
-                    && first.start < run.end
-                {
+                while let Some(first) = next(self, passed).filter(|first| first.start < run.end) {
                     let start = first.start;
-                    let end = first.end.min(run.end);
+                    if start < run.start {
+                        passed = first.end.min(run.start);
+                        self.skip(start..passed, offer);
+                        continue;
+                    }
+
+                    let (equal, &failures) =
+                        self.available.get_key_value(&start).expect("a lane's record is available");
+                    let end = first.end.min(equal.end).min(run.end);
                     let is_unseen = start >= self.unseen;
                     if is_unseen && self.is_stopped() {
                         return acquired;
@@ -382,6 +403,8 @@ impl Queue {
                     let offsets = start..end.min(start.plus(room));
                     let delivery_count = failures.saturating_add(1);
                     taken += count(&offsets);
+                    passed = offsets.end;
+                    self.rotation.serve(lane, &offsets);
                     self.lock_available(now, offsets.clone(), (owner, delivery_count), limit.lock);
 
                     match acquired.records.last_mut() {
@@ -399,7 +422,10 @@ impl Queue {
             }
         }
 
-        self.skip(Offset::ZERO..offer.offsets.end, offer);
+        while let Some(first) = next(self, passed).filter(|first| first.start < offer.offsets.end) {
+            passed = first.end.min(offer.offsets.end);
+            self.skip(first.start..passed, offer);
+        }
         acquired
     }
 
@@ -478,7 +504,10 @@ impl Queue {
     }
 
     fn make_available(&mut self, offsets: Range<Offset>, failures: u16) {
-        self.order.iter_mut().for_each(|order| order.offer(&offsets));
+        match &mut self.order {
+            Some(order) => order.offer(&offsets),
+            None => self.enter_lane(offsets.clone(), failures),
+        }
         self.available.insert(offsets, failures);
     }
 
@@ -488,6 +517,8 @@ impl Queue {
             self.available
                 .overlapping(offsets)
                 .for_each(|(range, _)| order.withdraw(&overlap(range, offsets)));
+        } else {
+            self.rotation.remove(offsets);
         }
         self.available.remove(offsets.clone());
         self.overdue.remove(offsets);

@@ -9,6 +9,7 @@ use std::sync::Arc;
 use tokio::sync::{Mutex, Notify};
 
 use super::locks::{Lock, Standing};
+use super::rotation::Rotation;
 use super::{END, Queue};
 use crate::record::{HEADER_BYTES, Offset};
 use crate::service::share::{AcquireLimit, Acquired, AcquiredRecords, LockOwner, ShareProgress};
@@ -111,6 +112,7 @@ impl Queue {
         let unknown_end = unknown.map_or(Offset::ZERO, |(offsets, _)| offsets.end);
         let signals = self.signals().cloned().unwrap_or_default();
         self.order = Some(Box::new(Order { unknown_end, signals, ..Order::default() }));
+        self.rotation = Rotation::default();
     }
 
     /// `None` unless the group is ordered.
@@ -124,15 +126,12 @@ impl Queue {
     }
 
     /// Where the next record for a worker is, or where to read for it. `None` if the limit on blocked ranges forbids
-    /// that.
-    pub(in crate::share) fn next_wanted(&self) -> Option<Offset> {
-        let next = match &self.order {
-            Some(order) => self
-                .next_turn()
-                .or_else(|| (!self.is_at_blocked_limit()).then(|| self.next_unfinished(order.cursor))),
-            None => Some(self.first_available()),
-        };
-        next.filter(|offset| !self.withheld.contains_key(offset))
+    /// that. Deliveries end at `end`.
+    pub(in crate::share) fn next_wanted(&self, end: Offset) -> Option<Offset> {
+        let Some(order) = &self.order else { return self.next_in_rotation(end) };
+
+        let unread = || (!self.is_at_blocked_limit()).then(|| self.next_unfinished(order.cursor));
+        self.next_turn().or_else(unread).filter(|offset| !self.withheld.contains_key(offset))
     }
 
     /// The record whose turn it is. No record has a turn until the keys of all running jobs are known.

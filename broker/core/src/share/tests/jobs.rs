@@ -71,7 +71,12 @@ fn the_list_of_jobs_has_the_state_of_each_unfinished_one() {
     bench.settle(ANN, 1..2, Accept);
     bench.cancel(4);
 
-    let ranges = bench.leader.queue(bench.of).unwrap().unfinished(&offsets(0..6), 9, &JobQuery::default());
+    let ranges = bench.leader.queue(bench.of).unwrap().unfinished(
+        bench.moment(),
+        &offsets(0..6),
+        9,
+        &JobQuery::default(),
+    );
     assert_eq!(
         ranges
             .into_iter()
@@ -91,8 +96,12 @@ fn a_job_is_listed_while_its_delay_is_not_committed() {
     let mut bench = Bench::new(&[2], POLICY);
     bench.topic_delay = Some(SECOND);
     let states = |bench: &Bench| {
-        let ranges =
-            bench.leader.queue(bench.of).unwrap().unfinished(&offsets(0..2), 9, &JobQuery::default());
+        let ranges = bench.leader.queue(bench.of).unwrap().unfinished(
+            bench.moment(),
+            &offsets(0..2),
+            9,
+            &JobQuery::default(),
+        );
         ranges.iter().flat_map(|range| range.offsets.clone().map(|_| range.state)).collect::<Vec<_>>()
     };
 
@@ -111,7 +120,12 @@ fn a_job_keeps_its_attempts_while_its_release_is_not_committed() {
 
     bench.acknowledge(ANN, 0..1, Release).unwrap();
 
-    let ranges = bench.leader.queue(bench.of).unwrap().unfinished(&offsets(0..1), 9, &JobQuery::default());
+    let ranges = bench.leader.queue(bench.of).unwrap().unfinished(
+        bench.moment(),
+        &offsets(0..1),
+        9,
+        &JobQuery::default(),
+    );
     assert_eq!((ranges[0].state, ranges[0].attempts), (JobState::Running, 2));
 }
 

@@ -252,7 +252,7 @@ fn a_list_can_skip_the_scheduled_jobs_or_follow_one_key() {
     bench.end(ANN, 1, Release);
 
     let list = |query: JobQuery, most| {
-        let ranges = bench.queue().unfinished(&offsets(0..5), most, &query).into_iter();
+        let ranges = bench.queue().unfinished(bench.moment(), &offsets(0..5), most, &query).into_iter();
         ranges.map(|range| (range.offsets.start, range.state, range.blocked_by)).collect::<Vec<_>>()
     };
     assert_eq!(

@@ -3,6 +3,7 @@
 mod confirming;
 mod delays;
 mod due;
+mod ending_locks;
 mod handover;
 mod jobs;
 mod letters;
@@ -15,6 +16,7 @@ mod own_locks;
 mod portable;
 mod reading;
 mod replacing;
+mod rotation;
 mod runtime;
 mod stored_locks;
 mod turns;
@@ -55,6 +57,7 @@ const POLICY: SharePolicy = SharePolicy {
         stores_locks: false,
         stores_holds: false,
         max_backoff_records: None,
+        takes_turns_after: None,
         holds_failed: false,
         is_ordered: false,
         max_blocked_ranges: 100_000,

@@ -267,11 +267,11 @@ fn at_the_limit_the_group_is_stalled_names_its_backlogs_and_continues_when_a_ran
 
     let queue = bench.leader.queue(bench.of).expect("the group has begun");
     let listed = |KeyBacklog { key, blocked, first }| (key, blocked, first.map(|first| first.offsets.start));
-    let backlogs: Vec<_> = queue.largest_backlogs().into_iter().map(listed).collect();
+    let backlogs: Vec<_> = queue.largest_backlogs(bench.moment()).into_iter().map(listed).collect();
     assert_eq!(backlogs, [("a".to_owned(), 2, Some(0)), ("b".to_owned(), 1, Some(1))]);
 
     let states: Vec<_> = queue
-        .unfinished(&offsets(1..8), 9, &JobQuery::default())
+        .unfinished(bench.moment(), &offsets(1..8), 9, &JobQuery::default())
         .into_iter()
         .map(|range| range.state)
         .collect();

@@ -1,5 +1,7 @@
 //! The runtime, with a log that commits when the test says so.
 
+mod delivering;
+
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 
@@ -59,6 +61,9 @@ struct Host {
     most_uncommitted: u64,
     /// Gets each command. Without it, they are committed at once.
     log: Option<mpsc::UnboundedSender<Proposal>>,
+    /// Whether a majority confirms the leader, and how often the leader has asked.
+    leads: watch::Receiver<bool>,
+    leadership_checks: Arc<AtomicUsize>,
     /// The isolation level that the managers know, if they answer.
     managers: watch::Receiver<Option<Isolation>>,
     /// Gets each attempt to write dead letters. Without it, the group has no dead-letter topic.
@@ -75,6 +80,8 @@ impl Default for Host {
             topic_delay: None,
             most_uncommitted: u64::MAX,
             log: None,
+            leads: watch::channel(true).1,
+            leadership_checks: Arc::default(),
             managers,
             letters: None,
         }
@@ -97,6 +104,11 @@ impl ShareHost for Host {
 
     fn delay_memory(&self, uncommitted: u64) -> DelayMemory {
         if uncommitted < self.most_uncommitted { DelayMemory::Free } else { DelayMemory::Full }
+    }
+
+    async fn still_leads(&self) -> bool {
+        self.leadership_checks.fetch_add(1, Ordering::Relaxed);
+        *self.leads.borrow()
     }
 
     async fn settle(&self, settle: &Settle) -> bool {

@@ -30,6 +30,18 @@ fn a_lease_that_is_a_second_old_keeps_its_job_through_elections() {
 }
 
 #[test]
+fn a_renewal_stores_the_lock_before_it_is_confirmed() {
+    let mut bench = Bench::new(&[1], SharePolicy { lock_duration: 20 * LOCK, ..STORING });
+    bench.acquire_with(ANN, AcquireLimit { lock: Some(LOCK), ..strictly(1) });
+    bench.settle(ANN, 0..1, Renew);
+
+    bench.elect();
+    bench.pass(19 * LOCK);
+    assert_eq!(bench.acquire(BOB, 1), []);
+    bench.settle(ANN, 0..1, Accept);
+}
+
+#[test]
 fn a_short_job_a_session_and_an_older_cluster_store_no_lock() {
     let mut bench = Bench::new(&[3], STORING);
     bench.acquire(ANN, 1);

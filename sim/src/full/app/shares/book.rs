@@ -3,6 +3,7 @@
 //! The book hears of each delivery and acknowledgement from the leader that made it. An entry of the log may move a record only as
 //! its last delivery has ended, or because the group cannot see the record.
 
+mod locks;
 mod named;
 mod receipts;
 
@@ -17,6 +18,7 @@ use broker_core::share::{
     Transition,
 };
 
+pub(crate) use self::locks::{CONFIRMATION_LASTS, LONGEST_VOLATILE_LOCK};
 use self::receipts::Receipts;
 use super::delivery::{Delivery, UNLIMITED};
 use super::each;
@@ -69,6 +71,8 @@ pub(crate) struct Book {
     lock_serials: BTreeMap<Subscription, u64>,
     /// The records whose locks each leader has inherited.
     inherited: BTreeSet<(LeaderEpoch, Subscription, Offset)>,
+    /// When the leader of each epoch began to serve.
+    serving_since: BTreeMap<LeaderEpoch, Micros>,
     /// The dead-letter topic.
     letters: BTreeSet<(Subscription, Offset, Cause)>,
     pub(crate) marks: Vec<Mark>,
@@ -115,8 +119,7 @@ impl Book {
                 what()
             );
             self.check_not_replaced((epoch, of, offset))?;
-            let is_finished = accepted.is_some() || self.receipts.is_deleted(of, offset);
-            self.hit_if(is_finished, Mark::DeposedLeaderDelivered);
+            self.check_long_lock((epoch, of, offset), (owner, count), lock)?;
             if policy.local.is_ordered {
                 self.check_order(now, (epoch, of, offset), (owner, count), records)
                     .map_err(|(invariant, seen)| (invariant, format!("{}, {seen}", what())))?;
@@ -131,7 +134,9 @@ impl Book {
             self.hit_if(count > 5 && policy.delivery_count_limit == UNLIMITED, Mark::DeliveredWithoutLimit);
 
             let last = self.deliveries.insert((epoch, of, offset), delivery);
-            if let Some(last) = last.filter(|last| last.is_locked(now)) {
+            if let Some(last) = last
+                .filter(|last| last.is_locked(now) && !self.receipts.retried.contains(&(epoch, of, offset)))
+            {
                 let invariant = match last.is_inherited {
                     true if last.has_own_deadline => X51,
                     is_inherited if is_inherited || policy.local.is_ordered => X40,
@@ -203,6 +208,7 @@ impl Book {
 
     /// A new leader has loaded the ledger. The stored locks begin again, unless they have their own deadlines.
     pub(crate) fn loaded(&mut self, clocks: (Micros, i64), epoch: LeaderEpoch) {
+        self.serving_since.entry(epoch).or_insert(clocks.0);
         let Some((_, tallies)) = self.tallies.range(..=epoch).next_back() else { return };
         let mut has_deadline = false;
 
@@ -256,7 +262,7 @@ impl Book {
         let deliveries =
             self.deliveries.range((epoch, of, Offset::ZERO)..=(epoch, of, Offset::new(i64::MAX)));
         let mut running =
-            deliveries.filter(|(key, last)| last.is_locked(now) && !self.receipts.may_be_purged(**key));
+            deliveries.filter(|(key, last)| last.is_locked(now) && !self.receipts.may_be_unlocked(**key));
         let has_unordered = running.clone().any(|(_, last)| !last.policy.local.is_ordered);
 
         // If a job began without an order and its record is gone, the leader cannot know its key.
@@ -289,9 +295,9 @@ impl Book {
         if !is_taken {
             let last = |offset| self.deliveries.get(&(epoch, of, offset));
             let holds_all = all().all(|(at, kind)| last(at).is_some_and(|last| is_held(last, kind)));
-            let may_be_purged = all().any(|(at, _)| self.receipts.may_be_purged((epoch, of, at)));
+            let may_be_unlocked = all().any(|(at, _)| self.receipts.may_be_unlocked((epoch, of, at)));
             demand!(
-                !holds_all || may_be_purged,
+                !holds_all || may_be_unlocked,
                 X18,
                 "refuses {acks:?} of {of:?}, whose owner has the locks"
             );
@@ -441,8 +447,9 @@ impl Book {
         let found: BTreeMap<_, _> = ledger.groups().map(|(of, it)| (of.group, Tally::of(it))).collect();
         demand!(found == tallies, X20, "has {found:?} after {settle:?}, and not {tallies:?}");
         for (group, tally) in &tallies {
-            let (policy, begun) =
-                (self.policies[*group as usize], tally.begun(self.first_limits[*group as usize]));
+            let policy = self.policies[*group as usize];
+            let takes_turns_after = policy.local.takes_turns_after.unwrap_or(UNLIMITED);
+            let begun = tally.begun(self.first_limits[*group as usize].min(takes_turns_after));
             let most = u64::from(most_delayed(&policy) + policy.max_record_locks);
             demand!(
                 begun <= most || policy.local.is_ordered,
@@ -492,7 +499,7 @@ impl Book {
         outcome: &Outcome,
         records: &Records,
     ) -> Result<(), BrokenInvariant> {
-        if self.is_overruled(key, outcome) {
+        if self.is_overruled(key, outcome) || self.is_interrupted(key, &former, outcome) {
             return Ok(());
         }
         if let (RecordState::Held(cause), Outcome::Deferred(delay)) = (&former, outcome) {

@@ -39,7 +39,7 @@ use super::{Effect, Hosted, Model, Verdict, decode, encode};
 use crate::invariant::Invariant;
 use crate::rng::Rng;
 
-pub(crate) use book::{Book, SKEW_MS};
+pub(crate) use book::{Book, CONFIRMATION_LASTS, LONGEST_VOLATILE_LOCK, SKEW_MS};
 pub(crate) use delivery::{REASON, UNLIMITED};
 pub(crate) use ids::{QueueSenders, replacement};
 pub(crate) use retention::QueueRetention;

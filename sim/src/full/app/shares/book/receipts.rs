@@ -9,18 +9,18 @@ use broker_core::record::{LeaderEpoch, Offset};
 use broker_core::service::share::{AcknowledgeType, Acknowledgements, Acquired, LockOwner};
 use broker_core::share::{LockChange, Outcome, OwnDeadline, RecordState, Subscription};
 
-use super::{Book, BrokenInvariant, Delivery, demand, each};
+use super::{Book, BrokenInvariant, Delivery, LONGEST_VOLATILE_LOCK, demand, each};
 use crate::full::marks::Mark;
 use crate::full::plan::Micros;
 use crate::invariant::Invariant::{X18, X51, X52};
 
 /// A record at the leader of an epoch.
-type Key = (LeaderEpoch, Subscription, Offset);
+pub(super) type Key = (LeaderEpoch, Subscription, Offset);
 
 #[derive(Debug, Default)]
 pub(super) struct Receipts {
-    /// The owners of the leases that have chosen the duration of their locks.
-    choosers: BTreeSet<u128>,
+    /// The owners of the leases that have chosen the duration of their locks, with that duration.
+    choosers: BTreeMap<u128, Duration>,
     /// The leases of no duration, by group, with the time of their request. Such a lease learns its records only after
     /// the log has moved them. A repeated request is listed twice.
     peeks: BTreeMap<(LeaderEpoch, u64), Vec<(LockOwner, Micros)>>,
@@ -33,22 +33,25 @@ pub(super) struct Receipts {
     deleted: BTreeMap<(Subscription, Offset), (LeaderEpoch, Micros)>,
     /// The offset up to which each leader may have purged the running jobs of a group.
     purges: BTreeMap<(LeaderEpoch, u64), Offset>,
+    /// The running jobs that an operator has asked a leader to retry, and to cancel.
+    pub(super) retried: BTreeSet<Key>,
+    pub(super) cancelled: BTreeSet<Key>,
 }
 
 impl Receipts {
-    /// Whether a purge may have ended the record's lock, or may follow its uncommitted outcome.
-    pub(super) fn may_be_purged(&self, (epoch, of, offset): Key) -> bool {
-        self.purges.get(&(epoch, of.group)).is_some_and(|end| offset < *end)
+    /// Whether a purge or a cancellation may have ended the record's lock, or may follow its uncommitted outcome.
+    fn may_be_cancelled(&self, key @ (epoch, of, offset): Key) -> bool {
+        self.cancelled.contains(&key) || self.purges.get(&(epoch, of.group)).is_some_and(|end| offset < *end)
+    }
+
+    /// Whether an operator may have ended the record's lock in any way.
+    pub(super) fn may_be_unlocked(&self, key: Key) -> bool {
+        self.may_be_cancelled(key) || self.retried.contains(&key)
     }
 
     /// Whether a delete or a purge may have finished the record, however its last delivery has ended.
     pub(super) fn may_be_overruled(&self, key: Key) -> bool {
-        self.deleting.contains(&key) || self.may_be_purged(key)
-    }
-
-    /// Whether any leader has confirmed a delete of the record.
-    pub(super) fn is_deleted(&self, of: Subscription, offset: Offset) -> bool {
-        self.deleted.contains_key(&(of, offset))
+        self.deleting.contains(&key) || self.may_be_unlocked(key)
     }
 
     pub(super) fn grant(&mut self, key: Key, wall_ms: i64, lock: Duration) {
@@ -81,7 +84,7 @@ impl Book {
         owner: LockOwner,
         lock: Duration,
     ) {
-        self.receipts.choosers.insert(owner.0);
+        self.receipts.choosers.insert(owner.0, lock);
         if lock.is_zero() {
             self.receipts.peeks.entry(at).or_default().push((owner, now));
         }
@@ -160,7 +163,7 @@ impl Book {
                     (AcknowledgeType::Renew, None) => demand!(
                         !is_locked
                             || !self.policies[of.group as usize].is_renew_enabled
-                            || self.receipts.may_be_purged(key),
+                            || self.receipts.may_be_unlocked(key),
                         X51,
                         "refuses {acks:?} of {of:?}, although the record is locked"
                     ),
@@ -187,6 +190,7 @@ impl Book {
         let lock = acks.remarks.lock.expect("a renewal with a receipt has a duration");
         let last = self.deliveries.get(&key).copied();
         let is_locked = last.is_some_and(|last| last.is_locked(now));
+        let is_retried = self.receipts.retried.contains(&key);
         let what = || format!("takes {acks:?} of {of:?}, after {last:?}");
 
         let mut renewed = if locks.is_gt() {
@@ -194,7 +198,7 @@ impl Book {
             self.check_not_replaced(key)?;
 
             let state = self.tally(epoch, of).map(|tally| tally.state(offset));
-            let failures = state.as_ref().and_then(failures_in).filter(|_| !is_locked);
+            let failures = state.as_ref().and_then(failures_in).filter(|_| !is_locked || is_retried);
             let failures = failures.ok_or_else(|| (X18, format!("{}; the log has {state:?}", what())))?;
             self.hit_if(true, Mark::LockResumed);
 
@@ -204,7 +208,7 @@ impl Book {
                 Delivery::new((now, wall_ms), holder, self.policies[group], self.first_limits[group]);
             Delivery { is_resumed: true, ..resumed }
         } else if lock.is_zero() && locks.is_eq() {
-            demand!(!is_locked, X51, "{}, but keeps the lock", what());
+            demand!(!is_locked || is_retried, X51, "{}, but keeps the lock", what());
             return Ok(());
         } else {
             // The leader may not have noticed yet that the deadline has passed.
@@ -254,14 +258,17 @@ impl Book {
         deadline: Option<OwnDeadline>,
     ) -> Result<(), BrokenInvariant> {
         let Some(OwnDeadline { wall_ms, .. }) = deadline else {
-            let has_chosen = change.lock.is_some_and(|lock| self.receipts.choosers.contains(&lock.owner.0));
+            let has_chosen =
+                change.lock.is_some_and(|lock| self.receipts.choosers.contains_key(&lock.owner.0));
             demand!(!has_chosen, X51, "stores {change:?} of {of:?} without its deadline");
             return Ok(());
         };
 
         for deadline in each(&change.offsets).map(|offset| ((epoch, of, offset), wall_ms)) {
-            // An ordered group stores a lock before the delivery.
+            // A long lock, and any lock of an ordered group, is stored before the delivery.
+            let chosen = change.lock.and_then(|lock| self.receipts.choosers.get(&lock.owner.0));
             let is_granted = self.receipts.granted.contains(&deadline)
+                || chosen.is_some_and(|duration| *duration > LONGEST_VOLATILE_LOCK)
                 || self.policies[of.group as usize].local.is_ordered;
             demand!(
                 is_granted,
@@ -283,7 +290,7 @@ impl Book {
         for key in self.inherited.range((epoch, of, Offset::ZERO)..=(epoch, of, Offset::new(i64::MAX))) {
             let last = self.deliveries[key];
             let is_running =
-                last.has_own_deadline && last.is_locked(now) && !self.receipts.may_be_purged(*key);
+                last.has_own_deadline && last.is_locked(now) && !self.receipts.may_be_unlocked(*key);
             demand!(
                 !is_running || timer.is_some_and(|timer| timer <= last.deadline),
                 X51,
@@ -326,7 +333,7 @@ impl Book {
     pub(super) fn is_overruled(&mut self, key: Key, outcome: &Outcome) -> bool {
         let is_deleted =
             matches!(outcome, Outcome::Settled | Outcome::Cancelled) && self.receipts.deleting.contains(&key);
-        let is_purged = *outcome == Outcome::Cancelled && self.receipts.may_be_purged(key);
+        let is_purged = *outcome == Outcome::Cancelled && self.receipts.may_be_cancelled(key);
 
         let end = self.deliveries.get(&key).map(|last| last.end);
         self.hit_if(is_deleted && end != Some(Some(AcknowledgeType::Accept)), Mark::DeletedWithoutLock);
@@ -336,7 +343,7 @@ impl Book {
 }
 
 /// The failed deliveries of a record that can be delivered now or later.
-fn failures_in(state: &RecordState) -> Option<u16> {
+pub(super) fn failures_in(state: &RecordState) -> Option<u16> {
     match state {
         RecordState::Available(failures) => Some(*failures),
         RecordState::Delayed(delay) | RecordState::Deferred(delay) => Some(delay.failures),
