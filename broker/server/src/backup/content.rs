@@ -14,6 +14,7 @@ use manager_metadata::configs::{Origin, cluster};
 use manager_metadata::{InternalTopic, Metadata, Topic};
 
 use super::backups::PartitionBackup;
+use crate::config::Exposure;
 use crate::replicas::registry::Registry;
 
 pub(super) fn led(metadata: &Metadata, registry: &Registry) -> LedPartitions {
@@ -71,7 +72,7 @@ fn share_states(metadata: &Metadata, led: &PartitionBackup) -> BTreeMap<String, 
     states.collect()
 }
 
-pub(super) fn catalog(metadata: &Metadata) -> Catalog {
+pub(super) fn catalog(metadata: &Metadata, exposure: Exposure) -> Catalog {
     let of_records = metadata.topics().filter(|topic| !topic.kind.is_internal());
     let (backed_up, excluded): (Vec<_>, Vec<_>) = of_records.partition(|topic| metadata.is_backed_up(topic));
     let groups = metadata.topics().flat_map(|topic| &topic.partitions).map(|partition| partition.group);
@@ -108,7 +109,7 @@ pub(super) fn catalog(metadata: &Metadata) -> Catalog {
         excluded_topics: excluded.iter().map(|topic| topic.name.to_string()).collect(),
         excluded_partitions: excluded.iter().flat_map(|topic| &topic.partitions).map(|it| it.group).collect(),
         users: users.into_iter().map(str::to_owned).collect(),
-        requires_login: metadata.access().is_on(),
+        requires_login: metadata.access().is_on() || exposure.requires_login,
         ..Catalog::default()
     }
 }

@@ -23,6 +23,7 @@ use tokio::time::{sleep, timeout};
 use super::backups::Bucket;
 use super::checkpoint::CheckpointFile;
 use super::content;
+use crate::config::Exposure;
 use crate::leaders;
 use crate::replicas::registry::Registry;
 
@@ -34,12 +35,18 @@ struct States<'a> {
     registry: &'a Registry,
     bucket: &'a Bucket,
     file: CheckpointFile,
+    exposure: Exposure,
 }
 
 /// Runs until the node stops.
-pub(crate) async fn run(client: ManagerClient, registry: Arc<Registry>, file: CheckpointFile) {
+pub(crate) async fn run(
+    client: ManagerClient,
+    registry: Arc<Registry>,
+    file: CheckpointFile,
+    exposure: Exposure,
+) {
     let Some(bucket) = &registry.backups.bucket else { return };
-    let states = States { client: &client, registry: &registry, bucket, file: file.clone() };
+    let states = States { client: &client, registry: &registry, bucket, file: file.clone(), exposure };
     let Ok(checkpoint) = tokio::task::spawn_blocking(move || file.load()).await else { return };
     registry.backups.report.lock().published.written_ms = checkpoint.written_ms;
     // The next start may lack `--moved`. If the disk refuses the file, the publisher reports that.
@@ -211,7 +218,7 @@ impl StateHost for States<'_> {
     async fn catalog(&self) -> Option<(u64, Catalog)> {
         // Without the managers the recovery point stands still, and the status has that problem already.
         let metadata = self.client.read_current().await.ok()?;
-        Some((metadata.changed_at().as_u64(), content::catalog(&metadata)))
+        Some((metadata.changed_at().as_u64(), content::catalog(&metadata, self.exposure)))
     }
 
     fn led(&self) -> LedPartitions {

@@ -49,6 +49,30 @@ def test_protected_records_reach_an_open_cluster_only_on_request(stage, start_no
     until("the link copies", lambda: target.run(*consume, check=False).stdout == "ann earns 5000\n", 60)
 
 
+def test_a_required_login_and_a_deny_acl_protect_records_too(stage, start_node):
+    bucket = Directory(stage.dir / "bucket")
+    source = start_node("--bucket", bucket.url, "--backup-interval", "1s", name="source")
+    target = start_node(name="target")
+    restore = ("restore", "--bucket", bucket.url, "--topic")
+
+    def catalog():
+        return max(bucket.path.rglob("*-catalog-*.json")).read_text()
+
+    source.run("acl", "deny", "*", "read", "--topic", "payroll")
+    for topic in ("payroll", "menu", "prices"):
+        source.run("produce", topic, "a record")
+    until("the backup is complete", lambda: "prices" in catalog() and bucket.check().code == 0, 60)
+
+    target.run(*restore, "menu")
+    assert "--allow-anonymous" in target.run(*restore, "payroll", check=False).stderr
+    target.run("acl", "deny", "*", "read", "--topic", "payroll")
+    target.run(*restore, "payroll")
+
+    source.restart("--listener", "kafka.login=required")
+    until("the backup knows of the login", lambda: "requires_login" in catalog(), 60)
+    assert "--allow-anonymous" in target.run(*restore, "prices", check=False).stderr
+
+
 def test_a_standby_loses_the_acls_that_its_source_revokes(start_node):
     source = start_node(name="source")
     standby = start_node(name="standby")

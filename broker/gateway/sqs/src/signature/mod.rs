@@ -68,7 +68,7 @@ pub(crate) async fn authenticate(
 /// nothing, but a stranger knows no key.
 pub(crate) fn claimed_sender(gateway: &Gateway, parts: &Parts) -> Option<Session> {
     let from = *parts.extensions.get::<SocketAddr>()?;
-    let session = Session::new(from, from);
+    let session = Session::of_http(from);
 
     let access = gateway.backend.access();
     let id = Claim::of(parts).ok().and_then(|claim| claim.key_id.parse().ok());
