@@ -42,9 +42,10 @@ impl From<TopicError> for HttpError {
     fn from(error: TopicError) -> Self {
         let status = match error {
             TopicError::Denied(_) | TopicError::NotSuperuser => StatusCode::FORBIDDEN,
-            TopicError::Exists { .. } | TopicError::DeletionDisabled | TopicError::DeadLetterQueue { .. } => {
-                StatusCode::CONFLICT
-            }
+            TopicError::Exists { .. }
+            | TopicError::DeletionDisabled
+            | TopicError::DeadLetterQueue { .. }
+            | TopicError::UnfinishedJobs { .. } => StatusCode::CONFLICT,
             TopicError::Absent { .. } | TopicError::AbsentId { .. } => StatusCode::NOT_FOUND,
             TopicError::BeingCreated { .. }
             | TopicError::TooFewBrokers { .. }

@@ -165,7 +165,9 @@ pub(crate) fn of_topic(error: &TopicError) -> ResponseError {
         TopicError::NoReassignment => ResponseError::NoReassignmentInProgress,
         TopicError::ReplicationFactorChange { .. } => ResponseError::InvalidReplicationFactor,
         TopicError::Unsupported { .. } | TopicError::BrokerConfig(_) => ResponseError::InvalidRequest,
-        TopicError::SameSource { .. } | TopicError::DeadLetterQueue { .. } => ResponseError::PolicyViolation,
+        TopicError::SameSource { .. }
+        | TopicError::DeadLetterQueue { .. }
+        | TopicError::UnfinishedJobs { .. } => ResponseError::PolicyViolation,
         TopicError::NotSuperuser => ResponseError::ClusterAuthorizationFailed,
         TopicError::NoManagers | TopicError::Stopping => ResponseError::NotController,
         TopicError::OutdatedBroker | TopicError::OutdatedNodes => ResponseError::UnsupportedVersion,

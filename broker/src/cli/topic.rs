@@ -206,9 +206,9 @@ fn grow(name: &str, partitions: u32, at: &Bootstrap, out: &mut impl Write) -> Re
     request_partitions(name, partitions, at)?;
     if is_ordered_queue(name, at) {
         note!(
-            "Warning: queue {name} is ordered, and most keys now belong to another partition. Until the earlier jobs \
-             of such a key have finished, its new jobs can overtake them, and a job with an id that was sent before is \
-             stored again."
+            "Warning: queue {name} is ordered, and most keys now belong to another partition. Restart any sender \
+             that is still running: later jobs can overtake a job that it sends to the old partition. A job with an id \
+             that was sent before is stored again."
         );
     }
 

@@ -8,7 +8,7 @@ use broker_core::service::group::GroupType;
 use broker_core::service::share::ShareProgress;
 use kafka_protocol::ResponseError;
 use manager_metadata::TopicName;
-use manager_metadata::configs::group_table::{SHARE_DELIVERY_ORDER, SHARE_ON_FAILURE};
+use manager_metadata::configs::group_table::{SHARE_DELIVERY_ORDER, SHARE_KEY_CHECK, SHARE_ON_FAILURE};
 use manager_metadata::configs::{JobRetention, sqs};
 use serde::{Deserialize, Serialize};
 
@@ -22,6 +22,8 @@ use crate::groups::configs::is_default;
 use crate::offsets::OffsetSpec;
 
 const ORDER: &str = SHARE_DELIVERY_ORDER.name;
+const KEY_CHECK: &str = SHARE_KEY_CHECK.name;
+const FIFO_SUFFIX: &str = ".fifo";
 const ON_FAILURE: &str = SHARE_ON_FAILURE.name;
 /// Group configs, each with its field in [`NewQueue`].
 const LOCK: (&str, &str) = ("share.record.lock.duration.ms", "lock_ms");
@@ -138,9 +140,21 @@ impl NewQueue {
         Err(QueueError::InvalidSetting { field: "on_failure", why: why.to_owned() })
     }
 
+    /// The same request with the order that a name ending in `.fifo` stands for. A queue that exists without an order
+    /// stays as it is.
+    fn with_implied_order(&self, present: &[ConfigEntry], exists: bool) -> Result<Self, QueueError> {
+        let is_implied = self.name.ends_with(FIFO_SUFFIX) && (!exists || value(present, ORDER) == "key");
+        if is_implied && self.ordered == Some(false) {
+            let why = "a queue whose name ends in .fifo is always ordered, as in SQS. Choose another name";
+            return Err(QueueError::InvalidSetting { field: "ordered", why: why.to_owned() });
+        }
+
+        Ok(Self { ordered: self.ordered.or((is_implied && !exists).then_some(true)), ..self.clone() })
+    }
+
     /// Refuses an order that contradicts the name of a queue that SQS has created.
     fn check_sqs_type(&self) -> Result<(), QueueError> {
-        let is_fifo = self.name.ends_with(".fifo");
+        let is_fifo = self.name.ends_with(FIFO_SUFFIX);
         if self.ordered.is_none_or(|is_ordered| is_ordered == is_fifo) {
             return Ok(());
         }
@@ -253,15 +267,22 @@ impl Client {
         NewQueue::check_expiry(wanted.expire_after_ms)?;
         self.check_queue_name(name).await?;
         let present = self.group_configs(name).await?;
-        wanted.check_hold(&present)?;
         let is_of_sqs = self.is_created_by_sqs(name).await?;
         if is_of_sqs {
             wanted.check_sqs_type()?;
         }
 
+        let exists = self.exists(name).await? && self.share_group_reads(name, name).await?;
+        let wanted = &wanted.with_implied_order(&present, exists)?;
+        wanted.check_hold(&present)?;
+
         // A queue of SQS gets a dead-letter topic only with a limit on attempts, which would otherwise drop jobs.
         let adds_letters = !(is_of_sqs && wanted.is_unlimited(&present));
-        let configs = wanted.group_configs(&present, adds_letters.then_some(&letters));
+        let mut configs = wanted.group_configs(&present, adds_letters.then_some(&letters));
+        let begins_order = wanted.ordered == Some(true) && (!exists || value(&present, ORDER) != "key");
+        if begins_order && self.can_refuse_keys(name, &present).await? {
+            configs.push((KEY_CHECK, "refuse".to_owned()));
+        }
         let changes: Vec<_> = configs.iter().map(|(name, value)| (*name, Some(value.as_str()))).collect();
         self.validate_configs(ConfigResource::Group, name, &changes).await.map_err(invalid_setting)?;
 
@@ -296,6 +317,18 @@ impl Client {
         }
 
         Ok((self.describe_queue(name).await?, is_new))
+    }
+
+    /// Whether the cluster has the feature level for checking keys, and the operator has not chosen otherwise.
+    async fn can_refuse_keys(&self, name: &str, present: &[ConfigEntry]) -> Result<bool, Error> {
+        if !present.iter().any(|config| config.name.as_str() == KEY_CHECK && is_default(config)) {
+            return Ok(false);
+        }
+
+        match self.validate_configs(ConfigResource::Group, name, &[(KEY_CHECK, Some("refuse"))]).await {
+            Err(error) if error.code() == Some(ResponseError::InvalidConfig) => Ok(false),
+            validated => validated.map(|()| true),
+        }
     }
 
     /// Refuses a name that a queue's group cannot have.

@@ -13,17 +13,19 @@ use bytes::{Bytes, BytesMut};
 
 use super::compressed::{self, CHECKED_BYTES};
 use super::compression::Compression;
+use super::content::{Content, contents};
 use super::error::{BatchError, RecordError};
 use super::header::{
     BatchHeader, CODEC_MASK, CRC_AT, CRC_FROM, DELETE_HORIZON, HEADER_BYTES, LOG_APPEND_TIME,
     MAX_TIMESTAMP_AT,
 };
 use super::rules::{NO_TIMESTAMP, RecordRules, Summary};
+use super::run::Batches;
 use super::scan::{Bounds, Scanned, scan};
 use super::walk::renumbered;
 
 /// How many invalid records of a batch an error lists. Each takes more bytes in the response than in the request.
-const LISTED_MAX: usize = 256;
+pub(super) const LISTED_MAX: usize = 256;
 
 /// The wall clock of this node, in milliseconds since 1970. No state machine may use it.
 pub fn now_ms() -> i64 {
@@ -238,6 +240,21 @@ impl CheckedBatch {
         header.crc = crc32c::crc32c(&bytes[CRC_FROM..]);
         bytes[CRC_AT..CRC_AT + 4].copy_from_slice(&header.crc.to_be_bytes());
         Self { header, bytes: bytes.freeze(), summary }
+    }
+
+    /// The same records, compressed.
+    ///
+    /// # Errors
+    /// [`BatchError::Decompress`]
+    pub fn compressed(self, codec: Compression) -> Result<Self, BatchError> {
+        self.rewritten((codec, None), false)
+    }
+
+    /// `None` unless the batch is uncompressed, and has exactly one record.
+    pub fn only_record(&self) -> Option<Content> {
+        self.summary.filter(|_| self.header.record_count == 1)?;
+        let batch = Batches::new(self.bytes.clone()).next()?.ok()?;
+        contents(&batch, 0).ok()?.next()?.ok()
     }
 
     /// The header.

@@ -173,4 +173,16 @@ pub enum RecordError {
         /// The largest distance from `now` that the topic accepts in this direction.
         limit_ms: u64,
     },
+    /// The topic is an ordered queue, and the record's key belongs to another partition.
+    #[error(
+        "the queue is ordered, and the key belongs to partition {expected}, not to partition {found}. In a client that \
+         is based on librdkafka, set partitioner=murmur2_random. If the senders choose the partitions themselves, set \
+         the group config share.key.partition.check=off"
+    )]
+    Partition {
+        /// The partition of the key.
+        expected: i32,
+        /// The partition that the record was sent to.
+        found: i32,
+    },
 }

@@ -47,7 +47,8 @@ pub use partition::{
     CommittedRead, Leadership, Loading, PartitionError, PartitionRead, PartitionView, ReadLimit,
 };
 pub use partitions::{
-    ActiveProducer, BatchRules, OpenTransaction, Partitions, Pending, Produced, RackBrokers, TopicKey,
+    ActiveProducer, BatchRules, KeyRule, OpenTransaction, Partitions, Pending, Produced, RackBrokers,
+    TopicKey,
 };
 pub use placement::MovingPartition;
 pub use producer_ids::{ProducerIdError, ProducerIdentity};

@@ -66,6 +66,15 @@ impl Default for BatchRules {
     }
 }
 
+/// What an ordered queue with several partitions does about a key in the wrong partition.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct KeyRule {
+    /// The number of partitions.
+    pub partitions: u32,
+    /// Whether the batch is refused. Otherwise it is only reported.
+    pub refuses: bool,
+}
+
 /// A topic, as a request names it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum TopicKey<'a> {
@@ -219,6 +228,14 @@ pub trait Partitions: Send + Sync + 'static {
         let _ = topic;
         RecordRules::default()
     }
+
+    /// `None` if any key may be in any partition of the topic.
+    fn key_rule(&self, _topic: &str) -> Option<KeyRule> {
+        None
+    }
+
+    /// Tells the operator that a batch has broken the topic's [rule](Self::key_rule).
+    fn note_misplaced_key(&self, _topic: &str, _rule: KeyRule) {}
 
     /// Waits until a majority has confirmed that this broker still leads a partition (ReadIndex). Its view then has every
     /// record that was acknowledged before this call. Without it, a leader that was paused may have been replaced.

@@ -115,6 +115,22 @@ pub enum TopicError {
         /// Its partitions.
         partitions: usize,
     },
+    /// New partitions would move the keys of an ordered group.
+    #[error(
+        "the ordered queue '{}' {}, and new partitions would let later jobs of a key overtake them. Stop the senders, \
+         wait until all jobs have finished or cancel them, and try again",
+        group.escape_debug(),
+        jobs.map_or_else(
+            || "may have unfinished jobs in a partition that has no leader".to_owned(),
+            |jobs| format!("has unfinished jobs ({jobs})")
+        )
+    )]
+    UnfinishedJobs {
+        /// The share group.
+        group: String,
+        /// `None` if a leader has not answered.
+        jobs: Option<u64>,
+    },
     /// Too many replicas, or none.
     #[error("invalid number of replicas {requested}: use 1 to {limit}")]
     InvalidReplicas {

@@ -53,6 +53,7 @@ impl Admin for ClusterBackend {
         intent: Intent,
         timeout: Duration,
     ) -> Result<(), TopicError> {
+        self.check_keys_may_move(name.as_str(), partitions).await?;
         self.topic_changes.grow(name, partitions, None, intent, timeout).await
     }
 
@@ -64,6 +65,7 @@ impl Admin for ClusterBackend {
         intent: Intent,
         timeout: Duration,
     ) -> Result<(), TopicError> {
+        self.check_keys_may_move(name.as_str(), partitions).await?;
         self.topic_changes.grow(name, partitions, Some(assignment), intent, timeout).await
     }
 

@@ -10,8 +10,8 @@ use broker_core::record::{
     CheckedBatch, Compression, LeaderEpoch, MAX_BATCH_BYTES, Offset, RecordRules, now_ms,
 };
 use broker_core::service::{
-    ActiveProducer, BatchRules, Leadership, PartitionError, PartitionRead, PartitionView, Partitions,
-    Pending, Produced, RackBrokers, TopicKey,
+    ActiveProducer, BatchRules, KeyRule, Leadership, PartitionError, PartitionRead, PartitionView,
+    Partitions, Pending, Produced, RackBrokers, TopicKey,
 };
 use bytes::Bytes;
 use manager_metadata::configs::table;
@@ -195,6 +195,14 @@ impl Partitions for ClusterBackend {
             max_decompressed_bytes: configs.max_decompressed_message_bytes(),
             allows_no_epoch: metadata.level() >= FeatureLevel::KAFKA_PARITY,
         }
+    }
+
+    fn key_rule(&self, topic: &str) -> Option<KeyRule> {
+        self.key_rule_of(topic)
+    }
+
+    fn note_misplaced_key(&self, topic: &str, rule: KeyRule) {
+        self.shares.misplaced_keys.note(topic, rule);
     }
 
     async fn confirm_leader(

@@ -5,6 +5,7 @@
 //!   finds the jobs that retention takes, and `setbacks` tells the operator.
 //! - `delay_memory` limits the delayed records of all replicas, and `admission` refuses jobs that a limit would make
 //!   late.
+//! - `order` keeps each key of an ordered queue in one partition, and `misplaced_keys` tells the operator.
 //! - `groups` takes the requests for a group's coordinator. It asks the leaders for their `progress`, and runs the `expiry`.
 
 mod admission;
@@ -15,6 +16,8 @@ mod deletions;
 mod expiry;
 mod groups;
 mod host;
+mod misplaced_keys;
+mod order;
 mod partitions;
 mod progress;
 mod refusals;

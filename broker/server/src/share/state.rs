@@ -17,6 +17,7 @@ use tokio::sync::Semaphore;
 use tokio::time::timeout;
 
 use super::delay_memory::DelayBudget;
+use super::misplaced_keys::MisplacedKeys;
 use super::refusals::Refusals;
 use super::setbacks::Setbacks;
 use super::stopping::PeerStops;
@@ -30,6 +31,7 @@ pub(crate) struct Shares {
     pub(crate) setbacks: Setbacks,
     pub(super) delays: Arc<DelayBudget>,
     pub(super) refusals: Refusals,
+    pub(crate) misplaced_keys: MisplacedKeys,
     runtimes: Mutex<HashMap<GroupId, Arc<ShareRuntime>>>,
     /// Whether this broker has stopped its deliveries for good.
     pub(super) is_stopping: AtomicBool,
@@ -48,6 +50,7 @@ impl Shares {
             setbacks: Setbacks::default(),
             delays: Arc::new(DelayBudget::new(delay_bytes)),
             refusals: Refusals::default(),
+            misplaced_keys: MisplacedKeys::default(),
             runtimes: Mutex::default(),
             is_stopping: AtomicBool::new(false),
             peer_stops: Arc::default(),
@@ -61,6 +64,7 @@ impl Shares {
         let mut notices = self.setbacks.notices();
         notices.extend(self.delays.notice().map(Finding::general));
         notices.extend(self.refusals.notice());
+        notices.extend(self.misplaced_keys.notices());
         notices.extend(self.handover_notices().map(Finding::general));
         notices
     }

@@ -217,7 +217,7 @@ pub struct CreateQueueArgs {
     /// The queue's name.
     pub name: String,
     /// Run the jobs of each key one after the other, in the order in which they were sent. Different keys run in
-    /// parallel. --ordered=false turns the order off again.
+    /// parallel. --ordered=false turns the order off again. A name that ends in .fifo implies --ordered.
     #[arg(long, value_name = "BOOL", num_args = 0..=1, require_equals = true, default_missing_value = "true")]
     pub ordered: Option<bool>,
     /// What an ordered queue does when a job is rejected or out of attempts. With hold, the job blocks its key until

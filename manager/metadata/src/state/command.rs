@@ -346,7 +346,10 @@ impl Command {
             Self::ChangeAccess(change) if change.has_long_name() => {
                 ("use a user name above 255 bytes", FeatureLevel::LONG_NAMES)
             }
-            Self::AlterConfigs { changes, .. } if changes.iter().any(ConfigChange::needs_safe_queues) => {
+            Self::AlterConfigs { changes, .. }
+            | Self::ChangeGroup { change: GroupChange::Configs(changes), .. }
+                if changes.iter().any(ConfigChange::needs_safe_queues) =>
+            {
                 ("use these configs of queues", FeatureLevel::SAFE_QUEUES)
             }
             Self::AlterConfigs { changes, .. }

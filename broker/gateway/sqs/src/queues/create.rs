@@ -11,8 +11,9 @@ use broker_core::service::{Intent, NewTopic, TopicError};
 use broker_gateway::failed::retry_idempotent;
 use broker_gateway_admin::{CHANGE_WITHIN, queue_refusal};
 use manager_metadata::access::{Operation, Resource};
+use manager_metadata::configs::group_table::SHARE_KEY_CHECK;
 use manager_metadata::configs::{ConfigChange, sqs};
-use manager_metadata::{TopicName, TopicSettings};
+use manager_metadata::{FeatureLevel, TopicName, TopicSettings};
 use serde::Deserialize;
 
 use super::attributes::Wanted;
@@ -197,7 +198,13 @@ fn group_changes(
 ) -> Changes {
     let backend = &call.gateway.backend;
     let present = backend.group_settings(name.as_str());
-    configs::new_group(topic, is_fifo(name), policy, &present, &backend.cluster_configs())
+    let mut changes = configs::new_group(topic, is_fifo(name), policy, &present, &backend.cluster_configs());
+
+    if is_fifo(name) && backend.feature_level() >= FeatureLevel::SAFE_QUEUES {
+        changes.retain(|(config, _)| *config != SHARE_KEY_CHECK.name);
+        changes.push((SHARE_KEY_CHECK.name, Some("refuse".to_owned())));
+    }
+    changes
 }
 
 fn topic_settings(call: &Call, name: &str) -> Result<TopicSettings, SqsError> {

@@ -5,6 +5,7 @@
 //! batch is acknowledged only after its [`Pending`] has ended with `Ok`.
 
 mod copy;
+mod keys;
 mod named;
 pub(crate) mod request;
 mod response;
@@ -234,6 +235,9 @@ impl Producing<'_> {
 
         let checked = check(context, self.version, topic, records).await;
         let batch = checked.map_err(|error| invalid(&*context.backend, topic, partition, error))?;
+        if let Some(rule) = context.backend.key_rule(topic) {
+            Box::pin(keys::check(context, rule, topic, partition, &batch)).await?;
+        }
 
         if self.refuses_late_jobs {
             let timeout = deadline.saturating_duration_since(Instant::now());

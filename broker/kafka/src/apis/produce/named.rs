@@ -13,7 +13,7 @@ use manager_metadata::access::Operation;
 use tokio::time::Instant;
 
 use super::response::Refused;
-use super::{Appending, Producing, invalid};
+use super::{Appending, Producing, invalid, keys};
 use crate::error_code;
 use crate::traffic::Volume;
 
@@ -43,6 +43,10 @@ pub(super) async fn start(
     };
 
     let ids = BatchIds::of(batch.bytes()).ok_or_else(invalid_ids)?;
+    if let Some(rule) = backend.key_rule(topic) {
+        keys::check(producing.context, rule, topic, partition, &batch).await?;
+    }
+
     let append_time = stamps.then_some(batch.header().max_timestamp);
     let volume = Volume {
         bytes: batch.bytes().len() as u64,

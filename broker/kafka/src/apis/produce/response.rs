@@ -101,7 +101,13 @@ fn write_partition(out: &mut ReplyWriter, version: i16, index: i32, outcome: &Re
         for (position, why) in records {
             out.i32(position.cast_signed());
             // The batch's message has the details. These are short, because there can be many.
-            out.text(Some(if *why == RecordError::NoKey { "no key" } else { "timestamp out of range" }));
+            out.text(Some(match why {
+                RecordError::NoKey => "no key",
+                RecordError::Timestamp { .. } => "timestamp out of range",
+                RecordError::Partition { .. } => {
+                    "wrong partition for the key: set partitioner=murmur2_random"
+                }
+            }));
             out.no_tags();
         }
         out.text(refused.map(|refused| &*refused.message));

@@ -103,7 +103,8 @@ impl ConfigChange {
 
     /// Whether it needs feature level 15.
     pub(in crate::state) fn needs_safe_queues(&self) -> bool {
-        self.operation != ConfigOperation::Delete && self.name == table::JOB_EXPIRY_MS.name
+        let names = [table::JOB_EXPIRY_MS.name, super::group_table::SHARE_KEY_CHECK.name];
+        self.operation != ConfigOperation::Delete && names.contains(&self.name.as_str())
     }
 
     /// The value or the items of the change. `None` for a deletion.

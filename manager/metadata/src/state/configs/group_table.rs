@@ -24,6 +24,7 @@ pub const GROUP_CONFIGS: &[ConfigDef] = &[
     SHARE_FETCH_MAX_RECORDS,
     SHARE_HEARTBEAT_INTERVAL_MS,
     SHARE_ISOLATION_LEVEL,
+    SHARE_KEY_CHECK,
     SHARE_MAX_BACKOFF_RECORDS,
     SHARE_MAX_BLOCKED_RANGES,
     SHARE_MAX_DELAYED_RECORDS,
@@ -173,6 +174,16 @@ pub const SHARE_ISOLATION_LEVEL: ConfigDef = config(
     Syntax::OneOf(&["read_uncommitted", "read_committed"]),
     "Whether a share group sees uncommitted records. With `read_committed`, the group waits for open transactions to end \
      and skips the records of aborted transactions.",
+);
+
+/// `share.key.partition.check`
+pub const SHARE_KEY_CHECK: ConfigDef = config(
+    "share.key.partition.check",
+    None,
+    Syntax::OneOf(&["report", "refuse", "off"]),
+    "Not in Kafka. What an ordered queue does with a job that is not in the partition which Kafka's Java client \
+     chooses for its key. With `report`, the job is stored, and the cluster status warns. A new ordered queue gets \
+     `refuse`. Use `off` if the senders choose the partitions themselves. Needs feature level 15.",
 );
 
 /// `share.partition.max.backoff.records`

@@ -358,6 +358,7 @@ fn attempts_are_unlimited_only_while_the_cluster_sets_no_upper_bound() {
     const UPPER: &str = "group.share.max.delivery.count.limit";
     let mut metadata = cluster_at(FeatureLevel::HELD_JOBS);
     assert_eq!(of_mail(ATTEMPTS, "-1").level(), FeatureLevel::HELD_JOBS);
+    assert_eq!(of_mail("share.key.partition.check", "off").level(), FeatureLevel::SAFE_QUEUES);
     refuse(&metadata, of_mail(ATTEMPTS, "0"));
     refuse(&metadata, of_mail(ATTEMPTS, "-2"));
 
