@@ -22,14 +22,14 @@ impl IdentifiedJob {
     /// The job to cancel in the queue's group.
     ///
     /// # Errors
-    /// If the job has failed. The deduplication id does not follow the copy that a redrive sends.
+    /// If the job has failed.
     pub fn to_cancel(self) -> Result<JobId, QueueError> {
         if self.state != Some(JobStatus::Failed) {
             return Ok(self.id);
         }
         Err(QueueError::Conflict(format!(
-            "the deduplication id belongs to job {}, which has failed. If that job has been redriven, find the copy \
-             among the queue's jobs, and cancel the copy by its job id. Otherwise discard the failed job",
+            "the deduplication id belongs to job {}, which has failed. To keep a redrive from sending that job \
+             again, discard it",
             self.id
         )))
     }

@@ -7,9 +7,9 @@
 use std::collections::BTreeMap;
 
 use broker_core::protocol::tags::ON_TIME_TAG;
-use broker_core::record::Repacked;
 use broker_core::record::builder::{NewRecord, Sequence, encode};
 use broker_core::record::named::{self, Repeats};
+use broker_core::record::{CheckedBatch, Compression, Repacked};
 use bytes::Bytes;
 use kafka_protocol::ResponseError;
 use kafka_protocol::messages::produce_request::{PartitionProduceData, TopicProduceData};
@@ -118,6 +118,18 @@ impl Producer {
     /// up. A batch must fit the topic's `max.message.bytes`: see [`broker_core::record::builder::MAX_BATCH_SIZE`] for the default.
     pub async fn send(&mut self, batches: BTreeMap<i32, Vec<NewRecord>>) -> Vec<Delivery> {
         self.send_batches(batches, Vec::len, |records, sequence| encode(sequence, records)).await
+    }
+
+    /// The same, with compression.
+    pub(crate) async fn send_compressed(&mut self, batches: BTreeMap<i32, Vec<NewRecord>>) -> Vec<Delivery> {
+        let compress = |records: &Vec<NewRecord>, sequence| {
+            let plain = encode(sequence, records);
+            let batch = CheckedBatch::parse(plain.clone(), usize::MAX);
+            batch
+                .and_then(|batch| batch.compressed(Compression::Zstd))
+                .map_or(plain, CheckedBatch::into_bytes)
+        };
+        self.send_batches(batches, Vec::len, compress).await
     }
 
     /// The same for [named batches](named). A batch with a repeated id is refused with `DUPLICATE_RESOURCE`.

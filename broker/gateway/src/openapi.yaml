@@ -1060,7 +1060,9 @@ paths:
                   delay_ms: {type: integer, description: How long the topic delays the jobs that were sent}
                   skipped:
                     type: integer
-                    description: Duplicate dead letters, and dead letters of other groups or topics
+                    description: >-
+                      Duplicate dead letters, those whose deduplication ids belong to later jobs, and dead letters
+                      of other groups or topics
                   remaining:
                     type: integer
                     description: The number of offsets in the dead-letter topic that have not been read yet
@@ -2059,7 +2061,9 @@ components:
           type: integer
           description: 'The maximum wait after a failure. The wait doubles up to this limit. Default: 15 minutes'
         max_fetch: {type: integer, description: 'How many jobs one lease locks at most, or 0 for no limit. Default: 1'}
-        ordered: {type: boolean, description: 'Whether the jobs of a key run one after the other. Default: false'}
+        ordered:
+          type: boolean
+          description: 'Whether the jobs of a key run one after the other. Default: only if the name ends in `.fifo`'
         on_failure:
           type: string
           enum: [continue, hold]

@@ -44,7 +44,6 @@ impl EarlierJob {
         );
         let remedy = match self.known.state {
             Some(JobStatus::Held) => "retry or discard the held job",
-            Some(JobStatus::Failed) => "--replace if the failed job has not been redriven",
             _ => "--replace to replace the earlier job",
         };
         Err(Failure::new(what).hint(format!("use a new id for a different job, or {remedy}")))
@@ -76,8 +75,8 @@ impl Naming {
                 );
             }
             Some(JobStatus::Failed) => note!(
-                "Warning: job {id} has failed. If it has not been redriven yet, run `flotilla queue redrive {topic} \
-                 {id}`. Use --replace only instead of a redrive, because otherwise the job runs twice."
+                "Warning: job {id} has failed. To send it again, run `flotilla queue redrive {topic} {id}`, or add \
+                 --replace."
             ),
             Some(JobStatus::Cancelled) => {
                 note!("Warning: job {id} will not run. To send it again, add --replace.")
@@ -106,12 +105,6 @@ impl Naming {
         let state = replaced.and_then(|earlier| earlier.known.state);
         json["replaced"] = json!(replaced.map(|earlier| earlier.id()));
         json["replaced_state"] = json!(state);
-        if let Some(id) = replaced.filter(|_| state == Some(JobStatus::Failed)).map(|earlier| earlier.id()) {
-            note!(
-                "Warning: if job {id} has been redriven, its copy was not cancelled. Otherwise discard job {id}, so \
-                 that no redrive sends it again."
-            );
-        }
 
         match (replaced, state) {
             (None, _) => ". No earlier job in this partition has the deduplication id".to_owned(),

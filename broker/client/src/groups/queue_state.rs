@@ -119,14 +119,21 @@ impl Client {
         let (present, is_paged) = self.present_state(group, partition).await?;
         let wanted = if is_paged { state.clone() } else { state.for_level_13() };
 
-        // A part must not overtake an earlier part, whose scheduled jobs would count as due.
-        for part in wanted.parts_beyond(&present) {
+        let install = async |part: QueueState| {
             let json = serde_json::to_vec(&part).expect("a state contains only numbers, texts and lists");
             let topic = Topic::found(self, name, topic_id);
-            topic.change_jobs(group, (topic_id, *number), QUEUE_STATE_TAG, json.into()).await?;
+            topic.change_jobs(group, (topic_id, *number), QUEUE_STATE_TAG, json.into()).await.map(drop)
+        };
+
+        // A part must not overtake an earlier part, whose scheduled jobs would count as due.
+        for part in wanted.parts_beyond(&present) {
+            install(part).await?;
         }
 
         let (installed, _) = self.present_state(group, partition).await?;
+        if let Some(endings) = wanted.endings_beyond(&installed) {
+            install(endings).await?;
+        }
         Ok(state.settled_beyond(&installed))
     }
 

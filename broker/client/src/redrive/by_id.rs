@@ -180,6 +180,8 @@ impl Client {
 
             counts.running += redrive.counts().running;
             counts.redriven += redrive.counts().redriven;
+            counts.skipped += redrive.counts().skipped;
+            counts.superseded += redrive.counts().superseded;
             counts.delay_ms = redrive.counts().delay_ms;
         }
 

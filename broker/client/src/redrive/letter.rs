@@ -4,7 +4,9 @@ use std::hash::{DefaultHasher, Hash, Hasher};
 use std::str::FromStr;
 
 use broker_core::record::builder::NewRecord;
-use broker_core::record::named::{identity, set_identity};
+use broker_core::record::named::{
+    DeduplicationId, ORIGINAL_HEADER, id_of, identity, original_offset, set_identity,
+};
 use broker_core::record::{Content, MAX_BATCH_BYTES};
 use broker_core::share::LETTER_HEADERS;
 use uuid::Uuid;
@@ -123,11 +125,15 @@ impl Letter {
         let source = original.unwrap_or(&self.content);
         let mut job = NewRecord::copy_of(source, MAX_BATCH_BYTES)?;
         job.headers.retain(|(name, _)| {
-            name != REDRIVES && (original.is_some() || !name.starts_with(LETTER_HEADERS))
+            name != REDRIVES
+                && name != ORIGINAL_HEADER
+                && (original.is_some() || !name.starts_with(LETTER_HEADERS))
         });
 
         let of_original = || Some(identity(own_header(&self.content, "topic")?, self.partition, original?));
-        if let Some(identity) = self.field("identity").or_else(of_original) {
+        if id_of(source).is_none()
+            && let Some(identity) = self.field("identity").or_else(of_original)
+        {
             set_identity(&mut job, identity);
         }
 
@@ -135,6 +141,17 @@ impl Letter {
         let redrives = before.unwrap_or(0).saturating_add(1);
         job.headers.push((REDRIVES.to_owned(), Some(redrives.to_string().into_bytes())));
         Some(job)
+    }
+
+    /// The deduplication id that the job was sent with. A redrive has given any other job only an identity, and a job
+    /// that was itself a dead letter has the id of another queue.
+    pub(super) fn deduplication_id(&self, original: Option<&Content>) -> Option<DeduplicationId> {
+        let source = original.unwrap_or(&self.content);
+        let is_redriven = header(source, |name| name == REDRIVES.as_bytes()).is_some();
+        let was_letter = own_header(&self.content, "earlier.delivery.count").is_some();
+
+        let is_own = !was_letter && (!is_redriven || original_offset(source).is_some());
+        id_of(source).filter(|_| is_own)?.parse().ok()
     }
 
     pub(super) fn has_copy(&self) -> bool {
@@ -217,6 +234,19 @@ mod tests {
             assert_eq!(verdict(id, Some("job"), time), "original");
             assert_eq!(verdict(id, Some("other"), time), "copy");
         }
+    }
+
+    #[test]
+    fn a_job_keeps_its_deduplication_id_and_its_revision_through_redrives() {
+        let id = |headers: &[(&str, &str)]| letter(Some("job"), headers).deduplication_id(None).is_some();
+        assert!(
+            id(&[("__job.id", "a")]) && id(&[("__job.id", "a"), (REDRIVES, "1"), (ORIGINAL_HEADER, "0")])
+        );
+        assert!(!id(&[]) && !id(&[("__job.id", "t:1:0:5:fbd8e0f8"), (REDRIVES, "1")]));
+
+        let revised = [("__job.id", "a"), ("__job.revision", "9"), ("__dlq.errors.identity", "a#9")];
+        let expected = new_record(Some("job"), &[revised[0], revised[1], (REDRIVES, "1")]);
+        assert_eq!(letter(Some("job"), &revised).job(None), Some(expected));
     }
 
     #[test]

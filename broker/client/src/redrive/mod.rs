@@ -5,7 +5,7 @@
 //!
 //! - `letter`: which job a letter stands for. `cursor`: which letters are done. `index`: whose letters are where. No I/O.
 //! - `mailbox`: finds the topics and the cursors of a group. `read`: reads letters and their originals.
-//! - `plan`: refuses a redrive that would do harm. `steps`, `outbox`, `commit`: send and commit.
+//! - `plan`: refuses a redrive that would do harm. `steps`, `outbox`, `named`, `commit`: send and commit.
 //! - `discard`: commits without sending.
 //! - `count`, `list`: the letters that await a redrive.
 //! - `by_id`: finds, redrives and discards the letters of jobs with given ids.
@@ -21,6 +21,7 @@ mod index;
 mod letter;
 mod list;
 mod mailbox;
+mod named;
 mod outbox;
 mod plan;
 mod queued;
@@ -129,8 +130,11 @@ pub struct RedriveCounts {
     pub uncertain: u64,
     /// A worker of the dead-letter queue has them. They still await a redrive.
     pub running: u64,
-    /// They are repeats, or belong to another group or topic.
+    /// They are repeats, are superseded, or belong to another group or topic.
     pub skipped: u64,
+    /// Those of `skipped` whose deduplication ids belong to later jobs.
+    #[serde(skip)]
+    pub superseded: u64,
     /// The offsets that are not read yet, up to the end that the dead-letter topic had at first.
     pub remaining: u64,
     /// How long the jobs that were sent wait for a share group, because their topic has `share.delivery.delay.ms`.

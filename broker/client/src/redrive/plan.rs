@@ -7,8 +7,10 @@ use broker_core::record::HEADER_BYTES;
 use broker_core::record::builder::MAX_BATCH_SIZE;
 use broker_core::service::group::GroupType;
 use kafka_protocol::ResponseError;
-use manager_metadata::configs::group_table::SHARE_DELIVERY_ORDER;
-use manager_metadata::configs::table::{CLEANUP_POLICY, MAX_MESSAGE_BYTES, SHARE_DELIVERY_DELAY_MS};
+use manager_metadata::configs::group_table::{SHARE_DELIVERY_ORDER, SHARE_KEY_CHECK};
+use manager_metadata::configs::table::{
+    CLEANUP_POLICY, JOB_ID_MAX_UNFINISHED, MAX_MESSAGE_BYTES, SHARE_DELIVERY_DELAY_MS,
+};
 use tokio::time::Instant;
 
 use super::mailbox::{Mailbox, value};
@@ -42,6 +44,7 @@ impl Client {
         }
 
         let (mut outbox, delay_ms) = self.outbox(target).await?;
+        outbox.follows_ids &= group == topic && target == topic;
         if target == topic && !force {
             self.check_only_reader(group, topic).await?;
         }
@@ -55,6 +58,8 @@ impl Client {
 
         let reader = if target == topic { group } else { target };
         match self.group_configs(reader).await {
+            // The senders have chosen the partitions themselves.
+            Ok(configs) if target == topic && value(&configs, &SHARE_KEY_CHECK) == "off" => return Ok(false),
             Ok(configs) if value(&configs, &SHARE_DELIVERY_ORDER) == "key" => return Ok(true),
             Ok(_) if target == topic && !force => return Ok(false),
             Ok(_) => {}
@@ -82,7 +87,9 @@ impl Client {
         }
 
         let max_bytes: usize = value(&configs, &MAX_MESSAGE_BYTES).parse().unwrap_or(usize::MAX);
-        let outbox = Outbox::new(topic, max_bytes.saturating_sub(HEADER_BYTES).min(MAX_BATCH_SIZE));
+        let mut outbox = Outbox::new(topic, max_bytes.saturating_sub(HEADER_BYTES).min(MAX_BATCH_SIZE));
+        // In a FIFO queue of SQS, different messages may have the same id once its window has passed.
+        outbox.follows_ids = value(&configs, &JOB_ID_MAX_UNFINISHED).parse().is_ok_and(|most: u64| most > 0);
         Ok((outbox, value(&configs, &SHARE_DELIVERY_DELAY_MS).parse().unwrap_or(0)))
     }
 

@@ -111,11 +111,17 @@ impl Redrive {
         }
 
         let offsets: Vec<_> = found.letters.iter().map(|letter| letter.content.offset.as_i64()).collect();
+        let outdated = if self.outbox.follows_ids { drop_outdated(&mut found.letters) } else { 0 };
         let mut uncertain = Vec::new();
         for letters in runs(found.letters, self.outbox.is_ordered) {
             uncertain.extend(self.send(letters, &mut counts).await?);
         }
         self.outbox.flush().await?;
+
+        let refused = std::mem::take(&mut self.outbox.superseded);
+        counts.redriven -= refused;
+        counts.skipped += refused + outdated;
+        counts.superseded += refused + outdated;
 
         if let Some(slot) = self.mailbox.slots.get_mut(&partition) {
             slot.cursor.finish(first..found.end);
@@ -179,7 +185,7 @@ impl Redrive {
                     counts.missing += 1;
                 } else {
                     let job = letter.job(original).ok_or_else(|| too_large(self.outbox.topic(), letter))?;
-                    self.outbox.push(letter.partition, job).await?;
+                    self.outbox.push(letter.job_id(), letter.deduplication_id(original), job).await?;
                     counts.redriven += 1;
                 }
             }
@@ -188,6 +194,20 @@ impl Redrive {
         counts.uncertain += uncertain.len() as u64;
         Ok(uncertain)
     }
+}
+
+/// Keeps only the last job of each deduplication id, because the queue may have forgotten which job has the id. Returns
+/// how many letters it has dropped.
+fn drop_outdated(letters: &mut Vec<Letter>) -> u64 {
+    let id_of = |letter: &Letter| Some((letter.partition, letter.deduplication_id(None)?));
+    let mut last_offsets = HashMap::new();
+    for (id, offset) in letters.iter().filter_map(|letter| Some((id_of(letter)?, letter.offset))) {
+        last_offsets.entry(id).and_modify(|last| *last = offset.max(*last)).or_insert(offset);
+    }
+
+    let all = letters.len();
+    letters.retain(|letter| id_of(letter).is_none_or(|id| last_offsets[&id] == letter.offset));
+    (all - letters.len()) as u64
 }
 
 /// Splits letters where a key has changed its partition, if the order matters. Each run is sent sorted by partition,

@@ -304,6 +304,12 @@ impl SharePartition for Handle {
                 return Ok(false);
             }
         }
+
+        let number = self.runtime.with(|leader, _| {
+            leader.change(self.of.group, |queue| queue.install_endings(state, end));
+            leader.issued()
+        });
+        self.runtime.commit_of(number).await.map_err(|_| PartitionError::NotReady)?;
         Ok(true)
     }
 

@@ -96,6 +96,8 @@ pub struct DeadLetters<'a> {
     pub partition: u32,
     /// The largest batch that the dead-letter topic takes.
     pub max_bytes: usize,
+    /// The largest batch with a single letter. It is at least `max_bytes`.
+    pub max_single_bytes: usize,
 }
 
 impl DeadLetters<'_> {
@@ -166,7 +168,7 @@ impl DeadLetters<'_> {
                     .headers
                     .extend(earlier.map(|it| header(EARLIER_DELIVERIES, it.deliveries.to_string())));
 
-                letter = with_copy(letter, original, most);
+                letter = with_copy(letter, original, self.max_single_bytes.saturating_sub(HEADER_BYTES));
             }
             bytes += letter.size();
             if bytes > most && !letters.is_empty() {

@@ -37,6 +37,7 @@ mod admission;
 mod bodies;
 mod dead_letters;
 mod delays;
+mod endings;
 mod examined;
 mod handle;
 mod handover;
@@ -66,6 +67,8 @@ mod tests;
 mod turns;
 
 pub use admission::LateJob;
+pub use endings::Ending;
+pub(crate) use endings::Endings;
 pub use handover::Handover;
 pub use host::{DelayMemory, Dropped, LONGEST_VOLATILE_LOCK, ShareConfigs, ShareHost, Work};
 pub use keys::KeyHash;

@@ -60,6 +60,8 @@ pub struct LocalPolicy {
     pub stores_locks: bool,
     /// Whether the cluster has feature level 14, so that the ledger can store held and deferred records.
     pub stores_holds: bool,
+    /// Whether the cluster has feature level 15, so that the log can say how a job has ended in another cluster.
+    pub copies_endings: bool,
     /// `share.partition.max.backoff.records`. `None` if the limit on delayed records applies instead.
     pub max_backoff_records: Option<u32>,
     /// After this many failed deliveries, a record takes turns with the records behind it.
@@ -94,6 +96,7 @@ impl SharePolicy {
         policy.local.counts_drops = metadata.level() >= FeatureLevel::WIDER_CONFIGS;
         policy.local.stores_locks = metadata.level() >= FeatureLevel::ORDERED_JOBS;
         policy.local.stores_holds = metadata.level() >= FeatureLevel::HELD_JOBS;
+        policy.local.copies_endings = metadata.level() >= FeatureLevel::SAFE_QUEUES;
         policy.local.version = policy.as_of.as_u64();
         policy
     }

@@ -6,6 +6,7 @@ use std::time::Duration;
 use serde::{Deserialize, Serialize};
 
 use super::delays::Wait;
+use super::endings::Ending;
 use super::host::Dropped;
 use super::ledger::overlap;
 use super::stored_locks::{LockChange, OwnDeadline};
@@ -63,6 +64,9 @@ pub enum Transition {
     Due(u64, DelayedJobs),
     /// Like `Lock`, for a lock whose owner has chosen its duration. Needs level 14.
     TimedLock(LockChange, OwnDeadline),
+    /// The jobs with deduplication ids among these records have ended like this in another cluster. The ledger does
+    /// not change. Needs level 15.
+    Ended(Range<Offset>, Ending),
 }
 
 /// The delayed records that an operator makes due. The held records among the offsets are retried too.

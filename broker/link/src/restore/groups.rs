@@ -219,7 +219,7 @@ impl Groups<'_> {
         }
 
         let mut refused = 0;
-        for (partition, state) in share.states.iter().filter(|(_, state)| state.end() > state.start()) {
+        for (partition, state) in share.states.iter().filter(|(_, state)| !state.is_only_start()) {
             refused += RETRY.run_idempotent(|| client.install_queue_state(group, partition, state)).await?;
         }
 

@@ -4,10 +4,10 @@ use std::time::Duration;
 
 use broker_core::link::CheckedCopy;
 use broker_core::partition::{DeduplicationPolicy, FollowedQueue, PartitionReader};
-use broker_core::record::named::{BatchIds, JobStatus, Repeat};
-use broker_core::record::{CheckedBatch, now_ms};
+use broker_core::record::named::{BatchIds, JobStatus, Repeat, revision};
+use broker_core::record::{Batches, CheckedBatch, Content, Offset, contents, now_ms};
 use broker_core::service::share::{ShareError, SharePartitions};
-use broker_core::service::{Leadership, PartitionError, PartitionRead, Pending, Produced};
+use broker_core::service::{Leadership, PartitionError, PartitionRead, Pending, Produced, ReadLimit};
 use manager_metadata::FeatureLevel;
 use raft_core::GroupId;
 use raft_net::ProposeOptions;
@@ -65,13 +65,25 @@ impl ClusterBackend {
         self.begin_queue(topic, partition).await?;
 
         let runtime = self.share_runtime(group, &reader)?;
+        let find_earlier =
+            |ids: &BatchIds| runtime.repeats(reader.state(), queue, ids).map(|repeats| repeats.0[0]);
+        let earlier = find_earlier(&ids);
+        let (batch, ids) = match self.metadata().level() >= FeatureLevel::SAFE_QUEUES {
+            true => revise(&reader, &batch, earlier).await?,
+            false => (batch, ids),
+        };
+
         if !runtime.has_replacement(reader.state(), &ids) {
-            let earlier = runtime.repeats(reader.state(), queue, &ids).and_then(|repeats| repeats.0[0].state);
-            let replaces_in = (earlier == Some(JobStatus::Scheduled)).then_some(queue);
-            self.admit(topic, partition, &batch, replaces_in, until(deadline)).await?;
+            let is_scheduled = earlier.is_some_and(|it| it.state == Some(JobStatus::Scheduled));
+            self.admit(topic, partition, &batch, is_scheduled.then_some(queue), until(deadline)).await?;
         }
 
         let replacement = runtime.begin_replacement(reader.state(), queue, &ids)?;
+        // No worker can finish the earlier job from now on, but one may have done so since the revision was chosen.
+        if find_earlier(&ids).and_then(uncompleted_offset) != earlier.and_then(uncompleted_offset) {
+            return Err(PartitionError::IdInFlight);
+        }
+
         let pending =
             self.append(topic, partition, batch, until(deadline), ProposeOptions::default()).await?;
         Ok((pending.await?, replacement.earlier))
@@ -130,6 +142,41 @@ impl ClusterBackend {
             _ => None,
         })
     }
+}
+
+/// Gives a replacement the identity of the earlier job, or a new identity if a worker may have completed that job.
+async fn revise(
+    reader: &PartitionReader,
+    batch: &CheckedBatch,
+    earlier: Option<Repeat>,
+) -> Result<(CheckedBatch, BatchIds), PartitionError> {
+    let predecessor = match earlier.and_then(uncompleted_offset) {
+        Some(offset) => read_job(reader, Offset::new(offset)).await?,
+        None => None,
+    };
+    // A counter would not do, because the partition may have forgotten the earlier jobs.
+    let number = predecessor.as_ref().map_or(Some(now_ms()), revision::of);
+
+    let batch = revision::set(batch, number).map_err(|why| PartitionError::NotReplaced(why.to_string()))?;
+    let ids = BatchIds::of(batch.bytes()).ok_or(PartitionError::Storage)?;
+    Ok((batch, ids))
+}
+
+/// `None` if a worker has completed the job, or may have.
+fn uncompleted_offset(job: Repeat) -> Option<i64> {
+    job.state.filter(|state| *state != JobStatus::Finished).map(|_| job.offset)
+}
+
+/// `None` if the record is deleted.
+async fn read_job(reader: &PartitionReader, offset: Offset) -> Result<Option<Content>, PartitionError> {
+    let runs = match PartitionRead::read(reader, offset, ReadLimit::AtLeastOneBatch(1)).await {
+        Err(PartitionError::OffsetOutOfRange { .. }) => return Ok(None),
+        read => read?,
+    };
+
+    // A named batch is not compressed.
+    let Some(Ok(batch)) = runs.into_iter().flat_map(Batches::new).next() else { return Ok(None) };
+    Ok(contents(&batch, 0).into_iter().flatten().flatten().find(|record| record.offset == offset))
 }
 
 fn until(deadline: Instant) -> Duration {

@@ -66,7 +66,7 @@ fn share_states(metadata: &Metadata, led: &PartitionBackup) -> BTreeMap<String, 
     let Some((topic, number)) = metadata.partition_of(led.group) else { return BTreeMap::new() };
     let states = metadata.share_groups_of(topic.id).filter_map(|group| {
         let chosen = group.start(topic.id, number)?;
-        let state = led.reader.state().ledger(|it| it.capture(group.number, chosen))?;
+        let state = led.reader.state().capture_queue(group.number, chosen)?;
         Some((group.name.clone(), state))
     });
     states.collect()

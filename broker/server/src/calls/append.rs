@@ -6,7 +6,7 @@
 use std::time::Duration;
 
 use broker_coordinators::calls::{BatchPart, Call, Caller, Receiver, Response, Way};
-use broker_core::record::{CheckedBatch, Validated, now_ms};
+use broker_core::record::{CheckedBatch, MAX_BATCH_BYTES, Validated, now_ms};
 use broker_core::service::{PartitionError, Partitions, TopicKey};
 use bytes::Bytes;
 use manager_metadata::TimestampType;
@@ -82,7 +82,7 @@ impl ClusterBackend {
         }
     }
 
-    /// Appends a batch under the rules of its topic, as if a producer had sent it.
+    /// Appends a batch under the rules of its topic, as if a producer had sent it. Its author has limited its size.
     async fn append_here(&self, group: GroupId, batch: Bytes) -> Result<(), String> {
         let within = APPEND_TIME + travel_time(&batch);
         let metadata = self.metadata();
@@ -92,7 +92,7 @@ impl ClusterBackend {
             (self.batch_rules(TopicKey::Id(topic.id)), self.record_rules(TopicKey::Id(topic.id)));
         let stamps = of_batch.timestamps == TimestampType::LogAppendTime;
         let checking = tokio::task::spawn_blocking(move || {
-            CheckedBatch::parse(batch, of_batch.max_bytes)?.validate(of_records, stamps, now_ms(), u64::MAX)
+            CheckedBatch::parse(batch, MAX_BATCH_BYTES)?.validate(of_records, stamps, now_ms(), u64::MAX)
         });
         let Validated::Ready(batch) =
             checking.await.map_err(|why| why.to_string())?.map_err(|why| why.to_string())?

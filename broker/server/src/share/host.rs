@@ -7,12 +7,13 @@ use async_trait::async_trait;
 use broker_coordinators::calls::Way;
 use broker_core::clock::{Clock, TokioClock};
 use broker_core::partition::PartitionReader;
+use broker_core::record::{MAX_BATCH_BYTES, OWN_HEADER_BYTES};
 use broker_core::service::{PartitionError, PartitionRead, Partitions, TopicKey};
 use broker_core::share::{
     Archiving, DeadLetters, DelayMemory, Dropped, LONGEST_VOLATILE_LOCK, Settle, ShareConfigs, ShareHost,
     Work,
 };
-use manager_metadata::{Metadata, Topic};
+use manager_metadata::{FeatureLevel, Metadata, Topic};
 use raft_core::GroupId;
 use raft_net::Outcome;
 
@@ -102,12 +103,23 @@ impl ShareHost for Host {
             }
             None => None,
         };
+
+        let max_bytes = backend.batch_rules(TopicKey::Id(target.id)).max_bytes;
+        let max_single_bytes = if metadata.level() < FeatureLevel::SAFE_QUEUES {
+            max_bytes
+        } else if group.name == source.name.as_str() {
+            // A queue keeps each failed job whole, even one that was compressed, or whose topic has a higher limit.
+            MAX_BATCH_BYTES
+        } else {
+            MAX_BATCH_BYTES.min(max_bytes + OWN_HEADER_BYTES)
+        };
         let letters = DeadLetters {
             group: &group.name,
             topic: source.name.as_str(),
             topic_id: source.id,
             partition: partition.as_u32(),
-            max_bytes: backend.batch_rules(TopicKey::Id(target.id)).max_bytes,
+            max_bytes,
+            max_single_bytes,
         };
         let batch = letters.encode(archiving, originals.transpose().map_err(|why| why.to_string())?);
         let to = &target.partitions[partition.as_u32() as usize % target.partitions.len()];

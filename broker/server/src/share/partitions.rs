@@ -167,7 +167,7 @@ impl SharePartitions for ClusterBackend {
 
         let partition = PartitionId::from_kafka(partition).ok_or(PartitionError::Absent)?;
         let chosen = start_of(&self.metadata(), group, topic, partition);
-        Ok(chosen.and_then(|(number, start)| reader.state().ledger(|it| it.capture(number, start))))
+        Ok(chosen.and_then(|(number, start)| reader.state().capture_queue(number, start)))
     }
 
     async fn admit_jobs(

@@ -53,7 +53,8 @@ pub(crate) fn run(args: &RedriveArgs, out: &mut impl Write) -> Result<(), Failur
             redrive_by_id(&client, wanted, &args.options.jobs)?
         };
 
-        let RedriveCounts { redriven, missing, uncertain, running, skipped, remaining, delay_ms } = counts;
+        let RedriveCounts { redriven, missing, uncertain, running, skipped, remaining, delay_ms, .. } =
+            counts;
         if args.at.json {
             shown.push(json!({"topic": topic, "to": wanted.target, "redriven": redriven, "missing": missing, "skipped": skipped,
                               "remaining": remaining, "uncertain": uncertain, "delay-ms": delay_ms,
@@ -107,13 +108,16 @@ fn list(
 
 fn report(wanted: RedriveRequest<'_>, counts: RedriveCounts, out: &mut impl Write) -> Result<(), Failure> {
     let RedriveRequest { topic, target, .. } = wanted;
-    let RedriveCounts { redriven, missing, uncertain, running, remaining, delay_ms, .. } = counts;
+    let RedriveCounts { redriven, missing, uncertain, running, superseded, remaining, delay_ms, .. } = counts;
     let to = if target == topic { String::new() } else { format!(" to {target}") };
     let left = if remaining > 0 { format!(", {remaining} to go") } else { String::new() };
     writeln!(out, "redrove {} of {topic}{to}{left}", count(redriven, "job"))?;
 
     if let Some(delay) = config_in_words(DELAY, &delay_ms.to_string()).filter(|_| delay_ms > 0) {
         note!("Workers receive the redriven jobs in {delay}, because topic '{target}' sets {DELAY}.");
+    }
+    if superseded > 0 {
+        note!("Skipped {}: a later job has the same deduplication id.", count(superseded, "dead letter"));
     }
     if missing > 0 {
         note!(

@@ -254,26 +254,6 @@ def test_a_scheduled_job_is_replaced_at_the_limit_on_delayed_jobs(start_node):
     queue.take("due")
 
 
-def test_the_id_of_a_redriven_job_stays_with_the_failed_job_and_each_message_says_so(start_node):
-    node = start_node()
-    node.run("queue", "create", "mail")
-    queue = HttpQueue([node], "mail")
-    queue.send({"id": "pay", "value": "job"})
-    queue.ack("reject", *queue.take("job"))
-    until("the dead letter is written", lambda: node.json("queue", "jobs", "mail", "--state=failed")["jobs"], WITHIN)
-    node.run("queue", "redrive", "mail")
-
-    again = node.run("queue", "send", "mail", "--id=pay", "job")
-    assert "If it has not been redriven yet, run `flotilla queue redrive mail 0:0`" in again.stderr
-
-    refused = node.run("queue", "cancel", "mail", "--id=pay", check=False)
-    assert refused.returncode == 1 and "cancel the copy by its job id" in refused.stderr
-    status, answer = queue.call("POST", "/topics/mail/cancel?consumer=mail&id=pay")
-    assert status == 409 and "cancel the copy by its job id" in answer["error"]
-
-    assert "its copy was not cancelled" in node.run("queue", "send", "mail", "--id=pay", "--replace", "job").stderr
-
-
 def test_replacements_leave_one_job_for_each_id_through_a_kill(start_nodes):
     nodes = start_nodes(3, restore_after=600)
     nodes.run("queue", "create", "mail", "--max-fetch=0")

@@ -1,11 +1,11 @@
 //! What the entries of the log do to the deduplication ids of a partition.
 
 use super::commands::{DateIds, FollowJobs, FollowedQueue};
-use super::jobs::{Ending, Jobs};
+use super::jobs::Jobs;
 use super::table::{DeduplicationIds, Entry};
 use crate::partition::state::{Inner, PartitionState};
 use crate::record::named::{BatchIds, IdHash};
-use crate::share::{Change, Outcome, RecordState, Settle, Subscription, Transition};
+use crate::share::{Change, Ending, Outcome, RecordState, Settle, Subscription, Transition};
 
 /// A command comes alone, so it may do as much work as an entry of this size.
 const COMMAND_SIZE: usize = 4_096;
@@ -60,18 +60,30 @@ impl PartitionState {
 impl Inner {
     /// Takes note of the jobs that an applied [`Settle`] has ended.
     pub(in crate::partition) fn note_endings(&mut self, settle: &Settle) {
-        let Some(followed) = self.followed_subscription() else { return };
+        let followed = self.followed_subscription();
         let Some(ids) = self.sections.deduplication.as_mut().filter(|ids| ids.len() > 0) else { return };
+        // A link or a restore brings the endings before the table has learnt the number of the group.
+        let is_awaited = ids.queue() == FollowedQueue::Awaited;
+        let mut has_ended = false;
 
         for Change { of, transition } in &settle.changes {
-            if let Transition::Records(offsets, outcome) = transition
-                && *of == followed
-                && let Some(ending) = Ending::of(outcome)
-            {
+            let is_followed = followed == Some(*of);
+            let ended = match transition {
+                Transition::Records(offsets, outcome) if is_followed => {
+                    Ending::of(outcome).map(|it| (offsets, it))
+                }
+                Transition::Ended(offsets, ending) if is_followed || is_awaited => Some((offsets, *ending)),
+                _ => None,
+            };
+            if let Some((offsets, ending)) = ended {
                 ids.end(offsets, ending);
+                has_ended = true;
             }
         }
-        self.tidy_ids(settle.changes.len());
+
+        if followed.is_some() || has_ended {
+            self.tidy_ids(settle.changes.len());
+        }
     }
 
     /// The table, and the jobs that it follows.

@@ -29,7 +29,7 @@ impl PendingIds {
 
         match ids.replacement() {
             Some(new) => !state.permits.allow(LeaderEpoch::from_term(at.term), new, state.offset_of(new.id)),
-            None => state.remembers_any(&ids),
+            None => state.is_any_repeated(&ids),
         }
     }
 

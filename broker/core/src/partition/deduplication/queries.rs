@@ -2,15 +2,17 @@
 
 use std::sync::Arc;
 
+use manager_metadata::groups::ShareStart;
+
 use super::commands::{DeduplicationPolicy, FollowedQueue};
-use super::jobs::{Ending, Jobs};
+use super::jobs::Jobs;
 use super::permit::ReplacementPermit;
 use super::table::{DeduplicationIds, Entry, NO_TIMESTAMP, SLACK_MS};
 use crate::partition::Command;
 use crate::partition::state::PartitionState;
-use crate::record::named::{BatchIds, FoundJob, IdHash, JobStatus, Repeat, Repeats};
+use crate::record::named::{BatchIds, FoundJob, HashedId, IdHash, JobStatus, Repeat, Repeats};
 use crate::record::{LeaderEpoch, Offset};
-use crate::share::{RecordState, Schedule};
+use crate::share::{CapturedQueue, Ending, Endings, Ledger, RecordState, Schedule};
 
 /// Without new ids, a partition gets about this many commands within a window.
 const DATES_PER_WINDOW: i64 = 64;
@@ -54,12 +56,12 @@ impl PartitionState {
         is_due.then(|| policy.command(time_ms))
     }
 
-    /// The records of a named batch whose ids are committed already. `None` if there are none. `schedule` is that of a
+    /// The records of a named batch that repeat a committed job. `None` if there are none. `schedule` is that of a
     /// topic that delays jobs. Only the group's leader knows the locks, so a running job counts as waiting.
     pub fn repeats(&self, batch: &BatchIds, schedule: Option<Schedule>) -> Option<Repeats> {
         let repeats: Box<[_]> = self.with_ids(|ids, jobs| {
             let repeats = batch.iter().enumerate().filter_map(|(position, new)| {
-                let first = ids.get(new.id, jobs)?;
+                let first = repeated_by(new, ids, jobs)?;
                 let (state, due_ms) = status(ids, jobs, first, schedule);
 
                 Some(Repeat {
@@ -138,12 +140,33 @@ impl PartitionState {
         usage.filter(|usage| usage.count > 0)
     }
 
+    /// [Captures](Ledger::capture) the state of a share group, with the endings of its jobs if the ids follow them.
+    pub fn capture_queue(&self, group: u64, chosen: ShareStart) -> Option<CapturedQueue> {
+        let inner = self.lock();
+        let captured = match &inner.sections.deliveries {
+            Some(deliveries) => deliveries.ledger.capture(group, chosen)?,
+            None => Ledger::default().capture(group, chosen)?,
+        };
+        let ids =
+            inner.sections.deduplication.as_ref().filter(|ids| ids.queue() == FollowedQueue::Group(group));
+        let Some(ids) = ids.cloned() else { return Some(captured) };
+        drop(inner);
+
+        let jobs = Jobs { ledger: Some(captured.ledger()), start: captured.start() };
+        let recent = ids.entries.iter_from(ids.recent_from);
+        let endings = Endings::of(recent.map(|entry| {
+            let ending = ids.ending(entry).filter(|_| !jobs.is_unfinished(entry.offset));
+            (entry.offset, ending)
+        }));
+        Some(captured.with_endings(endings))
+    }
+
     pub(super) fn offset_of(&self, id: IdHash) -> Option<Offset> {
         self.with_ids(|ids, jobs| ids.get(id, jobs).map(|entry| entry.offset))?
     }
 
-    pub(super) fn remembers_any(&self, batch: &BatchIds) -> bool {
-        self.with_ids(|ids, jobs| batch.iter().any(|new| ids.get(new.id, jobs).is_some())) == Some(true)
+    pub(super) fn is_any_repeated(&self, batch: &BatchIds) -> bool {
+        self.with_ids(|ids, jobs| batch.iter().any(|new| repeated_by(new, ids, jobs).is_some())) == Some(true)
     }
 
     fn with_ids<T>(&self, look: impl FnOnce(&DeduplicationIds, &Jobs<'_>) -> T) -> Option<T> {
@@ -154,6 +177,18 @@ impl PartitionState {
 /// A leader that has not learnt of feature level 14 yet cannot change which jobs the table follows.
 fn has_policy(ids: &DeduplicationIds, policy: DeduplicationPolicy) -> bool {
     ids.last.window == policy.window && (policy.follow.is_none() || ids.follow == policy.follow)
+}
+
+/// The job that keeps a new record from taking its id. The copy of a failed job takes the id over, unless a later job
+/// has the id, or the job that has it may still run.
+fn repeated_by<'a>(new: &HashedId, ids: &'a DeduplicationIds, jobs: &Jobs<'_>) -> Option<&'a Entry> {
+    let first = ids.get(new.id, jobs)?;
+    let is_taken_over = new.copy_of.is_some_and(|failed| {
+        let has_ended = !jobs.is_unfinished(first.offset)
+            || matches!(jobs.state(first.offset), RecordState::Archiving(_));
+        first.offset <= failed && has_ended && ids.queue() != FollowedQueue::None
+    });
+    (!is_taken_over).then_some(first)
 }
 
 /// What has become of a job, and when it is due if it is scheduled.
@@ -169,12 +204,11 @@ fn status(
 
     let due_ms = match jobs.state(entry.offset) {
         RecordState::Cancelled => return (Some(JobStatus::Cancelled), None),
-        RecordState::Settled => {
-            // The table has not seen the end of a job that a link or a reset has skipped.
-            let assumed = (entry.timestamp_ms != NO_TIMESTAMP).then_some(Ending::Finished);
-            return (ids.ending(entry).or(assumed).map(Ending::status), None);
+        // The table has not seen the end of a job that a reset has skipped.
+        RecordState::Settled => return (ids.ending(entry).and_then(Ending::status), None),
+        _ if entry.offset < jobs.start => {
+            return (ids.ending(entry).unwrap_or(Ending::Failed).status(), None);
         }
-        _ if entry.offset < jobs.start => return (Some(JobStatus::Failed), None),
         RecordState::Available(0) => schedule.map(|schedule| due_ms(entry.timestamp_ms, schedule)),
         RecordState::Available(_) => None,
         RecordState::Delayed(delay) | RecordState::Deferred(delay) => Some(delay.due_ms),

@@ -9,12 +9,12 @@ use serde::ser::SerializeSeq;
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
 use super::commands::{DateIds, FollowJobs};
-use super::jobs::Ending;
 use super::sorted::Sorted;
 use super::table::{DeduplicationIds, Entry, NO_TIMESTAMP};
 use crate::partition::section::Section;
 use crate::record::Offset;
 use crate::record::named::{HashedId, IdHash};
+use crate::share::Ending;
 
 /// A table that does not follow jobs, as feature level 13 reads it.
 #[derive(Serialize, Deserialize)]
@@ -114,7 +114,9 @@ impl From<Entry> for DatedEntry {
 
 impl From<DatedEntry> for Entry {
     fn from(DatedEntry { id, content, offset, sent_ms }: DatedEntry) -> Self {
-        Self::new(&HashedId { id, content, offset, timestamp_ms: NO_TIMESTAMP, headers: None }, sent_ms)
+        let hashed =
+            HashedId { id, content, offset, timestamp_ms: NO_TIMESTAMP, headers: None, copy_of: None };
+        Self::new(&hashed, sent_ms)
     }
 }
 

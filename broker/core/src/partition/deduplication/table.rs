@@ -12,10 +12,11 @@ use rangemap::RangeMap;
 use serde::{Deserialize, Serialize};
 
 use super::commands::{DateIds, FollowJobs, FollowedQueue};
-use super::jobs::{Ending, Jobs};
+use super::jobs::Jobs;
 use super::sorted::{Keyed, Sorted};
 use crate::record::Offset;
 use crate::record::named::{HashedId, HeadersHash, IdHash};
+use crate::share::Ending;
 
 /// A leader commits the time before a named batch, unless the last time in the log is at most this old.
 pub(super) const SLACK_MS: i64 = 500;
@@ -42,7 +43,7 @@ pub(super) struct Entry {
 
 impl Entry {
     pub(super) fn new(hashed: &HashedId, sent_ms: i64) -> Self {
-        let HashedId { id, content, offset, timestamp_ms, headers } = *hashed;
+        let HashedId { id, content, offset, timestamp_ms, headers, .. } = *hashed;
         Self { id, content, offset, sent_ms, timestamp_ms, headers, ending: None }
     }
 

@@ -8,7 +8,7 @@ use serde::{Deserialize, Serialize};
 use siphasher::sip::SipHasher13;
 use siphasher::sip128::SipHasher24;
 
-use super::{Kind, NAMED_RECORDS_MAX, id_of};
+use super::{Kind, NAMED_RECORDS_MAX, id_of, original_offset, revision};
 use crate::record::{Batch, Batches, Compression, Content, Offset, contents};
 
 /// Stands for an id. A collision would lose a job, so it has 128 bits.
@@ -25,6 +25,8 @@ pub(crate) struct HashedId {
     pub(crate) timestamp_ms: i64,
     /// Only a replacement has it.
     pub(crate) headers: Option<HeadersHash>,
+    /// The failed job that a redrive has copied. Only the leader's check uses it.
+    pub(crate) copy_of: Option<Offset>,
 }
 
 /// A hash of a record's headers. It is short enough to fit into the padding of a remembered id.
@@ -102,10 +104,13 @@ impl HashedId {
 
         let headers = match kind {
             Kind::Once => None,
-            Kind::Replacement => {
-                SipHasher13::new().hash(&record.headers).to_be_bytes().first_chunk().copied()
-            }
+            Kind::Replacement => SipHasher13::new()
+                .hash(revision::headers_as_sent(record))
+                .to_be_bytes()
+                .first_chunk()
+                .copied(),
         };
-        Some(Self { id, content, offset: record.offset, timestamp_ms: record.timestamp_ms, headers })
+        let copy_of = original_offset(record).filter(|_| kind == Kind::Once).map(Offset::new);
+        Some(Self { id, content, offset: record.offset, timestamp_ms: record.timestamp_ms, headers, copy_of })
     }
 }

@@ -4,6 +4,9 @@
 //! [`IDENTITY_HEADER`]. The batch has no producer and the base sequence -2, by which every replica recognises it. A
 //! partition refuses a named batch that repeats an id.
 //!
+//! A record with the header [`ORIGINAL_HEADER`] is the copy that a redrive sends. It takes the id over from the failed
+//! job, and is a repeat if a later job has the id.
+//!
 //! A *replacement* is a named batch with one record and the base sequence -3. It takes over its id, and cancels the job
 //! that had the id. It needs feature level 14.
 //!
@@ -12,6 +15,7 @@
 
 mod ids;
 mod repeats;
+pub mod revision;
 
 use std::str::FromStr;
 
@@ -26,6 +30,8 @@ use super::header::HEADER_BYTES;
 
 /// The header that contains a job's identity: its deduplication id, or the identity that it had before a redrive.
 pub const IDENTITY_HEADER: &str = "__job.id";
+/// The header that contains the offset of the failed job which a redrive has copied, or -1 for another partition.
+pub const ORIGINAL_HEADER: &str = "__dlq.original.offset";
 /// The longest id, in bytes.
 pub const ID_BYTES_MAX: usize = 255;
 /// The most records in a named batch. Every replica reads them on its Raft thread.
@@ -76,7 +82,7 @@ impl DeduplicationId {
 
 /// Gives a record an identity, in place of any other.
 pub fn set_identity(record: &mut NewRecord, identity: String) {
-    record.headers.retain(|(name, _)| name != IDENTITY_HEADER);
+    record.headers.retain(|(name, _)| name != IDENTITY_HEADER && name != revision::HEADER);
     record.headers.push((IDENTITY_HEADER.to_owned(), Some(identity.into_bytes())));
 }
 
@@ -96,18 +102,31 @@ fn as_id(bytes: &[u8], most: usize) -> Option<&str> {
 
 /// The valid id in a record's header.
 pub fn id_of(record: &Content) -> Option<&str> {
-    let (_, id) = record.headers().filter(|(name, _)| *name == IDENTITY_HEADER.as_bytes()).last()?;
-    as_id(id?, IDENTITY_BYTES_MAX)
+    as_id(last_header(record, IDENTITY_HEADER)?, IDENTITY_BYTES_MAX)
 }
 
-/// What a worker can remember a job by: the id in its header, or else `TOPIC:PARTITION:OFFSET:TIMESTAMP:CRC`.
+/// The number in a record's [`ORIGINAL_HEADER`].
+pub fn original_offset(record: &Content) -> Option<i64> {
+    number_in(record, ORIGINAL_HEADER)
+}
+
+fn last_header<'a>(record: &'a Content, wanted: &str) -> Option<&'a [u8]> {
+    record.headers().filter(|(name, _)| *name == wanted.as_bytes()).last()?.1
+}
+
+fn number_in(record: &Content, header: &str) -> Option<i64> {
+    std::str::from_utf8(last_header(record, header)?).ok()?.parse().ok()
+}
+
+/// What a worker can remember a job by: the id in its header, followed by `#` and its [`revision`] if it has one, or
+/// else `TOPIC:PARTITION:OFFSET:TIMESTAMP:CRC`.
 ///
 /// A restore or a recreated queue gives an offset to another job, which has another timestamp or, if both were
 /// scheduled for the same time, another content. `CRC` is the CRC-32 of the key followed by the value. Workers store
 /// the identity, so never change this function.
 pub fn identity(topic: &str, partition: i32, record: &Content) -> String {
     if let Some(id) = id_of(record) {
-        return id.to_owned();
+        return revision::of(record).map_or_else(|| id.to_owned(), |revision| format!("{id}#{revision}"));
     }
 
     let mut crc = flate2::Crc::new();

@@ -10,7 +10,7 @@ use tokio::sync::Semaphore;
 use tokio::task::{JoinError, spawn_blocking};
 
 use super::pages::Builder;
-use super::{QueueState, Stage};
+use super::{Endings, QueueState, Stage};
 use crate::record::Offset;
 use crate::share::ledger::{GroupLedger, Ledger};
 use crate::share::states::{RecordState, States};
@@ -23,7 +23,7 @@ static ENCODING: Semaphore = Semaphore::const_new(1);
 
 /// The state of a group at one moment, before it is encoded.
 #[derive(Clone, Debug)]
-pub struct CapturedQueue(GroupLedger);
+pub struct CapturedQueue(GroupLedger, Endings);
 
 /// A state with the records from which it was made.
 #[derive(Debug)]
@@ -37,7 +37,7 @@ impl Ledger {
     /// The state of a group whose start in the metadata is `chosen`. `None` if it has not begun, and was not reset.
     pub fn capture(&self, group: u64, chosen: ShareStart) -> Option<CapturedQueue> {
         if let Some(ledger) = self.group(group).filter(|ledger| ledger.reset() >= chosen.reset) {
-            return Some(CapturedQueue(ledger.clone()));
+            return Some(CapturedQueue(ledger.clone(), Endings::default()));
         }
 
         let start = match chosen.at {
@@ -45,7 +45,7 @@ impl Ledger {
             StartAt::Earliest => Offset::ZERO,
             StartAt::Offset(offset) => Offset::new(offset.max(0)),
         };
-        Some(CapturedQueue(GroupLedger::new(chosen.reset, start)))
+        Some(CapturedQueue(GroupLedger::new(chosen.reset, start), Endings::default()))
     }
 
     /// [Captures](Self::capture) a state, and encodes all of it on this thread.
@@ -58,6 +58,14 @@ impl CapturedQueue {
     /// The first offset that is not settled.
     pub fn start(&self) -> Offset {
         self.0.start()
+    }
+
+    pub(crate) fn ledger(&self) -> &GroupLedger {
+        &self.0
+    }
+
+    pub(crate) fn with_endings(self, endings: Endings) -> Self {
+        Self(self.0, endings)
     }
 
     /// Encodes the state without blocking this thread for long.
@@ -88,7 +96,7 @@ impl CapturedQueue {
     }
 
     fn encode_after(&self, earlier: Option<&Encoding>) -> QueueState {
-        let Self(ledger) = self;
+        let Self(ledger, endings) = self;
         let read_position = ledger.end();
         let mut state = Builder::new(ledger.reset(), ledger.start().as_i64());
 
@@ -111,7 +119,7 @@ impl CapturedQueue {
         }
 
         self.encode_until(i64::MAX, read_position, &mut state);
-        state.finish()
+        QueueState { endings: endings.clone(), ..state.finish() }
     }
 
     /// Adds the records from the end of `state` up to `end`.

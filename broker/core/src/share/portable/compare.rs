@@ -5,7 +5,7 @@ use std::ops::Range;
 use serde::{Deserialize, Serialize};
 
 use super::pages::{Builder, Page};
-use super::{QueueState, Run, Stage};
+use super::{Endings, QueueState, Run, Stage};
 
 /// The most changed runs in one part of an installation. Their JSON has about 200 kB, without reasons.
 const PART_RUNS: usize = 8_192;
@@ -16,12 +16,15 @@ pub struct QueueChanges {
     reset: u64,
     /// The first offset, the offset after the last, and the new stage. They ascend.
     runs: Vec<(i64, i64, Stage)>,
+    /// All endings of the later state.
+    #[serde(default, skip_serializing_if = "Endings::is_empty")]
+    endings: Endings,
 }
 
 impl QueueChanges {
     /// The changes from a state to itself.
     pub fn none(state: &QueueState) -> Self {
-        Self { reset: state.reset, runs: Vec::new() }
+        Self { reset: state.reset, runs: Vec::new(), endings: state.endings.clone() }
     }
 }
 
@@ -52,11 +55,17 @@ impl QueueState {
         })
     }
 
+    /// The state to install after those parts, if `present` does not know how all jobs have ended.
+    pub fn endings_beyond(&self, present: &Self) -> Option<Self> {
+        let endings = self.endings.beyond(&present.endings);
+        (!endings.is_empty()).then(|| Self { reset: self.reset, endings, ..Self::at(0) })
+    }
+
     /// The changes from `earlier` to this state. `None` if they have more than `most` runs.
     pub fn changes_since(&self, earlier: &Self, most: usize) -> Option<QueueChanges> {
         let runs = self.differences(earlier).map(|it| (it.offsets.start, it.offsets.end, it.own));
         let runs: Vec<_> = runs.take(most.saturating_add(1)).collect();
-        (runs.len() <= most).then_some(QueueChanges { reset: self.reset, runs })
+        (runs.len() <= most).then(|| QueueChanges { reset: self.reset, runs, endings: self.endings.clone() })
     }
 
     /// The later state that differs from this state by `changes`.
@@ -78,7 +87,7 @@ impl QueueState {
             later.push_run((*start..*end, stage.clone()));
         }
         keep_until(&mut later, i64::MAX);
-        later.finish()
+        Self { endings: changes.endings.clone(), ..later.finish() }
     }
 
     /// The differences in the order of their offsets.

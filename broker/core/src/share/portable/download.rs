@@ -26,6 +26,7 @@ struct Request {
     known: Vec<u64>,
 }
 
+/// The endings follow it, except from an earlier release.
 #[derive(Serialize, Deserialize)]
 struct Answer {
     reset: u64,
@@ -74,14 +75,15 @@ impl QueueDownload {
     /// # Errors
     /// See [`DownloadError`].
     pub fn take(&mut self, answer: &[u8]) -> Result<Option<QueueState>, DownloadError> {
-        let Answer { reset, start, digests, pages } =
-            postcard::from_bytes(answer).map_err(|_| DownloadError::Invalid)?;
+        let (Answer { reset, start, digests, pages }, rest) =
+            postcard::take_from_bytes(answer).map_err(|_| DownloadError::Invalid)?;
         self.pages.extend(pages.into_iter().map(|page| (page.digest, page)));
 
         let current: Vec<Page> = digests.iter().filter_map(|digest| self.pages.remove(digest)).collect();
         let missing = digests.len() - current.len();
         if missing == 0 {
-            return QueueState::of_pages(reset, start, current).map(Some).ok_or(DownloadError::Invalid);
+            let state = QueueState::of_pages(reset, start, current).ok_or(DownloadError::Invalid)?;
+            return Ok(Some(QueueState { endings: postcard::from_bytes(rest).unwrap_or_default(), ..state }));
         }
 
         self.pages = current.into_iter().map(|page| (page.digest, page)).collect();
@@ -110,6 +112,7 @@ impl QueueState {
         }
 
         let digests = self.pages.iter().map(|page| page.digest).collect();
-        postcard::to_allocvec(&Answer { reset: self.reset, start: self.start, digests, pages }).ok()
+        let answer = Answer { reset: self.reset, start: self.start, digests, pages };
+        postcard::to_allocvec(&(answer, &self.endings)).ok()
     }
 }

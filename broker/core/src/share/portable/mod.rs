@@ -20,6 +20,7 @@ pub use self::capture::CapturedQueue;
 pub use self::compare::QueueChanges;
 pub use self::download::{DownloadError, QueueDownload};
 use self::pages::{Builder, Page};
+use super::endings::Endings;
 use super::settle::Cause;
 
 /// Which jobs are settled, and the attempts and due times of the others. A scheduled job takes about 11 bytes.
@@ -29,6 +30,8 @@ pub struct QueueState {
     start: i64,
     /// They describe consecutive offsets from the start on.
     pages: Vec<Page>,
+    /// Empty unless the group is a queue whose jobs have deduplication ids. No comparison of states includes them.
+    pub(super) endings: Endings,
 }
 
 /// How far a job has come. Backups and tagged fields contain its JSON and its postcard encoding, so never rename or
@@ -56,7 +59,7 @@ type Run = (Range<i64>, Stage);
 impl QueueState {
     /// The state of a group that has settled exactly the offsets before `start`.
     pub fn at(start: i64) -> Self {
-        Self { reset: 0, start: start.max(0), pages: Vec::new() }
+        Self { reset: 0, start: start.max(0), pages: Vec::new(), endings: Endings::default() }
     }
 
     /// The first offset that is not settled.
@@ -67,6 +70,11 @@ impl QueueState {
     /// The offset after the last one that the state describes.
     pub fn end(&self) -> i64 {
         self.pages.last().map_or(self.start, |page| page.offsets.end)
+    }
+
+    /// Whether the state says no more than its start.
+    pub fn is_only_start(&self) -> bool {
+        self.end() == self.start && self.endings.is_empty()
     }
 
     /// A number that changes when the group is reset. Numbers of different clusters are unrelated.
@@ -94,7 +102,7 @@ impl QueueState {
                 page.runs().for_each(|(offsets, stage)| clamped.push(offsets.end.min(records.end), stage));
             }
         }
-        clamped.finish()
+        Self { endings: self.endings.before(records.end), ..clamped.finish() }
     }
 
     /// The nearest state that feature level 13 knows. A held job gets another delivery, and a deferred job is delayed.
@@ -105,7 +113,7 @@ impl QueueState {
         known.finish()
     }
 
-    /// Encodes the state with its pages.
+    /// Encodes the state with its pages, but without its endings.
     pub fn to_bytes(&self) -> Vec<u8> {
         // Numbers and bytes are written into a growing vector, which cannot fail.
         postcard::to_allocvec(&(self.reset, self.start, &self.pages)).unwrap_or_default()
@@ -121,7 +129,7 @@ impl QueueState {
     fn of_pages(reset: u64, start: i64, pages: Vec<Page>) -> Option<Self> {
         let follow = |next, page: &Page| (page.offsets.start == next).then_some(page.offsets.end);
         pages.iter().try_fold(start, follow)?;
-        (start >= 0).then_some(Self { reset, start, pages })
+        (start >= 0).then_some(Self { reset, start, pages, endings: Endings::default() })
     }
 
     /// Consecutive ranges from an offset on. None is empty.

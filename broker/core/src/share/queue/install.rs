@@ -7,10 +7,11 @@ use super::limits::Memory;
 use crate::record::Offset;
 use crate::service::share::{REASON_BYTES_MAX, without_middle};
 use crate::share::delays::{Among, Wait};
+use crate::share::endings::Ending;
 use crate::share::examined::Examined;
 use crate::share::ledger::{count, overlap};
 use crate::share::portable::{QueueState, Stage};
-use crate::share::settle::{Cause, Delay, DelayedJobs, Outcome};
+use crate::share::settle::{Cause, Delay, DelayedJobs, Outcome, Transition};
 use crate::share::states::{RecordState, replaces};
 
 /// One step visits this many ranges, so that it holds the leader's lock only briefly.
@@ -63,6 +64,19 @@ impl Queue {
             }
         }
         Installed::All
+    }
+
+    /// Takes over how the jobs before `end` have ended.
+    pub(in crate::share) fn install_endings(&mut self, state: &QueueState, end: Offset) {
+        for (offsets, ending) in state.endings.runs(end.as_i64()) {
+            self.note_ending(Offset::new(offsets.start)..Offset::new(offsets.end), ending);
+        }
+    }
+
+    fn note_ending(&mut self, offsets: Range<Offset>, ending: Ending) {
+        if self.policy.local.copies_endings {
+            self.transitions.push(Transition::Ended(offsets, ending));
+        }
     }
 
     /// An unsettled job keeps at least one delivery, even if this cluster has a lower limit.
@@ -155,7 +169,11 @@ impl Queue {
             self.take(&offsets);
         }
 
-        if matches!(outcome, Outcome::Settled | Outcome::Cancelled) {
+        if outcome == Outcome::Settled {
+            // That outcome alone would say that a worker has completed the jobs.
+            self.emit(offsets.clone(), outcome);
+            self.note_ending(offsets, Ending::Unknown);
+        } else if outcome == Outcome::Cancelled {
             self.emit(offsets, outcome);
         } else {
             // The commit treats the outcome as the end of a lock.

@@ -83,6 +83,7 @@ fn letters_have_kafkas_headers_and_a_copy_if_that_fits() {
         topic_id: TopicId::new(Uuid::max()),
         partition: 2,
         max_bytes: 2_500,
+        max_single_bytes: 2_500,
     };
     let bytes = letters.encode(&mut archiving, Some(originals));
     CheckedBatch::parse(bytes.clone(), 2_500).expect("the topic takes it");
@@ -141,6 +142,7 @@ fn a_letter_keeps_the_headers_of_its_job_if_they_fit_and_carries_the_reason() {
             topic_id: TopicId::new(Uuid::max()),
             partition: 2,
             max_bytes: 1_000,
+            max_single_bytes: 1_000,
         };
         let letter = read(letters.encode(&mut archiving, Some([(Offset::ZERO, job)].into())));
         assert_eq!(letter.value, Some("job".into()));
@@ -169,8 +171,14 @@ fn the_largest_message_keeps_its_parts_and_its_deliveries_along_a_chain_of_queue
         let records = vec![(job.offset, Cause::Exhausted(deliveries))];
         let mut archiving = Archiving { of: Subscription { group: 7, reset: 1 }, records };
         let topic_id = TopicId::new(Uuid::max());
-        let letters =
-            DeadLetters { group: topic, topic, topic_id, partition: 0, max_bytes: (1 << 20) + 4_096 };
+        let letters = DeadLetters {
+            group: topic,
+            topic,
+            topic_id,
+            partition: 0,
+            max_bytes: 1 << 20,
+            max_single_bytes: (1 << 20) + 4_096,
+        };
         stored(letters.encode(&mut archiving, Some([(job.offset, job)].into())))
     };
 

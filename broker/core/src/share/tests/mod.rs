@@ -56,6 +56,7 @@ const POLICY: SharePolicy = SharePolicy {
         counts_drops: true,
         stores_locks: false,
         stores_holds: false,
+        copies_endings: false,
         max_backoff_records: None,
         takes_turns_after: None,
         holds_failed: false,

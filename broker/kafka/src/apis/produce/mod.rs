@@ -351,7 +351,8 @@ async fn check(
     records: Bytes,
 ) -> Result<CheckedBatch, BatchError> {
     let rules = context.backend.batch_rules(topic.into());
-    let batch = CheckedBatch::parse(records, rules.max_bytes)?;
+    let batch = CheckedBatch::parse_job(records, rules.max_bytes)?;
+    let exempt_bytes = batch.bytes().len().saturating_sub(rules.max_bytes);
     if version < ZSTD_FROM && batch.header().compression() == Ok(Compression::Zstd) {
         return Err(BatchError::ZstdTooEarly);
     }
@@ -359,7 +360,9 @@ async fn check(
     let batch = validate(context, topic, batch, stamps).await?;
     // Another codec, or corrected offset deltas, can enlarge a batch.
     match batch.bytes().len() {
-        size if size > rules.max_bytes => Err(BatchError::TooLarge { size, limit: rules.max_bytes }),
+        size if size > rules.max_bytes + exempt_bytes => {
+            Err(BatchError::TooLarge { size, limit: rules.max_bytes })
+        }
         _ => Ok(batch),
     }
 }

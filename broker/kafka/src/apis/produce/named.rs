@@ -27,8 +27,8 @@ pub(super) async fn start(
     let backend = &*producing.context.backend;
     let invalid = |error| invalid(backend, topic, partition, error);
     let rules = backend.batch_rules(topic.into());
-    let batch =
-        CheckedBatch::parse(named::unwrap(&bytes).unwrap_or_default(), rules.max_bytes).map_err(invalid)?;
+    let batch = CheckedBatch::parse_job(named::unwrap(&bytes).unwrap_or_default(), rules.max_bytes)
+        .map_err(invalid)?;
     if batch.header().compression() != Ok(Compression::None) {
         return Err(invalid_ids());
     }

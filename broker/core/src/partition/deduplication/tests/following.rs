@@ -4,12 +4,16 @@ use std::ops::Range;
 use std::sync::Arc;
 use std::time::Duration;
 
+use manager_metadata::groups::{ShareStart, StartAt};
+
 use super::*;
 use crate::link::CopyStep;
 use crate::partition::{Command, FollowJobs, FollowedQueue, ReplacementPermit};
 use crate::record::named::JobStatus;
 use crate::record::{LeaderEpoch, Offset, patch};
-use crate::share::{Cause, Change, Delay, Outcome, RecordState, Schedule, Settle, Subscription, Transition};
+use crate::share::{
+    Cause, Change, Delay, Ending, Outcome, RecordState, Schedule, Settle, Subscription, Transition,
+};
 
 const GROUP: u64 = 7;
 const FOLLOW: FollowJobs = FollowJobs { queue: FollowedQueue::Group(GROUP), max_unfinished: 1_000_000 };
@@ -271,6 +275,89 @@ fn a_replacement_leaves_the_dead_letter_of_a_failed_job() {
     assert!(log.commit(new));
     assert_eq!(log.record_state(0), RecordState::Archiving(Cause::Rejected(1)));
     assert_eq!(log.state("a"), Some(JobStatus::Waiting));
+}
+
+/// What a redrive sends for the failed job at an offset.
+fn copy_of(id: &str, offset: i64) -> Bytes {
+    let mut copy = job_at(id, 0);
+    copy.headers.push((named::ORIGINAL_HEADER.to_owned(), Some(offset.to_string().into_bytes())));
+    batch(&[copy])
+}
+
+#[test]
+fn a_redriven_copy_takes_the_id_once_and_is_replaced_like_any_job() {
+    for failure in [Outcome::Archiving(Cause::Rejected(1)), Outcome::DeadLettered] {
+        let mut log = Log::queue(LEVEL_14, "a");
+        assert!(!log.commit(copy_of("a", 0)), "the job may still run");
+
+        log.end(0..1, failure);
+        assert!(log.commit(copy_of("a", 0)) && !log.commit(copy_of("a", 0)));
+        assert_eq!(log.state("a"), Some(JobStatus::Waiting));
+
+        let new = replacement(&job_at("a", 5_000));
+        let _permit = log.permit(&new);
+        assert!(log.commit(new));
+        // The ledger forgets a cancellation once its start has passed the job.
+        assert!(matches!(log.record_state(1), RecordState::Cancelled | RecordState::Settled));
+    }
+}
+
+#[test]
+fn a_replaced_job_is_not_redriven_even_after_its_replacement_has_ended() {
+    let mut log = Log::queue(LEVEL_14, "a");
+    log.end(0..1, Outcome::DeadLettered);
+    let new = replacement(&job_at("a", 0));
+    let _permit = log.permit(&new);
+
+    let (id, body) = log.append(new).expect("permitted");
+    assert!(!log.commit(copy_of("a", 0)));
+    log.machine.apply(id, &body).expect("a batch");
+    assert!(!log.commit(copy_of("a", 0)));
+
+    log.end(1..2, Outcome::DeadLettered);
+    assert!(!log.commit(copy_of("a", 0)) && log.commit(copy_of("a", 1)));
+}
+
+#[test]
+fn a_redrive_that_overtakes_a_replacement_voids_its_permit() {
+    let mut log = Log::queue(LEVEL_14, "a");
+    log.end(0..1, Outcome::DeadLettered);
+    let new = replacement(&job_at("a", 0));
+    let _permit = log.permit(&new);
+
+    assert!(log.commit(copy_of("a", 0)) && !log.commit(new));
+}
+
+#[tokio::test]
+async fn a_captured_state_says_how_the_jobs_with_ids_have_ended() {
+    let mut log = Log::queue(LEVEL_14, "abcde");
+    log.end(0..2, Outcome::Settled);
+    log.end(2..3, Outcome::DeadLettered);
+    log.end(4..5, Outcome::Cancelled);
+
+    let chosen = ShareStart { reset: 0, at: StartAt::Earliest };
+    let state =
+        log.machine.state().capture_queue(GROUP, chosen).expect("begun").encode().await.expect("encoded");
+    let expected = serde_json::json!([[0, 2, "finished"], [2, 3, "failed"], [4, 5, "cancelled"]]);
+    assert_eq!(serde_json::json!(state)["endings"], expected);
+}
+
+#[test]
+fn a_job_that_has_ended_in_another_cluster_has_no_state_until_its_ending_arrives() {
+    let mut log = Log::queue(LEVEL_14, "abc");
+    let ended = |offsets: Range<i64>, ending| {
+        Transition::Ended(Offset::new(offsets.start)..Offset::new(offsets.end), ending)
+    };
+    log.end(0..3, Outcome::Settled);
+    log.settle(ended(0..3, Ending::Unknown));
+    log.settle(ended(0..1, Ending::Failed));
+    log.settle(ended(1..2, Ending::Cancelled));
+    log.reload();
+
+    assert_eq!(
+        ["a", "b", "c"].map(|id| log.state(id)),
+        [Some(JobStatus::Failed), Some(JobStatus::Cancelled), None]
+    );
 }
 
 #[test]
