@@ -208,6 +208,8 @@ invariants! {
     X62 = "a deposed leader stops delivering",
     /// The response follows the commit, and a retried job keeps its place in its key.
     X63 = "an operator can end the lock of a running job",
+    /// A redrive moves the id to its copy, and sends no job whose id has moved to a later job.
+    X65 = "an id has at most one unfinished job",
 }
 
 impl fmt::Display for Invariant {

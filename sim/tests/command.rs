@@ -126,6 +126,12 @@ fn share_groups_break_no_invariant_unless_they_have_a_mistake() {
 
 #[test]
 #[ignore = "slow: .ci/run runs it"]
+fn mistakes_with_redrives_are_found() {
+    assert_found(932_000_000_000, &[("m178", 0, "X65"), ("m179", 0, "X65")]);
+}
+
+#[test]
+#[ignore = "slow: .ci/run runs it"]
 fn mistakes_with_schedules_turns_holds_and_replacements_are_found() {
     assert_found(
         932_000_000_000,

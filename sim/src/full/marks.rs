@@ -58,6 +58,7 @@ marks! {
     OrderedWhileRunning = "a job that had begun without an order was running while an ordered group delivered",
     IdOutlivedWindow = "a deduplication id outlived its window, because its job was unfinished",
     JobReplaced = "a replacement cancelled a job",
+    IdFollowedRedrive = "the copy that a redrive sent took over the id of its job",
     DeadlineInherited = "a new leader restored a lock whose own deadline had not passed",
     LockOfNoDuration = "a lease of no duration counted as a delivery",
     LockResumed = "a renewal locked an available record again",

@@ -62,6 +62,8 @@ pub(crate) enum Feature {
     Holds,
     /// The cluster has feature level 14, and the jobs of the share groups have deduplication ids.
     Ids,
+    /// An operator sends jobs with deduplication ids again.
+    Redrives,
     /// The cluster has feature level 14, and some workers of the share groups behave like clients of SQS.
     Receipts,
     /// A third of the jobs keep failing, in share groups without a backoff or a limit on deliveries.

@@ -88,6 +88,7 @@ pub(super) fn host(mutant: Option<Mutant>) -> Hosted {
             | Mutant::CommandOfOldResetApplied
             | Mutant::ProducerAgedByTimestamps
             | Mutant::DelayAboveSettled
+            | Mutant::ReplacedJobRedriven
             | Mutant::UncommittedJobIdsIgnored),
         ) => Hosted::new(FaultyPartition { real, end, mutant, pass: 0 }, view),
         _ => Hosted::new(real, view),

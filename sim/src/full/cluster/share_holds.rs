@@ -1,5 +1,5 @@
 //! What feature level 14 adds to a history with share groups: a limit on backoff, jobs for next week, held jobs,
-//! purges, replacements, and an order that begins while jobs run.
+//! purges, replacements, redrives, and an order that begins while jobs run.
 
 use std::time::Duration;
 
@@ -11,7 +11,7 @@ use bytes::Bytes;
 use super::share_delays::WEEK;
 use super::tasks::Place;
 use super::{Cluster, What};
-use crate::full::app::shares::replacement;
+use crate::full::app::shares::{redriven, replacement};
 use crate::full::mutant::Mutant;
 use crate::full::plan::Micros;
 use crate::full::workload::Feature;
@@ -159,7 +159,8 @@ impl Cluster {
         });
     }
 
-    /// A sender replaces one of the last jobs, in whatever state that job is.
+    /// A sender replaces one of the last jobs, in whatever state that job is, or an operator redrives one that has
+    /// ended.
     fn plan_replacement(&mut self) {
         let pause = self.shares.holds.rng.below(REPLACE);
         self.after(Place::Client, pause, |it| {
@@ -170,6 +171,11 @@ impl Cluster {
 
             let end = it.shared_offsets().end.as_i64();
             let near = Offset::new(end - it.shares.holds.rng.tailed(1, 200) as i64);
+            let has_redrives = it.mutant.is_none_or(|mutant| mutant.needs(Feature::Redrives));
+            if has_redrives && it.shares.holds.rng.chance(500) {
+                it.redrive_from(near);
+                return Ok(());
+            }
             let Some(id) = it.shares.book.borrow().id_from(near) else { return Ok(()) };
 
             let batch = replacement(&id, it.shares.holds.rng.any());
@@ -177,6 +183,14 @@ impl Cluster {
             it.soon(it.place(host), move |it| it.replace_job(host, batch));
             Ok(())
         });
+    }
+
+    fn redrive_from(&mut self, near: Offset) {
+        let Some((original, id)) = self.shares.book.borrow().ended_from(near) else { return };
+        let batch = redriven(&id, original, self.mutant);
+
+        let host = self.route(self.shares.group());
+        self.soon(self.place(host), move |it| it.propose_with(host, batch, ()));
     }
 
     /// Takes the steps of a broker that gets a replacement. Some senders give up before the batch is committed, or even

@@ -660,6 +660,14 @@ mutants! {
     IdOfUnfinishedJobForgotten = 246, "id of an unfinished job forgotten",
         workload: Shares + Delays + Ids, invariant: "X41", origin: "the design of deduplication";
 
+    /// A redrive appends its copy like a job without an id, so a replacement does not cancel the copy.
+    RedriveOutsideIds = 178, "redrive outside the ids",
+        workload: Shares + Ids + Redrives, invariant: "X65", origin: "Flotilla's first redrives";
+
+    /// The copy that a redrive sends takes the id from any job, so a job runs again after its replacement.
+    ReplacedJobRedriven = 179, "replaced job redriven",
+        workload: Shares + Ids + Redrives, invariant: "X65", origin: "Flotilla's first redrives";
+
     /// A new leader gives a long lock only the group's lock duration, so a second worker gets the running job.
     LongDeadlineForgotten = 247, "long deadline forgotten",
         workload: Shares + Receipts, invariant: "X51", origin: "the design of the SQS endpoint";

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicI64, Ordering};
 
 use broker_core::partition::{AgeProducers, Answer, BatchRead, BeginPass, Keep, PartitionMachine};
-use broker_core::record::named::BatchIds;
+use broker_core::record::named::{BatchIds, original_offset};
 use broker_core::record::{LeaderEpoch, patch};
 use broker_core::service::ReadLimit;
 use broker_core::share::{GroupLedger, RecordState, Settle, Transition};
@@ -13,6 +13,7 @@ use bytes::Bytes;
 use raft_core::{LogId, LogIndex, SoftState};
 use raft_net::{Body, CannotApply, LogMachine, Prepared, WriteState};
 
+use crate::full::app::compaction::records_of;
 use crate::full::mutant::Mutant;
 
 /// The offset after the last record in the log, committed or not.
@@ -45,7 +46,7 @@ impl FaultyPartition {
                     _ => true,
                 });
             });
-        } else {
+        } else if self.mutant == Mutant::CommandOfOldResetApplied {
             for change in
                 settle.changes.iter_mut().filter(|it| matches!(it.transition, Transition::Records(..)))
             {
@@ -60,8 +61,14 @@ impl FaultyPartition {
 impl LogMachine for FaultyPartition {
     fn prepare(&mut self, at: LogId, batch: Bytes) -> Prepared {
         let is_uncommitted = |ids| self.real.state().repeats(&ids, None).is_none();
-        if self.mutant == Mutant::UncommittedJobIdsIgnored && BatchIds::of(&batch).is_some_and(is_uncommitted)
-        {
+        let is_unchecked = match self.mutant {
+            Mutant::UncommittedJobIdsIgnored => BatchIds::of(&batch).is_some_and(is_uncommitted),
+            Mutant::ReplacedJobRedriven => {
+                records_of(&batch).is_ok_and(|records| records.first().and_then(original_offset).is_some())
+            }
+            _ => false,
+        };
+        if is_unchecked {
             let patched = patch(batch, self.real.appended_end(), LeaderEpoch::from_term(at.term));
             return Prepared::Append(patched.expect("a whole batch"));
         }

@@ -4,8 +4,8 @@ use std::collections::BTreeMap;
 
 use broker_core::partition::{Command, DateIds, DeduplicationWindow, FollowJobs, FollowedQueue};
 use broker_core::record::Offset;
-use broker_core::record::builder::NewRecord;
-use broker_core::record::named::{self, set_identity};
+use broker_core::record::builder::{self, NewRecord, Sequence};
+use broker_core::record::named::{self, ORIGINAL_HEADER, set_identity};
 use bytes::Bytes;
 
 use crate::full::app::named_jobs::{SKEW_MS, SLACK_MS};
@@ -33,6 +33,17 @@ fn job(id: &str, number: u64) -> NewRecord {
 /// The batch that replaces the job with this id.
 pub(crate) fn replacement(id: &str, number: u64) -> Bytes {
     named::unwrap(&named::encode_replacement(&job(id, number))).expect("the batch has its prefix")
+}
+
+/// The batch with which a redrive sends the job at `original` again.
+pub(crate) fn redriven(id: &str, original: Offset, mutant: Option<Mutant>) -> Bytes {
+    let mut copy = job(id, original.as_i64().unsigned_abs());
+    copy.headers.push((ORIGINAL_HEADER.to_owned(), Some(original.to_string().into_bytes())));
+
+    if mutant == Some(Mutant::RedriveOutsideIds) {
+        return builder::encode(Sequence { producer: -1, epoch: -1, first: -1 }, &[copy]);
+    }
+    named::unwrap(&named::encode(&[copy])).expect("the batch has its prefix")
 }
 
 /// Sends jobs, and repeats ids within and after their window. The book checks what the partition stores.
@@ -92,6 +103,9 @@ pub(super) struct Ids {
     /// The ids that the partition must remember, by the offsets of their jobs. Each comes with the end of its window,
     /// which is `None` once that has passed.
     remembered: BTreeMap<Offset, (String, Option<i64>)>,
+    /// The id of each job that was stored since the last reset of the queue, which makes ended jobs run again.
+    pub(super) since_reset: BTreeMap<Offset, String>,
+    pub(super) reset: Option<u64>,
 }
 
 /// The job that had an id before.
@@ -108,9 +122,14 @@ impl Ids {
         }
     }
 
+    pub(super) fn is_dated(&self) -> bool {
+        self.time_ms.is_some()
+    }
+
     pub(super) fn stored(&mut self, id: &str, offset: Offset) -> Option<EarlierJob> {
         let end_ms = self.time_ms? + WINDOW.window_ms + SLACK_MS;
         self.remembered.insert(offset, (id.to_owned(), Some(end_ms)));
+        self.since_reset.insert(offset, id.to_owned());
 
         let offset = self.offsets.insert(id.to_owned(), offset)?;
         Some(EarlierJob { offset, is_remembered: self.remembered.remove(&offset).is_some() })

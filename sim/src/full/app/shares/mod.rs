@@ -41,7 +41,7 @@ use crate::rng::Rng;
 
 pub(crate) use book::{Book, CONFIRMATION_LASTS, LONGEST_VOLATILE_LOCK, SKEW_MS};
 pub(crate) use delivery::{REASON, UNLIMITED};
-pub(crate) use ids::{QueueSenders, replacement};
+pub(crate) use ids::{QueueSenders, redriven, replacement};
 pub(crate) use retention::QueueRetention;
 pub(crate) use violation::BrokenInvariant;
 
@@ -116,6 +116,10 @@ impl SharedPartition {
             }
         }
 
+        // A long `Settle` can look like the header of a batch.
+        if Settle::from_bytes(&effect.change).is_none() && BatchHeader::parse(&effect.change).is_ok() {
+            book.check_one_job_per_id(&effect.change, records)?;
+        }
         book.forget_ids(records);
         Ok(())
     }

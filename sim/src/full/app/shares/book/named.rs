@@ -1,7 +1,7 @@
-//! What the jobs with deduplication ids add to the book (X41 and X50). The ids follow the jobs of the first group.
+//! What the jobs with deduplication ids add to the book (X41, X50 and X65). The ids follow the jobs of the first group.
 
 use broker_core::partition::DateIds;
-use broker_core::record::named::id_of;
+use broker_core::record::named::{id_of, original_offset};
 use broker_core::record::{LeaderEpoch, Offset};
 use broker_core::service::share::AcknowledgeType;
 use broker_core::share::{Ledger, Outcome, RecordState, Subscription};
@@ -12,12 +12,46 @@ use crate::full::app::compaction::{Ledger as Records, records_of};
 use crate::full::app::shares::ids::EarlierJob;
 use crate::full::app::shares::tally::Tally;
 use crate::full::marks::Mark;
-use crate::invariant::Invariant::{X41, X50};
+use crate::invariant::Invariant::{X41, X50, X65};
 
 impl Book {
     /// An id for a sender to replace, near an offset.
     pub(crate) fn id_from(&self, offset: Offset) -> Option<String> {
         self.ids.first_from(offset).map(str::to_owned)
+    }
+
+    /// The first job from an offset on that will not run again, with its id. A redrive may send any such job.
+    pub(crate) fn ended_from(&self, from: Offset) -> Option<(Offset, String)> {
+        let mut jobs = self.ids.since_reset.range(from..);
+        jobs.find(|(offset, _)| !self.may_run(**offset)).map(|(offset, id)| (*offset, id.clone()))
+    }
+
+    /// The partition has stored a batch of any kind.
+    pub(in crate::full::app::shares) fn check_one_job_per_id(
+        &mut self,
+        batch: &Bytes,
+        records: &Records,
+    ) -> Result<(), BrokenInvariant> {
+        if !self.ids.is_dated() {
+            return Ok(());
+        }
+
+        for record in records_of(batch).map_err(|seen| (X65, seen))? {
+            let Some(id) = id_of(&record) else { continue };
+            self.ids.since_reset.insert(record.offset, id.to_owned());
+
+            let jobs = self.ids.since_reset.range(records.offsets().start..).filter(|(_, own)| *own == id);
+            let unfinished: Vec<_> = jobs.map(|(offset, _)| *offset).filter(|at| self.may_run(*at)).collect();
+            demand!(unfinished.len() <= 1, X65, "has the unfinished jobs {unfinished:?} with the id {id}");
+        }
+        Ok(())
+    }
+
+    fn may_run(&self, offset: Offset) -> bool {
+        let tally = self.tallies.values().next_back().and_then(|tallies| tallies.get(&0));
+        tally.is_none_or(|it| {
+            !it.is_finished(offset) && !matches!(it.state(offset), RecordState::Archiving(_))
+        })
     }
 
     pub(in crate::full::app::shares) fn dated(&mut self, date: DateIds) {
@@ -27,6 +61,11 @@ impl Book {
     /// Call it after each entry.
     pub(in crate::full::app::shares) fn forget_ids(&mut self, records: &Records) {
         let tally = self.tallies.values().next_back().and_then(|tallies| tallies.get(&0));
+        let reset = tally.map(|tally| tally.reset);
+        if std::mem::replace(&mut self.ids.reset, reset) != reset {
+            self.ids.since_reset.clear();
+        }
+
         self.ids
             .forget(|at| at < records.offsets().start || tally.is_some_and(|tally| tally.is_finished(at)));
         self.hit_if(self.ids.has_outlived(), Mark::IdOutlivedWindow);
@@ -34,7 +73,20 @@ impl Book {
 
     /// The partition has stored a named batch that is no replacement.
     pub(in crate::full::app::shares) fn stored(&mut self, batch: &Bytes) -> Result<(), BrokenInvariant> {
+        let original = records_of(batch).map_err(|seen| (X41, seen))?.first().and_then(original_offset);
+
         for (offset, earlier) in self.note_ids(batch)? {
+            if let Some(original) = original {
+                let is_superseded = earlier.is_remembered && earlier.offset > Offset::new(original);
+                demand!(
+                    !is_superseded,
+                    X65,
+                    "redrives offset {original}, whose id has moved to {}",
+                    earlier.offset
+                );
+                self.hit_if(earlier.is_remembered, Mark::IdFollowedRedrive);
+                continue;
+            }
             demand!(
                 !earlier.is_remembered,
                 X41,
