@@ -162,3 +162,19 @@ def test_a_restore_brings_back_held_jobs(case: Case) -> None:
     assert _take(spare.bootstrap, 2) == ["ann-pays", "ann-ships"]
     assert [job[1] for job in _jobs(spare.bootstrap)] == ["held"] * 2 + ["blocked"] * 2
     assert "card declined" in spare.command("queue", "show", "mail", "0:1")
+
+
+def test_a_restored_queue_knows_how_each_job_has_ended(case: Case) -> None:
+    site = case.start()
+    site.command("queue", "create", "mail")
+    for state in ("failed", "cancelled", "finished"):
+        site.command("queue", "send", "mail", f"--id={state}", "job")
+    _reject(site.bootstrap, 1, "card declined")
+    site.command("queue", "cancel", "mail", "--id=cancelled")
+    _take(site.bootstrap, 1)
+    site.wait_backed_up(POSITIONS_MS)
+
+    spare = case.spare()
+    case.restore(spare)
+    for state in ("failed", "cancelled", "finished"):
+        assert f'"state":"{state}"' in spare.command("queue", "send", "mail", f"--id={state}", "job", "--json")
