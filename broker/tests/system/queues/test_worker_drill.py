@@ -1,7 +1,7 @@
 """`flotilla queue work` runs short, failing and long jobs through rolling restarts and killed workers.
 
-The workloads in `worker_drill` meet the same restarts, and a killed node: scheduled jobs, keys that take turns, held
-keys, and replacements by deduplication id.
+The workloads in `worker_drill` meet the same restarts, a stop of all nodes, and a killed node: scheduled jobs, keys
+that take turns, held keys, redrives, and replacements by deduplication id. Their queues keep no finished jobs.
 
 `E2E_DRILL_SECONDS=600` adds rounds for that long, and `E2E_SEED=N` repeats the choices of a run.
 """
@@ -21,15 +21,19 @@ import pytest
 from cluster import ThreeNodes
 from stage import Process, Stage
 from system.queues.commands import WITHIN, Shop
+from system.queues.worker_drill.leases import Leases
 from system.queues.worker_drill.payments import Payments
+from system.queues.worker_drill.refunds import Refunds
 from system.queues.worker_drill.reminders import Reminders
 from system.queues.worker_drill.turns import Turns
 from system.queues.worker_drill.visits import Visits
 from until import until
 
 LASTS = float(os.environ.get("E2E_DRILL_SECONDS", "0"))
-# `Visits` comes last, because its sender should still be active when the fault begins.
-WORKLOADS = (Reminders, Payments, Turns, Visits)
+# The last two send in the background, and should still be active when the fault begins.
+WORKLOADS = (Reminders, Payments, Turns, Refunds, Visits)
+# The most seconds between two signals of a stop of all nodes.
+STAGGER = 0.015
 # The command and its children hold a file lock, so a second copy under the same worker cannot go unnoticed.
 # A long job lasts until its round ends, and a stubborn job also ignores SIGTERM.
 SCRIPT = """
@@ -58,6 +62,7 @@ class Drill:
         # Two workers can each run all long jobs, and the third is full with a single job.
         self.workers = {concurrency: self._hire(concurrency) for concurrency in (1, 8, 12)}
         self.workloads = [workload(shop.stage, shop.bootstrap, luck) for workload in WORKLOADS]
+        self.leases = Leases(cluster, shop)
 
     def play(self, round_: int) -> None:
         long_jobs = self._send(round_, self.luck.choices(("long", "stubborn"), k=6))
@@ -74,22 +79,37 @@ class Drill:
         until("no job is unfinished", lambda: not self.shop.states(), 2 * WITHIN, every=0.5)
         assert not self.shop.lines("doubled"), "a worker ran a job twice at once"
 
+        self._stop_all_nodes()
         self._kill_a_leader()
         for workload in self.workloads:
             workload.check()
 
     @contextmanager
-    def _outage(self, node: Process) -> Iterator[None]:
-        """The body stops the node, which is then started again. The workloads act before and after."""
+    def _outage(self, *nodes: Process) -> Iterator[None]:
+        """The body stops the nodes, which are then started again. The workloads act before and after."""
         for workload in self.workloads:
             workload.before_fault()
         yield
 
-        node.start()
+        for node in nodes:
+            node.start()
         self.cluster.wait_ready()
         self.cluster.wait_led("jobs", 2)
         for workload in self.workloads:
             workload.after_fault()
+
+    def _stop_all_nodes(self) -> None:
+        nodes = self.luck.sample(list(self.cluster.brokers.values()), 3)
+        with self._outage(*nodes):
+            self.leases.before_stop()
+            for node in nodes:
+                node.signal(signal.SIGTERM)
+                # The pauses vary which node leads last. No check depends on them.
+                time.sleep(self.luck.uniform(0, STAGGER))
+
+            assert [node.child.wait(WITHIN) for node in nodes] == [0] * len(nodes)
+            self.leases.wait_worker()
+        self.leases.after_start()
 
     def _kill_a_leader(self) -> None:
         """Kills the leader of one workload's queue, and the worker of one workload."""
@@ -141,6 +161,7 @@ def test_each_job_ends_and_no_command_is_doubled_or_orphaned(stage: Stage) -> No
                 break
 
         print(f"{round_ + 1} rounds", *(workload.summary() for workload in drill.workloads), sep="\n")
+        print(f"{drill.leases.kept} locks outlasted a stop of all nodes")
         workers = [*drill.workers.values(), *(workload.worker for workload in drill.workloads)]
         for worker in workers:
             # A worker that has just been hired may still be starting.

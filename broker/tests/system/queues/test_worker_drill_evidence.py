@@ -2,7 +2,7 @@
 
 import pytest
 
-from .worker_drill.evidence import broken_holds, missed_turns, wrong_reminders, wrong_versions
+from .worker_drill.evidence import broken_holds, missed_turns, wrong_refunds, wrong_reminders, wrong_versions
 
 HELD = "start a order, done a order, start a pay, held a"
 PAY = "start a pay, done a pay"
@@ -11,6 +11,10 @@ SHIP = "start a ship, done a ship"
 
 def _reminders(notes):
     return wrong_reminders(notes, {"1"})
+
+
+def _refunds(notes):
+    return wrong_refunds(notes, {"a": "25"})
 
 
 def _busy(jobs):
@@ -38,6 +42,10 @@ def _busy(jobs):
         (wrong_versions, "confirmed a 1, start a 0, start a 1, done a 1", "has replaced it"),
         (wrong_versions, "start a 0, confirmed a 1, done a 0, start a 1, done a 1", "has replaced it"),
         (wrong_versions, "start a 0, done a 0, confirmed a 1", "done last"),
+        (_refunds, "done a 25 0:7, killed w, done a 25 0:7", None),
+        (_refunds, "done a 20 0:6", "the amount is 25"),
+        (_refunds, "done a 25 0:6, done a 25 0:7", "by 2 jobs"),
+        (_refunds, "killed w", "by 0 jobs"),
     ],
 )
 def test_the_check_finds_only_the_violation(check, notes, violation):

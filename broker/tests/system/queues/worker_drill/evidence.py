@@ -92,3 +92,18 @@ def wrong_versions(notes: Iterable[str]) -> Iterator[str]:
     for job, version in confirmed.items():
         if done.get(job) != version:
             yield f"the last version of {job} is {version}, but {done.get(job)} was done last"
+
+
+def wrong_refunds(notes: Iterable[str], amounts: dict[str, str]) -> Iterator[str]:
+    """The notes are `done REFUND AMOUNT JOB`. Each refund is paid by one job, which may run repeatedly."""
+    jobs: dict[str, set[str]] = defaultdict(set)
+    for note in notes:
+        match note.split():
+            case ["done", refund, amount, job]:
+                jobs[refund].add(job)
+                if amount != amounts[refund]:
+                    yield f"'{note}' although the amount is {amounts[refund]}"
+
+    for refund in amounts:
+        if len(jobs[refund]) != 1:
+            yield f"{refund} was paid by {len(jobs[refund])} jobs"

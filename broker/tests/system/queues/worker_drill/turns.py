@@ -5,6 +5,7 @@ while the other workloads act.
 """
 
 import random
+import time
 from collections import Counter
 
 from stage import Stage
@@ -17,6 +18,8 @@ from .workload import Workload
 
 BUSY_KEYS = ("ann", "bob")
 BACKLOG = 8
+# Older than any default retention.
+AGE_MS = 15 * 86_400_000
 
 
 class Turns(Workload):
@@ -37,9 +40,10 @@ echo "done $WORKER $job"
         self.shop.queue("pause")
         self._quiet_key = f"eve-{next(self.numbers)}"
 
+        sent_ms = time.time_ns() // 1_000_000 - AGE_MS
         jobs = []
         for key in [*sorted(BUSY_KEYS * BACKLOG), self._quiet_key]:
-            jobs.append({"key": key, "value": f"{key} {self._sent[key]}"})
+            jobs.append({"key": key, "value": f"{key} {self._sent[key]}", "timestamp": sent_ms})
             self._sent[key] += 1
         self.send(jobs)
 

@@ -38,7 +38,8 @@ class Workload(ABC):
             }
         )
 
-        self.shop.queue("create", "--lock=6s", "--backoff=0", "--attempts=6", *self.QUEUE_FLAGS)
+        # Retention may delete every finished job at once, and must spare all others.
+        self.shop.queue("create", "--lock=6s", "--backoff=0", "--attempts=6", "--retention=0", *self.QUEUE_FLAGS)
         self.worker = self._hire()
 
     @abstractmethod
