@@ -49,9 +49,9 @@ def test_protected_records_reach_an_open_cluster_only_on_request(stage, start_no
     until("the link copies", lambda: target.run(*consume, check=False).stdout == "ann earns 5000\n", 60)
 
 
-def test_a_required_login_and_a_deny_acl_protect_records_too(stage, start_node):
+def test_a_required_login_and_a_deny_acl_protect_records_too(stage, start_node, start_nodes):
     bucket = Directory(stage.dir / "bucket")
-    source = start_node("--bucket", bucket.url, "--backup-interval", "1s", name="source")
+    source = start_nodes(1, "--bucket", bucket.url, "--backup-interval", "1s", name="source", with_tls=True)
     target = start_node(name="target")
     restore = ("restore", "--bucket", bucket.url, "--topic")
 
@@ -60,6 +60,7 @@ def test_a_required_login_and_a_deny_acl_protect_records_too(stage, start_node):
 
     source.run("acl", "deny", "*", "read", "--topic", "payroll")
     for topic in ("payroll", "menu", "prices"):
+        source.run("topic", "create", topic, "--partitions", 1)
         source.run("produce", topic, "a record")
     until("the backup is complete", lambda: "prices" in catalog() and bucket.check().code == 0, 60)
 
@@ -68,9 +69,31 @@ def test_a_required_login_and_a_deny_acl_protect_records_too(stage, start_node):
     target.run("acl", "deny", "*", "read", "--topic", "payroll")
     target.run(*restore, "payroll")
 
-    source.restart("--listener", "kafka.login=required")
+    source[1].restart("--listener", "kafka.login=required")
     until("the backup knows of the login", lambda: "requires_login" in catalog(), 60)
     assert "--allow-anonymous" in target.run(*restore, "prices", check=False).stderr
+
+
+def test_a_running_link_leaves_out_a_new_protected_topic_and_copies_the_others(stage, start_node):
+    source = start_node(name="source")
+    standby = start_node(name="standby")
+    password = stage.dir / "password"
+    password.write_text("only for this test")
+    source.run("user", "create", "link", "--new-password-file", password)
+    source.run("produce", "menu", "soup")
+
+    login = ("--from-user", "link", "--from-password-file", password)
+    standby.spawn("link", "link", "run", "--from", source.bootstrap, *login)
+    until("the open topic is copied", lambda: "menu" in topics(standby), 60)
+
+    source.run("acl", "deny", "ANONYMOUS", "read", "--topic", "payroll")
+    for topic in ("payroll", "prices"):
+        source.run("produce", topic, "a record")
+    standby.wait_problem("'payroll' is not copied")
+    assert "prices" in topics(standby) and "payroll" not in topics(standby)
+
+    standby.run("acl", "deny", "ANONYMOUS", "read", "--topic", "payroll")
+    until("the topic is copied once its copy is protected", lambda: "payroll" in topics(standby), 60)
 
 
 def test_a_standby_loses_the_acls_that_its_source_revokes(start_node):
