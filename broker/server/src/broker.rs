@@ -39,6 +39,7 @@ use crate::config::{BrokerConfig, Exposure, StartBrokerError};
 use crate::health::{self, Monitor};
 use crate::listeners::{ListenerConfig, Listeners};
 use crate::replicas::cleaner::Cleaner;
+use crate::replicas::finished_jobs::FinishedJobs;
 use crate::replicas::reconcile::Reconciler;
 use crate::replicas::registry::Registry;
 use crate::replicas::{balance, members, retention};
@@ -193,7 +194,7 @@ impl Broker {
         tasks.spawn("uploads", uploads::run(client.clone(), registry.clone()));
         tasks
             .spawn("state files", states::run(client.clone(), registry.clone(), checkpoint, config.exposure));
-        tasks.spawn("retention", retention::run(client.clone(), registry, own_gateway.display.clone()));
+        tasks.spawn("retention", retention::run(client.clone(), registry, FinishedJobs::new(&own_gateway)));
         tasks.spawn("share-partitions", backend.clone().keep_share_partitions());
         tasks.spawn("log cleaner", cleaner.clone().run());
         tasks.spawn("replication throttles", crate::replicas::throttles::run(client.clone()));

@@ -12,6 +12,7 @@ use broker_core::partition::{Command, Retention, Upkeep};
 use broker_core::record::{LeaderEpoch, Offset, now_ms};
 use broker_core::service::PartitionRead;
 use broker_core::service::share::REDRIVE_INFIX;
+use broker_gateway::Gateway;
 use bytes::Bytes;
 use flotilla_ops::input::units::show_size;
 use flotilla_ops::table::printable;
@@ -37,8 +38,10 @@ const PINNED_BYTES: u64 = 32 << 20;
 const PINNED_FOR: Duration = Duration::from_secs(15);
 
 /// What this broker knows about the queues that it leads.
-pub(super) struct FinishedJobs {
+pub(crate) struct FinishedJobs {
     brokers: Client,
+    /// Whether that client has the rights of a node, which needs TLS on the Kafka ports.
+    is_node: bool,
     tenures: HashMap<GroupId, Tenure>,
     next_list: Instant,
     /// Whether the disk is full or filling fast, so that nothing may wait longer than it must.
@@ -80,8 +83,15 @@ pub(super) fn led_queues(partitions: &RecordPartitions) -> impl Iterator<Item = 
 }
 
 impl FinishedJobs {
-    pub(super) fn new(brokers: Client) -> Self {
-        Self { brokers, tenures: HashMap::new(), next_list: Instant::now(), is_urgent: false }
+    /// The gateway's client asks the coordinators how far the consumer groups have read.
+    pub(crate) fn new(gateway: &Gateway) -> Self {
+        Self {
+            brokers: gateway.display.clone(),
+            is_node: gateway.check_encrypted().is_ok(),
+            tenures: HashMap::new(),
+            next_list: Instant::now(),
+            is_urgent: false,
+        }
     }
 
     /// Looks at the partitions, before the other methods are called.
@@ -164,6 +174,11 @@ impl FinishedJobs {
 
     /// All consumer groups with their offsets. `None` if a group may be missing, or if the next list is not due.
     async fn consumer_groups(&mut self, metadata: &Metadata) -> Option<Vec<GroupSummary>> {
+        // The ACLs hide the groups from this broker. The retention then ignores them, as in Kafka.
+        if !self.is_node && metadata.access().is_on() {
+            return Some(Vec::new());
+        }
+
         let began = Instant::now();
         if began < self.next_list && !self.is_urgent {
             return None;

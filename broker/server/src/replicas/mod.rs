@@ -12,7 +12,7 @@ pub(crate) mod cleaner;
 pub(crate) mod damage;
 pub(crate) mod deduplication;
 pub(crate) mod disk_use;
-mod finished_jobs;
+pub(crate) mod finished_jobs;
 mod future_records;
 pub(crate) mod linked;
 #[cfg(test)]

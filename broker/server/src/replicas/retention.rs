@@ -8,7 +8,6 @@ use std::collections::HashMap;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use broker_client::Client;
 use broker_core::partition::{Command, Expired, Expiry, LogBounds, ProducerPolicy, Seal, Upkeep};
 use broker_core::record::now_ms;
 use broker_core::service::PartitionRead;
@@ -70,11 +69,10 @@ impl FreeSpace {
     }
 }
 
-/// Deletes old records until the node stops. `brokers` asks the coordinators how far the consumer groups have read.
-pub(crate) async fn run(client: ManagerClient, registry: Arc<Registry>, brokers: Client) {
+/// Deletes old records until the node stops.
+pub(crate) async fn run(client: ManagerClient, registry: Arc<Registry>, mut queues: FinishedJobs) {
     let (mut ticks, mut replicas, mut next_round) = (rounds::every(TICK), Replicas::new(), Instant::now());
     let mut space = FreeSpace::default();
-    let mut queues = FinishedJobs::new(brokers);
     let mut observing = Pace::default();
     let mut expiring = Pace::default();
     let mut partitions = RecordPartitions::new(client.view().current(), &registry);

@@ -194,3 +194,25 @@ def test_the_end_of_tiering_deletes_no_unfinished_job_from_the_bucket(stage, sta
     node.run("topic", "alter", "mail", "-cremote.storage.enable=false", "-cremote.log.delete.on.disable=true")
     wait_for_start(node, "mail", 1)
     assert values(node, "mail") == ["waiting"]
+
+
+@pytest.mark.parametrize(("with_tls", "left"), [(True, ["b", "c"]), (False, [])])
+def test_finished_jobs_are_deleted_under_access_control(stage, start_nodes, with_tls: bool, left: list[str]) -> None:
+    node = start_nodes(1, with_tls=with_tls)[1]
+    node.run("queue", "create", "mail", "--retention=0")
+    node.run("queue", "send", "mail", "a", "b", "c")
+    node.run("group", "reset-offsets", "audit", "--topic=mail", "--to=1", "--execute")
+
+    password = stage.dir / "password"
+    password.write_text("a long enough password")
+    node.run("user", "create", "root", "--new-password-file", password)
+    node.run("cluster", "superuser", "root")
+    node.run("cluster", "access", "on")
+    login = ("--user", "root", "--password-file", password)
+
+    def stored() -> list[str]:
+        return node.run("consume", "mail", "--from-beginning", *login).stdout.split()
+
+    node.run("queue", "work", "mail", "--count=3", *login, "--", "true")
+    until("a job is deleted", lambda: len(stored()) < 3, WITHIN, every=0.5)
+    assert stored() == left
