@@ -105,15 +105,16 @@ impl SharedPartition {
 
         if let Some(settle) = Settle::from_bytes(&effect.change) {
             book.committed(epoch, &settle, effect.answer == Settle::APPLIED, &ledger()?, records)?;
-        } else if let Some(Command::StartAt(chosen)) = Command::from_bytes(&effect.change) {
-            book.deleted(chosen, &(log_start..records.offsets().start))?;
-        } else if let Some(Command::FollowJobs(date, _)) = Command::from_bytes(&effect.change) {
-            book.dated(date);
         } else if let Some(ids) = BatchIds::of(&effect.change) {
+            // This comes first, because the first bytes of a batch also decode as a `StartAt`.
             match ids.is_replacement() {
                 true => book.replaced(epoch, &effect.change, &ledger()?, records)?,
                 false => book.stored(&effect.change)?,
             }
+        } else if let Some(Command::StartAt(chosen)) = Command::from_bytes(&effect.change) {
+            book.deleted(chosen, &(log_start..records.offsets().start))?;
+        } else if let Some(Command::FollowJobs(date, _)) = Command::from_bytes(&effect.change) {
+            book.dated(date);
         }
 
         // A long `Settle` can look like the header of a batch.
