@@ -1,8 +1,9 @@
 """A running job stays with its worker through elections, restarts and moves."""
 
 import json
+import time
 from collections import Counter
-from contextlib import closing
+from contextlib import ExitStack, closing
 from http.client import HTTPConnection
 
 import pytest
@@ -82,22 +83,31 @@ def test_short_leases_outlast_a_stop_of_all_nodes_that_ends_with_the_leader(star
 
 def test_a_leader_that_resumes_delivers_no_cancelled_job(start_nodes):
     nodes = start_nodes(3, restore_after=600)
-    nodes.run("queue", "create", "mail")
-    old = nodes[_leader(nodes, "mail")]
-    at_old = HttpQueue([old], "mail")
-    at_others = HttpQueue([node for node in nodes.members.values() if node is not old], "mail")
-    at_old.send({"value": "first"}, {"value": "cancelled"})
-    at_old.accept(*at_old.lease())
+    names = [f"mail-{number}" for number in range(12)]
+    for name in names:
+        nodes.run("queue", "create", name)
+    leader = _leader(nodes, names[0])
+    old = nodes[leader]
+    others = [node for node in nodes.members.values() if node is not old]
+    names = [name for name in names if _leader(nodes, name) == leader]
+    due_ms = int(time.time() * 1000) + 5_000
 
-    with closing(HTTPConnection(old.address("http"), timeout=WITHIN)) as worker:
-        worker.connect()
+    # Workers wait at the old leader, whose jobs come due while it is frozen.
+    with ExitStack() as stack:
+        workers = [stack.enter_context(closing(HTTPConnection(old.address("http"), timeout=WITHIN))) for _ in names]
+        for name, worker in zip(names, workers, strict=True):
+            HttpQueue([old], name).send({"value": "cancelled", "timestamp_ms": due_ms})
+            worker.request("POST", f"/topics/{name}/leases?consumer={name}&wait_ms=12000")
+            HttpQueue([old], name).wait_counts(delayed=1)
         old.process.pause()
-        worker.request("POST", "/topics/mail/leases?consumer=mail")
-        status, answer = at_others.call("POST", "/topics/mail/cancel?consumer=mail&job=0:1")
-        assert status == 200, answer
+
+        for name in names:
+            status, answer = HttpQueue(others, name).call("POST", f"/topics/{name}/cancel?consumer={name}&job=0:0")
+            assert status == 200, answer
+        until("the jobs are due", lambda: time.time() * 1000 > due_ms + 100, WITHIN)
 
         old.process.resume()
-        assert not json.load(worker.getresponse()).get("messages")
+        assert not any(json.load(worker.getresponse()).get("messages") for worker in workers)
 
 
 def test_a_stored_lease_outlasts_a_kill(start_nodes):
