@@ -206,8 +206,9 @@ def test_finished_jobs_are_deleted_under_access_control(stage, start_nodes, with
     password = stage.dir / "password"
     password.write_text("a long enough password")
     node.run("user", "create", "root", "--new-password-file", password)
-    node.run("cluster", "superuser", "root")
-    node.run("cluster", "access", "on")
+    token = ("--token-file", stage.dir / "node-admin-token")
+    node.run("cluster", "superuser", "root", *token)
+    node.run("cluster", "access", "on", *token)
     login = ("--user", "root", "--password-file", password)
 
     def stored() -> list[str]:

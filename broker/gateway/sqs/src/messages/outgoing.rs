@@ -294,7 +294,7 @@ pub(super) mod tests {
     }
 
     #[test]
-    fn the_job_id_follows_the_scope_and_the_message_id_is_always_new() {
+    fn the_job_id_follows_the_scope() {
         let ids = |rules, group: &str, id: Option<&str>| {
             let request =
                 json!({"MessageBody": "abc", "MessageGroupId": group, "MessageDeduplicationId": id});
@@ -309,8 +309,19 @@ pub(super) mod tests {
             "ba7816bf8f01cfea414140de5dae2223b00361a396177a9cb410ff61f20015ad"
         );
         assert_eq!(ids(FIFO, "g", Some("1")).0, "1");
-        assert_ne!(ids(FIFO, "g", Some("1")).1, ids(FIFO, "g", Some("1")).1);
         assert_eq!(ids(per_group, "g", Some("1")).0, ids(per_group, "g", Some("1")).0);
         assert_ne!(ids(per_group, "g", Some("11")).0, ids(per_group, "g1", Some("1")).0);
+    }
+
+    #[test]
+    fn a_fifo_message_id_is_new_for_each_queue_job_id_and_timestamp() {
+        let request = json!({"MessageBody": "abc", "MessageGroupId": "g", "MessageDeduplicationId": "1"});
+        let (message, result) = sent(FIFO, request).expect("valid");
+        let timestamp_ms = message.record.timestamp_ms.expect("the sender chooses it");
+
+        assert_eq!(result.message_id, fifo_message_id("mail", "1", timestamp_ms));
+        assert_ne!(result.message_id, fifo_message_id("mail", "1", timestamp_ms + 1));
+        assert_ne!(result.message_id, fifo_message_id("mail", "2", timestamp_ms));
+        assert_ne!(result.message_id, fifo_message_id("post", "1", timestamp_ms));
     }
 }
