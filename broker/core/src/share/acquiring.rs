@@ -4,7 +4,7 @@ use std::ops::Range;
 use std::sync::Arc;
 use std::time::Duration;
 
-use super::offer::{Offer, Schedule};
+use super::offer::{Expiry, Offer, Schedule};
 use super::runtime::ShareRuntime;
 use crate::record::{Batch, Batches, Isolation, Offset};
 use crate::search::{examine, is_quick};
@@ -133,9 +133,11 @@ impl ShareRuntime {
         mut limit: AcquireLimit,
     ) -> Result<(Acquired, Option<Commit>), PartitionError> {
         let schedule = self.schedule();
+        let expiry = self.expiry();
         let is_compacted = self.host.is_compacted();
         let offers = reads.into_iter().map(|(offsets, read)| {
-            Offer::new(offsets, read, schedule).map(|offer| offer.of_compacted(is_compacted))
+            Offer::new(offsets, read, schedule)
+                .map(|offer| offer.of_compacted(is_compacted).with_expiry(expiry))
         });
         let offers = offers.collect::<Result<Vec<_>, _>>().map_err(|_| PartitionError::Storage)?;
         let mut all = Acquired::default();
@@ -167,6 +169,11 @@ impl ShareRuntime {
     /// `None` if the topic's timestamps delay nothing.
     pub(super) fn schedule(&self) -> Option<Schedule> {
         self.host.delivery_delay().map(|delay| Schedule { delay, wall_ms: self.host.wall_ms() })
+    }
+
+    /// `None` if the topic's jobs never expire.
+    pub(super) fn expiry(&self) -> Option<Expiry> {
+        self.host.job_expiry().map(|after| Expiry { after, wall_ms: self.host.wall_ms() })
     }
 
     /// About as many bytes as `records` records take.

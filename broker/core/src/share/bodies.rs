@@ -18,6 +18,7 @@ const ENTRY_BYTES: usize = 96;
 #[derive(Clone, Debug)]
 pub(super) struct Body {
     pub(super) header: Arc<BatchHeader>,
+    pub(super) timestamp_ms: i64,
     /// The encoded record, or the whole batch.
     pub(super) bytes: Bytes,
     /// Set if the batch cannot be read, or if the compressed batch is smaller than the record.

@@ -41,7 +41,7 @@ pub enum Work {
 pub enum Dropped {
     /// They were rejected or ran out of deliveries, and the group has no dead-letter topic.
     Archived,
-    /// Retention or a trim has deleted them before they were finished.
+    /// They have expired, or the log has deleted them, before they were finished.
     Expired,
     /// Compaction has removed them before they were finished.
     Compacted,
@@ -72,6 +72,11 @@ pub trait ShareHost: Send + Sync + 'static {
 
     /// The topic's `share.delivery.delay.ms` in this broker's metadata.
     fn delivery_delay(&self) -> Option<Duration>;
+
+    /// How long after its timestamp a job expires, by this broker's metadata. `None` if jobs never expire.
+    fn job_expiry(&self) -> Option<Duration> {
+        None
+    }
 
     /// Whether the topic is compacted, by this broker's metadata.
     fn is_compacted(&self) -> bool {

@@ -14,7 +14,7 @@ use super::host::DelayMemory;
 use super::ledger::{GroupLedger, Ledger, count};
 use super::letter::Archiving;
 use super::moment::Moment;
-use super::offer::Offer;
+use super::offer::{Expiry, Offer};
 use super::pause::{Necessity, Pauses, Readiness};
 use super::policy::SharePolicy;
 use super::queue::Queue;
@@ -233,12 +233,13 @@ impl ShareLeader {
         (group, owner): (u64, LockOwner),
         view: &PartitionView,
         limit: AcquireLimit,
+        expiry: Option<Expiry>,
     ) -> Option<(Acquired, u64)> {
         let (offsets, _) = self.wanted(group, view)?;
         let ticket = self.issued();
 
-        let acquired =
-            self.change(group, |queue| queue.acquire_ready(now, (owner, ticket), offsets.end, limit))?;
+        let acquired = self
+            .change(group, |queue| queue.acquire_ready(now, (owner, ticket), offsets.end, limit, expiry))?;
         (!acquired.records.is_empty()).then_some((acquired, ticket))
     }
 

@@ -22,6 +22,8 @@ pub struct Offer {
     pub(super) batches: Vec<(Batch, Vec<Run>)>,
     /// The offsets of markers and of aborted records that the group does not see.
     hidden: RangeSet<Offset>,
+    /// The records that no worker may get any more.
+    expired: RangeSet<Offset>,
     /// Whether the topic is compacted. Other topics have gaps only where a link or the bucket has left out such batches.
     is_compacted: bool,
 }
@@ -48,6 +50,21 @@ impl Schedule {
     pub(super) fn not_before_ms(&self, timestamp_ms: i64) -> Option<i64> {
         let due_ms = later(timestamp_ms, self.delay);
         (timestamp_ms >= 0 && due_ms > self.wall_ms).then(|| Delay::until(due_ms, 0).due_ms)
+    }
+}
+
+/// Tells which jobs of a queue with an expiry have expired.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Expiry {
+    pub(super) after: Duration,
+    /// The leader's wall clock, in milliseconds since 1970.
+    pub(super) wall_ms: i64,
+}
+
+impl Expiry {
+    /// Whether a job with this timestamp has expired. A job without a timestamp never has.
+    pub(super) fn has_passed(self, timestamp_ms: i64) -> bool {
+        timestamp_ms >= 0 && later(timestamp_ms, self.after) <= self.wall_ms
     }
 }
 
@@ -96,7 +113,37 @@ impl Offer {
                 hidden.insert(batch.base_offset()..batch.end_offset());
             }
         }
-        Ok(Self { offsets, batches, hidden, is_compacted: false })
+        Ok(Self { offsets, batches, hidden, expired: RangeSet::new(), is_compacted: false })
+    }
+
+    /// Finds the expired records. That decompresses every batch, because a header lacks the smallest timestamp.
+    pub(super) fn with_expiry(mut self, expiry: Option<Expiry>) -> Self {
+        let Some(expiry) = expiry else { return self };
+
+        for (batch, _) in &self.batches {
+            let read = DecodedBatch::new(batch).and_then(|records| {
+                records.for_each(|record| {
+                    if expiry.has_passed(record.timestamp_ms) {
+                        self.expired.insert(record.offset..record.offset.plus(1));
+                    }
+                })
+            });
+
+            let all = batch.base_offset()..batch.end_offset();
+            if read.is_err() && !all.is_empty() && expiry.has_passed(batch.header().max_timestamp) {
+                self.expired.insert(all);
+            }
+        }
+        self
+    }
+
+    /// Whether the first of these records has expired, and up to which offset the next ones are like it.
+    pub(super) fn expiry_of(&self, offsets: Range<Offset>) -> (bool, Offset) {
+        match self.expired.overlapping(&offsets).next() {
+            Some(expired) if expired.start <= offsets.start => (true, expired.end.min(offsets.end)),
+            Some(expired) => (false, expired.start),
+            None => (false, offsets.end),
+        }
     }
 
     /// Says whether the topic is compacted.

@@ -55,6 +55,7 @@ impl ShareRuntime {
 
         for _ in 0..READS_MAX {
             let view = self.serving()?;
+            let expiry = self.expiry();
             let (locked, next_scan) = self.with(|leader, now| {
                 leader.start_at(group, view.log_start);
                 if let Some(scan) = scan.take() {
@@ -72,7 +73,7 @@ impl ShareRuntime {
                     return (None, Some(ahead));
                 }
 
-                let locked = leader.acquire_ready(now, (group, owner), &view, limit);
+                let locked = leader.acquire_ready(now, (group, owner), &view, limit, expiry);
                 (locked.map(|locked| (locked, leader.issued())), leader.next_scan(group, &view, purpose))
             });
 

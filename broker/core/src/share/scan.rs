@@ -94,6 +94,7 @@ impl Scanner {
             let is_whole_batch = bytes.len() > batch.bytes().len();
             let body = self.take_room(bytes.len()).then(|| Body {
                 header: header.clone(),
+                timestamp_ms: record.timestamp_ms,
                 bytes: Bytes::copy_from_slice(if is_whole_batch { batch.bytes() } else { bytes }),
                 is_whole_batch,
             });
@@ -104,7 +105,8 @@ impl Scanner {
     /// Workers get such a batch as it is, as in a group without an order.
     fn add_unreadable(&mut self, batch: &Batch) {
         let header = Arc::new(*batch.header());
-        let body = Body { header, bytes: Bytes::copy_from_slice(batch.bytes()), is_whole_batch: true };
+        let bytes = Bytes::copy_from_slice(batch.bytes());
+        let body = Body { header, timestamp_ms: batch.header().max_timestamp, bytes, is_whole_batch: true };
 
         let mut offset = batch.base_offset().max(self.from);
         while offset < batch.end_offset() && self.records.len() < self.most {

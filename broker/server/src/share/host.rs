@@ -49,6 +49,14 @@ impl ShareHost for Host {
         metadata.topic_configs(metadata.partition_of(self.group)?.0).delivery_delay()
     }
 
+    fn job_expiry(&self) -> Option<Duration> {
+        let metadata = self.backend.upgrade()?.metadata();
+        let (topic, _) = metadata.partition_of(self.group)?;
+        let expiry_ms = metadata.job_retention(topic)?.expiry_ms?;
+
+        metadata.topic_configs(topic).expires().then(|| Duration::from_millis(expiry_ms))
+    }
+
     fn is_compacted(&self) -> bool {
         let Some(metadata) = self.backend.upgrade().map(|backend| backend.metadata()) else { return false };
         metadata.partition_of(self.group).is_some_and(|(topic, _)| metadata.topic_configs(topic).compacts())

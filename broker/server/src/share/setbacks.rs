@@ -104,8 +104,9 @@ fn advice(why: Setback) -> &'static str {
              group's errors.deadletterqueue.topic.name and share.retry.backoff.ms"
         }
         Setback::Dropped(Dropped::Expired) => {
-            "retention or a trim deleted the records before a worker finished them. Run more workers, or raise the \
-             queue's --expire-after, or the topic's retention.ms or retention.bytes"
+            "an expiry, retention.bytes or a trim deleted the records before a worker finished them. Run more \
+             workers, or raise the limit: the queue's --expire-after, retention.bytes, or the retention.ms of a \
+             topic that is no queue"
         }
         Setback::Dropped(Dropped::Compacted) => {
             "compaction removed the records before a worker finished them. If every record is a job, set the topic's \
@@ -260,7 +261,8 @@ impl Setbacks {
         let endangered = state.endangered.iter().map(|Endangered { group, topic, records }| {
             let text = format!(
                 "will soon delete {} of share group {}, because topic '{topic}' is near its retention limit. Run more \
-                 workers, or raise the queue's --expire-after, or the topic's retention.ms or retention.bytes",
+                 workers, or raise the limit: the queue's --expire-after, retention.bytes, or the retention.ms of a \
+                 topic that is no queue",
                 count(records, "unfinished job"),
                 quoted(group)
             );
@@ -304,7 +306,7 @@ impl Setbacks {
         page.counters(
             ("flotilla_share_dropped_records_total", "reason"),
             "Unfinished records that share groups dropped without writing a dead letter, by reason: archived after a \
-             failure, expired by retention or a trim, or compacted.",
+             failure, expired by age, size or a trim, or compacted.",
             reasons.map(|(name, why)| (name, total(Setback::Dropped(why)))),
         );
         page.counter(

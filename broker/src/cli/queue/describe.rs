@@ -175,8 +175,8 @@ impl Summary {
             let last =
                 self.last_dropped_ms.map(|ms| format!(", most recently at {}", time::show(ms - ms % 1_000)));
             note!(
-                "Warning: queue {name} has dropped {}{}. A job is dropped if retention or a trim deletes the job \
-                 before it finishes, or if it fails without a dead-letter topic.",
+                "Warning: queue {name} has dropped {}{}. A job is dropped if it expires, if retention.bytes or a trim \
+                 deletes the job before it finishes, or if it fails without a dead-letter topic.",
                 count(jobs, "job"),
                 last.unwrap_or_default()
             );

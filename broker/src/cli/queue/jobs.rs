@@ -126,7 +126,7 @@ fn described(job: &JobDetails, known: Option<JobStatus>) -> String {
         "failed" if !job.awaits_redrive => "failed, and since redriven or discarded",
         "finished" if known != Some(JobStatus::Finished) => "finished: accepted or cancelled",
         "deleted" if known == Some(JobStatus::Finished) => "finished, and since deleted",
-        "deleted" => "deleted by retention or a trim",
+        "deleted" => "deleted by retention, an expiry or a trim",
         "held" => "held: the job has failed, and blocks its key until it is retried or discarded",
         state => state,
     };

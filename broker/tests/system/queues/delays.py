@@ -112,7 +112,7 @@ def _bound(report, operator):
     soon(report, "the due job behind it counts as waiting", queue.records, {"delayed": 3, "waiting": 1})
     soon(report, "and the status says so", lambda: "share.partition.max.delayed.records" in _notices(operator), True)
     queue.send("PATCH", f"/topics/{queue.topic}", configs={"retention.bytes": 0})
-    notice = "retention or a trim deleted the records"
+    notice = "retention.bytes or a trim deleted the records"
     soon(report, "retention ends the delays", lambda: notice in _notices(operator), True)
 
 

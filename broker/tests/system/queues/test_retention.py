@@ -109,6 +109,23 @@ def test_http_sets_an_expiry_and_shortens_none_by_accident(start_node) -> None:
     wait_for_start(node, "codes", 1)
 
 
+@pytest.mark.parametrize("flags", [[], ["--ordered"]], ids=["unordered", "ordered"])
+def test_no_worker_gets_an_expired_job(start_node, flags: list[str]) -> None:
+    node = start_node()
+    node.run("queue", "create", "codes", "--expire-after=1d", *flags)
+    # This job keeps all later ones in the log.
+    node.run("queue", "send", "codes", "--key=bob", "--delay=1h", "later")
+    expired = int(time.time() * 1000) - 2 * DAY_MS
+    for code in ("first", "second"):
+        node.post(f"/topics/codes/messages?key=eve&timestamp_ms={expired}", b"expired")
+        node.run("queue", "send", "codes", "--key=eve", code)
+
+    worker = node.run("queue", "work", "codes", "--count=2", "--", "cat")
+    assert [worker.stdout.count(code) for code in ("expired", "first", "second")] == [0, 1, 1], worker
+    assert values(node, "codes") == ["later"]
+    node.wait_notice("an expiry, retention.bytes or a trim deleted the records")
+
+
 def test_finished_jobs_wait_for_other_groups_and_the_status_names_what_pins_the_disk(start_node) -> None:
     node = start_node()
     node.run("queue", "create", "mail", "--retention=0")

@@ -303,6 +303,12 @@ impl Queue {
         }
     }
 
+    /// Gives up available records instead of delivering them.
+    fn expire(&mut self, offsets: Range<Offset>) {
+        self.take(&offsets);
+        self.emit(offsets, Outcome::Expired);
+    }
+
     /// Removes the first range of available offsets among these.
     fn take_first(&mut self, offsets: Range<Offset>) -> Option<Range<Offset>> {
         if offsets.is_empty() {
@@ -397,6 +403,13 @@ impl Queue {
                     if room == 0 || !self.policy.local.delivers() || is_last && (taken > 0 || !limit.is_first)
                     {
                         return acquired;
+                    }
+
+                    let (is_expired, end) = offer.expiry_of(start..end);
+                    if is_expired {
+                        passed = end;
+                        self.expire(start..end);
+                        continue;
                     }
 
                     let room = if is_last { 1 } else { u32::try_from(room).unwrap_or(u32::MAX) };

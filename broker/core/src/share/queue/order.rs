@@ -17,6 +17,7 @@ use crate::share::bodies::{self, Bodies};
 use crate::share::keys::{KeyHash, Keys};
 use crate::share::ledger::{count, overlap};
 use crate::share::moment::Moment;
+use crate::share::offer::Expiry;
 use crate::share::settle::COMMIT_TIMEOUT;
 use crate::share::stored_locks::OwnDeadline;
 use crate::share::turns::Turns;
@@ -153,13 +154,14 @@ impl Queue {
     }
 
     /// Locks the records whose turn it is, as far as they are cached and before `end`. They are not delivered until
-    /// [`deliver`](Self::deliver) is called with the same ticket.
+    /// [`deliver`](Self::deliver) is called with the same ticket. An expired record passes its turn on.
     pub(in crate::share) fn acquire_ready(
         &mut self,
         now: Moment,
         (owner, ticket): (LockOwner, u64),
         end: Offset,
         limit: AcquireLimit,
+        expiry: Option<Expiry>,
     ) -> Acquired {
         let mut acquired = Acquired::default();
         let mut records = Vec::new();
@@ -170,6 +172,11 @@ impl Queue {
             && !self.withheld.contains_key(&offset)
             && let Some(body) = order.bodies.get(offset)
         {
+            if expiry.is_some_and(|expiry| expiry.has_passed(body.timestamp_ms)) {
+                self.expire(offset..offset.plus(1));
+                continue;
+            }
+
             let failures = self.available.get(&offset).copied().expect("a ready record is available");
             let is_first = limit.is_first && records.is_empty();
             bytes += body.bytes.len() + HEADER_BYTES;

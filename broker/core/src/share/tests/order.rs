@@ -58,7 +58,7 @@ impl Bench {
     /// Locks records, without committing their locks.
     fn lock_next(&mut self, owner: LockOwner, records: u64) -> Option<(Acquired, u64)> {
         while self.scan(Purpose::ReadAhead) || self.scan(Purpose::Deliver) {}
-        self.leader.acquire_ready(self.moment(), (7, owner), &self.view, strictly(records))
+        self.leader.acquire_ready(self.moment(), (7, owner), &self.view, strictly(records), None)
     }
 
     /// Delivers up to so many records, and returns their offsets.
